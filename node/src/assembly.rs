@@ -223,9 +223,11 @@ impl Node {
             ring: ledger.clone(),
             swept: watch::Sender::new(0),
             agreeing: Mutex::default(),
+            promises: Mutex::default(),
             reporter: OnceLock::new(),
             hints: hints.clone(),
         });
+        resumed.iter().for_each(|resumed| resumed.restore_promises(&local));
         let peers = Arc::new(Peers::new(
             PeersConfig { identity: identity.clone(), tls: config.tls.clone() },
             cluster.clone(),
@@ -311,7 +313,8 @@ impl Node {
         ];
         let rng = env.rng("handshakes");
         let replica =
-            ReplicaService::new(identity, local.clone(), inbound, peers.clone(), rng, closing.clone());
+            ReplicaService::new(identity, local.clone(), inbound, peers.clone(), rng, closing.clone())
+                .with_leader(coordinator.leader());
         let door = |name| Door::new(coordinator.clone(), metrics.requests.door(name));
         let gate = |name| Authorizer::new(auth.clone(), metrics.auth_refused.door(name));
         let grpc = GrpcDoor::new(door(DoorName::Grpc), gate(DoorName::Grpc), info.clone(), closing.clone());

@@ -35,6 +35,27 @@ pub const UNPROVEN_PEER_BYTES: usize = 16 * 1024;
 /// The largest gRPC message: one value of the largest size, its key, and room for the envelope.
 pub const MAX_MESSAGE_BYTES: usize = 12 * 1024 * 1024;
 
+/// Atomic operations that wait at their leader.
+pub const ATOMIC_QUEUE: usize = 16_384;
+/// Their bytes.
+pub const ATOMIC_QUEUE_BYTES: usize = 64 * 1024 * 1024;
+/// Atomic operations in one round.
+pub const ATOMIC_BATCH: usize = 256;
+/// Keys of one atomic operation, and of one round.
+pub const ATOMIC_KEYS: usize = 256;
+/// Their bytes.
+pub const ATOMIC_KEY_BYTES: usize = 512 * 1024;
+/// Bytes of the arguments of an atomic operation, of its output, and of the values of one round.
+pub const ATOMIC_BYTES: usize = 9 * 1024 * 1024;
+/// Slow programs, such as scripts, that run at once, each on a thread.
+pub const SLOW_PROGRAMS: usize = 4;
+/// Bytes of the receipts by which a node knows a repeated operation. It drops the oldest beyond them.
+pub const RECEIPT_BYTES: usize = 16 * 1024 * 1024;
+/// Bytes of an output that its receipt keeps.
+pub const RECEIPT_OUTPUT_BYTES: usize = 1_024;
+/// Bytes of receipts of earlier rounds in one message.
+pub const SENT_RECEIPT_BYTES: usize = 1024 * 1024;
+
 /// gRPC connections served at once, those of peers among them; further ones are closed.
 pub const GRPC_CLIENTS: usize = 4_096;
 /// Calls of one gRPC connection that run at the same time.

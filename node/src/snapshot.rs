@@ -15,7 +15,7 @@ use shoal_membership::{
 };
 use shoal_proto::{
     convert::DecodeError,
-    types::{Cause, RebuildState, SnapshotHead, SnapshotPage, Tag, UnixMillis, Vnode, WriterId},
+    types::{Cause, EditBallot, RebuildState, SnapshotHead, SnapshotPage, Tag, UnixMillis, Vnode, WriterId},
     wire::snapshot::v1 as wire,
 };
 use std::io::{self, BufReader, Read, Write};
@@ -167,6 +167,17 @@ impl Resumed {
                 None if state.ready => vnodes.raise(*vnode, Trust::Ready),
                 None => vnodes.raise(*vnode, Trust::Rebuilding),
             }
+        }
+    }
+
+    /// Has the node keep its promises to leaders of edits. The clock was past all of them, even if an older release wrote the snapshot.
+    pub(crate) fn restore_promises(&self, local: &LocalReplica) {
+        let Some(tag) = self.head.latest else { return };
+        for (vnode, state) in &self.vnodes {
+            local.inherit_promise(
+                *vnode,
+                EditBallot { tag, floor: state.promised.and_then(|promised| promised.floor) },
+            );
         }
     }
 

@@ -17,6 +17,7 @@ use std::{sync::Arc, time::Duration};
 /// Of an answer at ONE that nothing is to be said of.
 pub(crate) fn outcome() -> Outcome {
     Outcome {
+        revision: None,
         tag: None,
         expires_at: None,
         ttl: None,

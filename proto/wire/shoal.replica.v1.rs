@@ -104,7 +104,7 @@ pub struct Request {
     pub stamp: ::core::option::Option<Stamp>,
     #[prost(
         oneof = "request::Op",
-        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 22, 23, 24"
+        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27"
     )]
     pub op: ::core::option::Option<request::Op>,
 }
@@ -152,6 +152,13 @@ pub mod request {
         CompareDigests(super::CompareDigests),
         #[prost(message, tag = "24")]
         WriteEach(super::WriteEach),
+        /// From protocol 2 on.
+        #[prost(message, tag = "25")]
+        Perform(super::Perform),
+        #[prost(message, tag = "26")]
+        Prepare(super::Prepare),
+        #[prost(message, tag = "27")]
+        Accept(super::Accept),
     }
 }
 /// What the coordinator believed about the vnode when it planned the request.
@@ -178,7 +185,7 @@ pub struct Version {
     pub expires_at: u64,
     #[prost(fixed64, tag = "5")]
     pub value_hash: u64,
-    /// The stamp of the last change of expiry; 0 if there was none.
+    /// The stamp of the last change of expiry; 0 if there was none. If `touch` is 65535, the ballot of an edit.
     #[prost(fixed64, tag = "6")]
     pub touched_at: u64,
 }
@@ -194,7 +201,7 @@ pub struct Entry {
     pub expires_at: u64,
     #[prost(bytes = "bytes", tag = "5")]
     pub value: ::prost::bytes::Bytes,
-    /// The stamp of the last change of expiry; 0 if there was none.
+    /// The stamp of the last change of expiry; 0 if there was none. If `touch` is 65535, the ballot of an edit.
     #[prost(fixed64, tag = "6")]
     pub touched_at: u64,
 }
@@ -418,7 +425,7 @@ pub struct Reply {
     pub id: u64,
     #[prost(
         oneof = "reply::Answer",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22"
     )]
     pub answer: ::core::option::Option<reply::Answer>,
 }
@@ -462,6 +469,12 @@ pub mod reply {
         DigestsCompared(super::DigestsCompared),
         #[prost(message, tag = "19")]
         WrittenEach(super::WrittenEach),
+        #[prost(message, tag = "20")]
+        Decision(super::Decision),
+        #[prost(message, tag = "21")]
+        Promise(super::Promise),
+        #[prost(message, tag = "22")]
+        Accepted(super::Accepted),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -483,6 +496,9 @@ pub struct ReadAnswer {
     pub confirmed: u64,
     #[prost(fixed64, tag = "6")]
     pub settled: u64,
+    /// The version is an edit that came in an Accept.
+    #[prost(bool, tag = "7")]
+    pub accepted: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WriteAnswer {
@@ -519,6 +535,9 @@ pub struct RebuildState {
     pub confirmed: u64,
     #[prost(fixed64, tag = "5")]
     pub settled: u64,
+    /// Absent if it has seen no atomic operation on the vnode.
+    #[prost(message, optional, tag = "6")]
+    pub promised: ::core::option::Option<EditBallot>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RebuildPage {
@@ -728,7 +747,7 @@ pub struct WrittenEach {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Refusal {
-    #[prost(oneof = "refusal::Reason", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
+    #[prost(oneof = "refusal::Reason", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
     pub reason: ::core::option::Option<refusal::Reason>,
 }
 /// Nested message and enum types in `Refusal`.
@@ -762,6 +781,9 @@ pub mod refusal {
         /// The replica's memory is full and it gives nothing up; nothing was stored.
         #[prost(message, tag = "9")]
         Full(super::Full),
+        /// The replica has promised this ballot.
+        #[prost(message, tag = "10")]
+        Outbid(super::EditBallot),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -793,6 +815,179 @@ pub struct Sealed {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Full {}
+/// "Lead this atomic operation." Needs no stamp. Replies to later requests may overtake its Decision.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Perform {
+    #[prost(message, repeated, tag = "1")]
+    pub keys: ::prost::alloc::vec::Vec<NamedKey>,
+    /// The command's name and its arguments. None ask for the decided version of the first key.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub arguments: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    #[prost(message, optional, tag = "3")]
+    pub operation: ::core::option::Option<OperationId>,
+    /// The cluster's time before the first attempt.
+    #[prost(uint64, tag = "4")]
+    pub issued_ms: u64,
+    /// An earlier attempt may have taken effect, or may still be on its way.
+    #[prost(bool, tag = "5")]
+    pub repeat: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NamedKey {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// What the arguments call the key, if that differs.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub name: ::core::option::Option<::prost::bytes::Bytes>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OperationId {
+    #[prost(fixed64, tag = "1")]
+    pub high: u64,
+    #[prost(fixed64, tag = "2")]
+    pub low: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Decision {
+    /// The failed attempt may take effect all the same.
+    #[prost(bool, tag = "5")]
+    pub maybe: bool,
+    #[prost(oneof = "decision::Kind", tags = "1, 2, 3, 4")]
+    pub kind: ::core::option::Option<decision::Kind>,
+}
+/// Nested message and enum types in `Decision`.
+pub mod decision {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Kind {
+        #[prost(message, tag = "1")]
+        Done(super::Output),
+        #[prost(message, tag = "2")]
+        Read(super::Decided),
+        /// Owners no longer remember operations that were issued up to this time.
+        #[prost(uint64, tag = "3")]
+        TooOldMs(u64),
+        #[prost(enumeration = "super::Setback", tag = "4")]
+        Failed(i32),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Decided {
+    #[prost(message, optional, tag = "1")]
+    pub entry: ::core::option::Option<Entry>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Output {
+    /// None is nil.
+    #[prost(oneof = "output::Kind", tags = "1, 2, 3, 4, 5")]
+    pub kind: ::core::option::Option<output::Kind>,
+}
+/// Nested message and enum types in `Output`.
+pub mod output {
+    /// None is nil.
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Kind {
+        #[prost(sint64, tag = "1")]
+        Integer(i64),
+        #[prost(bytes, tag = "2")]
+        Bulk(::prost::bytes::Bytes),
+        #[prost(string, tag = "3")]
+        Status(::prost::alloc::string::String),
+        #[prost(string, tag = "4")]
+        Error(::prost::alloc::string::String),
+        #[prost(message, tag = "5")]
+        Array(super::Outputs),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Outputs {
+    #[prost(message, repeated, tag = "1")]
+    pub items: ::prost::alloc::vec::Vec<Output>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EditBallot {
+    #[prost(fixed64, tag = "1")]
+    pub tag: u64,
+    /// No edit of the round has a smaller tag; 0 for no such bound.
+    #[prost(fixed64, tag = "2")]
+    pub floor: u64,
+}
+/// "Promise this ballot. What do you know of these keys and operations?"
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Prepare {
+    #[prost(uint32, tag = "1")]
+    pub vnode: u32,
+    #[prost(message, optional, tag = "2")]
+    pub ballot: ::core::option::Option<EditBallot>,
+    #[prost(message, repeated, tag = "3")]
+    pub keys: ::prost::alloc::vec::Vec<Read>,
+    /// Ascending.
+    #[prost(message, repeated, tag = "4")]
+    pub operations: ::prost::alloc::vec::Vec<OperationId>,
+    /// When the oldest of them was issued.
+    #[prost(uint64, tag = "5")]
+    pub issued_ms: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Promise {
+    /// False while the replica is rebuilding.
+    #[prost(bool, tag = "1")]
+    pub votes: bool,
+    /// Parallel to Prepare.keys.
+    #[prost(message, repeated, tag = "2")]
+    pub copies: ::prost::alloc::vec::Vec<KeyCopy>,
+    #[prost(message, repeated, tag = "3")]
+    pub receipts: ::prost::alloc::vec::Vec<Receipt>,
+    /// The replica may lack receipts of ballots up to here.
+    #[prost(fixed64, tag = "4")]
+    pub horizon: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyCopy {
+    /// Absent when the key is not held.
+    #[prost(message, optional, tag = "1")]
+    pub version: ::core::option::Option<Version>,
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub value: ::core::option::Option<::prost::bytes::Bytes>,
+    /// Only an eviction record is left.
+    #[prost(bool, tag = "3")]
+    pub evicted: bool,
+    /// As in ReadAnswer.
+    #[prost(bool, tag = "4")]
+    pub accepted: bool,
+}
+/// "Store these, unless you have promised a larger ballot."
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Accept {
+    #[prost(uint32, tag = "1")]
+    pub vnode: u32,
+    #[prost(message, optional, tag = "2")]
+    pub ballot: ::core::option::Option<EditBallot>,
+    #[prost(message, repeated, tag = "3")]
+    pub entries: ::prost::alloc::vec::Vec<KeyedEntry>,
+    #[prost(message, repeated, tag = "4")]
+    pub receipts: ::prost::alloc::vec::Vec<Receipt>,
+    /// Receipts of ballots up to here may be missing from them.
+    #[prost(fixed64, tag = "5")]
+    pub horizon: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Accepted {}
+/// An operation that is part of a round's edits.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Receipt {
+    #[prost(message, optional, tag = "1")]
+    pub operation: ::core::option::Option<OperationId>,
+    #[prost(fixed64, tag = "2")]
+    pub fingerprint: u64,
+    /// xxh3 of its keys that the round edits.
+    #[prost(fixed64, repeated, tag = "3")]
+    pub keys: ::prost::alloc::vec::Vec<u64>,
+    #[prost(message, optional, tag = "4")]
+    pub output: ::core::option::Option<Output>,
+    /// In a Promise: the ballot that it was accepted under.
+    #[prost(fixed64, tag = "5")]
+    pub ballot: u64,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Cause {
@@ -894,6 +1089,44 @@ impl Trust {
             "TRUST_STARTING" => Some(Self::Starting),
             "TRUST_REBUILDING" => Some(Self::Rebuilding),
             "TRUST_READY" => Some(Self::Ready),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Setback {
+    Unknown = 0,
+    Interrupted = 1,
+    Unavailable = 2,
+    Reused = 3,
+    Full = 4,
+    TooLarge = 5,
+}
+impl Setback {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unknown => "SETBACK_UNKNOWN",
+            Self::Interrupted => "SETBACK_INTERRUPTED",
+            Self::Unavailable => "SETBACK_UNAVAILABLE",
+            Self::Reused => "SETBACK_REUSED",
+            Self::Full => "SETBACK_FULL",
+            Self::TooLarge => "SETBACK_TOO_LARGE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "SETBACK_UNKNOWN" => Some(Self::Unknown),
+            "SETBACK_INTERRUPTED" => Some(Self::Interrupted),
+            "SETBACK_UNAVAILABLE" => Some(Self::Unavailable),
+            "SETBACK_REUSED" => Some(Self::Reused),
+            "SETBACK_FULL" => Some(Self::Full),
+            "SETBACK_TOO_LARGE" => Some(Self::TooLarge),
             _ => None,
         }
     }

@@ -55,6 +55,8 @@ impl ExpiryCondition {
 pub struct Outcome {
     /// The version written or read.
     pub tag: Option<Tag>,
+    /// Names its value for a later compare-and-set. Atomic operations change this, and keep the tag.
+    pub revision: Option<Tag>,
     /// When that version expires.
     pub expires_at: Option<UnixMillis>,
     /// How long that is from now by the coordinator's clock, zero once it has passed.

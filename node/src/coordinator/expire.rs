@@ -7,12 +7,16 @@
 //!
 //! The change has a stamp of its own beside the tag: owners that have agreed on everything up to some time take nothing
 //! older any more, and a value may be as old as it likes when its expiry is changed.
+//!
+//! The change is an atomic operation instead if it has a condition, or if the value is the result of one.
 
 use super::{
     Coordinator, CoordinatorError, ExistedReply, Expiry, ExpiryCondition, GetReply, Outcome, RequestOptions,
 };
-use crate::metrics::Operation;
-use shoal_proto::types::{Consistency, Entry, Key, Tag, Value, Version};
+use crate::{metrics::Operation, program::touch};
+use shoal_proto::types::{Consistency, Entry, Key, Tag, UnixMillis, Value, Version};
+use std::{ops::RangeInclusive, sync::Arc};
+use tokio::time::Instant;
 
 /// What became of a change.
 struct Touched {
@@ -23,10 +27,13 @@ struct Touched {
     outcome: Outcome,
 }
 
-/// The levels of both steps.
+/// A change that a client asks for.
 #[derive(Clone, Copy)]
-struct Levels {
-    read: Consistency,
+struct Change {
+    expiry: Expiry,
+    condition: Option<ExpiryCondition>,
+    /// The level of the read, if the client wants the value.
+    read: Option<Consistency>,
     write: Consistency,
 }
 
@@ -42,13 +49,13 @@ impl Coordinator {
         options: &RequestOptions,
     ) -> Result<ExistedReply, CoordinatorError> {
         let level = self.level(Operation::Expire, &key, options);
-        let levels = Levels { read: level, write: level };
-        let touched = self.touch(key, expiry, None, levels, options).await?;
+        let change = Change { expiry, condition: None, read: None, write: level };
+        let touched = self.touch(key, change, options).await?;
         Ok(ExistedReply { existed: touched.value.is_some(), outcome: touched.outcome })
     }
 
-    /// Changes when a key expires if the condition holds of the version it reads; `existed` says that it did. Unless a
-    /// level is chosen it is QUORUM: at ONE, the version it decides on may have been replaced long before.
+    /// Changes when a key expires if the condition holds; `existed` says that it did. That is an atomic operation, unless it
+    /// removes the expiry of a plain write. Then the level is the chosen one, or else QUORUM.
     ///
     /// # Errors
     /// As [`Coordinator::set`].
@@ -60,8 +67,8 @@ impl Coordinator {
         options: &RequestOptions,
     ) -> Result<ExistedReply, CoordinatorError> {
         let level = self.chosen_level(Operation::Expire, &key, options).unwrap_or(Consistency::Quorum);
-        let levels = Levels { read: level, write: level };
-        let touched = self.touch(key, expiry, Some(condition), levels, options).await?;
+        let change = Change { expiry, condition: Some(condition), read: None, write: level };
+        let touched = self.touch(key, change, options).await?;
         Ok(ExistedReply { existed: touched.changed, outcome: touched.outcome })
     }
 
@@ -76,27 +83,34 @@ impl Coordinator {
         expiry: Expiry,
         options: &RequestOptions,
     ) -> Result<GetReply, CoordinatorError> {
-        let levels = Levels {
-            read: self.level(Operation::Get, &key, options),
+        let change = Change {
+            expiry,
+            condition: None,
+            read: Some(self.level(Operation::Get, &key, options)),
             write: self.level(Operation::Expire, &key, options),
         };
-        let touched = self.touch(key, expiry, None, levels, options).await?;
+        let touched = self.touch(key, change, options).await?;
         Ok(GetReply { value: touched.value, outcome: touched.outcome })
     }
 
     async fn touch(
         &self,
         key: Key,
-        expiry: Expiry,
-        condition: Option<ExpiryCondition>,
-        levels: Levels,
+        change: Change,
         options: &RequestOptions,
     ) -> Result<Touched, CoordinatorError> {
-        let deadline = self.deadline(options);
-        let read = self.read(&key, levels.read, deadline, options).await;
-        let read = self.counted(levels.read, read)?;
+        let Change { expiry, condition, write, .. } = change;
+        let (deadline, level) = (self.deadline(options), change.read.unwrap_or(write));
+        let read = self.read(&key, level, deadline, options).await;
+        let read = self.counted(level, read)?;
         let found = read.entry.as_ref().map(Entry::version);
-        let reply = self.get_reply(read, levels.read, options);
+        let reply = self.get_reply(read, level, options);
+        let is_edit = |version: Option<Version>| version.is_some_and(|version| version.ballot().is_some());
+        // To remove an expiry has a condition only for the sake of its answer.
+        let is_conditional = condition.is_some() && expiry != Expiry::Never;
+        if (is_conditional || (is_edit(found) && reply.value.is_some())) && self.has_atomic_operations() {
+            return self.touch_atomically(key, change, reply.outcome, deadline).await;
+        }
         let Some((held, value)) = found.zip(reply.value) else {
             return Ok(Touched { value: None, changed: false, outcome: reply.outcome });
         };
@@ -109,18 +123,69 @@ impl Coordinator {
         let (entry, written) = loop {
             let stamp = self.new_tag(&self.cluster.view(), None)?;
             let entry = Entry::live(tag, touch, expires_at, value.clone()).touched_at(stamp);
-            match self.write(&key, &entry, levels.write, deadline, false).await {
+            match self.write(&key, &entry, write, deadline, false).await {
                 // Owners have agreed on everything up to the stamp. Under a later one it is the same change.
                 Err(CoordinatorError::TooLate { .. }) => {}
                 // What was read is gone.
                 Err(CoordinatorError::Flushed { .. }) => {
                     return Ok(Touched { value: None, changed: false, outcome: reply.outcome });
                 }
-                result => break (entry, self.counted(levels.write, result)?),
+                result => break (entry, self.counted(write, result)?),
             }
         };
-        let outcome = self.written(&key, &entry, written, levels.write, false);
+        if is_edit(written.superseded_by) && self.has_atomic_operations() {
+            return self.touch_atomically(key, change, reply.outcome, deadline).await;
+        }
+        let outcome = self.written(&key, &entry, written, write, false);
         Ok(Touched { value: Some(value), changed: true, outcome })
+    }
+
+    /// Has the key's leader make the change. `read` is the outcome of the read before.
+    async fn touch_atomically(
+        &self,
+        key: Key,
+        change: Change,
+        read: Outcome,
+        deadline: Instant,
+    ) -> Result<Touched, CoordinatorError> {
+        let wanted = if change.expiry == Expiry::Keep {
+            read.expires_at
+        } else {
+            self.expires_at(change.expiry, None)
+        };
+        let replaceable = replaceable(change.condition.unwrap_or_default(), wanted);
+        let program = Arc::new(touch::program(key, wanted, replaceable, change.read.is_some()));
+        let output =
+            self.counted(Consistency::Quorum, Box::pin(self.perform_by(program, None, deadline)).await)?;
+        let outcome = |expires_at, revision| Outcome {
+            expires_at,
+            revision,
+            ttl: self.ttl(expires_at),
+            reached: Consistency::Quorum,
+            ..read
+        };
+        Ok(match touch::Touched::of(output) {
+            Some(touch::Touched { is_changed, expires_at, value, revision }) => {
+                Touched { value: Some(value), changed: is_changed, outcome: outcome(expires_at, revision) }
+            }
+            None => Touched { value: None, changed: false, outcome: outcome(None, None) },
+        })
+    }
+}
+
+/// The [ranks](touch::rank) of the expiries that `new` may replace.
+fn replaceable(condition: ExpiryCondition, new: Option<UnixMillis>) -> RangeInclusive<i64> {
+    let (new, never) = (touch::rank(new), touch::rank(None));
+    let (lowest, highest) = match condition.exists {
+        Some(true) => (0, never - 1),
+        Some(false) => (never, never),
+        None => (0, never),
+    };
+    match condition.later {
+        Some(true) => lowest..=highest.min(new - 1),
+        Some(false) if new == never => never..=0,
+        Some(false) => lowest.max(new + 1)..=highest,
+        None => lowest..=highest,
     }
 }
 
@@ -129,7 +194,7 @@ impl Coordinator {
 /// Once the count is used up the change has the next tag there is. Whoever knows of the value makes larger ones, so no later
 /// write is undone. Only one that was made in the same tick, by the writer with the next id, can have that very tag.
 fn following(held: Version) -> Option<(Tag, u16)> {
-    match held.touch.checked_add(1) {
+    match held.touch.checked_add(1).filter(|touch| *touch != Version::EDIT) {
         Some(touch) => Some((held.tag, touch)),
         None => Some((held.tag.next()?, 0)),
     }

@@ -5,10 +5,12 @@
 //! - `here` serves a request by this node's copy alone, `batched_reads` and `batched_writes` serve many together.
 //! - `read`, `write` and `expire` ask the owners of one key, in an `attempt` after the other; `search` looks for owners, `tags`
 //!   makes the tags of writes.
+//! - `atomic` has one owner lead the operations that read and change keys in one step.
 //! - `flush`, `namespace`, `members` and `scan` are about many keys, `explain` about what owners hold.
 //! - `read_sampling` follows up a sample of requests once they are answered.
 
 mod api;
+mod atomic;
 mod attempt;
 mod batched_reads;
 mod batched_writes;
@@ -104,6 +106,7 @@ pub struct Coordinator {
     config: CoordinatorConfig,
     samples: Samples,
     outbox: Outbox,
+    leader: Arc<atomic::Leader>,
     /// What may be asked of other owners beyond what requests need. Held for an addition.
     budget: Mutex<Budget>,
     /// How often a key of chance was asked for.
@@ -133,6 +136,8 @@ impl Coordinator {
         let samples = Samples::new(config.sampled_reads);
         let budget = Mutex::new(Budget::new(limits::EXTRA_BURST));
         let draws = AtomicU64::new(0);
+        let leader =
+            atomic::Leader::new(replicas.clone(), hints.clone(), metrics.clone(), config.read_patience);
         Self {
             cluster,
             replicas,
@@ -142,6 +147,7 @@ impl Coordinator {
             config,
             samples,
             outbox: Outbox::default(),
+            leader: Arc::new(leader),
             budget,
             draws,
             explanations,
@@ -215,7 +221,7 @@ impl Coordinator {
         of_namespace(view, operation, key).unwrap_or_else(|| match operation {
             Operation::Get => self.config.live.read_consistency(),
             Operation::Set | Operation::Expire => self.config.live.write_consistency(),
-            Operation::Delete => Consistency::Quorum,
+            Operation::Delete | Operation::Atomic => Consistency::Quorum,
         })
     }
 
@@ -365,6 +371,7 @@ impl Coordinator {
         }
         Outcome {
             tag: Some(tag),
+            revision: Some(tag),
             expires_at,
             ttl: self.ttl(expires_at),
             reached,
@@ -384,6 +391,7 @@ impl Coordinator {
         let expires_at = version.and_then(|version| version.expires_at);
         let outcome = Outcome {
             tag: version.map(|version| version.tag),
+            revision: version.map(|version| version.revision()),
             expires_at,
             ttl: self.ttl(expires_at),
             reached,
@@ -424,6 +432,7 @@ fn of_namespace(view: &ClusterView, operation: Operation, key: &[u8]) -> Option<
         Operation::Get => levels.read,
         Operation::Set | Operation::Expire => levels.write,
         Operation::Delete => levels.delete,
+        Operation::Atomic => None,
     })
 }
 

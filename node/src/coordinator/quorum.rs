@@ -93,11 +93,25 @@ impl Goal {
         Self { quorums: SmallVec::from_iter([(targets.clone(), targets.len())]), targets }
     }
 
+    /// Whether the owners that `count` make up every quorum.
+    pub(super) fn is_met(&self, counts: impl Fn(u16) -> bool) -> bool {
+        self.quorums.iter().all(|quorum| is_met(quorum, &counts))
+    }
+
+    /// Whether they make up the first quorum, which is of the owners that reads ask.
+    pub(super) fn is_first_met(&self, counts: impl Fn(u16) -> bool) -> bool {
+        self.quorums.first().is_some_and(|quorum| is_met(quorum, &counts))
+    }
+
     /// How many are needed at least.
     #[must_use]
     pub fn required(&self) -> usize {
         self.quorums.iter().map(|(_, required)| *required).max().unwrap_or(0)
     }
+}
+
+fn is_met((owners, required): &(Owners, usize), counts: impl Fn(u16) -> bool) -> bool {
+    owners.iter().filter(|owner| counts(**owner)).count() >= *required
 }
 
 /// Counts answers towards a [`Goal`].

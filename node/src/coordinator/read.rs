@@ -343,6 +343,9 @@ impl<'a> ReadAttempt<'a> {
             sometimes("expiry hid older data");
         }
         let plan = &self.attempt.plan;
+        if winner.rank().ballot().is_some() && self.attempt.coordinator.has_atomic_operations() {
+            return Ended::Settled(Box::pin(self.decided(winner.version(), outcome)).await);
+        }
         let goal = plan.spread_goal(&holders, &lagging).filter(|_| plan.level.is_quorum(plan.replicas()));
         let Some(goal) = goal.filter(|_| !mutants::skip_repair(&winner)) else {
             return Ended::Settled(Ok(outcome));
@@ -356,6 +359,22 @@ impl<'a> ReadAttempt<'a> {
             Ended::Settled(Err(error)) => Ended::Settled(Err(error)),
             Ended::Stale => Ended::Stale,
         }
+    }
+
+    /// The outcome of a read that has found `edit`. Above ONE, its leader has to decide it unless a quorum has accepted it.
+    async fn decided(&self, edit: Version, found: ReadOutcome) -> Result<ReadOutcome, CoordinatorError> {
+        let Attempt { coordinator, plan, key, deadline, .. } = &self.attempt;
+        let has_accepted = |owner| {
+            self.answers
+                .iter()
+                .any(|(other, answer)| *other == owner && answer.accepted && answer.version == Some(edit))
+        };
+        let is_decided = plan.write_goal().is_met(has_accepted) || mutant::active("read_undecided_edit");
+        if is_decided || !plan.level.is_quorum(plan.replicas()) {
+            return Ok(found);
+        }
+        sometimes("read met an undecided edit");
+        Ok(ReadOutcome { entry: coordinator.read_decided(key, *deadline).await?, repaired: true, ..found })
     }
 
     /// Spreads a version that stands on too few owners, `holders`, to be sure of: a later read could miss it.

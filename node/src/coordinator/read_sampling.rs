@@ -71,8 +71,9 @@ impl Coordinator {
         let answers = attempt.ask_each(&attempt.plan.owners, ask).await;
         self.metrics.background_reads.inc();
         let Some(found) = divergence(&answers, self.now()) else { return };
-        // One that young may be on its way still.
-        if self.now().saturating_since(found.newest.stamp().millis()) < patience {
+        // One that young may be on its way still, and a dead edit may stand for an eviction.
+        let is_young = self.now().saturating_since(found.newest.stamp().millis()) < patience;
+        if is_young || (found.newest.dead && found.newest.ballot().is_some()) {
             return;
         }
         let Some(entry) = attempt.fetch(found.holder, found.newest).await else { return };

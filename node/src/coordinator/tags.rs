@@ -35,7 +35,7 @@ impl Coordinator {
     /// Moves the clock past what the caller's session has seen, so that its write is larger.
     pub(super) fn move_past(&self, options: &RequestOptions) {
         // Nobody vouches for a session: one from far ahead must not take the clock along.
-        let seen = options.session.newest().filter(|tag| self.ahead(*tag).is_none());
+        let seen = options.session.newest().filter(|tag| self.check_not_ahead(tag.millis()).is_ok());
         seen.into_iter().for_each(|tag| self.replicas.local.clock.observe(tag));
     }
 
@@ -57,22 +57,23 @@ impl Coordinator {
         if !tag.writer().is_client() {
             return Err(CoordinatorError::Invalid("tag of a client with a member's writer id".into()));
         }
-        if let Some(ahead) = self.ahead(tag) {
-            return Err(CoordinatorError::TagAhead {
-                ahead_ms: ahead.as_millis() as u64,
-                allowed_ms: CLIENT_TAG_AHEAD.as_millis() as u64,
-            });
-        }
+        self.check_not_ahead(tag.millis())?;
         local.clock.observe(tag);
         Ok(tag)
     }
 
-    /// How far a client's tag is ahead of the clock, if that is further than is allowed.
-    fn ahead(&self, tag: Tag) -> Option<Duration> {
+    /// Refuses a time of a client that would take the clock too far ahead.
+    pub(super) fn check_not_ahead(&self, time: UnixMillis) -> Result<(), CoordinatorError> {
         // Against the cluster's time: against the hybrid clock, which follows the tags it accepts, each tag would buy the
         // next. But what has been seen already may be outdone, or nothing could replace it.
-        let ahead = tag.millis().saturating_since(self.now());
-        (ahead > CLIENT_TAG_AHEAD && tag.millis() > self.replicas.local.clock.latest()).then_some(ahead)
+        let ahead = time.saturating_since(self.now());
+        if ahead <= CLIENT_TAG_AHEAD || time <= self.replicas.local.clock.latest() {
+            return Ok(());
+        }
+        Err(CoordinatorError::TagAhead {
+            ahead_ms: ahead.as_millis() as u64,
+            allowed_ms: CLIENT_TAG_AHEAD.as_millis() as u64,
+        })
     }
 
     /// When a value expires; at the latest at the last instant that a version can name.

@@ -85,6 +85,7 @@ impl Door {
                 let chosen = self.coordinator.chosen_level(operation, key, options);
                 chosen.unwrap_or(Consistency::Quorum)
             }
+            Command::Perform(..) => Consistency::Quorum,
             _ => self.coordinator.level(operation, key, options),
         });
         let answer = self.run(command, options).await;
@@ -215,6 +216,9 @@ impl Door {
             }
             Command::GetAndExpire(key, expiry) => {
                 Box::pin(coordinator.get_and_expire(key, expiry, options)).await.map(Reply::Value)
+            }
+            Command::Perform(program, number) => {
+                Box::pin(coordinator.perform(program, number, options)).await.map(Reply::Performed)
             }
             Command::Explain(key) => {
                 let explanation = Box::pin(coordinator.explain(key, options)).await?;

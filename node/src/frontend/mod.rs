@@ -39,7 +39,8 @@ use crate::coordinator::{
 };
 use crate::metrics::Operation;
 use bytes::Bytes;
-use shoal_proto::types::{Key, NamespaceLevels, NodeId, Value};
+use shoal_proto::types::{Key, NamespaceLevels, NodeId, OperationNumber, Output, Program, Value};
+use std::sync::Arc;
 
 /// A request in no particular protocol.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,6 +57,8 @@ pub enum Command {
     ExpireIf(Key, Expiry, ExpiryCondition),
     /// Read a key, and change when it expires.
     GetAndExpire(Key, Expiry),
+    /// Read and change keys in one step; under this number, if the client repeats operations.
+    Perform(Arc<Program>, Option<OperationNumber>),
     /// Tell what every owner holds under a key.
     Explain(Key),
     /// Tell what a key and its value are charged.
@@ -114,6 +117,8 @@ pub enum Reply {
     Deleted(ExistedReply),
     /// To [`Command::Expire`] and [`Command::ExpireIf`].
     Touched(ExistedReply),
+    /// To [`Command::Perform`].
+    Performed(Output),
     /// To [`Command::Explain`].
     Explained(Box<Explanation>),
     /// To [`Command::Usage`]; `None` of a key without a value.
@@ -138,7 +143,8 @@ impl Reply {
             Self::Value(reply) => Some(&reply.outcome),
             Self::Stored(reply) => Some(&reply.outcome),
             Self::Deleted(reply) | Self::Touched(reply) => Some(&reply.outcome),
-            Self::Explained(_)
+            Self::Performed(_)
+            | Self::Explained(_)
             | Self::Usage(_)
             | Self::Flushed(_)
             | Self::Namespace(_)
@@ -150,7 +156,7 @@ impl Reply {
 }
 
 impl Command {
-    /// The key the command is about; `None` when it is about all of them.
+    /// The key the command is about, or the first of them; `None` when it is about all of them.
     #[must_use]
     pub fn key(&self) -> Option<&Key> {
         match self {
@@ -162,6 +168,7 @@ impl Command {
             | Self::GetAndExpire(key, _)
             | Self::Explain(key)
             | Self::Usage(key) => Some(key),
+            Self::Perform(program, _) => program.keys.first().map(|named| &named.key),
             Self::Flush { .. }
             | Self::SetNamespace(..)
             | Self::AddMember { .. }
@@ -177,7 +184,11 @@ impl Command {
     /// Bytes of its key and value.
     #[must_use]
     pub fn payload_bytes(&self) -> usize {
-        let value = if let Self::Set(_, value, _) = self { value.as_bytes().len() } else { 0 };
+        let value = match self {
+            Self::Set(_, value, _) => value.as_bytes().len(),
+            Self::Perform(program, _) => return program.bytes(),
+            _ => 0,
+        };
         self.key().map_or(0, |key| key.as_bytes().len()) + value
     }
 
@@ -189,6 +200,7 @@ impl Command {
             Self::Set(..) => Some(Operation::Set),
             Self::Delete(_) => Some(Operation::Delete),
             Self::Expire(..) | Self::ExpireIf(..) | Self::GetAndExpire(..) => Some(Operation::Expire),
+            Self::Perform(..) => Some(Operation::Atomic),
             Self::Explain(_)
             | Self::Usage(_)
             | Self::Flush { .. }
@@ -221,6 +233,7 @@ impl Command {
             | Self::RandomKey
             | Self::Slot { .. } => true,
             Self::Set(..)
+            | Self::Perform(..)
             | Self::Delete(_)
             | Self::Expire(..)
             | Self::ExpireIf(..)

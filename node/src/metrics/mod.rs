@@ -100,6 +100,16 @@ pub struct Metrics {
     pub unconfirmed_reads: Counters<Consistency>,
     /// Reads of this node's own copies of which other owners said that they hold the same.
     pub confirmed_reads: Counters<Consistency>,
+    /// Rounds of atomic operations that this node has led.
+    pub atomic_rounds: Counter,
+    /// Attempts at atomic operations in the rounds that this node has led.
+    pub atomic_led: Counter,
+    /// Refusals of this node's ballots by owners that had promised a larger one.
+    pub atomic_outbid: Counter,
+    /// Further attempts at atomic operations that this node has coordinated.
+    pub atomic_retries: Counter,
+    /// Interrupted atomic operations whose result the owners could not tell.
+    pub atomic_unknown: Counter,
 }
 
 impl Default for Metrics {
@@ -218,6 +228,27 @@ impl Default for Metrics {
                 r,
                 "reads_confirmed",
                 "Reads of this node's own copies, many at once, of which other owners said that they hold the same",
+            ),
+            atomic_rounds: added(r, "atomic_rounds", "Rounds of atomic operations that this node has led"),
+            atomic_led: added(
+                r,
+                "atomic_led",
+                "Attempts at atomic operations in the rounds that this node has led",
+            ),
+            atomic_outbid: added(
+                r,
+                "atomic_outbid",
+                "Refusals of this node's ballots by owners that had promised a larger one",
+            ),
+            atomic_retries: added(
+                r,
+                "atomic_retries",
+                "Further attempts at atomic operations that this node has coordinated",
+            ),
+            atomic_unknown: added(
+                r,
+                "atomic_unknown",
+                "Interrupted atomic operations whose result the owners could not tell",
             ),
             registry: Mutex::new(registry),
         }

@@ -53,6 +53,8 @@ pub enum Operation {
     Delete,
     /// That a key expire at another time.
     Expire,
+    /// That keys be read and changed in one step.
+    Atomic,
 }
 
 /// Why a request failed.
@@ -75,7 +77,7 @@ pub enum Failure {
 }
 
 pub(super) const DOORS: [&str; 4] = ["resp", "grpc", "rest", "memcached"];
-const OPERATIONS: [&str; 4] = ["get", "set", "delete", "expire"];
+const OPERATIONS: [&str; 5] = ["get", "set", "delete", "expire", "atomic"];
 const FAILURES: [&str; 7] =
     ["not_ready", "unavailable", "timeout", "overloaded", "tag_ahead", "out_of_memory", "invalid"];
 const LEVELS: usize = Consistency::LEVELS.len();

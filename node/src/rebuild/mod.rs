@@ -128,6 +128,7 @@ impl Rebuild {
         let my_generation = self.cluster.me().generation;
         let newcomer = is_first_incarnation(view, my_generation);
         let answers = if newcomer { BTreeMap::new() } else { self.ask_all(view, open).await };
+        self.inherit_promises(answers.values());
         let mut pulls: BTreeMap<(NodeId, u64), Vec<Confirmed>> = BTreeMap::new();
         let mut advanced = false;
         for vnode in open.iter().copied() {
@@ -195,6 +196,15 @@ impl Rebuild {
         self.hopeful.remove(&vnode);
         self.metrics.rebuild_vnodes.inc();
         true
+    }
+
+    /// Some co-owner has made each promise that this node may have helped to a quorum before it started.
+    fn inherit_promises<'a>(&self, answers: impl Iterator<Item = &'a (Vec<Vnode>, RebuildStates)>) {
+        for (vnode, state) in answers.flat_map(|(vnodes, answer)| vnodes.iter().zip(&answer.states)) {
+            if let Some(promised) = state.promised {
+                self.replicas.local.inherit_promise(*vnode, promised);
+            }
+        }
     }
 
     fn adopt_watermarks(&self, vnode: Vnode, co_owners: &[CoOwner]) {

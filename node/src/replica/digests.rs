@@ -23,6 +23,9 @@ impl LocalReplica {
         let mut held = None;
         self.show(view, vnode, key, now, |seen| {
             let version = seen.version();
+            if !self.vouches_for(vnode, &version) {
+                return false;
+            }
             held = Some((version, stamp.digest(&version, seed(view))));
             look(ValueInfo::of(seen), &mut seen.value());
             true
@@ -48,7 +51,15 @@ impl LocalReplica {
     fn holds(&self, view: &ClusterView, key: &[u8], digest: u64, now: UnixMillis) -> bool {
         let Some((vnode, stamp)) = view.stamp_of(key) else { return false };
         view.my_index().is_some_and(|me| view.owners(vnode).contains(&me))
-            && self.show(view, vnode, key, now, |seen| stamp.digest(&seen.version(), seed(view)) == digest)
+            && self.show(view, vnode, key, now, |seen| {
+                let version = seen.version();
+                stamp.digest(&version, seed(view)) == digest && self.vouches_for(vnode, &version)
+            })
+    }
+
+    /// Equal copies of an edit prove that it is decided only if their owners have accepted it.
+    fn vouches_for(&self, vnode: Vnode, version: &Version) -> bool {
+        version.ballot().is_none() || self.has_accepted(vnode, version)
     }
 }
 

@@ -44,6 +44,7 @@ impl LocalReplica {
             return;
         };
         self.share_seed(&view);
+        self.note_copy(vnode, &entry.rank());
         self.store.put(vnode, key, entry, Cause::Rebuild, self.now());
         self.reconsider(&view, vnode, key, tag);
     }

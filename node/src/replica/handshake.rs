@@ -14,7 +14,9 @@ use std::fmt;
 /// The lowest peer protocol this node speaks.
 pub const PROTOCOL_LOWEST: u32 = 1;
 /// The highest peer protocol this node speaks.
-pub const PROTOCOL_HIGHEST: u32 = 1;
+pub const PROTOCOL_HIGHEST: u32 = 2;
+/// The first peer protocol with atomic operations.
+pub const PROTOCOL_OF_EDITS: u32 = 2;
 /// Bytes of a nonce.
 pub const NONCE_BYTES: usize = 16;
 
@@ -338,8 +340,8 @@ mod tests {
             Err(HandshakeError::OtherFounding { .. })
         ));
         assert!(b.challenge(&hello, 0, [2; NONCE_BYTES]).is_ok());
-        hello.protocol_lowest = 2;
-        hello.protocol_highest = 3;
+        hello.protocol_lowest = PROTOCOL_HIGHEST + 1;
+        hello.protocol_highest = PROTOCOL_HIGHEST + 2;
         assert!(matches!(b.challenge(&hello, 9, [2; NONCE_BYTES]), Err(HandshakeError::Protocol { .. })));
     }
 

@@ -1,6 +1,7 @@
 //! This node's own copy, over the store.
 
 use super::{
+    Promises,
     stamp::{StampVerdict, check},
     vnodes::VnodeStates,
 };
@@ -52,8 +53,11 @@ pub struct LocalReplica {
     pub hints: Arc<dyn PendingHints>,
     /// The tag of the last flush after which what it was about has been dropped from memory.
     pub swept: watch::Sender<u64>,
-    /// Held while a watermark is raised, and while a co-owner that rebuilds is told of them; never across an await.
+    /// Held while a watermark is raised, while a co-owner that rebuilds is told of them, and through a phase of a round of edits;
+    /// never across an await.
     pub agreeing: Mutex<()>,
+    /// What it has promised to leaders of edits. No other lock is taken under it.
+    pub promises: Mutex<Promises>,
     /// Asked by peers how the node is. It knows this replica, so it is not kept alive from here.
     pub reporter: OnceLock<Weak<dyn Reporter>>,
 }
@@ -150,6 +154,13 @@ impl LocalReplica {
                 Ok(same) => ReplicaAnswer::DigestsCompared(same),
                 Err(refusal) => refused(refusal),
             },
+            ReplicaOp::Prepare(prepare) => {
+                self.prepare(stamp, &prepare).map_or_else(refused, ReplicaAnswer::Promise)
+            }
+            ReplicaOp::Accept(accept) => {
+                self.accept(stamp, &accept).map_or_else(refused, |()| ReplicaAnswer::Accepted)
+            }
+            ReplicaOp::Perform(..) => refused(Refusal::Invalid("this node leads no operations".into())),
             ReplicaOp::WriteEach(writes) => match self.write_each(&writes) {
                 Ok(taken) => ReplicaAnswer::WrittenEach(taken),
                 Err(refusal) => refused(refusal),
@@ -228,7 +239,11 @@ impl LocalReplica {
     }
 
     /// Checks ownership and the stamp; adopts what the stamp knows better.
-    fn admit(&self, key: &Key, stamp: Option<&Fence>) -> Result<(Arc<ClusterView>, Vnode), Refusal> {
+    pub(super) fn admit(
+        &self,
+        key: &Key,
+        stamp: Option<&Fence>,
+    ) -> Result<(Arc<ClusterView>, Vnode), Refusal> {
         if !self.time.is_trusted() {
             // By its wall clock it might expire what lives.
             return Err(Refusal::Starting);
@@ -284,6 +299,10 @@ impl LocalReplica {
         let now = if mutant::active("serve_expired") { UnixMillis(0) } else { self.now() };
         let entry = match self.get(view, vnode, key, now) {
             Found::Held(entry) => entry,
+            // Its tag does not tell it from older versions. As an undecided tombstone it sends reads at QUORUM to the leader.
+            Found::Ghost(ghost) if ghost.ballot().is_some() => {
+                return ReadAnswer { votes, version: Some(ghost.expired()), ..ReadAnswer::default() };
+            }
             Found::Ghost(ghost) => {
                 return ReadAnswer { votes, ghost: Some(ghost.tag), ..ReadAnswer::default() };
             }
@@ -292,7 +311,8 @@ impl LocalReplica {
         let version = entry.version();
         let value = if known.is_none_or(|known| version > known) { entry.into_value() } else { None };
         let value = if mutant::active("cut_values") { value.map(cut_short) } else { value };
-        ReadAnswer { votes, version: Some(version), value, ..ReadAnswer::default() }
+        let accepted = self.has_accepted(vnode, &version);
+        ReadAnswer { votes, version: Some(version), value, accepted, ..ReadAnswer::default() }
     }
 
     fn read_version(&self, view: &ClusterView, vnode: Vnode, key: &Key) -> ReadAnswer {
@@ -301,7 +321,7 @@ impl LocalReplica {
         ReadAnswer { votes: self.votes(vnode), version, ghost, ..ReadAnswer::default() }
     }
 
-    fn votes(&self, vnode: Vnode) -> bool {
+    pub(super) fn votes(&self, vnode: Vnode) -> bool {
         self.vnodes.trust(vnode) == Trust::Ready || mutant::active("vote_when_empty")
     }
 
@@ -322,6 +342,7 @@ impl LocalReplica {
         cause: Cause,
     ) -> Result<WriteAnswer, Refusal> {
         let (view, vnode) = self.admit(key, stamp)?;
+        self.note_copy(vnode, &entry.rank());
         self.write(&view, vnode, key, entry, cause, self.now())
     }
 

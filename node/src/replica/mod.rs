@@ -3,8 +3,9 @@
 //! A coordinator hands an operation and a [`Done`] to [`Replicas::submit`] and never learns whether the copy is here or
 //! elsewhere. `local` serves operations over the store, `digests` says whether two copies are the same, `plain_writes` takes
 //! many writes of users at once, `flush` and `listing` serve what is about all keys, `rounds` that by which owners come to agree;
-//! `link` carries operations to a peer, `server` receives them.
+//! `acceptor` takes part in rounds of edits and remembers them in `promises`; `link` carries operations to a peer, `server` receives them.
 
+mod acceptor;
 mod counters;
 mod digests;
 mod flush;
@@ -16,6 +17,7 @@ mod local;
 mod outcomes;
 mod peers;
 mod plain_writes;
+mod promises;
 mod rounds;
 mod server;
 pub mod stamp;
@@ -27,6 +29,8 @@ pub use local::{LocalReplica, PendingHints, Reporter};
 pub use outcomes::Outcomes;
 pub use peers::{Peers, PeersConfig};
 pub use plain_writes::add_write;
+pub use promises::Promises;
+pub(crate) use server::{Forwarded, Leads};
 pub use server::{Proof, ReplicaService};
 pub use vnodes::VnodeStates;
 
@@ -67,6 +71,8 @@ pub struct ValueInfo {
     pub len: usize,
     /// Under which it was written.
     pub tag: Tag,
+    /// See [`Version::revision`](shoal_proto::types::Version::revision).
+    pub revision: Tag,
     /// When it expires.
     pub expires_at: Option<UnixMillis>,
 }
@@ -75,7 +81,8 @@ impl ValueInfo {
     /// Of a value that the store shows.
     #[must_use]
     pub fn of(seen: &Seen<'_>) -> Self {
-        Self { len: seen.value_len(), tag: seen.tag(), expires_at: seen.expires_at() }
+        let rank = seen.rank();
+        Self { len: seen.value_len(), tag: rank.tag, revision: rank.revision(), expires_at: rank.expires_at }
     }
 }
 

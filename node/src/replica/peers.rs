@@ -2,7 +2,7 @@
 
 use super::{
     LinkCounters, ReplicaError, ReplicaRequest,
-    handshake::Identity,
+    handshake::{Identity, PROTOCOL_OF_EDITS},
     link::{Link, payload_bytes},
 };
 use crate::{limits, tls::Tls};
@@ -94,6 +94,13 @@ impl Peers {
     #[must_use]
     pub fn is_up(&self, target: &NodeId) -> bool {
         self.lanes.read().get(target).is_some_and(|lanes| lanes.operations.is_up())
+    }
+
+    /// A peer that ran a release without atomic operations when this node last reached it.
+    #[must_use]
+    pub fn without_edits(&self) -> Option<NodeId> {
+        let is_older = |lanes: &Lanes| lanes.operations.protocol().is_some_and(|it| it < PROTOCOL_OF_EDITS);
+        self.lanes.read().iter().find(|(_, lanes)| is_older(lanes)).map(|(node, _)| node.clone())
     }
 
     /// The streams that stand.

@@ -103,6 +103,7 @@ impl LocalReplica {
     /// Takes over one ghost of another owner.
     pub fn take_ghost(&self, vnode: Vnode, hash: u64, version: Version) {
         self.clock.observe(version.stamp());
+        self.note_copy(vnode, &version);
         self.store.put_ghost(vnode, hash, version, self.now());
     }
 
@@ -121,7 +122,8 @@ impl LocalReplica {
     pub(crate) fn rebuild_state(&self, vnode: Vnode) -> RebuildState {
         let _agreeing = self.agreeing.lock();
         let Watermarks { sealed, confirmed, settled } = self.store.watermarks(vnode);
-        RebuildState { sealed, confirmed, settled, ..self.vnodes.state(vnode) }
+        let promised = self.promises.lock().promised(vnode);
+        RebuildState { sealed, confirmed, settled, promised, ..self.vnodes.state(vnode) }
     }
 
     /// An answer to a read, told with the watermarks between which it was found: nothing was confirmed before it was

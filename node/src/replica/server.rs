@@ -1,7 +1,7 @@
 //! The receiving end of a link: proves the peer, then serves its batches in order.
 
 use super::{
-    InboundLinks, LinkCounters, LocalReplica, Peers,
+    Done, InboundLinks, LinkCounters, LocalReplica, Peers,
     handshake::{HandshakeError, Identity, NONCE_BYTES, Proven},
 };
 use crate::limits;
@@ -14,12 +14,13 @@ use shoal_membership::{
 };
 use shoal_proto::{
     convert::DecodeError,
-    types::{Fence, NodeId, Refusal, ReplicaAnswer, ReplicaOp},
+    types::{Fence, NodeId, OperationNumber, Program, Refusal, ReplicaAnswer, ReplicaOp},
     wire::replica::v1::{
         self as wire, LinkRequest, LinkResponse, link_request, link_response, replica_server::Replica,
     },
 };
 use std::{
+    iter,
     pin::pin,
     sync::{
         Arc,
@@ -54,6 +55,30 @@ pub struct ReplicaService {
     /// Places for streams that have still to prove themselves.
     unproven: Arc<Semaphore>,
     refusals: Arc<Mutex<LogGate>>,
+    leader: Option<Arc<dyn Leads>>,
+}
+
+/// Leads atomic operations. It lies with the coordinator, of which a replica knows no more than this.
+pub(crate) trait Leads: Send + Sync {
+    /// Answers when a round has decided the operation, or has failed.
+    fn lead(self: Arc<Self>, request: Forwarded);
+}
+
+/// An attempt at an atomic operation, as its leader gets it.
+pub(crate) struct Forwarded {
+    pub(crate) program: Arc<Program>,
+    pub(crate) number: OperationNumber,
+    /// Its coordinator, if that is another node.
+    pub(crate) origin: Option<NodeId>,
+    pub(crate) deadline: Instant,
+    pub(crate) done: Done,
+}
+
+/// The peer of a stream.
+struct Caller {
+    node: NodeId,
+    /// Takes the replies to forwarded operations, which come out of turn.
+    decisions: mpsc::Sender<wire::Reply>,
 }
 
 /// Whether the peer of a call has proven itself: told to whoever bounds the call until then.
@@ -87,7 +112,12 @@ impl ReplicaService {
         let unproven = Arc::new(Semaphore::new(limits::UNPROVEN_PEERS));
         let refusals = Arc::new(Mutex::new(LogGate::new(limits::LOGGED_AGAIN)));
         let (counters, rng) = (peers.counters(), Arc::new(Mutex::new(rng)));
-        Self { identity, local, inbound, peers, counters, rng, shutdown, unproven, refusals }
+        Self { identity, local, inbound, peers, counters, rng, shutdown, unproven, refusals, leader: None }
+    }
+
+    /// The same service, which gives forwarded atomic operations to `leader`.
+    pub(crate) fn with_leader(self, leader: Arc<dyn Leads>) -> Self {
+        Self { leader: Some(leader), ..self }
     }
 
     /// Counts a refusal. Returns whether it is to be logged.
@@ -124,14 +154,26 @@ impl ReplicaService {
         tracing::debug!(%peer, "peer connected");
         // Who can reach this node can mostly be reached.
         self.peers.call(&peer);
-        let mut outlived = pin!(outlived(&self.identity, &proven));
         let _link = self.inbound.begin(peer.clone());
+        let (decisions, decided) = mpsc::channel(limits::PEER_QUEUE);
+        let requests = self.answer_batches(inbound, &outbound, Caller { node: peer, decisions }, &proven);
+        futures::future::join(requests, send_decisions(decided, &outbound)).await;
+    }
+
+    async fn answer_batches(
+        &self,
+        mut inbound: Streaming<LinkRequest>,
+        outbound: &mpsc::Sender<Result<LinkResponse, Status>>,
+        caller: Caller,
+        proven: &Proven,
+    ) {
+        let mut outlived = pin!(outlived(&self.identity, proven));
         loop {
             let message = tokio::select! {
                 biased;
                 () = self.shutdown.cancelled() => return,
                 () = &mut outlived => {
-                    return tracing::info!(%peer, "peer stream closed: the secret it had proven was dropped");
+                    return tracing::info!(peer = %caller.node, "peer stream closed: the secret it had proven was dropped");
                 }
                 message = inbound.message() => message,
             };
@@ -147,9 +189,12 @@ impl ReplicaService {
             stall("slow owner", me).await;
             let mut requests = batch.requests.into_iter().peekable();
             while requests.peek().is_some() {
-                let replies = wire::Replies { replies: self.answer_some(&mut requests, received) };
+                let replies =
+                    one_message(requests.by_ref().filter_map(|it| self.answer(it, received, &caller)));
                 crash_point("applied, not acknowledged", me).await;
-                if reply(&outbound, link_response::Body::Replies(replies)).await.is_err() {
+                if !replies.replies.is_empty()
+                    && reply(outbound, link_response::Body::Replies(replies)).await.is_err()
+                {
                     return;
                 }
             }
@@ -183,36 +228,55 @@ impl ReplicaService {
         Ok((peer, proven))
     }
 
-    /// Answers as many requests as one message has room for.
-    fn answer_some(
-        &self,
-        requests: &mut impl Iterator<Item = wire::Request>,
-        received: Instant,
-    ) -> Vec<wire::Reply> {
-        let mut replies = Vec::new();
-        let mut bytes = 0;
-        while bytes < limits::PEER_BATCH_BYTES
-            && let Some(request) = requests.next()
-        {
-            let reply = self.answer(request, received);
-            bytes += reply.encoded_len();
-            replies.push(reply);
-        }
-        replies
-    }
-
-    fn answer(&self, request: wire::Request, received: Instant) -> wire::Reply {
-        let late = received.elapsed() > Duration::from_millis(request.deadline_ms.into());
-        let answer = if late {
+    /// `None` if the reply comes later.
+    fn answer(&self, request: wire::Request, received: Instant, caller: &Caller) -> Option<wire::Reply> {
+        let id = request.id;
+        let reply = move |answer: ReplicaAnswer| wire::Reply { id, answer: Some(answer.into()) };
+        let refuse = |refusal| Some(reply(ReplicaAnswer::Refused(refusal)));
+        let patience = Duration::from_millis(request.deadline_ms.into());
+        if received.elapsed() > patience {
             sometimes("late request dropped");
-            ReplicaAnswer::Refused(Refusal::Late)
-        } else {
-            match decode(request.stamp, request.op) {
-                Ok((stamp, op)) => self.local.handle(stamp.as_ref(), op),
-                Err(error) => ReplicaAnswer::Refused(Refusal::Invalid(error.to_string())),
+            return refuse(Refusal::Late);
+        }
+        match (decode(request.stamp, request.op), &self.leader) {
+            (Ok((_, ReplicaOp::Perform(program, number))), Some(leader)) => {
+                let Ok(place) = caller.decisions.clone().try_reserve_owned() else {
+                    return refuse(Refusal::Overloaded);
+                };
+                let done = Done::new(move |outcome| drop(outcome.map(|answer| place.send(reply(answer)))));
+                let (origin, deadline) =
+                    (Some(caller.node.clone()), received + patience.min(limits::REQUEST_TIMEOUT));
+                leader.clone().lead(Forwarded { program, number, origin, deadline, done });
+                None
             }
-        };
-        wire::Reply { id: request.id, answer: Some(answer.into()) }
+            (Ok((stamp, op)), _) => Some(reply(self.local.handle(stamp.as_ref(), op))),
+            (Err(error), _) => refuse(Refusal::Invalid(error.to_string())),
+        }
+    }
+}
+
+/// Takes as many replies as one message has room for.
+fn one_message(mut source: impl Iterator<Item = wire::Reply>) -> wire::Replies {
+    let (mut replies, mut bytes) = (Vec::new(), 0);
+    while bytes < limits::PEER_BATCH_BYTES
+        && let Some(reply) = source.next()
+    {
+        bytes += reply.encoded_len();
+        replies.push(reply);
+    }
+    wire::Replies { replies }
+}
+
+/// Sends the replies to forwarded operations, until the stream takes no more requests and all are answered.
+async fn send_decisions(
+    mut decided: mpsc::Receiver<wire::Reply>,
+    outbound: &mpsc::Sender<Result<LinkResponse, Status>>,
+) {
+    while let Some(first) = decided.recv().await {
+        let replies = one_message(iter::once(first).chain(iter::from_fn(|| decided.try_recv().ok())));
+        if reply(outbound, link_response::Body::Replies(replies)).await.is_err() {
+            return;
+        }
     }
 }
 

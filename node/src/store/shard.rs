@@ -83,6 +83,12 @@ impl Seen<'_> {
         self.entries.fields(self.at).tag
     }
 
+    /// Its version without the hash of the value.
+    #[must_use]
+    pub fn rank(&self) -> Version {
+        self.entries.fields(self.at).rank()
+    }
+
     /// When it expires or has expired; `None` never.
     #[must_use]
     pub fn expires_at(&self) -> Option<UnixMillis> {
@@ -264,8 +270,14 @@ impl Shard {
             return outcome;
         }
         if cause != Cause::Rebuild && self.lacks_value_of(place.vnode, found.or(ghost), entry) {
-            self.put_ghost(place.vnode, place.hash, entry.rank(), now);
-            return PutOutcome::Unchanged { was_live };
+            if entry.rank().ballot().is_none() {
+                self.put_ghost(place.vnode, place.hash, entry.rank(), now);
+                return PutOutcome::Unchanged { was_live };
+            }
+            // An edit has a value of its own. But a late copy may have lost to a tombstone that is dropped by now.
+            if matches!(cause, Cause::Hint | Cause::Repair) {
+                return PutOutcome::Unchanged { was_live };
+            }
         }
         let new = new(place, entry, now);
         if let Some(refused) = self.refused(&new, found) {

@@ -4,6 +4,7 @@ use crate::source::{tokens, without_tests};
 
 /// Where a build for the simulator may differ from a real one.
 const SIMULATED: &[&str] = &[
+    "node/src/coordinator/atomic/leader.rs",
     "membership/src/gossip/runtime.rs",
     "membership/src/gossip/tests/",
     "node/src/frontend/mod.rs",
@@ -36,7 +37,9 @@ pub(crate) fn faults(file: &str, text: &str) -> Vec<String> {
                 let condition = after.iter().take_while(|token| !matches!(**token, "]" | ";" | "{"));
                 for name in condition {
                     if *name == "madsim" && !starts(file, SIMULATED) {
-                        fault("only sockets and gossip's runtime may tell a simulated build from a real one");
+                        fault(
+                            "only sockets, threads and gossip's runtime may tell a simulated build from a real one",
+                        );
                     }
                     if *name == "shoal_mutants" && !starts(file, HOOKS) {
                         fault("only hooks may tell a build for the simulation from any other");

@@ -51,8 +51,8 @@ async fn an_expiry_can_be_changed_for_ever_at_every_door() {
         ("PEXPIREAT k 1 LT", "1", -2),
         ("PERSIST k", "1", -1),
     ] {
-        // The last change that is counted, and the first that is not.
-        for touch in [u16::MAX - 1, u16::MAX] {
+        // The last change that is counted, the first that is not, and a count that only the first release reaches.
+        for touch in [u16::MAX - 2, u16::MAX - 1, u16::MAX] {
             let written = store_touched(&cluster, "k", touch);
             // At ONE, which every owner can give by itself, however busy the others are.
             let words: Vec<&str> = ["CL", "ONE"].into_iter().chain(line.split(' ')).collect();

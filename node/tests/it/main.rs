@@ -2,6 +2,7 @@
 #![cfg(not(madsim))]
 
 mod all_doors;
+mod atomic;
 mod auth;
 mod auth_commands;
 mod bad_input;

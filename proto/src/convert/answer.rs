@@ -1,7 +1,7 @@
 //! What nodes answer each other.
 
 use super::{
-    DecodeError,
+    DecodeError, atomic,
     entry::{entries, entries_to_wire},
     finite, phase,
     ring::{accepted, boxed_record, record_to_wire},
@@ -24,6 +24,7 @@ impl From<ReplicaAnswer> for replica::reply::Answer {
                 ghost: tag_to_wire(read.ghost),
                 confirmed: tag_to_wire(read.confirmed),
                 settled: tag_to_wire(read.settled),
+                accepted: read.accepted,
             }),
             ReplicaAnswer::Write(write) => Self::Write(replica::WriteAnswer {
                 superseded_by: write.superseded_by.map(Into::into),
@@ -72,6 +73,9 @@ impl From<ReplicaAnswer> for replica::reply::Answer {
             ReplicaAnswer::HintKept => Self::HintKept(replica::HintKept {}),
             ReplicaAnswer::DigestsCompared(same) => Self::DigestsCompared(replica::DigestsCompared { same }),
             ReplicaAnswer::WrittenEach(taken) => Self::WrittenEach(replica::WrittenEach { taken }),
+            ReplicaAnswer::Decision(decision) => Self::Decision(decision.into()),
+            ReplicaAnswer::Promise(promise) => Self::Promise(promise.into()),
+            ReplicaAnswer::Accepted => Self::Accepted(replica::Accepted {}),
             ReplicaAnswer::Refused(refusal) => Self::Refusal(refusal.into()),
         }
     }
@@ -90,6 +94,7 @@ impl TryFrom<replica::reply::Answer> for ReplicaAnswer {
                 ghost: Tag::from_bits(read.ghost),
                 confirmed: Tag::from_bits(read.confirmed),
                 settled: Tag::from_bits(read.settled),
+                accepted: read.accepted,
             }),
             Answer::Write(write) => Self::Write(WriteAnswer {
                 superseded_by: write.superseded_by.map(TryInto::try_into).transpose()?,
@@ -127,6 +132,9 @@ impl TryFrom<replica::reply::Answer> for ReplicaAnswer {
             Answer::HintKept(replica::HintKept {}) => Self::HintKept,
             Answer::DigestsCompared(replica::DigestsCompared { same }) => Self::DigestsCompared(same),
             Answer::WrittenEach(replica::WrittenEach { taken }) => Self::WrittenEach(taken),
+            Answer::Decision(decision) => Self::Decision(decision.try_into()?),
+            Answer::Promise(promise) => Self::Promise(promise.try_into()?),
+            Answer::Accepted(replica::Accepted {}) => Self::Accepted,
             Answer::Refusal(refusal) => Self::Refused(refusal.try_into()?),
         })
     }
@@ -140,6 +148,7 @@ impl From<RebuildState> for replica::RebuildState {
             sealed: tag_to_wire(state.sealed),
             confirmed: tag_to_wire(state.confirmed),
             settled: tag_to_wire(state.settled),
+            promised: state.promised.map(Into::into),
         }
     }
 }
@@ -152,6 +161,7 @@ impl From<replica::RebuildState> for RebuildState {
             sealed: Tag::from_bits(state.sealed),
             confirmed: Tag::from_bits(state.confirmed),
             settled: Tag::from_bits(state.settled),
+            promised: atomic::ballot(state.promised).ok(),
         }
     }
 }
@@ -322,6 +332,7 @@ impl From<Refusal> for replica::Refusal {
             Refusal::Overloaded => Reason::Overloaded(replica::Overloaded {}),
             Refusal::Starting => Reason::Starting(replica::Starting {}),
             Refusal::Sealed { through } => Reason::Sealed(replica::Sealed { through: through.to_bits() }),
+            Refusal::Outbid(promised) => Reason::Outbid(promised.into()),
             Refusal::Full => Reason::Full(replica::Full {}),
             Refusal::Invalid(why) => Reason::Invalid(why),
         };
@@ -347,6 +358,7 @@ impl TryFrom<replica::Refusal> for Refusal {
             Reason::Sealed(replica::Sealed { through }) => {
                 Self::Sealed { through: Tag::from_bits(through).ok_or(DecodeError::Missing("tag"))? }
             }
+            Reason::Outbid(promised) => Self::Outbid(atomic::ballot(Some(promised))?),
             Reason::Full(replica::Full {}) => Self::Full,
             Reason::Invalid(why) => Self::Invalid(why),
         })

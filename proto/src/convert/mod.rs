@@ -1,6 +1,7 @@
 //! The only mapping between the wire and the domain types. Encoding cannot fail; decoding names what was wrong.
 
 mod answer;
+mod atomic;
 mod entry;
 mod level;
 mod request;

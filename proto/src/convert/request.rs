@@ -1,7 +1,7 @@
 //! What nodes ask each other for.
 
 use super::{
-    DecodeError,
+    DecodeError, atomic,
     entry::{required_tag, required_version},
     expiry, expiry_to_wire, narrow, phase,
     ring::boxed_record,
@@ -110,6 +110,9 @@ impl From<ReplicaOp> for replica::request::Op {
                 let (keys, lengths, digests) = asked.into_parts();
                 Self::CompareDigests(replica::CompareDigests { keys: keys.into(), lengths, digests })
             }
+            ReplicaOp::Perform(program, number) => Self::Perform(atomic::perform_to_wire(&program, number)),
+            ReplicaOp::Prepare(prepare) => Self::Prepare((&*prepare).into()),
+            ReplicaOp::Accept(accept) => Self::Accept((&*accept).into()),
             ReplicaOp::WriteEach(writes) => {
                 let (data, parts) = writes.parts();
                 Self::WriteEach(replica::WriteEach {
@@ -206,6 +209,9 @@ impl TryFrom<replica::request::Op> for ReplicaOp {
                 Self::CompareDigests(KeyDigests::from_parts(keys.into(), lengths, digests)?)
             }
             Op::WriteEach(writes) => Self::WriteEach(Arc::new(plain_writes(writes)?)),
+            Op::Perform(perform) => atomic::perform(perform)?,
+            Op::Prepare(prepare) => Self::Prepare(Arc::new(prepare.try_into()?)),
+            Op::Accept(accept) => Self::Accept(Arc::new(accept.try_into()?)),
         })
     }
 }

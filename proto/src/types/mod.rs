@@ -1,10 +1,12 @@
 //! The words every crate uses.
 
+mod consensus;
 mod consistency;
 mod key;
 mod key_digests;
 mod node_id;
 mod plain_writes;
+mod program;
 mod replica_op;
 mod report;
 mod ring;
@@ -16,11 +18,13 @@ mod time;
 mod value;
 mod version;
 
+pub use consensus::{Accept, EditBallot, KeyCopy, Prepare, Promise, Receipt};
 pub use consistency::{Consistency, UnknownConsistency};
 pub use key::{Key, KeyTooLong, MAX_KEY_BYTES};
 pub use key_digests::{InvalidKeyDigests, KeyDigests};
 pub use node_id::{InvalidNodeId, MAX_NODE_ID_BYTES, NodeId};
 pub use plain_writes::{InvalidPlainWrites, PlainWrite, PlainWrites, PlainWritesMut};
+pub use program::{Decision, NamedKey, OperationNumber, Output, Program, Setback};
 pub use replica_op::{
     Cause, ClockReading, Inspection, KeyListing, KeysPage, Listed, Listing, PullCursor, ReadAnswer,
     RebuildPage, RebuildState, RebuildStates, Refusal, ReplicaAnswer, ReplicaOp, RingVote, Round,

@@ -1,6 +1,6 @@
 use super::{
-    Ballot, Entry, Generations, Key, KeyDigests, NodeId, NodeReport, Phase, PlainWrites, RingRecord, Tag,
-    Value, Version, Vnode,
+    Accept, Ballot, Decision, EditBallot, Entry, Generations, Key, KeyDigests, NodeId, NodeReport,
+    OperationNumber, Phase, PlainWrites, Prepare, Program, Promise, RingRecord, Tag, Value, Version, Vnode,
 };
 use std::sync::Arc;
 
@@ -225,6 +225,12 @@ pub enum ReplicaOp {
     CompareDigests(KeyDigests),
     /// Take these, as far as there is nothing else to say of them.
     WriteEach(Arc<PlainWrites>),
+    /// Lead this atomic operation.
+    Perform(Arc<Program>, OperationNumber),
+    /// A round of edits, first phase.
+    Prepare(Arc<Prepare>),
+    /// A round of edits, second phase.
+    Accept(Arc<Accept>),
 }
 
 /// What a replica holds under a key.
@@ -242,6 +248,8 @@ pub struct ReadAnswer {
     pub confirmed: Option<Tag>,
     /// Up to where it knows that all owners have.
     pub settled: Option<Tag>,
+    /// The version is an edit that came in an [`Accept`].
+    pub accepted: bool,
 }
 
 /// What became of a write on one replica.
@@ -266,6 +274,8 @@ pub struct RebuildState {
     pub confirmed: Option<Tag>,
     /// Up to where it knows that all owners have confirmed.
     pub settled: Option<Tag>,
+    /// The largest ballot of edits that it has promised.
+    pub promised: Option<EditBallot>,
 }
 
 /// A co-owner's answer to the start of a rebuild.
@@ -398,6 +408,8 @@ pub enum Refusal {
     Full,
     /// The request can never succeed as it is.
     Invalid(String),
+    /// It has promised this ballot, and takes no part in a round under it.
+    Outbid(EditBallot),
 }
 
 /// What one node answers another.
@@ -447,6 +459,12 @@ pub enum ReplicaAnswer {
     DigestsCompared(Vec<bool>),
     /// To [`ReplicaOp::WriteEach`], parallel to its writes: whether it was taken. What was not is to be sent by itself.
     WrittenEach(Vec<bool>),
+    /// To [`ReplicaOp::Perform`].
+    Decision(Decision),
+    /// To [`ReplicaOp::Prepare`].
+    Promise(Promise),
+    /// To [`ReplicaOp::Accept`].
+    Accepted,
     /// To anything.
     Refused(Refusal),
 }

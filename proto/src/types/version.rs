@@ -46,6 +46,9 @@ pub struct Tag(u64);
 impl Tag {
     const COUNTER_BITS: u32 = 10;
 
+    /// The smallest tag, under that of every write.
+    pub const FIRST: Self = Self(1);
+
     /// The tag with these 64 bits; `None` for zero, which the wire uses for "no tag".
     #[must_use]
     pub fn from_bits(bits: u64) -> Option<Self> {
@@ -108,7 +111,10 @@ impl fmt::Debug for Tag {
 /// The fields are compared in this order: tag, touch count, expiry, stamp of the last touch, `dead`, value hash. So the
 /// marker of an expired version stands right above that version and below everything that outranks it: a replica that
 /// expires what it holds never gets ahead of a change of the expiry that it has not heard of.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+///
+/// The result of an atomic operation is an *edit*: it has the touch count [`Version::EDIT`], and its ballot in `touched_at`.
+/// Edits of one tag compare by their ballots first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Version {
     /// When and by whom the value was written or deleted.
     pub tag: Tag,
@@ -124,7 +130,39 @@ pub struct Version {
     pub value_hash: u64,
 }
 
+impl Ord for Version {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        let rest = |it: &Self| (it.touch, it.ballot(), it.expires_at, it.touched_at, it.dead, it.value_hash);
+        self.tag.cmp(&other.tag).then_with(|| rest(self).cmp(&rest(other)))
+    }
+}
+
+impl PartialOrd for Version {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
 impl Version {
+    /// The touch count of an edit, which outranks every change of expiry of the write that it builds on.
+    pub const EDIT: u16 = u16::MAX;
+
+    /// The ballot of the round that made this version, if it is an edit.
+    #[must_use]
+    #[inline]
+    pub fn ballot(&self) -> Option<Tag> {
+        self.touched_at.filter(|_| self.touch == Self::EDIT)
+    }
+
+    /// Names the value among all that its key ever has: the tag of a plain write, or the ballot of an edit.
+    #[must_use]
+    #[inline]
+    pub fn revision(&self) -> Tag {
+        self.ballot().unwrap_or(self.tag)
+    }
+
     /// When the version came to be: when the expiry was last changed, or else the tag. Where owners agree on everything
     /// up to some time, it is this that counts, since a change of expiry keeps the tag of the value, however old.
     #[must_use]
@@ -212,6 +250,16 @@ impl Entry {
     pub fn live(tag: Tag, touch: u16, expires_at: Option<UnixMillis>, value: Value) -> Self {
         let rank = Version { tag, dead: false, touch, expires_at, touched_at: None, value_hash: 0 };
         Self { rank, value: Some(value), value_hash: OnceLock::new() }
+    }
+
+    /// The result of an atomic operation: a value with its expiry, or a deletion.
+    #[must_use]
+    pub fn edit(tag: Tag, ballot: Tag, value: Option<(Value, Option<UnixMillis>)>) -> Self {
+        let entry = match value {
+            Some((value, expires_at)) => Self::live(tag, Version::EDIT, expires_at, value),
+            None => Self::marker(tag, Version::EDIT, None),
+        };
+        entry.touched_at(ballot)
     }
 
     /// A tombstone: the key was deleted at `tag`.

@@ -5,12 +5,12 @@ use proptest::option::of;
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
 use shoal_proto::types::{
-    Ballot, Cause, ClockReading, Consistency, Entry, Fence, Generations, Handover, HotKey, Inspection, Key,
-    KeyDigests, KeyListing, KeysPage, Listed, Listing, Member, Namespace, NamespaceLevels, NodeId,
-    NodeReport, NodeState, NodeStats, OwnerTable, Phase, PlainWritesMut, PullCursor, ReadAnswer, RebuildPage,
-    RebuildState, RebuildStates, Refusal, ReplicaAnswer, ReplicaOp, RingRecord, RingVote, Round, RoundAction,
-    RoundState, Settings, SnapshotHead, SnapshotPage, Tag, Trust, UnixMillis, Value, Version, Vnode,
-    WriteAnswer, WriterId,
+    Ballot, Cause, ClockReading, Consistency, EditBallot, Entry, Fence, Generations, Handover, HotKey,
+    Inspection, Key, KeyDigests, KeyListing, KeysPage, Listed, Listing, Member, Namespace, NamespaceLevels,
+    NodeId, NodeReport, NodeState, NodeStats, OwnerTable, Phase, PlainWritesMut, PullCursor, ReadAnswer,
+    RebuildPage, RebuildState, RebuildStates, Refusal, ReplicaAnswer, ReplicaOp, RingRecord, RingVote, Round,
+    RoundAction, RoundState, Settings, SnapshotHead, SnapshotPage, Tag, Trust, UnixMillis, Value, Version,
+    Vnode, WriteAnswer, WriterId,
 };
 use std::sync::Arc;
 
@@ -281,9 +281,9 @@ fn listing() -> impl Strategy<Value = KeyListing> {
 
 pub(crate) fn answer() -> impl Strategy<Value = ReplicaAnswer> {
     prop_oneof![
-        (any::<bool>(), of(version()), of(value()), [of(tag()), of(tag()), of(tag())]).prop_map(
-            |(votes, version, value, [ghost, confirmed, settled])| {
-                ReplicaAnswer::Read(ReadAnswer { votes, version, value, ghost, confirmed, settled })
+        (any::<[bool; 2]>(), of(version()), of(value()), [of(tag()), of(tag()), of(tag())]).prop_map(
+            |([votes, accepted], version, value, [ghost, confirmed, settled])| {
+                ReplicaAnswer::Read(ReadAnswer { votes, version, value, ghost, confirmed, settled, accepted })
             }
         ),
         (of(version()), any::<bool>()).prop_map(|(superseded_by, was_live)| ReplicaAnswer::Write(
@@ -318,8 +318,9 @@ pub(crate) fn answer() -> impl Strategy<Value = ReplicaAnswer> {
 fn rebuild_state() -> impl Strategy<Value = RebuildState> {
     // A vnode has owners, so a founding without generations does not exist and none is sent for none.
     let founding = of(generations().prop_filter("no owners", |generations| !generations.is_empty()));
-    (any::<bool>(), founding, of(tag()), of(tag()), of(tag())).prop_map(
-        |(ready, founding, sealed, confirmed, settled)| RebuildState {
+    (any::<bool>(), founding, of(tag()), of(tag()), of(tag()), of(edit_ballot())).prop_map(
+        |(ready, founding, sealed, confirmed, settled, promised)| RebuildState {
+            promised,
             ready,
             founding,
             sealed,
@@ -425,4 +426,8 @@ fn refusal() -> impl Strategy<Value = Refusal> {
         Just(Refusal::Full),
         ".{0,40}".prop_map(Refusal::Invalid),
     ]
+}
+
+pub(crate) fn edit_ballot() -> impl Strategy<Value = EditBallot> {
+    (tag(), of(tag())).prop_map(|(tag, floor)| EditBallot { tag, floor })
 }

@@ -128,7 +128,8 @@ pub(super) fn result(id: u64, answer: Result<Reply, CoordinatorError>) -> kv::Op
         Ok(Reply::Deleted(reply)) => Answer::Delete(reply.into()),
         Ok(Reply::Touched(reply)) => Answer::Expire(reply.into()),
         Ok(
-            Reply::Explained(_)
+            Reply::Performed(_)
+            | Reply::Explained(_)
             | Reply::Usage(_)
             | Reply::Flushed(_)
             | Reply::Namespace(_)

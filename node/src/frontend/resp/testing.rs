@@ -18,6 +18,7 @@ use crate::{
     frontend::{Answered, Authorizer, Command, Reply, Waiting},
     limits,
     metrics::{DoorName, DoorRequests, Metrics, Tally},
+    program::{Item, testing::Keyspace},
 };
 use futures::{
     FutureExt as _, StreamExt as _,
@@ -120,6 +121,14 @@ impl MapBackend {
             Command::Expire(key, _) | Command::ExpireIf(key, ..) => {
                 Reply::Touched(ExistedReply { existed: map.contains_key(&key), outcome })
             }
+            Command::Perform(program, _) => {
+                let item = |(key, value)| (key, (Item { value, expires_at: None }, None));
+                let items = std::mem::take(&mut *map).into_iter().map(item).collect();
+                let mut keyspace = Keyspace { items, now: self.now(), rounds: 0 };
+                let output = keyspace.run(&program);
+                map.extend(keyspace.items.into_iter().map(|(key, (item, _))| (key, item.value)));
+                Reply::Performed(output)
+            }
             // A map has no owners.
             Command::Explain(_)
             | Command::SetNamespace(..)
@@ -170,7 +179,7 @@ impl Backend for MapBackend {
         let here = Key::new(key.to_vec()).ok().filter(|_| !(self.remote && key.starts_with(b"r")));
         let Some(value) = here.and_then(|key| map.get(&key)) else { return false };
         let tag = shoal_proto::types::Tag::from_bits(1).unwrap();
-        let shown = ValueInfo { len: value.as_bytes().len(), tag, expires_at: None };
+        let shown = ValueInfo { len: value.as_bytes().len(), tag, revision: tag, expires_at: None };
         look(shown, &mut std::iter::once(value.as_bytes()));
         true
     }

@@ -52,7 +52,8 @@ impl Driver {
         // Streams that were replaced, until their last answers have come.
         let mut past = FuturesUnordered::new();
         loop {
-            let Stream { outbound, inbound, proven } = stream;
+            let Stream { outbound, inbound, proven, protocol } = stream;
+            link.protocol.store(protocol, Ordering::Relaxed);
             let mut receiving = Box::pin(receive(inbound, link, cluster, in_flight, pulse));
             {
                 let mut transmitting = pin!(transmit(outgoing, outbound, in_flight, link, pulse));

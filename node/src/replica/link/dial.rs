@@ -53,6 +53,8 @@ pub(super) struct Stream {
     pub(super) inbound: Streaming<LinkResponse>,
     /// What the peer has proven.
     pub(super) proven: Proven,
+    /// The peer protocol that both speak.
+    pub(super) protocol: u32,
 }
 
 impl Dialler {
@@ -171,7 +173,9 @@ impl Caller {
         self.identity.check_incarnation(&self.cluster, &self.target, challenge.generation)?;
         send(&outbound, link_request::Body::Proof(wire::Proof { proof: proof.into() })).await?;
         match inbound.message().await?.and_then(|m| m.body) {
-            Some(link_response::Body::Welcome(wire::Welcome {})) => Ok(Stream { outbound, inbound, proven }),
+            Some(link_response::Body::Welcome(wire::Welcome {})) => {
+                Ok(Stream { outbound, inbound, proven, protocol: challenge.protocol })
+            }
             other => Err(rejection(other)),
         }
     }

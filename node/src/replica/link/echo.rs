@@ -19,7 +19,7 @@ mod imp {
 #[cfg(shoal_mutants)]
 mod imp {
     use shoal_membership::hooks::buggify;
-    use shoal_proto::wire::replica::v1::Request;
+    use shoal_proto::wire::replica::v1::{Request, request::Op};
     use std::collections::VecDeque;
 
     /// How many requests may be replayed.
@@ -32,10 +32,12 @@ mod imp {
     impl Echo {
         /// Adds to `batch` what is to be repeated of it and of those before.
         pub(in crate::replica::link) fn repeat_into(&mut self, batch: &mut Vec<Request>, target: &str) {
-            let fresh = batch.len();
-            for place in 0..fresh {
+            // Only its coordinator repeats an atomic operation, and says so. A stream delivers nothing twice.
+            let is_repeatable = |request: &&Request| !matches!(request.op, Some(Op::Perform(_)));
+            let fresh: Vec<Request> = batch.iter().filter(is_repeatable).cloned().collect();
+            for request in &fresh {
                 if buggify("peer request repeated", target) {
-                    batch.push(batch[place].clone());
+                    batch.push(request.clone());
                 }
             }
             if buggify("peer request replayed", target)
@@ -43,7 +45,7 @@ mod imp {
             {
                 batch.push(old);
             }
-            self.0.extend(batch[..fresh].iter().cloned());
+            self.0.extend(fresh);
             let surplus = self.0.len().saturating_sub(KEPT);
             self.0.drain(..surplus);
         }

@@ -19,7 +19,7 @@ use pulse::Pulse;
 use rand::rngs::StdRng;
 use shoal_membership::{Cluster, LogGate};
 use shoal_proto::{
-    types::{NodeId, ReplicaOp},
+    types::{Entry, Key, NodeId, ReplicaOp},
     wire::replica::v1::link_response,
 };
 use std::{
@@ -27,7 +27,7 @@ use std::{
     pin::pin,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -67,6 +67,8 @@ pub(super) struct Link {
     outstanding: Arc<Outstanding>,
     sent: Arc<LinkCounters>,
     up: AtomicBool,
+    /// The peer protocol of the last stream; 0 before the first.
+    protocol: AtomicU32,
     // Touched when the stream begins and when an operator asks.
     since: Mutex<Instant>,
     broken: Notify,
@@ -131,6 +133,7 @@ impl Link {
             outstanding: Arc::default(),
             sent,
             up: AtomicBool::new(false),
+            protocol: AtomicU32::new(0),
             since: Mutex::new(Instant::now()),
             broken: Notify::new(),
             busy: Notify::new(),
@@ -176,6 +179,11 @@ impl Link {
         self.up.load(Ordering::Acquire)
     }
 
+    /// The peer protocol of the last stream, if there was one.
+    pub(super) fn protocol(&self) -> Option<u32> {
+        Some(self.protocol.load(Ordering::Relaxed)).filter(|protocol| *protocol != 0)
+    }
+
     /// For how long the stream has stood, if it does.
     pub(super) fn age(&self) -> Option<Duration> {
         self.is_up().then(|| self.since.lock().elapsed())
@@ -210,12 +218,22 @@ pub(super) fn payload_bytes(op: &ReplicaOp) -> usize {
             key.as_bytes().len()
         }
         ReplicaOp::Write { key, entry, .. } | ReplicaOp::KeepHint { key, entry, .. } => {
-            key.as_bytes().len() + entry.value().map_or(0, |value| value.as_bytes().len())
+            entry_bytes(key, entry)
+        }
+        ReplicaOp::Perform(program, _) => program.bytes(),
+        ReplicaOp::Prepare(prepare) => prepare.keys.iter().map(|(key, _)| key.as_bytes().len()).sum(),
+        ReplicaOp::Accept(accept) => {
+            let entries = accept.entries.iter().map(|(key, entry)| entry_bytes(key, entry));
+            entries.chain(accept.receipts.iter().map(|receipt| receipt.bytes())).sum()
         }
         ReplicaOp::CompareDigests(asked) => asked.bytes(),
         ReplicaOp::WriteEach(writes) => writes.bytes(),
         _ => 0,
     }
+}
+
+fn entry_bytes(key: &Key, entry: &Entry) -> usize {
+    key.as_bytes().len() + entry.value().map_or(0, |value| value.as_bytes().len())
 }
 
 struct Driver {

@@ -53,7 +53,7 @@ impl Shard {
             if held.rank() >= ghost.rank() {
                 return;
             }
-            if held.kind == Kind::Value && held.tag == version.tag {
+            if held.kind == Kind::Value && held.rank().revision() == version.revision() {
                 let (key, entry) = (self.entries.key(at), touched(&self.held(at), version).as_of(now));
                 let outcome = self.put(Place { vnode, hash, key: &key }, &entry, Cause::Round, now);
                 if matches!(outcome, PutOutcome::Full { .. } | PutOutcome::TooLarge { .. }) {
@@ -75,7 +75,7 @@ impl Shard {
     /// The value that a ghost is of, as the later of both says when it expires, if `entry` is that.
     pub(super) fn revived(&self, ghost: Loc, entry: &Entry, now: UnixMillis) -> Option<Entry> {
         let ghost = self.entries.fields(ghost).rank();
-        let is_same = entry.value().is_some() && entry.rank().tag == ghost.tag;
+        let is_same = entry.value().is_some() && entry.rank().revision() == ghost.revision();
         is_same.then(|| if entry.rank() < ghost { touched(entry, ghost).as_of(now) } else { entry.clone() })
     }
 
@@ -119,9 +119,9 @@ impl Shard {
         let marker = entry.rank();
         marker.dead
             && marker.expires_at.is_some()
-            && held
-                .map(|at| self.entries.fields(at).rank())
-                .is_some_and(|value| !value.dead && (value.tag, value.touch) == (marker.tag, marker.touch))
+            && held.map(|at| self.entries.fields(at).rank()).is_some_and(|value| {
+                !value.dead && (value.revision(), value.touch) == (marker.revision(), marker.touch)
+            })
     }
 
     /// Whether `entry` changes the expiry of a value that is not held here although this owner has confirmed that it has

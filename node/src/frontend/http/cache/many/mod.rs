@@ -37,6 +37,7 @@ impl Least {
 fn of_both(a: Outcome, b: Outcome) -> Outcome {
     Outcome {
         tag: None,
+        revision: None,
         expires_at: None,
         ttl: None,
         reached: a.reached.min(b.reached),

@@ -1,0 +1,147 @@
+//! Pure: what the promises of a round prove about its keys and operations.
+
+use crate::{coordinator::quorum::Goal, mutant};
+use shoal_proto::types::{
+    CopyState, Decision, EditBallot, Entry, Key, KeyCopy, OperationNumber, Program, Promise, Receipt,
+    Setback, Tag, UnixMillis, Version,
+};
+use std::sync::Arc;
+
+/// The promises that a leader has for one ballot.
+#[derive(Debug, Clone)]
+pub(super) struct Evidence {
+    pub(super) ballot: EditBallot,
+    /// The keys of the round, ascending.
+    pub(super) keys: Vec<Key>,
+    /// The quorums. The first is of the owners that reads ask.
+    pub(super) goal: Goal,
+    /// By owner; each has one copy per key.
+    pub(super) promises: Vec<(u16, Promise)>,
+}
+
+/// The newest version of a key, which the round builds on.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Base {
+    /// An expired or evicted value is a tombstone here.
+    pub(super) entry: Option<Entry>,
+    /// It is a plain write that too few owners hold: a later round could miss it.
+    pub(super) needs_spreading: bool,
+    /// A later round could find something else, unless this round stores it as an edit.
+    pub(super) needs_deciding: bool,
+}
+
+/// The newest version of a key came without its value, because the message was full.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct ValueLeftOut;
+
+/// The answer where owners cannot tell what became of an operation.
+pub(super) const UNKNOWN: Decision = Decision::Failed { why: Setback::Unknown, maybe: true };
+
+impl Evidence {
+    /// Whether enough owners have promised, counting those that are `awaited` as if they had.
+    pub(super) fn suffices(&self, awaited: &[u16]) -> bool {
+        let counts = |owner: u16, must_vote: bool| {
+            awaited.contains(&owner) || self.promise(owner).is_some_and(|promise| promise.votes || !must_vote)
+        };
+        self.goal.is_met(|owner| counts(owner, false)) && self.goal.is_first_met(|owner| counts(owner, true))
+    }
+
+    /// The place of a key of the round.
+    pub(super) fn place(&self, key: &Key) -> usize {
+        self.keys.partition_point(|other| other < key)
+    }
+
+    /// The base of the key at `place`.
+    pub(super) fn base(&self, place: usize, now: UnixMillis) -> Result<Base, ValueLeftOut> {
+        let Some(newest) = self.newest(place).map(|version| version.as_of(now)) else {
+            return Ok(Base::default());
+        };
+        let is_newest = |copy: &&KeyCopy| copy.version.as_of(now) == newest;
+        let is_evicted = self.copies(place).filter(is_newest).all(|copy| copy.is_evicted);
+        let entry = match newest.dead || is_evicted {
+            true => Entry::from_parts(newest.expired(), None),
+            false => Entry::from_parts(
+                newest,
+                self.copies(place).filter(is_newest).find_map(|copy| copy.value.clone()),
+            ),
+        };
+        let is_edit = newest.ballot().is_some();
+        let is_on_quorum = self.goal.is_met(|owner| {
+            let copy = self.promise(owner).and_then(|promise| promise.copies[place].as_ref());
+            copy.filter(is_newest).is_some_and(|copy| copy.is_accepted || !is_edit)
+        });
+        // An owner with a slower clock or with more room may still hold the value.
+        let may_return = is_evicted || newest.state() == CopyState::Expired;
+        let is_settled = Some(newest.stamp()) <= self.ballot.floor;
+        Ok(Base {
+            entry: Some(entry.ok_or(ValueLeftOut)?),
+            needs_spreading: !is_edit && !is_on_quorum && !is_settled && !mutant::active("build_on_minority"),
+            needs_deciding: may_return
+                || (is_edit && !is_on_quorum && !mutant::active("trust_undecided_edit")),
+        })
+    }
+
+    /// The answer to an operation that must not run; `None` if no earlier attempt at it has taken effect.
+    ///
+    /// An operation takes effect only with a round whose receipts a quorum has accepted.
+    pub(super) fn fate(&self, program: &Program, number: OperationNumber) -> Option<Decision> {
+        if program.is_read() {
+            return None;
+        }
+        let is_its = |(_, receipt): &&(Tag, Arc<Receipt>)| receipt.operation == number.id;
+        let receipts_of =
+            |owner| self.promise(owner).into_iter().flat_map(|promise| &promise.receipts).filter(is_its);
+        let (mut is_known, mut is_in_effect) = (false, false);
+        for (ballot, receipt) in self.receipts().filter(is_its) {
+            if receipt.fingerprint != program.fingerprint() {
+                return Some(Decision::Failed { why: Setback::Reused, maybe: false });
+            }
+            let is_decided = self.goal.is_met(|owner| receipts_of(owner).any(|(other, _)| other == ballot));
+            // This round decides the edits that it builds on.
+            let is_base = |hash: &u64| {
+                let mut keys = program.keys.iter().filter(|named| Receipt::hash(&named.key) == *hash);
+                keys.any(|named| self.base_ballot(self.place(&named.key)) == Some(*ballot))
+            };
+            if let Some(output) =
+                receipt.output.as_ref().filter(|_| is_decided || receipt.keys.iter().all(is_base))
+            {
+                return Some(Decision::Done(output.clone()));
+            }
+            is_known = true;
+            is_in_effect |= is_decided || receipt.keys.iter().any(is_base);
+        }
+        if let Some(horizon) = self.horizon().map(Tag::millis).filter(|horizon| number.issued <= *horizon) {
+            return Some(Decision::TooOld(horizon));
+        }
+        let has_none =
+            |owner| self.promise(owner).is_some_and(|it| it.votes) && receipts_of(owner).next().is_none();
+        (is_in_effect || (is_known && !self.goal.is_first_met(has_none))).then_some(UNKNOWN)
+    }
+
+    /// The ballot of the base at `place`, if that is an edit.
+    pub(super) fn base_ballot(&self, place: usize) -> Option<Tag> {
+        self.newest(place)?.ballot()
+    }
+
+    /// Receipts up to this ballot may be missing.
+    pub(super) fn horizon(&self) -> Option<Tag> {
+        self.promises.iter().filter_map(|(_, promise)| promise.horizon).max()
+    }
+
+    /// The receipts of all promises.
+    pub(super) fn receipts(&self) -> impl Iterator<Item = &(Tag, Arc<Receipt>)> {
+        self.promises.iter().flat_map(|(_, promise)| &promise.receipts)
+    }
+
+    fn newest(&self, place: usize) -> Option<Version> {
+        self.copies(place).map(|copy| copy.version).max()
+    }
+
+    fn copies(&self, place: usize) -> impl Iterator<Item = &KeyCopy> {
+        self.promises.iter().filter_map(move |(_, promise)| promise.copies[place].as_ref())
+    }
+
+    fn promise(&self, owner: u16) -> Option<&Promise> {
+        self.promises.iter().find(|(other, _)| *other == owner).map(|(_, promise)| promise)
+    }
+}

@@ -1,0 +1,155 @@
+//! Atomic operations: programs that read and change keys in one step. `docs/PROTOCOL.md` has the rules.
+//!
+//! ```text
+//! any node:            forward: to the leader, again until there is an answer
+//! first living owner:  leader: a queue per vnode -> round: Prepare -> evidence -> proposal -> Accept
+//! ```
+
+mod evidence;
+mod forward;
+mod leader;
+mod proposal;
+mod round;
+
+pub(super) use leader::Leader;
+
+use super::{Coordinator, CoordinatorError, RequestOptions};
+use crate::{
+    limits,
+    program::{self, Cell, Workspace},
+    replica::Leads,
+};
+use forward::Forwarding;
+use shoal_membership::{ClusterView, ring};
+use shoal_proto::types::{Consistency, Decision, Entry, Key, OperationNumber, Output, Program, Vnode};
+use std::sync::Arc;
+use tokio::time::Instant;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+const TOO_LARGE: CoordinatorError =
+    CoordinatorError::TooLarge("the arguments, the values or the answer of an atomic operation exceed 9 MiB");
+
+impl Coordinator {
+    /// Runs `program` once, at one moment between the call and its return. It takes a quorum, whatever level `options` name. A
+    /// caller that repeats operations gives each a `number`.
+    ///
+    /// # Errors
+    /// When no quorum answers in time; the error says whether the operation may still take effect. [`CoordinatorError::TooLate`]
+    /// when owners no longer remember operations as old as `number`. An error of the program itself is an [`Output`].
+    pub async fn perform(
+        &self,
+        program: Arc<Program>,
+        number: Option<OperationNumber>,
+        options: &RequestOptions,
+    ) -> Result<Output, CoordinatorError> {
+        let performed = self.perform_by(program, number, self.deadline(options)).await;
+        self.counted(Consistency::Quorum, performed)
+    }
+
+    /// Whether every member runs a release that has atomic operations.
+    #[must_use]
+    pub fn has_atomic_operations(&self) -> bool {
+        self.replicas.peers.without_edits().is_none()
+    }
+
+    /// Leads the operations that other coordinators forward to this node.
+    pub(crate) fn leader(&self) -> Arc<dyn Leads> {
+        self.leader.clone()
+    }
+
+    pub(super) async fn perform_by(
+        &self,
+        program: Arc<Program>,
+        number: Option<OperationNumber>,
+        deadline: Instant,
+    ) -> Result<Output, CoordinatorError> {
+        self.know_time(deadline).await?;
+        if program.keys.is_empty() {
+            return self.perform_here(program, deadline).await;
+        }
+        match self.forward(program, number, deadline).await? {
+            Decision::Done(output) => Ok(output),
+            _ => Err(CoordinatorError::Invalid("a program needs a command".into())),
+        }
+    }
+
+    /// Has the leader decide the version of a key, for a read that has found an undecided edit.
+    pub(super) async fn read_decided(
+        &self,
+        key: &Key,
+        deadline: Instant,
+    ) -> Result<Option<Entry>, CoordinatorError> {
+        match self.forward(Arc::new(Program::read(key.clone())), None, deadline).await? {
+            Decision::Read(entry) => Ok(entry),
+            _ => Err(CoordinatorError::Invalid("the leader answered a read with an output".into())),
+        }
+    }
+
+    async fn forward(
+        &self,
+        program: Arc<Program>,
+        number: Option<OperationNumber>,
+        deadline: Instant,
+    ) -> Result<Decision, CoordinatorError> {
+        if let Some(node) = self.replicas.peers.without_edits() {
+            let why = format!(
+                "atomic operations begin when every member is upgraded; {node} runs an older release"
+            );
+            return Err(CoordinatorError::Invalid(why));
+        }
+        let view = self.cluster.view();
+        vnode_of(&view, &program)?;
+        let is_clients = number.is_some();
+        let number = match number {
+            Some(number) => self.check_not_ahead(number.issued).map(|()| number)?,
+            None => self.new_number(&view)?,
+        };
+        let key = program.keys[0].key.clone();
+        Forwarding { coordinator: self, program, number, is_clients }.run(&key, deadline).await
+    }
+
+    /// A program without keys concerns no owner.
+    async fn perform_here(
+        &self,
+        program: Arc<Program>,
+        deadline: Instant,
+    ) -> Result<Output, CoordinatorError> {
+        let (now, ballot) = (self.now(), self.new_tag(&self.cluster.view(), None)?);
+        let output = self.leader.compute(program::is_slow(&program), move || {
+            let mut workspace = Workspace::new(&[], now, ballot, |_| Cell::default());
+            program::call(&mut workspace, &program.arguments).unwrap_or_else(Output::from)
+        });
+        let output = tokio::time::timeout(deadline.saturating_duration_since(Instant::now()), output).await;
+        output.ok().flatten().ok_or(CoordinatorError::Overloaded("too many scripts are running"))
+    }
+
+    /// A tag is unique within one start of a node; the name and the generation tell starts apart.
+    fn new_number(&self, view: &ClusterView) -> Result<OperationNumber, CoordinatorError> {
+        let tag = self.new_tag(view, None)?;
+        let generation = view.nodes().get(view.me()).map_or(0, |me| me.generation);
+        let start = xxh3_64_with_seed(view.me().as_str().as_bytes(), generation);
+        let id = u128::from(start) << 64 | u128::from(tag.to_bits());
+        Ok(OperationNumber { id, issued: tag.millis(), is_repeat: false })
+    }
+}
+
+/// The vnode of the keys of `program`, if one round can run it.
+fn vnode_of(view: &ClusterView, program: &Program) -> Result<Vnode, CoordinatorError> {
+    let mut keys = program.keys.iter().map(|named| named.key.as_bytes());
+    if keys.len() > limits::ATOMIC_KEYS
+        || keys.clone().map(<[u8]>::len).sum::<usize>() > limits::ATOMIC_KEY_BYTES
+    {
+        return Err(CoordinatorError::TooLarge(
+            "an atomic operation takes at most 256 keys of 512 KiB together",
+        ));
+    }
+    if program.bytes() > limits::ATOMIC_BYTES {
+        return Err(TOO_LARGE);
+    }
+    match keys.next() {
+        Some(first) if keys.all(|key| ring::slot(key) == ring::slot(first)) => {
+            view.vnode_of(first).ok_or(CoordinatorError::NotReady)
+        }
+        _ => Err(CoordinatorError::Invalid("an atomic operation takes keys of one hash slot".into())),
+    }
+}

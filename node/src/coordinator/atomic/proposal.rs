@@ -1,0 +1,217 @@
+//! Pure: runs the operations of a round one after another, and says what owners have to accept.
+
+use super::evidence::{Base, Evidence};
+use crate::{
+    limits, mutant,
+    program::{self, Cell, Item, Workspace},
+};
+use shoal_proto::types::{
+    Decision, Entry, Key, NamedKey, OperationNumber, Output, Program, Receipt, Setback, Tag, UnixMillis,
+};
+use std::{collections::BTreeSet, sync::Arc};
+
+/// One attempt at an atomic operation.
+#[derive(Debug, Clone)]
+pub(super) struct Operation {
+    pub(super) program: Arc<Program>,
+    pub(super) number: OperationNumber,
+}
+
+/// What a round has made of its operations.
+#[derive(Debug, Default)]
+pub(super) struct Proposal {
+    /// Plain writes that a quorum must hold before anything is built on them.
+    pub(super) bases: Vec<(Key, Entry)>,
+    pub(super) edits: Vec<(Key, Entry)>,
+    pub(super) receipts: Vec<Arc<Receipt>>,
+    /// Receipts up to this ballot may be missing from them.
+    pub(super) horizon: Option<Tag>,
+    /// The answers once a quorum has accepted the edits: of the first operation, and of those that fit the round with it.
+    pub(super) decisions: Vec<Decision>,
+}
+
+/// A round in the making.
+struct Draft<'a> {
+    evidence: &'a Evidence,
+    now: UnixMillis,
+    /// Parallel to the round's keys; `None` until an operation has used the key.
+    keys: Vec<Option<(Base, Cell)>>,
+    /// At least the bytes of all entries and outputs so far.
+    bytes: usize,
+    receipts: Vec<Arc<Receipt>>,
+    is_closed: bool,
+}
+
+/// The operation does not fit into the round.
+struct Misfit;
+
+/// Runs `operations`. `flush_of` tells the last flush that covers a key.
+pub(super) fn propose(
+    evidence: &Evidence,
+    operations: &[Operation],
+    now: UnixMillis,
+    flush_of: impl Fn(&Key) -> Option<Tag>,
+) -> Proposal {
+    let keys = vec![None; evidence.keys.len()];
+    let mut draft = Draft { evidence, now, keys, bytes: 0, receipts: Vec::new(), is_closed: false };
+    let mut decisions: Vec<_> = operations.iter().map_while(|operation| draft.add(operation).ok()).collect();
+    if decisions.is_empty() {
+        decisions.push(Decision::Failed { why: Setback::TooLarge, maybe: false });
+    }
+    let horizon = draft.carry_receipts();
+    let (mut bases, mut edits) = (Vec::new(), Vec::new());
+    for (key, used) in evidence.keys.iter().zip(&mut draft.keys) {
+        let Some((base, cell)) = used else { continue };
+        if base.needs_spreading {
+            bases.extend(base.entry.clone().map(|entry| (key.clone(), entry)));
+        }
+        if cell.is_rewritten {
+            let edit = edit(evidence, base, cell.item.take(), flush_of(key));
+            edits.push((key.clone(), base.entry.insert(edit).clone()));
+        }
+    }
+    // Reads take effect at the end of the round, where the version is one that owners store.
+    for (operation, decision) in operations.iter().zip(&mut decisions) {
+        if let (Decision::Read(entry), Some(named)) = (decision, operation.program.keys.first()) {
+            *entry = draft.keys[evidence.place(&named.key)].as_ref().and_then(|(base, _)| base.entry.clone());
+        }
+    }
+    Proposal { bases, edits, receipts: draft.receipts, horizon, decisions }
+}
+
+/// The version that stands above `base` and all that owners have dropped, and below every plain write that the round has not seen.
+fn edit(evidence: &Evidence, base: &Base, item: Option<Item>, flush: Option<Tag>) -> Entry {
+    let ballot = evidence.ballot;
+    let tag =
+        base.entry.as_ref().map(|entry| entry.rank().tag).max(ballot.floor).max(flush.and_then(Tag::next));
+    let tag = if mutant::active("edit_with_new_tag") { ballot.tag } else { tag.unwrap_or(Tag::FIRST) };
+    Entry::edit(tag, ballot.tag, item.map(|item| (item.value, item.expires_at)))
+}
+
+impl Draft<'_> {
+    /// Runs an operation on what the earlier ones have left, unless it has run before.
+    fn add(&mut self, Operation { program, number }: &Operation) -> Result<Decision, Misfit> {
+        if self.is_closed {
+            return Err(Misfit);
+        }
+        let fate = self.evidence.fate(program, *number);
+        // The edit outranks those of earlier attempts, and its receipt stops the attempts that are still on their way.
+        let must_edit = number.is_repeat && fate.is_none() && !program.is_read();
+        let found: Vec<_> = program.keys.iter().map(|named| self.find(named)).collect::<Result<_, _>>()?;
+        let mut cells = found.iter().map(|(_, cell)| Cell {
+            is_changed: false,
+            is_rewritten: cell.is_rewritten || must_edit,
+            ..cell.clone()
+        });
+        let ballot = self.evidence.ballot.tag;
+        let mut workspace =
+            Workspace::new(&program.keys, self.now, ballot, |_| cells.next().unwrap_or_default());
+        let decision = fate.unwrap_or_else(|| match program.is_read() {
+            true => Decision::Read(None),
+            false => {
+                Decision::Done(program::call(&mut workspace, &program.arguments).unwrap_or_else(Output::from))
+            }
+        });
+        let output = if let Decision::Done(output) = &decision { Some(output) } else { None };
+        self.make_room(&workspace, &found, output)?;
+        if must_edit || workspace.cells().any(|(_, cell)| cell.is_changed) {
+            self.receipts.push(receipt(program, number.id, &workspace, output));
+        }
+        for (named, used) in program.keys.iter().zip(found) {
+            self.keys[self.evidence.place(&named.key)] = Some(used);
+        }
+        for (named, cell) in workspace.cells() {
+            if let Some((_, kept)) = &mut self.keys[self.evidence.place(&named.key)] {
+                *kept = cell.clone();
+            }
+        }
+        self.is_closed = workspace.ends_round();
+        Ok(decision)
+    }
+
+    /// A key as the operations so far have left it.
+    fn find(&self, named: &NamedKey) -> Result<(Base, Cell), Misfit> {
+        let place = self.evidence.place(&named.key);
+        if let Some(used) = &self.keys[place] {
+            return Ok(used.clone());
+        }
+        let base = self.evidence.base(place, self.now).map_err(|_| Misfit)?;
+        let item =
+            |entry: &Entry| Some(Item { value: entry.value()?.clone(), expires_at: entry.rank().expires_at });
+        let cell = Cell {
+            item: base.entry.as_ref().and_then(item),
+            revision: base.entry.as_ref().map(|entry| entry.rank().revision()),
+            is_rewritten: base.needs_deciding,
+            ..Cell::default()
+        };
+        Ok((base, cell))
+    }
+
+    /// Counts the bytes that an operation adds. It does not fit if they are too many, or if it changes a final value.
+    fn make_room(
+        &mut self,
+        after: &Workspace<'_>,
+        before: &[(Base, Cell)],
+        output: Option<&Output>,
+    ) -> Result<(), Misfit> {
+        let bytes = |cell: &Cell| cell.item.as_ref().map_or(0, |item| item.value.as_bytes().len());
+        let was_final =
+            |key| self.keys[self.evidence.place(key)].as_ref().is_some_and(|(_, cell)| cell.is_final);
+        // Each of the three travels in a message of its own.
+        let bases = before.iter().filter(|(base, _)| base.needs_spreading).map(|(_, cell)| bytes(cell)).sum();
+        let edits = after.cells().filter(|(_, cell)| cell.is_rewritten).map(|(_, cell)| bytes(cell)).sum();
+        let bytes = self.bytes + output.map_or(0, Output::bytes).max(bases).max(edits);
+        if bytes > limits::ATOMIC_BYTES
+            || after.cells().any(|(named, cell)| cell.is_changed && was_final(&named.key))
+        {
+            return Err(Misfit);
+        }
+        self.bytes = bytes;
+        Ok(())
+    }
+
+    /// Adds the receipts of the undecided edits that the round builds on, since their operations take effect with it. Returns
+    /// the ballot up to which some may be missing.
+    fn carry_receipts(&mut self) -> Option<Tag> {
+        let evidence = self.evidence;
+        let is_undecided =
+            |place: &usize| self.keys[*place].as_ref().is_some_and(|(base, _)| base.needs_deciding);
+        let edits: BTreeSet<(Tag, u64)> = (0..self.keys.len())
+            .filter(is_undecided)
+            .filter_map(|place| Some((evidence.base_ballot(place)?, Receipt::hash(&evidence.keys[place]))))
+            .collect();
+        let (newest, _) = edits.last().filter(|_| !mutant::active("carry_no_receipts"))?;
+        let mut horizon = evidence.horizon().min(Some(*newest));
+        let (mut carried, mut bytes) = (BTreeSet::new(), 0);
+        for (ballot, receipt) in evidence.receipts() {
+            let is_built_on = |key: &u64| edits.contains(&(*ballot, *key));
+            if !receipt.keys.iter().any(is_built_on) || !carried.insert(receipt.operation) {
+                continue;
+            }
+            bytes += receipt.bytes();
+            if bytes > limits::SENT_RECEIPT_BYTES {
+                horizon = horizon.max(Some(*ballot));
+            } else if receipt.keys.iter().all(is_built_on) {
+                self.receipts.push(receipt.clone());
+            } else {
+                self.receipts.push(Arc::new(Receipt { output: None, ..Receipt::clone(receipt) }));
+            }
+        }
+        horizon
+    }
+}
+
+fn receipt(
+    program: &Program,
+    operation: u128,
+    workspace: &Workspace<'_>,
+    output: Option<&Output>,
+) -> Arc<Receipt> {
+    let edited = workspace.cells().filter(|(_, cell)| cell.is_rewritten);
+    Arc::new(Receipt {
+        operation,
+        fingerprint: program.fingerprint(),
+        keys: edited.map(|(named, _)| Receipt::hash(&named.key)).collect(),
+        output: output.filter(|output| output.bytes() <= limits::RECEIPT_OUTPUT_BYTES).map(Output::detached),
+    })
+}

@@ -1,0 +1,149 @@
+//! The keys of one program, as it reads and changes them.
+
+use super::ProgramError;
+use shoal_proto::types::{NamedKey, Tag, UnixMillis, Value};
+use smallvec::SmallVec;
+
+/// A live value.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Item {
+    /// Its bytes.
+    pub value: Value,
+    /// When it expires; `None` never.
+    pub expires_at: Option<UnixMillis>,
+}
+
+/// One key of a [`Workspace`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Cell {
+    /// Its value, if it has one.
+    pub item: Option<Item>,
+    /// The revision by which clients know this value; `None` if the round has changed it.
+    pub revision: Option<Tag>,
+    /// The round stores the key under its ballot, whether it changes or not.
+    pub is_rewritten: bool,
+    /// The program has changed it.
+    pub is_changed: bool,
+    /// The program has told the ballot as its revision, so no later program of the round may change it.
+    pub is_final: bool,
+}
+
+/// All that a program sees. A clone is cheap, and serves to undo changes.
+#[derive(Debug, Clone)]
+pub struct Workspace<'a> {
+    keys: &'a [NamedKey],
+    /// Parallel to the keys. Of several names for one key, all use the cell of the first.
+    cells: SmallVec<[Cell; 1]>,
+    now: UnixMillis,
+    ballot: Tag,
+    ends_round: bool,
+}
+
+impl<'a> Workspace<'a> {
+    /// The workspace of a program with these keys, in the round of `ballot`.
+    pub fn new(
+        keys: &'a [NamedKey],
+        now: UnixMillis,
+        ballot: Tag,
+        cell: impl FnMut(&NamedKey) -> Cell,
+    ) -> Self {
+        Self { keys, cells: keys.iter().map(cell).collect(), now, ballot, ends_round: false }
+    }
+
+    /// The cluster's time. It stands still while a program runs.
+    #[must_use]
+    pub fn now(&self) -> UnixMillis {
+        self.now
+    }
+
+    /// The round's ballot. Its [ticks](Tag::ticks) are larger than those of every earlier round on these keys.
+    #[must_use]
+    pub fn ballot(&self) -> Tag {
+        self.ballot
+    }
+
+    /// The value of a key.
+    ///
+    /// # Errors
+    /// When the program has not declared the key. The same holds for every other method that takes a name.
+    pub fn get(&self, name: &[u8]) -> Result<Option<&Item>, ProgramError> {
+        Ok(self.cells[self.place(name)?].item.as_ref())
+    }
+
+    /// Stores a value. One that has expired already deletes the key.
+    pub fn set(&mut self, name: &[u8], item: Item) -> Result<(), ProgramError> {
+        let expires_at = item.expires_at.map(|at| at.min(UnixMillis::MAX));
+        let is_live = expires_at.is_none_or(|at| at > self.now);
+        self.replace(name, is_live.then_some(Item { expires_at, ..item })).map(drop)
+    }
+
+    /// Deletes a key, and returns its value.
+    pub fn delete(&mut self, name: &[u8]) -> Result<Option<Item>, ProgramError> {
+        self.replace(name, None)
+    }
+
+    /// Whether the key still has the value that a client read as `revision`; `None` asks whether it has no value.
+    pub fn has_revision(&self, name: &[u8], revision: Option<Tag>) -> Result<bool, ProgramError> {
+        let cell = &self.cells[self.place(name)?];
+        Ok(if revision.is_some() {
+            cell.item.is_some() && cell.revision == revision
+        } else {
+            cell.item.is_none()
+        })
+    }
+
+    /// The revision to tell a client of the key's value. Call it after the program's last change of the key.
+    pub fn revision(&mut self, name: &[u8]) -> Result<Option<Tag>, ProgramError> {
+        let place = self.place(name)?;
+        let cell = &mut self.cells[place];
+        if cell.item.is_none() {
+            return Ok(None);
+        }
+        cell.is_final |= cell.is_rewritten;
+        Ok(if cell.is_rewritten { Some(self.ballot) } else { cell.revision })
+    }
+
+    /// Leaves later programs to the next round, so that earlier ones do not wait for many that are slow.
+    pub fn end_round(&mut self) {
+        self.ends_round = true;
+    }
+
+    /// Whether the program has called [`Workspace::end_round`].
+    #[must_use]
+    pub fn ends_round(&self) -> bool {
+        self.ends_round
+    }
+
+    /// Each key once, as the program has left it.
+    pub fn cells(&self) -> impl Iterator<Item = (&'a NamedKey, &Cell)> {
+        let each = self.keys.iter().zip(&self.cells).enumerate();
+        each.filter(|(place, (named, _))| self.first_place(named) == Some(*place)).map(|(_, each)| each)
+    }
+
+    /// Runs `step`, and undoes its changes if it fails.
+    ///
+    /// # Errors
+    /// That of `step`.
+    pub fn all_or_nothing<T, E>(&mut self, step: impl FnOnce(&mut Self) -> Result<T, E>) -> Result<T, E> {
+        let before = self.cells.clone();
+        step(self).inspect_err(|_| self.cells = before)
+    }
+
+    fn replace(&mut self, name: &[u8], item: Option<Item>) -> Result<Option<Item>, ProgramError> {
+        let place = self.place(name)?;
+        let cell = &mut self.cells[place];
+        if item.is_some() || cell.item.is_some() {
+            (cell.revision, cell.is_rewritten, cell.is_changed) = (None, true, true);
+        }
+        Ok(std::mem::replace(&mut cell.item, item))
+    }
+
+    fn place(&self, name: &[u8]) -> Result<usize, ProgramError> {
+        let named = self.keys.iter().find(|named| named.name == name);
+        named.and_then(|named| self.first_place(named)).ok_or(ProgramError::UndeclaredKey)
+    }
+
+    fn first_place(&self, named: &NamedKey) -> Option<usize> {
+        self.keys.iter().position(|other| other.key == named.key)
+    }
+}

@@ -1,0 +1,141 @@
+//! This node's part in rounds of edits: it promises ballots and accepts edits.
+
+use super::{LocalReplica, Promises};
+use crate::{limits, store::Found};
+use shoal_membership::ClusterView;
+use shoal_proto::types::{
+    Accept, Cause, EditBallot, Fence, Key, KeyCopy, Prepare, Promise, Receipt, Refusal, Tag, Trust, Version,
+    Vnode,
+};
+use std::sync::Arc;
+
+impl LocalReplica {
+    /// Promises a ballot, and tells what this owner knows of the round's keys and operations.
+    pub(crate) fn prepare(&self, stamp: Option<&Fence>, prepare: &Prepare) -> Result<Promise, Refusal> {
+        let Prepare { vnode, ballot, ref keys, .. } = *prepare;
+        let _agreeing = self.agreeing.lock();
+        let view = self.admit_round(stamp, vnode, ballot, keys.iter().map(|(key, _)| key))?;
+        let votes = self.votes(vnode);
+        let mut room = limits::ATOMIC_BYTES;
+        let copies: Vec<_> =
+            keys.iter().map(|(key, known)| self.copy(&view, vnode, key, *known, &mut room)).collect();
+        Ok(with_receipts(&self.promises.lock(), prepare, Promise { votes, copies, ..Promise::default() }))
+    }
+
+    /// Stores the entries of a round. One that a newer plain write supersedes counts as stored: it took effect just before.
+    pub(crate) fn accept(&self, stamp: Option<&Fence>, accept: &Accept) -> Result<(), Refusal> {
+        let Accept { vnode, ballot, ref entries, .. } = *accept;
+        let _agreeing = self.agreeing.lock();
+        let view = self.admit_round(stamp, vnode, ballot, entries.iter().map(|(key, _)| key))?;
+        let now = self.now();
+        for (place, (key, entry)) in entries.iter().enumerate() {
+            let cause = if entry.rank().ballot().is_some() { Cause::User } else { Cause::Repair };
+            if let Err(refusal) = self.write(&view, vnode, key, entry.clone(), cause, now) {
+                if place > 0 || refusal != Refusal::Full {
+                    // Some entries stand without the round.
+                    self.promises.lock().copy(vnode, ballot.tag);
+                }
+                return Err(refusal);
+            }
+        }
+        self.promises.lock().keep_receipts(accept);
+        Ok(())
+    }
+
+    /// Checks the stamp and promises the ballot. The caller holds `agreeing`, so no watermark rises and no rebuild begins meanwhile.
+    fn admit_round<'a>(
+        &self,
+        stamp: Option<&Fence>,
+        vnode: Vnode,
+        ballot: EditBallot,
+        mut keys: impl ExactSizeIterator<Item = &'a Key>,
+    ) -> Result<Arc<ClusterView>, Refusal> {
+        let invalid =
+            || Refusal::Invalid(format!("a round has 1 to {} keys of one vnode", limits::ATOMIC_KEYS));
+        let (view, first) = self.admit(keys.next().ok_or_else(invalid)?, stamp)?;
+        let is_foreign = |key: &Key| view.vnode_of(key.as_bytes()) != Some(vnode);
+        if first != vnode || keys.len() >= limits::ATOMIC_KEYS || keys.any(is_foreign) {
+            return Err(invalid());
+        }
+        if self.vnodes.trust(vnode) == Trust::Starting {
+            return Err(Refusal::Starting);
+        }
+        self.clock.observe(ballot.tag);
+        self.ballot_to_beat(vnode);
+        self.promises.lock().promise(vnode, ballot).map_err(Refusal::Outbid)?;
+        Ok(view)
+    }
+
+    fn copy(
+        &self,
+        view: &ClusterView,
+        vnode: Vnode,
+        key: &Key,
+        known: Option<Version>,
+        room: &mut usize,
+    ) -> Option<KeyCopy> {
+        let (version, value, is_evicted) = match self.get(view, vnode, key, self.now()) {
+            Found::Held(entry) => (entry.version(), entry.into_value(), false),
+            Found::Ghost(version) => (version, None, true),
+            Found::Nothing => return None,
+        };
+        let value = value.filter(|value| Some(version) > known && value.as_bytes().len() <= *room);
+        *room -= value.as_ref().map_or(0, |value| value.as_bytes().len());
+        Some(KeyCopy { version, value, is_evicted, is_accepted: self.has_accepted(vnode, &version) })
+    }
+
+    /// This owner's promise, raised to its watermarks: it takes no edit that is sealed, or ranks under a dropped tombstone.
+    pub(crate) fn ballot_to_beat(&self, vnode: Vnode) -> Option<EditBallot> {
+        let marks = self.store.watermarks(vnode);
+        let mut promises = self.promises.lock();
+        match marks.sealed {
+            Some(tag) => Some(promises.raise(vnode, EditBallot { tag, floor: marks.settled })),
+            None => promises.promised(vnode),
+        }
+    }
+
+    /// Learns the promise of an owner that refused a ballot.
+    pub(crate) fn learn_promise(&self, vnode: Vnode, promised: EditBallot) {
+        self.clock.observe(promised.tag);
+        self.promises.lock().raise(vnode, promised);
+    }
+
+    /// Takes over a promise that this node may have made before it started. Its edits and receipts up to there prove nothing.
+    pub(crate) fn inherit_promise(&self, vnode: Vnode, promised: EditBallot) {
+        self.learn_promise(vnode, promised);
+        self.promises.lock().copy(vnode, promised.tag);
+    }
+
+    /// Whether `version` is an edit that this owner has accepted. Ask after reading the version.
+    pub(super) fn has_accepted(&self, vnode: Vnode, version: &Version) -> bool {
+        version.ballot().is_some_and(|ballot| self.promises.lock().has_accepted(vnode, ballot))
+    }
+
+    /// Call before storing a version that comes by another way than an `Accept`.
+    pub(crate) fn note_copy(&self, vnode: Vnode, version: &Version) {
+        if let Some(ballot) = version.ballot() {
+            self.promises.lock().copy(vnode, ballot);
+        }
+    }
+}
+
+/// `promise` with the receipts that the leader needs.
+fn with_receipts(promises: &Promises, prepare: &Prepare, mut promise: Promise) -> Promise {
+    let unknown_edits = prepare.keys.iter().zip(&promise.copies).filter_map(|((key, known), copy)| {
+        let ballot: Tag = copy.as_ref()?.version.ballot()?;
+        (known.and_then(|known| known.ballot()) != Some(ballot)).then(|| (ballot, Receipt::hash(key)))
+    });
+    let of_edits = unknown_edits.flat_map(|(ballot, key)| promises.of_edit(prepare.vnode, ballot, key));
+    let mut room = limits::SENT_RECEIPT_BYTES;
+    promise.horizon = promises.horizon(prepare.vnode);
+    for (ballot, receipt) in promises.of_operations(prepare).chain(of_edits) {
+        match room.checked_sub(receipt.bytes()) {
+            Some(left) => {
+                room = left;
+                promise.receipts.push((*ballot, receipt.clone()));
+            }
+            None => promise.horizon = promise.horizon.max(Some(*ballot)),
+        }
+    }
+    promise
+}
