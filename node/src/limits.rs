@@ -47,6 +47,12 @@ pub const ATOMIC_KEYS: usize = 256;
 pub const ATOMIC_KEY_BYTES: usize = 512 * 1024;
 /// Bytes of the arguments of an atomic operation, of its output, and of the values of one round.
 pub const ATOMIC_BYTES: usize = 9 * 1024 * 1024;
+/// Bytes of values that the commands of one atomic operation copy or scan.
+pub const PROGRAM_WORK_BYTES: usize = 256 * 1024 * 1024;
+/// An operation that copies or scans more is the last of its round.
+pub const SHARED_ROUND_WORK_BYTES: usize = 256 * 1024;
+/// The longest number that `INCRBYFLOAT` reads.
+pub const FLOAT_BYTES: usize = 5 * 1024;
 /// Slow programs, such as scripts, that run at once, each on a thread.
 pub const SLOW_PROGRAMS: usize = 4;
 /// Bytes of the receipts by which a node knows a repeated operation. It drops the oldest beyond them.

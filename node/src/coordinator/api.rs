@@ -1,5 +1,6 @@
 //! What the front ends see of a coordinator.
 
+pub use crate::program::expiry::{Expiry, ExpiryCondition};
 use shoal_proto::types::{Consistency, Seen, Tag, UnixMillis, Value};
 use std::time::Duration;
 
@@ -14,40 +15,6 @@ pub struct RequestOptions {
     pub tag: Option<Tag>,
     /// What the caller's session knows of the key: a read returns no less, a write becomes larger.
     pub session: Seen,
-}
-
-/// When a value is to expire.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Expiry {
-    /// Never.
-    Never,
-    /// After this time, counted from the coordinator's clock.
-    After(Duration),
-    /// At this instant.
-    At(UnixMillis),
-    /// When the value it replaces would have.
-    Keep,
-}
-
-/// What must hold of the expiry that a change replaces. A value that never expires counts as expiring last of all.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct ExpiryCondition {
-    /// Whether there is one.
-    pub exists: Option<bool>,
-    /// Whether the new one is later, or else sooner.
-    pub later: Option<bool>,
-}
-
-impl ExpiryCondition {
-    /// Whether `new` may take the place of `held`; `None` is never.
-    #[must_use]
-    pub fn holds(&self, held: Option<UnixMillis>, new: Option<UnixMillis>) -> bool {
-        let rank = |expiry: Option<UnixMillis>| expiry.map_or(u64::MAX, |at| at.0);
-        self.exists.is_none_or(|exists| exists == held.is_some())
-            && self
-                .later
-                .is_none_or(|later| if later { rank(new) > rank(held) } else { rank(new) < rank(held) })
-    }
 }
 
 /// What an answer was worth.

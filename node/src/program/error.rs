@@ -11,6 +11,21 @@ pub enum ProgramError {
     /// The command has too many or too few arguments.
     #[error("ERR wrong number of arguments for '{}' command", .0.to_ascii_lowercase())]
     Arity(&'static str),
+    /// The options do not follow the command's grammar.
+    #[error("ERR syntax error")]
+    Syntax,
+    /// The command has no such option.
+    #[error("ERR Unsupported option {0}")]
+    Option(String),
+    /// The expiry given to this command is out of range.
+    #[error("ERR invalid expire time in '{}' command", .0.to_ascii_lowercase())]
+    Expire(&'static str),
+    /// An argument or a value is wrong in a way that only this command knows.
+    #[error("ERR {0}")]
+    Invalid(&'static str),
+    /// The program has copied or scanned too many bytes.
+    #[error("ERR an atomic operation copies or scans at most {} MiB", crate::limits::PROGRAM_WORK_BYTES >> 20)]
+    TooMuchWork,
     /// An argument or the value is no whole number of 64 bits.
     #[error("ERR value is not an integer or out of range")]
     NotInteger,

@@ -2,9 +2,17 @@
 //!
 //! Only the leader of a round runs them, and owners store the result. So a command knows nothing of replication.
 
+mod bitfield;
+mod bitmap;
 mod counter;
 mod error;
-mod number;
+pub(crate) mod expiry;
+mod float;
+mod key;
+mod keyless;
+pub(crate) mod number;
+pub(crate) mod options;
+pub(crate) mod string;
 #[cfg(test)]
 pub(crate) mod testing;
 pub mod touch;
@@ -14,7 +22,7 @@ pub use error::ProgramError;
 pub use workspace::{Cell, Item, Workspace};
 
 use bytes::Bytes;
-use shoal_proto::types::{Output, Program};
+use shoal_proto::types::{Output, Program, Tag, UnixMillis, Value};
 
 /// Runs a command. The arguments begin with its name.
 type Run = fn(&mut Workspace<'_>, &[Bytes]) -> Result<Output, ProgramError>;
@@ -25,13 +33,33 @@ struct Command {
     /// How many arguments it takes, its name included; negative for "at least".
     arity: i8,
     run: Run,
+    access: Access,
     /// It may compute for milliseconds, so it runs on a thread that serves no clients.
     is_slow: bool,
 }
 
+/// What a command does, for those that call it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Access {
+    /// A command of Redis that changes nothing.
+    Read,
+    /// A command of Redis that may change keys. It changes none if it fails.
+    Write,
+    /// Only the node calls it, never a script. [`call`] undoes its changes if it fails.
+    Internal,
+}
+
 impl Command {
     const fn new(name: &'static str, arity: i8, run: Run) -> Self {
-        Self { name, arity, run, is_slow: false }
+        Self { name, arity, run, access: Access::Internal, is_slow: false }
+    }
+
+    const fn read(name: &'static str, arity: i8, run: Run) -> Self {
+        Self { access: Access::Read, ..Self::new(name, arity, run) }
+    }
+
+    const fn write(name: &'static str, arity: i8, run: Run) -> Self {
+        Self { access: Access::Write, ..Self::new(name, arity, run) }
     }
 
     fn takes(&self, arguments: usize) -> bool {
@@ -41,7 +69,15 @@ impl Command {
 }
 
 /// The commands of every file.
-const FAMILIES: &[&[Command]] = &[counter::COMMANDS, touch::COMMANDS];
+const FAMILIES: &[&[Command]] = &[
+    counter::COMMANDS,
+    string::COMMANDS,
+    key::COMMANDS,
+    bitmap::COMMANDS,
+    bitfield::COMMANDS,
+    keyless::COMMANDS,
+    touch::COMMANDS,
+];
 
 fn find(arguments: &[Bytes]) -> Option<&'static Command> {
     let name = arguments.first()?;
@@ -57,11 +93,45 @@ pub fn call(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output
     if !command.takes(arguments.len()) {
         return Err(ProgramError::Arity(command.name));
     }
-    workspace.all_or_nothing(|workspace| (command.run)(workspace, arguments))
+    match command.access {
+        // A snapshot would share the value, so that each `APPEND` of a transaction would copy it.
+        Access::Read | Access::Write => (command.run)(workspace, arguments),
+        Access::Internal => workspace.all_or_nothing(|workspace| (command.run)(workspace, arguments)),
+    }
+}
+
+/// Runs a program that only looks at the bytes of one key, on a value that a plain read has found.
+pub(crate) fn inspect(program: &Program, value: Option<Value>) -> Output {
+    let cell = Cell { item: value.map(|value| Item { value, expires_at: None }), ..Cell::default() };
+    let mut workspace = Workspace::new(&program.keys, UnixMillis::default(), Tag::FIRST, |_| cell.clone());
+    call(&mut workspace, &program.arguments).unwrap_or_else(Output::from)
 }
 
 /// Whether `program` may compute for milliseconds.
 #[must_use]
 pub fn is_slow(program: &Program) -> bool {
     find(&program.arguments).is_some_and(|command| command.is_slow)
+}
+
+/// Whether an argument is this word, in any case.
+pub(crate) fn is(argument: &[u8], word: &str) -> bool {
+    argument.eq_ignore_ascii_case(word.as_bytes())
+}
+
+/// What an argument means that must be one of several words.
+fn keyword<T: Copy>(argument: &[u8], meanings: &[(&str, T)]) -> Result<T, ProgramError> {
+    meanings
+        .iter()
+        .find(|(word, _)| is(argument, word))
+        .map(|(_, meaning)| *meaning)
+        .ok_or(ProgramError::Syntax)
+}
+
+fn words(arguments: &[Bytes]) -> impl Iterator<Item = &[u8]> {
+    arguments.iter().map(|argument| &argument[..])
+}
+
+/// 1 or 0.
+fn flag(is_true: bool) -> Output {
+    Output::Integer(is_true.into())
 }

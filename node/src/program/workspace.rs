@@ -1,7 +1,9 @@
 //! The keys of one program, as it reads and changes them.
 
 use super::ProgramError;
-use shoal_proto::types::{NamedKey, Tag, UnixMillis, Value};
+use crate::limits;
+use bytes::Bytes;
+use shoal_proto::types::{MAX_VALUE_BYTES, NamedKey, Tag, UnixMillis, Value, ValueTooLong};
 use smallvec::SmallVec;
 
 /// A live value.
@@ -37,6 +39,8 @@ pub struct Workspace<'a> {
     now: UnixMillis,
     ballot: Tag,
     ends_round: bool,
+    /// Bytes of values that the program has copied or scanned.
+    work: usize,
 }
 
 impl<'a> Workspace<'a> {
@@ -47,7 +51,7 @@ impl<'a> Workspace<'a> {
         ballot: Tag,
         cell: impl FnMut(&NamedKey) -> Cell,
     ) -> Self {
-        Self { keys, cells: keys.iter().map(cell).collect(), now, ballot, ends_round: false }
+        Self { keys, cells: keys.iter().map(cell).collect(), now, ballot, ends_round: false, work: 0 }
     }
 
     /// The cluster's time. It stands still while a program runs.
@@ -68,6 +72,47 @@ impl<'a> Workspace<'a> {
     /// When the program has not declared the key. The same holds for every other method that takes a name.
     pub fn get(&self, name: &[u8]) -> Result<Option<&Item>, ProgramError> {
         Ok(self.cells[self.place(name)?].item.as_ref())
+    }
+
+    /// The bytes of a key's value; none if it has no value.
+    pub fn bytes(&self, name: &[u8]) -> Result<Bytes, ProgramError> {
+        Ok(self.get(name)?.map(|item| item.value.to_bytes()).unwrap_or_default())
+    }
+
+    /// Pads a value with zeros to at least `len` bytes, and lets `change` alter it. The expiry stays. Of several edits in a
+    /// row, only the first copies the value.
+    pub fn edit<T>(
+        &mut self,
+        name: &[u8],
+        len: usize,
+        change: impl FnOnce(&mut [u8]) -> T,
+    ) -> Result<T, ProgramError> {
+        if len > MAX_VALUE_BYTES {
+            return Err(ValueTooLong { len }.into());
+        }
+        let held = self.get(name)?.map(|item| &item.value);
+        let len = len.max(held.map_or(0, |value| value.as_bytes().len()));
+        let reused = held.filter(|value| value.is_unique()).map_or(0, |value| value.as_bytes().len());
+        self.charge(len - reused)?;
+        let (value, expires_at) =
+            self.delete(name)?.map(|item| (item.value, item.expires_at)).unwrap_or_default();
+        let mut bytes = Vec::from(value.into_bytes());
+        bytes.resize(len, 0);
+        let result = change(&mut bytes);
+        self.set(name, Item { value: Value::new(bytes)?, expires_at }).map(|()| result)
+    }
+
+    /// Counts bytes that a command is about to copy or scan.
+    ///
+    /// # Errors
+    /// When the program would exceed [`limits::PROGRAM_WORK_BYTES`].
+    pub fn charge(&mut self, bytes: usize) -> Result<(), ProgramError> {
+        if bytes > limits::PROGRAM_WORK_BYTES - self.work {
+            return Err(ProgramError::TooMuchWork);
+        }
+        self.work += bytes;
+        self.ends_round |= self.work > limits::SHARED_ROUND_WORK_BYTES;
+        Ok(())
     }
 
     /// Stores a value. One that has expired already deletes the key.

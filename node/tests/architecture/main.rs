@@ -39,7 +39,10 @@ const NODE: &Edges = &[
         "shoal_node::coordinator",
         &["limits", "runtime_config", "metrics", "mutant", "program", "replica", "ring"],
     ),
-    ("shoal_node::frontend", &["admin", "auth", "coordinator", "limits", "runtime_config", "metrics"]),
+    (
+        "shoal_node::frontend",
+        &["admin", "auth", "coordinator", "limits", "runtime_config", "metrics", "program"],
+    ),
     ("shoal_node::hot_keys", &[]),
     (
         "shoal_node::info",
@@ -50,7 +53,7 @@ const NODE: &Edges = &[
     ("shoal_node::runtime_config", &["config", "limits", "store"]),
     ("shoal_node::metrics", &["hot_keys", "limits"]),
     ("shoal_node::mutant", &[]),
-    ("shoal_node::program", &[]),
+    ("shoal_node::program", &["limits"]),
     ("shoal_node::rebuild", &["config", "limits", "metrics", "mutant", "replica"]),
     ("shoal_node::replica", &["limits", "mutant", "ring", "store", "tls"]),
     ("shoal_node::ring", &["limits", "mutant", "replica"]),

@@ -51,6 +51,12 @@ impl Value {
         self.0.clone()
     }
 
+    /// Whether nothing else shares its buffer.
+    #[must_use]
+    pub fn is_unique(&self) -> bool {
+        self.0.is_unique()
+    }
+
     /// The hash that stands for the value in a [`Version`](super::Version).
     #[must_use]
     pub fn hash(&self) -> u64 {

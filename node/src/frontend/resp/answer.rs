@@ -13,7 +13,7 @@ use crate::{
     limits,
 };
 use bytes::Bytes;
-use shoal_proto::types::{Key, Value};
+use shoal_proto::types::{self, Key, Value};
 use std::sync::Arc;
 
 /// An answer, ready to be written.
@@ -27,6 +27,8 @@ pub(super) enum Answer {
     /// A value, or null.
     Value(Option<Value>),
     Values(Vec<Option<Value>>),
+    /// That of a program.
+    Output(types::Output),
     Error(CoordinatorError),
     /// What cannot be told, as Redis says it.
     Untold(&'static str),
@@ -66,6 +68,11 @@ impl Answer {
         }))
     }
 
+    /// The output of an atomic operation.
+    pub(super) fn performed(reply: Reply, _: ReplyContext) -> Self {
+        if let Reply::Performed(output) = reply { Self::Output(output) } else { Self::NULL }
+    }
+
     /// A number, or null.
     pub(super) fn number(number: Option<u64>) -> Self {
         number.map_or(Self::NULL, |number| Self::Integer(i64::try_from(number).unwrap_or(i64::MAX)))
@@ -100,6 +107,7 @@ impl Answer {
     pub(super) fn value_bytes(&self) -> usize {
         match self {
             Self::Value(Some(value)) => value.as_bytes().len(),
+            Self::Output(output) => output.bytes(),
             Self::Encoded(replies) => replies.len(),
             Self::WithOutcomes(told) => told.answer.value_bytes(),
             _ => 0,
@@ -133,6 +141,7 @@ impl Answer {
                 writer.array(values.len());
                 values.iter().for_each(|value| write_value(value.as_ref(), writer));
             }
+            Self::Output(output) => write_output(output, writer),
             Self::Error(error) => writer.error(&resp_error(error)),
             Self::Untold(why) => writer.error(why),
             Self::Encoded(replies) => writer.encoded(replies),
@@ -150,6 +159,24 @@ fn write_value(value: Option<&Value>, writer: &mut Writer<'_>) {
     match value {
         Some(value) => writer.value(value),
         None => writer.null(),
+    }
+}
+
+fn write_output(output: &types::Output, writer: &mut Writer<'_>) {
+    use types::Output::{Array, Bulk, Error, Integer, Nil, Status};
+    match output {
+        Nil => writer.null(),
+        Integer(number) => writer.integer(*number),
+        Bulk(bytes) => match Value::new(bytes.clone()) {
+            Ok(value) => writer.value(&value),
+            Err(_) => writer.bulk(bytes),
+        },
+        Status(text) => writer.simple(text),
+        Error(text) => writer.error(text),
+        Array(outputs) => {
+            writer.array(outputs.len());
+            outputs.iter().for_each(|output| write_output(output, writer));
+        }
     }
 }
 

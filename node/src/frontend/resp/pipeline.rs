@@ -18,7 +18,7 @@ use futures::{
     future::{BoxFuture, ready},
     stream::FuturesOrdered,
 };
-use shoal_proto::types::{Consistency, Key, UnixMillis};
+use shoal_proto::types::{Consistency, Key, Program, UnixMillis};
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
@@ -94,9 +94,10 @@ impl<'a> Pipeline<'a> {
     /// What is about all keys starts, and is, alone.
     pub(super) fn admits(&self, plan: &Plan) -> bool {
         let commands = plan.commands();
-        let conflicts = |command: &Command| match command.key() {
-            Some(key) => self.conflicts(hash(key.as_bytes()), command.is_read()),
-            None => true,
+        let conflicts = |command: &Command| match (command, command.key()) {
+            (_, None) => true,
+            (Command::Perform(program, _), _) => hashes(program).any(|hash| self.conflicts(hash, false)),
+            (_, Some(key)) => self.conflicts(hash(key.as_bytes()), command.is_read()),
         };
         self.is_empty() || (self.has_room(commands.len()) && !commands.iter().any(conflicts))
     }
@@ -291,9 +292,10 @@ impl<'a> Pipeline<'a> {
     /// Remembers what a command under way is about.
     fn note(&mut self, command: &Command) {
         self.bytes += command.payload_bytes();
-        match command.key() {
-            Some(key) => drop(self.keys.insert(hash(key.as_bytes()), !command.is_read())),
-            None => self.about_all = true,
+        match (command, command.key()) {
+            (_, None) => self.about_all = true,
+            (Command::Perform(program, _), _) => self.keys.extend(hashes(program).map(|hash| (hash, true))),
+            (_, Some(key)) => drop(self.keys.insert(hash(key.as_bytes()), !command.is_read())),
         }
     }
 
@@ -357,6 +359,10 @@ impl<'a> Pipeline<'a> {
 /// What stands for a key under way. Of two with the same hash one waits for the other, which does no harm.
 fn hash(key: &[u8]) -> u64 {
     xxh3_64(key)
+}
+
+fn hashes(program: &Program) -> impl Iterator<Item = u64> {
+    program.keys.iter().map(|named| hash(named.key.as_bytes()))
 }
 
 #[cfg(test)]

@@ -59,7 +59,12 @@ impl Request {
         (0..self.len()).map(|index| self.argument(index))
     }
 
-    /// The same, to be kept for a while: a short one no longer shares the buffer that it was read into.
+    /// The arguments in order, sharing the request's buffer.
+    pub(super) fn to_vec(&self) -> Vec<Bytes> {
+        (0..self.len()).map(|index| self.shared(index)).collect()
+    }
+
+    /// The request, to be kept for a while: a short one no longer shares the buffer that it was read into.
     pub(super) fn detached(self) -> Self {
         let is_short = self.bytes.len() < limits::RESP_SHARED_BYTES;
         let bytes = if is_short { Bytes::copy_from_slice(&self.bytes) } else { self.bytes };

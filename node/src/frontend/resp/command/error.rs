@@ -1,10 +1,11 @@
-use super::refused::{READ_MODIFY_WRITE, UNGUARDED, WATCH};
+use super::refused::{UNGUARDED, WATCH};
 use crate::{
     frontend::resp::{
         parser::{ProtocolError, TooLarge},
         request::Request,
         transaction::TooMuchQueued,
     },
+    program::ProgramError,
     runtime_config::SetError,
 };
 use shoal_proto::types::{KeyTooLong, UnknownConsistency, ValueTooLong};
@@ -24,16 +25,14 @@ pub(in crate::frontend::resp) enum CommandError {
     Syntax,
     #[error("value is not an integer or out of range")]
     NotAnInteger,
-    #[error("invalid expire time in '{}' command", .0.to_ascii_lowercase())]
-    Expire(&'static str),
-    #[error("Unsupported option {0}")]
-    Option(String),
     #[error("Unrecognized option '{0}'")]
     Unrecognized(String),
     #[error("Unknown client type '{0}'")]
     ClientType(String),
-    #[error("'{0}' {READ_MODIFY_WRITE}")]
-    NeedsConsensus(&'static str),
+    #[error("Keys in request don't hash to the same slot")]
+    CrossSlot,
+    #[error(transparent)]
+    Program(#[from] ProgramError),
     #[error("'{name}' {reason}")]
     Refused { name: &'static str, reason: &'static str },
     #[error("'{0}' takes no consistency level")]
@@ -110,11 +109,6 @@ impl CommandError {
         Self::UnknownSubcommand { command, subcommand: shown(request.argument(1), 128) }
     }
 
-    /// An option that is not understood.
-    pub(super) fn option(text: &[u8]) -> Self {
-        Self::Option(shown(text, 128))
-    }
-
     /// A field that is not known.
     pub(super) fn unrecognized(text: &[u8]) -> Self {
         Self::Unrecognized(shown(text, 128))
@@ -133,6 +127,8 @@ impl CommandError {
     /// The text of a RESP error: a code, a blank, the text.
     pub(in crate::frontend::resp) fn text(&self) -> String {
         match self {
+            Self::Program(error) => error.to_string(),
+            Self::CrossSlot => format!("CROSSSLOT {self}"),
             Self::Protocol => format!("NOPROTO {self}"),
             Self::Unproven | Self::HelloUnproven | Self::Late => format!("NOAUTH {self}"),
             Self::WrongPassword => format!("WRONGPASS {self}"),

@@ -228,12 +228,12 @@ fn keys(spec: Option<&Spec>, arguments: usize) -> Result<Vec<usize>, CommandErro
     if !spec.accepts(arguments) {
         return Err(CommandError::NotOffered("Invalid number of arguments specified for command"));
     }
-    let Keys { first, last, step } = spec.keys;
-    let end = if last < 0 { arguments as i64 + last } else { last };
-    if step <= 0 || end < first {
-        return Err(CommandError::NotOffered("The command has no key arguments"));
+    let places: Vec<_> = spec.keys.places(arguments).collect();
+    if places.is_empty() {
+        Err(CommandError::NotOffered("The command has no key arguments"))
+    } else {
+        Ok(places)
     }
-    Ok((first..=end).step_by(step as usize).filter_map(|at| usize::try_from(at).ok()).collect())
 }
 
 #[cfg(test)]

@@ -1,17 +1,13 @@
 //! Commands about keys, whatever their values.
 
-use super::{
-    error::CommandError,
-    is,
-    number::{Unit, instant, integer, time_to_live},
-    reading,
-};
+use super::{error::CommandError, reading};
 use crate::{
     coordinator::{Expiry, ExpiryCondition, GetReply},
     frontend::{
         Command, Reply,
         resp::{answer::Answer, explanation, plan::Plan, request::Request},
     },
+    program::{expiry::Timing, options::expiry_condition},
 };
 use shoal_proto::types::{Key, UnixMillis};
 use std::collections::BTreeSet;
@@ -44,42 +40,42 @@ pub(super) fn type_name(request: &Request, _: UnixMillis) -> Result<Plan, Comman
 
 /// `TTL key`
 pub(super) fn ttl(request: &Request, _: UnixMillis) -> Result<Plan, CommandError> {
-    reading(request, |reply, context| expiry(&reply, |at| seconds(at.0.saturating_sub(context.now.0))))
+    reading(request, |reply, context| expiry(&reply, Timing::EX, context.now))
 }
 
 /// `PTTL key`
 pub(super) fn pttl(request: &Request, _: UnixMillis) -> Result<Plan, CommandError> {
-    reading(request, |reply, context| expiry(&reply, |at| at.0.saturating_sub(context.now.0)))
+    reading(request, |reply, context| expiry(&reply, Timing::PX, context.now))
 }
 
 /// `EXPIRETIME key`
 pub(super) fn expire_time(request: &Request, _: UnixMillis) -> Result<Plan, CommandError> {
-    reading(request, |reply, _| expiry(&reply, |at| seconds(at.0)))
+    reading(request, |reply, context| expiry(&reply, Timing::EXAT, context.now))
 }
 
 /// `PEXPIRETIME key`
 pub(super) fn pexpire_time(request: &Request, _: UnixMillis) -> Result<Plan, CommandError> {
-    reading(request, |reply, _| expiry(&reply, |at| at.0))
+    reading(request, |reply, context| expiry(&reply, Timing::PXAT, context.now))
 }
 
 /// `EXPIRE key seconds`
 pub(super) fn expire(request: &Request, now: UnixMillis) -> Result<Plan, CommandError> {
-    expire_after(request, Unit::Seconds, now, "EXPIRE")
+    change_expiry(request, Timing::EX, now, "EXPIRE")
 }
 
 /// `PEXPIRE key milliseconds`
 pub(super) fn pexpire(request: &Request, now: UnixMillis) -> Result<Plan, CommandError> {
-    expire_after(request, Unit::Millis, now, "PEXPIRE")
+    change_expiry(request, Timing::PX, now, "PEXPIRE")
 }
 
 /// `EXPIREAT key unix-seconds`
 pub(super) fn expire_at(request: &Request, now: UnixMillis) -> Result<Plan, CommandError> {
-    expire_at_instant(request, Unit::Seconds, now, "EXPIREAT")
+    change_expiry(request, Timing::EXAT, now, "EXPIREAT")
 }
 
 /// `PEXPIREAT key unix-milliseconds`
 pub(super) fn pexpire_at(request: &Request, now: UnixMillis) -> Result<Plan, CommandError> {
-    expire_at_instant(request, Unit::Millis, now, "PEXPIREAT")
+    change_expiry(request, Timing::PXAT, now, "PEXPIREAT")
 }
 
 /// `PERSIST key`
@@ -97,74 +93,24 @@ pub(super) fn explain(request: &Request, _: UnixMillis) -> Result<Plan, CommandE
     }))
 }
 
-/// What `show` makes of the instant at which a key expires; -1 without one, -2 without a value.
-fn expiry(reply: &Reply, show: impl FnOnce(UnixMillis) -> u64) -> Answer {
+/// When a key expires; -2 without a value.
+fn expiry(reply: &Reply, timing: Timing, now: UnixMillis) -> Answer {
     Answer::Integer(match reply {
-        Reply::Value(GetReply { value: Some(_), outcome }) => {
-            outcome.expires_at.map_or(-1, |at| i64::try_from(show(at)).unwrap_or(i64::MAX))
-        }
+        Reply::Value(GetReply { value: Some(_), outcome }) => timing.show(outcome.expires_at, now),
         _ => -2,
     })
 }
 
-/// Redis rounds to the nearest one.
-fn seconds(millis: u64) -> u64 {
-    (millis + 500) / 1000
-}
-
-fn expire_after(
-    request: &Request,
-    unit: Unit,
-    now: UnixMillis,
-    command: &'static str,
-) -> Result<Plan, CommandError> {
-    let amount = integer(request.argument(2))?;
-    let condition = condition(request)?;
-    changed(request, time_to_live(amount, unit, now, command)?.map(Expiry::After), condition, now)
-}
-
-fn expire_at_instant(
-    request: &Request,
-    unit: Unit,
-    now: UnixMillis,
-    command: &'static str,
-) -> Result<Plan, CommandError> {
-    let amount = integer(request.argument(2))?;
-    let condition = condition(request)?;
-    let expiry = instant(amount, unit, command)?.filter(|at| *at > now).map(Expiry::At);
-    changed(request, expiry, condition, now)
-}
-
-/// `NX`, `XX`, `GT` and `LT`, if there are any.
-fn condition(request: &Request) -> Result<Option<ExpiryCondition>, CommandError> {
-    const NAMES: [&str; 4] = ["NX", "XX", "GT", "LT"];
-    let mut named = [false; NAMES.len()];
-    for option in request.arguments().skip(3) {
-        let place = NAMES.iter().position(|name| is(option, name));
-        named[place.ok_or_else(|| CommandError::option(option))?] = true;
-    }
-    let condition = match named {
-        [true, false, false, false] => ExpiryCondition { exists: Some(false), later: None },
-        [true, ..] => {
-            let clash = "NX and XX, GT or LT options at the same time are not compatible";
-            return Err(CommandError::NotOffered(clash));
-        }
-        [_, _, true, true] => {
-            return Err(CommandError::NotOffered("GT and LT options at the same time are not compatible"));
-        }
-        [_, xx, gt, lt] => ExpiryCondition { exists: xx.then_some(true), later: (gt || lt).then_some(gt) },
-    };
-    Ok((condition != ExpiryCondition::default()).then_some(condition))
-}
-
 /// A key that is to expire no later than now is deleted. Under a condition it expires at once instead: that ends the
 /// very version that was looked at, and none that was written since.
-fn changed(
+fn change_expiry(
     request: &Request,
-    expiry: Option<Expiry>,
-    condition: Option<ExpiryCondition>,
+    timing: Timing,
     now: UnixMillis,
+    name: &'static str,
 ) -> Result<Plan, CommandError> {
+    let condition = expiry_condition(request.arguments().skip(3))?;
+    let expiry = timing.future(request.argument(2), now, name)?;
     let key = Key::new(request.shared(1))?;
     let command = match (expiry, condition) {
         (expiry, Some(condition)) => Command::ExpireIf(key, expiry.unwrap_or(Expiry::At(now)), condition),

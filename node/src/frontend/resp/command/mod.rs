@@ -1,6 +1,7 @@
 //! Every command the door knows, and what becomes of a request.
 
 mod acl;
+mod atomic;
 mod client;
 mod cluster;
 mod config;
@@ -12,7 +13,6 @@ mod hello;
 mod introspection;
 mod key;
 mod keyspace;
-mod number;
 mod object;
 mod refused;
 mod server;
@@ -31,7 +31,13 @@ use super::{
     transaction::Transaction,
     writer::Writer,
 };
-use crate::{auth::Scope, coordinator::RequestOptions, frontend::Command, metrics::Refused};
+use crate::{
+    auth::Scope,
+    coordinator::RequestOptions,
+    frontend::Command,
+    metrics::Refused,
+    program::{is, number},
+};
 use shoal_proto::types::{Key, UnixMillis};
 
 /// What is to be done about a request.
@@ -90,6 +96,9 @@ fn try_prepare(
             translate(&request, now)?
         }
     };
+    if matches!(plan.commands(), [Command::Perform(program, _)] if !atomic::share_slot(door, &program.keys)) {
+        return Err(CommandError::CrossSlot);
+    }
     plan.terms.with_outcome = session.with_outcome && matches!(spec.handler, Handler::Data(_));
     Ok(Prepared::Plan(plan.named(spec.name, options)))
 }
@@ -122,6 +131,14 @@ struct Keys {
     first: i64,
     last: i64,
     step: i64,
+}
+
+impl Keys {
+    /// The places of the keys among so many arguments.
+    fn places(self, arguments: usize) -> impl Iterator<Item = usize> {
+        let last = if self.last < 0 { arguments as i64 + self.last } else { self.last };
+        (self.first.max(1)..=last).step_by(self.step.max(1) as usize).map(|at| at as usize)
+    }
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -160,6 +177,8 @@ impl Spec {
 const NONE: Keys = Keys { first: 0, last: 0, step: 0 };
 const FIRST: Keys = Keys { first: 1, last: 1, step: 1 };
 const SECOND: Keys = Keys { first: 2, last: 2, step: 1 };
+const TWO: Keys = Keys { first: 1, last: 2, step: 1 };
+const FROM_SECOND: Keys = Keys { first: 2, last: -1, step: 1 };
 const ALL: Keys = Keys { first: 1, last: -1, step: 1 };
 const PAIRS: Keys = Keys { first: 1, last: -1, step: 2 };
 
@@ -207,6 +226,22 @@ const fn write(
     Spec { name, arguments, summary, arity, flags: WRITE, keys, handler: Handler::Data(plan) }
 }
 
+/// One that `program` runs as an atomic operation.
+const fn atomic(
+    name: &'static str,
+    arguments: &'static str,
+    summary: &'static str,
+    arity: i64,
+    keys: Keys,
+) -> Spec {
+    write(name, arguments, summary, arity, keys, atomic::perform)
+}
+
+/// One that `program` runs on the result of a plain read.
+const fn inspect(name: &'static str, arguments: &'static str, summary: &'static str, arity: i64) -> Spec {
+    read(name, arguments, summary, arity, FIRST, atomic::inspect)
+}
+
 const fn local(
     name: &'static str,
     arguments: &'static str,
@@ -252,8 +287,20 @@ fn reading(request: &Request, answer: ToAnswer) -> Result<Plan, CommandError> {
 /// All commands, sorted by name. The function that a row names says what the coordinator is asked and what the client is answered.
 const SPECS: &[Spec] = &[
     local("ACL", "WHOAMI", "Tells which user the connection is", -2, acl::acl),
+    atomic("APPEND", "key value", "Appends to a value", 3, FIRST),
     local("ASKING", "", "Accepted: every node serves every key", 1, cluster::accepted),
     unproven("AUTH", "[username] password", "Authenticates the connection", -2, acl::auth),
+    inspect("BITCOUNT", "key [start end [BYTE | BIT]]", "Counts the set bits of a value", -2),
+    atomic(
+        "BITFIELD",
+        "key [GET type offset | SET type offset value | INCRBY type offset increment | OVERFLOW mode ...]",
+        "Reads and changes integers within a value",
+        -2,
+        FIRST,
+    ),
+    inspect("BITFIELD_RO", "key [GET type offset ...]", "Reads integers within a value", -2),
+    atomic("BITOP", "AND|OR|XOR|NOT destkey key [key ...]", "Combines values bit by bit", -4, FROM_SECOND),
+    inspect("BITPOS", "key bit [start [end [BYTE | BIT]]]", "Finds the first set or clear bit", -3),
     Spec {
         name: "CL",
         arguments: "[level [command [argument ...]]]",
@@ -285,6 +332,7 @@ const SPECS: &[Spec] = &[
         -2,
         config::config,
     ),
+    atomic("COPY", "source destination [DB index] [REPLACE]", "Copies a value with its expiry", -3, TWO),
     local("DBSIZE", "", "Counts the values this node holds", 1, server::dbsize),
     Spec {
         name: "DEBUG",
@@ -295,7 +343,10 @@ const SPECS: &[Spec] = &[
         keys: NONE,
         handler: Handler::Early(diagnosis::debug),
     },
+    atomic("DECR", "key", "Subtracts 1 from an integer", 2, FIRST),
+    atomic("DECRBY", "key decrement", "Subtracts from an integer", 3, FIRST),
     write("DEL", "key [key ...]", "Deletes keys, at QUORUM unless a level is chosen", -2, ALL, key::delete),
+    atomic("DELIFEQ", "key value", "Deletes a key if it has this value", 3, FIRST),
     local("DISCARD", "", "Forgets the commands since MULTI", 1, transaction::discard),
     local("ECHO", "message", "Answers the message", 2, connection::echo),
     local("EXEC", "", "Runs the commands since MULTI, one after another", 1, transaction::exec),
@@ -320,6 +371,8 @@ const SPECS: &[Spec] = &[
     flush("FLUSHALL", "Drops all keys of the whole cluster"),
     flush("FLUSHDB", "Drops all keys of the whole cluster, which has one database"),
     read("GET", "key", "Reads a value", 2, FIRST, string::get),
+    inspect("GETBIT", "key offset", "Reads one bit of a value", 3),
+    atomic("GETDEL", "key", "Reads a value and deletes it", 2, FIRST),
     write(
         "GETEX",
         "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]",
@@ -329,6 +382,7 @@ const SPECS: &[Spec] = &[
         string::getex,
     ),
     read("GETRANGE", "key start end", "Reads a part of a value", 4, FIRST, string::getrange),
+    atomic("GETSET", "key value", "Stores a value and answers the old one", 3, FIRST),
     unproven(
         "HELLO",
         "[protover [AUTH username password] [SETNAME clientname]]",
@@ -346,6 +400,9 @@ const SPECS: &[Spec] = &[
             diagnosis::hot_keys,
         )
     },
+    atomic("INCR", "key", "Adds 1 to an integer", 2, FIRST),
+    atomic("INCRBY", "key increment", "Adds to an integer", 3, FIRST),
+    atomic("INCRBYFLOAT", "key increment", "Adds to a decimal number", 3, FIRST),
     local("INFO", "[section [section ...]]", "Tells about this node", -1, server::info),
     Spec {
         name: "KEYS",
@@ -379,6 +436,7 @@ const SPECS: &[Spec] = &[
         ..local("MONITOR", "", "Shows every command that this node is sent", 1, diagnosis::monitor)
     },
     write("MSET", "key value [key value ...]", "Stores many values", -3, PAIRS, string::mset),
+    atomic("MSETNX", "key value [key value ...]", "Stores many values if none of the keys exists", -3, PAIRS),
     local("MULTI", "", "Keeps the commands that follow until EXEC", 1, transaction::multi),
     either("OBJECT", "Tells how a value is kept", SECOND, object::object_plan, object::object),
     write("PERSIST", "key", "Takes the expiry of a key away", 2, FIRST, key::persist),
@@ -421,6 +479,8 @@ const SPECS: &[Spec] = &[
     },
     local("READONLY", "", "Accepted: every node serves reads and writes", 1, cluster::readonly),
     local("READWRITE", "", "Accepted: every node serves reads and writes", 1, cluster::readwrite),
+    atomic("RENAME", "key newkey", "Moves a value to another key", 3, TWO),
+    atomic("RENAMENX", "key newkey", "Moves a value to a key that does not exist", 3, TWO),
     unproven("RESET", "", "Makes the connection as it began", 1, connection::reset),
     Spec {
         name: "SCAN",
@@ -434,13 +494,16 @@ const SPECS: &[Spec] = &[
     local("SELECT", "index", "Accepts database 0, the only one", 2, connection::select),
     write(
         "SET",
-        "key value [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
+        "key value [NX | XX | IFEQ comparison-value] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
         "Stores a value",
         -3,
         FIRST,
         string::set,
     ),
+    atomic("SETBIT", "key offset value", "Sets or clears one bit of a value", 4, FIRST),
     write("SETEX", "key seconds value", "Stores a value that expires after a time", 4, FIRST, string::setex),
+    atomic("SETNX", "key value", "Stores a value unless the key exists", 3, FIRST),
+    atomic("SETRANGE", "key offset value", "Overwrites a part of a value", 4, FIRST),
     Spec {
         name: "SHOAL.EXPLAIN",
         arguments: "key",
@@ -576,11 +639,6 @@ const fn packed(name: &[u8]) -> u128 {
         at += 1;
     }
     u128::from_be_bytes(bytes)
-}
-
-/// Whether an argument is this word, in any case.
-fn is(argument: &[u8], word: &str) -> bool {
-    argument.eq_ignore_ascii_case(word.as_bytes())
 }
 
 #[cfg(test)]

@@ -12,39 +12,12 @@ pub(super) struct Family {
     pub(super) names: &'static [&'static str],
 }
 
-/// Why what depends on the value it replaces is not offered.
-pub(super) const READ_MODIFY_WRITE: &str =
-    "is a read-modify-write, which needs consensus per key; this store does not offer it";
-
 /// The command that guards a transaction.
 pub(super) const WATCH: &str = "WATCH";
 /// Why nothing does.
 pub(super) const UNGUARDED: &str = "makes a transaction depend on what was read before, which needs consensus over several keys; this store does not offer it";
 
-pub(super) const FAMILIES: [Family; 18] = [
-    Family {
-        title: "Read-modify-write",
-        reason: READ_MODIFY_WRITE,
-        names: &[
-            "APPEND",
-            "BITFIELD",
-            "BITOP",
-            "COPY",
-            "DECR",
-            "DECRBY",
-            "GETDEL",
-            "GETSET",
-            "INCR",
-            "INCRBY",
-            "INCRBYFLOAT",
-            "MSETNX",
-            "RENAME",
-            "RENAMENX",
-            "SETBIT",
-            "SETNX",
-            "SETRANGE",
-        ],
-    },
+pub(super) const FAMILIES: &[Family] = &[
     Family {
         title: "Lists",
         reason: "works on lists; this store keeps strings only",
@@ -218,7 +191,7 @@ pub(super) const FAMILIES: [Family; 18] = [
     Family {
         title: "Computing",
         reason: "computes from whole values; read them, and compute in the client",
-        names: &["BITCOUNT", "BITFIELD_RO", "BITPOS", "GETBIT", "LCS"],
+        names: &["LCS"],
     },
     Family {
         title: "Pub/sub",

@@ -1,16 +1,16 @@
 //! Commands that store and read values.
 
-use super::{
-    error::CommandError,
-    is,
-    number::{Unit, instant, integer, time_to_live},
-    reading,
-};
+use super::{atomic, error::CommandError, number::integer, reading};
 use crate::{
     coordinator::Expiry,
     frontend::{
         Command, Reply,
         resp::{answer::Answer, plan::Plan, request::Request},
+    },
+    program::{
+        expiry::Timing,
+        options::{SetOptions, getex_expiry},
+        string::range,
     },
 };
 use shoal_proto::types::{Key, UnixMillis, Value};
@@ -24,11 +24,9 @@ pub(super) fn get(request: &Request, _: UnixMillis) -> Result<Plan, CommandError
 /// `GETEX key [EX s | PX ms | EXAT s | PXAT ms | PERSIST]`: a read, and then a change of the expiry of what was read.
 pub(super) fn getex(request: &Request, now: UnixMillis) -> Result<Plan, CommandError> {
     let key = Key::new(request.shared(1))?;
-    let command = match request.len() {
-        2 => Command::Get(key),
-        3 if is(request.argument(2), "PERSIST") => Command::GetAndExpire(key, Expiry::Never),
-        4 => Command::GetAndExpire(key, timed(request, 2, now, "GETEX")?),
-        _ => return Err(CommandError::Syntax),
+    let command = match getex_expiry(request.arguments().skip(2), now)? {
+        Expiry::Keep => Command::Get(key),
+        expiry => Command::GetAndExpire(key, expiry),
     };
     Ok(Plan::one(command, Answer::value))
 }
@@ -36,8 +34,10 @@ pub(super) fn getex(request: &Request, now: UnixMillis) -> Result<Plan, CommandE
 /// `GETRANGE key start end`, and `SUBSTR`, which it was called once.
 pub(super) fn getrange(request: &Request, _: UnixMillis) -> Result<Plan, CommandError> {
     let (start, end) = (integer(request.argument(2))?, integer(request.argument(3))?);
-    let answer =
-        move |reply: Reply, _| Answer::Value(Some(part(&reply.into_value().unwrap_or_default(), start, end)));
+    let answer = move |reply: Reply, _| {
+        let value = reply.into_value().unwrap_or_default();
+        Answer::Value(Some(value.part(range(value.as_bytes().len(), start, end))))
+    };
     Ok(Plan::capturing(Command::Get(Key::new(request.shared(1))?), answer))
 }
 
@@ -54,20 +54,25 @@ pub(super) fn mget(request: &Request, _: UnixMillis) -> Result<Plan, CommandErro
     Ok(Plan::many(commands.collect::<Result<_, CommandError>>()?, Answer::value))
 }
 
-/// `SET key value [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]`
+/// `SET key value [option...]`: an atomic operation if it depends on the old value.
 pub(super) fn set(request: &Request, now: UnixMillis) -> Result<Plan, CommandError> {
-    let expiry = if request.len() == 3 { Expiry::Never } else { set_options(request, now)? };
-    store(request, 2, expiry)
+    if request.len() == 3 {
+        return store(request, 2, Expiry::Never);
+    }
+    match SetOptions::parse((3..request.len()).map(|at| request.argument(at)), now)? {
+        SetOptions { condition: None, gets: false, expiry } => store(request, 2, expiry),
+        _ => atomic::perform(request, now),
+    }
 }
 
 /// `SETEX key seconds value`
 pub(super) fn setex(request: &Request, now: UnixMillis) -> Result<Plan, CommandError> {
-    store(request, 3, after(request.argument(2), Unit::Seconds, now, "SETEX")?)
+    store(request, 3, Timing::EX.positive(request.argument(2), now, "SETEX")?)
 }
 
 /// `PSETEX key milliseconds value`
 pub(super) fn psetex(request: &Request, now: UnixMillis) -> Result<Plan, CommandError> {
-    store(request, 3, after(request.argument(2), Unit::Millis, now, "PSETEX")?)
+    store(request, 3, Timing::PX.positive(request.argument(2), now, "PSETEX")?)
 }
 
 /// `MSET key value...`
@@ -91,67 +96,4 @@ pub(super) fn mset(request: &Request, _: UnixMillis) -> Result<Plan, CommandErro
 fn store(request: &Request, value: usize, expiry: Expiry) -> Result<Plan, CommandError> {
     let (key, value) = (Key::new(request.shared(1))?, Value::new(request.shared(value))?);
     Ok(Plan::one(Command::Set(key, value, expiry), Answer::ok))
-}
-
-/// The part of a value that Redis takes for this range: both ends are included, and counted from its end when negative.
-fn part(value: &Value, start: i64, end: i64) -> Value {
-    let len = value.as_bytes().len() as i64;
-    let place = |at: i64| if at < 0 { at.saturating_add(len).max(0) } else { at };
-    if (start < 0 && end < 0 && start > end) || len == 0 {
-        return Value::default();
-    }
-    let (start, end) = (place(start), place(end).min(len - 1));
-    if start > end {
-        return Value::default();
-    }
-    value.part(start as usize..end as usize + 1)
-}
-
-/// The options of `SET`, of which one at most is about the expiry.
-fn set_options(request: &Request, now: UnixMillis) -> Result<Expiry, CommandError> {
-    let mut expiry = None;
-    let mut at = 3;
-    while at < request.len() {
-        let (taken, chosen) = match request.argument(at) {
-            option if is(option, "NX") => return Err(CommandError::NeedsConsensus("SET NX")),
-            option if is(option, "XX") => return Err(CommandError::NeedsConsensus("SET XX")),
-            option if is(option, "GET") => return Err(CommandError::NeedsConsensus("SET GET")),
-            option if is(option, "KEEPTTL") => (1, Expiry::Keep),
-            _ => (2, timed(request, at, now, "SET")?),
-        };
-        if expiry.replace(chosen).is_some() {
-            return Err(CommandError::Syntax);
-        }
-        at += taken;
-    }
-    Ok(expiry.unwrap_or(Expiry::Never))
-}
-
-/// `EX`, `PX`, `EXAT` or `PXAT` and its amount, of which the first stands at `at`.
-fn timed(
-    request: &Request,
-    at: usize,
-    now: UnixMillis,
-    command: &'static str,
-) -> Result<Expiry, CommandError> {
-    if at + 1 >= request.len() {
-        return Err(CommandError::Syntax);
-    }
-    let amount = request.argument(at + 1);
-    match request.argument(at) {
-        option if is(option, "EX") => after(amount, Unit::Seconds, now, command),
-        option if is(option, "PX") => after(amount, Unit::Millis, now, command),
-        option if is(option, "EXAT") => at_instant(amount, Unit::Seconds, command),
-        option if is(option, "PXAT") => at_instant(amount, Unit::Millis, command),
-        _ => Err(CommandError::Syntax),
-    }
-}
-
-fn after(amount: &[u8], unit: Unit, now: UnixMillis, command: &'static str) -> Result<Expiry, CommandError> {
-    let duration = time_to_live(integer(amount)?, unit, now, command)?;
-    duration.map(Expiry::After).ok_or(CommandError::Expire(command))
-}
-
-fn at_instant(amount: &[u8], unit: Unit, command: &'static str) -> Result<Expiry, CommandError> {
-    instant(integer(amount)?, unit, command)?.map(Expiry::At).ok_or(CommandError::Expire(command))
 }

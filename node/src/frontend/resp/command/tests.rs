@@ -185,7 +185,7 @@ fn unknown_commands_are_told_as_redis_does() {
 #[test]
 fn commands_that_are_not_offered_say_why_whatever_their_arguments() {
     let mut names = std::collections::BTreeSet::new();
-    for family in &refused::FAMILIES {
+    for family in refused::FAMILIES {
         for name in family.names {
             assert!(names.insert(*name), "{name} is in two families");
             assert_eq!(lookup(name.as_bytes()).map(|spec| spec.name), None, "{name} is offered");
@@ -194,19 +194,6 @@ fn commands_that_are_not_offered_say_why_whatever_their_arguments() {
                 assert_eq!(refusal(&line), text);
             }
         }
-    }
-    let text = |what| {
-        format!(
-            "ERR '{what}' is a read-modify-write, which needs consensus per key; this store does not offer it"
-        )
-    };
-    for (line, what) in [
-        ("INCR k", "INCR"),
-        ("SET k v NX", "SET NX"),
-        ("SET k v EX 5 xx", "SET XX"),
-        ("SET k v GET", "SET GET"),
-    ] {
-        assert_eq!(refusal(line), text(what));
     }
     assert_eq!(refusal("LPUSH k v"), "ERR 'LPUSH' works on lists; this store keeps strings only");
 }
@@ -303,7 +290,7 @@ fn expiries_are_read_strictly() {
         ("SET k v 5", "ERR syntax error".to_owned()),
         ("SET k v EX 5 PX 5", "ERR syntax error".to_owned()),
         ("SET k v EX 5 KEEPTTL", "ERR syntax error".to_owned()),
-        ("SET k v KEEPTTL KEEPTTL", "ERR syntax error".to_owned()),
+        ("SET k v NX XX", "ERR syntax error".to_owned()),
         ("SET k v EX five", integer.to_owned()),
         ("SET k v EX 1.5", integer.to_owned()),
         ("SET k v EX 9223372036854775808", integer.to_owned()),

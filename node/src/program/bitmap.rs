@@ -1,0 +1,148 @@
+//! Values as arrays of bits. Bit 0 is the highest of the first byte, and zeros follow the last byte.
+
+use super::{
+    Command, ProgramError, Workspace,
+    expiry::Expiry,
+    flag, is, keyword,
+    number::integer,
+    string::{clamped, range, store},
+};
+use bytes::Bytes;
+use shoal_proto::types::Output;
+use std::ops::Range;
+
+pub(super) const COMMANDS: &[Command] = &[
+    Command::read("BITCOUNT", -2, bitcount),
+    Command::read("BITPOS", -3, bitpos),
+    Command::read("GETBIT", 3, getbit),
+    Command { is_slow: true, ..Command::write("BITOP", -4, bitop) },
+    Command::write("SETBIT", 4, setbit),
+];
+
+pub(super) fn bit(bytes: &[u8], at: usize) -> bool {
+    bytes.get(at / 8).is_some_and(|byte| byte & mask(at) != 0)
+}
+
+pub(super) fn set_bit(bytes: &mut [u8], at: usize, is_set: bool) {
+    if bit(bytes, at) != is_set {
+        bytes[at / 8] ^= mask(at);
+    }
+}
+
+fn mask(at: usize) -> u8 {
+    0x80 >> (at % 8)
+}
+
+/// The place of a bit, given in units of `width` bits.
+pub(super) fn offset(text: &[u8], width: usize) -> Result<usize, ProgramError> {
+    let offset = integer(text).ok().and_then(|units| u32::try_from(units.checked_mul(width as i64)?).ok());
+    Ok(offset.ok_or(ProgramError::Invalid("bit offset is not an integer or out of range"))? as usize)
+}
+
+/// `GETBIT key offset`
+fn getbit(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
+    Ok(flag(bit(&workspace.bytes(&arguments[1])?, offset(&arguments[2], 1)?)))
+}
+
+/// `SETBIT key offset bit`
+fn setbit(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
+    let at = offset(&arguments[2], 1)?;
+    let is_set = binary(&arguments[3], "bit is not an integer or out of range")?;
+    let was_set = getbit(workspace, arguments)?;
+    workspace.edit(&arguments[1], at / 8 + 1, |bytes| set_bit(bytes, at, is_set))?;
+    Ok(was_set)
+}
+
+fn binary(text: &[u8], error: &'static str) -> Result<bool, ProgramError> {
+    keyword(text, &[("0", false), ("1", true)]).or(Err(ProgramError::Invalid(error)))
+}
+
+/// `BITCOUNT key [start end [BYTE | BIT]]`
+fn bitcount(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
+    if arguments.len() == 3 {
+        return Err(ProgramError::Syntax);
+    }
+    let bytes = workspace.bytes(&arguments[1])?;
+    let bits = span(&arguments[2..], bytes.len(), range)?;
+    workspace.charge(bits.len() / 8)?;
+    let (head, words, tail) = split(&bytes, bits);
+    let ones: i64 = words.iter().map(|word| i64::from(u64::from_ne_bytes(*word).count_ones())).sum();
+    Ok(Output::Integer(ones + head.chain(tail).filter(|at| bit(&bytes, *at)).count() as i64))
+}
+
+/// `BITPOS key bit [start [end [BYTE | BIT]]]`
+fn bitpos(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
+    integer(&arguments[2])?;
+    let wanted = binary(&arguments[2], "The bit argument must be 1 or 0.")?;
+    let bytes = workspace.bytes(&arguments[1])?;
+    let bits = span(&arguments[3..], bytes.len(), clamped)?;
+    workspace.charge(bits.len() / 8)?;
+    // The zeros behind a value count unless the range names its end.
+    let is_padded = workspace.get(&arguments[1])?.is_none() || (arguments.len() < 5 && !bits.is_empty());
+    let (head, words, tail) = split(&bytes, bits);
+    let unwanted = [if wanted { 0 } else { u8::MAX }; 8];
+    let skipped = words.iter().take_while(|word| **word == unwanted).count();
+    let rest = head.end + 64 * skipped..tail.end + usize::from(is_padded);
+    Ok(Output::Integer(head.chain(rest).find(|at| bit(&bytes, *at) == wanted).map_or(-1, |at| at as i64)))
+}
+
+/// The bits that `[start [end [BYTE | BIT]]]` names in `len` bytes.
+fn span(
+    arguments: &[Bytes],
+    len: usize,
+    range: fn(usize, i64, i64) -> Range<usize>,
+) -> Result<Range<usize>, ProgramError> {
+    if arguments.len() > 3 {
+        return Err(ProgramError::Syntax);
+    }
+    let number = |at: usize, default| arguments.get(at).map_or(Ok(default), |text| integer(text));
+    let (start, end) = (number(0, 0)?, number(1, -1)?);
+    let width = arguments.get(2).map_or(Ok(8), |unit| keyword(unit, &[("BYTE", 8), ("BIT", 1)]))?;
+    let units = range(len * 8 / width, start, end);
+    Ok(units.start * width..units.end * width)
+}
+
+/// The whole words within `bits`, and the bits before and behind them.
+fn split(bytes: &[u8], bits: Range<usize>) -> (Range<usize>, &[[u8; 8]], Range<usize>) {
+    let start = bits.start.next_multiple_of(8).min(bits.end);
+    let (words, _) = bytes[start / 8..bits.end / 8].as_chunks();
+    (bits.start..start, words, start + 64 * words.len()..bits.end)
+}
+
+/// `BITOP AND | OR | XOR | NOT destination source...`
+fn bitop(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
+    let (destination, sources) = (&arguments[2], &arguments[3..]);
+    let result = match &arguments[1] {
+        name if is(name, "AND") => fold(workspace, sources, u8::MAX, |a, b| a & b),
+        name if is(name, "OR") => fold(workspace, sources, 0, |a, b| a | b),
+        name if is(name, "XOR") => fold(workspace, sources, 0, |a, b| a ^ b),
+        name if !is(name, "NOT") => Err(ProgramError::Syntax),
+        _ if sources.len() == 1 => fold(workspace, sources, 0, |_, b| !b),
+        _ => Err(ProgramError::Invalid("BITOP NOT must be called with a single source key.")),
+    }?;
+    let len = result.len();
+    match len {
+        0 => drop(workspace.delete(destination)?),
+        _ => store(workspace, destination, result, Expiry::Never)?,
+    }
+    Ok(Output::Integer(len as i64))
+}
+
+/// Combines the values of `keys` byte by byte, each as long as the longest.
+fn fold(
+    workspace: &mut Workspace<'_>,
+    keys: &[Bytes],
+    neutral: u8,
+    combine: impl Fn(u8, u8) -> u8,
+) -> Result<Vec<u8>, ProgramError> {
+    let sources: Vec<_> = keys.iter().map(|key| workspace.bytes(key)).collect::<Result<_, _>>()?;
+    let len = sources.iter().map(Bytes::len).max().unwrap_or(0);
+    workspace.charge(len.saturating_mul(sources.len()))?;
+    let mut result = vec![neutral; len];
+    for source in &sources {
+        let (covered, padded) = result.split_at_mut(source.len());
+        covered.iter_mut().zip(source).for_each(|(byte, other)| *byte = combine(*byte, *other));
+        padded.iter_mut().for_each(|byte| *byte = combine(*byte, 0));
+    }
+    Ok(result)
+}

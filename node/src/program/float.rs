@@ -1,0 +1,50 @@
+//! The sums of `INCRBYFLOAT`.
+//!
+//! Redis adds long doubles and prints 17 decimals, so 0.1 and 0.2 make 0.3. Doubles would not. Sums are therefore exact
+//! to 17 decimals as far as 128 bits hold them, which is up to 10^21. Larger ones are sums of doubles.
+
+use super::ProgramError;
+use crate::limits;
+
+const DECIMALS: usize = 17;
+const ONE: u128 = 10_u128.pow(DECIMALS as u32);
+
+/// The sum without an exponent or trailing zeros.
+pub(super) fn sum(a: &[u8], b: &[u8]) -> Result<String, ProgramError> {
+    let (a, b) = parse(a).zip(parse(b)).ok_or(ProgramError::Invalid("value is not a valid float"))?;
+    let rounded = a.rounded + b.rounded;
+    if !rounded.is_finite() {
+        return Err(ProgramError::Invalid("increment would produce NaN or Infinity"));
+    }
+    Ok(a.units.zip(b.units).and_then(|(a, b)| a.checked_add(b)).map_or_else(|| rounded.to_string(), print))
+}
+
+struct Float {
+    rounded: f64,
+    /// In units of the last decimal, if that fits.
+    units: Option<i128>,
+}
+
+fn parse(text: &[u8]) -> Option<Float> {
+    let text = std::str::from_utf8(Some(text).filter(|text| text.len() <= limits::FLOAT_BYTES)?).ok()?;
+    let rounded = text.parse().ok().filter(|number: &f64| !number.is_nan())?;
+    Some(Float { rounded, units: units(text) })
+}
+
+fn units(text: &str) -> Option<i128> {
+    let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
+    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+    let digits: i128 = [whole, fraction].concat().parse().ok()?;
+    let shift = exponent.parse::<i32>().ok()?.checked_add(DECIMALS as i32 - fraction.len() as i32)?;
+    match 10_i128.checked_pow(shift.unsigned_abs()) {
+        scale if shift >= 0 => digits.checked_mul(scale?),
+        Some(scale) => Some(digits.checked_add(digits.signum() * scale / 2)? / scale),
+        None => Some(0),
+    }
+}
+
+fn print(units: i128) -> String {
+    let (sign, size) = (if units < 0 { "-" } else { "" }, units.unsigned_abs());
+    let text = format!("{sign}{}.{:0DECIMALS$}", size / ONE, size % ONE);
+    text.trim_end_matches('0').trim_end_matches('.').into()
+}

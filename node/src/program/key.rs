@@ -1,0 +1,135 @@
+//! Commands about keys, whatever their values.
+
+use super::{
+    Command, Item, ProgramError, Workspace,
+    expiry::{Expiry, ExpiryCondition, Timing},
+    flag, is,
+    number::integer,
+    options::expiry_condition,
+    words,
+};
+use bytes::Bytes;
+use shoal_proto::types::Output;
+
+pub(super) const COMMANDS: &[Command] = &[
+    Command::read("EXISTS", -2, exists),
+    Command::read("EXPIRETIME", 2, |workspace, arguments| ttl(workspace, &arguments[1], Timing::EXAT)),
+    Command::read("PEXPIRETIME", 2, |workspace, arguments| ttl(workspace, &arguments[1], Timing::PXAT)),
+    Command::read("PTTL", 2, |workspace, arguments| ttl(workspace, &arguments[1], Timing::PX)),
+    Command::read("TOUCH", -2, exists),
+    Command::read("TTL", 2, |workspace, arguments| ttl(workspace, &arguments[1], Timing::EX)),
+    Command::read("TYPE", 2, type_name),
+    Command::write("COPY", -3, copy),
+    Command::write("DEL", -2, delete),
+    Command::write("EXPIRE", -3, |workspace, arguments| expire(workspace, arguments, Timing::EX, "EXPIRE")),
+    Command::write("EXPIREAT", -3, |workspace, arguments| {
+        expire(workspace, arguments, Timing::EXAT, "EXPIREAT")
+    }),
+    Command::write("PERSIST", 2, persist),
+    Command::write("PEXPIRE", -3, |workspace, arguments| expire(workspace, arguments, Timing::PX, "PEXPIRE")),
+    Command::write("PEXPIREAT", -3, |workspace, arguments| {
+        expire(workspace, arguments, Timing::PXAT, "PEXPIREAT")
+    }),
+    Command::write("RENAME", 3, |workspace, arguments| {
+        rename(workspace, arguments, true).map(|_| Output::ok())
+    }),
+    Command::write("RENAMENX", 3, |workspace, arguments| rename(workspace, arguments, false).map(flag)),
+    Command::write("UNLINK", -2, delete),
+];
+
+/// `EXISTS key...`: a key named twice counts twice.
+fn exists(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
+    count(&arguments[1..], |key| Ok(workspace.get(key)?.is_some()))
+}
+
+/// `DEL key...`
+fn delete(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
+    workspace.all_or_nothing(|workspace| count(&arguments[1..], |key| Ok(workspace.delete(key)?.is_some())))
+}
+
+fn count(
+    keys: &[Bytes],
+    mut counts: impl FnMut(&[u8]) -> Result<bool, ProgramError>,
+) -> Result<Output, ProgramError> {
+    keys.iter().map(|key| counts(key).map(i64::from)).sum::<Result<_, _>>().map(Output::Integer)
+}
+
+/// `TYPE key`
+fn type_name(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
+    Ok(Output::Status(workspace.get(&arguments[1])?.map_or("none", |_| "string").into()))
+}
+
+fn ttl(workspace: &Workspace<'_>, key: &[u8], timing: Timing) -> Result<Output, ProgramError> {
+    Ok(Output::Integer(workspace.get(key)?.map_or(-2, |item| timing.show(item.expires_at, workspace.now()))))
+}
+
+/// `EXPIRE key amount [NX | XX | GT | LT]`
+fn expire(
+    workspace: &mut Workspace<'_>,
+    arguments: &[Bytes],
+    timing: Timing,
+    name: &'static str,
+) -> Result<Output, ProgramError> {
+    let (now, condition) = (workspace.now(), expiry_condition(words(&arguments[3..]))?);
+    let expiry = timing.future(&arguments[2], now, name)?.unwrap_or(Expiry::At(now));
+    expire_if(workspace, &arguments[1], expiry, condition.unwrap_or_default())
+}
+
+/// `PERSIST key`
+fn persist(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
+    expire_if(workspace, &arguments[1], Expiry::Never, ExpiryCondition { exists: Some(true), later: None })
+}
+
+fn expire_if(
+    workspace: &mut Workspace<'_>,
+    key: &[u8],
+    expiry: Expiry,
+    condition: ExpiryCondition,
+) -> Result<Output, ProgramError> {
+    let expires_at = expiry.instant(workspace.now(), None);
+    match workspace.get(key)?.filter(|item| condition.holds(item.expires_at, expires_at)).cloned() {
+        Some(item) => workspace.set(key, Item { expires_at, ..item }).map(|()| flag(true)),
+        None => Ok(flag(false)),
+    }
+}
+
+/// `RENAME key newkey`. Returns whether the value has moved.
+fn rename(workspace: &mut Workspace<'_>, arguments: &[Bytes], replaces: bool) -> Result<bool, ProgramError> {
+    let (from, to) = (&arguments[1], &arguments[2]);
+    workspace.get(from)?.ok_or(ProgramError::Invalid("no such key"))?;
+    let moves = from != to && duplicate(workspace, from, to, replaces)?;
+    if moves {
+        workspace.delete(from)?;
+    }
+    Ok(moves)
+}
+
+/// `COPY source destination [DB 0] [REPLACE]`
+fn copy(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
+    let (mut options, mut replaces) = (words(&arguments[3..]), false);
+    while let Some(option) = options.next() {
+        if is(option, "REPLACE") {
+            replaces = true;
+        } else if integer(options.next().filter(|_| is(option, "DB")).ok_or(ProgramError::Syntax)?)? != 0 {
+            return Err(ProgramError::Invalid("DB index is out of range"));
+        }
+    }
+    if arguments[1] == arguments[2] {
+        return Err(ProgramError::Invalid("source and destination objects are the same"));
+    }
+    duplicate(workspace, &arguments[1], &arguments[2], replaces).map(flag)
+}
+
+/// Copies a value with its expiry. Returns whether it did.
+fn duplicate(
+    workspace: &mut Workspace<'_>,
+    from: &[u8],
+    to: &[u8],
+    replaces: bool,
+) -> Result<bool, ProgramError> {
+    let is_free = workspace.get(to)?.is_none() || replaces;
+    match workspace.get(from)?.filter(|_| is_free).cloned() {
+        Some(item) => workspace.set(to, item).map(|()| true),
+        None => Ok(false),
+    }
+}
