@@ -254,31 +254,30 @@ impl Client {
         self.shared.heard.tag(tag);
     }
 
+    /// The nodes to choose among; `None` with [`Routing::Contact`].
+    pub(crate) fn cluster(&self) -> Option<&Cluster> {
+        match &self.shared.way {
+            Way::Owners { cluster, .. } => Some(cluster),
+            Way::Contact(_) => None,
+        }
+    }
+
     /// A connection to a node for calls that are not about a key.
     pub(crate) async fn channel(&self) -> Result<Channel, ClientError> {
-        let ask = || {
-            let (reply, channel) = oneshot::channel();
-            (Job::Channel(reply), channel)
-        };
-        let gone = ClientError::Disconnected { maybe: false };
         let cluster = match &self.shared.way {
             Way::Contact(contact) => {
-                let (job, channel) = ask();
-                contact.submit(job).await;
-                return channel.await.unwrap_or(Err(gone));
+                let (reply, channel) = oneshot::channel();
+                contact.submit(Job::Channel(reply)).await;
+                return channel.await.unwrap_or(Err(ClientError::Disconnected { maybe: false }));
             }
             Way::Owners { cluster, .. } => cluster,
         };
         let (routes, mut tried, mut attempts) = (cluster.routes(), Vec::new(), Vec::new());
         while let Some((index, node)) = routes.next(0, &tried) {
             tried.push(index);
-            let (job, channel) = ask();
-            node.submit(job).await;
-            match channel.await {
-                Ok(Ok(channel)) => return Ok(channel),
-                Ok(Err(ClientError::Connect { attempts: more })) => attempts.extend(more),
-                Ok(Err(error)) => return Err(error),
-                Err(_) => attempts.push((node.address.clone(), gone.to_string())),
+            match node.channel().await {
+                Err(ClientError::Connect { attempts: more }) => attempts.extend(more),
+                reached => return reached,
             }
         }
         Err(ClientError::Connect { attempts })
@@ -313,11 +312,11 @@ impl Client {
         self.session.as_ref().unwrap_or(&self.shared.session).remembered(key.as_bytes())
     }
 
-    fn patience(&self, options: &CallOptions) -> Duration {
+    pub(crate) fn patience(&self, options: &CallOptions) -> Duration {
         options.timeout.unwrap_or(self.shared.config.timeout).min(MAX_TIMEOUT)
     }
 
-    fn level(&self, options: &CallOptions) -> i32 {
+    pub(crate) fn level(&self, options: &CallOptions) -> i32 {
         let level = options.consistency.or(self.consistency);
         level.map_or(kv::Consistency::Unspecified, Into::into).into()
     }
@@ -413,7 +412,7 @@ fn tag(options: &CallOptions) -> u64 {
 }
 
 /// On the wire zero means forever, so a short TTL is rounded up and one of zero refused.
-fn ttl_ms(ttl: Duration) -> Result<u64, ClientError> {
+pub(crate) fn ttl_ms(ttl: Duration) -> Result<u64, ClientError> {
     let millis = ttl.as_nanos().div_ceil(1_000_000);
     match u64::try_from(millis) {
         Ok(0) => Err(ClientError::Invalid("a ttl of zero stores nothing".into())),

@@ -27,12 +27,15 @@ pub(crate) struct Cluster {
     // Each is held for a few instructions; never across an await.
     budget: Mutex<Budget>,
     jitter: Mutex<StdRng>,
+    operation_ids: Mutex<StdRng>,
 }
 
 /// The nodes and how to choose among them. It never changes; a new one replaces it.
 pub(crate) struct Routes {
     pub(crate) topologies: Topologies,
     router: Router,
+    /// Ignores zones, as the choice of a leader does.
+    leaders: Router,
     /// As the router counts them; `None` while nobody knows where the node is.
     nodes: Vec<Option<Arc<Node>>>,
 }
@@ -40,9 +43,18 @@ pub(crate) struct Routes {
 impl Routes {
     /// The best node for `slot` that is not among `tried`.
     pub(crate) fn next(&self, slot: u16, tried: &[u16]) -> Option<(u16, &Arc<Node>)> {
+        self.choose(&self.router, slot, tried)
+    }
+
+    /// The same for an atomic operation, which every node forwards to the first living owner.
+    pub(crate) fn next_leader(&self, slot: u16, tried: &[u16]) -> Option<(u16, &Arc<Node>)> {
+        self.choose(&self.leaders, slot, tried)
+    }
+
+    fn choose(&self, router: &Router, slot: u16, tried: &[u16]) -> Option<(u16, &Arc<Node>)> {
         let node = |index: u16| self.nodes.get(usize::from(index)).and_then(Option::as_ref);
         let experience = |index| node(index).map_or(Experience::None, |node| node.experience());
-        let index = self.router.next(slot, tried, experience)?;
+        let index = router.next(slot, tried, experience)?;
         Some((index, node(index)?))
     }
 }
@@ -62,12 +74,14 @@ impl Cluster {
         let routes = Routes {
             topologies: Topologies::default(),
             router: Router::blind(seeds.len()),
+            leaders: Router::blind(seeds.len()),
             nodes: seeds.iter().map(node).collect(),
         };
         Self {
             routes: ArcSwap::from_pointee(routes),
             budget: Mutex::new(Budget::new(config.in_flight())),
             jitter: Mutex::new(seed.stream("jitter")),
+            operation_ids: Mutex::new(seed.stream("operation ids")),
             manner: (&config).into(),
             config,
             heard,
@@ -98,6 +112,11 @@ impl Cluster {
     /// About `pause`: between half of it and all of it.
     pub(crate) fn about(&self, pause: Duration) -> Duration {
         self.jitter.lock().random_range(pause / 2..=pause)
+    }
+
+    /// A new id for an atomic operation. The nanoseconds tell clients apart that were given one seed by mistake.
+    pub(crate) fn operation_id(&self) -> u128 {
+        self.operation_ids.lock().random::<u128>() ^ self.heard.now().as_nanos()
     }
 
     /// Takes over what a node told, unless it is behind. Returns what it was to what was known.
@@ -149,7 +168,8 @@ impl Cluster {
         };
         let nodes = current.nodes.iter().chain(&leaving).map(&mut node).collect();
         let router = Router::new(current.clone(), &leaving, self.config.zone.as_deref());
-        self.routes.store(Arc::new(Routes { router, nodes, topologies }));
+        let leaders = Router::new(current.clone(), &leaving, None);
+        self.routes.store(Arc::new(Routes { router, leaders, nodes, topologies }));
     }
 }
 

@@ -58,7 +58,8 @@ pub struct ClientConfig {
     pub in_flight_per_node: usize,
     /// How long a read waits before a second node is asked as well; `None` leaves it to the first one.
     pub hedge_after: Option<Duration>,
-    /// What all randomness of the client is drawn from; `None` draws it from the operating system.
+    /// What all randomness of the client is drawn from; `None` draws it from the operating system. Clients of one cluster
+    /// need different seeds, because the numbers of their atomic operations must differ.
     pub seed: Option<u64>,
 }
 

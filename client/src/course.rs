@@ -16,9 +16,9 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout};
 
 /// How often all nodes are tried in turn.
-const ROUNDS: u32 = 3;
+pub(crate) const ROUNDS: u32 = 3;
 /// No attempt is waited for longer than this before another one is made beside it.
-const SLOW: Duration = Duration::from_secs(1);
+pub(crate) const SLOW: Duration = Duration::from_secs(1);
 
 /// A call under way.
 pub(crate) struct Course<'a> {

@@ -42,6 +42,7 @@
 //! randomness are its arguments.
 
 mod answers;
+mod atomic;
 mod attempt;
 mod batch;
 mod breaker;
@@ -75,6 +76,7 @@ mod token;
 mod topology;
 
 pub use answers::{Deleted, Found, Stored, Touched};
+pub use atomic::{Admission, Expected, FencingToken, RateLimit, Revision, Versioned};
 pub use client::Client;
 pub use config::{CallOptions, ClientConfig, Routing};
 pub use error::ClientError;

@@ -1,5 +1,6 @@
 //! One node as the client talks to it.
 
+use crate::ClientError;
 use crate::breaker::Breaker;
 use crate::call::Job;
 use crate::config::{ClientConfig, QUEUED_CALLS};
@@ -11,7 +12,8 @@ use crate::stats::Counters;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tonic::transport::Channel;
 
 /// A node's streams, how much is in flight on them, and whether it is worth asking. Dropping it ends the streams once
 /// what was sent is answered.
@@ -68,6 +70,16 @@ impl Node {
     pub(crate) async fn submit(&self, job: Job) {
         // Should the stream's task be gone, the job is dropped and its ticket says so.
         let _ = self.stream().send(job).await;
+    }
+
+    /// A live connection for unary calls.
+    pub(crate) async fn channel(&self) -> Result<Channel, ClientError> {
+        let (reply, channel) = oneshot::channel();
+        self.submit(Job::Channel(reply)).await;
+        channel.await.unwrap_or_else(|_| {
+            let why = ClientError::Disconnected { maybe: false }.to_string();
+            Err(ClientError::Connect { attempts: vec![(self.address.clone(), why)] })
+        })
     }
 
     /// The next stream in turn. Its task is started by the first job.

@@ -35,6 +35,13 @@ pub const UNPROVEN_PEER_BYTES: usize = 16 * 1024;
 /// The largest gRPC message: one value of the largest size, its key, and room for the envelope.
 pub const MAX_MESSAGE_BYTES: usize = 12 * 1024 * 1024;
 
+/// The longest TTL of a lock in milliseconds: 3,650 days.
+pub const LOCK_MS: u64 = 3_650 * 24 * 60 * 60 * 1_000;
+/// The longest period of a rate limit in milliseconds, and the longest time in which its burst becomes available.
+pub const RATE_MS: u64 = LOCK_MS;
+/// The largest rate and the largest burst.
+pub const RATE_UNITS: u64 = 1_000_000_000_000;
+
 /// Atomic operations that wait at their leader.
 pub const ATOMIC_QUEUE: usize = 16_384;
 /// Their bytes.

@@ -41,6 +41,9 @@ pub mod types;
 /// [`failure::Kind`](wire::kv::v1::failure::Kind); the detail `maybe` is `true` when a write may still take effect.
 pub const ERROR_DOMAIN: &str = "shoal";
 
+/// One more such reason: owners no longer remember atomic operations as old as the request's number.
+pub const NUMBER_TOO_OLD: &str = "NUMBER_TOO_OLD";
+
 #[cfg(not(madsim))]
 macro_rules! generated {
     ($package:literal) => {
@@ -79,6 +82,11 @@ pub mod wire {
         pub mod v1 {
             generated!("shoal.kv.v1");
             pub use crate::results::PipelineResponse;
+        }
+    }
+    pub mod atomic {
+        pub mod v1 {
+            generated!("shoal.atomic.v1");
         }
     }
     pub mod admin {

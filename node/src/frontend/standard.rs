@@ -3,7 +3,8 @@
 use crate::admin::ClusterInfo;
 use futures::StreamExt as _;
 use shoal_proto::wire::{
-    DESCRIPTORS, admin::v1::admin_server::SERVICE_NAME as ADMIN, kv::v1::kv_server::SERVICE_NAME as KV,
+    DESCRIPTORS, admin::v1::admin_server::SERVICE_NAME as ADMIN,
+    atomic::v1::atomic_server::SERVICE_NAME as ATOMIC, kv::v1::kv_server::SERVICE_NAME as KV,
 };
 use std::{pin::pin, sync::Arc};
 use tokio_util::sync::CancellationToken;
@@ -36,6 +37,7 @@ pub fn mount(
             .register_encoded_file_descriptor_set(DESCRIPTORS)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
             .with_service_name(KV)
+            .with_service_name(ATOMIC)
             .with_service_name(ADMIN)
             .with_service_name(tonic_health::pb::health_server::SERVICE_NAME)
     };
@@ -52,7 +54,7 @@ pub fn mount(
 
 /// Follows whether the node is ready.
 async fn report(reporter: HealthReporter, info: Arc<dyn ClusterInfo>, closing: CancellationToken) {
-    let services = [WHOLE, KV, ADMIN];
+    let services = [WHOLE, KV, ATOMIC, ADMIN];
     let set = async |status| {
         for service in services {
             reporter.set_service_status(service, status).await;

@@ -1,6 +1,7 @@
 //! Why a command of a program fails.
 
 use shoal_proto::types::{Output, ValueTooLong};
+use std::ops::RangeInclusive;
 
 /// A command has failed and changed nothing. The text is the error line of Redis, where Redis has one.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -35,6 +36,12 @@ pub enum ProgramError {
     /// The result is too long to be a value.
     #[error("ERR string exceeds maximum allowed size (proto-max-bulk-len)")]
     TooLong(#[from] ValueTooLong),
+    /// The named argument is no number in this range.
+    #[error("ERR {} must be a whole number from {} to {}", .0, .1.start(), .1.end())]
+    NotWithin(&'static str, RangeInclusive<u64>),
+    /// The key holds something else than the command keeps there.
+    #[error("WRONGTYPE the key's value is not a {0}")]
+    NotA(&'static str),
     /// The program has not declared the key.
     #[error("ERR Script attempted to access a key that it has not declared: pass every key in KEYS")]
     UndeclaredKey,

@@ -4,21 +4,27 @@
 
 mod bitfield;
 mod bitmap;
+pub mod compare;
 mod counter;
 mod error;
 pub(crate) mod expiry;
 mod float;
+pub mod increment;
 mod key;
 mod keyless;
+pub mod lock;
 pub(crate) mod number;
 pub(crate) mod options;
+pub mod rate_limit;
 pub(crate) mod string;
 #[cfg(test)]
 pub(crate) mod testing;
 pub mod touch;
+mod typed;
 mod workspace;
 
 pub use error::ProgramError;
+pub use typed::Typed;
 pub use workspace::{Cell, Item, Workspace};
 
 use bytes::Bytes;
@@ -76,6 +82,10 @@ const FAMILIES: &[&[Command]] = &[
     bitmap::COMMANDS,
     bitfield::COMMANDS,
     keyless::COMMANDS,
+    compare::COMMANDS,
+    increment::COMMANDS,
+    lock::COMMANDS,
+    rate_limit::COMMANDS,
     touch::COMMANDS,
 ];
 

@@ -75,6 +75,7 @@ const PURE: &[&str] = &[
     "shoal::cli::bench::summary",
     "shoal::cli::bench::timeline",
     "shoal::cli::bench::workload",
+    "shoal_client::atomic::numbering",
     "shoal_client::breaker",
     "shoal_client::clock",
     "shoal_client::load::refresh",

@@ -1,8 +1,8 @@
 //! What gRPC says for what the coordinator could not do.
 
 use crate::{coordinator::CoordinatorError, frontend::Refusal};
-use shoal_proto::ERROR_DOMAIN;
 use shoal_proto::wire::kv::v1::{Failure, failure::Kind};
+use shoal_proto::{ERROR_DOMAIN, NUMBER_TOO_OLD};
 use std::time::Duration;
 use tonic::{Code, Status};
 use tonic_types::{
@@ -40,6 +40,18 @@ pub(in crate::frontend) fn status(error: &CoordinatorError) -> Status {
         _ => {}
     }
     Status::with_error_details_vec(code(kind), error.to_string(), details)
+}
+
+/// The status of a failed atomic operation, which has a number where a write has a tag.
+pub(in crate::frontend) fn atomic_status(error: &CoordinatorError) -> Status {
+    let CoordinatorError::TooLate { maybe } = *error else { return status(error) };
+    let outcome = match maybe {
+        true => "an earlier attempt may have taken effect",
+        false => "nothing was done, so take a new number with a later time",
+    };
+    let why = format!("the operation number is older than the owners remember; {outcome}");
+    let info = ErrorInfo::new(NUMBER_TOO_OLD, ERROR_DOMAIN, [said("maybe", maybe)]);
+    Status::with_error_details_vec(Code::FailedPrecondition, why, [info.into()])
 }
 
 /// The status of a call with something wrong in one `field` of its request.

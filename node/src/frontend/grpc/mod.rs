@@ -3,6 +3,7 @@
 //! A request that has begun runs to its end even if its caller hangs up, so that owners it could not reach get hints.
 
 mod access;
+mod atomic;
 mod batch;
 mod caller;
 mod deadline;
@@ -16,10 +17,10 @@ mod translate;
 
 pub use access::interceptor;
 
-use super::{Authorizer, Backend as _, Door, Reply, Translated, error_map, execute_all};
+use super::{Authorizer, Backend as _, Command, Door, Reply, Translated, error_map, execute_all};
 use crate::admin::ClusterInfo;
 use crate::auth::{Identity, Scope};
-use crate::coordinator::CoordinatorError;
+use crate::coordinator::{CoordinatorError, RequestOptions};
 use crate::limits;
 use caller::Caller;
 use futures::{StreamExt as _, stream::BoxStream};
@@ -68,16 +69,24 @@ impl GrpcDoor {
     /// Answers a unary call whose client waits for `patience`, unless it does not say.
     async fn answer(&self, request: translate::Request, patience: Option<Duration>) -> Result<Reply, Status> {
         let (command, options) = request?;
-        let options = deadline::within(options, patience);
-        let answer = match self.door.try_execute_one(command, &options) {
-            Ok(answer) => answer,
+        let answer = self.execute(command, deadline::within(options, patience)).await?;
+        answer.map_err(|error| error_map::status(&error))
+    }
+
+    /// Runs a command to its end, even if the call is dropped.
+    async fn execute(
+        &self,
+        command: Command,
+        options: RequestOptions,
+    ) -> Result<Result<Reply, CoordinatorError>, Status> {
+        match self.door.try_execute_one(command, &options) {
+            Ok(answer) => Ok(answer),
             Err(command) => {
                 let door = self.door.clone();
                 let running = tokio::spawn(async move { door.execute(command, &options).await });
-                running.await.map_err(|_| Status::internal("the request was aborted"))?
+                running.await.map_err(|_| Status::internal("the request was aborted"))
             }
-        };
-        answer.map_err(|error| error_map::status(&error))
+        }
     }
 
     /// Answers a batch call: every operation for itself, in order.

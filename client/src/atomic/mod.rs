@@ -1,0 +1,188 @@
+//! Atomic operations: compare-and-set, counters, locks and rate limits.
+
+mod attempts;
+mod numbering;
+mod types;
+
+pub use types::{Admission, Expected, FencingToken, RateLimit, Revision, Versioned};
+
+use crate::{CallOptions, Client, ClientError, Outcome, client::ttl_ms};
+use shoal_proto::types::{Key, Value};
+use shoal_proto::wire::atomic::v1::{
+    self as wire, compare_and_set, perform_request::Operation, perform_response::Answer,
+};
+use std::time::Duration;
+
+/// Atomic operations. Each takes effect once, at a quorum, at one moment between its call and its answer. Of [`CallOptions`]
+/// only the timeout applies, and sessions do not.
+///
+/// The client repeats an operation on other nodes under one number. After an error, [`ClientError::maybe`] says whether it may have
+/// taken effect; calling the method again is a new operation.
+impl Client {
+    /// Reads a value and its revision: at QUORUM, unless `options` or the handle choose a level.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn get_with_revision(&self, key: Key, options: &CallOptions) -> Result<Versioned, ClientError> {
+        let read = Operation::Read(wire::Read { consistency: self.level(options) });
+        let Answer::Found(found) = self.perform(key, read, options).await? else { return Err(mismatch()) };
+        let value = found.value.map(Value::new).transpose();
+        let value = value.map_err(|error| ClientError::Protocol(error.to_string()))?;
+        let outcome = Outcome::try_from(found.outcome)?;
+        outcome.tag.into_iter().for_each(|tag| self.hear_tag(tag));
+        Ok(Versioned { revision: value.is_some().then_some(Revision(found.revision)), value, outcome })
+    }
+
+    /// Stores a value if the key holds what is `expected`. Returns the new revision, or `None` if it does not.
+    ///
+    /// # Errors
+    /// See [`ClientError`]; a TTL of zero is [`ClientError::Invalid`].
+    pub async fn compare_and_set(
+        &self,
+        key: Key,
+        expected: impl Into<Expected>,
+        value: Value,
+        ttl: Option<Duration>,
+        options: &CallOptions,
+    ) -> Result<Option<Revision>, ClientError> {
+        let set = swap(expected.into(), Some(value), ttl.map_or(Ok(0), ttl_ms)?);
+        let Answer::Swap(swap) = self.perform(key, set, options).await? else { return Err(mismatch()) };
+        Ok(swap.swapped.then_some(Revision(swap.revision)))
+    }
+
+    /// [`Client::compare_and_set`] with [`Expected::Absent`].
+    ///
+    /// # Errors
+    /// The same.
+    pub async fn set_if_absent(
+        &self,
+        key: Key,
+        value: Value,
+        ttl: Option<Duration>,
+        options: &CallOptions,
+    ) -> Result<Option<Revision>, ClientError> {
+        self.compare_and_set(key, Expected::Absent, value, ttl, options).await
+    }
+
+    /// Deletes a key if it holds what is `expected`, and returns whether it did.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn compare_and_delete(
+        &self,
+        key: Key,
+        expected: impl Into<Expected>,
+        options: &CallOptions,
+    ) -> Result<bool, ClientError> {
+        let delete = swap(expected.into(), None, 0);
+        let Answer::Swap(swap) = self.perform(key, delete, options).await? else { return Err(mismatch()) };
+        Ok(swap.swapped)
+    }
+
+    /// Adds `amount` to a counter and returns the sum. A new counter starts from 0 and gets `ttl`; others keep their expiry.
+    ///
+    /// # Errors
+    /// See [`ClientError`]; an overflow, or a value that is no decimal number, is [`ClientError::Invalid`].
+    pub async fn increment(
+        &self,
+        key: Key,
+        amount: i64,
+        ttl: Option<Duration>,
+        options: &CallOptions,
+    ) -> Result<i64, ClientError> {
+        let add = Operation::Increment(wire::Increment { amount, ttl_ms: ttl.map_or(Ok(0), ttl_ms)? });
+        let Answer::Count(count) = self.perform(key, add, options).await? else { return Err(mismatch()) };
+        Ok(count)
+    }
+
+    /// Takes a lock for `ttl`. Returns `None` at once while it is held.
+    ///
+    /// # Errors
+    /// See [`ClientError`]; a TTL of zero, or a value that is no lock, is [`ClientError::Invalid`].
+    pub async fn lock(
+        &self,
+        key: Key,
+        ttl: Duration,
+        options: &CallOptions,
+    ) -> Result<Option<FencingToken>, ClientError> {
+        let lock = Operation::Lock(wire::Lock { ttl_ms: ttl_ms(ttl)? });
+        let Answer::Token(token) = self.perform(key, lock, options).await? else { return Err(mismatch()) };
+        Ok((token > 0).then_some(FencingToken(token)))
+    }
+
+    /// Lets a lock expire `ttl` from now. Returns `false` if `token` no longer holds it.
+    ///
+    /// # Errors
+    /// As [`Client::lock`].
+    pub async fn renew(
+        &self,
+        key: Key,
+        token: FencingToken,
+        ttl: Duration,
+        options: &CallOptions,
+    ) -> Result<bool, ClientError> {
+        let renew = Operation::Renew(wire::Renew { token: token.0, ttl_ms: ttl_ms(ttl)? });
+        let Answer::Held(held) = self.perform(key, renew, options).await? else { return Err(mismatch()) };
+        Ok(held)
+    }
+
+    /// Frees a lock. Returns `false` if `token` no longer holds it.
+    ///
+    /// # Errors
+    /// As [`Client::lock`].
+    pub async fn unlock(
+        &self,
+        key: Key,
+        token: FencingToken,
+        options: &CallOptions,
+    ) -> Result<bool, ClientError> {
+        let unlock = Operation::Unlock(wire::Unlock { token: token.0 });
+        let Answer::Held(held) = self.perform(key, unlock, options).await? else { return Err(mismatch()) };
+        Ok(held)
+    }
+
+    /// Takes `cost` units of a limit if that many are available. A cost of 0 only looks.
+    ///
+    /// # Errors
+    /// See [`ClientError`]; a zero in `limit`, a cost above the burst, or a value that is no limit, is [`ClientError::Invalid`].
+    pub async fn rate_limit(
+        &self,
+        key: Key,
+        limit: RateLimit,
+        cost: u64,
+        options: &CallOptions,
+    ) -> Result<Admission, ClientError> {
+        let RateLimit { rate, period, burst } = limit;
+        let period_ms = Some(u64::try_from(period.as_millis()).unwrap_or(u64::MAX));
+        let take = Operation::RateLimit(wire::RateLimit { rate, burst, period_ms, cost: Some(cost) });
+        let Answer::Admission(told) = self.perform(key, take, options).await? else { return Err(mismatch()) };
+        let [retry_after, reset_after] =
+            [told.retry_after_ms, told.reset_after_ms].map(Duration::from_millis);
+        Ok(Admission { allowed: told.allowed, remaining: told.remaining, retry_after, reset_after })
+    }
+
+    async fn perform(
+        &self,
+        key: Key,
+        operation: Operation,
+        options: &CallOptions,
+    ) -> Result<Answer, ClientError> {
+        self.shared.counters.calls.count();
+        // Too large to lie in the future of every caller.
+        let answer = Box::pin(attempts::run(self, key, operation, self.patience(options))).await;
+        answer.inspect_err(|_| self.shared.counters.failures.count())
+    }
+}
+
+fn swap(expected: Expected, value: Option<Value>, ttl_ms: u64) -> Operation {
+    let expected = Some(match expected {
+        Expected::Absent => compare_and_set::Expected::Exists(false),
+        Expected::Present => compare_and_set::Expected::Exists(true),
+        Expected::Revision(Revision(bits)) => compare_and_set::Expected::Revision(bits),
+    });
+    Operation::CompareAndSet(wire::CompareAndSet { expected, value: value.map(Value::into_bytes), ttl_ms })
+}
+
+fn mismatch() -> ClientError {
+    ClientError::Protocol("the answer belongs to another kind of operation".into())
+}
