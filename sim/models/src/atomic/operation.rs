@@ -1,5 +1,17 @@
 //! What clients ask for.
 
+/// A value is the numbers of the operations that made it, four bits each; 0 is no value.
+pub type Value = u32;
+
+/// The value before all operations. Only it has an expiry, which it passes on to what [`Kind::Add`] makes of it.
+pub const FIRST: Value = 0xE;
+
+/// Whether a value has an expiry.
+#[must_use]
+pub fn expires(value: Value) -> bool {
+    (0..8).any(|place| value >> (4 * place) == FIRST)
+}
+
 /// What an operation does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
@@ -9,80 +21,63 @@ pub enum Kind {
     Delete,
     /// A read at QUORUM.
     Read,
+    /// A read through a leader.
+    Look,
     /// Adds to the value, and answers with what was there.
     Add,
     /// Stores a value if there is none, and answers with what was there.
     SetIfNone,
-    /// Gives the value an expiry, and answers with what was there.
+    /// Deletes the value, and answers with it.
+    Take,
+    /// Nobody's operation: the time of expiry comes.
     Expire,
-    /// Takes the expiry from the value, and answers with what was there.
-    Persist,
-    /// Nobody's operation: the time comes at which values expire that have an expiry. The first one has.
-    Pass,
 }
 
 impl Kind {
-    /// Whether it is built on what it finds.
+    /// Whether a round decides it.
     #[must_use]
-    pub fn is_edit(self) -> bool {
-        matches!(self, Self::Add | Self::SetIfNone | Self::Expire | Self::Persist)
+    pub fn is_atomic(self) -> bool {
+        matches!(self, Self::Look | Self::Add | Self::SetIfNone | Self::Take)
     }
 
     /// Whether its answer says what was there.
     #[must_use]
     pub fn tells_value(self) -> bool {
-        self == Self::Read || self.is_edit()
+        self == Self::Read || self.is_atomic()
     }
 
-    /// The value after operation number `op` of this kind: the numbers of all that made it, four bits each.
+    /// The value after operation `op` of this kind.
     #[must_use]
-    pub fn applied(self, value: u16, op: usize) -> u16 {
-        let number = op as u16 + 1;
+    pub fn applied(self, value: Value, op: usize) -> Value {
+        let number = op as Value + 1;
         match self {
             Self::Set => number,
-            Self::Delete => 0,
-            Self::Read | Self::Pass => value,
-            Self::Expire | Self::Persist if value == 0 => 0,
-            Self::Persist => number,
-            Self::Add | Self::Expire => value << 4 | number,
-            Self::SetIfNone => {
-                if value == 0 {
-                    number
-                } else {
-                    value
-                }
-            }
+            Self::Delete | Self::Take => 0,
+            Self::Add => value << 4 | number,
+            Self::SetIfNone if value == 0 => number,
+            Self::Expire if expires(value) => 0,
+            Self::Read | Self::Look | Self::SetIfNone | Self::Expire => value,
         }
     }
 }
 
-/// An operation.
+/// An attempt at an operation.
 #[derive(Debug, Clone, Copy)]
-pub struct Operation {
-    /// What it does.
+pub struct Attempt {
+    /// What the operation does.
     pub kind: Kind,
-    /// The owner that leads it.
+    /// The owner that leads or coordinates it.
     pub leader: usize,
-    /// The operation after whose answer it begins.
-    pub after: Option<usize>,
-    /// The operation that the same client asks for again, as it has no answer.
+    /// The first attempt, if this is a later one.
     pub repeats: Option<usize>,
 }
 
-/// An operation that may begin at any time.
-pub(super) const fn at(leader: usize, kind: Kind) -> Operation {
-    Operation { kind, leader, after: None, repeats: None }
+/// A first attempt.
+pub(super) const fn at(leader: usize, kind: Kind) -> Attempt {
+    Attempt { kind, leader, repeats: None }
 }
 
-/// One that begins after the answer to another.
-pub(super) const fn then(after: usize, leader: usize, kind: Kind) -> Operation {
-    Operation { kind, leader, after: Some(after), repeats: None }
+/// A repeat of an attempt that has no answer.
+pub(super) const fn again(repeated: usize, leader: usize, kind: Kind) -> Attempt {
+    Attempt { kind, leader, repeats: Some(repeated) }
 }
-
-/// One that a client asks for again, elsewhere.
-pub(super) const fn again(repeated: usize, leader: usize, kind: Kind) -> Operation {
-    Operation { kind, leader, after: None, repeats: Some(repeated) }
-}
-
-/// See [`Kind::Pass`].
-pub(super) const PASS: Operation = at(0, Kind::Pass);

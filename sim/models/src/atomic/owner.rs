@@ -1,205 +1,151 @@
-//! What an owner does with what it is sent, and how it comes by the rest.
+//! What an owner does with what it is sent, and what else happens to it. A step that cannot happen returns `None`.
 
 use super::{
-    quorum::{NEWCOMER, Nodes, Owners, has, only},
+    history::Seen,
+    operation::Kind,
+    quorum::{NEWCOMER, has, only},
     rule::Sentence,
-    scenario::Scenario,
-    state::{NODES, OPERATIONS, Owner, Phase, Run, State},
-    step::World,
-    version::{Time, Version},
+    state::{Ballot, NODES, Owner, Phase, Run, State, Tag, Version},
+    step::{World, require},
 };
 
-/// Of how many others an owner takes over the memory: one of them has every write that it may have helped to acknowledge.
+/// How many others an owner copies: one of them has all that it may have helped to a quorum.
 const SOURCES: u32 = 2;
 
+impl Owner {
+    /// Keeps the larger version.
+    pub(super) fn keep(&mut self, version: Version) {
+        self.held = self.held.max(self.aged(version));
+    }
+
+    /// Keeps a version that does not come from its round.
+    fn copy(&mut self, version: Version) {
+        self.keep(version);
+        self.lose_through(version.ballot);
+    }
+
+    fn lose_through(&mut self, ballot: Ballot) {
+        (self.copied, self.horizon) = (self.copied.max(ballot), self.horizon.max(ballot));
+    }
+}
+
 impl World {
-    /// An owner looks at the epoch a request was planned in: it learns of a later one, and refuses what comes from an earlier.
-    pub(super) fn admits(owner: &mut Owner, epoch: u8) -> bool {
-        let admits = owner.epoch <= epoch;
-        owner.epoch = owner.epoch.max(epoch);
-        admits
-    }
-
-    /// An owner keeps the larger of two versions.
-    fn keep(&self, owner: &mut Owner, version: Version) {
-        self.learn(owner, version);
-        let held = owner.held;
-        owner.held = self.larger(held, self.aged(owner, version));
-        self.lose(owner, &[held, version]);
-    }
-
-    /// An owner is sent a version: whether it holds that now, or something newer; `None` if it refuses it.
-    pub(super) fn store(&self, state: &mut State, node: usize, sent: Version, epoch: u8) -> Option<bool> {
-        let is_asked = has(self.owners(epoch).all(), node);
+    /// An owner learns of a later epoch from a request, and refuses one from an earlier epoch.
+    pub(super) fn admit<'a>(&self, state: &'a mut State, node: usize, epoch: u8) -> Option<&'a mut Owner> {
         let owner = &mut state.owners[node];
-        if !is_asked || !Self::admits(owner, epoch) || !owner.has_begun() {
-            return None;
-        }
-        if sent.is_edit() {
-            if owner.promised > sent.ballot && self.rule.has(Sentence::Promise) {
-                return None;
-            }
-            owner.promised = owner.promised.max(sent.ballot);
-        }
-        let is_forgotten = sent.tag <= owner.forgotten && owner.held.tag != sent.tag;
-        if is_forgotten && (self.rule.has(Sentence::RefuseForgotten) || !sent.is_edit()) {
-            return None;
-        }
-        self.keep(owner, sent);
-        let is_stored = owner.held == sent;
-        state.hear(node, sent, 0);
-        Some(is_stored)
-    }
-
-    /// Has a quorum promise a ballot: these have, and while owners change others do as well.
-    pub(super) fn promise(&self, state: &mut State, epoch: u8, heard: Nodes, ballot: Time) -> bool {
-        let owners = self.owners(epoch);
-        let mut promised = heard;
-        for node in (0..NODES).rev().filter(|node| has(owners.all() & !heard, *node)) {
-            let owner = &mut state.owners[node];
-            let is_able = owner.has_begun() && owner.promised <= ballot;
-            if !owners.is_held(promised) && is_able && Self::admits(owner, epoch) {
-                owner.promised = ballot;
-                promised |= only(node);
-                state.hear(node, Version::default(), ballot);
-            }
-        }
-        owners.is_held(promised)
-    }
-
-    /// Has a quorum hold at least a plain write, as every read does: these owners, and while owners change others as well. Who
-    /// has promised a larger `ballot` refuses.
-    pub(super) fn write_back(
-        &self,
-        state: &mut State,
-        epoch: u8,
-        heard: Nodes,
-        version: Version,
-        ballot: Time,
-    ) -> bool {
-        let owners = self.owners(epoch);
-        let ranks = |node: &usize| if has(heard, *node) { 0 } else { NODES - *node };
-        let mut asked: Vec<usize> = (0..NODES).filter(|node| has(owners.all(), *node)).collect();
-        asked.sort_by_key(ranks);
-        let mut holding = 0;
-        for node in asked {
-            if holding & heard == heard && owners.is_held(holding) {
-                break;
-            }
-            let owner = &mut state.owners[node];
-            let is_outbid = owner.promised > ballot && self.rule.has(Sentence::BaseUnderBallot);
-            if !owner.has_begun() || !Self::admits(owner, epoch) || is_outbid {
-                continue;
-            }
-            if version.tag > owner.forgotten {
-                self.keep(owner, version);
-            }
-            holding |= only(node);
-        }
-        holding & heard == heard && owners.is_held(holding)
-    }
-
-    /// An owner gets what another holds, by a hint or in a round.
-    pub(super) fn copy(&self, state: &mut State, from: usize, to: usize) -> bool {
-        let (held, epoch) = (state.owners[from].held, state.owners[from].epoch);
-        let runs = |run: &Run| run.phase == Phase::Sends && run.sent == held && held.is_edit();
-        if state.runs.iter().any(runs) && self.rule.has(Sentence::LeaderSpreads) {
-            return false;
-        }
-        let is_asked = has(self.owners(epoch).all(), to);
-        let owner = &mut state.owners[to];
-        if !is_asked || !owner.ready || !Self::admits(owner, epoch) || held.stamp() <= owner.forgotten {
-            return false;
-        }
-        self.keep(owner, held);
-        true
-    }
-
-    /// All owners agree on a deletion, or that there is nothing. They leave out what moves to others.
-    pub(super) fn agree(&self, state: &mut State) -> bool {
-        let owners = self.owners(state.epoch);
-        let held = state.owners[0].held;
-        let agree = |(node, owner): (usize, &Owner)| {
-            !has(owners.asked, node) || (owner.ready && owner.held == held && owner.epoch == state.epoch)
-        };
-        let is_under_way =
-            |run: &Run| run.phase == Phase::Sends && (held.tag == 0 || run.sent.stamp() <= held.stamp());
-        if state.agreed != 0
-            || held.content() != 0
-            || owners.also != 0
-            || !state.owners.iter().enumerate().all(agree)
-            || state.runs.iter().any(is_under_way)
-        {
-            return false;
-        }
-        let now = Scenario { slow: None, ..self.scenario };
-        state.agreed = if held.tag == 0 { state.tick(&now, 0) } else { held.stamp() };
-        true
-    }
-
-    pub(super) fn forget(&self, state: &mut State, node: usize) -> bool {
-        let agreed = state.agreed;
-        let owner = &mut state.owners[node];
-        let forgets = owner.ready && owner.forgotten < agreed;
-        if forgets {
-            owner.forgotten = agreed;
-            if owner.held.content() == 0 && owner.held.stamp() <= agreed {
-                let held = std::mem::take(&mut owner.held);
-                self.lose(owner, &[held]);
-            }
-        }
-        forgets
-    }
-
-    pub(super) fn restart(&self, state: &mut State) -> bool {
-        let Some(node) = self.scenario.restarts.filter(|_| state.epoch == 0) else { return false };
-        state.epoch = 1;
-        let clock = state.owners[node].clock;
-        state.owners[node] = Owner { epoch: 1, clock, ..Owner::default() };
-        for op in 0..OPERATIONS {
-            let is_its_own = self.operation(op).is_some_and(|it| it.leader == node);
-            if is_its_own && state.runs[op].phase != Phase::Waits {
-                state.runs[op].phase = Phase::Over;
-            }
-        }
-        true
-    }
-
-    /// An owner that has no memory takes over what another holds, which learns of the epoch before it answers.
-    pub(super) fn take_over(&self, state: &mut State, from: usize) -> bool {
-        let epoch = state.epoch;
-        let node = if self.scenario.replaces { Some(NEWCOMER) } else { self.scenario.restarts };
-        let Some(node) = node.filter(|node| *node != from && !state.owners[*node].ready) else {
-            return false;
-        };
-        let is_asked = has(self.owners(epoch).asked, from) && state.owners[from].ready;
-        if epoch == 0 || !is_asked || has(state.owners[node].sources, from) {
-            return false;
-        }
-        state.owners[from].epoch = epoch;
-        let Owner { held, promised, forgotten, lost, clock, .. } = state.owners[from];
-        let owner = &mut state.owners[node];
+        require(
+            has(self.owners(epoch).all(), node)
+                && owner.epoch <= epoch
+                && (owner.ready || owner.sources != 0),
+        )?;
         owner.epoch = epoch;
-        self.keep(owner, held);
-        owner.promised = owner.promised.max(promised);
-        owner.forgotten = owner.forgotten.max(forgotten);
-        owner.lost = owner.lost.max(lost);
-        owner.sources |= only(from);
-        owner.ready = owner.sources.count_ones() >= SOURCES;
-        state.hear(node, held, clock);
-        true
+        Some(owner)
     }
 
-    /// An owner learns of the latest record.
-    pub(super) fn adopt(&self, state: &mut State, node: usize) -> bool {
+    /// An owner takes part in a round.
+    pub(super) fn promise(&self, owner: &mut Owner, ballot: Ballot, floor: Tag) -> Option<()> {
+        require(ballot >= owner.promised || !self.rule.has(Sentence::Promise))?;
+        require(floor >= owner.floor || !self.rule.has(Sentence::PromiseFloor))?;
+        (owner.promised, owner.floor) = (owner.promised.max(ballot), owner.floor.max(floor));
+        Some(())
+    }
+
+    /// Anti-entropy brings an owner what another holds.
+    pub(super) fn copy(&self, state: &mut State, from: usize, to: usize) -> Option<()> {
+        let Owner { held, epoch, .. } = state.owners[from];
+        require(has(self.owners(epoch).all(), from) && !state.is_confirmed(held))?;
+        self.admit(state, to, epoch).map(|owner| owner.copy(held))
+    }
+
+    /// An edit comes as a hint, at any time after its leader has stored it.
+    pub(super) fn hint(&self, state: &mut State, attempt: usize, to: usize) -> Option<()> {
+        let Run { edit, phase, acknowledged, .. } = state.runs[attempt];
+        let edit =
+            edit.filter(|edit| phase != Phase::Spreads && acknowledged != 0 && !state.is_confirmed(*edit))?;
+        let may_be_deleted = state.owners[to].held.tag == 0 && edit.tag <= state.confirmed;
+        require(!may_be_deleted || !self.rule.has(Sentence::RefuseLateHints))?;
+        self.admit(state, to, state.owners[to].epoch).map(|owner| owner.copy(edit))
+    }
+
+    /// Anti-entropy finds that all owners have every plain write. It covers an edit if all hold the same.
+    pub(super) fn confirm(&self, state: &mut State) -> Option<()> {
+        let set = self.owners(state.epoch);
+        let owners = (0..NODES).filter(|node| has(set.asked, *node)).map(|node| state.owners[node]);
+        let held = owners.clone().map(|owner| owner.held);
+        let newest_write = held.clone().filter(|held| held.ballot == 0).max();
+        require(owners.clone().all(|owner| owner.ready && owner.epoch == state.epoch))?;
+        require(state.confirmed == 0 && set.also == 0 && held.clone().min() >= newest_write)?;
+        let ballot = if held.clone().min() == held.max() { state.owners[0].held.ballot } else { 0 };
+        (state.confirmed, state.confirmed_ballot) = (state.tick(), ballot);
+        Some(())
+    }
+
+    /// An owner learns that all have confirmed, and drops its tombstone.
+    pub(super) fn settle(state: &mut State, node: usize) -> Option<()> {
+        let is_confirmed = state.is_confirmed(state.owners[node].held);
         let owner = &mut state.owners[node];
-        let adopts = owner.ready;
-        owner.epoch = if adopts { state.epoch } else { owner.epoch };
-        adopts
+        require(owner.ready && state.confirmed != 0)?;
+        owner.floor = state.confirmed;
+        if is_confirmed && owner.held.value == 0 && !owner.held.is_expired {
+            owner.held = Version::default();
+        }
+        Some(())
     }
 
-    /// Who owns the key in an epoch.
-    pub(super) fn owners(&self, epoch: u8) -> Owners {
-        Owners::of(&self.scenario, epoch)
+    /// An owner drops the receipts of its oldest round.
+    pub(super) fn drop_receipts(owner: &mut Owner) -> Option<()> {
+        let oldest = owner.receipts.iter().position(|receipts| *receipts != 0)?;
+        (owner.receipts[oldest], owner.horizon) = (0, owner.horizon.max(oldest as Ballot));
+        Some(())
+    }
+
+    /// The time of expiry comes by the clock of one owner.
+    pub(super) fn expire(&self, state: &mut State, node: usize) -> Option<()> {
+        let op = self.scenario.attempts.iter().position(|attempt| attempt.kind == Kind::Expire)?;
+        state.call(op);
+        let owner = &mut state.owners[node];
+        owner.is_late = true;
+        owner.keep(owner.held);
+        Some(())
+    }
+
+    /// An owner loses its memory. What it has sent is still on its way.
+    pub(super) fn restart(&self, state: &mut State) -> Option<()> {
+        let node = self.scenario.restarts.filter(|_| state.epoch == 0)?;
+        state.epoch = 1;
+        state.owners[node] = Owner { epoch: 1, ..Owner::default() };
+        Some(())
+    }
+
+    /// An owner without memory copies another, which learns of the epoch before it answers.
+    pub(super) fn take_over(&self, state: &mut State, from: usize) -> Option<()> {
+        let (node, epoch) = (self.scenario.restarts.unwrap_or(NEWCOMER), state.epoch);
+        require(epoch > 0 && !state.owners[node].ready && state.owners[from].ready)?;
+        let source = *self.admit(state, from, epoch)?;
+        let owner = &mut state.owners[node];
+        require(!has(owner.sources, from))?;
+        owner.copy(source.held);
+        if self.rule.has(Sentence::InheritPromises) {
+            (owner.promised, owner.floor) =
+                (owner.promised.max(source.promised), owner.floor.max(source.floor));
+            owner.lose_through(source.promised);
+        }
+        (owner.epoch, owner.sources) = (epoch, owner.sources | only(from));
+        owner.ready = owner.sources.count_ones() >= SOURCES;
+        Some(())
+    }
+}
+
+impl State {
+    /// Whether anti-entropy has compared the time of `version`: no owner takes it any more.
+    pub(super) fn is_confirmed(&self, version: Version) -> bool {
+        version.tag <= self.confirmed && version.ballot <= self.confirmed_ballot
+    }
+
+    /// A client calls for an operation, unless it has before.
+    pub(super) fn call(&mut self, op: usize) {
+        if !self.seen[op].begun {
+            self.seen[op] = Seen { begun: true, before: self.ended(), ..Seen::default() };
+        }
     }
 }

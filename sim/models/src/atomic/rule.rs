@@ -1,80 +1,67 @@
 //! The rule, sentence by sentence. Each can be left out, to show that it is needed.
-//!
-//! The last five, from [`NamesOperation`](Sentence::NamesOperation) on, are for operations that are asked for or begun again.
-//! Where nobody does so, and a client without an answer is told that its operation may have happened, the others suffice.
 
 /// A sentence of the rule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[repr(u8)]
 pub enum Sentence {
-    /// An edit keeps the tag of the write it is built on, or has that up to which owners may have forgotten what there was.
+    /// An edit keeps the tag of the write that it builds on.
     KeepsTag,
-    /// An owner takes no edit of what it may have forgotten.
-    RefuseForgotten,
-    /// The leader tells those it asks up to where that is.
-    PassForgotten,
-    /// Of two edits of one write the larger ballot wins.
-    BallotOrders,
-    /// An owner takes no edit under a smaller ballot than it has promised.
+    /// An owner takes no part in a round under the ballot that it has promised.
     Promise,
-    /// The leader asks a quorum under its ballot, unless its own copy is an edit of that ballot.
-    LookFirst,
-    /// It builds on a plain write only once a quorum holds it.
-    BaseOnQuorum,
-    /// It decides an edit of another ballot anew before it answers with it.
+    /// A round builds on a plain write only when a quorum holds it.
+    SpreadBase,
+    /// It spreads that write under its ballot.
+    SpreadUnderBallot,
+    /// It stores an edit that it finds anew, unless a quorum has accepted that.
     DecideAnew,
-    /// Owners that hold something newer do not count for an edit.
-    StoredOnly,
-    /// An operation gets another number only if so many hold something newer that its edit can never be.
-    EnoughNewer,
-    /// A read returns an edit only if a quorum holds it under the ballot that it has promised.
-    ReadsTrustBallot,
-    /// Nobody but its leader spreads an edit while the operation runs.
-    LeaderSpreads,
-    /// A ballot ends with the epoch it was taken in.
-    BallotPerEpoch,
-    /// While owners change, a quorum of the old ones and one of the new have to promise a ballot, and to hold an edit.
-    DecideInBoth,
-    /// A change of expiry is an edit.
-    ExpiryIsEdited,
-    /// An owner that is told that a value has expired takes the time of its expiry for past.
-    ExpiryIsTold,
-    /// An edit names the last operation that made it. That is answered, and not done again.
-    NamesOperation,
-    /// It tells up to which number there were others. Nobody does an operation that may be one of them.
-    RefuseUnnamed,
-    /// An owner remembers up to which number it has lost edits to writes, and tells the leader.
-    RemembersLost,
-    /// Owners that lack the write which an edit is built on take it only if they have promised no larger ballot since.
-    BaseUnderBallot,
-    /// A repeat is an edit even if it changes nothing.
-    RepeatIsEdit,
+    /// An edit from a hint, anti-entropy or a rebuild does not count as accepted.
+    CopiesProveNothing,
+    /// A plain read returns an edit only if a quorum has accepted it.
+    ReadsAskLeader,
+    /// A round that finds an expired value stores a tombstone.
+    DecideExpiry,
+    /// No edit has a tag under the floor: up to there owners may have dropped tombstones.
+    RaiseToFloor,
+    /// An owner takes no part in a round whose floor is under its own.
+    PromiseFloor,
+    /// An owner that may have dropped a tombstone takes no hint of an older edit.
+    RefuseLateHints,
+    /// An owner that rebuilds takes over the promises of the others, and knows that it lacks their receipts.
+    InheritPromises,
+    /// While owners change, both phases take a quorum of the old owners and one of the new.
+    BothQuorums,
+    /// An operation runs only if a quorum has no receipt of it.
+    Receipts,
+    /// A receipt answers a repeat only if a quorum has accepted it, or if the round builds on its edit.
+    DecidedReceipts,
+    /// A round that builds on an undecided edit carries the receipts of that.
+    CarryReceipts,
+    /// No operation runs whose receipt an owner may have lost.
+    Horizon,
+    /// A repeat stores an edit and a receipt, even if it changes nothing.
+    RepeatsEdit,
 }
 
 impl Sentence {
     /// All of them.
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 18] = [
         Self::KeepsTag,
-        Self::RefuseForgotten,
-        Self::PassForgotten,
-        Self::BallotOrders,
         Self::Promise,
-        Self::LookFirst,
-        Self::BaseOnQuorum,
+        Self::SpreadBase,
+        Self::SpreadUnderBallot,
         Self::DecideAnew,
-        Self::StoredOnly,
-        Self::EnoughNewer,
-        Self::ReadsTrustBallot,
-        Self::LeaderSpreads,
-        Self::BallotPerEpoch,
-        Self::DecideInBoth,
-        Self::ExpiryIsEdited,
-        Self::ExpiryIsTold,
-        Self::NamesOperation,
-        Self::RefuseUnnamed,
-        Self::RemembersLost,
-        Self::BaseUnderBallot,
-        Self::RepeatIsEdit,
+        Self::CopiesProveNothing,
+        Self::ReadsAskLeader,
+        Self::DecideExpiry,
+        Self::RaiseToFloor,
+        Self::PromiseFloor,
+        Self::RefuseLateHints,
+        Self::InheritPromises,
+        Self::BothQuorums,
+        Self::Receipts,
+        Self::DecidedReceipts,
+        Self::CarryReceipts,
+        Self::Horizon,
+        Self::RepeatsEdit,
     ];
 }
 

@@ -2,263 +2,154 @@
 
 use super::{
     history::Seen,
-    quorum::{NEWCOMER, Owners},
-    scenario::Scenario,
-    version::{BEGINNING, FIRST, Time, Version},
+    operation::{Value, expires},
+    quorum::{Nodes, only},
 };
-use std::hash::{Hash, Hasher};
 
-/// How many nodes own the key, three at a time.
+/// Three owners and a newcomer.
 pub const NODES: usize = 4;
-/// How many operations there can be.
-pub const OPERATIONS: usize = 4;
+/// Attempts of a scenario at most.
+pub const ATTEMPTS: usize = 5;
 
-/// An owner.
+/// The tag of a write: writes get theirs in the order in which they begin.
+pub type Tag = u8;
+/// The ballot of an attempt is its place in the scenario, from 1 on; 0 is none.
+pub type Ballot = u8;
+/// Attempts whose answers a round's receipts hold, a bit each.
+pub type Receipts = u8;
+
+/// What an owner holds, ordered by its fields.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+pub struct Version {
+    /// 0 if it holds nothing.
+    pub tag: Tag,
+    /// 0 of a plain write.
+    pub ballot: Ballot,
+    /// The value has expired.
+    pub is_expired: bool,
+    /// 0 of a tombstone.
+    pub value: Value,
+}
+
+/// A node that holds the key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Owner {
-    /// What it holds.
+    /// Its copy.
     pub held: Version,
-    /// It takes no edit of a smaller ballot.
-    pub promised: Time,
-    /// It has agreed with the others on everything up to here, and may have forgotten it.
-    pub forgotten: Time,
-    /// Up to which number operations have made edits that it has lost.
-    pub lost: Time,
-    /// The latest reading of any clock that it has heard of.
-    pub clock: Time,
-    /// Its ballot as a leader,
-    pub reign: Time,
-    /// and the epoch that was taken under.
-    pub reign_epoch: u8,
-    /// The latest epoch it knows of.
+    /// The largest ballot that it has promised.
+    pub promised: Ballot,
+    /// The largest floor that it has promised, or up to which it drops tombstones.
+    pub floor: Tag,
+    /// Edits up to this ballot may have come by another way than their round.
+    pub copied: Ballot,
+    /// By the ballot that it has accepted them under.
+    pub receipts: [Receipts; ATTEMPTS + 1],
+    /// Receipts up to this ballot may be missing.
+    pub horizon: Ballot,
+    /// The time of expiry has come by its clock.
+    pub is_late: bool,
+    /// The latest epoch that it knows.
     pub epoch: u8,
-    /// Whose memory it has taken over since it had none, a bit each.
-    pub sources: u8,
-    /// It has its memory.
+    /// It is rebuilt.
     pub ready: bool,
-    /// It takes what has an expiry for expired.
-    pub expires: bool,
+    /// The owners that it has copied since it started empty.
+    pub sources: Nodes,
 }
 
 impl Owner {
-    /// Whether it takes writes: it knows at least what one other has forgotten.
+    /// `version` by this owner's clock.
     #[must_use]
-    pub fn has_begun(&self) -> bool {
-        self.ready || self.sources != 0
+    pub fn aged(&self, version: Version) -> Version {
+        if self.is_late && expires(version.value) {
+            Version { is_expired: true, value: 0, ..version }
+        } else {
+            version
+        }
     }
 }
 
-/// What a leader is at.
+/// How far an attempt is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
-#[repr(u8)]
 pub enum Phase {
-    /// Not begun, or to begin again.
+    /// It has not begun.
     #[default]
     Waits,
-    /// It asks what there is.
-    Looks,
-    /// It has sent a version.
-    Sends,
-    /// Nobody follows it any more.
+    /// It asks what owners hold.
+    Prepares,
+    /// It sends a plain write.
+    Spreads,
+    /// It sends its edit.
+    Accepts,
+    /// It has its answer, or none for good.
     Over,
 }
 
-/// An operation under way.
+/// An attempt at its leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Run {
-    /// What its leader is at.
+    /// How far it is.
     pub phase: Phase,
-    /// The epoch it was planned in.
+    /// The epoch that it was planned in.
     pub epoch: u8,
-    /// Ballots taken.
-    pub tries: u8,
-    /// Others hold something newer than the leader's own copy.
-    pub is_outdated: bool,
-    /// Its ballot.
-    pub ballot: Time,
-    /// The owner that has answered, counted from 1,
-    pub heard_from: u8,
-    /// what that holds,
-    pub heard: Version,
-    /// what it may have forgotten,
-    pub heard_forgotten: Time,
-    /// and what it has lost.
-    pub heard_lost: Time,
-    /// Whether that may be trusted by a read.
-    pub heard_trusted: bool,
-    /// What was sent.
-    pub sent: Version,
-    /// Whom it has reached, a bit each.
-    pub reached: u8,
-    /// Who holds it.
-    pub stored: u8,
-    /// Who holds something newer.
-    pub newer: u8,
-    /// The answer, once it stands.
-    pub found: u16,
-    /// What was sent under its number before may have come to something.
-    pub is_doubtful: bool,
-    /// What was sent before, and may still arrive,
-    pub late: Version,
-    /// with what it was planned by.
-    pub late_epoch: u8,
+    /// The floor of its ballot.
+    pub floor: Tag,
+    /// The owners as they were when they answered.
+    pub heard: [Option<Owner>; NODES],
+    /// The plain write that it spreads.
+    pub base: Option<Version>,
+    /// Its edit.
+    pub edit: Option<Version>,
+    /// The receipts that go with the edit.
+    pub receipts: Receipts,
+    /// Receipts up to this ballot may be missing from them.
+    pub horizon: Ballot,
+    /// The owners that have acknowledged this phase.
+    pub acknowledged: Nodes,
+    /// Its answer once the phases are over; `None` says that the operation may have happened.
+    pub found: Option<Value>,
 }
 
 impl Run {
-    /// Has the operation begin anew. What it has sent may still arrive.
-    pub(super) fn begin_anew(&mut self) {
-        if self.phase == Phase::Sends {
-            (self.late, self.late_epoch) = (self.sent, self.epoch);
-        }
-        (self.phase, self.is_outdated) = (Phase::Waits, true);
+    /// The answers so far.
+    pub fn answers(&self) -> impl Iterator<Item = &Owner> {
+        self.heard.iter().flatten()
+    }
+
+    /// The owners that gave such an answer.
+    pub fn who(&self, said: impl Fn(&Owner) -> bool) -> Nodes {
+        (0..NODES).filter(|node| self.heard[*node].as_ref().is_some_and(&said)).map(only).sum()
     }
 }
 
-/// The world.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+/// Everything.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct State {
-    /// The owners.
+    /// The nodes.
     pub owners: [Owner; NODES],
-    /// The operations.
-    pub runs: [Run; OPERATIONS],
-    /// What clients have seen of them.
-    pub seen: [Seen; OPERATIONS],
-    /// The number of each that changes what it finds: when its client first asked.
-    pub numbers: [Time; OPERATIONS],
-    /// One more with every restart and every record of other owners. The product's stamps tell of both.
+    /// The attempts.
+    pub runs: [Run; ATTEMPTS],
+    /// What clients have seen, at the place of each first attempt.
+    pub seen: [Seen; ATTEMPTS],
+    /// The latest epoch.
     pub epoch: u8,
-    /// Up to where all owners have agreed.
-    pub agreed: Time,
+    /// The last tag that was made.
+    pub clock: Tag,
+    /// All owners have confirmed the plain writes up to this tag,
+    pub confirmed: Tag,
+    /// and the edits up to this ballot.
+    pub confirmed_ballot: Ballot,
 }
 
 impl State {
-    /// How it begins.
-    #[must_use]
-    pub fn founding(scenario: &Scenario) -> Self {
-        let owner = |node: usize| {
-            if node == NEWCOMER {
-                return Owner::default();
-            }
-            let written = BEGINNING + 1;
-            let held = Version { tag: written, value: FIRST, ..Version::default() };
-            Owner {
-                held: if scenario.held[node] { held } else { Version::default() },
-                forgotten: if scenario.evicted { written } else { 0 },
-                clock: written,
-                ready: true,
-                ..Owner::default()
-            }
-        };
-        Self {
-            owners: std::array::from_fn(owner),
-            runs: [Run::default(); OPERATIONS],
-            seen: [Seen::default(); OPERATIONS],
-            numbers: [0; OPERATIONS],
-            epoch: 0,
-            agreed: 0,
-        }
-    }
-
-    /// The operations that were answered, a bit each.
+    /// The operations that are answered, a bit each.
     #[must_use]
     pub fn ended(&self) -> u8 {
-        (0..OPERATIONS).filter(|op| self.seen[*op].done).fold(0, |ended, op| ended | 1 << op)
+        (0..ATTEMPTS).filter(|op| self.seen[*op].done).map(only).sum()
     }
 
-    /// A new reading of the clock of `owner`: later than all there are, or if it is slow than all it has heard of.
-    pub fn tick(&mut self, scenario: &Scenario, owner: usize) -> Time {
-        let mut latest = 0;
-        self.each_time(|time| latest = latest.max(*time));
-        let after = if scenario.slow == Some(owner) { self.owners[owner].clock } else { latest };
-        self.each_time(|time| *time += u8::from(*time > after));
-        self.owners[owner].clock = after + 1;
-        after + 1
-    }
-
-    /// An owner hears of what another says.
-    pub fn hear(&mut self, owner: usize, version: Version, other: Time) {
-        let clock = &mut self.owners[owner].clock;
-        *clock = (*clock).max(version.stamp()).max(version.ballot).max(other);
-    }
-
-    /// The same state with the smallest times that have the same order.
-    #[must_use]
-    pub fn normal(mut self, scenario: &Scenario) -> Self {
-        let everyone = |epoch| Owners::of(scenario, epoch).all();
-        for run in &mut self.runs {
-            let Run { phase, epoch, tries, ballot, sent, reached, stored, newer, .. } = *run;
-            let (late, late_epoch) = (run.late, run.late_epoch);
-            let Run { is_outdated, is_doubtful, found, .. } = *run;
-            let over = Run { phase, late, late_epoch, ..Run::default() };
-            let plain = Run { tries, is_outdated, is_doubtful, ..over };
-            *run = match phase {
-                Phase::Looks => *run,
-                Phase::Sends => Run { epoch, ballot, sent, reached, stored, newer, found, ..plain },
-                Phase::Over if reached != everyone(epoch) => Run { epoch, sent, reached, ..over },
-                Phase::Over => over,
-                Phase::Waits => plain,
-            };
-        }
-        let mut used = 1 | 1_u64 << BEGINNING;
-        self.each_time(|time| used |= 1 << *time);
-        if used & (used + 1) != 0 {
-            self.each_time(|time| *time = (used & ((1 << *time) - 1)).count_ones() as u8);
-        }
-        self
-    }
-
-    /// A number that hardly any other state has.
-    #[must_use]
-    pub fn fingerprint(&self) -> u64 {
-        let mut mixer = Mixer(1);
-        self.hash(&mut mixer);
-        mixer.finish()
-    }
-
-    fn each_time(&mut self, mut visit: impl FnMut(&mut Time)) {
-        visit(&mut self.agreed);
-        self.numbers.iter_mut().for_each(&mut visit);
-        for owner in &mut self.owners {
-            owner.held.each_time(&mut visit);
-            visit(&mut owner.promised);
-            visit(&mut owner.forgotten);
-            visit(&mut owner.lost);
-            visit(&mut owner.clock);
-            visit(&mut owner.reign);
-        }
-        for run in self.runs.iter_mut().filter(|run| run.phase != Phase::Waits || run.late.tag != 0) {
-            run.heard.each_time(&mut visit);
-            run.sent.each_time(&mut visit);
-            run.late.each_time(&mut visit);
-            visit(&mut run.ballot);
-            visit(&mut run.heard_forgotten);
-            visit(&mut run.heard_lost);
-        }
-    }
-}
-
-/// Mixes what a state consists of. Dependencies are built without optimization, and theirs would take most of the time.
-struct Mixer(u64);
-
-impl Hasher for Mixer {
-    fn write(&mut self, bytes: &[u8]) {
-        bytes.iter().for_each(|byte| self.write_u64(u64::from(*byte)));
-    }
-
-    fn write_u8(&mut self, number: u8) {
-        self.write_u64(u64::from(number));
-    }
-
-    fn write_u16(&mut self, number: u16) {
-        self.write_u64(u64::from(number));
-    }
-
-    fn write_u64(&mut self, number: u64) {
-        let product = u128::from(self.0 ^ number) * 0x9E37_79B9_7F4A_7C15;
-        self.0 = (product ^ product >> 64) as u64;
-    }
-
-    fn finish(&self) -> u64 {
-        self.0
+    /// A new tag.
+    pub fn tick(&mut self) -> Tag {
+        self.clock += 1;
+        self.clock
     }
 }
