@@ -1,6 +1,6 @@
 use crate::status::node_id;
 use crate::{Client, ClientError};
-use shoal_proto::types::{CopyState, Key, NodeId, Phase, Tag, Trust, UnixMillis};
+use shoal_proto::types::{CopyState, Key, NodeId, Phase, Tag, Trust, UnixMillis, Version};
 use shoal_proto::wire::admin::v1::{
     self as admin,
     admin_client::AdminClient,
@@ -65,6 +65,30 @@ pub struct Held {
     pub newest: bool,
     /// Up to when it knows that all owners of the vnode agree; `None` if they never have.
     pub settled: Option<UnixMillis>,
+}
+
+impl Explanation {
+    /// The owner that leads atomic operations on the key: the first that lives.
+    #[must_use]
+    pub fn leader(&self) -> Option<&NodeId> {
+        self.owners.iter().find(|owner| owner.live).map(|owner| &owner.node_id)
+    }
+
+    /// Whether the newest version is the result of an atomic operation that no quorum is known to hold.
+    #[must_use]
+    pub fn is_undecided(&self) -> bool {
+        let mut newest =
+            self.owners.iter().filter_map(|owner| owner.held.as_ref().ok()).filter(|held| held.newest);
+        newest.clone().count() <= self.owners.len() / 2 && newest.any(Held::is_edit)
+    }
+}
+
+impl Held {
+    /// Whether it is the result of an atomic operation. `tag` is then its revision, and `touch` counts nothing.
+    #[must_use]
+    pub fn is_edit(&self) -> bool {
+        self.touch == u32::from(Version::EDIT)
+    }
 }
 
 impl Client {

@@ -72,10 +72,10 @@ impl Held {
         }
     }
 
-    /// The tag of what it holds, or has evicted.
+    /// The tag of what it holds, or has evicted. Of an edit that it holds, the ballot.
     #[must_use]
     pub fn tag(&self) -> Option<Tag> {
-        self.version.map(|version| version.tag).or(self.ghost)
+        self.version.map(|version| version.revision()).or(self.ghost)
     }
 }
 

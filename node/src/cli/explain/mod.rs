@@ -35,6 +35,9 @@ struct Report<'a> {
     silent: Vec<&'a str>,
     clock_unix_ms: u64,
     agreed: bool,
+    /// The owner that leads atomic operations on the key.
+    leader: Option<&'a str>,
+    undecided: bool,
     verdict: String,
 }
 
@@ -89,6 +92,8 @@ impl<'a> From<&'a Explanation> for Report<'a> {
             silent: explanation.silent.iter().map(NodeId::as_str).collect(),
             clock_unix_ms: explanation.clock.0,
             agreed: verdict::agreed(explanation),
+            leader: explanation.leader().map(NodeId::as_str),
+            undecided: explanation.is_undecided(),
             verdict: verdict::verdict(explanation),
         }
     }
@@ -194,6 +199,7 @@ fn row(owner: &OwnerCopy, now: UnixMillis) -> Vec<String> {
         held.map_or_else(none, |held| expiry(held.state, held.expires_at, now)),
         held.zip(written).map_or_else(none, |(held, tag)| match held.touch {
             0 => tag.to_bits().to_string(),
+            _ if held.is_edit() => format!("{} (atomic)", tag.to_bits()),
             touch => format!("{}+{touch}", tag.to_bits()),
         }),
         owner.generation.to_string(),

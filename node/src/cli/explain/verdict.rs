@@ -14,6 +14,7 @@ pub(super) fn agreed(explanation: &Explanation) -> bool {
 pub(super) fn verdict(explanation: &Explanation) -> String {
     let owners = &explanation.owners;
     let mut sentences = vec![standing(explanation)];
+    sentences.extend(leadership(explanation));
     sentences.extend(owners.iter().filter_map(remedy));
     let strangers =
         explanation.silent.iter().filter(|node| owners.iter().all(|owner| owner.node_id != **node));
@@ -47,6 +48,17 @@ fn standing(explanation: &Explanation) -> String {
             format!("The newest, on {newest} of {all} owners ({reach}): {what}.")
         }
     }
+}
+
+/// Who leads a key that an atomic operation has changed, and whether the last one is decided.
+fn leadership(explanation: &Explanation) -> Option<String> {
+    let is_edited = explanation.owners.iter().any(|owner| owner.held.as_ref().is_ok_and(Held::is_edit));
+    let leader = explanation.leader().filter(|_| is_edited)?;
+    let undecided = " The last one is undecided: the next one, or a read at QUORUM, completes or drops it.";
+    Some(format!(
+        "{leader} leads its atomic operations.{}",
+        if explanation.is_undecided() { undecided } else { "" }
+    ))
 }
 
 /// What is wrong with an owner's copy, and what will mend it; nothing if nothing is.
@@ -136,6 +148,16 @@ mod tests {
             let alone = Explanation { owners: explanation.owners[..1].to_vec(), ..explanation };
             assert_eq!(verdict(&alone), format!("The only owner says: {what}."));
         }
+    }
+
+    #[test]
+    fn an_edit_names_the_first_living_owner_and_is_undecided_without_a_quorum() {
+        let edit = |newest| held(CopyState::Value, newest).map(|held| Held { touch: u16::MAX.into(), ..held });
+        let decided = verdict(&explanation([edit(true), edit(true), edit(true)]));
+        assert_eq!(decided.lines().nth(1), Some("n1 leads its atomic operations."));
+        let mut interrupted = explanation([Err("unreachable".into()), edit(true), edit(false)]);
+        interrupted.owners[0].live = false;
+        assert!(verdict(&interrupted).contains("n2 leads its atomic operations. The last one is undecided"));
     }
 
     #[test]
