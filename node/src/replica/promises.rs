@@ -135,3 +135,65 @@ impl Promises {
         self.vnodes.entry(vnode).or_default()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use shoal_proto::types::{Output, UnixMillis, WriterId};
+
+    const VNODE: Vnode = Vnode(3);
+
+    fn ballot(millis: u64, writer: u16, floor: u64) -> EditBallot {
+        let tag = Tag::from_ticks(Tag::first_tick(UnixMillis(millis)), WriterId::member(writer).unwrap());
+        EditBallot { tag: tag.unwrap(), floor: Tag::from_bits(floor) }
+    }
+
+    #[test]
+    fn a_promise_refuses_what_is_under_it_in_either_part_and_others_with_its_ticks() {
+        let (mut promises, promised) = (Promises::default(), ballot(20, 1, 5));
+        assert_eq!(promises.promise(VNODE, promised), Ok(()));
+        for refused in [ballot(19, 1, 9), ballot(21, 1, 4), ballot(20, 2, 5)] {
+            assert_eq!(promises.promise(VNODE, refused), Err(promised));
+        }
+        assert_eq!(promises.promise(VNODE, promised), Ok(()));
+        assert_eq!(promises.promise(Vnode(4), ballot(1, 1, 0)), Ok(()));
+    }
+
+    #[test]
+    fn receipts_stay_within_their_bound_and_the_horizon_covers_all_that_are_dropped() {
+        const ROUNDS: u64 = 10_000;
+        let mut promises = Promises::default();
+        let output = Some(Output::Bulk(vec![0; limits::RECEIPT_OUTPUT_BYTES].into()));
+        for round in 1..=ROUNDS {
+            let receipt = Receipt {
+                operation: round.into(),
+                fingerprint: 0,
+                keys: [7][..].into(),
+                output: output.clone(),
+            };
+            let (ballot, receipts) = (ballot(round, 1, 0), vec![Arc::new(receipt)]);
+            promises.keep_receipts(&Accept {
+                vnode: VNODE,
+                ballot,
+                entries: Vec::new(),
+                receipts,
+                horizon: None,
+            });
+        }
+        assert!(promises.bytes <= limits::RECEIPT_BYTES);
+        let operations = (1..=ROUNDS.into()).collect();
+        let all = Prepare {
+            vnode: VNODE,
+            ballot: ballot(ROUNDS, 1, 0),
+            keys: Vec::new(),
+            operations,
+            issued: UnixMillis(1),
+        };
+        let kept = promises.of_operations(&all).map(|(_, receipt)| receipt.operation as u64);
+        assert!(kept.eq(promises.horizon(VNODE).unwrap().millis().0 + 1..=ROUNDS));
+        assert_eq!(
+            [7, 8].map(|key| promises.of_edit(VNODE, ballot(ROUNDS - 1, 1, 0).tag, key).count()),
+            [1, 0]
+        );
+    }
+}

@@ -1,16 +1,17 @@
 //! Any value of the types that cross the wire.
 
+use crate::atomic_strategies::{self, edit_ballot};
 use proptest::collection::{btree_map, vec};
 use proptest::option::of;
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
 use shoal_proto::types::{
-    Ballot, Cause, ClockReading, Consistency, EditBallot, Entry, Fence, Generations, Handover, HotKey,
-    Inspection, Key, KeyDigests, KeyListing, KeysPage, Listed, Listing, Member, Namespace, NamespaceLevels,
-    NodeId, NodeReport, NodeState, NodeStats, OwnerTable, Phase, PlainWritesMut, PullCursor, ReadAnswer,
-    RebuildPage, RebuildState, RebuildStates, Refusal, ReplicaAnswer, ReplicaOp, RingRecord, RingVote, Round,
-    RoundAction, RoundState, Settings, SnapshotHead, SnapshotPage, Tag, Trust, UnixMillis, Value, Version,
-    Vnode, WriteAnswer, WriterId,
+    Ballot, Cause, ClockReading, Consistency, Entry, Fence, Generations, Handover, HotKey, Inspection, Key,
+    KeyDigests, KeyListing, KeysPage, Listed, Listing, Member, Namespace, NamespaceLevels, NodeId,
+    NodeReport, NodeState, NodeStats, OwnerTable, Phase, PlainWritesMut, PullCursor, ReadAnswer, RebuildPage,
+    RebuildState, RebuildStates, Refusal, ReplicaAnswer, ReplicaOp, RingRecord, RingVote, Round, RoundAction,
+    RoundState, Settings, SnapshotHead, SnapshotPage, Tag, Trust, UnixMillis, Value, Version, Vnode,
+    WriteAnswer, WriterId,
 };
 use std::sync::Arc;
 
@@ -24,7 +25,7 @@ pub(crate) fn value() -> impl Strategy<Value = Value> {
     vec(any::<u8>(), 0..256).prop_map(|bytes| Value::new(bytes).unwrap())
 }
 
-fn tag() -> impl Strategy<Value = Tag> {
+pub(crate) fn tag() -> impl Strategy<Value = Tag> {
     prop_oneof![Just(1), Just(u64::MAX), 1..=u64::MAX].prop_map(|bits| Tag::from_bits(bits).unwrap())
 }
 
@@ -182,6 +183,7 @@ fn voters() -> impl Strategy<Value = Vec<String>> {
 pub(crate) fn op() -> impl Strategy<Value = ReplicaOp> {
     let cause = select(vec![Cause::User, Cause::Repair, Cause::Hint, Cause::Round, Cause::Rebuild]);
     prop_oneof![
+        atomic_strategies::op(),
         (key(), of(version())).prop_map(|(key, known)| ReplicaOp::Read { key, known }),
         (key(), stamped(), cause).prop_map(|(key, entry, cause)| ReplicaOp::Write { key, entry, cause }),
         (node_id(), any::<u64>(), vnodes()).prop_map(|(node, generation, vnodes)| ReplicaOp::RebuildBegin {
@@ -281,6 +283,7 @@ fn listing() -> impl Strategy<Value = KeyListing> {
 
 pub(crate) fn answer() -> impl Strategy<Value = ReplicaAnswer> {
     prop_oneof![
+        atomic_strategies::answer(),
         (any::<[bool; 2]>(), of(version()), of(value()), [of(tag()), of(tag()), of(tag())]).prop_map(
             |([votes, accepted], version, value, [ghost, confirmed, settled])| {
                 ReplicaAnswer::Read(ReadAnswer { votes, version, value, ghost, confirmed, settled, accepted })
@@ -426,8 +429,4 @@ fn refusal() -> impl Strategy<Value = Refusal> {
         Just(Refusal::Full),
         ".{0,40}".prop_map(Refusal::Invalid),
     ]
-}
-
-pub(crate) fn edit_ballot() -> impl Strategy<Value = EditBallot> {
-    (tag(), of(tag())).prop_map(|(tag, floor)| EditBallot { tag, floor })
 }

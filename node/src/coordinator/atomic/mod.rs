@@ -10,6 +10,8 @@ mod forward;
 mod leader;
 mod proposal;
 mod round;
+#[cfg(test)]
+mod tests;
 
 pub(super) use leader::Leader;
 
