@@ -5,7 +5,7 @@
 redis() {
     local port=$1
     shift
-    "${server[@]}" redis-server --port "$port" --save '' --appendonly no --dir "$WORK" "$@" >>"$WORK/redis.log" &
+    "${server[@]}" "${PEER:-redis-server}" --port "$port" --save '' --appendonly no --dir "$WORK" "$@" >>"$WORK/redis.log" &
     started+=($!)
     until redis-cli -p "$port" PING &>/dev/null; do
         kill -0 "${started[-1]}" 2>/dev/null || fail "$(tail -n 3 "$WORK/redis.log")"

@@ -1,0 +1,67 @@
+#!/usr/bin/env bash
+# What atomic operations cost: INCR on three nodes beside one Valkey or Redis, by turns, and the longest wait while the leader of a
+# key is killed. Prints medians over the turns in Markdown. PEER names the other server; TURNS may be set. Needs cargo, curl and
+# redis-benchmark; all stays on loopback.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+readonly NODES=3 ZONES=(default) MEMORY=256MiB
+readonly FIRST=${FIRST:-27900} REDIS=27990 TURNS=${TURNS:-5}
+# Name, requests, options of redis-benchmark.
+readonly LOADS=(
+    '100,000 keys, 1 connection|10000|-r 100000 -c 1'
+    '100,000 keys, 50 connections|100000|-r 100000 -c 50'
+    '100,000 keys, 50 connections, pipelines of 16|200000|-r 100000 -c 50 -P 16'
+    'one key, 50 connections|100000|-c 50'
+    'one key, 50 connections, pipelines of 16|400000|-c 50 -P 16'
+)
+# redis-benchmark fills in the number only with -r.
+readonly KEY=counter:__rand_int__
+source docs/images/cluster.sh
+source benches/redis.sh
+
+# Prints requests a second, p99 and the longest wait in ms. An error of the server ends it.
+count() {
+    # shellcheck disable=SC2086
+    redis-benchmark -p "$1" -n "$2" $3 --csv INCR "$KEY" | tail -n 1 | tr -d '"' | awk -F, '{ print $2, $7, $8 }'
+}
+
+# The same, after the microseconds of processor time that each request takes the further arguments.
+measure() {
+    local before result
+    before=$(ticks "${@:4}")
+    result=$(count "$1" "$2" "$3")
+    awk "BEGIN { print ($(ticks "${@:4}") - $before) * 10000 / $2, \"$result\" }"
+}
+
+# The median of an expression of awk over the turns, with its range.
+median() {
+    awk "{ print $2 }" "$WORK/turns" | sort -g |
+        awk -v f="$1" '{ v[NR] = $1 } END { printf " " f " (" f " to " f ") |", v[int((NR + 1) / 2)], v[1], v[NR] }'
+}
+
+build
+start_nodes
+redis "$REDIS"
+leader=$("$SHOAL" explain "$KEY" --node "127.0.0.1:$(port 0 2)" --json | sed -n 's/.*"leader": *"[^"]*:\([0-9]*\)".*/\1/p')
+leader=$(((leader - FIRST) / 10))
+echo "| | Shoal us | Peer us | Ratio | Shoal/s | Peer/s | Shoal p99 ms |"
+echo "|---|---|---|---|---|---|---|"
+for load in "${LOADS[@]}"; do
+    IFS='|' read -r name requests options <<<"$load"
+    for ((turn = 0; turn < TURNS; turn++)); do
+        ours=$(measure "$(port "$leader" 0)" "$requests" "$options" "${started[@]:0:NODES}")
+        echo "$ours $(measure "$REDIS" "$requests" "$options" "${started[NODES]}")"
+    done >"$WORK/turns"
+    echo "| $name |$(median %.1f '$1')$(median %.1f '$5')$(median %.1f '$1 / $5')$(median %d '$2')$(median %d '$6')$(median %.2f '$3')"
+done
+
+other=$(port $(((leader + 1) % NODES)) 0)
+for signal in STOP KILL; do
+    before=$(redis-cli -p "$other" INCRBY "$KEY" 0)
+    (sleep 1 && kill "-$signal" "${started[leader]}") &
+    read -r _ _ longest < <(count "$other" 300000 '-c 50')
+    echo "SIG$signal to the leader: $(($(redis-cli -p "$other" INCRBY "$KEY" 0) - before)) of 300000 counted, longest wait $longest ms"
+    # The others need some seconds to make it their leader again.
+    if [[ $signal == STOP ]]; then kill -CONT "${started[leader]}" && sleep 10; fi
+done
