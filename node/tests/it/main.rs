@@ -3,6 +3,7 @@
 
 mod all_doors;
 mod atomic;
+mod atomic_processes;
 mod auth;
 mod auth_commands;
 mod bad_input;

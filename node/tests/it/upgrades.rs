@@ -60,6 +60,9 @@ async fn nodes_are_upgraded_one_after_another_and_back_again_under_load() {
                 processes.ready(node).await;
                 processes.connected(node).await;
             }
+            if command == &new {
+                locks_once_all_are_upgraded(processes.listen[i].resp, i == 2).await;
+            }
         }
     }
     let mut seen = load.stop().await;
@@ -70,7 +73,21 @@ async fn nodes_are_upgraded_one_after_another_and_back_again_under_load() {
         for cell in &mut seen.cells {
             cell.read(&mut client).await.unwrap();
         }
+        let holder: String = redis::cmd("GET").arg("lock").query_async(&mut client).await.unwrap();
+        assert_eq!(holder, "taken", "the release keeps what an atomic operation has stored");
     }
+}
+
+async fn locks_once_all_are_upgraded(node: SocketAddr, are_upgraded: bool) {
+    let mut client = connect(node).await;
+    eventually("SETNX works only when all are upgraded", async || {
+        match redis::cmd("SETNX").arg("lock").arg("taken").exec_async(&mut client).await {
+            Ok(()) if are_upgraded => true,
+            Ok(()) => panic!("SETNX ran beside a node of the release"),
+            Err(error) => !are_upgraded && error.to_string().contains("runs an older release"),
+        }
+    })
+    .await;
 }
 
 #[test]

@@ -152,7 +152,8 @@ mod tests {
 
     #[test]
     fn an_edit_names_the_first_living_owner_and_is_undecided_without_a_quorum() {
-        let edit = |newest| held(CopyState::Value, newest).map(|held| Held { touch: u16::MAX.into(), ..held });
+        let edit =
+            |newest| held(CopyState::Value, newest).map(|held| Held { touch: u16::MAX.into(), ..held });
         let decided = verdict(&explanation([edit(true), edit(true), edit(true)]));
         assert_eq!(decided.lines().nth(1), Some("n1 leads its atomic operations."));
         let mut interrupted = explanation([Err("unreachable".into()), edit(true), edit(false)]);
