@@ -4,8 +4,15 @@ use crate::node_info::NodeInfo;
 use crate::ring;
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
-use shoal_proto::types::{Fence, Generations, NodeId, Owners, RingRecord, Tag, Vnode, WriterId};
-use std::{collections::BTreeMap, collections::BTreeSet, sync::Arc};
+use shoal_proto::types::{Databases, Fence, Generations, NodeId, Owners, RingRecord, Tag, Vnode, WriterId};
+use std::{
+    collections::BTreeMap,
+    collections::BTreeSet,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
 use tokio::sync::watch;
 
 /// A snapshot of the cluster as one node sees it. Never mutated after publication.
@@ -170,6 +177,8 @@ pub struct Cluster {
     facts: Mutex<Facts>,
     /// The newest view: what is read for every request.
     newest: ArcSwap<ClusterView>,
+    /// The bits of the newest record's [`Databases`].
+    databases: AtomicU64,
     views: watch::Sender<Arc<ClusterView>>,
 }
 
@@ -204,7 +213,7 @@ impl Cluster {
         };
         let view = Arc::new(facts.view());
         let (views, _) = watch::channel(view.clone());
-        Self { facts: Mutex::new(facts), newest: ArcSwap::new(view), views }
+        Self { facts: Mutex::new(facts), newest: ArcSwap::new(view), databases: AtomicU64::default(), views }
     }
 
     /// The newest view.
@@ -217,6 +226,12 @@ impl Cluster {
     #[must_use]
     pub fn glance(&self) -> Guard<Arc<ClusterView>> {
         self.newest.load()
+    }
+
+    /// Which keyspace each database names. It costs one load, because Redis connections ask before every batch of commands.
+    #[must_use]
+    pub fn databases(&self) -> Databases {
+        Databases::from_bits(self.databases.load(Relaxed))
     }
 
     /// Follows the views; a change is announced once per publication.
@@ -260,6 +275,7 @@ impl Cluster {
                 return false;
             }
             let held = facts.view().held_vnodes();
+            self.databases.store(record.settings().databases().to_bits(), Relaxed);
             facts.record = Some(record);
             if facts.view().my_vnodes().iter().any(|vnode| held.binary_search(vnode).is_err()) {
                 // What it has yet to take over was not meant when it said "ready".

@@ -1,7 +1,7 @@
 //! What a node tells of itself and its cluster, read-only: for `INFO`, `CLUSTER`, `status`, clients that route by
 //! themselves, and the health endpoints.
 
-pub use shoal_proto::types::{HotKey, NodeReport, NodeStats, PeerLink};
+pub use shoal_proto::types::{DATABASES, HotKey, Keyspace, KeyspaceSize, NodeReport, NodeStats, PeerLink};
 
 use futures::{future::BoxFuture, stream::BoxStream};
 use shoal_proto::types::{Namespace, NodeId};
@@ -128,6 +128,13 @@ pub trait ClusterInfo: Send + Sync + 'static {
     fn slot_ranges(&self) -> Vec<SlotRange>;
     /// This node's counters.
     fn stats(&self) -> NodeStats;
+    /// How many values of each keyspace this node holds, by its index. By default all are in the first.
+    fn keyspace_sizes(&self) -> [KeyspaceSize; DATABASES] {
+        let (NodeStats { entries, expiring, .. }, mut sizes) =
+            (self.stats(), [KeyspaceSize::default(); DATABASES]);
+        sizes[Keyspace::FIRST.index()] = KeyspaceSize { entries, expiring };
+        sizes
+    }
     /// The keys that this node was asked for most in the last second, the hottest first.
     fn hot_keys(&self) -> Vec<HotKey>;
     /// The cluster as this node sees it.

@@ -327,6 +327,7 @@ impl Node {
         local.store.listen(Arc::new(Changes(resp.tracker())));
         workers.push(tokio::spawn(resp.clone().sweep(shutdown.clone().cancelled_owned())));
         workers.push(tokio::spawn(resp.clone().follow_owners(shutdown.clone().cancelled_owned())));
+        workers.push(tokio::spawn(resp.clone().follow_swaps(shutdown.clone().cancelled_owned())));
         let services =
             Services { replica, grpc, grpc_connections, resp, rest, memcached, info: info.clone() };
         let security = Security { tls: config.tls.clone(), metrics: metrics.clone() };

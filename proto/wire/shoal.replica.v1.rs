@@ -321,6 +321,9 @@ pub struct ListKeys {
     /// The incarnation that is asked: another one keeps its keys in another order, and refuses.
     #[prost(uint64, tag = "5")]
     pub source_generation: u64,
+    /// Of this keyspace alone. The keys keep its prefix.
+    #[prost(uint32, tag = "6")]
+    pub keyspace: u32,
 }
 /// A step of a round about vnodes that have the same owners, in the same order: the stamp is that of each of them.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

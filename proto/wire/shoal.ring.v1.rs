@@ -71,8 +71,15 @@ pub struct Settings {
     #[prost(fixed64, tag = "2")]
     pub hash_seed: u64,
     /// Sorted by prefix, at most 64. A flush of everything, or of a shorter prefix, takes the place of those of longer ones.
+    /// The flush of a keyspace is a flush of its prefix; only that of the first keyspace, whose prefix is empty, counts to the 64.
     #[prost(message, repeated, tag = "3")]
     pub namespaces: ::prost::alloc::vec::Vec<Namespace>,
+    /// Four bits for each database, lowest first: its number XOR that of its keyspace.
+    #[prost(fixed64, tag = "4")]
+    pub databases: u64,
+    /// Tag of the last swap of databases.
+    #[prost(uint64, tag = "5")]
+    pub swap_tag: u64,
 }
 /// What holds for all keys that begin alike.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

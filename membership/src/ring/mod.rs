@@ -83,4 +83,14 @@ mod tests {
             assert_eq!(last, vnodes - 1);
         }
     }
+
+    #[test]
+    fn a_key_has_the_same_slot_in_every_keyspace() {
+        for keyspace in shoal_proto::types::Keyspace::all() {
+            for name in ["", "a", "user:1", "{tag}a", "a{tag}", "a}", "{}a", "{a", "a}{b}"].map(str::as_bytes)
+            {
+                assert_eq!(slot(keyspace.key(name).unwrap().as_bytes()), slot(name), "{keyspace:?} {name:?}");
+            }
+        }
+    }
 }

@@ -15,7 +15,10 @@ use shoal_proto::types::{
     WriterId,
 };
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::{
+    sync::SemaphorePermit,
+    time::{Instant, sleep, timeout},
+};
 
 /// How long members have to adopt the record before it is sent to them again.
 const ADOPTION: Duration = Duration::from_millis(300);
@@ -49,17 +52,27 @@ impl Coordinator {
         swept: bool,
         options: &RequestOptions,
     ) -> Result<FlushReply, CoordinatorError> {
-        let _place = self
-            .flushes
-            .try_acquire()
-            .map_err(|_| CoordinatorError::Overloaded("too many flushes are under way"))?;
+        self.flush_by(|settings, tag| settings.with_flush(prefix, tag), swept, options).await
+    }
+
+    /// The same, where `flush` notes in the settings which keys are gone.
+    pub(super) async fn flush_by(
+        &self,
+        flush: impl Fn(&Settings, Tag) -> Result<Settings, InvalidNamespace>,
+        swept: bool,
+        options: &RequestOptions,
+    ) -> Result<FlushReply, CoordinatorError> {
+        let _place = self.flush_place()?;
         let deadline = Instant::now() + patience(options);
         let view = self.cluster.view();
         let record = view.record().ok_or(CoordinatorError::NotReady)?;
         let (ticks, heard) = self.read_clocks(&view, deadline).await;
         let tag = above(ticks)?;
         let is_above_all = meets_every_quorum(record, &heard);
-        let flushed = |settings: &Settings| settings.with_flush(prefix, tag);
+        let flushed = |settings: &Settings| match flush(settings, tag)? {
+            same if same == *settings => Ok(same),
+            _ => flush(settings, past_last_flush(settings, tag)),
+        };
         let (record, adopted) = self.change_settings(record, flushed, deadline).await?;
         if !is_above_all {
             return Err(unfinished(format!(
@@ -76,6 +89,10 @@ impl Coordinator {
         sometimes("flush finished");
         let (epoch, members) = (record.epoch(), record.members().len() as u32);
         Ok(FlushReply { tag, epoch, adopted, members })
+    }
+
+    pub(super) fn flush_place(&self) -> Result<SemaphorePermit<'_>, CoordinatorError> {
+        self.flushes.try_acquire().map_err(|_| CoordinatorError::Overloaded("too many flushes are under way"))
     }
 
     /// The largest tick that any member has made or seen, and the members that are rebuilt among those that told.
@@ -156,6 +173,12 @@ impl Coordinator {
 fn above(ticks: u64) -> Result<Tag, CoordinatorError> {
     Tag::from_ticks(ticks, WriterId::client(u64::MAX))
         .ok_or_else(|| CoordinatorError::Invalid("the clock is past the year 2109".into()))
+}
+
+/// Owners sweep when the last flush tag grows. Flushes of different keys with no write between them read the same clocks.
+fn past_last_flush(settings: &Settings, tag: Tag) -> Tag {
+    let last = settings.last_flush().filter(|last| *last >= tag);
+    last.and_then(|last| above(last.ticks() + 1).ok()).unwrap_or(tag)
 }
 
 /// Whether every quorum of every vnode's owners has one of `members` in it, those before and after a change.

@@ -6,7 +6,7 @@
 //! - `read`, `write` and `expire` ask the owners of one key, in an `attempt` after the other; `search` looks for owners, `tags`
 //!   makes the tags of writes.
 //! - `atomic` has one owner lead the operations that read and change keys in one step.
-//! - `flush`, `namespace`, `members` and `scan` are about many keys, `explain` about what owners hold.
+//! - `flush`, `databases`, `namespace`, `members` and `scan` are about many keys, `explain` about what owners hold.
 //! - `read_sampling` follows up a sample of requests once they are answered.
 
 mod api;
@@ -16,6 +16,7 @@ mod batched_reads;
 mod batched_writes;
 mod compare;
 mod cursor;
+mod databases;
 mod expire;
 mod explain;
 mod explanation;

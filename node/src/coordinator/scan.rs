@@ -1,4 +1,4 @@
-//! Walks over all keys of the cluster, page by page, from whichever rebuilt owners can be asked.
+//! Walks over all keys of one keyspace, page by page, from whichever rebuilt owners can be asked. The public methods walk the first.
 
 use super::{
     Coordinator, CoordinatorError, RequestOptions,
@@ -12,7 +12,7 @@ use crate::{
 use bytes::Bytes;
 use shoal_membership::{ClusterView, ring};
 use shoal_proto::types::{
-    Consistency, Key, KeyListing, KeysPage, PullCursor, ReplicaAnswer, ReplicaOp, Vnode,
+    Consistency, Key, KeyListing, KeysPage, Keyspace, PullCursor, ReplicaAnswer, ReplicaOp, Vnode,
 };
 use std::{
     collections::BTreeSet,
@@ -74,6 +74,15 @@ impl Coordinator {
         request: &ScanRequest,
         options: &RequestOptions,
     ) -> Result<ScanReply, CoordinatorError> {
+        self.scan_in(Keyspace::FIRST, request, options).await
+    }
+
+    pub(crate) async fn scan_in(
+        &self,
+        keyspace: Keyspace,
+        request: &ScanRequest,
+        options: &RequestOptions,
+    ) -> Result<ScanReply, CoordinatorError> {
         let unknown = || CoordinatorError::Invalid("invalid cursor".into());
         let glob = match &request.filter {
             KeyFilter::Glob(pattern) => Some(pattern_of(pattern)?),
@@ -89,7 +98,7 @@ impl Coordinator {
             if cursor.vnode.0 >= vnodes {
                 return Err(unknown());
             }
-            let (page, next) = self.scan_page(&view, cursor, count - looked_at, deadline).await?;
+            let (page, next) = self.scan_page(&view, keyspace, cursor, count - looked_at, deadline).await?;
             looked_at += page.len() as u32;
             bytes += page.iter().map(|key| key.as_bytes().len()).sum::<usize>();
             keys.extend(page.into_iter().filter(|key| match (&request.filter, &glob) {
@@ -117,12 +126,21 @@ impl Coordinator {
         filter: &KeyFilter,
         options: &RequestOptions,
     ) -> Result<ScanReply, CoordinatorError> {
+        self.keys_in(Keyspace::FIRST, filter, options).await
+    }
+
+    pub(crate) async fn keys_in(
+        &self,
+        keyspace: Keyspace,
+        filter: &KeyFilter,
+        options: &RequestOptions,
+    ) -> Result<ScanReply, CoordinatorError> {
         let _place = self.key_lists.acquire().await.map_err(|_| CoordinatorError::NotReady)?;
         let until = Instant::now() + limits::KEYS_PATIENCE;
         let (mut keys, mut cursor, mut bytes) = (BTreeSet::new(), 0, 0);
         loop {
             let step = ScanRequest { cursor, count: limits::SCAN_KEYS, filter: filter.clone() };
-            let page = self.scan(&step, options).await?;
+            let page = self.scan_in(keyspace, &step, options).await?;
             bytes += page.keys.iter().map(|key| key.as_bytes().len()).sum::<usize>();
             keys.extend(page.keys);
             cursor = page.cursor;
@@ -141,6 +159,14 @@ impl Coordinator {
     /// # Errors
     /// As [`Coordinator::scan`].
     pub async fn random_key(&self, options: &RequestOptions) -> Result<ScanReply, CoordinatorError> {
+        self.random_key_in(Keyspace::FIRST, options).await
+    }
+
+    pub(crate) async fn random_key_in(
+        &self,
+        keyspace: Keyspace,
+        options: &RequestOptions,
+    ) -> Result<ScanReply, CoordinatorError> {
         let view = self.cluster.view();
         let vnodes = view.record().ok_or(CoordinatorError::NotReady)?.table().vnodes();
         let seed = self.now().0 ^ self.draws.fetch_add(1, Relaxed) << 48;
@@ -152,7 +178,7 @@ impl Coordinator {
         for mut cursor in [somewhere.unwrap_or(Cursor::at(vnode)).to_bits(), 0] {
             loop {
                 let step = ScanRequest { cursor, count: 1, filter: KeyFilter::All };
-                let page = self.scan(&step, options).await?;
+                let page = self.scan_in(keyspace, &step, options).await?;
                 match (page.keys.is_empty(), page.cursor) {
                     (false, _) => return Ok(page),
                     (true, 0) => break,
@@ -173,12 +199,30 @@ impl Coordinator {
         limit: u32,
         options: &RequestOptions,
     ) -> Result<SlotReply, CoordinatorError> {
+        self.slot_keys_in(Keyspace::FIRST, slot, limit, options).await
+    }
+
+    pub(crate) async fn slot_keys_in(
+        &self,
+        keyspace: Keyspace,
+        slot: u16,
+        limit: u32,
+        options: &RequestOptions,
+    ) -> Result<SlotReply, CoordinatorError> {
         let view = self.cluster.view();
         let record = view.record().ok_or(CoordinatorError::NotReady)?;
         let vnode = ring::vnode_of_slot(slot, record.table().vnodes());
         let deadline = self.deadline(options);
         for owner in self.candidates(&view, vnode) {
-            if let Some(reply) = self.list_slot(&view, owner, vnode, slot, limit, deadline).await {
+            let listing = KeyListing {
+                vnodes: vec![vnode],
+                slot: Some(slot),
+                keyspace,
+                after: None,
+                limit: limits::SCAN_KEYS,
+                source_generation: view.member(owner).generation,
+            };
+            if let Some(reply) = self.list_slot(&view, owner, listing, limit, deadline).await {
                 return Ok(reply);
             }
         }
@@ -189,20 +233,13 @@ impl Coordinator {
         &self,
         view: &Arc<ClusterView>,
         owner: u16,
-        vnode: Vnode,
-        slot: u16,
+        first: KeyListing,
         limit: u32,
         deadline: Instant,
     ) -> Option<SlotReply> {
         let (mut reply, mut after, mut bytes) = (SlotReply::default(), None, 0);
         loop {
-            let listing = KeyListing {
-                vnodes: vec![vnode],
-                slot: Some(slot),
-                after,
-                limit: limits::SCAN_KEYS,
-                source_generation: view.member(owner).generation,
-            };
+            let listing = KeyListing { after, ..first.clone() };
             let page = self.ask_for_keys(view, owner, listing, deadline).await?;
             reply.count += page.keys.len() as u64;
             for key in page.keys {
@@ -223,6 +260,7 @@ impl Coordinator {
     async fn scan_page(
         &self,
         view: &Arc<ClusterView>,
+        keyspace: Keyspace,
         cursor: Cursor,
         limit: u32,
         deadline: Instant,
@@ -234,7 +272,7 @@ impl Coordinator {
             let vnodes = run_of(view, cursor.vnode, owner);
             let last = vnodes.last().copied().unwrap_or(cursor.vnode);
             let source_generation = view.member(owner).generation;
-            let listing = KeyListing { vnodes, slot: None, after, limit, source_generation };
+            let listing = KeyListing { vnodes, slot: None, keyspace, after, limit, source_generation };
             // Half of what is left, so that another can be asked if this one does not answer.
             let left = deadline.saturating_duration_since(Instant::now());
             let until = if view.my_index() == Some(owner) { deadline } else { deadline - left / 2 };
@@ -250,6 +288,7 @@ impl Coordinator {
         Err(nobody(view, cursor.vnode))
     }
 
+    /// One page of an owner, with the keys as clients name them.
     async fn ask_for_keys(
         &self,
         view: &Arc<ClusterView>,
@@ -259,12 +298,14 @@ impl Coordinator {
     ) -> Option<KeysPage> {
         let (outcomes, mut heard) = mpsc::channel(1);
         let done = Done::new(move |outcome| drop(outcomes.try_send(outcome)));
-        let op = ReplicaOp::ListKeys(listing);
+        let (keyspace, op) = (listing.keyspace, ReplicaOp::ListKeys(listing));
         // A page of this node's own costs time, and there may be many.
         tokio::task::yield_now().await;
         self.replicas.submit(view, owner, ReplicaRequest { stamp: None, op, deadline, done });
         match heard.recv().await? {
-            Ok(ReplicaAnswer::Keys(page)) => Some(page),
+            Ok(ReplicaAnswer::Keys(KeysPage { keys, next })) => {
+                Some(KeysPage { keys: keys.into_iter().filter_map(|key| keyspace.name(key)).collect(), next })
+            }
             _ => None,
         }
     }

@@ -6,7 +6,7 @@ use crate::{
     metrics::Tally,
 };
 use futures::{future::BoxFuture, stream::BoxStream};
-use shoal_proto::types::{Consistency, Key, UnixMillis};
+use shoal_proto::types::{Consistency, Databases, Key, UnixMillis};
 use std::time::Duration;
 
 /// What runs the commands of a frontend and counts them: a [`Door`](super::Door), or something that stands for one in a test.
@@ -14,8 +14,18 @@ pub trait Backend: Send + Sync + 'static {
     /// What TTLs count from.
     fn now(&self) -> UnixMillis;
 
+    /// Whether every member runs a release that has atomic operations and databases.
+    fn has_atomic_operations(&self) -> bool {
+        true
+    }
+
     /// The hash by which the node's store tells that `key` has changed, if it would.
     fn hears_of(&self, key: &Key) -> Option<u64>;
+
+    /// Which keyspace each database names.
+    fn databases(&self) -> Databases {
+        Databases::default()
+    }
 
     /// Counts what one connection is answered at once.
     fn tally(&self) -> Tally;

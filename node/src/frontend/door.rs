@@ -13,7 +13,7 @@ use futures::{
     future::BoxFuture,
     stream::{self, BoxStream, StreamExt as _},
 };
-use shoal_proto::types::{Consistency, Key, UnixMillis};
+use shoal_proto::types::{Consistency, Databases, Key, Keyspace, UnixMillis};
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
@@ -228,6 +228,12 @@ impl Door {
             Command::Flush { prefix, swept } => {
                 Box::pin(coordinator.flush(&prefix, swept, options)).await.map(Reply::Flushed)
             }
+            Command::FlushKeyspace { keyspace, swept } => {
+                Box::pin(coordinator.flush_keyspace(keyspace, swept, options)).await.map(Reply::Flushed)
+            }
+            Command::SwapDatabases(a, b) => {
+                Box::pin(coordinator.swap_databases(a, b, options)).await.map(|()| Reply::Swapped)
+            }
             Command::SetNamespace(prefix, levels) => {
                 Box::pin(coordinator.set_namespace(&prefix, levels, options)).await.map(Reply::Namespace)
             }
@@ -240,12 +246,32 @@ impl Door {
             Command::SetReplicas(replicas) => {
                 Box::pin(coordinator.set_replicas(replicas as usize, options)).await.map(Reply::Members)
             }
-            Command::Scan(request) => Box::pin(coordinator.scan(&request, options)).await.map(Reply::Scanned),
-            Command::Keys(filter) => Box::pin(coordinator.keys(&filter, options)).await.map(Reply::Scanned),
-            Command::RandomKey => Box::pin(coordinator.random_key(options)).await.map(Reply::Scanned),
-            Command::Slot { slot, limit } => {
-                Box::pin(coordinator.keys_in_slot(slot, limit, options)).await.map(Reply::Slot)
+            Command::Scan(_) | Command::Keys(_) | Command::RandomKey | Command::Slot { .. } => {
+                Box::pin(self.list(Keyspace::FIRST, command, options)).await
             }
+            Command::ListIn(keyspace, listing) => Box::pin(self.list(keyspace, *listing, options)).await,
+        }
+    }
+
+    async fn list(
+        &self,
+        keyspace: Keyspace,
+        listing: Command,
+        options: &RequestOptions,
+    ) -> Result<Reply, CoordinatorError> {
+        let coordinator = &self.coordinator;
+        match listing {
+            Command::Scan(request) => {
+                coordinator.scan_in(keyspace, &request, options).await.map(Reply::Scanned)
+            }
+            Command::Keys(filter) => {
+                coordinator.keys_in(keyspace, &filter, options).await.map(Reply::Scanned)
+            }
+            Command::RandomKey => coordinator.random_key_in(keyspace, options).await.map(Reply::Scanned),
+            Command::Slot { slot, limit } => {
+                coordinator.slot_keys_in(keyspace, slot, limit, options).await.map(Reply::Slot)
+            }
+            _ => Err(CoordinatorError::Invalid("the command lists no keys".into())),
         }
     }
 
@@ -264,8 +290,16 @@ impl Backend for Door {
         self.coordinator.now()
     }
 
+    fn has_atomic_operations(&self) -> bool {
+        self.coordinator.has_atomic_operations()
+    }
+
     fn hears_of(&self, key: &Key) -> Option<u64> {
         self.coordinator.hears_of(key)
+    }
+
+    fn databases(&self) -> Databases {
+        self.coordinator.databases()
     }
 
     fn tally(&self) -> Tally {

@@ -39,7 +39,9 @@ use crate::coordinator::{
 };
 use crate::metrics::Operation;
 use bytes::Bytes;
-use shoal_proto::types::{Key, NamespaceLevels, NodeId, OperationNumber, Output, Program, Value};
+use shoal_proto::types::{
+    Database, Key, Keyspace, NamespaceLevels, NodeId, OperationNumber, Output, Program, Value,
+};
 use std::sync::Arc;
 
 /// A request in no particular protocol.
@@ -70,6 +72,15 @@ pub enum Command {
         /// Wait until this node has dropped it from memory, too.
         swept: bool,
     },
+    /// Drop all keys of one keyspace.
+    FlushKeyspace {
+        /// Which.
+        keyspace: Keyspace,
+        /// Wait until this node has dropped them from memory, too.
+        swept: bool,
+    },
+    /// Give two databases each other's keys.
+    SwapDatabases(Database, Database),
     /// Change the levels of requests that name none, on keys that begin so.
     SetNamespace(Bytes, NamespaceLevels),
     /// Have a node become a member.
@@ -101,6 +112,8 @@ pub enum Command {
         /// How many at most; all are counted.
         limit: u32,
     },
+    /// Run one of the four listings above in this keyspace instead of the first.
+    ListIn(Keyspace, Box<Command>),
 }
 
 /// A request that a door has translated, or why it could not be.
@@ -123,8 +136,10 @@ pub enum Reply {
     Explained(Box<Explanation>),
     /// To [`Command::Usage`]; `None` of a key without a value.
     Usage(Option<u64>),
-    /// To [`Command::Flush`].
+    /// To [`Command::Flush`] and [`Command::FlushKeyspace`].
     Flushed(FlushReply),
+    /// To [`Command::SwapDatabases`].
+    Swapped,
     /// To [`Command::SetNamespace`].
     Namespace(NamespaceReply),
     /// To [`Command::AddMember`], [`Command::RemoveMember`] and [`Command::SetReplicas`].
@@ -147,6 +162,7 @@ impl Reply {
             | Self::Explained(_)
             | Self::Usage(_)
             | Self::Flushed(_)
+            | Self::Swapped
             | Self::Namespace(_)
             | Self::Members(_)
             | Self::Scanned(_)
@@ -170,6 +186,8 @@ impl Command {
             | Self::Usage(key) => Some(key),
             Self::Perform(program, _) => program.keys.first().map(|named| &named.key),
             Self::Flush { .. }
+            | Self::FlushKeyspace { .. }
+            | Self::SwapDatabases(..)
             | Self::SetNamespace(..)
             | Self::AddMember { .. }
             | Self::RemoveMember { .. }
@@ -177,6 +195,7 @@ impl Command {
             | Self::Scan(_)
             | Self::Keys(_)
             | Self::RandomKey
+            | Self::ListIn(..)
             | Self::Slot { .. } => None,
         }
     }
@@ -204,6 +223,8 @@ impl Command {
             Self::Explain(_)
             | Self::Usage(_)
             | Self::Flush { .. }
+            | Self::FlushKeyspace { .. }
+            | Self::SwapDatabases(..)
             | Self::SetNamespace(..)
             | Self::AddMember { .. }
             | Self::RemoveMember { .. }
@@ -211,6 +232,7 @@ impl Command {
             | Self::Scan(_)
             | Self::Keys(_)
             | Self::RandomKey
+            | Self::ListIn(..)
             | Self::Slot { .. } => None,
         }
     }
@@ -231,6 +253,7 @@ impl Command {
             | Self::Scan(_)
             | Self::Keys(_)
             | Self::RandomKey
+            | Self::ListIn(..)
             | Self::Slot { .. } => true,
             Self::Set(..)
             | Self::Perform(..)
@@ -239,6 +262,8 @@ impl Command {
             | Self::ExpireIf(..)
             | Self::GetAndExpire(..)
             | Self::Flush { .. }
+            | Self::FlushKeyspace { .. }
+            | Self::SwapDatabases(..)
             | Self::SetNamespace(..)
             | Self::AddMember { .. }
             | Self::RemoveMember { .. }

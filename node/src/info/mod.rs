@@ -33,7 +33,7 @@ use shoal_membership::{
         table::{self, OwnedSlots},
     },
 };
-use shoal_proto::types::{Member, NodeId, Vnode};
+use shoal_proto::types::{DATABASES, KeyspaceSize, Member, NodeId, Vnode};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -188,6 +188,10 @@ impl ClusterInfo for NodeFacts {
             wall_ahead_ms: self.parts.local.time.wall_error_us().map(|ahead_us| ahead_us / 1_000),
             settled_lag_ms: self.settled_lag(&view.my_vnodes()).as_millis() as u64,
         }
+    }
+
+    fn keyspace_sizes(&self) -> [KeyspaceSize; DATABASES] {
+        self.parts.local.store.keyspace_sizes()
     }
 
     fn hot_keys(&self) -> Vec<HotKey> {

@@ -4,7 +4,6 @@ use super::{
     Command, Item, ProgramError, Workspace,
     expiry::{Expiry, ExpiryCondition, Timing},
     flag, is,
-    number::integer,
     options::expiry_condition,
     words,
 };
@@ -35,6 +34,7 @@ pub(super) const COMMANDS: &[Command] = &[
     }),
     Command::write("RENAMENX", 3, |workspace, arguments| rename(workspace, arguments, false).map(flag)),
     Command::write("UNLINK", -2, delete),
+    Command::new("SHOAL.MOVE", 3, move_key),
 ];
 
 /// `EXISTS key...`: a key named twice counts twice.
@@ -104,16 +104,24 @@ fn rename(workspace: &mut Workspace<'_>, arguments: &[Bytes], replaces: bool) ->
     Ok(moves)
 }
 
-/// `COPY source destination [DB 0] [REPLACE]`
-fn copy(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
-    let (mut options, mut replaces) = (words(&arguments[3..]), false);
-    while let Some(option) = options.next() {
-        if is(option, "REPLACE") {
-            replaces = true;
-        } else if integer(options.next().filter(|_| is(option, "DB")).ok_or(ProgramError::Syntax)?)? != 0 {
-            return Err(ProgramError::Invalid("DB index is out of range"));
-        }
+/// `SHOAL.MOVE source destination`: Redis's `MOVE`, given the key in both databases.
+fn move_key(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
+    let copied = copy(workspace, arguments)?;
+    if copied == flag(true) {
+        workspace.delete(&arguments[1])?;
     }
+    Ok(copied)
+}
+
+/// `COPY source destination [REPLACE]`. The frontend resolves `DB`, since a program knows no databases.
+fn copy(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
+    let replaces = match words(&arguments[3..]).find(|option| !is(option, "REPLACE")) {
+        None => arguments.len() > 3,
+        Some(option) if is(option, "DB") => {
+            return Err(ProgramError::Invalid("a script stays in its database"));
+        }
+        Some(_) => return Err(ProgramError::Syntax),
+    };
     if arguments[1] == arguments[2] {
         return Err(ProgramError::Invalid("source and destination objects are the same"));
     }

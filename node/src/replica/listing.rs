@@ -3,7 +3,7 @@
 use super::LocalReplica;
 use crate::limits;
 use shoal_membership::ring;
-use shoal_proto::types::{Key, KeyListing, KeysPage, PullCursor, Refusal, Vnode};
+use shoal_proto::types::{Key, KeyListing, KeysPage, Keyspace, PullCursor, Refusal, Vnode};
 
 /// What a small entry takes in a page of the store.
 const SMALL_ENTRY_BYTES: usize = 100;
@@ -15,6 +15,10 @@ impl LocalReplica {
     /// hashes begin alike: where it ended is told by the beginning of a hash.
     pub(super) fn list_keys(&self, listing: &KeyListing) -> Result<KeysPage, Refusal> {
         self.may_be_pulled(&listing.vnodes, listing.source_generation)?;
+        // An empty database beside a large one needs no walk.
+        if self.store.keyspace_sizes()[listing.keyspace.index()].entries == 0 {
+            return Ok(KeysPage::default());
+        }
         let mut page = Pages { replica: self, listing, page: KeysPage::default(), bytes: 0, examined: 0 };
         let vnodes = listing.vnodes.iter().copied();
         for vnode in vnodes.filter(|vnode| listing.after.is_none_or(|after| *vnode >= after.vnode)) {
@@ -88,7 +92,8 @@ impl Pages<'_> {
     }
 
     fn wants(&self, key: &Key) -> bool {
-        self.listing.slot.is_none_or(|slot| ring::slot(key.as_bytes()) == slot)
+        Keyspace::of(key.as_bytes()) == self.listing.keyspace
+            && self.listing.slot.is_none_or(|slot| ring::slot(key.as_bytes()) == slot)
     }
 }
 

@@ -48,7 +48,7 @@ const ROWS: [Row; 10] = [
 const FIXED: [(&str, &str); 5] = [
     ("appendonly", "no"),
     ("cluster-enabled", "yes"),
-    ("databases", "1"),
+    ("databases", "16"),
     ("proto-max-bulk-len", "8388608"),
     ("save", ""),
 ];

@@ -165,6 +165,11 @@ impl Entries {
         self.copy(at, 0..record::key_len(self.arena.at(at)))
     }
 
+    /// As much of the key as lies in the entry's first piece.
+    pub(super) fn key_start(&self, at: Loc) -> &[u8] {
+        self.pieces(at, 0..record::key_len(self.arena.at(at))).next().unwrap_or_default()
+    }
+
     /// The value, copied.
     pub(super) fn value(&self, at: Loc) -> Vec<u8> {
         match whole(self.arena.at(at)) {

@@ -18,6 +18,7 @@
 //! before that leaves a ghost. Of a vnode that was never sealed nothing is known to be agreed, and nothing leaves ghosts.
 
 mod arena;
+mod census;
 mod class;
 mod digest;
 mod entries;
@@ -61,7 +62,9 @@ use parking_lot::{Mutex, MutexGuard};
 use policy::steering::Steering;
 use scan::Page;
 use shard::{Layout, Limits, Place, Shard};
-use shoal_proto::types::{Cause, Entry, Key, Listed, Tag, UnixMillis, Value, Version, Vnode, WriterId};
+use shoal_proto::types::{
+    Cause, DATABASES, Entry, Key, KeyspaceSize, Listed, Tag, UnixMillis, Value, Version, Vnode, WriterId,
+};
 use slack::Slack;
 use smallvec::SmallVec;
 use std::{
@@ -398,6 +401,14 @@ impl Store {
             shard.lock().add_to(&mut stats);
         }
         StoreStats { max_bytes: self.max_bytes.load(Ordering::Relaxed), ..stats }
+    }
+
+    /// How many values each keyspace has, by its index.
+    #[must_use]
+    pub fn keyspace_sizes(&self) -> [KeyspaceSize; DATABASES] {
+        let mut sizes = Default::default();
+        self.shards.iter().for_each(|shard| shard.lock().add_sizes_to(&mut sizes));
+        sizes
     }
 
     /// Each shard's own numbers, in the order of the hashes.

@@ -4,6 +4,7 @@ mod listing;
 use super::{
     Agreement, EvictionPolicy, Found, PutOutcome,
     arena::Loc,
+    census::Census,
     class,
     entries::{Entries, New, Sum},
     fault,
@@ -20,7 +21,9 @@ use super::{
     wheel::{self, Turn, Wheel},
 };
 use ghosts::Pass;
-use shoal_proto::types::{Cause, Entry, Key, Tag, UnixMillis, Value, Version, Vnode};
+use shoal_proto::types::{
+    Cause, DATABASES, Entry, Key, KeyspaceSize, Tag, UnixMillis, Value, Version, Vnode,
+};
 use std::{cmp::Ordering, sync::Arc, time::Duration};
 
 /// The list of markers and ghosts, the first to come last.
@@ -134,6 +137,7 @@ pub(super) struct Shard {
     wheel: Wheel,
     policy: Box<dyn Policy>,
     counters: Counters,
+    census: Census,
     /// Of the list of markers, what is ghosts.
     ghosts: Sum,
     pass: Pass,
@@ -165,6 +169,7 @@ impl Shard {
             wheel: Wheel::default(),
             policy: layout.policy.for_shard(layout.seed),
             counters: Counters::default(),
+            census: Census::default(),
             ghosts: Sum::default(),
             pass: Pass::default(),
             fixed: FIXED + layout.common_bytes,
@@ -430,6 +435,12 @@ impl Shard {
         self.counters.add_to(stats);
     }
 
+    /// Adds the size of each keyspace in this shard to `sizes`.
+    pub(super) fn add_sizes_to(&self, sizes: &mut [KeyspaceSize; DATABASES]) {
+        let all = KeyspaceSize { entries: self.values().count, expiring: self.entries.expiring() };
+        self.census.add_to(all, sizes);
+    }
+
     /// The part of what markers and ghosts may take that is taken.
     pub(super) fn pressure(&self) -> f64 {
         self.entries.sum(MARKERS).bytes as f64 / self.limits.marker_bytes.max(1) as f64
@@ -539,6 +550,7 @@ impl Shard {
             Kind::Marker { .. } | Kind::Ghost { .. } => MARKERS,
         };
         let Some(at) = self.entries.insert(new, list) else { return false };
+        self.census.add(new.key, &new.fields);
         self.wheel.add(&mut self.entries, at);
         self.tell_change(new);
         if list == MARKERS && record::is_ghost(self.entries.head(at)) {
@@ -553,6 +565,10 @@ impl Shard {
         self.forget_due(at);
         let before = self.entries.fields(at);
         let Some((at, old)) = self.entries.replace(at, new) else { return };
+        if self.census.is_used() {
+            self.census.remove(new.key, &before);
+            self.census.add(new.key, &new.fields);
+        }
         self.agreement.digests.replace(new.hash, Some(&before), Some(&new.fields));
         self.wheel.add(&mut self.entries, at);
         self.tell_change(new);
@@ -677,6 +693,9 @@ impl Shard {
             && let Some(listener) = self.listening.listener()
         {
             listener.changed(hash, &self.entries.key(at));
+        }
+        if self.census.is_used() {
+            self.census.remove(self.entries.key_start(at), &self.entries.fields(at));
         }
         self.forget_due(at);
         self.entries.remove(at, hash);

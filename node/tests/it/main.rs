@@ -20,6 +20,7 @@ mod clocks;
 mod cluster;
 mod command_line;
 mod crowd;
+mod databases;
 mod doors;
 mod eviction;
 mod expiry;

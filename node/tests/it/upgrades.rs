@@ -4,6 +4,7 @@
 use crate::{
     child::{Process, shoal},
     cluster::{connect, eventually},
+    databases::{self, connect_at_all},
     hosts::{in_own_network, run},
     load::{Cell, Load},
     processes::{Processes, serve},
@@ -42,6 +43,18 @@ fn released_command(folder: &TempDir) -> Option<PathBuf> {
     Some(command)
 }
 
+/// Has `command` run node `i`, and waits until the cluster is whole again.
+async fn restart(processes: &mut Processes, i: usize, command: &Path) {
+    processes.running[i].signal("TERM");
+    let ended = processes.running[i].ended().await;
+    assert!(ended.success(), "{}", processes.running[i].stderr());
+    processes.running[i] = processes.serve_by(command, i);
+    for node in 0..3 {
+        processes.ready(node).await;
+        processes.connected(node).await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_are_upgraded_one_after_another_and_back_again_under_load() {
     let folder = tempfile::tempdir().unwrap();
@@ -52,14 +65,7 @@ async fn nodes_are_upgraded_one_after_another_and_back_again_under_load() {
     let new = PathBuf::from(shoal().get_program());
     for command in [&new, &old] {
         for i in 0..3 {
-            processes.running[i].signal("TERM");
-            let ended = processes.running[i].ended().await;
-            assert!(ended.success(), "{}", processes.running[i].stderr());
-            processes.running[i] = processes.serve_by(command, i);
-            for node in 0..3 {
-                processes.ready(node).await;
-                processes.connected(node).await;
-            }
+            restart(&mut processes, i, command).await;
             if command == &new {
                 locks_once_all_are_upgraded(processes.listen[i].resp, i == 2).await;
             }
@@ -88,6 +94,23 @@ async fn locks_once_all_are_upgraded(node: SocketAddr, are_upgraded: bool) {
         }
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_release_follows_flushes_of_database_0_and_keeps_the_others_closed() {
+    let folder = tempfile::tempdir().unwrap();
+    let Some(release) = released_command(&folder) else { return };
+    let mut processes = Processes::start();
+    processes.all_ready().await;
+    let new = &mut connect_at_all(processes.listen[0].resp).await;
+    databases::check(new, "SET gone 1; FLUSHDB; SET kept 1", "OK; OK; OK").await;
+    restart(&mut processes, 2, &release).await;
+    let old = &mut connect_at_all(processes.listen[2].resp).await;
+    databases::check(old, "MGET gone kept; KEYS *", "[nil 1]; [kept]").await;
+    databases::check(new, "GET kept; SELECT 1; FLUSHDB; SET late 1", "1; DB index is out of range; OK; OK")
+        .await;
+    databases::check(old, "MGET kept late; FLUSHDB", "[nil 1]; OK").await;
+    databases::check(new, "GET late", "nil").await;
 }
 
 #[test]

@@ -8,8 +8,8 @@ use super::{
     tag_to_wire, vnodes, vnodes_to_wire,
 };
 use crate::types::{
-    Cause, Fence, Key, KeyDigests, KeyListing, Listed, Listing, NodeId, PlainWrite, PlainWrites, PullCursor,
-    ReplicaOp, Round, RoundAction, Tag, Vnode,
+    Cause, Fence, Key, KeyDigests, KeyListing, Keyspace, Listed, Listing, NodeId, PlainWrite, PlainWrites,
+    PullCursor, ReplicaOp, Round, RoundAction, Tag, Vnode,
 };
 use crate::wire::replica::v1 as replica;
 use std::sync::Arc;
@@ -87,6 +87,7 @@ impl From<ReplicaOp> for replica::request::Op {
             ReplicaOp::ListKeys(listing) => Self::ListKeys(replica::ListKeys {
                 vnodes: vnodes_to_wire(listing.vnodes),
                 slot: listing.slot.map(Into::into),
+                keyspace: listing.keyspace.index() as u32,
                 after: listing.after.map(Into::into),
                 limit: listing.limit,
                 source_generation: listing.source_generation,
@@ -183,6 +184,8 @@ impl TryFrom<replica::request::Op> for ReplicaOp {
             Op::ListKeys(listing) => Self::ListKeys(KeyListing {
                 vnodes: vnodes(listing.vnodes)?,
                 slot: listing.slot.map(|slot| narrow("slot", slot)).transpose()?,
+                keyspace: Keyspace::new(listing.keyspace)
+                    .ok_or(DecodeError::OutOfRange { field: "keyspace", value: listing.keyspace.into() })?,
                 after: listing.after.map(TryInto::try_into).transpose()?,
                 limit: listing.limit,
                 source_generation: listing.source_generation,

@@ -1,16 +1,22 @@
 //! What nodes agree on, and what they keep of it.
 
-use super::{DecodeError, narrow, phase};
+use super::{DecodeError, narrow, phase, tag_to_wire};
 use crate::types::{
-    Ballot, Consistency, Handover, InvalidRecord, Member, Namespace, NamespaceLevels, NodeId, NodeState,
-    OwnerTable, RingRecord, Settings, WriterId,
+    Ballot, Consistency, Databases, Handover, InvalidRecord, Member, Namespace, NamespaceLevels, NodeId,
+    NodeState, OwnerTable, RingRecord, Settings, Tag, WriterId,
 };
 use crate::wire::ring::v1 as ring;
 
 impl From<Settings> for ring::Settings {
     fn from(settings: Settings) -> Self {
-        let namespaces = settings.namespaces().iter().cloned().map(Into::into).collect();
-        Self { flush_tag: settings.flush_tag, hash_seed: settings.hash_seed, namespaces }
+        let namespaces = settings.recorded_namespaces().into_iter().map(Into::into).collect();
+        Self {
+            flush_tag: settings.flush_tag,
+            hash_seed: settings.hash_seed,
+            namespaces,
+            databases: settings.databases().to_bits(),
+            swap_tag: tag_to_wire(settings.last_swap()),
+        }
     }
 }
 
@@ -20,7 +26,13 @@ impl TryFrom<ring::Settings> for Settings {
     fn try_from(settings: ring::Settings) -> Result<Self, DecodeError> {
         let namespaces = settings.namespaces.into_iter().map(TryInto::try_into);
         let namespaces = namespaces.collect::<Result<_, DecodeError>>()?;
-        Ok(Self::new(settings.flush_tag, settings.hash_seed, namespaces).map_err(InvalidRecord::from)?)
+        let databases = Databases::from_bits(settings.databases);
+        if !databases.is_one_to_one() {
+            return Err(DecodeError::OutOfRange { field: "databases", value: settings.databases });
+        }
+        let unswapped =
+            Self::new(settings.flush_tag, settings.hash_seed, namespaces).map_err(InvalidRecord::from)?;
+        Ok(unswapped.with_databases(databases, Tag::from_bits(settings.swap_tag)))
     }
 }
 

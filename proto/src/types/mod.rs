@@ -2,6 +2,7 @@
 
 mod consensus;
 mod consistency;
+mod database;
 mod key;
 mod key_digests;
 mod node_id;
@@ -20,6 +21,7 @@ mod version;
 
 pub use consensus::{Accept, EditBallot, KeyCopy, Prepare, Promise, Receipt};
 pub use consistency::{Consistency, UnknownConsistency};
+pub use database::{DATABASES, Database, Databases, Keyspace, KeyspaceSize};
 pub use key::{Key, KeyTooLong, MAX_KEY_BYTES};
 pub use key_digests::{InvalidKeyDigests, KeyDigests};
 pub use node_id::{InvalidNodeId, MAX_NODE_ID_BYTES, NodeId};

@@ -1,5 +1,5 @@
 use super::{
-    Accept, Ballot, Decision, EditBallot, Entry, Generations, Key, KeyDigests, NodeId, NodeReport,
+    Accept, Ballot, Decision, EditBallot, Entry, Generations, Key, KeyDigests, Keyspace, NodeId, NodeReport,
     OperationNumber, Phase, PlainWrites, Prepare, Program, Promise, RingRecord, Tag, Value, Version, Vnode,
 };
 use std::sync::Arc;
@@ -35,6 +35,8 @@ pub struct KeyListing {
     pub vnodes: Vec<Vnode>,
     /// Of this hash slot alone.
     pub slot: Option<u16>,
+    /// Of this keyspace alone. The keys keep its prefix.
+    pub keyspace: Keyspace,
     /// Where the last page ended. Of a hash only the upper [`KeyListing::POSITION_BITS`] count: pages end between two
     /// of these, so that a position fits a cursor of a client.
     pub after: Option<PullCursor>,

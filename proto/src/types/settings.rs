@@ -1,4 +1,4 @@
-use super::{Consistency, Tag};
+use super::{Consistency, DATABASES, Database, Databases, Keyspace, Tag};
 use bytes::Bytes;
 
 /// The most namespaces a cluster can have.
@@ -15,6 +15,12 @@ pub struct Settings {
     pub hash_seed: u64,
     /// Sorted by prefix, no prefix twice.
     namespaces: Vec<Namespace>,
+    /// Tag bits of the last flush of each keyspace.
+    keyspace_flushes: Box<[u64; DATABASES]>,
+    /// Tag bits of the last flush of a namespace or a keyspace. A newer version needs no look at its key.
+    last_partial_flush: u64,
+    databases: Databases,
+    last_swap: Option<Tag>,
 }
 
 /// What holds for all keys that begin alike.
@@ -26,6 +32,18 @@ pub struct Namespace {
     pub levels: NamespaceLevels,
     /// Tag bits of the last flush of these keys, as [`Settings::flush_tag`].
     pub flush_tag: u64,
+}
+
+impl Namespace {
+    fn has_levels(&self) -> bool {
+        self.levels != NamespaceLevels::default()
+    }
+
+    /// The keyspace whose flush it records, if it covers a whole one.
+    fn flushed_keyspace(&self) -> Option<Keyspace> {
+        Some(Keyspace::of(&self.prefix))
+            .filter(|keyspace| self.flush_tag > 0 && self.prefix == keyspace.prefix())
+    }
 }
 
 /// The levels of requests that name none; `None` leaves it to a shorter prefix, else to the node.
@@ -62,12 +80,15 @@ impl Settings {
         Self { hash_seed, ..Self::default() }
     }
 
-    /// Settings from their parts.
+    /// Settings from their parts; `namespaces` as [`Settings::recorded_namespaces`] returns them.
     ///
     /// # Errors
     /// When a bound is exceeded, or namespaces are not sorted by prefix.
     pub fn new(flush_tag: u64, hash_seed: u64, namespaces: Vec<Namespace>) -> Result<Self, InvalidNamespace> {
-        if namespaces.len() > MAX_NAMESPACES {
+        // A flush of the first keyspace counts, because an older release must be able to read its record.
+        let is_free =
+            |n: &Namespace| n.flushed_keyspace().is_some_and(|it| it != Keyspace::FIRST) && !n.has_levels();
+        if namespaces.iter().filter(|namespace| !is_free(namespace)).count() > MAX_NAMESPACES {
             return Err(InvalidNamespace::TooMany);
         }
         if let Some(long) = namespaces.iter().find(|namespace| namespace.prefix.len() > MAX_PREFIX_BYTES) {
@@ -76,7 +97,41 @@ impl Settings {
         if !namespaces.is_sorted_by(|a, b| a.prefix < b.prefix) {
             return Err(InvalidNamespace::Order);
         }
-        Ok(Self { flush_tag, hash_seed, namespaces })
+        let mut settings = Self { flush_tag, hash_seed, ..Self::default() };
+        for mut namespace in namespaces {
+            settings.last_partial_flush = settings.last_partial_flush.max(namespace.flush_tag);
+            if let Some(keyspace) = namespace.flushed_keyspace() {
+                settings.keyspace_flushes[keyspace.index()] = std::mem::take(&mut namespace.flush_tag);
+                if !namespace.has_levels() {
+                    continue;
+                }
+            }
+            settings.namespaces.push(namespace);
+        }
+        Ok(settings)
+    }
+
+    /// The namespaces of the ring record, where the flush of a keyspace is a flush of its prefix. An older release reads them and
+    /// computes the same digest. It takes the first keyspace for all keys, which holds until a client uses another.
+    #[must_use]
+    pub fn recorded_namespaces(&self) -> Vec<Namespace> {
+        let mut namespaces = self.namespaces.clone();
+        for (keyspace, flush_tag) in Keyspace::all().zip(*self.keyspace_flushes).filter(|(_, tag)| *tag > 0) {
+            entry(&mut namespaces, &keyspace.prefix().into()).flush_tag = flush_tag;
+        }
+        namespaces
+    }
+
+    /// Which keyspace each database names.
+    #[must_use]
+    pub fn databases(&self) -> Databases {
+        self.databases
+    }
+
+    /// The tag of the last swap of databases.
+    #[must_use]
+    pub fn last_swap(&self) -> Option<Tag> {
+        self.last_swap
     }
 
     /// The namespaces, sorted by prefix.
@@ -85,7 +140,7 @@ impl Settings {
         &self.namespaces
     }
 
-    /// What the longest prefix of `key` says for which `level` finds something said.
+    /// What the longest prefix of `key` says for which `level` finds something said. Levels hold in every keyspace.
     #[must_use]
     pub fn level_of(
         &self,
@@ -93,27 +148,28 @@ impl Settings {
         level: impl Fn(&NamespaceLevels) -> Option<Consistency>,
     ) -> Option<Consistency> {
         // Of prefixes of one key the longer sorts behind the shorter.
-        self.of(key).rev().find_map(|namespace| level(&namespace.levels))
+        let of_key = self.namespaces.iter().filter(|n| Keyspace::name_of(key).starts_with(&n.prefix));
+        of_key.rev().find_map(|namespace| level(&namespace.levels))
     }
 
     /// The tag of the last flush that was about `key`: all at or under it is gone. `None` if there was none.
     #[must_use]
     pub fn flush_of(&self, key: &[u8]) -> Option<Tag> {
-        let flushed = self.of(key).map(|namespace| namespace.flush_tag).max().unwrap_or_default();
+        let flushed = if self.last_partial_flush == 0 { 0 } else { self.partial_flush_of(key) };
         Tag::from_bits(flushed.max(self.flush_tag))
     }
 
     /// Whether a version of `key` with this tag is gone because it was flushed since.
     #[must_use]
     pub fn flushes(&self, key: &[u8], tag: Tag) -> bool {
-        self.flush_of(key).is_some_and(|flush| tag <= flush)
+        let tag = tag.to_bits();
+        tag <= self.flush_tag || (tag <= self.last_partial_flush && tag <= self.partial_flush_of(key))
     }
 
     /// The tag of the last flush of anything.
     #[must_use]
     pub fn last_flush(&self) -> Option<Tag> {
-        let flushes = self.namespaces.iter().map(|namespace| namespace.flush_tag);
-        Tag::from_bits(flushes.max().unwrap_or_default().max(self.flush_tag))
+        Tag::from_bits(self.last_partial_flush.max(self.flush_tag))
     }
 
     /// These settings with other levels for the keys that begin with `prefix`; without any, what is left of the namespace
@@ -122,47 +178,83 @@ impl Settings {
     /// # Errors
     /// When the prefix is too long or there are too many.
     pub fn with_levels(&self, prefix: &Bytes, levels: NamespaceLevels) -> Result<Self, InvalidNamespace> {
-        self.with(prefix, |namespace| namespace.levels = levels)
+        self.with(|namespaces| entry(namespaces, prefix).levels = levels)
     }
 
     /// These settings after a flush at `tag` of the keys that begin with `prefix`: what it covers of earlier flushes is
-    /// forgotten.
+    /// forgotten. The empty prefix covers all keyspaces, any other covers keys of one.
     ///
     /// # Errors
     /// When the prefix is too long or there are too many.
     pub fn with_flush(&self, prefix: &Bytes, tag: Tag) -> Result<Self, InvalidNamespace> {
-        let mut flushed = self.clone();
-        for namespace in flushed.namespaces.iter_mut().filter(|n| n.prefix.starts_with(prefix)) {
-            if namespace.flush_tag <= tag.to_bits() {
-                namespace.flush_tag = 0;
-            }
+        if !prefix.is_empty() {
+            return self.with_partial_flush(prefix, tag);
         }
-        if prefix.is_empty() {
-            flushed.flush_tag = flushed.flush_tag.max(tag.to_bits());
-            return flushed.tidied();
-        }
-        flushed.with(prefix, |namespace| namespace.flush_tag = namespace.flush_tag.max(tag.to_bits()))
+        let flushed = self.with(|namespaces| forget_flushes(namespaces.iter_mut(), tag))?;
+        Ok(Self { flush_tag: self.flush_tag.max(tag.to_bits()), ..flushed })
     }
 
-    fn with(&self, prefix: &Bytes, change: impl FnOnce(&mut Namespace)) -> Result<Self, InvalidNamespace> {
-        let mut changed = self.clone();
-        let place = changed.namespaces.binary_search_by(|namespace| namespace.prefix.cmp(prefix));
-        let place = place.unwrap_or_else(|place| {
-            changed.namespaces.insert(place, Namespace { prefix: prefix.clone(), ..Namespace::default() });
+    /// These settings after a flush at `tag` of one keyspace.
+    ///
+    /// # Errors
+    /// When it is the first keyspace, and there is no room for another namespace.
+    pub fn with_keyspace_flush(&self, keyspace: Keyspace, tag: Tag) -> Result<Self, InvalidNamespace> {
+        self.with_partial_flush(&keyspace.prefix().into(), tag)
+    }
+
+    /// These settings after the swap that `tag` names. Only a tag above the last one swaps, so a repeat changes nothing.
+    #[must_use]
+    pub fn with_swap(&self, a: Database, b: Database, tag: Tag) -> Self {
+        if Some(tag) <= self.last_swap {
+            return self.clone();
+        }
+        self.clone().with_databases(self.databases.swapped(a, b), Some(tag))
+    }
+
+    pub(crate) fn with_databases(self, databases: Databases, last_swap: Option<Tag>) -> Self {
+        Self { databases, last_swap, ..self }
+    }
+
+    fn with_partial_flush(&self, prefix: &Bytes, tag: Tag) -> Result<Self, InvalidNamespace> {
+        self.with(|namespaces| {
+            forget_flushes(namespaces.iter_mut().filter(|n| covers(prefix, &n.prefix)), tag);
+            let namespace = entry(namespaces, prefix);
+            namespace.flush_tag = namespace.flush_tag.max(tag.to_bits());
+        })
+    }
+
+    fn with(&self, change: impl FnOnce(&mut Vec<Namespace>)) -> Result<Self, InvalidNamespace> {
+        let mut namespaces = self.recorded_namespaces();
+        change(&mut namespaces);
+        namespaces.retain(|namespace| namespace.flush_tag > 0 || namespace.has_levels());
+        Ok(Self::new(self.flush_tag, self.hash_seed, namespaces)?
+            .with_databases(self.databases, self.last_swap))
+    }
+
+    fn partial_flush_of(&self, key: &[u8]) -> u64 {
+        let flushes = self.namespaces.iter().filter(|n| covers(&n.prefix, key)).map(|n| n.flush_tag);
+        flushes.fold(self.keyspace_flushes[Keyspace::of(key).index()], u64::max)
+    }
+}
+
+/// Whether `key` begins with `prefix` and is in the same keyspace.
+fn covers(prefix: &[u8], key: &[u8]) -> bool {
+    key.starts_with(prefix) && Keyspace::of(prefix) == Keyspace::of(key)
+}
+
+/// Forgets the flushes up to `tag`, for which a wider flush now stands.
+fn forget_flushes<'a>(namespaces: impl Iterator<Item = &'a mut Namespace>, tag: Tag) {
+    namespaces.filter(|n| n.flush_tag <= tag.to_bits()).for_each(|n| n.flush_tag = 0);
+}
+
+/// The namespace of `prefix` among sorted ones; a new one if there is none.
+fn entry<'a>(namespaces: &'a mut Vec<Namespace>, prefix: &Bytes) -> &'a mut Namespace {
+    let place =
+        namespaces.binary_search_by(|namespace| namespace.prefix.cmp(prefix)).unwrap_or_else(|place| {
+            namespaces.insert(place, Namespace { prefix: prefix.clone(), ..Namespace::default() });
             place
         });
-        change(&mut changed.namespaces[place]);
-        changed.tidied()
-    }
-
-    fn tidied(mut self) -> Result<Self, InvalidNamespace> {
-        self.namespaces.retain(|n| n.flush_tag > 0 || n.levels != NamespaceLevels::default());
-        Self::new(self.flush_tag, self.hash_seed, self.namespaces)
-    }
-
-    fn of<'a>(&'a self, key: &'a [u8]) -> impl DoubleEndedIterator<Item = &'a Namespace> {
-        self.namespaces.iter().filter(move |namespace| key.starts_with(&namespace.prefix))
-    }
+    &mut namespaces[place]
 }
 
 #[cfg(test)]
@@ -204,6 +296,26 @@ mod tests {
         }
 
         #[test]
+        fn a_flush_spares_other_keyspaces_unless_it_is_of_everything(
+            flushes in proptest::collection::vec(0usize..5, 0..12), index in 0usize..3
+        ) {
+            let key = Keyspace::new(index).unwrap().key(b"\xff").unwrap();
+            let (mut settings, mut newest) = (Settings::default(), 0);
+            for (at, flush) in (1..).zip(flushes) {
+                let (flushed, is_covered) = match flush {
+                    3 => (settings.with_flush(&Bytes::from_static(b"\xff"), tag(at)), index == 0),
+                    4 => (settings.with_flush(&Bytes::new(), tag(at)), true),
+                    _ => (settings.with_keyspace_flush(Keyspace::new(flush).unwrap(), tag(at)), index == flush),
+                };
+                settings = flushed.unwrap();
+                newest = if is_covered { at } else { newest };
+                prop_assert_eq!(settings.flush_of(key.as_bytes()), Tag::from_bits(newest));
+                prop_assert_eq!(settings.flushes(key.as_bytes(), tag(at)), is_covered);
+                prop_assert_eq!(settings.last_flush(), Some(tag(at)));
+            }
+        }
+
+        #[test]
         fn the_longest_prefix_that_says_something_wins(
             set in proptest::collection::vec(("[ab]{0,3}", 0usize..9), 0..12), key in "[ab]{0,4}"
         ) {
@@ -216,6 +328,8 @@ mod tests {
             }
             let longest = (0..=key.len()).rev().find_map(|length| model.get(&key[..length]).copied());
             prop_assert_eq!(settings.level_of(key.as_bytes(), READ), longest);
+            let elsewhere = Keyspace::new(5).unwrap().key(key.as_bytes()).unwrap();
+            prop_assert_eq!(settings.level_of(elsewhere.as_bytes(), READ), longest);
             prop_assert_eq!(settings.level_of(key.as_bytes(), |levels| levels.write), None);
         }
     }
@@ -239,11 +353,24 @@ mod tests {
         let full = (0..MAX_NAMESPACES).try_fold(Settings::default(), add).unwrap();
         assert_eq!(add(full.clone(), 999), Err(InvalidNamespace::TooMany));
         assert_eq!(full.with_flush(&prefix("x"), tag(1)), Err(InvalidNamespace::TooMany));
+        let flush = |settings: Settings, keyspace| settings.with_keyspace_flush(keyspace, tag(1));
+        let flushed = Keyspace::all().skip(1).try_fold(full.clone(), flush).unwrap();
+        assert_eq!(flushed.namespaces(), full.namespaces());
+        assert_eq!(flush(flushed, Keyspace::FIRST), Err(InvalidNamespace::TooMany));
         assert!(full.with_flush(&Bytes::new(), tag(1)).is_ok() && add(full, 7).is_ok());
         let long = Bytes::from(vec![b'x'; MAX_PREFIX_BYTES + 1]);
         let refused = Settings::default().with_levels(&long, reading(Consistency::One)).unwrap_err();
         assert_eq!(refused.to_string(), "prefix of 257 bytes exceeds the limit of 256 bytes");
         let twice = vec![Namespace::default(), Namespace::default()];
         assert_eq!(Settings::new(0, 0, twice), Err(InvalidNamespace::Order));
+    }
+
+    #[test]
+    fn a_swap_takes_effect_once_and_outlasts_other_changes() {
+        let [a, b] = [0, 1].map(|number| Database::new(number).unwrap());
+        let swapped = Settings::default().with_swap(a, b, tag(5)).with_flush(&Bytes::new(), tag(9)).unwrap();
+        assert_eq!(swapped.databases().keyspace(b), Keyspace::FIRST);
+        assert_eq!(swapped.with_swap(a, b, tag(5)).with_swap(a, a, tag(4)), swapped);
+        assert_eq!(swapped.with_swap(a, b, tag(6)).databases(), Databases::default());
     }
 }

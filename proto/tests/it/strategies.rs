@@ -6,12 +6,12 @@ use proptest::option::of;
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
 use shoal_proto::types::{
-    Ballot, Cause, ClockReading, Consistency, Entry, Fence, Generations, Handover, HotKey, Inspection, Key,
-    KeyDigests, KeyListing, KeysPage, Listed, Listing, Member, Namespace, NamespaceLevels, NodeId,
-    NodeReport, NodeState, NodeStats, OwnerTable, Phase, PlainWritesMut, PullCursor, ReadAnswer, RebuildPage,
-    RebuildState, RebuildStates, Refusal, ReplicaAnswer, ReplicaOp, RingRecord, RingVote, Round, RoundAction,
-    RoundState, Settings, SnapshotHead, SnapshotPage, Tag, Trust, UnixMillis, Value, Version, Vnode,
-    WriteAnswer, WriterId,
+    Ballot, Cause, ClockReading, Consistency, DATABASES, Database, Entry, Fence, Generations, Handover,
+    HotKey, Inspection, Key, KeyDigests, KeyListing, KeysPage, Keyspace, Listed, Listing, Member, Namespace,
+    NamespaceLevels, NodeId, NodeReport, NodeState, NodeStats, OwnerTable, Phase, PlainWritesMut, PullCursor,
+    ReadAnswer, RebuildPage, RebuildState, RebuildStates, Refusal, ReplicaAnswer, ReplicaOp, RingRecord,
+    RingVote, Round, RoundAction, RoundState, Settings, SnapshotHead, SnapshotPage, Tag, Trust, UnixMillis,
+    Value, Version, Vnode, WriteAnswer, WriterId,
 };
 use std::sync::Arc;
 
@@ -135,6 +135,15 @@ pub(crate) fn record() -> impl Strategy<Value = RingRecord> {
 }
 
 fn settings() -> impl Strategy<Value = Settings> {
+    (namespaces(), vec((0..DATABASES, tag()), 0..3)).prop_map(|(settings, changes)| {
+        changes.into_iter().fold(settings, |settings, (number, tag)| {
+            let flushed = settings.with_keyspace_flush(Keyspace::new(number).unwrap(), tag).unwrap();
+            flushed.with_swap(Database::default(), Database::new(number).unwrap(), tag)
+        })
+    })
+}
+
+fn namespaces() -> impl Strategy<Value = Settings> {
     let level = || of(select(Consistency::LEVELS.to_vec()));
     let levels = (level(), level(), level());
     let prefixes = btree_map(vec(any::<u8>(), 0..8), (levels, any::<u64>()), 0..4);
@@ -268,10 +277,11 @@ fn listed() -> impl Strategy<Value = Listed> {
 }
 
 fn listing() -> impl Strategy<Value = KeyListing> {
-    (vnodes(), of(any::<u16>()), of(cursor()), any::<u32>(), any::<u64>()).prop_map(
-        |(vnodes, slot, after, limit, source_generation)| KeyListing {
+    (vnodes(), of(any::<u16>()), 0..DATABASES, of(cursor()), any::<u32>(), any::<u64>()).prop_map(
+        |(vnodes, slot, keyspace, after, limit, source_generation)| KeyListing {
             vnodes,
             slot,
+            keyspace: Keyspace::new(keyspace).unwrap(),
             after,
             limit,
             source_generation,

@@ -132,6 +132,7 @@ pub(super) fn result(id: u64, answer: Result<Reply, CoordinatorError>) -> kv::Op
             | Reply::Explained(_)
             | Reply::Usage(_)
             | Reply::Flushed(_)
+            | Reply::Swapped
             | Reply::Namespace(_)
             | Reply::Members(_)
             | Reply::Scanned(_)

@@ -16,7 +16,8 @@ use crate::{
     limits,
     metrics::{Ending, Refused, Tally},
 };
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
+use shoal_proto::types::Keyspace;
 use std::{io, pin::pin, sync::Arc, time::Duration};
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt as _},
@@ -206,7 +207,7 @@ impl<'a> Connection<'a> {
             return Ok(());
         }
         self.door.later.forget();
-        let flush = Command::Flush { prefix: Bytes::new(), swept: false };
+        let flush = Command::FlushKeyspace { keyspace: Keyspace::FIRST, swept: false };
         self.execute(flush).await.map(drop).map_err(Fault::Failed)
     }
 

@@ -4,8 +4,8 @@ use crate::{
     coordinator::RequestOptions,
     frontend::{Command, Door},
 };
-use bytes::Bytes;
 use parking_lot::Mutex;
+use shoal_proto::types::Keyspace;
 use std::{convert::Infallible, time::Duration};
 use tokio::{sync::oneshot, time::timeout};
 
@@ -22,7 +22,7 @@ impl Later {
             if timeout(delay, forgotten).await.is_ok() {
                 return;
             }
-            let flush = Command::Flush { prefix: Bytes::new(), swept: false };
+            let flush = Command::FlushKeyspace { keyspace: Keyspace::FIRST, swept: false };
             if let Err(error) = door.execute(flush, &RequestOptions::default()).await {
                 tracing::warn!(%error, "a flush that a memcached client had put off has failed");
             }

@@ -27,7 +27,7 @@ use crate::{
 };
 use bytes::{Buf as _, BytesMut};
 use futures::FutureExt as _;
-use shoal_proto::types::UnixMillis;
+use shoal_proto::types::{Keyspace, UnixMillis};
 use std::{
     future::pending,
     io::{self, IoSlice},
@@ -275,6 +275,7 @@ impl<'a> Connection<'a> {
     fn turn(&mut self) -> Turn {
         let now = self.door.backend.now();
         self.session.identity = self.door.gate.renewed(self.session.identity.take());
+        self.session.select(self.session.database, self.door.backend.databases());
         let wrong_passwords = self.wrong_passwords;
         let mut received = usize::from(self.redirect(now));
         self.paused = false;
@@ -296,7 +297,8 @@ impl<'a> Connection<'a> {
             if received == limits::RESP_BATCH {
                 break Turn::More;
             }
-            if self.is_full() {
+            // What follows `SWAPDB` must find its keyspace in a later turn.
+            if self.is_full() || self.pipeline.is_about_all() {
                 break Turn::Wait;
             }
             let prepared = match self.waiting.take() {
@@ -364,7 +366,8 @@ impl<'a> Connection<'a> {
     fn answer_reads(&mut self, most: usize, now: UnixMillis) -> usize {
         let mut begun = 0;
         let is_watched = self.door.monitors.watch() || self.door.pause.may_hold();
-        if self.parser.is_within() || is_watched || !self.session.reads_plainly() {
+        let is_prefixed = self.session.keyspace != Keyspace::FIRST;
+        if self.parser.is_within() || is_watched || is_prefixed || !self.session.reads_plainly() {
             return begun;
         }
         while begun < most && !self.is_full() {

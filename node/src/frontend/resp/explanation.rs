@@ -2,12 +2,12 @@
 
 use super::writer::Writer;
 use crate::coordinator::{Explanation, Held, OwnerCopy};
-use shoal_proto::types::{CopyState, NodeId, Trust, UnixMillis};
+use shoal_proto::types::{CopyState, Keyspace, NodeId, Trust, UnixMillis};
 
 /// Writes a map of maps; numbers that may not fit 63 bits, as tags, are text.
 pub(super) fn write(explanation: &Explanation, writer: &mut Writer<'_>) {
     writer.map(8);
-    field("key", writer).bulk(explanation.key.as_bytes());
+    field("key", writer).bulk(Keyspace::name_of(explanation.key.as_bytes()));
     field("slot", writer).integer(explanation.slot.into());
     field("vnode", writer).integer(explanation.vnode.0.into());
     field("epoch", writer).integer(integer(explanation.epoch));

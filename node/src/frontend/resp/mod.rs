@@ -8,6 +8,7 @@
 //!
 //! - [`Parser`] and [`Writer`] are pure: bytes and requests, replies and bytes.
 //! - `command` knows every command: it turns a request into a plan for the coordinator and the reply into an answer, or answers itself.
+//! - `relocate` moves a plan to the database that its connection has selected.
 //! - `pipeline` runs plans side by side and gives their answers back in order.
 //! - `run` answers reads that follow each other, where other nodes must confirm what this one holds.
 //! - `redirects` has cluster clients ask again who owns which slots.
@@ -36,6 +37,7 @@ mod pipeline;
 mod plan;
 mod quick;
 mod redirects;
+mod relocate;
 mod request;
 mod run;
 mod session;
@@ -61,6 +63,7 @@ use crate::{
     runtime_config::RuntimeConfig,
 };
 use clients::Clients;
+use futures::StreamExt as _;
 use monitor::Monitors;
 use parking_lot::Mutex;
 use pause::Pause;
@@ -175,6 +178,17 @@ impl RespDoor {
             self.tracker.sweep();
             if let Some(idle) = self.live.idle_timeout() {
                 self.clients.end_idle(self.backend.now(), idle);
+            }
+        }
+    }
+
+    /// Has clients drop their copies after each swap of databases, until `shutdown` completes.
+    pub async fn follow_swaps(self: Arc<Self>, shutdown: impl Future<Output = ()>) {
+        let mut known = self.backend.databases();
+        let mut topologies = pin!(self.info.topologies().take_until(shutdown));
+        while topologies.next().await.is_some() {
+            if std::mem::replace(&mut known, self.backend.databases()) != known {
+                self.tracker.all_changed();
             }
         }
     }

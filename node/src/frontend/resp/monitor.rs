@@ -47,7 +47,8 @@ impl Monitors {
 
 /// A command as Redis shows it: when it came, from whom, and its arguments in quotes; of long ones the beginning.
 pub(super) fn line(now: UnixMillis, session: &Session, request: &Request) -> String {
-    let mut line = format!("{}.{:03}000 [0 {}]", now.0 / 1_000, now.0 % 1_000, session.peer);
+    let mut line =
+        format!("{}.{:03}000 [{} {}]", now.0 / 1_000, now.0 % 1_000, session.database, session.peer);
     for argument in request.arguments().take(limits::SHOWN_ARGUMENTS) {
         line.push_str(" \"");
         for byte in argument.iter().take(limits::SHOWN_BYTES) {

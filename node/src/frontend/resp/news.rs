@@ -31,6 +31,12 @@ impl Waiting {
     fn has_room(&self) -> bool {
         self.changed.len() + self.commands.len() < limits::NEWS && self.bytes < limits::NEWS_BYTES
     }
+
+    fn change_all(&mut self) {
+        self.all_changed = true;
+        self.bytes -= self.changed.iter().map(|key| key.len()).sum::<usize>();
+        self.changed.clear();
+    }
 }
 
 impl News {
@@ -43,11 +49,15 @@ impl News {
         if waiting.has_room() {
             waiting.bytes += if waiting.changed.insert(key.into()) { key.len() } else { 0 };
         } else {
-            waiting.all_changed = true;
-            waiting.bytes -= waiting.changed.iter().map(|key| key.len()).sum::<usize>();
-            waiting.changed.clear();
+            waiting.change_all();
         }
         drop(waiting);
+        self.arrived.notify_one();
+    }
+
+    /// Any key may have changed.
+    pub(super) fn all_changed(&self) {
+        self.waiting.lock().change_all();
         self.arrived.notify_one();
     }
 

@@ -80,6 +80,11 @@ impl<'a> Pipeline<'a> {
         self.running.is_empty() && self.run.is_none() && self.sets.is_empty()
     }
 
+    /// Whether a command about all keys is under way. Nothing starts beside it.
+    pub(super) fn is_about_all(&self) -> bool {
+        self.about_all
+    }
+
     /// Commands that are under way.
     pub(super) fn len(&self) -> usize {
         self.running.len()

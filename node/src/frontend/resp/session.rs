@@ -6,7 +6,7 @@ use super::{
 };
 use crate::auth::Identity;
 use bytes::Bytes;
-use shoal_proto::types::{Consistency, UnixMillis};
+use shoal_proto::types::{Consistency, Database, Databases, Keyspace, UnixMillis};
 use std::sync::Arc;
 
 /// What one connection has agreed on with its client.
@@ -24,6 +24,10 @@ pub(super) struct Session {
     pub(super) since: UnixMillis,
     /// Who the client is; `None` until it has proven that.
     pub(super) identity: Option<Identity>,
+    /// The database it has selected.
+    pub(super) database: Database,
+    /// The keys that this database names. The connection looks them up at every turn, since any client may swap databases.
+    pub(super) keyspace: Keyspace,
     /// How replies are encoded.
     pub(super) protocol: Protocol,
     /// The level of commands that name none; `None` leaves it to the node.
@@ -96,6 +100,8 @@ impl Session {
             command: "",
             since,
             identity,
+            database: Database::default(),
+            keyspace: Keyspace::FIRST,
             protocol: Protocol::default(),
             consistency: None,
             with_outcome: false,
@@ -128,6 +134,11 @@ impl Session {
         self.reads_replicas = false;
         (self.news, self.tracking, self.monitors) = (None, None, false);
         (self.transaction, self.is_unguarded) = (Phase::None, false);
+    }
+
+    /// Its commands act on `database` from now on.
+    pub(super) fn select(&mut self, database: Database, databases: Databases) {
+        (self.database, self.keyspace) = (database, databases.keyspace(database));
     }
 
     /// A command begins.

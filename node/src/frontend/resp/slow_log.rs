@@ -4,7 +4,7 @@ use super::{RespDoor, clients::Seen};
 use crate::limits;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use shoal_proto::types::{Key, UnixMillis};
+use shoal_proto::types::{Key, Keyspace, UnixMillis};
 use std::{collections::VecDeque, time::Duration};
 use tokio::time::Instant;
 
@@ -120,7 +120,7 @@ impl Waited<'_> {
         let client = self.door.clients.seen(self.client);
         let (peer, client) = client
             .map_or_else(Default::default, |Seen { session, .. }| (session.peer.to_string(), session.name));
-        let key = self.key.as_ref().map_or(&[][..], Key::as_bytes);
+        let key = Keyspace::name_of(self.key.as_ref().map_or(&[][..], Key::as_bytes));
         // A copy: a key keeps alive the buffer it was read into.
         let key = Bytes::copy_from_slice(&key[..key.len().min(limits::SHOWN_BYTES)]);
         let (at, name) = (self.door.backend.now(), self.name);

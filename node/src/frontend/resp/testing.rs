@@ -131,18 +131,23 @@ impl MapBackend {
             }
             // A map has no owners.
             Command::Explain(_)
+            | Command::SwapDatabases(..)
             | Command::SetNamespace(..)
             | Command::AddMember { .. }
             | Command::RemoveMember { .. }
             | Command::SetReplicas(_) => return Err(CoordinatorError::NotReady),
             Command::Usage(key) => Reply::Usage(map.get(&key).map(|value| value.as_bytes().len() as u64)),
-            Command::Flush { .. } => {
+            Command::Flush { .. } | Command::FlushKeyspace { .. } => {
                 map.clear();
                 let tag = shoal_proto::types::Tag::from_bits(1).unwrap();
                 Reply::Flushed(FlushReply { tag, epoch: 2, adopted: 1, members: 1 })
             }
             Command::Scan(_) | Command::Keys(_) | Command::RandomKey => {
                 Reply::Scanned(ScanReply { keys: map.keys().cloned().collect(), cursor: 0 })
+            }
+            Command::ListIn(_, listing) => {
+                drop(map);
+                return self.run(*listing);
             }
             Command::Slot { limit, .. } => {
                 let keys = map.keys().take(limit as usize).cloned().collect();

@@ -7,6 +7,7 @@ use super::news::News;
 use crate::limits;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
+use shoal_proto::types::Keyspace;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
@@ -87,7 +88,7 @@ impl Tracker {
             has_room
         });
         if !is_noted {
-            tracking.news.changed(key);
+            tracking.news.changed(Keyspace::name_of(key));
         }
     }
 
@@ -131,8 +132,16 @@ impl Tracker {
         self.listens.load(Relaxed)
     }
 
-    /// Tells who keeps copies that a key has changed.
+    /// Tells all who keep copies to drop them.
+    pub(super) fn all_changed(&self) {
+        let (followers, readers) = (self.followers.read(), self.readers.read());
+        let all = followers.iter().chain(readers.values()).filter_map(Weak::upgrade);
+        all.for_each(|tracking| tracking.news.all_changed());
+    }
+
+    /// Tells who keeps copies that a key has changed. As in Redis, the message names no database.
     pub fn changed(&self, hash: u64, key: &[u8]) {
+        let key = Keyspace::name_of(key);
         let clients = self.take_readers(hash);
         if !clients.is_empty() {
             let readers = self.readers.read();

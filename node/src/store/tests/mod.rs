@@ -6,7 +6,7 @@ mod stress;
 use super::{listener::Listening, *};
 use bytes::Bytes;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
-use shoal_proto::types::{Tag, Value, WriterId};
+use shoal_proto::types::{Keyspace, Tag, Value, WriterId};
 
 const NOW: UnixMillis = UnixMillis(1_000_000);
 const HERE: Vnode = Vnode(0);
@@ -434,4 +434,29 @@ fn any_value_that_fits_the_limit_is_stored_however_small_the_shares_are() {
     settle();
     let spread = store.shard_stats().into_iter().map(|stats| stats.entries);
     assert!(spread.clone().all(|entries| entries > 15), "{:?}", spread.collect::<Vec<_>>());
+}
+
+#[test]
+fn keyspaces_are_counted_through_replacement_deletion_expiry_and_eviction() {
+    let (store, mut rng) = (store(256 * 1024, 0.1), StdRng::seed_from_u64(1));
+    for second in 1..2_000 {
+        let now = tag(second).millis();
+        let key = Keyspace::new(rng.random_range(0..3)).unwrap().key(&[rng.random_range(0..40)]).unwrap();
+        let expires_at = rng.random_bool(0.5).then(|| tag(second + 20).millis());
+        let entry = match rng.random_range(0..4) {
+            0 => Entry::tombstone(tag(second)),
+            size => value(second, expires_at, vec![0; 25_usize.pow(size)]),
+        };
+        store.put(HERE, &key, entry, Cause::User, now);
+    }
+    let mut expected = [KeyspaceSize::default(); DATABASES];
+    for (key, entry) in
+        store.scan(HERE, None, usize::MAX, NOW).0.iter().filter(|(_, it)| it.value().is_some())
+    {
+        let size = &mut expected[Keyspace::of(key.as_bytes()).index()];
+        size.entries += 1;
+        size.expiring += u64::from(entry.rank().expires_at.is_some());
+    }
+    assert_eq!(store.keyspace_sizes(), expected);
+    assert!(store.stats().evictions > 0 && store.stats().expirations > 0 && expected[2].entries > 0);
 }

@@ -1,7 +1,8 @@
 //! Commands about the connection itself.
 
-use super::{Context, error::CommandError, number::integer};
+use super::{Context, error::CommandError};
 use crate::frontend::resp::request::Request;
+use shoal_proto::types::Database;
 
 /// `PING [message]`
 pub(super) fn ping(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
@@ -19,15 +20,6 @@ pub(super) fn echo(context: &mut Context<'_>, request: &Request) -> Result<(), C
     Ok(())
 }
 
-/// `SELECT 0`: there is one keyspace.
-pub(super) fn select(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
-    if integer(request.argument(1))? != 0 {
-        return Err(CommandError::Database);
-    }
-    context.writer.ok();
-    Ok(())
-}
-
 /// `QUIT`
 pub(super) fn quit(context: &mut Context<'_>, _: &Request) -> Result<(), CommandError> {
     context.session.closing = true;
@@ -38,6 +30,7 @@ pub(super) fn quit(context: &mut Context<'_>, _: &Request) -> Result<(), Command
 /// `RESET`: the connection is as it began.
 pub(super) fn reset(context: &mut Context<'_>, _: &Request) -> Result<(), CommandError> {
     context.session.reset();
+    context.session.select(Database::default(), context.door.backend.databases());
     context.transaction.clear();
     context.session.identity = context.door.gate.anonymous();
     context.writer.set_protocol(context.session.protocol);

@@ -9,22 +9,31 @@ use crate::{
     },
 };
 use bytes::Bytes;
-use shoal_proto::types::{UnixMillis, Value};
+use shoal_proto::types::{Keyspace, UnixMillis, Value};
 
 /// How many keys a step of a scan looks at unless it is told.
 const COUNT: u32 = 10;
 /// The only type there is.
 const TYPE: &str = "string";
 
-/// `FLUSHALL [ASYNC | SYNC]`: SYNC, unless told otherwise, waits until this node has its memory back.
-pub(super) fn flush(request: &Request, _: UnixMillis) -> Result<Plan, CommandError> {
-    let swept = match (request.argument(1), request.len()) {
-        (_, 1) => true,
-        (mode, 2) if is(mode, "SYNC") => true,
-        (mode, 2) if is(mode, "ASYNC") => false,
-        _ => return Err(CommandError::Syntax),
-    };
-    Ok(Plan::one(Command::Flush { prefix: Bytes::new(), swept }, Answer::ok))
+/// `FLUSHALL [ASYNC | SYNC]`
+pub(super) fn flush_all(request: &Request, _: UnixMillis) -> Result<Plan, CommandError> {
+    Ok(Plan::one(Command::Flush { prefix: Bytes::new(), swept: is_sync(request)? }, Answer::ok))
+}
+
+/// `FLUSHDB [ASYNC | SYNC]`
+pub(super) fn flush_database(request: &Request, _: UnixMillis) -> Result<Plan, CommandError> {
+    Ok(Plan::one(Command::FlushKeyspace { keyspace: Keyspace::FIRST, swept: is_sync(request)? }, Answer::ok))
+}
+
+/// Whether a flush waits until this node has its memory back.
+fn is_sync(request: &Request) -> Result<bool, CommandError> {
+    match (request.argument(1), request.len()) {
+        (_, 1) => Ok(true),
+        (mode, 2) if is(mode, "SYNC") => Ok(true),
+        (mode, 2) if is(mode, "ASYNC") => Ok(false),
+        _ => Err(CommandError::Syntax),
+    }
 }
 
 /// `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`

@@ -7,6 +7,7 @@ mod cluster;
 mod config;
 mod connection;
 mod consistency;
+mod database;
 mod diagnosis;
 mod error;
 mod hello;
@@ -38,7 +39,7 @@ use crate::{
     metrics::Refused,
     program::{is, number},
 };
-use shoal_proto::types::{Key, UnixMillis};
+use shoal_proto::types::{Key, Keyspace, UnixMillis};
 
 /// What is to be done about a request.
 #[derive(Debug)]
@@ -78,6 +79,7 @@ fn try_prepare(
     session.command = spec.name;
     let mut plan = match spec.handler {
         Handler::Data(translate) | Handler::Levelless(translate) => translate(&request, now)?,
+        Handler::Across(translate) => translate(door, session, &request)?,
         Handler::Local(answer) => return Ok(Prepared::Local(answer, request)),
         Handler::Either(translate, answer) => match translate(&request)? {
             Some(plan) => plan,
@@ -98,6 +100,9 @@ fn try_prepare(
     };
     if matches!(plan.commands(), [Command::Perform(program, _)] if !atomic::share_slot(door, &program.keys)) {
         return Err(CommandError::CrossSlot);
+    }
+    if session.keyspace != Keyspace::FIRST && !matches!(spec.handler, Handler::Across(_)) {
+        plan.relocate(session.keyspace)?;
     }
     plan.terms.with_outcome = session.with_outcome && matches!(spec.handler, Handler::Data(_));
     Ok(Prepared::Plan(plan.named(spec.name, options)))
@@ -147,6 +152,8 @@ enum Handler {
     Data(fn(&Request, UnixMillis) -> Result<Plan, CommandError>),
     /// Becomes a plan that no level changes.
     Levelless(fn(&Request, UnixMillis) -> Result<Plan, CommandError>),
+    /// Becomes a plan that may span databases, so it chooses the keyspaces itself.
+    Across(fn(&RespDoor, &Session, &Request) -> Result<Plan, CommandError>),
     /// Answered by the connection.
     Local(fn(&mut Context<'_>, &Request) -> Result<(), CommandError>),
     /// One or the other, depending on the subcommand.
@@ -263,8 +270,8 @@ const fn unproven(
     Spec { flags: UNPROVEN, ..local(name, arguments, summary, arity, answer) }
 }
 
-const fn flush(name: &'static str, summary: &'static str) -> Spec {
-    let handler = Handler::Levelless(keyspace::flush);
+const fn flush(name: &'static str, summary: &'static str, plan: Translate) -> Spec {
+    let handler = Handler::Levelless(plan);
     Spec { name, arguments: "[ASYNC | SYNC]", summary, arity: -1, flags: WRITE, keys: NONE, handler }
 }
 
@@ -332,8 +339,11 @@ const SPECS: &[Spec] = &[
         -2,
         config::config,
     ),
-    atomic("COPY", "source destination [DB index] [REPLACE]", "Copies a value with its expiry", -3, TWO),
-    local("DBSIZE", "", "Counts the values this node holds", 1, server::dbsize),
+    Spec {
+        handler: Handler::Across(database::copy),
+        ..atomic("COPY", "source destination [DB index] [REPLACE]", "Copies a value with its expiry", -3, TWO)
+    },
+    local("DBSIZE", "", "Counts the values of the selected database on this node", 1, server::dbsize),
     Spec {
         name: "DEBUG",
         arguments: "SLEEP seconds",
@@ -368,8 +378,12 @@ const SPECS: &[Spec] = &[
         key::expire_at,
     ),
     read("EXPIRETIME", "key", "Tells when a key expires, in Unix seconds", 2, FIRST, key::expire_time),
-    flush("FLUSHALL", "Drops all keys of the whole cluster"),
-    flush("FLUSHDB", "Drops all keys of the whole cluster, which has one database"),
+    flush("FLUSHALL", "Drops all keys of the whole cluster", keyspace::flush_all),
+    flush(
+        "FLUSHDB",
+        "Drops all keys of the selected database, in the whole cluster",
+        keyspace::flush_database,
+    ),
     read("GET", "key", "Reads a value", 2, FIRST, string::get),
     inspect("GETBIT", "key offset", "Reads one bit of a value", 3),
     atomic("GETDEL", "key", "Reads a value and deletes it", 2, FIRST),
@@ -435,6 +449,10 @@ const SPECS: &[Spec] = &[
         flags: TELLING,
         ..local("MONITOR", "", "Shows every command that this node is sent", 1, diagnosis::monitor)
     },
+    Spec {
+        handler: Handler::Across(database::move_key),
+        ..atomic("MOVE", "key db", "Moves a key to another database", 3, FIRST)
+    },
     write("MSET", "key value [key value ...]", "Stores many values", -3, PAIRS, string::mset),
     atomic("MSETNX", "key value [key value ...]", "Stores many values if none of the keys exists", -3, PAIRS),
     local("MULTI", "", "Keeps the commands that follow until EXEC", 1, transaction::multi),
@@ -491,7 +509,7 @@ const SPECS: &[Spec] = &[
         keys: NONE,
         handler: Handler::Levelless(keyspace::scan),
     },
-    local("SELECT", "index", "Accepts database 0, the only one", 2, connection::select),
+    local("SELECT", "index", "Selects one of 16 databases", 2, database::select),
     write(
         "SET",
         "key value [NX | XX | IFEQ comparison-value] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
@@ -532,6 +550,15 @@ const SPECS: &[Spec] = &[
     },
     read("STRLEN", "key", "Tells the length of a value", 2, FIRST, string::strlen),
     read("SUBSTR", "key start end", "Reads a part of a value, as GETRANGE does", 4, FIRST, string::getrange),
+    Spec {
+        name: "SWAPDB",
+        arguments: "index1 index2",
+        summary: "Swaps two databases for all Redis clients",
+        arity: 3,
+        flags: WRITE,
+        keys: NONE,
+        handler: Handler::Levelless(database::swap),
+    },
     local("TIME", "", "Tells the cluster's time", 1, server::time),
     read(
         "TOUCH",

@@ -231,11 +231,6 @@ pub(super) const FAMILIES: &[Family] = &[
         names: &["DUMP", "MIGRATE", "RESTORE", "RESTORE-ASKING"],
     },
     Family {
-        title: "Databases",
-        reason: "is about several databases; there is one",
-        names: &["MOVE", "SWAPDB"],
-    },
-    Family {
         title: "Operation",
         reason: "would let any client disturb the node, and is not offered",
         names: &["MODULE", "SHUTDOWN"],

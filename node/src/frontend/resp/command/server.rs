@@ -5,6 +5,7 @@ use crate::{
     admin::{ClusterStatus, NodeStats},
     frontend::resp::{RespDoor, request::Request},
 };
+use shoal_proto::types::{DATABASES, Database, KeyspaceSize};
 use std::fmt::Write as _;
 
 /// The version of Redis whose commands are meant where a client asks for one. Some keep no copies with an older one.
@@ -12,7 +13,8 @@ pub(super) const REDIS_VERSION: &str = "7.4.0";
 
 /// `DBSIZE`
 pub(super) fn dbsize(context: &mut Context<'_>, _: &Request) -> Result<(), CommandError> {
-    context.writer.integer(as_integer(context.door.info.stats().entries));
+    let size = context.door.info.keyspace_sizes()[context.session.keyspace.index()];
+    context.writer.integer(as_integer(size.entries));
     Ok(())
 }
 
@@ -135,12 +137,17 @@ fn cluster_lines(Facts { stats, status, .. }: &Facts<'_>) -> Lines {
     ]
 }
 
-fn keyspace_lines(Facts { stats, .. }: &Facts<'_>) -> Lines {
-    if stats.entries == 0 {
-        Vec::new()
-    } else {
-        vec![("db0", format!("keys={},expires={},avg_ttl=0", stats.entries, stats.expiring))]
-    }
+fn keyspace_lines(Facts { door, .. }: &Facts<'_>) -> Lines {
+    const FIELDS: [&str; DATABASES] = [
+        "db0", "db1", "db2", "db3", "db4", "db5", "db6", "db7", "db8", "db9", "db10", "db11", "db12", "db13",
+        "db14", "db15",
+    ];
+    let (sizes, databases) = (door.info.keyspace_sizes(), door.backend.databases());
+    let line = |(database, field)| {
+        let KeyspaceSize { entries, expiring } = sizes[databases.keyspace(database).index()];
+        (entries > 0).then(|| (field, format!("keys={entries},expires={expiring},avg_ttl=0")))
+    };
+    Database::all().zip(FIELDS).filter_map(line).collect()
 }
 
 fn as_integer(count: u64) -> i64 {

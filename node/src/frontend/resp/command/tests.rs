@@ -558,7 +558,7 @@ fn a_level_is_taken_from_the_command_before_the_connection_before_the_node() {
 
 #[test]
 fn a_flush_waits_for_memory_unless_told_not_to() {
-    for (line, swept) in [("FLUSHALL", true), ("flushdb sync", true), ("FLUSHALL ASYNC", false)] {
+    for (line, swept) in [("FLUSHALL", true), ("flushall sync", true), ("FLUSHALL ASYNC", false)] {
         assert_eq!(
             plan(line),
             Plan::one(Command::Flush { prefix: bytes::Bytes::new(), swept }, Answer::ok),

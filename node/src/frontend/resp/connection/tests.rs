@@ -116,7 +116,7 @@ async fn what_concerns_the_connection_alone_is_answered() {
     client.ask("PING a b", "-ERR wrong number of arguments for 'ping' command\r\n").await;
     client.ask("ECHO hey", "$3\r\nhey\r\n").await;
     client.ask("SELECT 0", "+OK\r\n").await;
-    client.ask("SELECT 1", "-ERR DB index is out of range\r\n").await;
+    client.ask("SELECT 16", "-ERR DB index is out of range\r\n").await;
     client.ask("SELECT x", "-ERR value is not an integer or out of range\r\n").await;
     client.ask("READONLY", "+OK\r\n").await;
     client.ask("TIME", "*2\r\n$10\r\n1700000000\r\n$6\r\n123000\r\n").await;

@@ -52,7 +52,7 @@ fn write(text: &mut String, seen: &Seen, now: UnixMillis) {
         ("age", &now.saturating_since(session.since).as_secs()),
         ("idle", &now.saturating_since(*active).as_secs()),
         ("flags", &flags),
-        ("db", &0),
+        ("db", &session.database),
         ("sub", &0),
         ("psub", &0),
         ("ssub", &0),

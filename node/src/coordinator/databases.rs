@@ -1,0 +1,74 @@
+//! Flushes and swaps Redis's numbered databases.
+
+use super::{Coordinator, CoordinatorError, FlushReply, RequestOptions, flush::patience};
+use bytes::Bytes;
+use shoal_proto::types::{Database, Databases, Keyspace, Settings};
+use tokio::time::Instant;
+
+impl Coordinator {
+    /// Which keyspace each database names, by the newest record.
+    #[must_use]
+    pub fn databases(&self) -> Databases {
+        self.cluster.databases()
+    }
+
+    /// [`Coordinator::flush`] of one keyspace.
+    ///
+    /// # Errors
+    /// As [`Coordinator::flush`].
+    pub async fn flush_keyspace(
+        &self,
+        keyspace: Keyspace,
+        swept: bool,
+        options: &RequestOptions,
+    ) -> Result<FlushReply, CoordinatorError> {
+        if keyspace == Keyspace::FIRST && !self.has_atomic_operations() {
+            // An older release spares no keyspace, and all members must drop the same keys.
+            return self.flush(&Bytes::new(), swept, options).await;
+        }
+        self.check_databases()?;
+        self.flush_by(|settings, tag| settings.with_keyspace_flush(keyspace, tag), swept, options).await
+    }
+
+    /// Gives two databases each other's keys. Every living member has adopted the swap when it returns.
+    ///
+    /// # Errors
+    /// When no majority agrees or adopts it in time, and when a swap through another node overtakes it. The error says whether
+    /// it may have taken effect.
+    pub async fn swap_databases(
+        &self,
+        a: Database,
+        b: Database,
+        options: &RequestOptions,
+    ) -> Result<(), CoordinatorError> {
+        if a == b {
+            return Ok(());
+        }
+        self.check_databases()?;
+        let _place = self.flush_place()?;
+        let deadline = Instant::now() + patience(options);
+        self.know_time(deadline).await?;
+        let view = self.cluster.view();
+        let record = view.record().ok_or(CoordinatorError::NotReady)?;
+        if let Some(last) = record.settings().last_swap() {
+            self.replicas.local.clock.observe(last);
+        }
+        let tag = self.new_tag(&view, None)?;
+        let swapped = |settings: &Settings| Ok(settings.with_swap(a, b, tag));
+        let (record, _) = self.change_settings(record, swapped, deadline).await?;
+        if record.settings().last_swap() == Some(tag) {
+            return Ok(());
+        }
+        Err(CoordinatorError::Unfinished {
+            why: "another swap of databases overtook this one, which may have taken effect".into(),
+            maybe: true,
+        })
+    }
+
+    fn check_databases(&self) -> Result<(), CoordinatorError> {
+        self.replicas.peers.without_edits().map_or(Ok(()), |node| {
+            let why = format!("databases begin when every member is upgraded; {node} runs an older release");
+            Err(CoordinatorError::Invalid(why))
+        })
+    }
+}

@@ -1,0 +1,68 @@
+//! Commands about numbered databases.
+
+use super::{Context, error::CommandError, is, number::integer};
+use crate::frontend::{
+    Command,
+    resp::{RespDoor, answer::Answer, plan::Plan, request::Request, session::Session},
+};
+use bytes::Bytes;
+use shoal_proto::types::{Database, Key, Program, UnixMillis};
+use std::sync::Arc;
+
+/// `SELECT index`
+pub(super) fn select(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
+    let (database, backend) = (numbered(integer(request.argument(1))?)?, &context.door.backend);
+    if database != Database::default() && !backend.has_atomic_operations() {
+        // A member of an older release would flush this database together with database 0.
+        return Err(CommandError::Database);
+    }
+    context.session.select(database, backend.databases());
+    context.writer.ok();
+    Ok(())
+}
+
+/// `SWAPDB index1 index2`
+pub(super) fn swap(request: &Request, _: UnixMillis) -> Result<Plan, CommandError> {
+    let index = |at, invalid| integer(request.argument(at)).map_err(|_| CommandError::NotOffered(invalid));
+    let (a, b) = (index(1, "invalid first DB index")?, index(2, "invalid second DB index")?);
+    Ok(Plan::one(Command::SwapDatabases(numbered(a)?, numbered(b)?), Answer::ok))
+}
+
+/// `MOVE key db`
+pub(super) fn move_key(door: &RespDoor, session: &Session, request: &Request) -> Result<Plan, CommandError> {
+    let (name, to) = (request.argument(1), numbered(integer(request.argument(2))?)?);
+    transfer(door, "SHOAL.MOVE", [(session.database, name), (to, name)], None)
+}
+
+/// `COPY source destination [DB index] [REPLACE]`
+pub(super) fn copy(door: &RespDoor, session: &Session, request: &Request) -> Result<Plan, CommandError> {
+    let (mut options, mut to, mut replace) = (request.arguments().skip(3), session.database, None);
+    while let Some(option) = options.next() {
+        if is(option, "REPLACE") {
+            replace = Some("REPLACE".into());
+        } else {
+            to =
+                numbered(integer(options.next().filter(|_| is(option, "DB")).ok_or(CommandError::Syntax)?)?)?;
+        }
+    }
+    transfer(door, "COPY", [(session.database, request.argument(1)), (to, request.argument(2))], replace)
+}
+
+/// Runs `command source destination [option]`. The program calls both keys as owners do, because their names may be equal.
+fn transfer(
+    door: &RespDoor,
+    command: &'static str,
+    keys: [(Database, &[u8]); 2],
+    option: Option<Bytes>,
+) -> Result<Plan, CommandError> {
+    let databases = door.backend.databases();
+    let [from, to] = keys.map(|(database, name)| databases.keyspace(database).key(name));
+    let (from, to): (Key, Key) = (from?, to?);
+    let mut program = Program::on(from, command, [to.to_bytes()].into_iter().chain(option));
+    program.keys.push(to.into());
+    Ok(Plan::one(Command::Perform(Arc::new(program), None), Answer::performed))
+}
+
+fn numbered(index: i64) -> Result<Database, CommandError> {
+    Database::new(index).ok_or(CommandError::Database)
+}
