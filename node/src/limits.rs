@@ -58,6 +58,8 @@ pub const ATOMIC_BYTES: usize = 9 * 1024 * 1024;
 pub const PROGRAM_WORK_BYTES: usize = 256 * 1024 * 1024;
 /// An operation that copies or scans more is the last of its round.
 pub const SHARED_ROUND_WORK_BYTES: usize = 256 * 1024;
+/// A program with more arguments is slow.
+pub const QUICK_ARGUMENTS: usize = 256;
 /// The longest number that `INCRBYFLOAT` reads.
 pub const FLOAT_BYTES: usize = 5 * 1024;
 /// Slow programs, such as scripts, that run at once, each on a thread.
@@ -179,6 +181,10 @@ pub const RESP_AHEAD_BYTES: usize = 32 * 1024 * 1024;
 pub const RESP_QUEUED_BYTES: usize = 128 * 1024 * 1024;
 /// Commands of one connection that run at the same time.
 pub const RESP_BATCH: usize = 1_024;
+/// A slow program counts as so many of them: it takes long, and its answer may be large.
+pub const RESP_SLOW_WEIGHT: usize = 64;
+/// Pipelined changes of one counter that run as one atomic operation.
+pub const RESP_SERIES: usize = 48;
 /// The longest value that is read where it lies, while others who want its part of the store wait.
 pub const SHOWN_VALUE_BYTES: usize = 16 * 1024;
 /// Pairs of a key and a client that has read it, of which the client is to be told when the key changes. What is beyond is told at

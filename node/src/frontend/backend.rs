@@ -30,6 +30,11 @@ pub trait Backend: Send + Sync + 'static {
     /// Counts what one connection is answered at once.
     fn tally(&self) -> Tally;
 
+    /// The level at which a command on a key runs.
+    fn level(&self, _command: &Command, options: &RequestOptions) -> Option<Consistency> {
+        options.consistency
+    }
+
     /// Has the memory fetched in which keys are found that it will be asked for in a moment.
     fn prefetch(&self, keys: &mut dyn Iterator<Item = &[u8]>);
 

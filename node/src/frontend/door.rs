@@ -80,14 +80,7 @@ impl Door {
         options: &RequestOptions,
     ) -> Result<Reply, CoordinatorError> {
         let (began, operation) = (Instant::now(), command.operation());
-        let level = operation.zip(command.key()).map(|(operation, key)| match &command {
-            Command::ExpireIf(..) => {
-                let chosen = self.coordinator.chosen_level(operation, key, options);
-                chosen.unwrap_or(Consistency::Quorum)
-            }
-            Command::Perform(..) => Consistency::Quorum,
-            _ => self.coordinator.level(operation, key, options),
-        });
+        let level = self.level(&command, options);
         let answer = self.run(command, options).await;
         if let Some((operation, level)) = operation.zip(level) {
             self.note(operation, &answer);
@@ -304,6 +297,17 @@ impl Backend for Door {
 
     fn tally(&self) -> Tally {
         self.requests.tally()
+    }
+
+    fn level(&self, command: &Command, options: &RequestOptions) -> Option<Consistency> {
+        command.operation().zip(command.key()).map(|(operation, key)| match command {
+            Command::ExpireIf(..) => {
+                let chosen = self.coordinator.chosen_level(operation, key, options);
+                chosen.unwrap_or(Consistency::Quorum)
+            }
+            Command::Perform(..) => Consistency::Quorum,
+            _ => self.coordinator.level(operation, key, options),
+        })
     }
 
     fn prefetch(&self, keys: &mut dyn Iterator<Item = &[u8]>) {

@@ -12,8 +12,8 @@ use shoal_proto::types::Output;
 use std::ops::Range;
 
 pub(super) const COMMANDS: &[Command] = &[
-    Command::read("BITCOUNT", -2, bitcount),
-    Command::read("BITPOS", -3, bitpos),
+    Command { is_slow: true, ..Command::read("BITCOUNT", -2, bitcount) },
+    Command { is_slow: true, ..Command::read("BITPOS", -3, bitpos) },
     Command::read("GETBIT", 3, getbit),
     Command { is_slow: true, ..Command::write("BITOP", -4, bitop) },
     Command::write("SETBIT", 4, setbit),

@@ -19,7 +19,10 @@ pub mod rate_limit;
 pub(crate) mod string;
 #[cfg(test)]
 pub(crate) mod testing;
+#[cfg(test)]
+mod tests;
 pub mod touch;
+pub(crate) mod transaction;
 mod typed;
 mod workspace;
 
@@ -87,6 +90,7 @@ const FAMILIES: &[&[Command]] = &[
     lock::COMMANDS,
     rate_limit::COMMANDS,
     touch::COMMANDS,
+    transaction::COMMANDS,
 ];
 
 fn find(arguments: &[Bytes]) -> Option<&'static Command> {
@@ -120,7 +124,25 @@ pub(crate) fn inspect(program: &Program, value: Option<Value>) -> Output {
 /// Whether `program` may compute for milliseconds.
 #[must_use]
 pub fn is_slow(program: &Program) -> bool {
-    find(&program.arguments).is_some_and(|command| command.is_slow)
+    program.arguments.len() > crate::limits::QUICK_ARGUMENTS
+        || commands(program).any(|command| command.is_slow)
+}
+
+/// Whether a client may keep copies of what `program` answers: it runs a read or a script.
+pub(crate) fn may_read(program: &Program) -> bool {
+    commands(program).any(|command| {
+        command.access == Access::Read || (command.access == Access::Internal && command.is_slow)
+    })
+}
+
+/// Whether programs run this command of Redis.
+pub(crate) fn is_public(arguments: &[Bytes]) -> bool {
+    find(arguments).is_some_and(|command| command.access != Access::Internal)
+}
+
+/// The command of `program`, and those within it.
+fn commands(program: &Program) -> impl Iterator<Item = &'static Command> {
+    [&program.arguments[..]].into_iter().chain(transaction::nested(&program.arguments)).filter_map(find)
 }
 
 /// Whether an argument is this word, in any case.

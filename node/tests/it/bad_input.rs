@@ -11,8 +11,6 @@ async fn a_faulty_command_is_answered_precisely_and_the_connection_goes_on() {
     let cluster = TestCluster::start(1).await;
     let mut client = Raw::connect(cluster.resp(0)).await;
     let (long_key, long_value) = (vec![b'k'; MAX_KEY_BYTES + 1], vec![b'v'; MAX_VALUE_BYTES + 1]);
-    let nx =
-        "-ERR 'SET NX' is a read-modify-write, which needs consensus per key; this store does not offer it";
     let level = "-ERR unknown consistency level 'SEVERAL': expected one of ONE, TWO, THREE, QUORUM, ALL, LINEARIZABLE, LOCAL_ONE, LOCAL_QUORUM, EACH_QUORUM";
     let cases: [(&[&[u8]], &str); 23] = [
         (&[b"NOSUCH", b"a", b"b"], "-ERR unknown command 'NOSUCH', with args beginning with: 'a' 'b'"),
@@ -35,7 +33,7 @@ async fn a_faulty_command_is_answered_precisely_and_the_connection_goes_on() {
         ),
         (&[b"SETEX", b"k", b"-5", b"v"], "-ERR invalid expire time in 'setex' command"),
         (&[b"EXPIRE", b"k", b"9223372036854775807"], "-ERR invalid expire time in 'expire' command"),
-        (&[b"SET", b"k", b"v", b"NX"], nx),
+        (&[b"RENAME", b"a", b"b"], "-CROSSSLOT Keys in request don't hash to the same slot"),
         (&[b"CL", b"SEVERAL"], level),
         (&[b"CL", b"SEVERAL", b"GET", b"k"], level),
         (&[b"CL", b"ONE", b"PING"], "-ERR 'PING' takes no consistency level"),

@@ -4,7 +4,8 @@ use crate::{
     cluster::{TestCluster, eventually},
     raw::{Raw, command},
 };
-use redis::{AsyncCommands as _, ErrorKind, ServerErrorKind};
+use futures::future::join_all;
+use redis::{AsyncCommands as _, ErrorKind, ServerErrorKind, aio::MultiplexedConnection};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_library_has_commands_run_together_and_none_of_those_that_are_refused() {
@@ -20,7 +21,7 @@ async fn a_library_has_commands_run_together_and_none_of_those_that_are_refused(
     let told: Vec<String> = pipe.query_async(&mut client).await.unwrap();
     assert_eq!(told, keys);
     let refused =
-        redis::pipe().atomic().set("other", 1).incr("key 1", 1).query_async::<()>(&mut client).await;
+        redis::pipe().atomic().set("other", 1).lpush("key 1", 1).query_async::<()>(&mut client).await;
     let error = refused.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Server(ServerErrorKind::ExecAbort), "{error}");
     for node in 0..3 {
@@ -55,4 +56,52 @@ async fn a_client_keeps_copies_of_what_a_transaction_has_read() {
     for expected in [">2", "$10", "invalidate", "*1", "$1", "k"] {
         assert_eq!(client.line().await, expected);
     }
+}
+
+/// Moves 1 from one key to another by reading and writing both, until nobody comes between.
+async fn transfer(client: &mut MultiplexedConnection) {
+    loop {
+        redis::cmd("WATCH").arg(&["{t}from", "{t}to"]).exec_async(client).await.unwrap();
+        let (from, to): (i64, i64) = client.mget(&["{t}from", "{t}to"]).await.unwrap();
+        let mut pipe = redis::pipe();
+        pipe.atomic().set("{t}from", from - 1).incr("transfers", 1).set("{t}to", to + 1);
+        if pipe.query_async::<Option<()>>(client).await.unwrap().is_some() {
+            return;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_of_all_nodes_lose_no_update_and_only_plain_transactions_outlast_the_quorum() {
+    let mut cluster = TestCluster::start(3).await;
+    let mut client = cluster.connect(0).await;
+    assert!(client.mset_nx::<_, _, bool>(&[("{t}from", 100), ("{t}to", 0)]).await.unwrap());
+    join_all((0..3).map(async |node| {
+        let mut client = cluster.connect(node).await;
+        for _ in 0..10 {
+            transfer(&mut client).await;
+            let counts = redis::pipe().atomic().incr("n", 1).decr("n", 1).query_async(&mut client).await;
+            assert_eq!(counts, Ok((1, 0)));
+        }
+    }))
+    .await;
+    let mut totals = redis::pipe();
+    totals.incr("{t}from", 0).incr("{t}to", 0).incr("transfers", 0).incr("transfers", 1).get("transfers");
+    assert_eq!(totals.query_async(&mut client).await, Ok((70, 30, 30, 31, 31)));
+
+    let large = "x".repeat(1 << 20);
+    let mut reads = redis::pipe();
+    reads.atomic().set("large", &large).ignore().mget(&["large"; 10]);
+    let (values,): (Vec<String>,) = reads.query_async(&mut client).await.unwrap();
+    assert!(values == vec![large; 10], "plain commands may answer more than an atomic operation");
+
+    cluster.kill_node(1).await;
+    cluster.kill_node(2).await;
+    eventually("plain writes run one after another", async || {
+        redis::pipe().atomic().set("k", 1).expire("k", 900).exec_async(&mut client).await.is_ok()
+    })
+    .await;
+    let swap = redis::pipe().atomic().get("k").set("k", 2).exec_async(&mut client).await;
+    assert!(swap.is_err(), "nothing keeps others from writing in between");
+    assert_eq!(redis::pipe().atomic().exists("k").get("k").query_async(&mut client).await, Ok((1, 1)));
 }

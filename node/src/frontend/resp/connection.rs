@@ -24,6 +24,7 @@ use crate::{
     frontend::{Command, receive::receive},
     limits,
     metrics::{Ending, Refused},
+    program,
 };
 use bytes::{Buf as _, BytesMut};
 use futures::FutureExt as _;
@@ -350,7 +351,8 @@ impl<'a> Connection<'a> {
             return false;
         };
         let is_answered = self.pipeline.is_empty() && self.output.is_empty() && self.kept.is_none();
-        let is_alone = is_answered && end == self.input.len();
+        // A client that follows the redirect would leave its `WATCH` behind.
+        let is_alone = is_answered && !self.transaction.is_watching() && end == self.input.len();
         let slot = door.info.key_slot(&self.input[key]);
         let elsewhere = self.watch.redirect(&door.redirects, session, slot, is_alone, now);
         if let Some(address) = &elsewhere {
@@ -365,7 +367,8 @@ impl<'a> Connection<'a> {
     /// many. Where it can answer alone, and nothing is ahead, it does so at once.
     fn answer_reads(&mut self, most: usize, now: UnixMillis) -> usize {
         let mut begun = 0;
-        let is_watched = self.door.monitors.watch() || self.door.pause.may_hold();
+        let is_watched =
+            self.door.monitors.watch() || self.door.pause.may_hold() || self.transaction.is_watching();
         let is_prefixed = self.session.keyspace != Keyspace::FIRST;
         if self.parser.is_within() || is_watched || is_prefixed || !self.session.reads_plainly() {
             return begun;
@@ -408,6 +411,10 @@ impl<'a> Connection<'a> {
 
     /// Writes an answer, or keeps it until the client has taken those before it, if it would leave more unread than it may.
     fn write(&mut self, answer: Answer) {
+        if let Some(question) = &mut self.transaction.question {
+            question.answer = Some(answer);
+            return;
+        }
         if self.is_ahead && !self.output.is_empty() {
             let bytes = answer.len();
             if self.output.unsent() + bytes > self.door.live.output_limit() {
@@ -435,7 +442,9 @@ impl<'a> Connection<'a> {
     /// Notes what the client is about to read: of what changes from now on it is told.
     fn track(&self, plan: &Plan) {
         let Some(tracking) = &self.session.tracking else { return };
-        for key in plan.commands().iter().filter(|command| command.is_read()).filter_map(Command::key) {
+        let plain = plan.commands().iter().filter(|command| command.is_read()).filter_map(Command::key);
+        let atomic = plan.program().into_iter().filter(|it| program::may_read(it)).flat_map(|it| &it.keys);
+        for key in plain.chain(atomic.map(|named| &named.key)) {
             self.door.tracker.reads(tracking, self.door.backend.hears_of(key), key.as_bytes());
         }
     }
@@ -446,7 +455,7 @@ impl<'a> Connection<'a> {
         if let Some(news) = &self.session.news
             && self.pipeline.is_empty()
             && self.kept.is_none()
-            && self.session.transaction != Phase::Running
+            && !matches!(self.session.transaction, Phase::Asking | Phase::Running)
             && self.output.len() < limits::RESP_CHUNK_BYTES
         {
             news.write(&mut Writer::new(&mut self.output, self.session.protocol));
@@ -501,12 +510,22 @@ impl<'a> Connection<'a> {
     /// The same between `MULTI` and `EXEC`, and while the commands between them are run.
     #[cold]
     fn next_of_transaction(&mut self, now: UnixMillis) -> Option<Prepared> {
+        if self.session.transaction == Phase::Asking {
+            return command::prepare_asking(&mut self.transaction);
+        }
         if self.session.transaction == Phase::Running {
             let Some(request) = self.transaction.pop() else {
                 self.session.transaction = Phase::None;
                 return self.next_request(now);
             };
             self.session.begin_within();
+            if let Some(Some(_)) = self.transaction.outputs.front() {
+                if self.door.monitors.watch() {
+                    self.door.monitors.show(&monitor::line(now, &self.session, &request));
+                }
+                return Some(Prepared::Local(command::tell_output, request));
+            }
+            self.transaction.outputs.pop_front();
             return Some(self.prepare(request, now));
         }
         let parsed = self.parse()?;
@@ -540,6 +559,9 @@ impl<'a> Connection<'a> {
         }
         match prepared {
             Prepared::Plan(mut plan) => {
+                if self.transaction.is_watching() {
+                    command::read_at_quorum(self.door, &mut plan);
+                }
                 plan.tracked = self.session.keeps_copies();
                 (plan.terms.mute, plan.terms.protocol) = (self.session.is_mute(), self.session.protocol);
                 Prepared::Plan(plan)

@@ -59,7 +59,7 @@ pub fn commands(data: &[u8]) {
         if let Err(error) = answered {
             context.writer.error(&error.text());
         }
-        if output.is_empty() && session.replies != Replies::On {
+        if output.is_empty() && (session.replies != Replies::On || transaction.question.is_some()) {
             continue;
         }
         let output = output.to_vec();

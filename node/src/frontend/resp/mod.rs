@@ -11,6 +11,7 @@
 //! - `relocate` moves a plan to the database that its connection has selected.
 //! - `pipeline` runs plans side by side and gives their answers back in order.
 //! - `run` answers reads that follow each other, where other nodes must confirm what this one holds.
+//! - `series` joins changes of one counter that follow each other.
 //! - `redirects` has cluster clients ask again who owns which slots.
 //! - `pause` holds commands back as long as `CLIENT PAUSE` says.
 //! - `transaction` keeps the commands between `MULTI` and `EXEC`.
@@ -40,6 +41,7 @@ mod redirects;
 mod relocate;
 mod request;
 mod run;
+mod series;
 mod session;
 mod since_reset;
 mod slow_log;

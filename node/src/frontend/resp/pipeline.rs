@@ -6,12 +6,14 @@ use super::{
     budget::{Budget, Share},
     plan::{Commands, Plan, Terms},
     run::Run,
+    series::Series,
     slow_log::Waited,
 };
 use crate::{
     frontend::{Command, Waiting},
     limits,
     metrics::Tally,
+    program,
 };
 use futures::{
     FutureExt as _, StreamExt as _,
@@ -37,6 +39,8 @@ pub(super) struct Pipeline<'a> {
     run: Option<Run>,
     /// Values that are to be stored together, after all that is running. There are none while there is a run.
     sets: Vec<(Command, Terms)>,
+    /// Likewise changes of one counter. There are none while there is a run or a value to store.
+    series: Series,
     /// Hashes of the keys that had to be waited for since the pipeline was last empty; true where one is written.
     keys: BTreeMap<u64, bool>,
     /// Something about all keys is under way.
@@ -68,6 +72,7 @@ impl<'a> Pipeline<'a> {
             running: FuturesOrdered::new(),
             run: None,
             sets: Vec::new(),
+            series: Series::default(),
             keys: BTreeMap::new(),
             about_all: false,
             admitted: 0,
@@ -77,7 +82,7 @@ impl<'a> Pipeline<'a> {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.running.is_empty() && self.run.is_none() && self.sets.is_empty()
+        self.running.is_empty() && self.run.is_none() && self.sets.is_empty() && self.series.0.is_empty()
     }
 
     /// Whether a command about all keys is under way. Nothing starts beside it.
@@ -104,7 +109,14 @@ impl<'a> Pipeline<'a> {
             (Command::Perform(program, _), _) => hashes(program).any(|hash| self.conflicts(hash, false)),
             (_, Some(key)) => self.conflicts(hash(key.as_bytes()), command.is_read()),
         };
-        self.is_empty() || (self.has_room(commands.len()) && !commands.iter().any(conflicts))
+        self.is_empty()
+            || (self.has_room(commands.len())
+                && (!commands.iter().any(conflicts) || self.continues_series(plan)))
+    }
+
+    fn continues_series(&self, plan: &Plan) -> bool {
+        !self.series.0.is_empty()
+            && plan.program().is_some_and(|program| self.series.takes(program, &plan.terms))
     }
 
     /// Whether so many more commands may start beside those under way.
@@ -128,6 +140,7 @@ impl<'a> Pipeline<'a> {
             return false;
         }
         self.end_sets();
+        self.end_series();
         let mut run = self.run.take().unwrap_or_else(|| Run::new(self.backend, level, now));
         let is_taken = run.take(self.backend, key, &mut self.tally);
         self.run = Some(run).filter(|run| run.len() > 0);
@@ -150,6 +163,9 @@ impl<'a> Pipeline<'a> {
     /// Starts a plan that was admitted. The answer comes back at once if neither it nor anything ahead of it is to be
     /// waited for.
     pub(super) fn start(&mut self, plan: Plan, now: UnixMillis) -> Option<Answer> {
+        if !self.continues_series(&plan) {
+            self.end_series();
+        }
         let Plan { commands, terms, .. } = plan;
         self.end_run();
         if !matches!(commands, Commands::One(Command::Set(..))) {
@@ -171,6 +187,7 @@ impl<'a> Pipeline<'a> {
     pub(super) fn conclude(&mut self) {
         self.end_run();
         self.end_sets();
+        self.end_series();
         self.backend.conclude(&mut self.tally);
     }
 
@@ -211,6 +228,9 @@ impl<'a> Pipeline<'a> {
                 self.note(&command);
                 match command {
                     Command::Set(..) => self.sets.push((command, terms)),
+                    Command::Perform(program, None) if self.series.takes(&program, &terms) => {
+                        self.series.0.push((program, terms))
+                    }
                     command => self.execute(command, terms),
                 }
                 None
@@ -289,6 +309,31 @@ impl<'a> Pipeline<'a> {
         self.running.push_back(done.boxed());
     }
 
+    #[inline]
+    fn end_series(&mut self) {
+        if !self.series.0.is_empty() {
+            self.perform_series();
+        }
+    }
+
+    fn perform_series(&mut self) {
+        let series = std::mem::take(&mut self.series);
+        let Some(joined) = series.joined() else {
+            return series
+                .0
+                .into_iter()
+                .for_each(|(alone, terms)| self.execute(Command::Perform(alone, None), terms));
+        };
+        let (command, (_, terms)) = (Command::Perform(Arc::new(joined), None), &series.0[0]);
+        let (backend, share, waited) =
+            (self.backend, Share::of(&self.budget), self.wait_for(&command, terms));
+        let done = backend.execute(command, terms.options).map(move |result| {
+            waited.end();
+            Done::Answer(series.answers(result, backend.now()), share)
+        });
+        self.running.push_back(done.boxed());
+    }
+
     fn wait_for(&self, command: &Command, terms: &Terms) -> Waited<'a> {
         let (door, client, key) = (self.door, self.client, command.key().cloned());
         Waited { door, client, name: terms.name, key, began: Instant::now() }
@@ -299,7 +344,12 @@ impl<'a> Pipeline<'a> {
         self.bytes += command.payload_bytes();
         match (command, command.key()) {
             (_, None) => self.about_all = true,
-            (Command::Perform(program, _), _) => self.keys.extend(hashes(program).map(|hash| (hash, true))),
+            (Command::Perform(program, _), _) => {
+                self.keys.extend(hashes(program).map(|hash| (hash, true)));
+                if program::is_slow(program) {
+                    self.admitted += limits::RESP_SLOW_WEIGHT - 1;
+                }
+            }
             (_, Some(key)) => drop(self.keys.insert(hash(key.as_bytes()), !command.is_read())),
         }
     }

@@ -3,7 +3,7 @@ use crate::{
     coordinator::{CoordinatorError, RequestOptions},
     frontend::{Command, Reply},
 };
-use shoal_proto::types::UnixMillis;
+use shoal_proto::types::{Program, UnixMillis};
 use std::{fmt, sync::Arc};
 
 /// What a request asks of the coordinator: one or many commands of the same kind.
@@ -85,6 +85,11 @@ impl Plan {
     pub(super) fn named(mut self, name: &'static str, options: RequestOptions) -> Self {
         (self.terms.name, self.terms.options) = (name, options);
         self
+    }
+
+    /// Its program, if it is an atomic operation.
+    pub(super) fn program(&self) -> Option<&Arc<Program>> {
+        if let Commands::One(Command::Perform(program, _)) = &self.commands { Some(program) } else { None }
     }
 
     /// The commands in the order of their keys.

@@ -13,7 +13,7 @@ pub(super) struct Span {
 pub(super) type Spans = SmallVec<[Span; 4]>;
 
 /// One command as it was sent: a name and its arguments, in one shared buffer.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Request {
     bytes: Bytes,
     spans: Spans,

@@ -58,8 +58,6 @@ pub(super) struct Session {
     pub(super) monitors: bool,
     /// How far it is with a transaction.
     pub(super) transaction: Phase,
-    /// `WATCH` was refused: the next transaction would not be guarded as the client means it to be.
-    pub(super) is_unguarded: bool,
     /// It reads from any owner, as it has said.
     pub(super) reads_replicas: bool,
 }
@@ -117,7 +115,6 @@ impl Session {
             chosen: Chosen::default(),
             monitors: false,
             transaction: Phase::None,
-            is_unguarded: false,
             reads_replicas: false,
         }
     }
@@ -133,7 +130,7 @@ impl Session {
         self.no_touch = false;
         self.reads_replicas = false;
         (self.news, self.tracking, self.monitors) = (None, None, false);
-        (self.transaction, self.is_unguarded) = (Phase::None, false);
+        self.transaction = Phase::None;
     }
 
     /// Its commands act on `database` from now on.

@@ -71,6 +71,7 @@ pub(super) struct MapBackend {
     requests: DoorRequests,
     /// Keys that begin with `r` are remote.
     remote: bool,
+    pub(super) has_old_member: bool,
     /// Remote commands begun and not yet finished, in the order they began.
     pub(super) held: Mutex<Vec<(Command, RequestOptions, oneshot::Sender<()>)>>,
 }
@@ -78,7 +79,7 @@ pub(super) struct MapBackend {
 impl Default for MapBackend {
     fn default() -> Self {
         let requests = Metrics::default().requests.door(DoorName::Resp);
-        Self { map: Mutex::default(), requests, remote: false, held: Mutex::default() }
+        Self { map: Mutex::default(), requests, remote: false, has_old_member: false, held: Mutex::default() }
     }
 }
 
@@ -103,7 +104,8 @@ impl MapBackend {
     fn run(&self, command: Command) -> Result<Reply, CoordinatorError> {
         let mut map = self.map.lock();
         let outcome = outcome();
-        if name(&command).ends_with(b"!") {
+        if name(&command).ends_with(b"!") || (self.has_old_member && matches!(command, Command::Perform(..)))
+        {
             return Err(CoordinatorError::NotReady);
         }
         Ok(match command {
@@ -122,7 +124,10 @@ impl MapBackend {
                 Reply::Touched(ExistedReply { existed: map.contains_key(&key), outcome })
             }
             Command::Perform(program, _) => {
-                let item = |(key, value)| (key, (Item { value, expires_at: None }, None));
+                let item = |(key, value): (Key, Value)| {
+                    let revision = shoal_proto::types::Tag::from_bits(value.hash());
+                    (key, (Item { value, expires_at: None }, revision))
+                };
                 let items = std::mem::take(&mut *map).into_iter().map(item).collect();
                 let mut keyspace = Keyspace { items, now: self.now(), rounds: 0 };
                 let output = keyspace.run(&program);
@@ -160,6 +165,10 @@ impl MapBackend {
 impl Backend for MapBackend {
     fn now(&self) -> UnixMillis {
         UnixMillis(1_700_000_000_123)
+    }
+
+    fn has_atomic_operations(&self) -> bool {
+        !self.has_old_member
     }
 
     fn hears_of(&self, key: &Key) -> Option<u64> {

@@ -1,10 +1,8 @@
-//! Commands between `MULTI` and `EXEC`.
-//!
-//! They are run one after another as if they had come then, and their answers stand in one array. Nothing ties them together beyond
-//! that: others may see, and change, what is between two of them.
+//! What a connection keeps from `WATCH` and `MULTI` until `EXEC` is answered.
 
-use super::request::Request;
-use crate::limits;
+use super::{answer::Answer, command::Context, plan::Plan, request::Request};
+use crate::{limits, program::transaction::Watched};
+use shoal_proto::types::Output;
 use std::collections::VecDeque;
 
 /// How far a connection is with a transaction.
@@ -15,18 +13,45 @@ pub(super) enum Phase {
     None,
     /// So many commands wait for `EXEC`.
     Queueing(usize),
-    /// They are being run.
+    /// `WATCH` or `EXEC` waits for its atomic operation.
+    Asking,
+    /// The commands are being run or answered.
     Running,
 }
 
 /// The commands of a transaction that are still to be run.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Transaction {
     requests: VecDeque<Request>,
     bytes: usize,
     /// One was refused, so none may be run.
     is_refused: bool,
+    pub(super) guard: Guard,
+    pub(super) question: Option<Box<Question>>,
+    /// After the atomic operation, parallel to the commands: the outputs of those that it has run.
+    pub(super) outputs: VecDeque<Option<Output>>,
 }
+
+/// What `WATCH` has left for `EXEC`.
+#[derive(Debug, Default)]
+pub(super) struct Guard {
+    pub(super) watched: Vec<Watched>,
+    /// Of their names and keys.
+    pub(super) bytes: usize,
+    /// A key that the client believes to be watched is not.
+    pub(super) has_failed: bool,
+}
+
+/// An atomic operation whose answer is for the connection, not for its client.
+pub(super) struct Question {
+    /// Until it has begun.
+    pub(super) plan: Option<Plan>,
+    pub(super) answer: Option<Answer>,
+    pub(super) then: Conclusion,
+}
+
+/// Makes the client's answer of that to a [`Question`].
+pub(super) type Conclusion = Box<dyn FnOnce(&mut Context<'_>, Answer) + Send + Sync>;
 
 /// The commands since `MULTI` take more than they may.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -72,13 +97,21 @@ impl Transaction {
         *self = Self::default();
     }
 
+    pub(super) fn is_watching(&self) -> bool {
+        !self.guard.watched.is_empty()
+    }
+
+    pub(super) fn requests(&self) -> impl Iterator<Item = &Request> {
+        self.requests.iter()
+    }
+
     pub(super) fn len(&self) -> usize {
         self.requests.len()
     }
 
     /// Memory it takes.
     pub(super) fn held_bytes(&self) -> usize {
-        self.bytes
+        self.bytes + self.guard.bytes
     }
 }
 

@@ -71,7 +71,8 @@ async function basics(variant) {
     assert.equal(await node.get(key('level')), 'x');
   });
   await scenario('refusal', async () => {
-    await refused(() => client.incr(key('n')), 'read-modify-write');
+    await client.set(key('n'), 'text');
+    await refused(() => client.incr(key('n')), 'not an integer');
     assert.equal(await client.ping(), 'PONG');
   });
 }

@@ -91,7 +91,8 @@ async function basics(variant) {
     assert.equal(await node.get(key('level')), 'x');
   });
   await scenario('refusal', async () => {
-    await refused(() => client.incr(key('n')), 'read-modify-write');
+    await client.set(key('n'), 'text');
+    await refused(() => client.incr(key('n')), 'not an integer');
     assert.equal(await send(any, true, 'PING'), 'PONG');
   });
   if (variant === 'resp3') await scenario('copies', () => copies(client, key('copy')));

@@ -90,9 +90,8 @@ class Redis(Methods):
         await close(careful)
 
     async def refusal(self):
-        # In cluster mode redis-py itself refuses what COMMAND does not list, such as INCR.
-        call = (lambda: self.redis.set("x", "y", nx=True)) if self.cluster else (lambda: self.redis.incr("x"))
-        await refused(call, redis.ResponseError, "read-modify-write")
+        await self.set("x", "text")
+        await refused(lambda: self.redis.incr("x"), redis.ResponseError, "not an integer")
         await self.connect()
 
 

@@ -67,7 +67,7 @@ level() {
 }
 
 refusal() {
-    expect_like "ERR 'INCR' is a read-modify-write*" cli INCR cli:n
+    expect_like "ERR 'LPOP' works on lists*" cli LPOP cli:n
     expect PONG cli PING
 }
 

@@ -1,4 +1,3 @@
-use super::refused::{UNGUARDED, WATCH};
 use crate::{
     frontend::resp::{
         parser::{ProtocolError, TooLarge},
@@ -65,8 +64,8 @@ pub(in crate::frontend::resp) enum CommandError {
     Name(&'static str),
     #[error("Transaction discarded because of previous errors.")]
     Aborted,
-    #[error("Transaction discarded because of: '{WATCH}' {UNGUARDED}")]
-    Unguarded,
+    #[error("Transaction discarded because of: {0}")]
+    Discarded(&'static str),
     #[error(transparent)]
     Queue(#[from] TooMuchQueued),
     #[error(transparent)]
@@ -133,7 +132,7 @@ impl CommandError {
             Self::Unproven | Self::HelloUnproven | Self::Late => format!("NOAUTH {self}"),
             Self::WrongPassword => format!("WRONGPASS {self}"),
             Self::Forbidden { .. } => format!("NOPERM {self}"),
-            Self::Aborted | Self::Unguarded => format!("EXECABORT {self}"),
+            Self::Aborted | Self::Discarded(_) => format!("EXECABORT {self}"),
             _ => format!("ERR {self}"),
         }
     }

@@ -22,7 +22,7 @@ mod transaction;
 
 pub(super) use cluster::told_ranges;
 pub(super) use error::CommandError;
-pub(super) use transaction::prepare_within;
+pub(super) use transaction::{prepare_asking, prepare_within, read_at_quorum, tell_output};
 
 use super::{
     RespDoor,
@@ -62,10 +62,7 @@ pub(super) struct Context<'a> {
 
 /// Finds the command of `request` and checks its arguments.
 pub(super) fn prepare(door: &RespDoor, session: &mut Session, request: Request, now: UnixMillis) -> Prepared {
-    try_prepare(door, session, request, now).unwrap_or_else(|error| {
-        session.is_unguarded |= matches!(error, CommandError::Refused { name: refused::WATCH, .. });
-        Prepared::Refused(error)
-    })
+    try_prepare(door, session, request, now).unwrap_or_else(Prepared::Refused)
 }
 
 fn try_prepare(
@@ -98,7 +95,7 @@ fn try_prepare(
             translate(&request, now)?
         }
     };
-    if matches!(plan.commands(), [Command::Perform(program, _)] if !atomic::share_slot(door, &program.keys)) {
+    if plan.program().is_some_and(|program| !atomic::share_slot(door, &program.keys)) {
         return Err(CommandError::CrossSlot);
     }
     if session.keyspace != Keyspace::FIRST && !matches!(spec.handler, Handler::Across(_)) {
@@ -359,7 +356,13 @@ const SPECS: &[Spec] = &[
     atomic("DELIFEQ", "key value", "Deletes a key if it has this value", 3, FIRST),
     local("DISCARD", "", "Forgets the commands since MULTI", 1, transaction::discard),
     local("ECHO", "message", "Answers the message", 2, connection::echo),
-    local("EXEC", "", "Runs the commands since MULTI, one after another", 1, transaction::exec),
+    local(
+        "EXEC",
+        "",
+        "Runs the commands since MULTI, in one step if their keys share a slot",
+        1,
+        transaction::exec,
+    ),
     read("EXISTS", "key [key ...]", "Counts the keys that exist", -2, ALL, key::exists),
     write(
         "EXPIRE",
@@ -571,7 +574,17 @@ const SPECS: &[Spec] = &[
     read("TTL", "key", "Tells how long a key has to live, in seconds", 2, FIRST, key::ttl),
     read("TYPE", "key", "Tells the type of a value: string", 2, FIRST, key::type_name),
     write("UNLINK", "key [key ...]", "Deletes keys, as DEL does", -2, ALL, key::delete),
-    local("UNWATCH", "", "Accepted: nothing is watched", 1, transaction::unwatch),
+    local("UNWATCH", "", "Forgets the watched keys", 1, transaction::unwatch),
+    Spec {
+        keys: ALL,
+        ..local(
+            "WATCH",
+            "key [key ...]",
+            "Lets the next EXEC fail if one of the keys changes",
+            -2,
+            transaction::watch,
+        )
+    },
 ];
 
 /// The longest name, rounded up to what fits one comparison.

@@ -12,11 +12,6 @@ pub(super) struct Family {
     pub(super) names: &'static [&'static str],
 }
 
-/// The command that guards a transaction.
-pub(super) const WATCH: &str = "WATCH";
-/// Why nothing does.
-pub(super) const UNGUARDED: &str = "makes a transaction depend on what was read before, which needs consensus over several keys; this store does not offer it";
-
 pub(super) const FAMILIES: &[Family] = &[
     Family {
         title: "Lists",
@@ -208,7 +203,6 @@ pub(super) const FAMILIES: &[Family] = &[
             "UNSUBSCRIBE",
         ],
     },
-    Family { title: "Transactions", reason: UNGUARDED, names: &[WATCH] },
     Family {
         title: "Scripting",
         reason: "runs code on the server as one step, which needs consensus; this store does not offer it",

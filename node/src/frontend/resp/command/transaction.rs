@@ -1,11 +1,34 @@
-//! `MULTI`, `EXEC` and `DISCARD`; and `UNWATCH`, since `WATCH` is refused.
+//! `MULTI`, `EXEC` and `DISCARD`.
+//!
+//! `EXEC` runs the commands as one atomic operation if [`step`] finds that it can, and else one after another.
+
+mod step;
+mod watch;
+
+pub(in crate::frontend::resp) use watch::read_at_quorum;
+pub(super) use watch::{unwatch, watch};
 
 use super::{Context, Prepared, error::CommandError, is, prepare};
-use crate::frontend::resp::{RespDoor, request::Request, session::Session, transaction::Phase};
-use shoal_proto::types::UnixMillis;
+use crate::{
+    coordinator::RequestOptions,
+    frontend::{
+        Command,
+        resp::{
+            RespDoor,
+            answer::Answer,
+            plan::Plan,
+            request::Request,
+            session::Session,
+            transaction::{Phase, Question, Transaction},
+        },
+    },
+};
+use shoal_proto::types::{Output, Program, UnixMillis};
+use std::sync::Arc;
+use step::Step;
 
 /// Commands that do not wait for `EXEC`.
-const AT_ONCE: [&str; 5] = ["DISCARD", "EXEC", "MULTI", "QUIT", "RESET"];
+const AT_ONCE: [&str; 6] = ["DISCARD", "EXEC", "MULTI", "QUIT", "RESET", "WATCH"];
 
 /// What becomes of a request that comes after `MULTI`. Whatever can be said against it before it is run is said now, so that nothing of
 /// the transaction takes effect.
@@ -41,29 +64,96 @@ pub(super) fn multi(context: &mut Context<'_>, _: &Request) -> Result<(), Comman
     if context.session.transaction != Phase::None {
         return Err(CommandError::NotOffered("MULTI calls can not be nested"));
     }
-    context.transaction.clear();
     context.session.transaction = Phase::Queueing(0);
     context.writer.ok();
     Ok(())
 }
 
-/// `EXEC`: begins the array, which the answers to the commands fill.
+/// `EXEC`
 pub(super) fn exec(context: &mut Context<'_>, _: &Request) -> Result<(), CommandError> {
-    let Context { session, transaction, writer, .. } = context;
-    if session.transaction == Phase::None {
+    let Context { door, session, transaction, .. } = context;
+    if std::mem::take(&mut session.transaction) == Phase::None {
         return Err(CommandError::NotOffered("EXEC without MULTI"));
     }
-    session.transaction = Phase::None;
-    if std::mem::take(&mut session.is_unguarded) {
-        transaction.clear();
-        return Err(CommandError::Unguarded);
+    let guard = std::mem::take(&mut transaction.guard);
+    let chosen = match () {
+        () if transaction.is_refused() => Err(CommandError::Aborted),
+        () if guard.has_failed => Err(CommandError::Discarded("WATCH has failed")),
+        () => step::choose(door, session, transaction, &guard.watched),
+    };
+    session.command = "EXEC";
+    match chosen.inspect_err(|_| transaction.clear())? {
+        Some((program, step)) => {
+            ask(context, "EXEC", program, move |context, answer| conclude(context, &step, answer))
+        }
+        None => begin_array(context),
     }
-    if transaction.is_refused() {
-        transaction.clear();
-        return Err(CommandError::Aborted);
+    Ok(())
+}
+
+/// Goes on with `EXEC` after its atomic operation.
+fn conclude(context: &mut Context<'_>, step: &Step, answer: Answer) {
+    match answer {
+        Answer::Output(Output::Array(outputs)) => {
+            let mut outputs = outputs.into_iter();
+            let own = |is_covered: &bool| is_covered.then(|| outputs.next().unwrap_or(Output::Nil));
+            context.transaction.outputs = step.covers.iter().map(own).collect();
+            return begin_array(context);
+        }
+        Answer::Error(error) if step.may_split(&error) => return begin_array(context),
+        Answer::Output(Output::Nil) => context.writer.null_array(),
+        failure => failure.write(&mut context.writer),
     }
-    writer.array(transaction.len());
-    session.transaction = Phase::Running;
+    context.transaction.clear();
+}
+
+/// The answers to the commands fill it.
+fn begin_array(context: &mut Context<'_>) {
+    context.writer.array(context.transaction.len());
+    context.session.transaction = Phase::Running;
+}
+
+/// Answers a command that the atomic operation has run.
+pub(in crate::frontend::resp) fn tell_output(
+    context: &mut Context<'_>,
+    _: &Request,
+) -> Result<(), CommandError> {
+    let output = context.transaction.outputs.pop_front().flatten();
+    output.map_or(Answer::NULL, Answer::Output).write(&mut context.writer);
+    Ok(())
+}
+
+/// Has `program` run before anything else of the connection, and lets `then` answer the client.
+fn ask(
+    context: &mut Context<'_>,
+    name: &'static str,
+    program: Program,
+    then: impl FnOnce(&mut Context<'_>, Answer) + Send + Sync + 'static,
+) {
+    let plan = Plan::one(Command::Perform(Arc::new(program), None), Answer::performed);
+    let plan =
+        Plan { tracked: context.session.keeps_copies(), ..plan.named(name, RequestOptions::default()) };
+    context.transaction.question =
+        Some(Box::new(Question { plan: Some(plan), answer: None, then: Box::new(then) }));
+    context.session.transaction = Phase::Asking;
+}
+
+/// What is to be done about the question: its plan, then nothing until there is an answer, then its conclusion.
+pub(in crate::frontend::resp) fn prepare_asking(transaction: &mut Transaction) -> Option<Prepared> {
+    let question = transaction.question.as_mut()?;
+    match question.answer {
+        None => question.plan.take().map(Prepared::Plan),
+        Some(_) => Some(Prepared::Local(resume, Request::default())),
+    }
+}
+
+fn resume(context: &mut Context<'_>, _: &Request) -> Result<(), CommandError> {
+    context.session.transaction = Phase::None;
+    if let Some(Question { answer: Some(answer), then, .. }) =
+        context.transaction.question.take().map(|it| *it)
+    {
+        then(context, answer);
+    }
     Ok(())
 }
 
@@ -73,14 +163,7 @@ pub(super) fn discard(context: &mut Context<'_>, _: &Request) -> Result<(), Comm
         return Err(CommandError::NotOffered("DISCARD without MULTI"));
     }
     context.transaction.clear();
-    (context.session.transaction, context.session.is_unguarded) = (Phase::None, false);
-    context.writer.ok();
-    Ok(())
-}
-
-/// `UNWATCH`: nothing is watched, and what was refused is forgotten.
-pub(super) fn unwatch(context: &mut Context<'_>, _: &Request) -> Result<(), CommandError> {
-    context.session.is_unguarded = false;
+    context.session.transaction = Phase::None;
     context.writer.ok();
     Ok(())
 }

@@ -1,10 +1,11 @@
 use super::tests::Client;
-use crate::frontend::resp::testing::{MapBackend, door};
+use crate::frontend::{
+    Command,
+    resp::testing::{MapBackend, door},
+};
 use std::sync::Arc;
 
 const ABORTED: &str = "-EXECABORT Transaction discarded because of previous errors.\r\n";
-const UNGUARDED: &str = "makes a transaction depend on what was read before, which needs consensus over several keys; \
-                         this store does not offer it\r\n";
 
 /// Answers as redis-server 7.0 gives them.
 async fn conversation(client: &mut Client, lines: &[(&str, &str)]) {
@@ -58,10 +59,7 @@ async fn nothing_takes_effect_of_a_transaction_with_a_command_that_is_refused() 
         ("NOPE x", "unknown command 'NOPE', with args beginning with: 'x' "),
         ("GET", "wrong number of arguments for 'get' command"),
         ("EXPIRE a soon", "value is not an integer or out of range"),
-        (
-            "SET a 2 NX",
-            "'SET NX' is a read-modify-write, which needs consensus per key; this store does not offer it",
-        ),
+        ("RENAME a", "wrong number of arguments for 'rename' command"),
         ("LPUSH l x", "'LPUSH' works on lists; this store keeps strings only"),
         ("DISCARD x", "wrong number of arguments for 'discard' command"),
         ("DEBUG SLEEP 0", "Command not allowed inside a transaction"),
@@ -87,27 +85,96 @@ async fn nothing_takes_effect_of_a_transaction_with_a_command_that_is_refused() 
     conversation(&mut client, &[("MULTI", "+OK"), ("GET a", "+QUEUED"), ("EXEC", "*1\r\n$1\r\n1")]).await;
 }
 
+/// Sends a whole transaction at once, and expects this answer of `EXEC`. In these tests, a key's slot is its length.
+async fn transact(client: &mut Client, commands: &[&str], answer: &str) {
+    let lines = [&["MULTI"], commands, &["EXEC"]].concat().join("\r\n");
+    client.ask(&lines, &format!("+OK\r\n{}{answer}", "+QUEUED\r\n".repeat(commands.len()))).await;
+}
+
 #[tokio::test]
-async fn a_transaction_that_was_to_be_guarded_is_not_run() {
+async fn a_command_that_fails_leaves_the_others_of_its_transaction() {
     let mut client = Client::connect(&door(Arc::default()));
-    let (refused, aborted) = (
-        format!("-ERR 'WATCH' {UNGUARDED}"),
-        format!("-EXECABORT Transaction discarded because of: 'WATCH' {UNGUARDED}"),
-    );
-    let set = "MULTI\r\nSET a 1\r\nEXEC";
-    client.ask("WATCH a", &refused).await;
-    client.ask(set, &format!("+OK\r\n+QUEUED\r\n{aborted}")).await;
-    client.ask("GET a", "$-1\r\n").await;
-    client.ask(set, "+OK\r\n+QUEUED\r\n*1\r\n+OK\r\n").await;
-    for forgets in ["UNWATCH", "MULTI\r\nDISCARD", "RESET"] {
-        client.ask("WATCH a b", &refused).await;
-        let answer = if forgets == "RESET" { "+RESET\r\n" } else { "+OK\r\n" };
-        client.ask(forgets, &answer.repeat(forgets.lines().count())).await;
-        client.ask(set, "+OK\r\n+QUEUED\r\n*1\r\n+OK\r\n").await;
+    let answer = "*4\r\n+OK\r\n-ERR value is not an integer or out of range\r\n+OK\r\n:1\r\n";
+    for last in ["INCR b", "INCR elsewhere"] {
+        transact(&mut client, &["SET a x", "INCR a", "UNWATCH", last], answer).await;
+        client.ask("GETDEL a", "$1\r\nx\r\n").await;
     }
-    client.ask("MULTI", "+OK\r\n").await;
-    client.ask("WATCH a", &refused).await;
-    client.ask("EXEC", &aborted).await;
+}
+
+#[tokio::test]
+async fn commands_on_one_slot_are_one_operation_unless_they_need_more_than_a_quorum() {
+    for (level, commands, is_one) in [
+        ("ONE", ["INCR r1", "EXPIRE r2 9"], true),
+        ("ONE", ["GET r1", "DEL r1"], true),
+        ("ALL", ["SET r1 1", "INCR r1"], true),
+        ("ALL", ["GET r1", "DEL r1"], false),
+        ("ONE", ["GET r1", "CL ONE DEL r1"], false),
+        ("ONE", ["INCR r1", "INCR r22"], false),
+        ("ONE", ["GET r1", "PING"], false),
+    ] {
+        let backend = MapBackend::remote();
+        let mut client = Client::connect(&door(backend.clone()));
+        client.ask(&format!("CL {level}"), "+OK\r\n").await;
+        transact(&mut client, &commands, "").await;
+        while backend.held_keys().is_empty() {
+            tokio::task::yield_now().await;
+        }
+        let first = backend.held.lock()[0].0.clone();
+        let is_exec = matches!(first, Command::Perform(program, _) if program.arguments[0] == "SHOAL.EXEC");
+        assert_eq!(is_exec, is_one, "{commands:?} at {level}");
+    }
+}
+
+#[tokio::test]
+async fn a_change_of_a_watched_key_stops_the_commands_on_all_slots() {
+    let mut client = Client::connect(&door(Arc::default()));
+    let commands = ["INCRBY elsewhere 10", "INCR b"];
+    client.ask("WATCH a b\r\nSET a 1\r\nWATCH a", &"+OK\r\n".repeat(3)).await;
+    transact(&mut client, &commands, "*-1\r\n").await;
+    client.ask("WATCH a b", "+OK\r\n").await;
+    transact(&mut client, &commands, "*2\r\n:10\r\n:1\r\n").await;
+    client.ask("WATCH b\r\nSELECT 1", "+OK\r\n+OK\r\n").await;
+    transact(&mut client, &["SET b 5", "INCR b"], "*2\r\n+OK\r\n:6\r\n").await;
+    for (forgets, answer) in [("UNWATCH", "+OK"), ("MULTI\r\nDISCARD", "+OK\r\n+OK"), ("RESET", "+RESET")] {
+        conversation(
+            &mut client,
+            &[("SET a 1", "+OK"), ("WATCH a", "+OK"), ("DEL a", ":1"), (forgets, answer)],
+        )
+        .await;
+        transact(&mut client, &["PING"], "*1\r\n+PONG\r\n").await;
+    }
+    client.ask("MULTI\r\nWATCH a\r\nEXEC", "+OK\r\n-ERR WATCH inside MULTI is not allowed\r\n*0\r\n").await;
+}
+
+#[tokio::test]
+async fn a_transaction_that_cannot_be_guarded_is_not_run() {
+    let mut client = Client::connect(&door(Arc::default()));
+    let many = format!("WATCH{}", " a".repeat(257));
+    for (watch, answer, command, why) in [
+        ("WATCH a bb", "-CROSSSLOT", "PING", "WATCH has failed"),
+        ("WATCH a\r\nWATCH bb", "+OK\r\n-CROSSSLOT", "PING", "WATCH has failed"),
+        ("WATCH !", "-LOADING", "PING", "WATCH has failed"),
+        (&many, "-ERR a connection watches", "PING", "WATCH has failed"),
+        ("WATCH a", "+OK", "DEL a bb", "after WATCH"),
+        ("WATCH a", "+OK", "FLUSHALL", "after WATCH"),
+    ] {
+        client.ask(watch, answer).await;
+        client.until("\r\n").await;
+        let aborted = format!("-EXECABORT Transaction discarded because of: {why}");
+        transact(&mut client, &["SET a 1", command], &aborted).await;
+        client.until("\r\n").await;
+        transact(&mut client, &["GET a"], "*1\r\n$-1\r\n").await;
+    }
+}
+
+#[tokio::test]
+async fn beside_an_old_member_only_plain_transactions_run() {
+    let mut backend = MapBackend::default();
+    backend.has_old_member = true;
+    let mut client = Client::connect(&door(Arc::new(backend)));
+    let aborted = "-EXECABORT Transaction discarded because of: atomic operations begin when every member is upgraded\r\n";
+    transact(&mut client, &["SET a 1", "INCR bb"], aborted).await;
+    transact(&mut client, &["GET a", "SET a 1"], "*2\r\n$-1\r\n+OK\r\n").await;
 }
 
 #[tokio::test]

@@ -211,3 +211,43 @@ fn a_key_that_may_be_read_again_is_not_written_before() {
     assert!(!pipeline.admits(&write("local")) && !pipeline.admits(&write("r")));
     assert!(pipeline.admits(&write("other")) && pipeline.admits(&Plan::one(get("local"), Answer::value)));
 }
+
+fn atomic(name: &'static str, keys: &[&'static str]) -> Plan {
+    let arguments = [&[name], keys].concat().into_iter().map(Into::into).collect();
+    let keys = keys.iter().map(|key| Key::new(*key).unwrap().into()).collect();
+    Plan::one(Command::Perform(Arc::new(Program { keys, arguments }), None), Answer::performed)
+        .named(name, Default::default())
+}
+
+#[test]
+fn an_atomic_operation_is_ordered_on_all_its_keys() {
+    let door = door(MapBackend::remote());
+    let mut pipeline = Pipeline::new(&door, 1);
+    pipeline.start(Plan::one(get("r0"), Answer::value), NOW);
+    assert!(!pipeline.admits(&atomic("RENAME", &["r1", "r0"])));
+    pipeline.start(atomic("RENAME", &["r1", "r2"]), NOW);
+    assert!(!pipeline.admits(&Plan::one(get("r2"), Answer::value)));
+    assert!(!pipeline.admits(&atomic("INCR", &["r2"])));
+    assert!(pipeline.admits(&atomic("INCR", &["r3"])));
+}
+
+#[test]
+fn changes_of_one_counter_in_a_row_are_one_operation() {
+    let backend = MapBackend::remote();
+    let door = door(backend.clone());
+    let mut pipeline = Pipeline::new(&door, 1);
+    for plan in [("INCR", "r1"), ("INCR", "r1"), ("DECR", "r1"), ("DECR", "r2")]
+        .map(|(name, key)| atomic(name, &[key]))
+    {
+        assert!(pipeline.admits(&plan));
+        assert_eq!(pipeline.start(plan, NOW), None);
+    }
+    assert!(!pipeline.admits(&atomic("INCR", &["r1"])), "its series has begun");
+    pipeline.conclude();
+    assert_eq!(backend.held_keys(), ["r1", "r2"]);
+    backend.release(1);
+    backend.release(0);
+    let count = |count| Answer::Output(shoal_proto::types::Output::Integer(count));
+    assert_eq!(poll(&mut pipeline), Some(Answer::Each([1, 2, 1].map(count).into())));
+    assert_eq!(poll(&mut pipeline), Some(count(-1)));
+}

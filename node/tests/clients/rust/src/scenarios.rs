@@ -157,6 +157,7 @@ async fn level(c: &mut impl Methods) -> Note {
 
 async fn refusal(c: &mut impl Methods) -> Note {
     let key = format!("{}:n", c.name());
-    refused(c.incr(&key).await, "read-modify-write")?;
+    c.set(key.as_bytes(), b"text").await?;
+    refused(c.incr(&key).await, "not an integer")?;
     ping(c).await
 }

@@ -32,7 +32,7 @@ fn write(text: &mut String, seen: &Seen, now: UnixMillis) {
     let user = session.identity.as_ref().map_or(DEFAULT_USER, Identity::name);
     let queued = match session.transaction {
         Phase::Queueing(commands) => commands as i64,
-        Phase::None | Phase::Running => -1,
+        Phase::None | Phase::Asking | Phase::Running => -1,
     };
     let set = [
         (session.monitors, 'O'),

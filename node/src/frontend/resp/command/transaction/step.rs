@@ -1,0 +1,131 @@
+//! Chooses the commands of a transaction that run as one atomic operation.
+
+use crate::{
+    coordinator::CoordinatorError,
+    frontend::{
+        Command,
+        resp::{
+            RespDoor,
+            command::{CommandError, Prepared, is, prepare},
+            plan::Plan,
+            request::Request,
+            session::Session,
+            transaction::Transaction,
+        },
+    },
+    program::{
+        self,
+        transaction::{Bundle, Watched},
+    },
+};
+use shoal_proto::types::{Consistency, Key, Keyspace, NamedKey, Program};
+use std::sync::Arc;
+
+const OLD_MEMBER: &str = "atomic operations begin when every member is upgraded";
+const UNGUARDED: &str = "after WATCH, each command must name keys, all or none of them in the watched hash slot, and those in \
+                         it must fit one atomic operation: no CL, at most 256 keys and 9 MiB";
+
+/// What the atomic operation of a transaction covers.
+#[derive(Debug, Default)]
+pub(super) struct Step {
+    /// For each command, whether the operation runs it. The others run afterwards.
+    pub(super) covers: Vec<bool>,
+    /// It checks watched keys, or has a command that is an atomic operation itself.
+    is_required: bool,
+    /// Plain reads and writes of keys.
+    reads: usize,
+    writes: usize,
+    /// A plain command is to reach every owner, or to tell its outcome. An atomic operation does neither.
+    is_unfit: bool,
+}
+
+/// The atomic operation of a transaction; `None` if its commands run one after another.
+pub(super) fn choose(
+    door: &RespDoor,
+    session: &mut Session,
+    transaction: &Transaction,
+    watched: &[Watched],
+) -> Result<Option<(Program, Step)>, CommandError> {
+    let (now, keyspace) = (door.backend.now(), session.keyspace);
+    let mut commands =
+        transaction.requests().map(|request| (request, prepare(door, session, request.clone(), now)));
+    if !door.backend.has_atomic_operations() {
+        let is_atomic = |(_, prepared)| matches!(prepared, Prepared::Plan(plan) if plan.program().is_some());
+        let is_plain = watched.is_empty() && !commands.any(is_atomic);
+        return if is_plain { Ok(None) } else { Err(CommandError::Discarded(OLD_MEMBER)) };
+    }
+    match bundle(door, keyspace, commands, watched) {
+        None if !watched.is_empty() => Err(CommandError::Discarded(UNGUARDED)),
+        bundled => Ok(bundled.filter(|(program, step)| !program.keys.is_empty() && step.is_useful())),
+    }
+}
+
+/// Joins the commands on one slot. Only a transaction with watched keys may have commands on other slots as well.
+fn bundle<'a>(
+    door: &RespDoor,
+    keyspace: Keyspace,
+    commands: impl Iterator<Item = (&'a Request, Prepared)>,
+    watched: &[Watched],
+) -> Option<(Program, Step)> {
+    let slot_of = |named: &NamedKey| door.info.key_slot(named.key.as_bytes());
+    let mut slot = watched.first().map(|first| slot_of(&first.named));
+    let (mut bundle, mut step) = (Bundle::default(), Step { is_required: slot.is_some(), ..Step::default() });
+    for (request, prepared) in commands {
+        let plan = if let Prepared::Plan(plan) = &prepared { Some(plan) } else { None };
+        let own = plan.and_then(Plan::program);
+        let program = own.cloned().unwrap_or_else(|| Arc::new(plain(request, plan, keyspace)));
+        slot = slot.or_else(|| program.keys.first().map(slot_of));
+        let foreign = program.keys.iter().filter(|named| Some(slot_of(named)) != slot).count();
+        let is_covered = foreign == 0 && (own.is_some() || program::is_public(&program.arguments));
+        let is_elsewhere = foreign > 0 && foreign == program.keys.len() && !watched.is_empty();
+        let is_idle = matches!(prepared, Prepared::Refused(_)) || is(request.argument(0), "UNWATCH");
+        match () {
+            () if is_idle || is_elsewhere => step.covers.push(false),
+            () if is_covered => bundle.push(&program).map(|()| step.cover(door, plan))?,
+            () => return None,
+        }
+    }
+    Some((bundle.finish(watched)?, step))
+}
+
+/// A command that is no atomic operation by itself, as a program.
+fn plain(request: &Request, plan: Option<&Plan>, keyspace: Keyspace) -> Program {
+    let keys = plan.iter().flat_map(|plan| plan.commands()).filter_map(Command::key);
+    let named =
+        |key: &Key| NamedKey { name: key.to_bytes().slice(keyspace.prefix().len()..), key: key.clone() };
+    Program { keys: keys.map(named).collect(), arguments: request.to_vec() }
+}
+
+impl Step {
+    fn cover(&mut self, door: &RespDoor, plan: Option<&Plan>) {
+        self.covers.push(true);
+        let Some(plan) = plan else { return };
+        for command in plan.commands() {
+            match command {
+                Command::Perform(..) => self.is_required = true,
+                Command::Get(_) => self.reads += 1,
+                _ => self.writes += 1,
+            }
+            let level = door.backend.level(command, &plan.terms.options);
+            self.is_unfit |=
+                plan.terms.with_outcome || matches!(level, Some(Consistency::Three | Consistency::All));
+        }
+    }
+
+    fn is_useful(&self) -> bool {
+        self.is_required || (!self.is_unfit && self.reads + self.writes > 1)
+    }
+
+    /// Whether the commands may run one after another, now that the operation has failed. Plain commands work without a
+    /// quorum, but a client that reads and writes may rely on nothing coming between.
+    pub(super) fn may_split(&self, error: &CoordinatorError) -> bool {
+        use CoordinatorError::{Full, Invalid, Timeout, TooLarge, Unavailable};
+        match error {
+            _ if self.is_required => false,
+            _ if self.writes == 0 => true,
+            TooLarge(_) | Invalid(_) => true,
+            Unavailable { maybe, .. } | Timeout { maybe, .. } | Full { maybe } => !maybe && self.reads == 0,
+            _ => false,
+        }
+    }
+}
