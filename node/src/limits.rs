@@ -71,6 +71,29 @@ pub const RECEIPT_OUTPUT_BYTES: usize = 1_024;
 /// Bytes of receipts of earlier rounds in one message.
 pub const SENT_RECEIPT_BYTES: usize = 1024 * 1024;
 
+/// Steps of a script, or of all scripts of a transaction: some tens of milliseconds.
+pub const SCRIPT_STEPS: usize = 10_000_000;
+/// A script that takes more steps ends its round.
+pub const SCRIPT_SHARED_STEPS: usize = 50_000;
+/// Bytes that a script may allocate in all.
+pub const SCRIPT_MEMORY_BYTES: usize = 64 * 1024 * 1024;
+/// Bytes of an error or a status from a script.
+pub const SCRIPT_LINE_BYTES: usize = 4 * 1024;
+/// How deep JSON, MessagePack and patterns may nest in a script. Each level takes stack.
+pub const SCRIPT_NESTING: usize = 128;
+/// Values of a script that Rust holds at once.
+pub const SCRIPT_HANDLES: usize = 8 * SCRIPT_NESTING;
+/// An interpreter that holds more bytes after a script is dropped.
+pub const SCRIPT_IDLE_BYTES: usize = 4 * 1024 * 1024;
+/// So is one that has compiled so many scripts.
+pub const SCRIPTS_COMPILED: usize = 128;
+/// Bytes of a script or a library. Each call carries them, and compiling may take quadratic time.
+pub const SCRIPT_BYTES: usize = 64 * 1024;
+/// Scripts that a node keeps from `SCRIPT LOAD`, and as many from `EVAL`.
+pub const SCRIPTS: usize = 500;
+/// Libraries of functions on a node.
+pub const LIBRARIES: usize = 128;
+
 /// gRPC connections served at once, those of peers among them; further ones are closed.
 pub const GRPC_CLIENTS: usize = 4_096;
 /// Calls of one gRPC connection that run at the same time.

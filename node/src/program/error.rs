@@ -42,6 +42,9 @@ pub enum ProgramError {
     /// The key holds something else than the command keeps there.
     #[error("WRONGTYPE the key's value is not a {0}")]
     NotA(&'static str),
+    /// A script cannot run or must end. The text begins with a code.
+    #[error("{0}")]
+    Script(String),
     /// The program has not declared the key.
     #[error("ERR Script attempted to access a key that it has not declared: pass every key in KEYS")]
     UndeclaredKey,

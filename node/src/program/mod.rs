@@ -6,6 +6,7 @@ mod bitfield;
 mod bitmap;
 pub mod compare;
 mod counter;
+mod digest;
 mod error;
 pub(crate) mod expiry;
 mod float;
@@ -16,6 +17,8 @@ pub mod lock;
 pub(crate) mod number;
 pub(crate) mod options;
 pub mod rate_limit;
+#[cfg(not(madsim))]
+mod script;
 pub(crate) mod string;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -26,6 +29,7 @@ pub(crate) mod transaction;
 mod typed;
 mod workspace;
 
+pub use digest::digest;
 pub use error::ProgramError;
 pub use typed::Typed;
 pub use workspace::{Cell, Item, Workspace};
@@ -85,6 +89,8 @@ const FAMILIES: &[&[Command]] = &[
     bitmap::COMMANDS,
     bitfield::COMMANDS,
     keyless::COMMANDS,
+    #[cfg(not(madsim))]
+    script::COMMANDS,
     compare::COMMANDS,
     increment::COMMANDS,
     lock::COMMANDS,

@@ -39,6 +39,8 @@ pub struct Workspace<'a> {
     now: UnixMillis,
     ballot: Tag,
     ends_round: bool,
+    /// The steps that scripts have taken. Those of one transaction share a limit.
+    pub script_steps: usize,
     /// Bytes of values that the program has copied or scanned.
     work: usize,
 }
@@ -51,7 +53,15 @@ impl<'a> Workspace<'a> {
         ballot: Tag,
         cell: impl FnMut(&NamedKey) -> Cell,
     ) -> Self {
-        Self { keys, cells: keys.iter().map(cell).collect(), now, ballot, ends_round: false, work: 0 }
+        Self {
+            keys,
+            cells: keys.iter().map(cell).collect(),
+            now,
+            ballot,
+            ends_round: false,
+            script_steps: 0,
+            work: 0,
+        }
     }
 
     /// The cluster's time. It stands still while a program runs.

@@ -190,6 +190,7 @@ const KEPT: &Edges = &[
     ("hyper", &["shoal_node::frontend::http::server"]),
     ("hyper_rustls", &["shoal::cli::bench::doors::rest"]),
     ("madsim", &["shoal_sim"]),
+    ("mlua", &["shoal_node::program::script"]),
     ("plotters", &["shoal::cli::bench::plot"]),
     ("procfs", &["shoal_benches"]),
     ("prometheus_client", &["shoal_node::metrics"]),

@@ -10,6 +10,7 @@ const SIMULATED: &[&str] = &[
     "node/src/frontend/mod.rs",
     "node/src/fuzzing.rs",
     "node/src/listen.rs",
+    "node/src/program/mod.rs",
     "node/tests/",
     "proto/src/lib.rs",
     "sim/",

@@ -1,0 +1,117 @@
+//! Redis's conversions between replies and values of Lua.
+
+use super::meter::{self, BYTES_PER_STEP, VALUE_STEPS};
+use crate::limits;
+use bytes::Bytes;
+use mlua::{Lua, Result, Table, Value};
+use shoal_proto::types::Output;
+
+/// A transaction puts the output of a script into an array of its own.
+const DEPTH: usize = Output::MAX_DEPTH - 1;
+
+/// Text from a script as one line of a reply.
+pub(super) fn line(text: &[u8]) -> String {
+    String::from_utf8_lossy(&text[..text.len().min(limits::SCRIPT_LINE_BYTES)]).replace(['\r', '\n'], " ")
+}
+
+/// The reply of a command, as a script sees it.
+pub(super) fn to_lua(lua: &Lua, output: &Output, is_resp3: bool) -> Result<Value> {
+    Ok(match output {
+        Output::Nil if is_resp3 => Value::Nil,
+        Output::Nil => Value::Boolean(false),
+        Output::Integer(number) => Value::Number(*number as f64),
+        Output::Bulk(bytes) => Value::String(lua.create_string(bytes)?),
+        Output::Status(text) => Value::Table(lua.create_table_from([("ok", text.as_str())])?),
+        Output::Error(text) => Value::Table(lua.create_table_from([("err", text.as_str())])?),
+        Output::Array(items) => {
+            let table = lua.create_table_with_capacity(items.len(), 0)?;
+            for (at, item) in items.iter().enumerate() {
+                table.raw_set(at + 1, to_lua(lua, item, is_resp3)?)?;
+            }
+            Value::Table(table)
+        }
+    })
+}
+
+/// What a script returns, as a reply. The types of RESP3 take the form that Redis gives them in RESP2.
+pub(super) fn to_output(lua: &Lua, value: &Value, is_resp3: bool) -> Result<Output> {
+    Conversion { lua, is_resp3, bytes: 0 }.value(value, 0)
+}
+
+struct Conversion<'a> {
+    lua: &'a Lua,
+    is_resp3: bool,
+    bytes: usize,
+}
+
+impl Conversion<'_> {
+    fn value(&mut self, value: &Value, depth: usize) -> Result<Output> {
+        let output = match value {
+            Value::Boolean(truth) if *truth || self.is_resp3 => Output::Integer((*truth).into()),
+            Value::Integer(number) => Output::Integer(*number),
+            Value::Number(number) => Output::Integer(*number as i64),
+            Value::String(text) => bulk(text),
+            Value::Table(table) => match scalar(table)? {
+                Some(output) => output,
+                None if depth == DEPTH => Output::Error("ERR reached lua stack limit".into()),
+                None => return self.array(table, depth + 1),
+            },
+            _ => Output::Nil,
+        };
+        self.count(output.bytes()).map(|()| output)
+    }
+
+    fn array(&mut self, table: &Table, depth: usize) -> Result<Output> {
+        self.count(Output::Nil.bytes())?;
+        let mut items = Vec::new();
+        if let Value::Table(map) = table.raw_get("map")? {
+            for pair in map.pairs() {
+                let (key, value) = pair?;
+                items.extend([self.value(&key, depth)?, self.value(&value, depth)?]);
+            }
+        } else if let Value::Table(set) = table.raw_get("set")? {
+            for pair in set.pairs::<Value, Value>() {
+                items.push(self.value(&pair?.0, depth)?);
+            }
+        } else {
+            for item in table.sequence_values() {
+                items.push(self.value(&item?, depth)?);
+            }
+        }
+        Ok(Output::Array(items))
+    }
+
+    fn count(&mut self, bytes: usize) -> Result<()> {
+        self.bytes += bytes;
+        meter::check_size(self.lua, self.bytes)?;
+        meter::charge(self.lua, 4 * VALUE_STEPS + bytes / BYTES_PER_STEP)
+    }
+}
+
+/// The reply that a table such as `{ok = 'PONG'}` stands for.
+fn scalar(table: &Table) -> Result<Option<Output>> {
+    for field in ["err", "ok", "double", "big_number", "verbatim_string"] {
+        return Ok(Some(match (field, table.raw_get(field)?) {
+            ("err", Value::String(text)) => Output::Error(line(&text.as_bytes())),
+            ("ok", Value::String(text)) => Output::Status(line(&text.as_bytes())),
+            ("double", Value::Integer(number)) => Output::Bulk(number.to_string().into()),
+            ("double", Value::Number(number)) => Output::Bulk(decimal(number)),
+            ("big_number", Value::String(text)) => Output::Bulk(line(&text.as_bytes()).into()),
+            ("verbatim_string", Value::Table(verbatim)) => match verbatim.raw_get("string")? {
+                Value::String(text) => bulk(&text),
+                _ => continue,
+            },
+            _ => continue,
+        }));
+    }
+    Ok(None)
+}
+
+fn bulk(text: &mlua::String) -> Output {
+    Output::Bulk(Bytes::copy_from_slice(&text.as_bytes()))
+}
+
+/// The shortest text that reads back as `number`. Lua's own keeps only 14 digits.
+pub(super) fn decimal(number: f64) -> Bytes {
+    number.to_string().to_ascii_lowercase().into()
+}

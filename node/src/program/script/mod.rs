@@ -1,0 +1,114 @@
+//! Scripts and functions in Lua 5.1, as Redis runs them. A program carries its source, so a leader needs no cache of scripts.
+//!
+//! ```text
+//! source -> header -> interpreter (sandbox.lua, library, meter) -> convert -> output
+//!                          `-> redis.call -> bridge -> the other commands
+//! ```
+
+mod bridge;
+mod convert;
+mod header;
+mod interpreter;
+mod library;
+mod meter;
+#[cfg(test)]
+mod tests;
+
+use super::{Access, Command, ProgramError, Run, Workspace, number::integer};
+use bytes::Bytes;
+use header::{Header, Kind};
+use interpreter::{Call, Interpreter};
+use mlua::Table;
+use shoal_proto::types::Output;
+
+pub(super) const COMMANDS: &[Command] = &[
+    command("EVAL", -3, |workspace, arguments| eval(workspace, arguments, Access::Write)),
+    command("EVAL_RO", -3, |workspace, arguments| eval(workspace, arguments, Access::Read)),
+    command("FCALL", -4, |workspace, arguments| fcall(workspace, arguments, Access::Write)),
+    command("FCALL_RO", -4, |workspace, arguments| fcall(workspace, arguments, Access::Read)),
+    command("SHOAL.COMPILE", 2, compile),
+    command("SHOAL.LIBRARY", 2, describe_library),
+];
+
+const fn command(name: &'static str, arity: i8, run: Run) -> Command {
+    Command { is_slow: true, ..Command::new(name, arity, run) }
+}
+
+/// `EVAL source numkeys key... argument...`
+fn eval(workspace: &mut Workspace<'_>, arguments: &[Bytes], access: Access) -> Result<Output, ProgramError> {
+    let source = &arguments[1];
+    let access = match Header::of(source, Kind::Script)? {
+        Some(header) => narrowed(access, header.no_writes)?,
+        None => access,
+    };
+    let (keys, arguments) = split_keys(&arguments[2..])?;
+    Interpreter::with(workspace, |interpreter, workspace| {
+        let (function, name) = interpreter.compile(source, Kind::Script)?;
+        interpreter
+            .run(workspace, Call { kind: Kind::Script, name: &name, function, keys, arguments, access })
+    })
+}
+
+/// `FCALL source function numkeys key... argument...`. The library loads anew for each call, so its variables keep nothing.
+fn fcall(workspace: &mut Workspace<'_>, arguments: &[Bytes], access: Access) -> Result<Output, ProgramError> {
+    let (source, name) = (&arguments[1], &String::from_utf8_lossy(&arguments[2]));
+    let (keys, arguments) = split_keys(&arguments[3..])?;
+    Interpreter::with(workspace, |interpreter, workspace| {
+        let found: Option<Table> =
+            interpreter.load(source)?.raw_get::<Table>("by_name")?.raw_get(name.to_ascii_lowercase())?;
+        let found = found.ok_or_else(|| refusal("Function not found"))?;
+        let (function, access) = (found.raw_get("callback")?, narrowed(access, found.raw_get("no_writes")?)?);
+        interpreter.run(workspace, Call { kind: Kind::Library, name, function, keys, arguments, access })
+    })
+}
+
+/// `SHOAL.COMPILE source` checks a script, and answers its digest.
+fn compile(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
+    Header::of(&arguments[1], Kind::Script)?;
+    Interpreter::with(workspace, |interpreter, _| {
+        let (_, digest) = interpreter.compile(&arguments[1], Kind::Script)?;
+        Ok(Output::Bulk(digest.into()))
+    })
+}
+
+/// `SHOAL.LIBRARY source` checks a library, and answers `[name, [[function, description, [flag...]]...]]`.
+fn describe_library(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
+    let header =
+        Header::of(&arguments[1], Kind::Library)?.ok_or_else(|| refusal("Missing library metadata"))?;
+    let name = header.name.ok_or_else(|| refusal("Library name was not given"))?;
+    Interpreter::with(workspace, |interpreter, _| {
+        let functions = interpreter.load(&arguments[1])?;
+        if functions.raw_len() == 0 {
+            return Err(refusal("No functions registered"));
+        }
+        Ok(Output::Array(vec![Output::Bulk(name.into()), interpreter.list(&functions)?]))
+    })
+}
+
+/// The access of a script that declares flags.
+fn narrowed(access: Access, no_writes: bool) -> Result<Access, ProgramError> {
+    match access {
+        _ if no_writes => Ok(Access::Read),
+        Access::Read => Err(refusal("Can not execute a script with write flag using *_ro command.")),
+        access => Ok(access),
+    }
+}
+
+/// The keys and the other arguments of `numkeys key... argument...`.
+fn split_keys(arguments: &[Bytes]) -> Result<(&[Bytes], &[Bytes]), ProgramError> {
+    let count = usize::try_from(integer(&arguments[0])?).ok();
+    count.and_then(|count| arguments[1..].split_at_checked(count)).ok_or(ProgramError::NotInteger)
+}
+
+fn refusal(why: impl std::fmt::Display) -> ProgramError {
+    ProgramError::Script(convert::line(format!("ERR {why}").as_bytes()))
+}
+
+impl From<mlua::Error> for ProgramError {
+    fn from(error: mlua::Error) -> Self {
+        match library::message(&error) {
+            message if message == meter::NO_MEMORY => meter::out_of_memory(),
+            message => refusal(message),
+        }
+    }
+}
