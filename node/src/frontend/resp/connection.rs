@@ -649,6 +649,8 @@ mod ahead_tests;
 #[cfg(test)]
 mod auth_tests;
 #[cfg(test)]
+mod script_tests;
+#[cfg(test)]
 mod tests;
 #[cfg(test)]
 mod transaction_tests;

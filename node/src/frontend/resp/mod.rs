@@ -41,6 +41,7 @@ mod redirects;
 mod relocate;
 mod request;
 mod run;
+mod scripts;
 mod series;
 mod session;
 mod since_reset;
@@ -70,6 +71,7 @@ use monitor::Monitors;
 use parking_lot::Mutex;
 use pause::Pause;
 use redirects::Redirects;
+use scripts::Scripts;
 use since_reset::SinceReset;
 use slow_log::SlowLog;
 use std::{
@@ -94,6 +96,7 @@ pub struct RespDoor {
     slow: SlowLog,
     pause: Pause,
     redirects: Redirects,
+    scripts: Scripts,
     /// What the counters of `INFO` were when they were reset.
     reset: Mutex<SinceReset>,
     /// [`limits::RESP_STALL`], or less in a test.
@@ -143,6 +146,7 @@ impl RespDoor {
             slow: SlowLog::default(),
             pause: Pause::default(),
             redirects: Redirects::default(),
+            scripts: Scripts::default(),
             reset: Mutex::default(),
             stall: limits::RESP_STALL,
             unproven_patience: limits::UNPROVEN_PATIENCE,

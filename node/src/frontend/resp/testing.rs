@@ -224,7 +224,8 @@ impl Backend for MapBackend {
         _: UnixMillis,
         _: &mut Tally,
     ) -> Result<Result<Reply, CoordinatorError>, Command> {
-        if command.key().is_none() || (self.remote && name(&command).starts_with(b"r")) {
+        let is_about_all = command.key().is_none() && !matches!(command, Command::Perform(..));
+        if is_about_all || (self.remote && name(&command).starts_with(b"r")) {
             return Err(command);
         }
         Ok(self.run(command))

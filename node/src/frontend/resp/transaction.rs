@@ -47,6 +47,8 @@ pub(super) struct Question {
     /// Until it has begun.
     pub(super) plan: Option<Plan>,
     pub(super) answer: Option<Answer>,
+    /// The connection returns to it.
+    pub(super) phase: Phase,
     pub(super) then: Conclusion,
 }
 

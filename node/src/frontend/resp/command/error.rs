@@ -56,6 +56,10 @@ pub(in crate::frontend::resp) enum CommandError {
     WrongPassword,
     #[error("User {user} has no permissions to run the '{}' command", command.to_ascii_lowercase())]
     Forbidden { user: String, command: String },
+    #[error("No matching script. Please use EVAL.")]
+    NoScript,
+    #[error("No scripts in execution right now.")]
+    NotBusy,
     #[error("unsupported protocol version")]
     Protocol,
     #[error("DB index is out of range")]
@@ -128,6 +132,8 @@ impl CommandError {
         match self {
             Self::Program(error) => error.to_string(),
             Self::CrossSlot => format!("CROSSSLOT {self}"),
+            Self::NoScript => format!("NOSCRIPT {self}"),
+            Self::NotBusy => format!("NOTBUSY {self}"),
             Self::Protocol => format!("NOPROTO {self}"),
             Self::Unproven | Self::HelloUnproven | Self::Late => format!("NOAUTH {self}"),
             Self::WrongPassword => format!("WRONGPASS {self}"),

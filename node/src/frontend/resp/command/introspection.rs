@@ -1,6 +1,6 @@
 //! `COMMAND`: the table of commands, as clients and people read it.
 
-use super::{Context, Handler, Keys, SPECS, Spec, error::CommandError, is, lookup};
+use super::{Context, Handler, Keys, SPECS, Spec, error::CommandError, is, lookup, script};
 use crate::{
     coordinator::Glob,
     frontend::resp::{request::Request, writer::Writer},
@@ -85,7 +85,10 @@ pub(super) fn command(context: &mut Context<'_>, request: &Request) -> Result<()
                 inner.skip(2);
             }
             let spec = lookup(inner.argument(0));
-            let keys = keys(spec, inner.len())?;
+            let keys = match spec.map(|spec| spec.handler) {
+                Some(Handler::Script(_)) => script::key_places(&inner)?.collect(),
+                _ => keys(spec, inner.len())?,
+            };
             let flags = spec.filter(|_| is(sub, "GETKEYSANDFLAGS")).map(key_flags);
             writer.array(keys.len());
             for at in keys {

@@ -10,12 +10,14 @@ mod consistency;
 mod database;
 mod diagnosis;
 mod error;
+mod function;
 mod hello;
 mod introspection;
 mod key;
 mod keyspace;
 mod object;
 mod refused;
+mod script;
 mod server;
 mod string;
 mod transaction;
@@ -77,6 +79,7 @@ fn try_prepare(
     let mut plan = match spec.handler {
         Handler::Data(translate) | Handler::Levelless(translate) => translate(&request, now)?,
         Handler::Across(translate) => translate(door, session, &request)?,
+        Handler::Script(translate) => translate(door, &request)?,
         Handler::Local(answer) => return Ok(Prepared::Local(answer, request)),
         Handler::Either(translate, answer) => match translate(&request)? {
             Some(plan) => plan,
@@ -151,6 +154,8 @@ enum Handler {
     Levelless(fn(&Request, UnixMillis) -> Result<Plan, CommandError>),
     /// Becomes a plan that may span databases, so it chooses the keyspaces itself.
     Across(fn(&RespDoor, &Session, &Request) -> Result<Plan, CommandError>),
+    /// Runs code that this node may have kept. The argument after its name counts the keys.
+    Script(fn(&RespDoor, &Request) -> Result<Plan, CommandError>),
     /// Answered by the connection.
     Local(fn(&mut Context<'_>, &Request) -> Result<(), CommandError>),
     /// One or the other, depending on the subcommand.
@@ -191,6 +196,8 @@ const WRITE: &[&str] = &["write"];
 const PLAIN: &[&str] = &["fast", "loading", "stale"];
 /// Where its keys are, `COMMAND GETKEYS` tells.
 const MOVABLE: &[&str] = &["fast", "loading", "stale", "movablekeys"];
+const READING_SCRIPT: &[&str] = &["readonly", "movablekeys"];
+const WRITING_SCRIPT: &[&str] = &["write", "movablekeys"];
 /// They tell what other clients do.
 const TELLING: &[&str] = &["admin", "loading", "stale"];
 const UNPROVEN: &[&str] = &["fast", "loading", "stale", "no_auth"];
@@ -203,6 +210,10 @@ const ADMIN: &[(&str, &str)] = &[
     ("CONFIG", "RESETSTAT"),
     ("CONFIG", "REWRITE"),
     ("CONFIG", "SET"),
+    ("FUNCTION", "DELETE"),
+    ("FUNCTION", "FLUSH"),
+    ("FUNCTION", "LOAD"),
+    ("SCRIPT", "FLUSH"),
 ];
 
 type Translate = fn(&Request, UnixMillis) -> Result<Plan, CommandError>;
@@ -270,6 +281,16 @@ const fn unproven(
 const fn flush(name: &'static str, summary: &'static str, plan: Translate) -> Spec {
     let handler = Handler::Levelless(plan);
     Spec { name, arguments: "[ASYNC | SYNC]", summary, arity: -1, flags: WRITE, keys: NONE, handler }
+}
+
+const fn scripted(
+    name: &'static str,
+    summary: &'static str,
+    flags: &'static [&'static str],
+    plan: fn(&RespDoor, &Request) -> Result<Plan, CommandError>,
+) -> Spec {
+    let arguments = "script numkeys [key [key ...]] [arg [arg ...]]";
+    Spec { name, arguments, summary, arity: -3, flags, keys: NONE, handler: Handler::Script(plan) }
 }
 
 const fn either(
@@ -356,6 +377,10 @@ const SPECS: &[Spec] = &[
     atomic("DELIFEQ", "key value", "Deletes a key if it has this value", 3, FIRST),
     local("DISCARD", "", "Forgets the commands since MULTI", 1, transaction::discard),
     local("ECHO", "message", "Answers the message", 2, connection::echo),
+    scripted("EVAL", "Runs a Lua script on keys of one slot", WRITING_SCRIPT, script::eval),
+    scripted("EVALSHA", "Runs a script by its SHA-1", WRITING_SCRIPT, script::eval_sha),
+    scripted("EVALSHA_RO", "Runs a script that only reads, by its SHA-1", READING_SCRIPT, script::eval_sha),
+    scripted("EVAL_RO", "Runs a Lua script that only reads", READING_SCRIPT, script::eval),
     local(
         "EXEC",
         "",
@@ -381,12 +406,15 @@ const SPECS: &[Spec] = &[
         key::expire_at,
     ),
     read("EXPIRETIME", "key", "Tells when a key expires, in Unix seconds", 2, FIRST, key::expire_time),
+    scripted("FCALL", "Runs a function by its name", WRITING_SCRIPT, function::call),
+    scripted("FCALL_RO", "Runs a function that only reads", READING_SCRIPT, function::call),
     flush("FLUSHALL", "Drops all keys of the whole cluster", keyspace::flush_all),
     flush(
         "FLUSHDB",
         "Drops all keys of the selected database, in the whole cluster",
         keyspace::flush_database,
     ),
+    local("FUNCTION", "subcommand [argument ...]", "Manages this node's libraries", -2, function::function),
     read("GET", "key", "Reads a value", 2, FIRST, string::get),
     inspect("GETBIT", "key offset", "Reads one bit of a value", 3),
     atomic("GETDEL", "key", "Reads a value and deletes it", 2, FIRST),
@@ -512,6 +540,7 @@ const SPECS: &[Spec] = &[
         keys: NONE,
         handler: Handler::Levelless(keyspace::scan),
     },
+    local("SCRIPT", "subcommand [argument ...]", "Manages this node's scripts", -2, script::script),
     local("SELECT", "index", "Selects one of 16 databases", 2, database::select),
     write(
         "SET",

@@ -204,11 +204,6 @@ pub(super) const FAMILIES: &[Family] = &[
         ],
     },
     Family {
-        title: "Scripting",
-        reason: "runs code on the server as one step, which needs consensus; this store does not offer it",
-        names: &["EVAL", "EVALSHA", "EVALSHA_RO", "EVAL_RO", "FCALL", "FCALL_RO", "FUNCTION", "SCRIPT"],
-    },
-    Family {
         title: "Replication",
         reason: "is about a leader and its replicas, and there are none: a level (CL) says how many owners of the key \
                  take part before a command is answered",

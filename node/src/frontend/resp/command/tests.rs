@@ -99,7 +99,9 @@ fn no_command_is_reached_without_the_scope_its_flags_say() {
     let refusal = |identity: &Option<Identity>, line: &str| {
         let mut session = Session::new(1, "".into(), "".into(), NOW, identity.clone());
         match prepare(&door, &mut session, request(line), NOW) {
-            Prepared::Refused(error) => Some(error.text()).filter(|text| text.starts_with("NO")),
+            Prepared::Refused(error) => {
+                Some(error.text()).filter(|text| text.starts_with("NOAUTH") || text.starts_with("NOPERM"))
+            }
             Prepared::Plan(_) | Prepared::Local(..) => None,
         }
     };

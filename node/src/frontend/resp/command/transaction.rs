@@ -124,7 +124,7 @@ pub(in crate::frontend::resp) fn tell_output(
 }
 
 /// Has `program` run before anything else of the connection, and lets `then` answer the client.
-fn ask(
+pub(super) fn ask(
     context: &mut Context<'_>,
     name: &'static str,
     program: Program,
@@ -133,9 +133,10 @@ fn ask(
     let plan = Plan::one(Command::Perform(Arc::new(program), None), Answer::performed);
     let plan =
         Plan { tracked: context.session.keeps_copies(), ..plan.named(name, RequestOptions::default()) };
+    // A command of a running transaction may ask, too.
+    let phase = std::mem::replace(&mut context.session.transaction, Phase::Asking);
     context.transaction.question =
-        Some(Box::new(Question { plan: Some(plan), answer: None, then: Box::new(then) }));
-    context.session.transaction = Phase::Asking;
+        Some(Box::new(Question { plan: Some(plan), answer: None, phase, then: Box::new(then) }));
 }
 
 /// What is to be done about the question: its plan, then nothing until there is an answer, then its conclusion.
@@ -148,10 +149,10 @@ pub(in crate::frontend::resp) fn prepare_asking(transaction: &mut Transaction) -
 }
 
 fn resume(context: &mut Context<'_>, _: &Request) -> Result<(), CommandError> {
-    context.session.transaction = Phase::None;
-    if let Some(Question { answer: Some(answer), then, .. }) =
+    if let Some(Question { answer: Some(answer), phase, then, .. }) =
         context.transaction.question.take().map(|it| *it)
     {
+        context.session.transaction = phase;
         then(context, answer);
     }
     Ok(())

@@ -1,0 +1,120 @@
+//! `FCALL` and `FUNCTION`.
+
+use super::{Context, error::CommandError, is, script, transaction::ask};
+use crate::{
+    coordinator::Glob,
+    frontend::resp::{
+        RespDoor, answer::Answer, plan::Plan, request::Request, scripts::Library, writer::Writer,
+    },
+};
+use bytes::Bytes;
+use shoal_proto::types::Program;
+
+const HELP: &[&str] = &[
+    "FUNCTION <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
+    "LOAD [REPLACE] <code>",
+    "    Keep a library on this node until it stops.",
+    "LIST [LIBRARYNAME <pattern>] [WITHCODE]",
+    "    Describe the libraries of this node.",
+    "DELETE <library>",
+    "FLUSH [ASYNC | SYNC]",
+    "    Drop one of them, or all.",
+    "KILL",
+    "    Answer NOTBUSY: a function ends at its limits.",
+    "HELP",
+    "    Print this help.",
+];
+
+/// `FCALL function numkeys key... argument...`, and `FCALL_RO`
+pub(super) fn call(door: &RespDoor, request: &Request) -> Result<Plan, CommandError> {
+    let name = request.argument(1).to_ascii_lowercase();
+    let source = door.scripts.libraries.lock().owner(&name).map(|library| library.source.clone());
+    let source = source.ok_or(CommandError::NotOffered("Function not found"))?;
+    script::plan(request, [request.shared(0), source, request.shared(1)])
+}
+
+/// `FUNCTION LOAD | LIST | DELETE | FLUSH | KILL`
+pub(super) fn function(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
+    let libraries = &context.door.scripts.libraries;
+    let known = ["LOAD", "LIST", "DELETE", "FLUSH", "KILL", "HELP"];
+    match (known.into_iter().find(|known| is(request.argument(1), known)), request.len()) {
+        (Some("LOAD"), 3) => load(context, script::source(request, 2)?, false),
+        (Some("LOAD"), 4) if is(request.argument(2), "REPLACE") => {
+            load(context, script::source(request, 3)?, true)
+        }
+        (Some("LOAD"), 4) => return Err(CommandError::unrecognized(request.argument(2))),
+        (Some("LIST"), _) => list(context, request)?,
+        (Some("DELETE"), 3) => {
+            libraries
+                .lock()
+                .0
+                .remove(request.argument(2))
+                .ok_or(CommandError::NotOffered("Library not found"))?;
+            context.writer.ok();
+        }
+        (Some("FLUSH"), _) if script::is_flush(request) => {
+            libraries.lock().0.clear();
+            context.writer.ok();
+        }
+        (Some("FLUSH"), _) => {
+            return Err(CommandError::NotOffered("FUNCTION FLUSH only supports SYNC|ASYNC option"));
+        }
+        (Some("KILL"), 2) => return Err(CommandError::NotBusy),
+        (Some("HELP"), 2) => context.writer.lines(HELP),
+        (Some(known), _) => return Err(CommandError::SubcommandArity("FUNCTION", known)),
+        (None, _) => return Err(CommandError::subcommand("FUNCTION", request)),
+    }
+    Ok(())
+}
+
+fn load(context: &mut Context<'_>, source: Bytes, may_replace: bool) {
+    let check = Program { keys: Vec::new(), arguments: vec!["SHOAL.LIBRARY".into(), source.clone()] };
+    ask(context, "FUNCTION", check, move |context, answer| {
+        let Context { door, writer, .. } = context;
+        let library = if let Answer::Output(output) = &answer { Library::of(&source, output) } else { None };
+        let Some(library) = library else { return answer.write(writer) };
+        let name = library.name.clone();
+        match door.scripts.libraries.lock().insert(library, may_replace) {
+            Ok(()) => writer.bulk(&name),
+            Err(conflict) => writer.error(&conflict.to_string()),
+        }
+    });
+}
+
+fn list(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
+    let (mut pattern, mut with_code, mut options) = (&b"*"[..], false, request.arguments().skip(2));
+    while let Some(option) = options.next() {
+        if is(option, "LIBRARYNAME") {
+            pattern =
+                options.next().ok_or(CommandError::NotOffered("library name argument was not given"))?;
+        } else if is(option, "WITHCODE") {
+            with_code = true;
+        } else {
+            return Err(CommandError::unrecognized(option));
+        }
+    }
+    let (pattern, libraries) = (Glob::new(pattern), context.door.scripts.libraries.lock());
+    let chosen: Vec<_> = libraries.0.values().filter(|library| pattern.is_match(&library.name)).collect();
+    context.writer.array(chosen.len());
+    chosen.iter().for_each(|library| describe(library, with_code, &mut context.writer));
+    Ok(())
+}
+
+fn describe(library: &Library, with_code: bool, writer: &mut Writer<'_>) {
+    writer.map(3 + usize::from(with_code));
+    for text in [&b"library_name"[..], &library.name, b"engine", b"LUA", b"functions"] {
+        writer.bulk(text);
+    }
+    writer.array(library.functions.len());
+    for function in library.functions.values() {
+        writer.map(function.len());
+        for (field, value) in ["name", "description", "flags"].into_iter().zip(function) {
+            writer.bulk(field.as_bytes());
+            Answer::Output(value.clone()).write(writer);
+        }
+    }
+    if with_code {
+        writer.bulk(b"library_code");
+        writer.bulk(&library.source);
+    }
+}

@@ -1,0 +1,108 @@
+//! `EVAL`, `EVALSHA` and `SCRIPT`.
+
+use super::{Context, atomic, error::CommandError, is, number::integer, transaction::ask};
+use crate::{
+    frontend::{
+        Command,
+        resp::{RespDoor, answer::Answer, plan::Plan, request::Request},
+    },
+    limits,
+};
+use bytes::Bytes;
+use shoal_proto::types::{Output, Program};
+use std::{ops::Range, sync::Arc};
+
+const HELP: &[&str] = &[
+    "SCRIPT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
+    "LOAD <script>",
+    "    Keep a script on this node, and tell its SHA-1.",
+    "EXISTS <sha1> [<sha1> ...]",
+    "    Tell which scripts this node has.",
+    "FLUSH [ASYNC | SYNC]",
+    "    Drop the scripts of this node.",
+    "KILL",
+    "    Answer NOTBUSY: a script ends at its limits.",
+    "HELP",
+    "    Print this help.",
+];
+
+/// `EVAL script numkeys key... argument...`, and `EVAL_RO`
+pub(super) fn eval(door: &RespDoor, request: &Request) -> Result<Plan, CommandError> {
+    let source = source(request, 1)?;
+    door.scripts.evaluated.insert(&source);
+    plan(request, [request.shared(0), source])
+}
+
+/// `EVALSHA sha1 numkeys key... argument...`, and `EVALSHA_RO`
+pub(super) fn eval_sha(door: &RespDoor, request: &Request) -> Result<Plan, CommandError> {
+    key_places(request)?;
+    let source = door.scripts.source(request.argument(1)).ok_or(CommandError::NoScript)?;
+    let name = if is(request.argument(0), "EVALSHA") { "EVAL" } else { "EVAL_RO" };
+    plan(request, [name.into(), source])
+}
+
+/// Runs the request with `head` in place of what precedes `numkeys`.
+pub(super) fn plan(request: &Request, head: impl IntoIterator<Item = Bytes>) -> Result<Plan, CommandError> {
+    let mut program = atomic::program(request, key_places(request)?)?;
+    program.arguments.splice(..2, head);
+    Ok(Plan::one(Command::Perform(Arc::new(program), None), Answer::performed))
+}
+
+/// Which arguments are keys.
+pub(super) fn key_places(request: &Request) -> Result<Range<usize>, CommandError> {
+    match usize::try_from(integer(request.argument(2))?) {
+        Ok(count) if count <= request.len() - 3 => Ok(3..3 + count),
+        Ok(_) => Err(CommandError::NotOffered("Number of keys can't be greater than number of args")),
+        Err(_) => Err(CommandError::NotOffered("Number of keys can't be negative")),
+    }
+}
+
+/// The argument at `place`, if it is short enough for a script or a library.
+pub(super) fn source(request: &Request, place: usize) -> Result<Bytes, CommandError> {
+    let source = Some(request.shared(place)).filter(|source| source.len() <= limits::SCRIPT_BYTES);
+    source.ok_or(CommandError::NotOffered("a script or a library takes at most 64 KiB"))
+}
+
+/// `SCRIPT LOAD | EXISTS | FLUSH | KILL`
+pub(super) fn script(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
+    let Context { door, writer, .. } = context;
+    let known = ["LOAD", "EXISTS", "FLUSH", "KILL", "HELP"];
+    match (known.into_iter().find(|known| is(request.argument(1), known)), request.len()) {
+        (Some("LOAD"), 3) => load(context, source(request, 2)?),
+        (Some("EXISTS"), 3..) => {
+            writer.array(request.len() - 2);
+            for digest in request.arguments().skip(2) {
+                writer.integer(door.scripts.source(digest).is_some().into());
+            }
+        }
+        (Some("FLUSH"), _) if is_flush(request) => {
+            door.scripts.loaded.clear();
+            door.scripts.evaluated.clear();
+            writer.ok();
+        }
+        (Some("FLUSH"), _) => {
+            return Err(CommandError::NotOffered("SCRIPT FLUSH only support SYNC|ASYNC option"));
+        }
+        (Some("KILL"), 2) => return Err(CommandError::NotBusy),
+        (Some("HELP"), 2) => writer.lines(HELP),
+        (Some(known), _) => return Err(CommandError::SubcommandArity("SCRIPT", known)),
+        (None, _) => return Err(CommandError::subcommand("SCRIPT", request)),
+    }
+    Ok(())
+}
+
+/// Whether at most `ASYNC` or `SYNC` follows `FLUSH`.
+pub(super) fn is_flush(request: &Request) -> bool {
+    request.len() <= 3 && request.arguments().skip(2).all(|mode| is(mode, "ASYNC") || is(mode, "SYNC"))
+}
+
+/// A program compiles the script, since that may take too long for a thread that serves clients.
+fn load(context: &mut Context<'_>, source: Bytes) {
+    let check = Program { keys: Vec::new(), arguments: vec!["SHOAL.COMPILE".into(), source.clone()] };
+    ask(context, "SCRIPT", check, move |context, answer| {
+        if matches!(answer, Answer::Output(Output::Bulk(_))) {
+            context.door.scripts.loaded.insert(&source);
+        }
+        answer.write(&mut context.writer);
+    });
+}
