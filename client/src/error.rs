@@ -1,6 +1,6 @@
 use crate::link::describe;
+use shoal_proto::ERROR_DOMAIN;
 use shoal_proto::wire::kv::v1::{Failure, failure::Kind};
-use shoal_proto::{ERROR_DOMAIN, NUMBER_TOO_OLD};
 use std::{error::Error as _, fmt};
 use tonic::Code;
 use tonic_types::StatusExt as _;
@@ -157,9 +157,6 @@ impl ClientError {
         let info = status.get_details_error_info().filter(|info| info.domain == ERROR_DOMAIN);
         let said = info.as_ref().and_then(|info| info.metadata.get("maybe"));
         let maybe = said.is_some_and(|maybe| maybe == "true");
-        if !maybe && info.as_ref().is_some_and(|info| info.reason == NUMBER_TOO_OLD) {
-            return Self::TagTooOld(message);
-        }
         if let Some(kind) = info.and_then(|info| Kind::from_str_name(&info.reason)) {
             return Failure { kind: kind.into(), message, maybe }.into();
         }

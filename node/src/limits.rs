@@ -259,6 +259,8 @@ pub const HTTP_HEAD_PATIENCE: Duration = Duration::from_secs(75);
 pub const HTTP_BODY_PATIENCE: Duration = Duration::from_secs(60);
 /// Bytes of a key's address that an answer to its write repeats: Node.js takes 16 KiB of headers in all.
 pub const HTTP_LOCATION_BYTES: usize = 4 * 1024;
+/// Entity tags in the `If-Match` of a write.
+pub const HTTP_ENTITY_TAGS: usize = 64;
 /// What is read of the rest of an HTTP request that was refused, and how long that may take, so that its connection can be
 /// used again.
 pub const HTTP_LEFTOVER_BYTES: usize = 256 * 1024;

@@ -11,6 +11,7 @@ use crate::node::Node;
 use crate::retry::{self, ATTEMPTS};
 use crate::{Client, ClientError};
 use shoal_membership::{hooks::sometimes, ring};
+use shoal_proto::NUMBER_TOO_OLD;
 use shoal_proto::types::{Key, OperationNumber};
 use shoal_proto::wire::atomic::v1::{
     self as wire, atomic_client::AtomicClient, perform_request::Operation, perform_response::Answer,
@@ -18,6 +19,7 @@ use shoal_proto::wire::atomic::v1::{
 use std::{ops::ControlFlow, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status, transport::Channel};
+use tonic_types::StatusExt as _;
 
 /// An attempt that another can follow takes at most one part in so many of the call's time.
 const SHARE: u32 = 3;
@@ -61,12 +63,19 @@ impl Call<'_> {
         let sent = Instant::now();
         let response =
             timeout(patience, service.perform(request)).await.map_err(|_| self.timed_out(self.writes()))?;
-        let response = response.map_err(|status| self.failed(&status))?.into_inner();
+        let response = response.map_err(|status| self.failed(&status, number))?.into_inner();
         self.client.shared.heard.clock(response.clock_ms, sent.elapsed());
         response.answer.ok_or_else(super::mismatch)
     }
 
-    fn failed(&self, status: &Status) -> ClientError {
+    fn failed(&self, status: &Status, number: Option<OperationNumber>) -> ClientError {
+        // `TagTooOld` cannot say "maybe". Of a repeat the caller knows that already.
+        let is_repeat = number.is_some_and(|number| number.is_repeat);
+        if let Some(info) = status.get_details_error_info().filter(|info| info.reason == NUMBER_TOO_OLD)
+            && (is_repeat || info.metadata.get("maybe").is_some_and(|maybe| maybe == "false"))
+        {
+            return ClientError::TagTooOld(status.message().to_owned());
+        }
         match ClientError::from_status(status) {
             _ if status.code() == Code::Unimplemented => {
                 let message = "the node runs a release without atomic operations".into();

@@ -53,6 +53,7 @@ impl Numbering {
             ClientError::Invalid(_) | ClientError::PermissionDenied(_) | ClientError::OutOfMemory { .. } => {
                 Next::Fail
             }
+            ClientError::TagTooOld(_) => Next::Fail,
             _ if self.maybe && self.number.is_none() => Next::Fail,
             _ => Next::Elsewhere,
         }
@@ -73,13 +74,14 @@ mod tests {
         let mut numbering = Numbering::default();
         let first = numbering.next(1, Some(NOW)).unwrap();
         assert!(!first.is_repeat);
-        for error in [LOST, TOO_OLD, AHEAD, ClientError::NotReady(String::new())] {
+        for error in [LOST, AHEAD, ClientError::NotReady(String::new())] {
             assert_eq!(numbering.after(&error), Next::Elsewhere);
             assert_eq!(
                 numbering.next(2, Some(UnixMillis::MAX)),
                 Some(OperationNumber { is_repeat: true, ..first })
             );
         }
+        assert_eq!(numbering.after(&TOO_OLD), Next::Fail);
     }
 
     #[test]

@@ -10,6 +10,7 @@ use shoal_proto::wire::admin::v1::{
     RemoveMemberRequest, ScanRequest, ScanResponse, SetNamespaceRequest, SetNamespaceResponse,
     SetReplicasRequest, StatusRequest, StatusResponse,
 };
+use shoal_proto::wire::atomic::v1::{self as atomic, atomic_server::AtomicServer};
 use shoal_proto::wire::kv::v1 as kv;
 use shoal_proto::wire::kv::v1::kv_server::{Kv, KvServer};
 use shoal_proto::wire::kv::v1::{operation::Op, operation_result::Result as Answer};
@@ -73,6 +74,8 @@ pub(crate) struct Seen {
     pub(crate) ttl_ms: u64,
     /// The operations of every message, in order.
     pub(crate) messages: Vec<Vec<Op>>,
+    /// The number of every atomic operation.
+    pub(crate) numbers: Vec<Option<atomic::OperationNumber>>,
     pub(crate) streams: usize,
     pub(crate) topology_streams: usize,
 }
@@ -108,6 +111,10 @@ impl FakeNode {
         *self.mood.lock().unwrap() = mood;
     }
 
+    pub(crate) fn mood(&self) -> Mood {
+        *self.mood.lock().unwrap()
+    }
+
     /// Says this of the topology from now on, to those who ask and to those who have asked.
     pub(crate) fn tell(&self, told: kv::TopologyResponse) {
         self.told.send_replace(Some(told));
@@ -125,7 +132,10 @@ impl FakeNode {
         let limit = 12 * 1024 * 1024;
         let kv =
             KvServer::new(self.clone()).max_decoding_message_size(limit).max_encoding_message_size(limit);
-        let server = tonic::transport::Server::builder().add_service(kv).add_service(AdminServer::new(self));
+        let server = tonic::transport::Server::builder()
+            .add_service(kv)
+            .add_service(AtomicServer::new(self.clone()))
+            .add_service(AdminServer::new(self));
         tokio::spawn(
             async move { server.serve_with_shutdown(address, down.cancelled_owned()).await.unwrap() },
         );
@@ -164,7 +174,7 @@ impl FakeNode {
             let mut results = Vec::new();
             for operation in message.operations {
                 let op = operation.op.unwrap();
-                let mood = *self.mood.lock().unwrap();
+                let mood = self.mood();
                 let failure = match mood {
                     Mood::Willing => None,
                     Mood::Silent => continue,

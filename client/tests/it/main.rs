@@ -1,5 +1,6 @@
 //! The client's own behaviour against nodes that misbehave on request.
 
+mod atomic;
 mod fake_cluster;
 mod fake_node;
 mod load;

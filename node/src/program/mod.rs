@@ -14,6 +14,7 @@ pub mod increment;
 mod key;
 mod keyless;
 pub mod lock;
+pub mod memcached;
 pub(crate) mod number;
 pub(crate) mod options;
 pub mod rate_limit;
@@ -94,6 +95,7 @@ const FAMILIES: &[&[Command]] = &[
     compare::COMMANDS,
     increment::COMMANDS,
     lock::COMMANDS,
+    memcached::COMMANDS,
     rate_limit::COMMANDS,
     touch::COMMANDS,
     transaction::COMMANDS,

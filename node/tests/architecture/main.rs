@@ -105,6 +105,7 @@ const PURE: &[&str] = &[
     "shoal_node::frontend::error_map::http",
     "shoal_node::frontend::http::cache::accept",
     "shoal_node::frontend::http::cache::answer",
+    "shoal_node::frontend::http::cache::condition",
     "shoal_node::frontend::http::cache::request",
     "shoal_node::frontend::http::percent",
     "shoal_node::frontend::resp::command",

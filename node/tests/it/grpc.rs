@@ -17,7 +17,7 @@ use tonic_reflection::pb::v1::{
 
 const QUORUM: i32 = kv::Consistency::Quorum as i32;
 
-async fn channel(cluster: &TestCluster, i: usize) -> Channel {
+pub(crate) async fn channel(cluster: &TestCluster, i: usize) -> Channel {
     let address = cluster.nodes[i].config.listen.grpc;
     Channel::from_shared(format!("http://{address}")).unwrap().connect().await.unwrap()
 }
@@ -204,7 +204,7 @@ async fn health_follows_readiness_and_ends_with_the_node() {
     let serving =
         tokio::time::timeout(Duration::from_secs(20), watch.next()).await.expect("it becomes ready");
     assert_eq!(serving.unwrap().unwrap().status(), ServingStatus::Serving);
-    for service in ["", "shoal.kv.v1.Kv", "shoal.admin.v1.Admin"] {
+    for service in ["", "shoal.kv.v1.Kv", "shoal.atomic.v1.Atomic", "shoal.admin.v1.Admin"] {
         eventually("the whole and each service serve", async || {
             health.check(check(service)).await.unwrap().into_inner().status() == ServingStatus::Serving
         })
@@ -232,7 +232,8 @@ async fn reflection_tells_the_services_of_clients_and_their_messages() {
         panic!("no list of services")
     };
     let names: BTreeSet<&str> = list.service.iter().map(|service| service.name.as_str()).collect();
-    for name in ["shoal.kv.v1.Kv", "shoal.admin.v1.Admin", "grpc.health.v1.Health"] {
+    for name in ["shoal.kv.v1.Kv", "shoal.atomic.v1.Atomic", "shoal.admin.v1.Admin", "grpc.health.v1.Health"]
+    {
         assert!(names.contains(name), "{name} is not in {names:?}");
     }
     assert!(!names.contains("shoal.replica.v1.Replica"), "{names:?}");

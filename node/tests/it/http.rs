@@ -66,7 +66,7 @@ async fn after_a_refusal_a_connection_carries_the_next_request_or_is_said_to_clo
     let refusals = [
         ("PUT /cache/x HTTP/1.1".to_owned(), 415),
         (format!("PUT /cache/x?ttl=5 HTTP/1.1\r\n{bytes}"), 400),
-        (format!("PUT /cache/x HTTP/1.1\r\nif-none-match: *\r\n{bytes}"), 501),
+        (format!("PUT /cache/x HTTP/1.1\r\nif-unmodified-since: 0\r\n{bytes}"), 501),
         (format!("PUT /cash/x HTTP/1.1\r\n{bytes}"), 404),
         (format!("PUT /metrics HTTP/1.1\r\n{bytes}"), 405),
         ("DELETE /cache/x HTTP/1.1".to_owned(), 200),

@@ -3,7 +3,9 @@
 
 mod all_doors;
 mod atomic;
+mod atomic_grpc;
 mod atomic_processes;
+mod atomic_rest;
 mod auth;
 mod auth_commands;
 mod bad_input;

@@ -3,6 +3,7 @@
 use crate::{
     auth::{APP, PROBE, guarded},
     cluster::{PATIENCE, TestCluster, eventually},
+    raw::Raw,
 };
 use redis::AsyncTypedCommands as _;
 use shoal_proto::types::MAX_VALUE_BYTES;
@@ -53,8 +54,6 @@ async fn classic_commands_do_what_their_clients_expect() {
     client.says("delete k\r\ndelete k\r\nget k\r\n", "DELETED\r\nNOT_FOUND\r\nEND\r\n").await;
     client.says("set gone 0 -1 1\r\nx\r\nget gone\r\n", "STORED\r\nEND\r\n").await;
     client.says("nonsense\r\nget\r\n", "ERROR\r\nCLIENT_ERROR bad command line format\r\n").await;
-    let refused = "SERVER_ERROR incr reads and writes in one step, which needs a leader; there is none\r\n";
-    client.says("incr n 1\r\n", refused).await;
     client.says("flush_all\r\nget j\r\n", "OK\r\nEND\r\n").await;
     client
         .says(
@@ -89,7 +88,59 @@ async fn meta_commands_tell_what_they_are_asked_for() {
     client.says("mg k h v\r\n", "SERVER_ERROR no node keeps when a value was last read\r\n").await;
     client.says("md k P q\r\nmd k q\r\nmd k k O1\r\nmn\r\n", "NF\r\nNF kk O1\r\nMN\r\n").await;
     client.says("ms k 2\r\nv1\r\nmd k O1\r\nmd k\r\n", "HD\r\nHD O1\r\nNF\r\n").await;
-    client.says("ms k 1 MA\r\nx\r\nmg k z\r\n", "SERVER_ERROR this mode reads and writes in one step").await;
+    client
+        .says(
+            "mg k N30\r\nmg k z\r\n",
+            "SERVER_ERROR only ma takes the flag N\r\nCLIENT_ERROR invalid flag\r\n",
+        )
+        .await;
+}
+
+/// Requests and their answers, with `|` for a line's end. `@` is the present token of `k`, and `~` the one that `@` was last.
+const EDITS: &[(&str, &str)] = &[
+    ("replace k 0 0 1|x|append k 0 0 1|x|prepend k 0 0 1|x", "NOT_STORED|NOT_STORED|NOT_STORED"),
+    ("cas k 0 0 1 0|x|incr k 1|ma k q k c|md k C1 q", "NOT_FOUND|NOT_FOUND|NF kk|NF"),
+    ("add k 0 -1 1|x|add k 1 0 1|x|add k 1 0 1|y|replace k 2 0 1|b", "STORED|STORED|NOT_STORED|STORED"),
+    ("append k 9 -1 1|c|prepend k 9 0 1|a|get k", "STORED|STORED|VALUE k 2 3|abc|END"),
+    ("gets k|cas k 0 0 1 0|x|cas k 3 0 1 @|x", "VALUE k 2 3 @|abc|END|EXISTS|STORED"),
+    ("cas k 0 0 1 ~|y|ms k 1 C~ c q|y|ms k 1 MA C~|y|md k C~|ma k C~", "EXISTS|EX c0|EX|EX|EX"),
+    ("incr k 1", "CLIENT_ERROR cannot increment or decrement non-numeric value"),
+    ("incr k -1", "CLIENT_ERROR invalid numeric delta argument"),
+    ("cas k 0 0 1|x", "CLIENT_ERROR bad command line format"),
+    ("set k 5 0 20|18446744073709551615", "STORED"),
+    ("ma k C@ D2 v|decr k 5|incr k 10 noreply|get k", "VA 1|1|0|VALUE k 5 2|10|END"),
+    ("ms k 1 ME O1|x|ms k 1 MP C0 s|2|ms k 1 MA q|3|ma k MD T900 t v", "NS O1|HD s3|VA 4 t900|2102"),
+    (
+        "ms k 1 MX|x|ma k MX",
+        "CLIENT_ERROR invalid mode for ms M token|CLIENT_ERROR invalid mode for ma M token",
+    ),
+    ("md k C@|ms k 1 MR|x|ma k N900 J5 t v|ma k q|ma k N0 J5 v", "HD|NS|VA 1 t900|5|VA 1|7"),
+];
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn commands_read_and_write_in_one_step() {
+    let cluster = TestCluster::start_with(1, |config| config.request_timeout = PATIENCE).await;
+    let mut client = Client::connect(&cluster, 0).await;
+    let mut other = Raw::connect(cluster.nodes[0].config.listen.memcached.unwrap()).await;
+    let mut token_after = async |request: &str| {
+        other.send(request.as_bytes()).await;
+        other.line().await.strip_prefix("HD c").unwrap().to_owned()
+    };
+    let mut token = String::new();
+    for (requests, answers) in EDITS {
+        if requests.contains('@') {
+            token = token_after("mg k c\r\n").await;
+        }
+        let spell = |text: &str| format!("{text}|").replace('|', "\r\n").replace(['@', '~'], &token);
+        client.says(&spell(requests), &spell(answers)).await;
+    }
+    for request in ["ma k c\r\n", "ms k 1 MR c\r\nx\r\n", "mg k T900 c\r\n", "ms k 1 c\r\nx\r\n"] {
+        client.says(&format!("cas k 0 0 1 {}\r\nx\r\n", token_after(request).await), "STORED\r\n").await;
+    }
+    let (size, largest) = (MAX_VALUE_BYTES, "x".repeat(MAX_VALUE_BYTES));
+    let requests =
+        format!("append k 0 0 {size}\r\n{largest}\r\nreplace k 1 0 {size}\r\n{largest}\r\nmg k s\r\n");
+    client.says(&requests, "NOT_STORED\r\nSERVER_ERROR object too large for cache\r\nHD s1\r\n").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

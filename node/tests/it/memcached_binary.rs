@@ -14,7 +14,11 @@ use tokio::{
 
 const GET: u8 = 0x00;
 const SET: u8 = 0x01;
+const ADD: u8 = 0x02;
+const REPLACE: u8 = 0x03;
 const DELETE: u8 = 0x04;
+const INCREMENT: u8 = 0x05;
+const DECREMENT: u8 = 0x06;
 const QUIT: u8 = 0x07;
 const FLUSH: u8 = 0x08;
 const GET_Q: u8 = 0x09;
@@ -22,9 +26,11 @@ const NOOP: u8 = 0x0a;
 const VERSION: u8 = 0x0b;
 const GET_K: u8 = 0x0c;
 const GET_KQ: u8 = 0x0d;
+const PREPEND: u8 = 0x0f;
 const STAT: u8 = 0x10;
 const SET_Q: u8 = 0x11;
 const DELETE_Q: u8 = 0x14;
+const APPEND_Q: u8 = 0x19;
 const TOUCH: u8 = 0x1c;
 const GAT: u8 = 0x1d;
 const GAT_Q: u8 = 0x1e;
@@ -155,21 +161,46 @@ async fn packets_do_what_their_clients_expect() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn packets_read_and_write_in_one_step() {
+    let cluster = TestCluster::start_with(1, |config| config.request_timeout = PATIENCE).await;
+    let mut client = Client::connect(&cluster, 0).await;
+    let count = |opcode, key, delta: u64, exptime: u32| {
+        packet(
+            opcode,
+            &[&delta.to_be_bytes()[..], &7u64.to_be_bytes(), &exptime.to_be_bytes()].concat(),
+            key,
+            &[],
+        )
+    };
+    client.send(&[set(ADD, "k", b"0")]).await;
+    let mut added = [0; 24];
+    client.0.read_exact(&mut added).await.unwrap();
+    let with_token = |request: Vec<u8>| [&request[..16], &added[16..], &request[24..]].concat();
+    let exists = "Data exists for key.";
+    for (request, status, value) in [
+        (set(ADD, "k", b"x"), 2, exists),
+        (with_token(set(SET, "k", b"1")), 0, ""),
+        (with_token(set(SET, "k", b"x")), 2, exists),
+        (with_token(ask(DELETE, "k")), 2, exists),
+        (count(INCREMENT, "k", 2, 0), 0, "\0\0\0\0\0\0\0\x03"),
+        (packet(PREPEND, &[], "k", b"x"), 0, ""),
+        (count(INCREMENT, "k", 1, 0), 6, "cannot increment or decrement non-numeric value"),
+        (set(REPLACE, "n", b"x"), 1, "Not found"),
+        (packet(APPEND_Q, &[], "n", b"x"), 5, "Not stored."),
+        (count(DECREMENT, "n", 9, u32::MAX), 1, "Not found"),
+        (count(DECREMENT, "n", 9, 0), 0, "\0\0\0\0\0\0\0\x07"),
+        (count(DECREMENT, "n", 9, 0), 0, "\0\0\0\0\0\0\0\0"),
+    ] {
+        let answer = told(request[1], status, "", value);
+        client.says(&[request], &[answer]).await;
+    }
+    client.says(&[packet(APPEND_Q, &[], "k", b"y"), ask(GET, "k")], &[told(GET, 0, "", "x3y")]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_cannot_be_done_is_told_by_a_status_at_once() {
     let cluster = TestCluster::start(1).await;
     let mut client = Client::connect(&cluster, 0).await;
-    for (opcode, name) in [(0x02, "add"), (0x12, "add"), (0x05, "incr"), (0x19, "append")] {
-        client.send(&[set(opcode, "k", b"v")]).await;
-        let Told(_, status, _, _, reason) = client.next().await.unwrap();
-        assert!(
-            status == 0x83 && reason.starts_with(&format!("{name} reads and writes in one step")),
-            "{reason}"
-        );
-    }
-    let mut conditional = set(SET, "k", b"v");
-    conditional[23] = 1;
-    client.send(&[conditional]).await;
-    assert_eq!(client.next().await.unwrap().1, 0x83);
     client.says(&[ask(MECHANISMS, "")], &[told(MECHANISMS, 0x81, "", "unknown command")]).await;
     client.says(&[ask(GET, &"k".repeat(251))], &[told(GET, 4, "", "invalid arguments")]).await;
     let (value, too_large) = (vec![b'x'; MAX_VALUE_BYTES + 1], "object too large for cache");

@@ -53,7 +53,7 @@ async fn every_path_has_the_methods_that_the_document_gives_it_and_no_other() {
             }
         }
     }
-    assert_eq!(seen, 6 + 4 + 2 * 7, "a key, many keys, and all that can only be read");
+    assert_eq!(seen, 6 + 4 + 5 + 2 * 7, "a key, many keys, atomic operations, and all that can only be read");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -62,7 +62,9 @@ async fn the_parameters_that_a_route_takes_are_those_of_the_document() {
     let address = cluster.http(0);
     let document = document(address).await;
     let mut seen = 0;
-    for (path, operations) in operations(&document).filter(|(path, _)| path.starts_with("/cache")) {
+    for (path, operations) in
+        operations(&document).filter(|(path, _)| *path == "/cache" || path.ends_with("{key}"))
+    {
         for (method, operation) in operations.iter().filter(|(method, _)| *method != "head") {
             let parameters = operation["parameters"].as_array().unwrap();
             let in_query = parameters.iter().filter(|parameter| parameter["in"] == "query");
@@ -77,7 +79,7 @@ async fn the_parameters_that_a_route_takes_are_those_of_the_document() {
             seen += 1;
         }
     }
-    assert_eq!(seen, 8);
+    assert_eq!(seen, 13);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -15,7 +15,7 @@ struct Case(
     &'static str,
 );
 
-const CASES: [Case; 58] = [
+const CASES: [Case; 69] = [
     // Keys.
     Case("GET", "/cache/%", &[], b"", 400, "key: '%' is not a percent-encoded byte"),
     Case("GET", "/cache/a%2", &[], b"", 400, "key: '%2' is not"),
@@ -133,7 +133,18 @@ const CASES: [Case; 58] = [
     Case("DELETE", "/cache", &[JSON], b"{\"keys\":[\"k\",5]}", 400, "keys[1]: invalid type: integer"),
     Case("DELETE", "/cache", &[JSON, ("if-match", "*")], b"{\"keys\":[\"k\"]}", 501, "condition if-match"),
     // Conditions and methods.
-    Case("PUT", "/cache/k", &[BYTES, ("if-none-match", "*")], b"v", 501, "condition if-none-match"),
+    Case("PUT", "/cache/k", &[BYTES, ("if-none-match", "\"1-0\"")], b"v", 400, "if-none-match only with *"),
+    Case("PUT", "/cache/k", &[BYTES, ("if-match", "nonsense")], b"v", 412, "does not hold"),
+    Case("PUT", "/cache/k", &[BYTES, ("if-match", "*"), ("if-none-match", "*")], b"v", 412, "does not hold"),
+    Case("POST", "/counters/k", &[JSON], br#"{"amount":1.5}"#, 400, "amount: expected a whole number"),
+    Case("POST", "/counters/k", &[JSON], br#"{"amount":9223372036854775808}"#, 400, "amount: expected"),
+    Case("POST", "/counters/k", &[JSON], b"[1,1]", 400, "body"),
+    Case("POST", "/counters/k?consistency=one", &[JSON], b"{}", 400, "unknown query parameter"),
+    Case("POST", "/locks/k", &[JSON], br#"{"ttlMs":0}"#, 400, "ttlMs: expected a whole number from 1"),
+    Case("POST", "/locks/k", &[JSON], br#"{"ttlMs":1e30}"#, 400, "ttlMs: expected a whole number from 1"),
+    Case("DELETE", "/locks/k", &[], b"", 400, "'token' must be a number"),
+    Case("POST", "/limits/k", &[JSON], br#"{"rate":-1,"burst":1}"#, 400, "rate: expected"),
+    Case("POST", "/limits/k", &[JSON], br#"{"rate":1,"burst":1,"cost":2}"#, 422, "the cost must be"),
     Case("OPTIONS", "/cache/k", &[], b"", 405, "OPTIONS is not one of"),
     Case("DELETE", "/cache?keys=k", &[], b"", 400, "unknown query parameter 'keys'"),
     Case("PUT", "/cache", &[BYTES], b"v", 405, "PUT is not one of"),

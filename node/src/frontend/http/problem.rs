@@ -24,8 +24,12 @@ pub(super) const NO_SUCH_PATH: Kind = Kind::new(404, "no_such_path", "No such pa
 pub(super) const METHOD_NOT_ALLOWED: Kind = Kind::new(405, "method_not_allowed", "Method is not allowed");
 pub(super) const NOT_ACCEPTABLE: Kind = Kind::new(406, "not_acceptable", "Not acceptable");
 pub(super) const BODY_TOO_SLOW: Kind = Kind::new(408, "body_too_slow", "Body did not arrive in time");
+pub(super) const LOCKED: Kind = Kind::new(409, "locked", "Lock is held");
+pub(super) const LOCK_LOST: Kind = Kind::new(409, "lock_lost", "Lock has expired or was released");
+pub(super) const PRECONDITION_FAILED: Kind = Kind::new(412, "precondition_failed", "Precondition failed");
 pub(super) const UNSUPPORTED_MEDIA_TYPE: Kind =
     Kind::new(415, "unsupported_media_type", "Unsupported media type");
+pub(super) const INAPPLICABLE: Kind = Kind::new(422, "inapplicable", "Operation cannot be applied");
 pub(super) const INTERNAL: Kind = Kind::new(500, "internal", "Internal error");
 pub(super) const UNSUPPORTED: Kind = Kind::new(501, "unsupported", "Not supported");
 

@@ -1,14 +1,16 @@
 //! `get`, `set` and their kin.
 
 use super::{
-    VERSION, flags,
+    VERSION,
     parser::Frame,
     reads::Reads,
-    request::{self, Answer, Fault, Prepared, expiry, key, line, number, store, write_error},
+    request::{self, Fault, Prepared, expiry, key, line, number},
+    writes::{Target, edited},
 };
 use crate::{
     coordinator::Expiry,
     frontend::{Command, Reply},
+    program::memcached::{Change, Edited, Mode, flags},
 };
 use bytes::{BufMut as _, Bytes, BytesMut};
 use shoal_proto::types::Key;
@@ -17,17 +19,16 @@ use std::fmt::Write as _;
 /// The longest line before a value, its key aside, and what follows the value.
 const VALUE_LINE: usize = 64;
 
-/// How an answer is told: by one word if it was done or the key existed, by another if not.
-pub(super) struct Tell {
-    pub(super) done: &'static str,
-    pub(super) absent: &'static str,
+/// How a success is told.
+pub(super) enum Tell {
+    Word(&'static str),
+    /// By the counter's new value.
+    Count,
 }
 
 /// Turns a command into what is to be done about it.
 pub(super) fn prepare(name: &Bytes, arguments: &[Bytes], frame: &Frame) -> Result<Prepared, Fault> {
-    let word = |command: Command, done, absent| {
-        Ok(Prepared::Run(command, request::Tell::Classic(Tell { done, absent })))
-    };
+    let word = |command, done| Ok(Prepared::Run(command, request::Tell::Classic(Tell::Word(done))));
     match (&name[..], arguments) {
         (b"get" | b"gets", keys) if !keys.is_empty() || frame.continues() => {
             Ok(Prepared::Read(Reads::new(read(keys)?, name == "gets", None, frame.goes_on)))
@@ -36,33 +37,25 @@ pub(super) fn prepare(name: &Bytes, arguments: &[Bytes], frame: &Frame) -> Resul
             let expiry = expiry(exptime)?;
             Ok(Prepared::Read(Reads::new(read(keys)?, name == "gats", Some(expiry), false)))
         }
-        (b"set", [name, bits, exptime, _]) => {
-            let (name, bits, expiry) = (key(name)?, number(bits)?, expiry(exptime)?);
-            match store(name, bits, &frame.data, expiry) {
-                Ok(command) => word(command, "STORED", "NOT_STORED"),
-                Err(instead) => Ok(Prepared::Drop(instead)),
-            }
-        }
-        (b"delete", [name] | [name, _]) => word(Command::Delete(key(name)?), "DELETED", "NOT_FOUND"),
-        (b"touch", [name, exptime]) => {
-            word(Command::Expire(key(name)?, expiry(exptime)?), "TOUCHED", "NOT_FOUND")
-        }
+        (b"set", _) => store(Mode::Set, None, arguments, frame),
+        (b"add", _) => store(Mode::Add, None, arguments, frame),
+        (b"replace", _) => store(Mode::Replace, None, arguments, frame),
+        (b"append", _) => store(Mode::Append, None, arguments, frame),
+        (b"prepend", _) => store(Mode::Prepend, None, arguments, frame),
+        (b"cas", [rest @ .., token]) => store(Mode::Set, Some(number(token)?), rest, frame),
+        (b"incr" | b"decr", [counter, delta]) => count(counter, delta, name == "decr"),
+        (b"delete", [name] | [name, _]) => word(Command::Delete(key(name)?), "DELETED"),
+        (b"touch", [name, exptime]) => word(Command::Expire(key(name)?, expiry(exptime)?), "TOUCHED"),
         (b"flush_all", []) => Ok(Prepared::Flush(Expiry::Never)),
         (b"flush_all", [delay]) => Ok(Prepared::Flush(expiry(delay)?)),
-        (b"add", _) => Err(Fault::OneStep("add")),
-        (b"replace", _) => Err(Fault::OneStep("replace")),
-        (b"append", _) => Err(Fault::OneStep("append")),
-        (b"prepend", _) => Err(Fault::OneStep("prepend")),
-        (b"cas", _) => Err(Fault::OneStep("cas")),
-        (b"incr", _) => Err(Fault::OneStep("incr")),
-        (b"decr", _) => Err(Fault::OneStep("decr")),
         (b"version", _) => Ok(Prepared::Say(line(&format!("VERSION {VERSION}")))),
         (b"verbosity", _) => Ok(Prepared::Say(line("OK"))),
         (b"stats", _) => Ok(Prepared::Statistics(arguments.first().cloned())),
         (b"quit", _) => Ok(Prepared::Quit),
-        (b"get" | b"gets" | b"gat" | b"gats" | b"set" | b"delete" | b"touch" | b"flush_all", _) => {
-            Err(Fault::Client("bad command line format"))
-        }
+        (
+            b"get" | b"gets" | b"gat" | b"gats" | b"incr" | b"decr" | b"delete" | b"touch" | b"flush_all",
+            _,
+        ) => Err(Fault::Client("bad command line format")),
         _ => Err(Fault::Unknown),
     }
 }
@@ -71,18 +64,34 @@ fn read(keys: &[Bytes]) -> Result<Vec<Key>, Fault> {
     keys.iter().map(key).collect()
 }
 
-impl Tell {
-    pub(super) fn write(self, answer: Answer, output: &mut BytesMut) {
-        match answer {
-            Ok(answer) => output.put_slice(&line(if existed(&answer) { self.done } else { self.absent })),
-            Err(error) => write_error(&error, output),
-        }
-    }
+fn store(mode: Mode, token: Option<u64>, arguments: &[Bytes], frame: &Frame) -> Result<Prepared, Fault> {
+    let [name, bits, exptime, _length] = arguments else {
+        return Err(Fault::Client("bad command line format"));
+    };
+    let target = Target { key: key(name)?, token, tells_token: false };
+    let store = target.store(mode, number(bits)?, &frame.data, expiry(exptime)?)?;
+    Ok(Prepared::store(store, request::Tell::Classic(Tell::Word("STORED"))))
 }
 
-/// Whether there was a value to delete or to touch; of other answers, that it was done.
-pub(super) fn existed(answer: &Reply) -> bool {
-    !matches!(answer, Reply::Deleted(reply) | Reply::Touched(reply) if !reply.existed)
+fn count(name: &Bytes, delta: &[u8], is_down: bool) -> Result<Prepared, Fault> {
+    let target = Target { key: key(name)?, token: None, tells_token: false };
+    let delta = number(delta).map_err(|_| Fault::Client("invalid numeric delta argument"))?;
+    let change = Change::Count { is_down, delta, initial: None, expiry: Expiry::Keep };
+    Ok(Prepared::Run(target.edit(change), request::Tell::Classic(Tell::Count)))
+}
+
+impl Tell {
+    pub(super) fn write(self, reply: &Reply, output: &mut BytesMut) -> Result<(), Fault> {
+        output.put_slice(&match (edited(reply)?, self) {
+            (Edited::Done(_), Self::Word(done)) => line(done),
+            (Edited::Done(after), Self::Count) => line(&after.number.to_string()),
+            (Edited::NotStored, _) => line("NOT_STORED"),
+            (Edited::Exists, _) => line("EXISTS"),
+            (Edited::NotFound, _) => line("NOT_FOUND"),
+            (Edited::NotNumeric, _) => return Err(Fault::NotNumeric),
+        });
+        Ok(())
+    }
 }
 
 /// What follows all values.

@@ -1,18 +1,19 @@
-//! `mg`, `ms`, `md`, `mn` and `me`: a flag for everything that is wanted or told.
+//! `mg`, `ms`, `md`, `ma`, `mn` and `me`: a flag for everything that is wanted or told.
 
 use super::{
-    classic::existed,
-    flags,
     parser::Data,
-    request::{self, Answer, Fault, Prepared, expiry, key, line, number, store, write_error},
+    request::{self, Fault, Prepared, expiry, key, line, number},
+    writes::{Store, Target, edited},
 };
 use crate::{
-    coordinator::{Expiry, GetReply, Outcome},
+    coordinator::{Expiry, GetReply},
     frontend::{Command, Reply},
+    program::memcached::{After, Change, Edited, Mode, flags},
 };
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::{BufMut as _, Bytes, BytesMut};
 use shoal_proto::types::Tag;
+use std::time::Duration;
 
 /// How the answer to one command is told.
 pub(super) struct Tell {
@@ -30,21 +31,20 @@ enum Verb {
     Get,
     Set,
     Delete,
+    Count,
     Debug,
 }
 
 /// The flags that memcached knows. Every command takes them all, and heeds those that mean something to it.
 const LETTERS: &[u8] = b"bcfhklqstuvCDEFIJLMNOPRST";
 
-/// Why a command cannot be done with a flag.
-fn fault(verb: Verb, flag: &[u8]) -> Option<Fault> {
-    match (flag.first()?, verb) {
-        // Without a version to compare with, it changes nothing of a write.
-        (b'I', Verb::Set) => None,
-        (b'C' | b'E' | b'I' | b'N' | b'R', _) => Some(Fault::OneStep("this flag")),
-        (b'h' | b'l', Verb::Get) => Some(Fault::Unknowable("no node keeps when a value was last read")),
-        (letter, _) => (!LETTERS.contains(letter)).then_some(Fault::Client("invalid flag")),
-    }
+/// What flags can tell of a value.
+#[derive(Default)]
+struct Facts {
+    token: Option<u64>,
+    seconds_left: Option<i64>,
+    bits: Option<u32>,
+    size: Option<u64>,
 }
 
 /// Turns a command into what is to be done about it.
@@ -55,100 +55,165 @@ pub(super) fn prepare(name: &Bytes, arguments: &[Bytes], data: &Data) -> Result<
         b"ms" => Verb::Set,
         b"md" => Verb::Delete,
         b"me" => Verb::Debug,
-        _ => return Err(Fault::OneStep("ma")),
+        _ => Verb::Count,
     };
     let (word, rest) = arguments.split_first().ok_or(Fault::Client("bad command line format"))?;
     // The length of the data has been read.
     let flags = if verb == Verb::Set { rest.get(1..).unwrap_or_default() } else { rest };
-    if let Some(fault) = flags.iter().find_map(|flag| fault(verb, flag)) {
-        return Err(fault);
-    }
-    let token = |letter| flags.iter().find(|flag| flag[0] == letter).map(|flag| flag.slice(1..));
-    let name = match token(b'b') {
-        Some(_) => BASE64_STANDARD.decode(word).map_err(|_| Fault::Client("bad base64 key"))?.into(),
-        None => word.clone(),
-    };
-    let (name, told) = (key(&name)?, token(b'T').map(|exptime| expiry(&exptime)).transpose()?);
-    let mut size = 0;
+    let size = if let Data::Whole(data) = data { data.len() } else { 0 };
+    let tell = Tell { verb, key: word.clone(), flags: flags.to_vec(), size };
+    let compares = tell.wants(b'C');
+    flags.iter().try_for_each(|flag| tell.check(flag[0], compares))?;
+    let (target, told) = (tell.target()?, tell.read(b'T', expiry)?);
     let command = match (verb, told) {
-        (Verb::Get, Some(told)) => Command::GetAndExpire(name, told),
-        (Verb::Get | Verb::Debug, _) => Command::Get(name),
-        (Verb::Delete, _) => Command::Delete(name),
+        (Verb::Get, Some(told)) => Command::GetAndExpire(target.key, told),
+        (Verb::Get | Verb::Debug, _) => Command::Get(target.key),
+        (Verb::Delete, _) => target.delete(),
+        (Verb::Count, _) => target.edit(tell.count(told.unwrap_or(Expiry::Keep))?),
         (Verb::Set, _) => {
-            if token(b'M').is_some_and(|mode| !mode.eq_ignore_ascii_case(b"s") && mode != "set") {
-                return Err(Fault::OneStep("this mode"));
-            }
-            let bits = token(b'F').map_or(Ok(0), |bits| number(&bits))?;
-            size = if let Data::Whole(data) = data { data.len() } else { 0 };
-            match store(name, bits, data, told.unwrap_or(Expiry::Never)) {
-                Ok(command) => command,
-                Err(instead) => return Ok(Prepared::Drop(instead)),
-            }
+            let store = tell.store(target, data, told.unwrap_or(Expiry::Never))?;
+            return Ok(Prepared::store(store, request::Tell::Meta(tell)));
         }
     };
-    let tell = Tell { verb, key: word.clone(), flags: flags.to_vec(), size };
     Ok(Prepared::Run(command, request::Tell::Meta(tell)))
 }
 
+/// What the flags ask for.
 impl Tell {
-    pub(super) fn write(self, answer: Answer, output: &mut BytesMut) {
-        match answer {
-            Ok(Reply::Value(reply)) => self.write_value(&reply, output),
-            Ok(reply) if !existed(&reply) => {
-                output.put_slice(b"NF");
-                self.write_flags(None, None, output);
+    fn check(&self, letter: u8, compares: bool) -> Result<(), Fault> {
+        match (letter, self.verb) {
+            // Without a token to compare with, it changes nothing of a write.
+            (b'I', Verb::Set) if !compares => Ok(()),
+            (b'C', Verb::Set | Verb::Delete | Verb::Count) | (b'N', Verb::Count) => Ok(()),
+            (b'C', _) => Err(Fault::Unsupported("only ms, md and ma take the flag C")),
+            (b'N', _) => Err(Fault::Unsupported("only ma takes the flag N")),
+            (b'E', _) => Err(Fault::Unsupported("nodes choose the CAS token of a value")),
+            (b'I' | b'R', _) => {
+                Err(Fault::Unsupported("no node keeps whether a value is stale or who recaches it"))
             }
+            (b'h' | b'l', Verb::Get) => Err(Fault::Unsupported("no node keeps when a value was last read")),
+            _ if LETTERS.contains(&letter) => Ok(()),
+            _ => Err(Fault::Client("invalid flag")),
+        }
+    }
+
+    fn target(&self) -> Result<Target, Fault> {
+        let name = match self.wants(b'b') {
+            true => BASE64_STANDARD.decode(&self.key).map_err(|_| Fault::Client("bad base64 key"))?.into(),
+            false => self.key.clone(),
+        };
+        Ok(Target { key: key(&name)?, token: self.read(b'C', number)?, tells_token: self.wants(b'c') })
+    }
+
+    fn store(&self, target: Target, data: &Data, expiry: Expiry) -> Result<Store, Fault> {
+        let mode = match self.token(b'M') {
+            None | Some(b"set") => Mode::Set,
+            Some(letter) => Mode::of(letter).ok_or(Fault::Client("invalid mode for ms M token"))?,
+        };
+        target.store(mode, self.read(b'F', number)?.unwrap_or(0), data, expiry)
+    }
+
+    fn count(&self, afterwards: Expiry) -> Result<Change, Fault> {
+        let is_down = match self.token(b'M') {
+            None | Some(b"I" | b"+") => false,
+            Some(b"D" | b"-") => true,
+            Some(_) => return Err(Fault::Client("invalid mode for ma M token")),
+        };
+        let (delta, first) = (self.read(b'D', number)?.unwrap_or(1), self.read(b'J', number)?.unwrap_or(0));
+        let initial = self.read(b'N', expiry)?.map(|expiry| (first, expiry));
+        Ok(Change::Count { is_down, delta, initial, expiry: afterwards })
+    }
+
+    fn read<T>(&self, letter: u8, parse: fn(&[u8]) -> Result<T, Fault>) -> Result<Option<T>, Fault> {
+        self.token(letter).map(parse).transpose()
+    }
+
+    fn token(&self, letter: u8) -> Option<&[u8]> {
+        self.flags.iter().find_map(|flag| flag.strip_prefix(&[letter]))
+    }
+
+    fn wants(&self, letter: u8) -> bool {
+        self.token(letter).is_some()
+    }
+}
+
+/// The answers.
+impl Tell {
+    pub(super) fn write(self, reply: &Reply, output: &mut BytesMut) -> Result<(), Fault> {
+        if let Reply::Value(reply) = reply {
+            self.write_value(reply, output);
+            return Ok(());
+        }
+        let unchanged = Facts { token: (self.verb == Verb::Set).then_some(0), ..Facts::default() };
+        match edited(reply)? {
             // Quiet is silent about what goes as expected.
-            Ok(_) if self.wants(b'q') => {}
-            Ok(reply) => {
-                output.put_slice(b"HD");
-                self.write_flags(reply.outcome(), None, output);
+            Edited::Done(_) if self.wants(b'q') => {}
+            Edited::Done(after) => self.write_done(after, output),
+            Edited::NotStored => self.write_line("NS", &unchanged, output),
+            Edited::Exists => self.write_line("EX", &unchanged, output),
+            Edited::NotFound => self.write_line("NF", &unchanged, output),
+            Edited::NotNumeric => return Err(Fault::NotNumeric),
+        }
+        Ok(())
+    }
+
+    fn write_done(&self, After { token, number, ttl }: After, output: &mut BytesMut) {
+        let facts = Facts { token: Some(token), ..Facts::default() };
+        match self.verb {
+            Verb::Count => {
+                let facts = Facts { seconds_left: Some(seconds_left(ttl)), ..facts };
+                self.write_hit(number.to_string().as_bytes(), &facts, output);
             }
-            Err(error) => write_error(&error, output),
+            // A plain write tells no size.
+            Verb::Set => {
+                self.write_line("HD", &Facts { size: Some(number.max(self.size as u64)), ..facts }, output)
+            }
+            _ => self.write_line("HD", &Facts::default(), output),
         }
     }
 
     fn write_value(&self, GetReply { value, outcome }: &GetReply, output: &mut BytesMut) {
         let Some((bits, data)) = value.as_ref().map(|value| flags::detach(value.as_bytes())) else {
             if !self.wants(b'q') {
-                output.put_slice(b"EN");
-                self.write_flags(None, None, output);
+                self.write_line("EN", &Facts::default(), output);
             }
             return;
         };
+        let (token, size, left) =
+            (outcome.revision.map_or(0, Tag::to_bits), data.len() as u64, seconds_left(outcome.ttl));
         if self.verb == Verb::Debug {
-            let (version, size) = (outcome.tag.map_or(0, Tag::to_bits), data.len());
             output.put_slice(b"ME ");
             output.put_slice(&self.key);
-            output.put_slice(
-                format!(" exp={} cas={version} size={size}\r\n", seconds_left(outcome)).as_bytes(),
-            );
-        } else if self.wants(b'v') {
-            output.put_slice(format!("VA {}", data.len()).as_bytes());
-            self.write_flags(Some(outcome), Some((bits, data.len())), output);
-            output.put_slice(data);
-            output.put_slice(b"\r\n");
+            output.put_slice(format!(" exp={left} cas={token} size={size}\r\n").as_bytes());
         } else {
-            output.put_slice(b"HD");
-            self.write_flags(Some(outcome), Some((bits, data.len())), output);
+            let facts =
+                Facts { token: Some(token), seconds_left: Some(left), bits: Some(bits), size: Some(size) };
+            self.write_hit(data, &facts, output);
         }
     }
 
-    /// What was wanted, in the order in which it was, and the end of the line. Clients count places.
-    fn write_flags(&self, outcome: Option<&Outcome>, found: Option<(u32, usize)>, output: &mut BytesMut) {
+    fn write_hit(&self, data: &[u8], facts: &Facts, output: &mut BytesMut) {
+        if !self.wants(b'v') {
+            return self.write_line("HD", facts, output);
+        }
+        self.write_line(&format!("VA {}", data.len()), facts, output);
+        output.put_slice(data);
+        output.put_slice(b"\r\n");
+    }
+
+    /// The code, and what was wanted in the order in which it was. Clients count places.
+    fn write_line(&self, code: &str, facts: &Facts, output: &mut BytesMut) {
+        output.put_slice(code.as_bytes());
         for flag in &self.flags {
-            let told = match (flag[0], self.verb, outcome) {
-                (b'O', ..) => String::from_utf8_lossy(&flag[1..]).into_owned(),
+            let told = match flag[0] {
+                b'O' => String::from_utf8_lossy(&flag[1..]).into_owned(),
                 // What follows a key says how it is written.
-                (b'k', ..) if self.wants(b'b') => format!("{} b", String::from_utf8_lossy(&self.key)),
-                (b'k', ..) => String::from_utf8_lossy(&self.key).into_owned(),
-                (b'c', Verb::Get | Verb::Set, Some(outcome)) => {
-                    outcome.tag.map_or(0, Tag::to_bits).to_string()
-                }
-                (b's', Verb::Set, Some(_)) => self.size.to_string(),
-                (b't', Verb::Get, Some(outcome)) => seconds_left(outcome).to_string(),
-                (b'f', ..) if let Some((bits, _)) = found => bits.to_string(),
-                (b's', ..) if let Some((_, size)) = found => size.to_string(),
+                b'k' if self.wants(b'b') => format!("{} b", String::from_utf8_lossy(&self.key)),
+                b'k' => String::from_utf8_lossy(&self.key).into_owned(),
+                b'c' if let Some(token) = facts.token => token.to_string(),
+                b't' if let Some(seconds) = facts.seconds_left => seconds.to_string(),
+                b'f' if let Some(bits) = facts.bits => bits.to_string(),
+                b's' if let Some(size) = facts.size => size.to_string(),
                 _ => continue,
             };
             output.put_slice(&[b' ', flag[0]]);
@@ -156,13 +221,9 @@ impl Tell {
         }
         output.put_slice(b"\r\n");
     }
-
-    fn wants(&self, letter: u8) -> bool {
-        self.flags.iter().any(|flag| flag[0] == letter)
-    }
 }
 
 /// Until the value expires; -1 for never.
-fn seconds_left(outcome: &Outcome) -> i64 {
-    outcome.ttl.map_or(-1, |ttl| i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX))
+fn seconds_left(ttl: Option<Duration>) -> i64 {
+    ttl.map_or(-1, |ttl| i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX))
 }

@@ -5,12 +5,11 @@
 //! bytes -> parser -> frame -> command (classic) or meta -> coordinator -> tell -> bytes
 //! ```
 //!
-//! What a cache without a leader cannot do in one step (`add`, `replace`, `append`, `cas`, `incr`) is refused by name.
+//! Commands that read and write in one step run as programs: see `writes`.
 
 mod binary;
 mod classic;
 mod connection;
-mod flags;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzzing;
 mod later;
@@ -21,6 +20,7 @@ mod reads;
 mod request;
 mod statistics;
 mod text;
+mod writes;
 
 pub use connection::serve;
 

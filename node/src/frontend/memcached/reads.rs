@@ -78,7 +78,7 @@ impl Reads {
         let replies: Vec<Reply> = answers.into_iter().collect::<Result<_, _>>().map_err(Fault::Failed)?;
         for (key, reply) in self.keys.drain(..replies.len()).zip(replies) {
             let Reply::Value(GetReply { value: Some(value), outcome }) = reply else { continue };
-            let version = self.versions.then(|| outcome.tag.map_or(0, Tag::to_bits));
+            let version = self.versions.then(|| outcome.revision.map_or(0, Tag::to_bits));
             write_value(key.as_bytes(), value.as_bytes(), version, output);
         }
         let is_done = self.keys.is_empty();

@@ -1,9 +1,10 @@
 //! What a frame comes to: commands for the coordinator and how their answers are told, or words at once.
 
 use super::{
-    classic, flags, meta,
+    classic, meta,
     parser::{Data, Frame},
     reads::Reads,
+    writes::Store,
 };
 use crate::{
     coordinator::{CoordinatorError, Expiry},
@@ -13,7 +14,7 @@ use crate::{
     },
     metrics::Ending,
 };
-use bytes::{BufMut as _, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use shoal_proto::types::{Key, UnixMillis};
 use std::time::Duration;
 
@@ -61,12 +62,12 @@ pub(super) enum Fault {
     /// What follows it cannot be understood any more.
     #[error("{0}")]
     Broken(String),
-    /// It would have to read and write in one step.
-    #[error("{0} reads and writes in one step, which needs a leader; there is none")]
-    OneStep(&'static str),
-    /// It asks for what no node knows.
+    /// It asks for what nodes do not keep or do.
     #[error("{0}")]
-    Unknowable(&'static str),
+    Unsupported(&'static str),
+    /// The value is no counter.
+    #[error("cannot increment or decrement non-numeric value")]
+    NotNumeric,
     /// No value may be so large.
     #[error("object too large for cache")]
     TooLarge,
@@ -86,10 +87,10 @@ impl Fault {
     pub(super) fn line(&self) -> String {
         match self {
             Self::Unknown => "ERROR".into(),
-            Self::Client(_) | Self::Broken(_) | Self::Unproven(_) | Self::Refused(_) => {
+            Self::Client(_) | Self::Broken(_) | Self::Unproven(_) | Self::Refused(_) | Self::NotNumeric => {
                 format!("CLIENT_ERROR {self}")
             }
-            Self::OneStep(_) | Self::Unknowable(_) | Self::TooLarge => format!("SERVER_ERROR {self}"),
+            Self::Unsupported(_) | Self::TooLarge => format!("SERVER_ERROR {self}"),
             Self::Failed(error) => memcached_error(error),
         }
     }
@@ -99,9 +100,10 @@ impl Fault {
         match self {
             Self::TooLarge => 0x03,
             Self::Client(_) | Self::Broken(_) => 0x04,
+            Self::NotNumeric => 0x06,
             Self::Unproven(_) | Self::Refused(_) => 0x20,
             Self::Unknown => 0x81,
-            Self::OneStep(_) | Self::Unknowable(_) => 0x83,
+            Self::Unsupported(_) => 0x83,
             Self::Failed(error) => memcached_status(error),
         }
     }
@@ -130,27 +132,21 @@ pub(super) fn prepare(frame: &Frame) -> Result<Prepared, Fault> {
     }
 }
 
-/// What stores `data` with these flags.
-///
-/// # Errors
-/// What is to be done instead when that is too large: the old value goes, lest it be taken for the new one.
-pub(super) fn store(name: Key, bits: u32, data: &Data, expiry: Expiry) -> Result<Command, Command> {
-    let value = match data {
-        Data::Whole(data) => flags::attach(bits, data.clone()).ok(),
-        Data::None | Data::TooLarge | Data::Unsaid => None,
-    };
-    match value {
-        Some(value) => Ok(Command::Set(name, value, expiry)),
-        None => Err(Command::Delete(name)),
+impl Prepared {
+    pub(super) fn store(store: Store, tell: Tell) -> Self {
+        match store {
+            Store::Run(command) => Self::Run(command, tell),
+            Store::Drop(command) => Self::Drop(command),
+        }
     }
 }
 
 impl Tell {
     /// Writes what came of the command.
-    pub(super) fn write(self, answer: Answer, output: &mut BytesMut) {
+    pub(super) fn write(self, reply: &Reply, output: &mut BytesMut) -> Result<(), Fault> {
         match self {
-            Self::Classic(tell) => tell.write(answer, output),
-            Self::Meta(tell) => tell.write(answer, output),
+            Self::Classic(tell) => tell.write(reply, output),
+            Self::Meta(tell) => tell.write(reply, output),
         }
     }
 }
@@ -158,12 +154,6 @@ impl Tell {
 /// A line that says `text`.
 pub(super) fn line(text: &str) -> Bytes {
     format!("{text}\r\n").into()
-}
-
-/// Tells of an error in place of an answer.
-pub(super) fn write_error(error: &CoordinatorError, output: &mut BytesMut) {
-    output.put_slice(memcached_error(error).as_bytes());
-    output.put_slice(b"\r\n");
 }
 
 pub(super) fn key(word: &Bytes) -> Result<Key, Fault> {

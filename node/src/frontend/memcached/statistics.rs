@@ -19,7 +19,7 @@ pub(super) fn facts(door: &MemcachedDoor, kind: Option<&[u8]>) -> Vec<(&'static 
             ("cmd_touch", door.door.answered(Operation::Expire)),
             ("get_hits", stats.hits),
             ("get_misses", stats.misses),
-            // Exporters take them off the sets. They are refused, so there are none.
+            // Exporters take them off the sets. Those count plain writes only.
             ("cas_hits", 0),
             ("cas_misses", 0),
             ("cas_badval", 0),

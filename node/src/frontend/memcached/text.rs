@@ -99,7 +99,7 @@ impl Connection<'_> {
             Prepared::Run(command, tell) => {
                 self.allow(command.scope())?;
                 let answer = self.execute(command).await;
-                tell.write(answer, &mut self.output);
+                tell.write(&answer.map_err(Fault::Failed)?, &mut self.output)?;
             }
             Prepared::Drop(command) => {
                 self.allow(command.scope())?;

@@ -63,7 +63,7 @@ level() {
 }
 
 refusal() {
-    expect_like '*"kind":"unsupported"*' "${curl[@]}" -X PUT "$CACHE/curl:a" -H "$BYTES" -H 'If-None-Match: *' -d x
+    expect_like '*"kind":"unsupported"*' "${curl[@]}" -X PUT "$CACHE/curl:a" -H "$BYTES" -H 'If-Unmodified-Since: 0' -d x
 }
 
 # A cluster that asks for a password and speaks nothing but TLS.

@@ -1,9 +1,11 @@
 //! Answers of the coordinator as HTTP.
 
-use super::super::problem::Problem;
+use super::super::problem::{PRECONDITION_FAILED, Problem};
 use super::accept::{BYTES, Format, JSON};
-use crate::coordinator::{ExistedReply, GetReply, Outcome, SetReply};
+use super::condition::{etag, is_known};
+use crate::coordinator::{ExistedReply, GetReply, Outcome};
 use crate::frontend::buffers::Buffers;
+use crate::program::compare::Swapped;
 use axum::{
     body::Body,
     http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header},
@@ -63,7 +65,7 @@ pub(super) fn value(
     );
     let Some(value) = reply.value else { return Err(Problem::miss().with_headers(headers)) };
     headers.insert(header::CACHE_CONTROL, keep(&reply.outcome));
-    if let Some(etag) = etag(&reply.outcome) {
+    if let Some(etag) = etag(reply.outcome.revision, reply.outcome.expires_at) {
         let known = is_known(asked, &etag);
         headers.extend(HeaderValue::try_from(etag).map(|etag| (header::ETAG, etag)));
         if known {
@@ -88,34 +90,45 @@ pub(super) fn value(
     Ok(response)
 }
 
-pub(super) fn stored(reply: &SetReply) -> Result<Response, Problem> {
-    written(StatusCode::CREATED, &reply.outcome, Done::Stored, None)
+pub(super) fn stored(headers: HeaderMap) -> Result<Response, Problem> {
+    written(StatusCode::CREATED, headers, Done::Stored, None)
 }
 
-pub(super) fn replaced(reply: &SetReply) -> Response {
-    (StatusCode::NO_CONTENT, outcome(&reply.outcome)).into_response()
+pub(super) fn replaced(headers: HeaderMap) -> Response {
+    (StatusCode::NO_CONTENT, headers).into_response()
 }
 
-pub(super) fn deleted(reply: &ExistedReply) -> Result<Response, Problem> {
-    written(StatusCode::OK, &reply.outcome, Done::Deleted, Some(reply.existed))
+pub(super) fn deleted(headers: HeaderMap, existed: bool) -> Result<Response, Problem> {
+    written(StatusCode::OK, headers, Done::Deleted, Some(existed))
 }
 
 pub(super) fn touched(reply: &ExistedReply) -> Result<Response, Problem> {
     if !reply.existed {
         return Err(Problem::miss().with_headers(outcome(&reply.outcome)));
     }
-    written(StatusCode::OK, &reply.outcome, Done::Touched, None)
+    written(StatusCode::OK, outcome(&reply.outcome), Done::Touched, None)
 }
 
 fn written(
     status: StatusCode,
-    reply: &Outcome,
+    mut headers: HeaderMap,
     done: Done,
     existed: Option<bool>,
 ) -> Result<Response, Problem> {
-    let mut headers = outcome(reply);
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(JSON));
     Ok((status, headers, json(&Written { status: done, existed })?).into_response())
+}
+
+/// The headers of a conditional write, or that its condition does not hold.
+pub(super) fn swapped(swapped: Option<Swapped>) -> Result<HeaderMap, Problem> {
+    let unmet = || Problem::new(PRECONDITION_FAILED, "the key does not hold what the condition names");
+    let Swapped { revision, expires_at } = swapped.ok_or_else(unmet)?;
+    let mut headers = HeaderMap::new();
+    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    headers.insert(REACHED, HeaderValue::from_static(Consistency::Quorum.name()));
+    headers.extend(expires_at.map(|at| (EXPIRES_AT, at.0.into())));
+    headers.extend(etag(revision, expires_at).and_then(|etag| Some((header::ETAG, etag.try_into().ok()?))));
+    Ok(headers)
 }
 
 /// What an answer was worth.
@@ -146,20 +159,6 @@ fn keep(outcome: &Outcome) -> HeaderValue {
     // Digits and letters are text that every header takes.
     kept.and_then(|ttl| HeaderValue::try_from(format!("private, max-age={}", ttl.as_secs())).ok())
         .unwrap_or(HeaderValue::from_static("private, no-cache"))
-}
-
-/// Names the version in both of its forms, hence weak. A change of expiry keeps the tag.
-fn etag(outcome: &Outcome) -> Option<String> {
-    let expires_at = outcome.expires_at.map_or(0, |at| at.0);
-    outcome.tag.map(|tag| format!("W/\"{:x}-{expires_at:x}\"", tag.to_bits()))
-}
-
-/// Whether the client has this version already.
-pub(super) fn is_known(asked: &HeaderMap, etag: &str) -> bool {
-    let known = asked.get_all(header::IF_NONE_MATCH).iter().filter_map(|value| value.to_str().ok());
-    let mut tags = known.flat_map(|list| list.split(',')).map(str::trim);
-    let opaque = |tag: &str| tag.strip_prefix("W/").unwrap_or(tag).to_owned();
-    tags.any(|tag| tag == "*" || opaque(tag) == opaque(etag))
 }
 
 /// The value's text, if it is one.

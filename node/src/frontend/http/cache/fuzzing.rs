@@ -2,9 +2,9 @@
 
 use super::super::percent;
 use super::{
-    accept, answer,
+    accept,
     body::{self, DeletedManyDocument, StoredDocument, StoredManyDocument, TouchedDocument},
-    many,
+    condition, many,
     request::{self, Query},
     session::{SESSION, Visit},
 };
@@ -33,7 +33,10 @@ pub fn requests(data: &[u8]) {
             drop(accept::negotiate(headers, &[accept::Format::Json, accept::Format::Bytes]));
         }),
         6 => with_header(header::IF_NONE_MATCH, bytes, |headers| {
-            answer::is_known(headers, "W/\"1-0\"");
+            condition::is_known(headers, "W/\"1-0\"");
+            with_header(header::IF_MATCH, bytes, |headers| {
+                assert!(!matches!(condition::expected(headers), Ok(None)))
+            });
         }),
         7 => with_header(SESSION, bytes, |headers| drop(Visit::begin(headers))),
         _ => {

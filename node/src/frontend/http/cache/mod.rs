@@ -4,7 +4,9 @@
 
 mod accept;
 mod answer;
+mod atomic;
 mod body;
+mod condition;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzzing;
 mod list;
@@ -13,10 +15,17 @@ mod request;
 mod routes;
 mod session;
 
-use super::{problem::Problem, route::Served};
-use crate::coordinator::{CoordinatorError, RequestOptions, SetReply};
+use super::{
+    problem::{INAPPLICABLE, Problem},
+    route::Served,
+};
+use crate::coordinator::{CoordinatorError, RequestOptions};
 use crate::frontend::{Command, Door, Reply, buffers::Buffers};
 use crate::limits;
+use crate::program::{
+    Typed,
+    compare::{self, Expected},
+};
 use accept::Format;
 use axum::{
     body::Body,
@@ -30,7 +39,7 @@ use shoal_proto::types::Key;
 
 pub(super) fn routes(door: Door) -> Vec<Served> {
     let cache = Cache { door, buffers: Buffers::new(limits::HTTP_BUFFER_BYTES) };
-    vec![
+    let plain = [
         routes::READ.by(read, cache.clone()),
         routes::CREATE.by(create, cache.clone()),
         routes::REPLACE.by(replace, cache.clone()),
@@ -38,8 +47,9 @@ pub(super) fn routes(door: Door) -> Vec<Served> {
         routes::DELETE.by(delete, cache.clone()),
         routes::READ_MANY.by(read_many, cache.clone()),
         routes::STORE_MANY.by(store_many, cache.clone()),
-        routes::DELETE_MANY.by(delete_many, cache),
-    ]
+        routes::DELETE_MANY.by(delete_many, cache.clone()),
+    ];
+    plain.into_iter().chain(atomic::routes(&cache)).collect()
 }
 
 #[derive(Clone)]
@@ -70,6 +80,14 @@ impl Cache {
         answer.map_err(problem)
     }
 
+    /// Runs an atomic operation. Sessions do not cover those.
+    async fn perform<T>(&self, typed: Typed<T>, options: RequestOptions) -> Result<T, Problem> {
+        match self.run(Command::Perform(typed.program.clone(), None), options, &mut Visit::default()).await? {
+            Reply::Performed(output) => typed.read(&output).map_err(|why| Problem::new(INAPPLICABLE, why)),
+            _ => Err(mismatch()),
+        }
+    }
+
     /// Runs commands on keys that are not the same.
     async fn run_all(
         &self,
@@ -95,20 +113,26 @@ impl Cache {
     async fn store(
         &self,
         request: Request,
-        answer: impl FnOnce(&SetReply) -> Result<Response, Problem>,
+        answer: impl FnOnce(HeaderMap) -> Result<Response, Problem>,
     ) -> Result<Response, Problem> {
         let (head, body) = request.into_parts();
         let mut session = Visit::begin(&head.headers)?;
-        no_conditions(&head.headers)?;
+        let expected = condition::expected(&head.headers)?;
         let query = Query::parse(&head, &["ttlSeconds"])?;
         let (options, key) = (query.options(&head.headers)?, request::key(&head.uri)?);
         let stored =
             body::stored(&head.headers, body, query.ttl_seconds(&head.headers)?, &self.buffers).await?;
         let expiry = request::expiry(stored.ttl_seconds)?;
-        match self.run(Command::Set(key, stored.value, expiry), options, &mut session).await? {
-            Reply::Stored(reply) => session.tell(answer(&reply)).map(|answer| located(&head.uri, answer)),
-            _ => Err(mismatch()),
-        }
+        let headers = if let Some(expected) = expected {
+            let set = compare::set(key, &expected, stored.value, 1_000 * stored.ttl_seconds.unwrap_or(0));
+            answer::swapped(self.perform(set, options).await?)
+        } else {
+            match self.run(Command::Set(key, stored.value, expiry), options, &mut session).await? {
+                Reply::Stored(reply) => Ok(answer::outcome(&reply.outcome)),
+                _ => Err(mismatch()),
+            }
+        };
+        session.tell(headers.and_then(answer)).map(|answer| located(&head.uri, answer))
     }
 }
 
@@ -130,7 +154,7 @@ async fn create(State(cache): State<Cache>, request: Request) -> Result<Response
 
 /// Answers without a body, which is what HTTP has for a `PUT` that does not know whether it created or replaced.
 async fn replace(State(cache): State<Cache>, request: Request) -> Result<Response, Problem> {
-    cache.store(request, |reply| Ok(answer::replaced(reply))).await
+    cache.store(request, |headers| Ok(answer::replaced(headers))).await
 }
 
 async fn touch(State(cache): State<Cache>, request: Request) -> Result<Response, Problem> {
@@ -151,15 +175,20 @@ async fn touch(State(cache): State<Cache>, request: Request) -> Result<Response,
 
 async fn delete(State(cache): State<Cache>, request: Request) -> Result<Response, Problem> {
     let (head, _) = request.into_parts();
-    no_conditions(&head.headers)?;
+    let expected = condition::expected(&head.headers)?;
     let options = Query::parse(&head, &[])?.options(&head.headers)?;
     let mut session = Visit::begin(&head.headers)?;
-    match cache.run(Command::Delete(request::key(&head.uri)?), options, &mut session).await? {
-        Reply::Deleted(reply) => {
-            session.tell(answer::deleted(&reply)).map(|answer| located(&head.uri, answer))
+    let key = request::key(&head.uri)?;
+    let answer = if let Some(expected) = expected {
+        let headers = answer::swapped(cache.perform(compare::delete(key, &expected), options).await?);
+        headers.and_then(|headers| answer::deleted(headers, expected != Expected::Absent))
+    } else {
+        match cache.run(Command::Delete(key), options, &mut session).await? {
+            Reply::Deleted(reply) => answer::deleted(answer::outcome(&reply.outcome), reply.existed),
+            _ => Err(mismatch()),
         }
-        _ => Err(mismatch()),
-    }
+    };
+    session.tell(answer).map(|answer| located(&head.uri, answer))
 }
 
 async fn read_many(State(cache): State<Cache>, request: Request) -> Result<Response, Problem> {

@@ -2,7 +2,7 @@
 
 use super::super::{percent, problem::Problem};
 use crate::coordinator::{Expiry, RequestOptions};
-use axum::http::{HeaderMap, Uri, header, request::Parts};
+use axum::http::{HeaderMap, HeaderName, Uri, header, request::Parts};
 use shoal_proto::types::{Consistency, Key};
 use std::{collections::BTreeMap, fmt, str::FromStr, time::Duration};
 
@@ -27,12 +27,21 @@ impl<'a> Query<'a> {
     /// # Errors
     /// When there is another parameter, or one twice: who misspells a level must not get another one.
     pub(super) fn parse(head: &'a Parts, takes: &[&str]) -> Result<Self, Problem> {
+        Self::known(head, &[CONSISTENCY, TIMEOUT_MS], takes)
+    }
+
+    /// The same for an atomic operation, which always takes a quorum.
+    pub(super) fn without_level(head: &'a Parts, takes: &[&str]) -> Result<Self, Problem> {
+        Self::known(head, &[TIMEOUT_MS], takes)
+    }
+
+    fn known(head: &'a Parts, common: &[&str], takes: &[&str]) -> Result<Self, Problem> {
         let mut parameters = BTreeMap::new();
         let query = head.uri.query().unwrap_or_default();
         for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
             let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
-            if ![CONSISTENCY, TIMEOUT_MS].contains(&name) && !takes.contains(&name) {
-                let known = [&[CONSISTENCY, TIMEOUT_MS], takes].concat().join(", ");
+            if !common.contains(&name) && !takes.contains(&name) {
+                let known = [common, takes].concat().join(", ");
                 return Err(Problem::invalid(format!(
                     "unknown query parameter '{}': expected one of {known}",
                     shown(name)
@@ -81,6 +90,15 @@ impl<'a> Query<'a> {
         self.0.get(KEYS).copied().ok_or_else(|| Problem::invalid(expected))
     }
 
+    /// A parameter that must be there, as a number from 1 to `most`.
+    pub(super) fn positive(&self, name: &str, most: u64) -> Result<u64, Problem> {
+        let number =
+            self.0.get(name).and_then(|text| decimal(text)).filter(|number| (1..=most).contains(number));
+        number.ok_or_else(|| {
+            Problem::invalid(format!("query parameter '{name}' must be a number from 1 to {most}"))
+        })
+    }
+
     fn chosen<T: PartialEq>(
         &self,
         name: &str,
@@ -114,7 +132,7 @@ impl<'a> Query<'a> {
 /// # Errors
 /// When it is malformed or too long.
 pub(super) fn key(uri: &Uri) -> Result<Key, Problem> {
-    let text = uri.path().strip_prefix("/cache/").unwrap_or_default();
+    let text = uri.path().splitn(3, '/').nth(2).unwrap_or_default();
     key_from(text).map_err(|why| Problem::invalid(format!("key: {why}")))
 }
 
@@ -146,8 +164,15 @@ pub(super) fn expiry(ttl_seconds: Option<u64>) -> Result<Expiry, Problem> {
 pub(super) fn no_conditions(headers: &HeaderMap) -> Result<(), Problem> {
     let conditions =
         [header::IF_MATCH, header::IF_NONE_MATCH, header::IF_MODIFIED_SINCE, header::IF_UNMODIFIED_SINCE];
+    refuse_conditions(headers, &conditions)
+}
+
+/// The same of some conditions.
+pub(super) fn refuse_conditions(headers: &HeaderMap, conditions: &[HeaderName]) -> Result<(), Problem> {
     match conditions.iter().find(|condition| headers.contains_key(*condition)) {
-        Some(condition) => Err(Problem::unsupported(format!("writes do not know the condition {condition}"))),
+        Some(condition) => {
+            Err(Problem::unsupported(format!("this write does not know the condition {condition}")))
+        }
         None => Ok(()),
     }
 }

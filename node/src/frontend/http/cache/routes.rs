@@ -1,7 +1,10 @@
 //! What the cache takes and answers over REST.
 
 use super::super::{
-    problem::{BODY_TOO_SLOW, Document, INTERNAL, MISS, NOT_ACCEPTABLE, UNSUPPORTED, UNSUPPORTED_MEDIA_TYPE},
+    problem::{
+        BODY_TOO_SLOW, Document, INTERNAL, MISS, NOT_ACCEPTABLE, PRECONDITION_FAILED, UNSUPPORTED,
+        UNSUPPORTED_MEDIA_TYPE,
+    },
     route::{Answer, Form, Header, Parameter, Place, Route},
 };
 use super::{
@@ -48,10 +51,10 @@ pub(super) static CREATE: Route = Route {
     name: "store",
     summary: "Stores a value",
     scope: Some(Scope::Write),
-    parameters: &[&[KEY], &CHOICES, &[TTL_SECONDS, TTL_HEADER]],
+    parameters: &[&[KEY], &CHOICES, &[TTL_SECONDS, TTL_HEADER], &CONDITIONS],
     body: &[Form::json::<StoredDocument>(), Form::plain(BYTES)],
     answers: &[written(201, "The value is stored.")],
-    problems: &[&COORDINATING, &CHANGING, &CARRYING],
+    problems: &[&COORDINATING, &CHANGING, &CARRYING, &[PRECONDITION_FAILED]],
 };
 
 pub(super) static REPLACE: Route = Route {
@@ -60,10 +63,10 @@ pub(super) static REPLACE: Route = Route {
     name: "replace",
     summary: "Stores a value, and says no more than that",
     scope: Some(Scope::Write),
-    parameters: &[&[KEY], &CHOICES, &[TTL_SECONDS, TTL_HEADER]],
+    parameters: &[&[KEY], &CHOICES, &[TTL_SECONDS, TTL_HEADER], &CONDITIONS],
     body: &[Form::json::<StoredDocument>(), Form::plain(BYTES)],
     answers: &[Answer { status: 204, about: "The value is stored.", forms: &[], headers: OF_ONE }],
-    problems: &[&COORDINATING, &CHANGING, &CARRYING],
+    problems: &[&COORDINATING, &CHANGING, &CARRYING, &[PRECONDITION_FAILED]],
 };
 
 pub(super) static TOUCH: Route = Route {
@@ -84,10 +87,10 @@ pub(super) static DELETE: Route = Route {
     name: "delete",
     summary: "Deletes a key, whether it has a value or not",
     scope: Some(Scope::Write),
-    parameters: &[&[KEY], &CHOICES],
+    parameters: &[&[KEY], &CHOICES, &CONDITIONS],
     body: &[],
     answers: &[written(200, "The key has no value.")],
-    problems: &[&COORDINATING, &CHANGING],
+    problems: &[&COORDINATING, &CHANGING, &[PRECONDITION_FAILED, Kind::OUT_OF_MEMORY]],
 };
 
 pub(super) static READ_MANY: Route = Route {
@@ -138,7 +141,7 @@ pub(super) static DELETE_MANY: Route = Route {
 };
 
 /// What may go wrong with every request.
-const COORDINATING: [Kind; 7] = [
+pub(super) const COORDINATING: [Kind; 7] = [
     Kind::INVALID,
     INTERNAL,
     Kind::NOT_READY,
@@ -150,7 +153,8 @@ const COORDINATING: [Kind; 7] = [
 /// What may, of more than that, with a write.
 const CHANGING: [Kind; 3] = [UNSUPPORTED, Kind::FLUSHED, Kind::TOO_LATE];
 /// And what may with one that carries something.
-const CARRYING: [Kind; 4] = [BODY_TOO_SLOW, Kind::TOO_LARGE, UNSUPPORTED_MEDIA_TYPE, Kind::OUT_OF_MEMORY];
+pub(super) const CARRYING: [Kind; 4] =
+    [BODY_TOO_SLOW, Kind::TOO_LARGE, UNSUPPORTED_MEDIA_TYPE, Kind::OUT_OF_MEMORY];
 
 const NO_VALUE: Answer = Answer {
     status: MISS.status,
@@ -160,7 +164,7 @@ const NO_VALUE: Answer = Answer {
 };
 
 /// Of an answer to a write of one key.
-const OF_ONE: &[&[Header]] = &[&[LOCATION], &OUTCOME];
+const OF_ONE: &[&[Header]] = &[&[LOCATION, NEW_ETAG], &OUTCOME_IF_ANY];
 const WRITTEN: &[Form] = &[Form::json::<Written>()];
 const RESULTS: &[Form] = &[Form::json::<Results>()];
 
@@ -172,10 +176,10 @@ const fn many(status: u16, about: &'static str, headers: &'static [&'static [Hea
     Answer { status, about, forms: RESULTS, headers }
 }
 
-const KEY: Parameter = Parameter {
+pub(super) const KEY: Parameter = Parameter {
     place: Place::Path,
     name: "key",
-    about: "Any bytes, percent-encoded as one segment; the empty key is `/cache/`.",
+    about: "Any bytes, percent-encoded as one segment; the empty key is an empty segment.",
     schema: text,
     required: true,
 };
@@ -212,6 +216,40 @@ const IF_NONE_MATCH: Parameter = Parameter {
     required: false,
 };
 
+pub(super) const TIMEOUT: Parameter = Parameter {
+    place: Place::Query,
+    name: "timeoutMs",
+    about: "How long the owners have to answer, up to a minute; without it the node's default.",
+    schema: millis,
+    required: false,
+};
+
+pub(super) const TIMEOUT_HEADER: Parameter = Parameter {
+    place: Place::Header,
+    name: "Shoal-Timeout-Ms",
+    about: "The same as `timeoutMs`, which it must not contradict.",
+    schema: millis,
+    required: false,
+};
+
+/// They make a write an atomic operation, which takes a quorum at every level.
+const CONDITIONS: [Parameter; 2] = [
+    Parameter {
+        place: Place::Header,
+        name: "If-Match",
+        about: "Writes only if the value has one of these `ETag`s; with `*`, only if the key has a value.",
+        schema: text,
+        required: false,
+    },
+    Parameter {
+        place: Place::Header,
+        name: "If-None-Match",
+        about: "Writes only if the key has no value.",
+        schema: || json!({ "enum": ["*"] }),
+        required: false,
+    },
+];
+
 /// How many owners must take part, how long they have for it, and what the client has seen. Query and header must agree.
 const CHOICES: [Parameter; 5] = [
     Parameter {
@@ -228,20 +266,8 @@ const CHOICES: [Parameter; 5] = [
         schema: level,
         required: false,
     },
-    Parameter {
-        place: Place::Query,
-        name: "timeoutMs",
-        about: "How long the owners have to answer, up to a minute; without it the node's default.",
-        schema: millis,
-        required: false,
-    },
-    Parameter {
-        place: Place::Header,
-        name: "Shoal-Timeout-Ms",
-        about: "The same as `timeoutMs`, which it must not contradict.",
-        schema: millis,
-        required: false,
-    },
+    TIMEOUT,
+    TIMEOUT_HEADER,
     Parameter {
         place: Place::Header,
         name: "Shoal-Session",
@@ -253,7 +279,7 @@ const CHOICES: [Parameter; 5] = [
 
 /// What an answer was worth.
 const OUTCOME: [Header; 9] = outcome(true);
-/// The same where everything may have failed.
+/// The same where everything may have failed, or the write may have a condition.
 const OUTCOME_IF_ANY: [Header; 9] = outcome(false);
 
 const fn outcome(always: bool) -> [Header; 9] {
@@ -278,10 +304,16 @@ const fn outcome(always: bool) -> [Header; 9] {
 const LOCATION: Header =
     header("Location", "The key by itself: what a client keeps of it is out of date.", text, false);
 const ETAG: Header = header("ETag", "Names version and expiry.", text, true);
+const NEW_ETAG: Header = header("ETag", "Names the value that a conditional write has stored.", text, false);
 const CACHE_CONTROL: Header = header("Cache-Control", "What the client may keep, and how long.", text, true);
 const VARY: Header = header("Vary", "What the answer depends on.", text, true);
 
-const fn header(name: &'static str, about: &'static str, schema: fn() -> Value, always: bool) -> Header {
+pub(super) const fn header(
+    name: &'static str,
+    about: &'static str,
+    schema: fn() -> Value,
+    always: bool,
+) -> Header {
     Header { name, about, schema, always }
 }
 
@@ -293,7 +325,7 @@ fn session() -> Value {
     json!({ "type": "string", "format": "shoal-session" })
 }
 
-fn count() -> Value {
+pub(super) fn count() -> Value {
     json!({ "type": "integer", "minimum": 0 })
 }
 

@@ -16,6 +16,7 @@ pub(super) const SESSION: HeaderName = HeaderName::from_static("shoal-session");
 const NEW: &[u8] = b"new";
 
 /// What the client has seen so far; `None` when it keeps no session.
+#[derive(Default)]
 pub(super) struct Visit(Option<Session>);
 
 impl Visit {

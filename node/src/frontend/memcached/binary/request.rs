@@ -2,16 +2,16 @@
 
 use super::{
     super::{
-        classic::existed,
-        flags,
         parser::Data,
-        request::{Answer, Fault, MAX_KEY_BYTES, expiry_of, store},
+        request::{Answer, Fault, MAX_KEY_BYTES, expiry_of},
+        writes::{Store, Target, edited},
     },
     packet::{Head, Packet},
 };
 use crate::{
     coordinator::{Expiry, GetReply},
-    frontend::{Command, Reply, error_map::memcached_status},
+    frontend::{Command, Reply},
+    program::memcached::{Change, Edited, Mode, flags},
 };
 use bytes::{Buf as _, Bytes, BytesMut};
 use shoal_proto::types::{Key, Tag};
@@ -42,7 +42,9 @@ pub(in crate::frontend::memcached) enum Asked {
 enum Verb {
     Get,
     GetAndTouch,
-    Set,
+    Store(Mode),
+    Increment,
+    Decrement,
     Delete,
     Touch,
     Flush,
@@ -73,8 +75,12 @@ impl Head {
         use Manner::{Keyed, Plain, Quiet, QuietKeyed};
         Some(match self.opcode {
             0x00 => (Verb::Get, Plain),
-            0x01 => (Verb::Set, Plain),
+            0x01 => (Verb::Store(Mode::Set), Plain),
+            0x02 => (Verb::Store(Mode::Add), Plain),
+            0x03 => (Verb::Store(Mode::Replace), Plain),
             0x04 => (Verb::Delete, Plain),
+            0x05 => (Verb::Increment, Plain),
+            0x06 => (Verb::Decrement, Plain),
             0x07 => (Verb::Quit, Plain),
             0x08 => (Verb::Flush, Plain),
             0x09 => (Verb::Get, Quiet),
@@ -82,11 +88,19 @@ impl Head {
             0x0b => (Verb::Version, Plain),
             0x0c => (Verb::Get, Keyed),
             0x0d => (Verb::Get, QuietKeyed),
+            0x0e => (Verb::Store(Mode::Append), Plain),
+            0x0f => (Verb::Store(Mode::Prepend), Plain),
             0x10 => (Verb::Statistics, Plain),
-            0x11 => (Verb::Set, Quiet),
+            0x11 => (Verb::Store(Mode::Set), Quiet),
+            0x12 => (Verb::Store(Mode::Add), Quiet),
+            0x13 => (Verb::Store(Mode::Replace), Quiet),
             0x14 => (Verb::Delete, Quiet),
+            0x15 => (Verb::Increment, Quiet),
+            0x16 => (Verb::Decrement, Quiet),
             0x17 => (Verb::Quit, Quiet),
             0x18 => (Verb::Flush, Quiet),
+            0x19 => (Verb::Store(Mode::Append), Quiet),
+            0x1a => (Verb::Store(Mode::Prepend), Quiet),
             0x1b => (Verb::Verbosity, Plain),
             0x1c => (Verb::Touch, Plain),
             0x1d => (Verb::GetAndTouch, Plain),
@@ -95,19 +109,6 @@ impl Head {
             0x21 => (Verb::Prove, Plain),
             0x23 => (Verb::GetAndTouch, Keyed),
             0x24 => (Verb::GetAndTouch, QuietKeyed),
-            _ => return None,
-        })
-    }
-
-    /// The name of what would have to read and write in one step.
-    fn in_one_step(self) -> Option<&'static str> {
-        Some(match self.opcode {
-            0x02 | 0x12 => "add",
-            0x03 | 0x13 => "replace",
-            0x05 | 0x15 => "incr",
-            0x06 | 0x16 => "decr",
-            0x0e | 0x19 => "append",
-            0x0f | 0x1a => "prepend",
             _ => return None,
         })
     }
@@ -128,15 +129,19 @@ impl Head {
 
 const DONE: u16 = 0x00;
 const NOT_FOUND: u16 = 0x01;
+const EXISTS: u16 = 0x02;
+const NOT_STORED: u16 = 0x05;
+/// The expiry of a counter that is not to be created.
+const NO_INITIAL: u32 = u32::MAX;
 const INVALID: Fault = Fault::Client("invalid arguments");
 
 /// Turns a packet into what is to be done about it.
 pub(in crate::frontend::memcached) fn prepare(packet: &Packet) -> Result<Asked, Fault> {
-    let Some((verb, _)) = packet.head.verb() else {
-        return Err(packet.head.in_one_step().map_or(Fault::Unknown, Fault::OneStep));
-    };
+    let (verb, _) = packet.head.verb().ok_or(Fault::Unknown)?;
     let (extras, has_value) = match verb {
-        Verb::Set => (&[8][..], true),
+        Verb::Store(Mode::Append | Mode::Prepend) => (&[0][..], true),
+        Verb::Store(_) => (&[8][..], true),
+        Verb::Increment | Verb::Decrement => (&[20][..], false),
         Verb::Touch | Verb::GetAndTouch | Verb::Verbosity => (&[4][..], false),
         Verb::Flush => (&[0, 4][..], false),
         Verb::Prove => (&[0][..], true),
@@ -150,19 +155,18 @@ pub(in crate::frontend::memcached) fn prepare(packet: &Packet) -> Result<Asked, 
         let key = Key::new(packet.key.clone()).ok();
         key.filter(|key| (1..=MAX_KEY_BYTES).contains(&key.as_bytes().len())).ok_or(INVALID)
     };
-    if packet.version != 0 && matches!(verb, Verb::Set | Verb::Delete) {
-        return Err(Fault::OneStep("cas"));
-    }
+    let token = Some(packet.version).filter(|token| *token != 0);
+    let target = || key().map(|key| Target { key, token, tells_token: !packet.head.is_quiet() });
     let mut extras = packet.extras.clone();
     Ok(match verb {
         Verb::Get => Asked::Run(Command::Get(key()?)),
         Verb::GetAndTouch => Asked::Run(Command::GetAndExpire(key()?, expiry_of(extras.get_u32().into()))),
         Verb::Touch => Asked::Run(Command::Expire(key()?, expiry_of(extras.get_u32().into()))),
-        Verb::Set => {
-            let (bits, expiry) = (extras.get_u32(), expiry_of(extras.get_u32().into()));
-            store(key()?, bits, &packet.value, expiry).map_or_else(Asked::Drop, Asked::Run)
+        Verb::Store(mode) => store(target()?, mode, extras, &packet.value)?,
+        Verb::Increment | Verb::Decrement => {
+            Asked::Run(target()?.edit(count(verb == Verb::Decrement, extras)))
         }
-        Verb::Delete => Asked::Run(Command::Delete(key()?)),
+        Verb::Delete => Asked::Run(target()?.delete()),
         Verb::Flush if extras.is_empty() => Asked::Flush(Expiry::Never),
         Verb::Flush => Asked::Flush(expiry_of(extras.get_u32().into())),
         Verb::Statistics => Asked::Statistics(Some(packet.key.clone()).filter(|kind| !kind.is_empty())),
@@ -177,27 +181,58 @@ pub(in crate::frontend::memcached) fn prepare(packet: &Packet) -> Result<Asked, 
     })
 }
 
+fn store(target: Target, mode: Mode, mut extras: Bytes, data: &Data) -> Result<Asked, Fault> {
+    // In this protocol a token turns `add` into `cas`.
+    let mode = if mode == Mode::Add && target.token.is_some() { Mode::Set } else { mode };
+    let (bits, exptime) = if extras.is_empty() { (0, 0) } else { (extras.get_u32(), extras.get_u32()) };
+    Ok(match target.store(mode, bits, data, expiry_of(exptime.into()))? {
+        Store::Run(command) => Asked::Run(command),
+        Store::Drop(command) => Asked::Drop(command),
+    })
+}
+
+fn count(is_down: bool, mut extras: Bytes) -> Change {
+    let (delta, first, exptime) = (extras.get_u64(), extras.get_u64(), extras.get_u32());
+    let initial = (exptime != NO_INITIAL).then(|| (first, expiry_of(exptime.into())));
+    Change::Count { is_down, delta, initial, expiry: Expiry::Keep }
+}
+
 impl Head {
     /// Tells what came of a command for `key`.
     pub(in crate::frontend::memcached) fn tell(self, key: &[u8], answer: Answer, output: &mut BytesMut) {
-        let version = |reply: &Reply| reply.outcome().and_then(|outcome| outcome.tag).map_or(0, Tag::to_bits);
         let key = if self.is_keyed() { key } else { &[] };
         match answer {
             Ok(Reply::Value(GetReply { value: Some(value), outcome })) => {
                 let (bits, data) = flags::detach(value.as_bytes());
-                let version = outcome.tag.map_or(0, Tag::to_bits);
+                let version = outcome.revision.map_or(0, Tag::to_bits);
                 self.answer(DONE, version, [&bits.to_be_bytes(), key, data], output);
             }
             Ok(Reply::Value(_)) if self.is_quiet() => {}
             Ok(Reply::Value(_)) if self.is_keyed() => self.answer(NOT_FOUND, 0, [&[], key, &[]], output),
             Ok(Reply::Value(_)) => self.missed(output),
-            Ok(reply) if !existed(&reply) => self.missed(output),
-            Ok(_) if self.is_quiet() => {}
-            Ok(reply) => self.answer(DONE, version(&reply), [&[]; 3], output),
-            Err(error) => {
-                let (status, words) = (memcached_status(&error), error.to_string());
-                self.answer(status, 0, [&[], &[], words.as_bytes()], output);
+            Ok(reply) => match edited(&reply) {
+                Ok(edited) => self.tell_write(edited, output),
+                Err(fault) => self.refuse(&fault, output),
+            },
+            Err(error) => self.refuse(&Fault::Failed(error), output),
+        }
+    }
+
+    fn tell_write(self, edited: Edited, output: &mut BytesMut) {
+        match (edited, self.verb().map(|(verb, _)| verb)) {
+            (Edited::Done(_), _) if self.is_quiet() => {}
+            (Edited::Done(after), Some(Verb::Increment | Verb::Decrement)) => {
+                self.answer(DONE, after.token, [&[], &[], &after.number.to_be_bytes()], output);
             }
+            (Edited::Done(after), _) => self.answer(DONE, after.token, [&[]; 3], output),
+            (Edited::Exists, _) | (Edited::NotStored, Some(Verb::Store(Mode::Add))) => {
+                self.answer(EXISTS, 0, [&[], &[], b"Data exists for key."], output);
+            }
+            (Edited::NotFound, _) | (Edited::NotStored, Some(Verb::Store(Mode::Replace))) => {
+                self.missed(output)
+            }
+            (Edited::NotStored, _) => self.answer(NOT_STORED, 0, [&[], &[], b"Not stored."], output),
+            (Edited::NotNumeric, _) => self.refuse(&Fault::NotNumeric, output),
         }
     }
 
@@ -267,14 +302,13 @@ mod tests {
             (asked(0x00, 0, b"1234", "k", ""), Err(INVALID)),
             (asked(0x04, 0, b"", "k", "v"), Err(INVALID)),
             (asked(0x01, 0, b"", "k", "v"), Err(INVALID)),
-            (asked(0x01, 9, b"12345678", "k", "v"), Err(Fault::OneStep("cas"))),
-            (asked(0x04, 9, b"", "k", ""), Err(Fault::OneStep("cas"))),
-            (asked(0x12, 0, b"12345678", "k", "v"), Err(Fault::OneStep("add"))),
+            (asked(0x05, 0, b"12345678", "k", ""), Err(INVALID)),
+            (asked(0x0e, 9, b"12345678", "k", "v"), Err(INVALID)),
             (asked(0x77, 0, b"", "", ""), Err(Fault::Unknown)),
         ] {
             assert_eq!(found, expected);
         }
-        let statuses = [INVALID, Fault::OneStep("add"), Fault::Unknown].map(|fault| fault.status());
-        assert_eq!(statuses, [0x04, 0x83, 0x81]);
+        let statuses = [INVALID, Fault::NotNumeric, Fault::Unknown].map(|fault| fault.status());
+        assert_eq!(statuses, [0x04, 0x06, 0x81]);
     }
 }

@@ -9,7 +9,7 @@ const MARK: &[u8] = b"\0mcf";
 const BYTES: usize = MARK.len() + 4;
 
 /// A value that carries `flags`.
-pub(super) fn attach(flags: u32, data: Bytes) -> Result<Value, ValueTooLong> {
+pub(crate) fn attach(flags: u32, data: Bytes) -> Result<Value, ValueTooLong> {
     if flags == 0 && !data.starts_with(MARK) {
         return Value::new(data);
     }
@@ -21,7 +21,7 @@ pub(super) fn attach(flags: u32, data: Bytes) -> Result<Value, ValueTooLong> {
 }
 
 /// The flags of a value, and the rest of it.
-pub(super) fn detach(bytes: &[u8]) -> (u32, &[u8]) {
+pub(crate) fn detach(bytes: &[u8]) -> (u32, &[u8]) {
     let carried = bytes.strip_prefix(MARK).and_then(<[u8]>::split_first_chunk);
     carried.map_or((0, bytes), |(flags, data)| (u32::from_be_bytes(*flags), data))
 }
