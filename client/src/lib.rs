@@ -100,3 +100,8 @@ pub use topology::{Topologies, Topology, TopologyNode};
 #[cfg(doctest)]
 #[doc = include_str!("../../README.md")]
 struct Readme;
+
+/// Likewise.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/ATOMIC.md")]
+struct Atomic;
