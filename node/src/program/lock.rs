@@ -17,9 +17,9 @@ const RELEASE: &str = "SHOAL.UNLOCK";
 const PREFIX: &str = "lock:";
 
 pub(super) const COMMANDS: &[Command] = &[
-    Command::new(ACQUIRE, 3, run_acquire),
-    Command::new(RENEW, 4, run_renew),
-    Command::new(RELEASE, 3, run_release),
+    Command::write(ACQUIRE, 3, run_acquire),
+    Command::write(RENEW, 4, run_renew),
+    Command::write(RELEASE, 3, run_release),
 ];
 
 /// Takes the lock for `ttl_ms`. Answers its fencing token, or `None` while it is held.

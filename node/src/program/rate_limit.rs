@@ -15,7 +15,7 @@ const PREFIX: &str = "limit:";
 /// Times count in attoseconds, so that rounding changes the highest rate by at most a thousandth.
 const MILLISECOND: u128 = 10u128.pow(15);
 
-pub(super) const COMMANDS: &[Command] = &[Command::new(NAME, -4, limit)];
+pub(super) const COMMANDS: &[Command] = &[Command::write(NAME, -4, limit)];
 
 /// A limit, and what one request takes of it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -101,7 +101,10 @@ fn limit(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, P
 }
 
 fn full_at(item: &Item) -> Option<u128> {
-    str::from_utf8(item.value.as_bytes().strip_prefix(PREFIX.as_bytes())?).ok()?.parse().ok()
+    let digits = item.value.as_bytes().strip_prefix(PREFIX.as_bytes());
+    // A long value is no limit, and a script must not have it scanned again and again.
+    let digits = digits.filter(|digits| digits.len() <= u128::MAX.ilog10() as usize)?;
+    str::from_utf8(digits).ok()?.parse().ok()
 }
 
 fn fine(millis: u64) -> u128 {

@@ -38,6 +38,7 @@ mod keyspace;
 mod levels;
 mod live_settings;
 mod load;
+mod locks;
 mod members;
 mod memcached;
 mod memcached_binary;

@@ -563,6 +563,14 @@ const SPECS: &[Spec] = &[
         keys: FIRST,
         handler: Handler::Levelless(key::explain),
     },
+    atomic(
+        "SHOAL.LIMIT",
+        "key rate burst [PERIOD milliseconds] [COST units]",
+        "Takes units of a rate limit",
+        -4,
+        FIRST,
+    ),
+    atomic("SHOAL.LOCK", "key milliseconds", "Takes a lock and returns its fencing token", 3, FIRST),
     local(
         "SHOAL.OUTCOME",
         "[ON | OFF]",
@@ -570,6 +578,8 @@ const SPECS: &[Spec] = &[
         -1,
         consistency::outcome,
     ),
+    atomic("SHOAL.RENEW", "key token milliseconds", "Changes when a held lock expires", 4, FIRST),
+    atomic("SHOAL.UNLOCK", "key token", "Frees a held lock", 3, FIRST),
     Spec {
         flags: TELLING,
         ..local(
