@@ -104,6 +104,11 @@ impl Cluster {
         self.members.len()
     }
 
+    /// A node's id.
+    pub(crate) fn name(&self, node: usize) -> &str {
+        self.members[node].name.as_str()
+    }
+
     /// Where clients reach a node.
     pub(crate) fn client_address(&self, node: usize) -> String {
         address(node, GRPC_PORT).to_string()
@@ -316,7 +321,7 @@ impl Cluster {
     }
 
     /// Who owns the keys of the workload, as the node sees it that knows the newest record.
-    fn owners(&self) -> BTreeMap<KeyId, Vec<usize>> {
+    pub(crate) fn owners(&self) -> BTreeMap<KeyId, Vec<usize>> {
         let first =
             |(key, groups): (KeyId, Vec<Vec<usize>>)| (key, groups.into_iter().next().unwrap_or_default());
         self.newest_view()

@@ -1,6 +1,7 @@
 //! Where clients and the nemesis write down what they do, as it happens.
 
 use crate::{
+    atomic::Exchange,
     evidence::Incident,
     history::{Operation, SimTime},
 };
@@ -27,6 +28,7 @@ pub(crate) struct Journal {
 #[derive(Default)]
 struct Entries {
     operations: Vec<Operation>,
+    exchanges: Vec<Exchange>,
     incidents: Vec<Incident>,
     trace: Xxh3Default,
 }
@@ -65,6 +67,15 @@ impl Journal {
         self.lock().operations.push(operation);
     }
 
+    /// A call of a run with atomic operations returned. Returns its outline.
+    pub(crate) fn exchange(&self, exchange: Exchange) -> Operation {
+        self.trace(&exchange);
+        let (outline, mut entries) = (exchange.outline(), self.lock());
+        entries.operations.push(outline.clone());
+        entries.exchanges.push(exchange);
+        outline
+    }
+
     /// A fault is over.
     pub(crate) fn incident(&self, incident: Incident) {
         self.trace(&format!("{incident:?}"));
@@ -79,11 +90,11 @@ impl Journal {
     }
 
     /// Hands out what was written, and its hash.
-    pub(crate) fn close(&self) -> (Vec<Operation>, Vec<Incident>, String) {
+    pub(crate) fn close(&self) -> (Vec<Operation>, Vec<Exchange>, Vec<Incident>, String) {
         let entries = mem::take(&mut *self.lock());
         let mut trace = entries.trace;
         trace.update(&witnessed().to_le_bytes());
-        (entries.operations, entries.incidents, format!("{:016x}", trace.digest()))
+        (entries.operations, entries.exchanges, entries.incidents, format!("{:016x}", trace.digest()))
     }
 
     fn lock(&self) -> MutexGuard<'_, Entries> {

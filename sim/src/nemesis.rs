@@ -1,5 +1,7 @@
 //! Injects faults, one after the other, until told to stop; what it began it always undoes.
 
+mod atomic;
+
 use crate::{
     content::KeyId,
     evidence::Incident,
@@ -19,6 +21,8 @@ const RECOVERY: Duration = Duration::from_secs(30);
 const RETRY_MAX: Duration = Duration::from_secs(10);
 /// How long the packets take that the simulator chooses to delay.
 const SPIKE_MAX: Duration = Duration::from_secs(5);
+/// Atomic operations per key in a burst. Each one more doubles the orders that their judge tries.
+const ATOMIC_BURST: u16 = 6;
 
 /// One source of faults.
 pub(crate) struct Nemesis {
@@ -75,6 +79,7 @@ impl Nemesis {
         let mut ready = true;
         let mut spared = Vec::new();
         for step in fault.steps {
+            self.extend_to_leaders(step);
             match step {
                 Step::Wait(duration) => self.wait(duration).await,
                 // Not even to stop is this cut short: the next step may take the memory of another node.
@@ -147,6 +152,7 @@ impl Nemesis {
 
     fn burst(&self, calls: u16, first: KeyId) {
         let (nodes, keys) = (self.world.cluster.size(), self.world.options.keys);
+        let calls = if self.world.hearsay.is_some() { calls.min(keys * ATOMIC_BURST) } else { calls };
         for call in 0..calls {
             let action = if call % 2 == 0 { Action::Write { ttl: None } } else { Action::Read };
             workload::press(&self.world, usize::from(call) % nodes, KeyId((first.0 + call) % keys), action);

@@ -16,6 +16,9 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 /// Nothing is evicted.
 pub(crate) const AMPLE_MEMORY: u64 = 256 << 20;
 
+/// Seeds from this one on draw short runs of counters, locks and compare-and-set, in every profile.
+pub const FIRST_ATOMIC_SEED: u64 = 10_000_000;
+
 /// Which runs to draw.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -209,6 +212,9 @@ impl Options {
     #[must_use]
     pub fn draw(seed: u64, profile: Profile) -> Self {
         let mut options = Self::draw_ordinary(seed, profile);
+        if seed >= FIRST_ATOMIC_SEED {
+            options.contend();
+        }
         match stream(seed, "edge").random_range(0..10) {
             0 => options.squeeze_memory(),
             1 => options.squeeze_lives(),
@@ -287,12 +293,35 @@ impl Options {
         }
     }
 
+    /// Few keys that change often, and faults in close succession.
+    fn contend(&mut self) {
+        let mut rng = self.stream("atomic");
+        self.keys = rng.random_range(1..=6);
+        self.nodes = self.nodes.min(self.replicas + 2);
+        self.skews = Skew::draw_all(self.nodes, &mut rng);
+        self.vnodes = 8;
+        self.operations /= 4;
+        let lasts = Duration::from_millis(rng.random_range(3_000..=9_000));
+        self.think = lasts * u32::from(self.clients) / self.operations;
+        self.fault_gap /= 3;
+        self.request_timeout = self.request_timeout.min(Duration::from_millis(rng.random_range(400..=1_500)));
+        self.ttl_max /= 3;
+        self.mix = Mix { writes: rng.random_range(45..=70), touches: 0, at_all: 0, ..self.mix };
+        if rng.random_ratio(1, 3) {
+            self.faults.insert(FaultKind::DataCut);
+        }
+    }
+
     /// So little memory that values are evicted and hints refused.
     fn squeeze_memory(&mut self) {
         let mut rng = self.stream("memory");
         self.memory = rng.random_range(AMPLE_MEMORY / 300..=AMPLE_MEMORY / 100);
         self.keys = rng.random_range(40..=80);
         self.mix.large = rng.random_range(20..=40);
+        if self.seed >= FIRST_ATOMIC_SEED {
+            // A short run has fewer writes to fill the memory.
+            (self.memory, self.keys, self.mix.large) = (AMPLE_MEMORY / 300, self.keys / 3, 90);
+        }
     }
 
     /// Values that are about to expire whenever they are looked at.

@@ -11,6 +11,7 @@ use crate::{
     options::Options,
     report::Report,
     scenario::Scenario,
+    scripts::atomic::Move,
     snapshot::Snapshot,
     watch::Watch,
     workload::{self, Callers, World},
@@ -56,24 +57,34 @@ pub struct Outcome {
 /// which order a watch channel wakes its receivers): a hash map made earlier would take its seed from the machine.
 #[must_use]
 pub fn run_scenario(scenario: &Scenario, prepare: impl FnOnce()) -> Outcome {
+    simulate(scenario, None, prepare)
+}
+
+/// The same with atomic operations in the place of plain calls. `moves` are made beside the scenario's faults.
+#[must_use]
+pub fn run_atomic(scenario: &Scenario, moves: Vec<Move>, prepare: impl FnOnce()) -> Outcome {
+    simulate(scenario, Some(moves), prepare)
+}
+
+fn simulate(scenario: &Scenario, atomic: Option<Vec<Move>>, prepare: impl FnOnce()) -> Outcome {
     let seed = scenario.options.seed;
     let mut runtime = Runtime::with_seed_and_config(seed, madsim::Config::default());
     runtime.set_time_limit(RUN_LIMIT);
     prepare();
     hooks::seed(seed);
-    let outcome = runtime.block_on(run(scenario.clone()));
+    let outcome = runtime.block_on(run(scenario.clone(), atomic));
     // The process ends now; tearing down tasks outside of the simulation would only risk a panic.
     std::mem::forget(runtime);
     outcome
 }
 
-async fn run(scenario: Scenario) -> Outcome {
+async fn run(scenario: Scenario, atomic: Option<Vec<Move>>) -> Outcome {
     let options = Arc::new(scenario.options.clone());
     let journal = Arc::new(Journal::new());
     set_weather(options.weather);
     let cluster = Arc::new(Cluster::boot(&options, journal.epoch()));
     let (watch, _watching) = Watch::start(cluster.clone(), journal.clone());
-    let mut phases = Phases { scenario, options, cluster, journal, watch, violations: Vec::new() };
+    let mut phases = Phases { scenario, atomic, options, cluster, journal, watch, violations: Vec::new() };
 
     if !phases.cluster.await_ready(BOOT_LIMIT).await {
         phases.object("boot", format!("nodes {:?} never became ready", phases.cluster.unready()));
@@ -91,6 +102,8 @@ async fn run(scenario: Scenario) -> Outcome {
 
 struct Phases {
     scenario: Scenario,
+    /// The moves of a run with atomic operations.
+    atomic: Option<Vec<Move>>,
     options: Arc<Options>,
     cluster: Arc<Cluster>,
     journal: Arc<Journal>,
@@ -109,7 +122,7 @@ impl Phases {
         let world = self.world();
         let nemesis =
             |kinds| Nemesis { kinds, world: world.clone(), callers: Callers::default(), stop: stop.clone() };
-        let lanes = match self.scenario.script.clone() {
+        let mut lanes = match self.scenario.script.clone() {
             Some(script) => vec![tokio::spawn(nemesis(Vec::new()).follow(script))],
             None => vec![
                 tokio::spawn(nemesis(weather).run("weather")),
@@ -117,6 +130,12 @@ impl Phases {
                 tokio::spawn(nemesis(members).run("members")),
             ],
         };
+        if let Some(moves) = self.atomic.clone() {
+            lanes.push(tokio::spawn(nemesis(Vec::new()).play(moves)));
+            if !self.options.faults.is_empty() {
+                lanes.push(tokio::spawn(nemesis(Vec::new()).disturb_rounds()));
+            }
+        }
         join_all(workload::start(&world)).await;
         // Where nobody but the script calls, the run lasts as long as the script.
         let is_script_alone = self.options.clients == 0 && self.scenario.script.is_some();
@@ -194,7 +213,7 @@ impl Phases {
     fn report(self, at_heal: Snapshot, converged: Snapshot) -> Outcome {
         let simulated_ms = u64::try_from(self.journal.elapsed().as_millis()).unwrap_or(u64::MAX);
         let (epoch, messages) = (self.cluster.epoch(), self.journal.messages());
-        let (operations, incidents, trace_hash) = self.journal.close();
+        let (operations, exchanges, incidents, trace_hash) = self.journal.close();
         let history = History {
             replicas: self.options.replicas,
             epoch,
@@ -206,10 +225,15 @@ impl Phases {
         let evicts = self.options.evicts();
         let evidence = Evidence { history, incidents, changes, tenures, peaks, evicts, at_heal, converged };
         let mut violations = self.violations;
-        violations.extend(invariants::check_all(&evidence));
+        let (found, checked) = match self.atomic {
+            Some(_) => (invariants::atomic::check_all(&evidence, &exchanges), invariants::atomic::COUNT),
+            None => (invariants::check_all(&evidence), invariants::binding(&evidence).count()),
+        };
+        violations.extend(found);
         violations.extend(self.scenario.judges.iter().flat_map(|judge| judge(&evidence)));
         let report = Report::new(Options::clone(&self.options), &evidence, violations);
-        let report = Report { simulated_ms, messages, trace_hash, situations: hooks::met(), ..report };
+        let report =
+            Report { simulated_ms, messages, trace_hash, checked, situations: hooks::met(), ..report };
         Outcome { report, evidence }
     }
 
@@ -219,6 +243,7 @@ impl Phases {
             cluster: self.cluster.clone(),
             journal: self.journal.clone(),
             budget: Arc::new(AtomicU32::new(self.options.operations)),
+            hearsay: self.atomic.is_some().then(Arc::default),
             pressed: Arc::default(),
             calls: self.scenario.calls,
         }

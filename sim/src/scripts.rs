@@ -6,6 +6,8 @@
 //!
 //! `shoal-sim scripts --only NAME` runs one with several seeds, without bugs and with each that it is to catch.
 
+pub mod atomic;
+
 use crate::{
     content::KeyId,
     fault::{Fault, FaultKind, How, Quirk, Step, Weather},
@@ -30,7 +32,7 @@ pub struct Script {
     steps: fn() -> Vec<Vec<Step>>,
 }
 
-/// All of them, in the order of the rules that the bugs break.
+/// Those of plain calls, in the order of the rules that the bugs break.
 pub const SCRIPTS: &[Script] = &[
     // A quorum is more than half of the owners, asked under the same generations.
     Script {
@@ -315,16 +317,21 @@ pub const SCRIPTS: &[Script] = &[
     },
 ];
 
+/// Those of plain calls, and those of atomic operations.
+pub fn all() -> impl Iterator<Item = &'static Script> {
+    SCRIPTS.iter().chain(atomic::SCRIPTS.iter().map(|(script, _)| script))
+}
+
 /// The script of this name.
 #[must_use]
 pub fn find(name: &str) -> Option<&'static Script> {
-    SCRIPTS.iter().find(|script| script.name == name)
+    all().find(|script| script.name == name)
 }
 
 /// The script that catches a deliberate bug, if there is one.
 #[must_use]
 pub fn that_catches(mutant: &str) -> Option<&'static Script> {
-    SCRIPTS.iter().find(|script| script.catches.contains(&mutant))
+    all().find(|script| script.catches.contains(&mutant))
 }
 
 impl Script {

@@ -5,8 +5,8 @@
 use anyhow::{Context, bail};
 use shoal_sim::{
     ending,
-    options::{Cut, Options, Profile},
-    run_scenario,
+    options::{Cut, FIRST_ATOMIC_SEED, Options, Profile},
+    run_atomic, run_scenario,
     scenario::Scenario,
     scripts::{self, Script},
 };
@@ -45,7 +45,11 @@ fn run(words: impl Iterator<Item = String>) -> anyhow::Result<ExitCode> {
         Some(script) => script.scenario(seed),
         None => Scenario::drawn(cut.of(Options::draw(seed, profile))),
     };
-    let mut outcome = run_scenario(&scenario, log_to_stderr);
+    let mut outcome = match script.map_or((seed >= FIRST_ATOMIC_SEED).then(Vec::new), scripts::atomic::moves)
+    {
+        Some(moves) => run_atomic(&scenario, moves, log_to_stderr),
+        None => run_scenario(&scenario, log_to_stderr),
+    };
     outcome.report.mutant = active;
     Ok(ending::tell(&outcome, page.as_deref(), &replay))
 }

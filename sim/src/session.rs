@@ -1,5 +1,7 @@
 //! The joint with the client crate: one client, answers in the history's words.
 
+mod atomic;
+
 use crate::{
     content::{self, WriteId},
     history::{Action, Answer},
@@ -66,12 +68,12 @@ impl Session {
         }
     }
 
+    fn options(&self, level: Consistency) -> CallOptions {
+        CallOptions { consistency: Some(level), timeout: Some(self.call_timeout), ..CallOptions::default() }
+    }
+
     async fn answer(&self, call: &Call) -> Result<Answer, ClientError> {
-        let options = CallOptions {
-            consistency: Some(call.level),
-            timeout: Some(self.call_timeout),
-            ..CallOptions::default()
-        };
+        let options = self.options(call.level);
         let key = call.write.key.to_key();
         Ok(match call.action {
             Action::Read => {

@@ -1,6 +1,9 @@
 //! What clients do: unrelated callers, each on a machine of its own, mostly after the same few keys.
 
+pub(crate) mod atomic;
+
 use crate::{
+    atomic::calls::Hearsay,
     calls::{self, SMALL_BYTES},
     cluster::Cluster,
     content::{KeyId, WriteId},
@@ -52,6 +55,8 @@ pub(crate) struct World {
     pub(crate) budget: Arc<AtomicU32>,
     /// What clients call for, where that is not drawn.
     pub(crate) calls: Option<Calls>,
+    /// What clients have heard, if their calls are atomic operations.
+    pub(crate) hearsay: Option<Arc<parking_lot::Mutex<Hearsay>>>,
     /// Calls that faults made.
     pub(crate) pressed: Arc<Mutex<Vec<JoinHandle<()>>>>,
 }
@@ -261,6 +266,10 @@ impl Client {
         self.sequence += 1;
         let level = self.world.options.level_on(key, action, level);
         let write = WriteId { client: self.number, sequence: self.sequence, key };
+        if let Some(hearsay) = &self.world.hearsay {
+            let request = hearsay.lock().request(write, action, &mut self.rng);
+            return Box::pin(self.exchange(node, write, request, level, size)).await;
+        }
         let connected = self.connect(node).await;
         let start = self.world.journal.now();
         let (via, answer) = match (connected, &self.session) {

@@ -2,7 +2,7 @@
 #![cfg(not(madsim))]
 
 use shoal_sim::{
-    options::Profile,
+    options::{FIRST_ATOMIC_SEED, Profile},
     runner::{Batch, Plan, build},
 };
 use std::{env, fs};
@@ -11,6 +11,8 @@ use std::{env, fs};
 const SEEDS: u64 = 40;
 /// Seeds that met the rarer situations when they were last looked for, by `cargo sim run --seeds 1..500`.
 const RARE: &[u64] = &[48, 64, 68, 78];
+/// Runs with atomic operations, which are a quarter as long.
+const ATOMIC_SEEDS: u64 = 30;
 /// A change to the code changes what seeds meet. What none of them met is looked for in those up to this one, so many at a time.
 const SEEDS_MAX: u64 = 500;
 const MORE: u64 = 20;
@@ -28,6 +30,7 @@ fn clusters_keep_their_promises_under_faults() {
     let seeds = wanted.unwrap_or(SEEDS);
     let plan = Plan { seeds: 1..=seeds, profile: Profile::Ci, mutant: None, jobs: 2 };
     let mut batch = plan.run(&simulation, || {});
+    batch.merge(plan.run_these(FIRST_ATOMIC_SEED..FIRST_ATOMIC_SEED + ATOMIC_SEEDS, &simulation, || {}));
     if wanted.is_none() {
         batch.merge(plan.run_these(RARE.iter().copied(), &simulation, || {}));
         let mut next = seeds + 1;
@@ -50,7 +53,8 @@ fn clusters_keep_their_promises_under_faults() {
         let (seed, operations) = (report.options.seed, report.operations);
         assert!((3..=7).contains(&report.options.nodes), "seed {seed}");
         assert!(report.options.faults.len() >= FAULTS, "seed {seed}");
-        assert!(operations >= OPERATIONS, "seed {seed} made only {operations} operations");
+        let least = if seed < FIRST_ATOMIC_SEED { OPERATIONS } else { OPERATIONS / 4 };
+        assert!(operations >= least, "seed {seed} made only {operations} operations");
     }
 }
 

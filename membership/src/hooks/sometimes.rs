@@ -4,6 +4,8 @@
 /// Everything that can be told to have happened, by name.
 pub const SITUATIONS: &[&str] = &[
     "ballot lost",
+    "ballot of edits outbid",
+    "base of an edit spread",
     "blocking repair",
     "call hedged",
     "call repeated",
@@ -26,10 +28,13 @@ pub const SITUATIONS: &[&str] = &[
     "newer generation adopted from a refusal",
     "newer record adopted from a refusal",
     "older copy mended in the background",
+    "operation repeated at another leader",
+    "operations share a round",
     "owners looked for again",
     "paused node returned",
     "quorum unavailable",
     "read confirmed by digests",
+    "read met an undecided edit",
     "read restarted under newer generations",
     "rebuild finished",
     "repair failed",

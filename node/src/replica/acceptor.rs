@@ -1,7 +1,7 @@
 //! This node's part in rounds of edits: it promises ballots and accepts edits.
 
 use super::{LocalReplica, Promises};
-use crate::{limits, store::Found};
+use crate::{limits, mutant, store::Found};
 use shoal_membership::ClusterView;
 use shoal_proto::types::{
     Accept, Cause, EditBallot, Fence, Key, KeyCopy, Prepare, Promise, Receipt, Refusal, Tag, Trust, Version,
@@ -102,6 +102,9 @@ impl LocalReplica {
 
     /// Takes over a promise that this node may have made before it started. Its edits and receipts up to there prove nothing.
     pub(crate) fn inherit_promise(&self, vnode: Vnode, promised: EditBallot) {
+        if mutant::active("inherit_no_promises") {
+            return;
+        }
         self.learn_promise(vnode, promised);
         self.promises.lock().copy(vnode, promised.tag);
     }

@@ -63,6 +63,7 @@ impl Promises {
     /// Whether an edit of this ballot that the owner holds came in an `Accept`.
     pub(super) fn has_accepted(&self, vnode: Vnode, ballot: Tag) -> bool {
         self.vnodes.get(&vnode).is_some_and(|state| state.copied < Some(ballot))
+            || mutant::active("trust_copied_edit")
     }
 
     pub(super) fn horizon(&self, vnode: Vnode) -> Option<Tag> {

@@ -5,6 +5,7 @@
 
 use super::{LocalReplica, flush::last_flush};
 use crate::{limits, store::Watermarks};
+use shoal_membership::hooks::buggify;
 use shoal_proto::types::{
     Entry, Fence, Key, Listed, Listing, ReadAnswer, RebuildState, Refusal, Round, RoundAction, RoundState,
     Tag, Trust, Version, Vnode,
@@ -44,6 +45,7 @@ impl LocalReplica {
                 RoundState { took_part: true, ..refused }
             }
             RoundAction::Confirm => refused,
+            RoundAction::Settle if buggify("settlement lost", self.cluster.view().me().as_str()) => refused,
             RoundAction::Settle => {
                 self.store.settle(vnode, through);
                 RoundState { took_part: true, ..refused }

@@ -238,12 +238,17 @@ impl ReplicaService {
             sometimes("late request dropped");
             return refuse(Refusal::Late);
         }
+        let me = self.identity.node_id.as_str();
         match (decode(request.stamp, request.op), &self.leader) {
+            (Ok((_, op)), _) if is_lost(&op, me) => None,
             (Ok((_, ReplicaOp::Perform(program, number))), Some(leader)) => {
                 let Ok(place) = caller.decisions.clone().try_reserve_owned() else {
                     return refuse(Refusal::Overloaded);
                 };
-                let done = Done::new(move |outcome| drop(outcome.map(|answer| place.send(reply(answer)))));
+                let done = match buggify("decision lost", me) {
+                    true => Done::new(drop),
+                    false => Done::new(move |outcome| drop(outcome.map(|answer| place.send(reply(answer))))),
+                };
                 let (origin, deadline) =
                     (Some(caller.node.clone()), received + patience.min(limits::REQUEST_TIMEOUT));
                 leader.clone().lead(Forwarded { program, number, origin, deadline, done });
@@ -252,6 +257,16 @@ impl ReplicaService {
             (Ok((stamp, op)), _) => Some(reply(self.local.handle(stamp.as_ref(), op))),
             (Err(error), _) => refuse(Refusal::Invalid(error.to_string())),
         }
+    }
+}
+
+/// Whether the simulation has this node lose `op`.
+fn is_lost(op: &ReplicaOp, me: &str) -> bool {
+    match op {
+        ReplicaOp::Perform(..) => buggify("forwarded operation lost", me),
+        ReplicaOp::Prepare(_) => buggify("prepare lost", me),
+        ReplicaOp::Accept(_) => buggify("accept lost", me),
+        _ => false,
     }
 }
 

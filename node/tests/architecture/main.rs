@@ -142,6 +142,7 @@ const PURE: &[&str] = &[
     "shoal_node::store::wheel",
     "shoal_node::timekeeper::readings",
     "shoal_proto::types",
+    "shoal_sim::atomic",
     "shoal_sim::content",
     "shoal_sim::evidence",
     "shoal_sim::fault",

@@ -46,7 +46,7 @@ pub enum Quirk {
 impl Quirk {
     /// What the place is called where the product looks for it.
     #[must_use]
-    pub fn place(self) -> &'static str {
+    pub const fn place(self) -> &'static str {
         match self {
             Self::SwallowRequests => "peer requests swallowed",
             Self::RepeatRequests => "peer request repeated",

@@ -91,6 +91,25 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
             ADMITTED_FLOOR,
         ),
     ];
+    below(&floors)
+}
+
+/// The same of the outlines of atomic operations.
+pub(super) fn check_atomic(evidence: &Evidence, atomic: impl Iterator<Item = Operation>) -> Vec<Violation> {
+    let tolerated: Vec<Operation> =
+        atomic.filter(|operation| is_tolerated(evidence, operation, 0) && !lost_contact(operation)).collect();
+    let share = Share::of(tolerated.iter(), |operation| operation.reached().is_some());
+    below(&[("atomic operations succeeded where a majority stood", share, TOLERATED_FLOOR)])
+}
+
+/// Whether the connection of a client without retries broke. In the simulator one lost packet breaks it, whatever the nodes do.
+fn lost_contact(operation: &Operation) -> bool {
+    const BROKEN: [&str; 2] = ["transport error", "connection refused"];
+    operation.via.is_some()
+        && matches!(&operation.answer, Answer::Failed { error, .. } if BROKEN.iter().any(|text| error.ends_with(text)))
+}
+
+fn below(floors: &[(&str, Share, f64)]) -> Vec<Violation> {
     let below = floors.iter().filter(|(_, share, floor)| share.whole >= SAMPLE && share.ratio() < *floor);
     below
         .map(|(what, Share { part, whole }, floor)| {

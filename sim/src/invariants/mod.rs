@@ -4,6 +4,7 @@
 //! product cannot excuse itself. Test it with a history that it accepts and one that it rejects, and add a mutant that only it
 //! catches.
 
+pub mod atomic;
 pub mod availability;
 pub mod cluster_time;
 pub mod convergence;

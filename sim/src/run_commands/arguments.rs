@@ -3,7 +3,7 @@ use shoal_sim::{
     fault::FaultKind,
     options::{Cut, Profile},
     runner::{Plan, Seed, mutant_names},
-    scripts::SCRIPTS,
+    scripts,
 };
 use std::{ops::RangeInclusive, path::PathBuf};
 
@@ -18,7 +18,7 @@ pub(super) struct Arguments {
 pub(super) enum Subcommands {
     /// Run many seeds and check what they promise.
     Run {
-        /// Seeds, both ends included.
+        /// Seeds, both ends included. Those from 10000000 on run atomic operations.
         #[arg(long, default_value = "1..40", value_parser = parse_seeds)]
         seeds: RangeInclusive<u64>,
         #[command(flatten)]
@@ -142,7 +142,7 @@ fn parse_faults(text: &str) -> Result<Faults, String> {
 }
 
 fn script_names() -> Vec<&'static str> {
-    SCRIPTS.iter().map(|script| script.name).collect()
+    scripts::all().map(|script| script.name).collect()
 }
 
 fn parse_seeds(text: &str) -> Result<RangeInclusive<u64>, String> {

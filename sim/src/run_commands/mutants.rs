@@ -5,7 +5,7 @@ use comfy_table::{Table, presets::UTF8_BORDERS_ONLY};
 use shoal_sim::{
     options::Profile,
     runner::{self, Catch, MUTANTS, Mutant, Simulation, Trial},
-    scripts::{SCRIPTS, Script},
+    scripts::{self, Script},
 };
 use std::ops::RangeInclusive;
 
@@ -51,7 +51,7 @@ pub(super) fn try_scripts(
     only: &[String],
 ) -> bool {
     let is_chosen = |script: &&Script| only.is_empty() || only.iter().any(|chosen| chosen == script.name);
-    let scripts: Vec<&Script> = SCRIPTS.iter().filter(is_chosen).collect();
+    let scripts: Vec<&Script> = scripts::all().filter(is_chosen).collect();
     let trials = runner::try_scripts(simulation, &scripts, seeds, jobs, |trial| {
         let Trial { script, mutant, seed, broken } = trial;
         let good = if trial.is_good() { "good" } else { "BAD " };

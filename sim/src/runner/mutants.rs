@@ -32,7 +32,7 @@ impl Mutant {
 }
 
 /// All of them, by the rule that each breaks.
-pub const MUTANTS: [Mutant; 38] = [
+pub const MUTANTS: [Mutant; 53] = [
     // A quorum is more than half of the owners, asked under the same generations.
     mutant("write_to_one"),
     mutant("read_from_one"),
@@ -80,6 +80,25 @@ pub const MUTANTS: [Mutant; 38] = [
     mutant("unbounded_hints"),
     mutant("leak_a_task"),
     mutant("no_rounds"),
+    // Both phases of a round need a quorum, and owners keep their promises.
+    mutant("edit_own_copy"),
+    mutant("decide_alone"),
+    mutant("break_promises"),
+    // An answer rests only on what every later round finds.
+    mutant("build_on_minority"),
+    mutant("read_undecided_edit"),
+    mutant("trust_undecided_edit"),
+    mutant("trust_copied_edit"),
+    mutant("forget_expired_edit"),
+    // An edit ranks above all that is gone, and below every write that it has not seen.
+    mutant("edit_with_new_tag"),
+    mutant("edit_under_flush"),
+    mutant("edit_under_floor"),
+    // A repeated operation takes effect once.
+    mutant("keep_no_receipts"),
+    mutant("carry_no_receipts"),
+    mutant("repeat_without_edit"),
+    mutant("inherit_no_promises"),
 ];
 
 /// Within how many seeds each must be caught that gets away with its script.
@@ -215,12 +234,11 @@ pub fn try_scripts(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::scripts::SCRIPTS;
     use std::sync::atomic::{AtomicU64, Ordering};
 
     #[test]
     fn every_mutant_has_one_script() {
-        let mut caught: Vec<&str> = SCRIPTS.iter().flat_map(|script| script.catches).copied().collect();
+        let mut caught: Vec<&str> = scripts::all().flat_map(|script| script.catches).copied().collect();
         let mut names = mutant_names();
         caught.sort_unstable();
         names.sort_unstable();

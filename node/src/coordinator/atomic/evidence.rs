@@ -71,7 +71,8 @@ impl Evidence {
             copy.filter(is_newest).is_some_and(|copy| copy.is_accepted || !is_edit)
         });
         // An owner with a slower clock or with more room may still hold the value.
-        let may_return = is_evicted || newest.state() == CopyState::Expired;
+        let may_return =
+            is_evicted || (newest.state() == CopyState::Expired && !mutant::active("forget_expired_edit"));
         let is_settled = Some(newest.stamp()) <= self.ballot.floor;
         Ok(Base {
             entry: Some(entry.ok_or(ValueLeftOut)?),

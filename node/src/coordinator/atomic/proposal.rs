@@ -82,8 +82,9 @@ pub(super) fn propose(
 /// The version that stands above `base` and all that owners have dropped, and below every plain write that the round has not seen.
 fn edit(evidence: &Evidence, base: &Base, item: Option<Item>, flush: Option<Tag>) -> Entry {
     let ballot = evidence.ballot;
-    let tag =
-        base.entry.as_ref().map(|entry| entry.rank().tag).max(ballot.floor).max(flush.and_then(Tag::next));
+    let floor = ballot.floor.filter(|_| !mutant::active("edit_under_floor"));
+    let flush = flush.filter(|_| !mutant::active("edit_under_flush"));
+    let tag = base.entry.as_ref().map(|entry| entry.rank().tag).max(floor).max(flush.and_then(Tag::next));
     let tag = if mutant::active("edit_with_new_tag") { ballot.tag } else { tag.unwrap_or(Tag::FIRST) };
     Entry::edit(tag, ballot.tag, item.map(|item| (item.value, item.expires_at)))
 }
@@ -96,7 +97,10 @@ impl Draft<'_> {
         }
         let fate = self.evidence.fate(program, *number);
         // The edit outranks those of earlier attempts, and its receipt stops the attempts that are still on their way.
-        let must_edit = number.is_repeat && fate.is_none() && !program.is_read();
+        let must_edit = number.is_repeat
+            && fate.is_none()
+            && !program.is_read()
+            && !mutant::active("repeat_without_edit");
         let found: Vec<_> = program.keys.iter().map(|named| self.find(named)).collect::<Result<_, _>>()?;
         let mut cells = found.iter().map(|(_, cell)| Cell {
             is_changed: false,

@@ -1,0 +1,142 @@
+//! The calls on a key take effect one after another, each between its start and its end. A call in doubt takes effect at any
+//! time after its start, or never.
+//!
+//! The search goes from answer to answer and keeps all orders that explain the answers so far. It places a call only when an
+//! answer needs it.
+
+use super::{
+    Violation,
+    model::{State, Step},
+    violation,
+};
+use crate::{atomic::Exchange, content::KeyId, evidence::Evidence};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+const NAME: &str = "atomicity";
+/// Calls in doubt that a search places between two answers. Few explain most histories, and each more multiplies the orders.
+const DOUBTS: [usize; 6] = [0, 1, 2, 4, 8, usize::MAX];
+/// Orders that a search tries between two answers. A history that needs more counts as a violation.
+const ORDERS: usize = 200_000;
+
+/// Keys whose answers no order explains.
+pub(super) fn check(evidence: &Evidence, exchanges: &[Exchange]) -> Vec<Violation> {
+    let keys: BTreeSet<KeyId> = exchanges.iter().map(|call| call.id.key).collect();
+    keys.into_iter().filter_map(|key| check_key(evidence, exchanges, key)).collect()
+}
+
+fn check_key(evidence: &Evidence, exchanges: &[Exchange], key: KeyId) -> Option<Violation> {
+    let counts = |call: &&Exchange| call.concerns(key) && (call.is_answered() || call.is_in_doubt());
+    let mut calls: Vec<&Exchange> = exchanges.iter().filter(counts).collect();
+    calls.sort_by_key(|call| if call.is_in_doubt() { call.start } else { call.end });
+    let steps = calls.iter().map(|call| Step::new(evidence, call, &calls));
+    let (doubtful, answered) = steps.partition(|step| step.call.is_in_doubt());
+    let search = Search { answered, doubtful };
+    let culprit = search.answered[search.unexplained()?].call;
+    Some(violation(NAME, exchanges, culprit, format!("no order of the calls explains {culprit}")))
+}
+
+struct Search<'a> {
+    /// Ascending by their ends.
+    answered: Vec<Step<'a>>,
+    /// Ascending by their starts.
+    doubtful: Vec<Step<'a>>,
+}
+
+/// All that later answers depend on, of an order of calls.
+#[derive(Clone, Default)]
+struct Order {
+    state: State,
+    /// The calls that it has placed and whose answers are still to come.
+    early: BTreeSet<usize>,
+    /// The calls in doubt that it has placed.
+    spent: BTreeSet<usize>,
+}
+
+/// The calls in doubt that orders have spent, by all else that they consist of.
+#[derive(Default)]
+struct Known(BTreeMap<(State, BTreeSet<usize>), Vec<BTreeSet<usize>>>);
+
+impl Known {
+    /// Adds `order`, unless another one reaches the same with a part of its calls in doubt.
+    fn add(&mut self, order: &Order) -> bool {
+        let rivals = self.0.entry((order.state, order.early.clone())).or_default();
+        let is_new = !rivals.iter().any(|spent| spent.is_subset(&order.spent));
+        if is_new {
+            rivals.retain(|spent| !spent.is_superset(&order.spent));
+            rivals.push(order.spent.clone());
+        }
+        is_new
+    }
+
+    fn into_orders(self) -> Vec<Order> {
+        let orders = self.0.into_iter().flat_map(|((state, early), rivals)| {
+            rivals.into_iter().map(move |spent| Order { state, early: early.clone(), spent })
+        });
+        orders.collect()
+    }
+}
+
+impl Search<'_> {
+    /// The first answer that no order explains. Where the search is stuck, it goes back further each time and places more calls
+    /// in doubt from there.
+    fn unexplained(&self) -> Option<usize> {
+        let mut before = vec![vec![Order::default()]];
+        for due in 0..self.answered.len() {
+            let is_explained = DOUBTS.into_iter().any(|doubts| {
+                let from = due.saturating_sub(doubts.saturating_pow(2));
+                before.truncate(from + 1);
+                (from..=due).for_each(|due| before.push(self.place(due, &before[due], doubts)));
+                !before[due + 1].is_empty()
+            });
+            if !is_explained {
+                return Some(due);
+            }
+        }
+        None
+    }
+
+    /// The orders that continue one of `orders` up to the answered call `due`.
+    fn place(&self, due: usize, orders: &[Order], doubts: usize) -> Vec<Order> {
+        let now = self.answered[due].call.end;
+        let has_begun = |(_, step): &(usize, &Step<'_>)| step.call.start <= now;
+        let open: Vec<_> = self.answered.iter().enumerate().skip(due).filter(has_begun).collect();
+        let (mut tried, mut found) = (Known::default(), Known::default());
+        let mut queue: VecDeque<_> = orders.iter().map(|order| (order.clone(), doubts)).collect();
+        for _ in 0..ORDERS {
+            let Some((mut order, doubts)) = queue.pop_front() else { break };
+            let state = order.state;
+            order
+                .early
+                .extend(open.iter().filter(|(_, step)| step.only_sees(state, now)).map(|(call, _)| call));
+            if order.early.remove(&due) {
+                found.add(&order);
+                continue;
+            }
+            if !tried.add(&order) {
+                continue;
+            }
+            for (call, step) in open.iter().filter(|(call, _)| !order.early.contains(call)) {
+                for state in step.outcomes(order.state, now) {
+                    let mut next = Order { state, ..order.clone() };
+                    next.early.insert(*call);
+                    queue.push_front((next, doubts));
+                }
+            }
+            let begun = self.doubtful.iter().enumerate().take_while(|step| doubts > 0 && has_begun(step));
+            let mut requests = Vec::new();
+            for (call, step) in begun.filter(|(call, _)| !order.spent.contains(call)) {
+                // Of equal requests the earliest stands for all.
+                if requests.contains(&step.call.request) {
+                    continue;
+                }
+                requests.push(step.call.request);
+                for state in step.outcomes(order.state, now).filter(|state| *state != order.state) {
+                    let mut next = Order { state, ..order.clone() };
+                    next.spent.insert(call);
+                    queue.push_back((next, doubts - 1));
+                }
+            }
+        }
+        found.into_orders()
+    }
+}

@@ -1,0 +1,83 @@
+//! What the product promises in runs with atomic operations.
+
+mod linearizable;
+mod model;
+#[cfg(test)]
+mod tests;
+
+use super::{Violation, availability, convergence, deadlines, memory, settled};
+use crate::{
+    atomic::{Exchange, Reply, Request},
+    evidence::Evidence,
+};
+
+/// Calls that a violation shows.
+const CONTEXT: usize = 32;
+
+type Judge = fn(&Evidence, &[Exchange]) -> Vec<Violation>;
+
+const JUDGES: [Judge; 8] = [
+    counts_are_unique,
+    tokens_grow,
+    linearizable::check,
+    |evidence, exchanges| {
+        availability::check_atomic(evidence, exchanges.iter().filter(is_atomic).map(Exchange::outline))
+    },
+    |evidence, _| deadlines::check(evidence),
+    |evidence, _| memory::check(evidence),
+    |evidence, _| settled::check(evidence),
+    |evidence, _| if evidence.evicts { Vec::new() } else { convergence::check(evidence) },
+];
+
+/// How many promises there are.
+pub const COUNT: usize = JUDGES.len();
+
+/// Every broken promise of a run. The history in `evidence` has the outlines of `exchanges`.
+#[must_use]
+pub fn check_all(evidence: &Evidence, exchanges: &[Exchange]) -> Vec<Violation> {
+    JUDGES.iter().flat_map(|judge| judge(evidence, exchanges)).collect()
+}
+
+fn is_atomic(exchange: &&Exchange) -> bool {
+    !matches!(exchange.request, Request::Read | Request::Write(..) | Request::Flush)
+}
+
+/// A counter answers no count twice, unless something may have reset it.
+fn counts_are_unique(evidence: &Evidence, exchanges: &[Exchange]) -> Vec<Violation> {
+    let may_be_reset = |count: &Exchange| {
+        let mut before =
+            exchanges.iter().filter(|other| other.concerns(count.id.key) && other.start <= count.end);
+        evidence.evicts || before.any(|other| !matches!(other.request, Request::Read | Request::Add(_, None)))
+    };
+    let is_count = |call: &Exchange| matches!(call.request, Request::Add(..)) && !may_be_reset(call);
+    grow("unique counts", exchanges, is_count)
+}
+
+/// Fencing tokens grow, whatever becomes of the key.
+fn tokens_grow(_: &Evidence, exchanges: &[Exchange]) -> Vec<Violation> {
+    grow("fencing tokens", exchanges, |call| matches!(call.request, Request::Lock(_)))
+}
+
+/// The numbers that the chosen calls on a key are told differ, and none is told before the call for a smaller one begins.
+fn grow(name: &str, exchanges: &[Exchange], is_chosen: impl Fn(&Exchange) -> bool) -> Vec<Violation> {
+    let numbered = exchanges.iter().filter_map(|call| match call.reply {
+        Reply::Number(number) if is_chosen(call) => Some((call.id.key, number, call)),
+        _ => None,
+    });
+    let mut numbered: Vec<_> = numbered.collect();
+    numbered.sort_by_key(|(key, number, _)| (*key, *number));
+    let objections = numbered.iter().enumerate().filter_map(|(place, (key, number, call))| {
+        let mut above = numbered[place + 1..].iter().take_while(|(other, ..)| other == key);
+        let (.., other) = above.find(|(_, larger, other)| larger == number || other.end < call.start)?;
+        Some(violation(name, exchanges, call, format!("{call} does not exceed {other}")))
+    });
+    objections.collect()
+}
+
+fn violation(name: &str, exchanges: &[Exchange], culprit: &Exchange, what: String) -> Violation {
+    let (key, at) = (culprit.id.key, culprit.end);
+    let mut before: Vec<_> = exchanges.iter().filter(|call| call.concerns(key) && call.start <= at).collect();
+    before.sort_by_key(|call| call.start);
+    let timeline = before[before.len().saturating_sub(CONTEXT)..].iter().map(ToString::to_string).collect();
+    Violation { key: Some(key.to_string()), at: Some(at.0), timeline, ..Violation::new(name, what) }
+}

@@ -1,0 +1,154 @@
+use super::*;
+use crate::{
+    atomic::{Reply::*, Request::*, Sighting},
+    content::{KeyId, WriteId},
+    evidence::Incident,
+    fault::FaultKind,
+    history::SimTime,
+    invariants::testing::{at_ms, evidence, tag, tenures},
+};
+use shoal_proto::types::Consistency;
+use std::{ops::Range, time::Duration};
+
+const ONE_MORE: Request = Add(1, None);
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Times are milliseconds.
+type Call = (Range<u64>, Request, Reply);
+
+fn exchanges(calls: &[Call]) -> Vec<Exchange> {
+    let exchange = |((time, request, reply), sequence): (Call, u32)| Exchange {
+        id: WriteId { client: 1, sequence, key: KeyId(1) },
+        via: Some(0),
+        level: Consistency::Quorum,
+        start: SimTime(at_ms(time.start)),
+        end: SimTime(at_ms(time.end)),
+        request,
+        reply,
+    };
+    calls.iter().cloned().zip(1..).map(exchange).collect()
+}
+
+fn broken_in(evidence: &Evidence, calls: &[Call]) -> Vec<String> {
+    check_all(evidence, &exchanges(calls)).into_iter().map(|violation| violation.invariant).collect()
+}
+
+fn broken(calls: &[Call]) -> Vec<String> {
+    broken_in(&evidence(Vec::new()), calls)
+}
+
+/// After `before`, the last call may be told `right` and not `wrong`.
+#[track_caller]
+fn told(before: &[Call], (time, request): (Range<u64>, Request), right: Reply, wrong: Reply) {
+    let with = |reply| broken(&[before, &[(time.clone(), request, reply)]].concat());
+    assert_eq!(with(right), [""; 0]);
+    assert!(with(wrong).contains(&"atomicity".to_owned()));
+}
+
+fn failed(maybe: bool) -> Reply {
+    Failed { maybe, error: String::new() }
+}
+
+fn value(value: u64) -> Reply {
+    Value(Sighting { value, revision: value })
+}
+
+fn swap(old: Option<u64>, new: u64) -> Request {
+    Swap { old: old.map(|value| Sighting { value, revision: value }), new: Some(new), ttl: None }
+}
+
+#[test]
+fn only_calls_that_overlap_may_change_places() {
+    told(&[(0..9, ONE_MORE, Number(2))], (1..2, ONE_MORE), Number(1), Number(3));
+    told(&[(0..1, ONE_MORE, Number(1))], (2..3, Read), value(1), No);
+    told(&[(0..9, ONE_MORE, Number(1)), (1..2, Read, value(1))], (3..4, Read), value(1), No);
+}
+
+#[test]
+fn a_call_in_doubt_takes_effect_once_at_most_and_a_refused_one_never() {
+    let before = [(0..1, ONE_MORE, failed(true)), (2..3, ONE_MORE, Number(1))];
+    told(&before, (4..5, Read), value(1), value(3));
+    told(&before, (4..5, Read), value(2), value(3));
+    told(&[(0..1, ONE_MORE, failed(false))], (2..3, Read), No, value(1));
+    told(&[(4..5, ONE_MORE, failed(true))], (2..3, Read), No, value(1));
+    told(&vec![(0..1, ONE_MORE, failed(true)); 25], (2..3, Read), value(25), value(26));
+}
+
+#[test]
+fn one_compare_and_set_wins_and_only_one_by_revision_may_fail_without_reason() {
+    let created = (0..1, swap(None, 10), value(10));
+    told(
+        &[created.clone(), (2..5, swap(Some(10), 20), value(20))],
+        (3..4, swap(Some(10), 30)),
+        No,
+        value(30),
+    );
+    told(&[created, (2..3, swap(Some(10), 20), No)], (4..5, Read), value(10), value(20));
+    told(&[], (0..1, swap(None, 10)), value(10), No);
+}
+
+#[test]
+fn a_plain_write_loses_only_to_a_plain_write_with_a_larger_tag() {
+    let write = |time, number| (time, Write(Some(number), None), Written(tag(number)));
+    told(&[write(0..1, 20), write(2..3, 10)], (4..5, Read), value(20), No);
+    told(
+        &[write(0..1, 10), (2..3, ONE_MORE, Number(11)), write(4..5, 20)],
+        (6..7, Read),
+        value(20),
+        value(11),
+    );
+}
+
+#[test]
+fn a_lock_is_held_until_it_expires_and_never_again() {
+    let locked = [(0..1, Lock(SECOND), Number(7))];
+    told(&locked, (500..501, Lock(SECOND)), No, Number(8));
+    told(&locked, (500..501, Unlock(6)), No, Yes);
+    told(&locked, (1_500..1_501, Lock(SECOND)), Number(8), No);
+    told(&[locked[0].clone(), (900..901, Read, No)], (902..903, Renew(7, SECOND)), No, Yes);
+}
+
+#[test]
+fn a_read_may_miss_a_value_that_is_renewed_as_it_expires() {
+    let renewed = |at: u64| {
+        broken(&[
+            (0..1, Lock(SECOND), Number(7)),
+            (at..at + 9, Renew(7, SECOND), Yes),
+            (at + 1..at + 2, Read, No),
+        ])
+    };
+    assert_eq!(renewed(995), [""; 0]);
+    assert_eq!(renewed(100), ["atomicity"]);
+}
+
+#[test]
+fn a_flush_or_an_eviction_resets_counts_and_no_tokens() {
+    let (flush, evicting) =
+        ((2..3, Flush, Written(tag(1))), Evidence { evicts: true, ..evidence(Vec::new()) });
+    let twice = [(0..1, ONE_MORE, Number(1)), (4..5, ONE_MORE, Number(1))];
+    assert_eq!(broken(&twice), ["unique counts", "atomicity"]);
+    assert_eq!(broken_in(&evicting, &twice), [""; 0]);
+    told(&[twice[0].clone(), flush.clone()], (4..5, ONE_MORE), Number(1), Number(2));
+    for (token, expected) in [(6, &["fencing tokens"][..]), (7, &["fencing tokens"]), (8, &[])] {
+        let calls = [(0..1, Lock(SECOND), Number(7)), flush.clone(), (4..5, Lock(SECOND), Number(token))];
+        assert_eq!(broken_in(&evicting, &calls), expected);
+    }
+}
+
+#[test]
+fn four_of_five_are_acknowledged_where_a_majority_stands() {
+    let judged = |acknowledged: u64, nodes: &[usize]| {
+        let reply = |call| if call <= acknowledged { Number(call) } else { failed(false) };
+        let calls: Vec<Call> =
+            (1..=100).map(|call| (2 * call..2 * call + 1, ONE_MORE, reply(call))).collect();
+        let (from, to) = (SimTime(0), SimTime(u64::MAX));
+        let incidents = vec![Incident { kind: FaultKind::Pause, nodes: nodes.to_vec(), from, to }];
+        broken_in(
+            &Evidence { incidents, tenures: tenures(&[(0, &[0, 1, 2])]), ..evidence(Vec::new()) },
+            &calls,
+        )
+    };
+    assert_eq!(judged(80, &[1]), [""; 0]);
+    assert_eq!(judged(79, &[1]), ["availability"]);
+    assert_eq!(judged(0, &[1, 2]), [""; 0]);
+}

@@ -1,0 +1,88 @@
+//! The faults and scripts that only runs with atomic operations have.
+
+use super::{Nemesis, RECOVERY, gap};
+use crate::{
+    content::KeyId,
+    evidence::Incident,
+    fault::{FaultKind, Quirk, Step},
+    history::FIRST_SCRIPTED,
+    scripts::atomic::{ACCEPTS, DECISIONS, FORWARDS, Move, PREPARES},
+    workload,
+};
+use futures::future::join_all;
+use rand::RngExt;
+use shoal_membership::hooks;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// The mean time for which messages of rounds get lost.
+const LOSS: Duration = Duration::from_millis(500);
+
+impl Nemesis {
+    /// Has owners lose single messages of rounds, beside all other faults. That leaves edits undecided and makes leaders compete.
+    /// It happens once at the start, and again and again in runs with data cuts.
+    pub(crate) async fn disturb_rounds(mut self) {
+        let mut rng = self.world.options.stream("rounds");
+        while !*self.stop.borrow() {
+            let key = KeyId(rng.random_range(0..self.world.options.keys));
+            let mut nodes = self.world.cluster.nodes_around(key, &mut rng);
+            nodes.truncate(rng.random_range(1..=self.world.options.replicas));
+            let place = [ACCEPTS, ACCEPTS, DECISIONS, FORWARDS, PREPARES][rng.random_range(0..5)];
+            let (from, how) = (self.world.journal.now(), hooks::Quirk::Percent(rng.random_range(30..=100)));
+            self.world.journal.trace(&format!("{place} at {nodes:?}: {how:?}"));
+            nodes.iter().for_each(|node| self.set(*node, place, Some(how)));
+            self.wait(gap(&mut rng, LOSS)).await;
+            nodes.iter().for_each(|node| self.set(*node, place, None));
+            // A round waits for a lost message until its deadline.
+            let to = self.world.journal.now().plus(self.world.options.request_timeout);
+            self.world.journal.incident(Incident { kind: FaultKind::DataCut, nodes, from, to });
+            if !self.world.options.faults.contains(&FaultKind::DataCut) {
+                return;
+            }
+            self.wait(gap(&mut rng, self.world.options.fault_gap)).await;
+        }
+    }
+
+    /// Makes the moves of a script.
+    pub(crate) async fn play(self, moves: Vec<Move>) {
+        let cluster = &self.world.cluster;
+        // Nodes agree on the leader once gossip tells each that all others live.
+        sleep(self.world.options.gossip_interval * 8).await;
+        let owners = cluster.owners().remove(&KeyId(0)).unwrap_or_default();
+        let mut calls = Vec::new();
+        for (client, next) in (FIRST_SCRIPTED..).zip(moves) {
+            match next {
+                Move::Begin(via, request) => {
+                    calls.push(workload::atomic::begin(&self.world, client, owners[via], request))
+                }
+                Move::AwaitLast => drop(join_all(calls.pop()).await),
+                Move::Wait(millis) => sleep(Duration::from_millis(millis)).await,
+                Move::Lose(owner, place) => self.set(owners[owner], place, Some(hooks::Quirk::Percent(100))),
+                Move::Behave(owner, place) => self.set(owners[owner], place, None),
+                Move::Apply(step) => cluster.apply(step(&owners)),
+                Move::AwaitReady => _ = cluster.await_ready(RECOVERY).await,
+            }
+        }
+        join_all(calls).await;
+    }
+
+    /// A node that is to die as a coordinator may die as a leader, too.
+    pub(super) fn extend_to_leaders(&self, step: Step) {
+        const PLACE: &str = "decided, not answered";
+        match step {
+            Step::Misbehave { node, quirk: Quirk::DieAfterHint | Quirk::DieAfterRepair, .. } => {
+                self.set(node, PLACE, Some(hooks::Quirk::Crash));
+            }
+            Step::Behave { node, .. } => self.set(node, PLACE, None),
+            _ => {}
+        }
+    }
+
+    fn set(&self, node: usize, place: &'static str, how: Option<hooks::Quirk>) {
+        let name = self.world.cluster.name(node);
+        match how {
+            Some(how) => hooks::arm(place, name, how),
+            None => hooks::disarm(place, name),
+        }
+    }
+}

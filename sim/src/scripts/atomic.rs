@@ -1,0 +1,183 @@
+//! Scripts that provoke the deliberate bugs of atomic operations.
+//!
+//! `A`, `B` and `C` own the key, and lead in this order. A coordinator turns to the next leader after a quarter of its timeout.
+
+use super::{Script, calm, with_hints};
+use crate::{
+    atomic::Request::{self, Add, Expire, Flush, Read, Swap, Write},
+    fault::{How, Quirk, Step},
+    options::Options,
+};
+use std::time::Duration;
+
+/// Where a node loses the operations that are forwarded to it.
+pub const FORWARDS: &str = "forwarded operation lost";
+/// Where it loses its answers to them.
+pub const DECISIONS: &str = "decision lost";
+/// Where it loses the `Prepare` of another leader.
+pub const PREPARES: &str = "prepare lost";
+/// Where it loses the `Accept` of another leader.
+pub const ACCEPTS: &str = "accept lost";
+const SETTLEMENTS: &str = "settlement lost";
+const ALL: &str = Quirk::SwallowRequests.place();
+
+const A: usize = 0;
+const B: usize = 1;
+const C: usize = 2;
+const COUNT: Request = Add(1, None);
+const CREATE: Request = Swap { old: None, new: Some(200), ttl: None };
+const WRITE: Request = Write(Some(100), None);
+const DELETE: Request = Write(None, None);
+
+/// A step of such a script. It names owners by their place in the key's preference list.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub enum Move {
+    /// A new client sends a request to this owner.
+    Begin(usize, Request),
+    /// Waits for the latest request that was not waited for.
+    AwaitLast,
+    /// Waits until every node is ready.
+    AwaitReady,
+    /// Waits for so many milliseconds.
+    Wait(u64),
+    /// An owner loses every message at this place.
+    Lose(usize, &'static str),
+    /// It no longer misbehaves there.
+    Behave(usize, &'static str),
+    /// A step on a node or the network, made from the owners' numbers.
+    Apply(fn(&[usize]) -> Step),
+}
+
+type Moves = fn() -> Vec<Vec<Move>>;
+
+pub(super) const SCRIPTS: &[(Script, Moves)] = &[
+    // Both phases of a round need a quorum, and owners keep their promises.
+    (script::<400>("edit-that-one-missed", &["edit_own_copy"]), || {
+        vec![losing(&[B], ALL, call(A, COUNT)), without_a(COUNT)]
+    }),
+    (script::<400>("edit-accepted-by-one", &["decide_alone"]), || {
+        vec![losing(&[B, C], ACCEPTS, call(A, COUNT)), without_a(COUNT)]
+    }),
+    (script::<400>("half-an-edit", &["read_undecided_edit", "trust_undecided_edit"]), || {
+        vec![call(A, COUNT), losing(&[B, C], ACCEPTS, call(A, COUNT)), call(A, Read), without_a(Read)]
+    }),
+    // B leads a whole round while the `Prepare` of A is on its way.
+    (script::<2_000>("overtaken-leader", &["break_promises"]), || {
+        let slow =
+            vec![Move::Apply(|owners| slow(owners[B], 300)), Move::Apply(|owners| slow(owners[C], 300))];
+        let late = [slow, begin(A, COUNT), ms(60), prompt(B), prompt(C), answered()].concat();
+        vec![losing(&[A], ALL, [begin(B, COUNT), ms(300), late, answered()].concat()), call(B, Read)]
+    }),
+    // An answer rests only on what every later round finds.
+    (script::<400>("condition-on-half-a-write", &["build_on_minority"]), || {
+        vec![losing(&[B, C], ALL, call(A, WRITE)), call(A, CREATE), without_a(Read)]
+    }),
+    (script::<400>("edit-expired-by-one-clock", &["forget_expired_edit"]), || {
+        let brief = Expire(Some(Duration::from_secs(1)));
+        vec![call(A, COUNT), call(A, brief), ms(600), leap(), call(A, Read), without_a(Read)]
+    }),
+    // A and B each hold an edit alone. A hint brings the older one to C, which has promised the newer one.
+    (
+        Script { cluster: with_hints, ..script::<400>("hint-of-an-outbid-edit", &["trust_copied_edit"]) },
+        || {
+            let cut = vec![Move::Apply(|owners| Step::Cut { from: owners[B], to: owners[C] })];
+            let mend = vec![Move::Apply(|owners| Step::Mend { from: owners[B], to: owners[C] })];
+            let both =
+                [begin(A, COUNT), begin(B, Add(2, None)), ms(250), cut, answered(), answered()].concat();
+            let apart = losing(&[B], ALL, losing(&[C], ACCEPTS, both));
+            let hinted = [apart, ms(900), losing(&[B], ALL, call(A, Read))].concat();
+            vec![call(A, COUNT), losing(&[A], ALL, hinted), mend, ms(500), call(B, Read)]
+        },
+    ),
+    // An edit ranks above all that is gone, and below every write that it has not seen.
+    (script::<400>("write-after-an-edit", &["edit_with_new_tag"]), || {
+        vec![leap(), losing(&[C], ALL, call(A, COUNT)), call(C, WRITE), call(B, Read)]
+    }),
+    (script::<400>("edit-after-a-flush", &["edit_under_flush"]), || {
+        vec![call(A, Flush), call(A, COUNT), call(A, COUNT)]
+    }),
+    // Only C still holds the tombstone.
+    (script::<400>("edit-after-a-dropped-tombstone", &["edit_under_floor"]), || {
+        let dropped = [ms(3_000), call(A, COUNT), call(C, COUNT)].concat();
+        // Without C nothing is settled, so the first settlement that C misses covers the deletion.
+        vec![call(A, DELETE), losing(&[C], ALL, ms(3_000)), losing(&[C], SETTLEMENTS, dropped)]
+    }),
+    // A repeated operation takes effect once.
+    (script::<400>("lost-decision", &["keep_no_receipts"]), || vec![losing(&[A], DECISIONS, call(B, COUNT))]),
+    // B builds on an edit that only A has accepted. Then C repeats the operation of that edit, and A is silent.
+    (script::<2_000>("repeat-of-what-another-decided", &["carry_no_receipts"]), || {
+        vec![
+            losing(&[A], FORWARDS, [begin(B, COUNT), ms(200)].concat()),
+            losing(&[B, C], ACCEPTS, [begin(C, COUNT), ms(50)].concat()),
+            losing(&[C], PREPARES, ms(350)),
+            losing(&[A], ALL, answered()),
+        ]
+    }),
+    // The second attempt finds a value. The first one reaches A when that is deleted.
+    (script::<2_000>("first-attempt-comes-last", &["repeat_without_edit"]), || {
+        let held_up =
+            [vec![Move::Apply(|owners| slow(owners[A], 900))], begin(B, CREATE), ms(50), prompt(A)].concat();
+        vec![call(A, WRITE), held_up, answered(), call(C, DELETE), ms(800), call(C, Read)]
+    }),
+    // A and B have the receipt, and a write replaces the edit. B restarts empty before C repeats the operation.
+    (script::<10_000>("repeat-across-a-restart", &["inherit_no_promises"]), || {
+        let unanswered = losing(&[A], DECISIONS, losing(&[C], ACCEPTS, [begin(C, COUNT), ms(50)].concat()));
+        let restart = [
+            Move::Apply(|owners| Step::Kill(owners[B])),
+            Move::Apply(|owners| Step::Start(owners[B])),
+            Move::AwaitReady,
+        ];
+        vec![unanswered, call(A, Read), call(A, WRITE), restart.into(), losing(&[A], ALL, answered())]
+    }),
+];
+
+/// The moves of `script`, if it is one of these.
+#[must_use]
+pub fn moves(script: &Script) -> Option<Vec<Move>> {
+    SCRIPTS.iter().find(|(other, _)| other.name == script.name).map(|(_, moves)| moves().concat())
+}
+
+const fn script<const TIMEOUT_MS: u64>(name: &'static str, catches: &'static [&'static str]) -> Script {
+    let cluster = |options| Options { request_timeout: Duration::from_millis(TIMEOUT_MS), ..calm(options) };
+    Script { name, catches, cluster, steps: Vec::new }
+}
+
+fn begin(via: usize, request: Request) -> Vec<Move> {
+    vec![Move::Begin(via, request)]
+}
+
+fn answered() -> Vec<Move> {
+    vec![Move::AwaitLast, Move::Wait(5)]
+}
+
+fn call(via: usize, request: Request) -> Vec<Move> {
+    [begin(via, request), answered()].concat()
+}
+
+/// A call that B and C serve alone.
+fn without_a(request: Request) -> Vec<Move> {
+    losing(&[A], ALL, call(B, request))
+}
+
+fn ms(millis: u64) -> Vec<Move> {
+    vec![Move::Wait(millis)]
+}
+
+fn losing(owners: &[usize], place: &'static str, moves: Vec<Move>) -> Vec<Move> {
+    let begin = owners.iter().map(|owner| Move::Lose(*owner, place));
+    begin.chain(moves).chain(owners.iter().map(|owner| Move::Behave(*owner, place))).collect()
+}
+
+fn slow(node: usize, millis: u64) -> Step {
+    Step::Misbehave { node, quirk: Quirk::SlowOwner, how: How::Slow(Duration::from_millis(millis)) }
+}
+
+fn prompt(owner: usize) -> Vec<Move> {
+    vec![Move::Behave(owner, Quirk::SlowOwner.place())]
+}
+
+/// The clock of A leaps ahead.
+fn leap() -> Vec<Move> {
+    vec![Move::Apply(|owners| Step::Leap(owners[A], Duration::from_millis(450)))]
+}
