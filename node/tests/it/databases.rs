@@ -91,6 +91,12 @@ async fn keys_are_moved_copied_and_swapped_between_databases() {
     check(a, "GET {k}2; FLUSHDB; GET k", "3; OK; nil").await;
     check(b, "MULTI; GET k; SWAPDB 1 0; GET k; EXEC", "OK; QUEUED; QUEUED; QUEUED; [zero OK nil]").await;
     check(a, "GET k", "zero").await;
+    for (swap, result) in [("2 3", "[OK]"), ("1 2", "nil")] {
+        let commands = format!("WATCH k; SWAPDB {swap}; MULTI; SET k new; EXEC");
+        check(b, &commands, &format!("OK; OK; OK; QUEUED; {result}")).await;
+    }
+    check(b, "MULTI; INCR n; MOVE n 0; GET n; EXEC", "OK; QUEUED; QUEUED; QUEUED; [1 1 nil]").await;
+    check(a, "GET n", "1").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -2,7 +2,7 @@
 
 use super::{answer::Answer, command::Context, plan::Plan, request::Request};
 use crate::{limits, program::transaction::Watched};
-use shoal_proto::types::Output;
+use shoal_proto::types::{Database, Databases, Keyspace, Output};
 use std::collections::VecDeque;
 
 /// How far a connection is with a transaction.
@@ -40,6 +40,22 @@ pub(super) struct Guard {
     pub(super) bytes: usize,
     /// A key that the client believes to be watched is not.
     pub(super) has_failed: bool,
+    /// The databases of the watched keys, and the keyspace that each named then.
+    selections: Vec<(Database, Keyspace)>,
+}
+
+impl Guard {
+    /// Notes where the client watches keys.
+    pub(super) fn watch_in(&mut self, database: Database, keyspace: Keyspace) {
+        if !self.selections.contains(&(database, keyspace)) {
+            self.selections.push((database, keyspace));
+        }
+    }
+
+    /// Whether `SWAPDB` has put other keys in the place of watched ones.
+    pub(super) fn is_swapped(&self, databases: Databases) -> bool {
+        self.selections.iter().any(|(database, keyspace)| databases.keyspace(*database) != *keyspace)
+    }
 }
 
 /// An atomic operation whose answer is for the connection, not for its client.

@@ -79,6 +79,11 @@ pub(super) fn exec(context: &mut Context<'_>, _: &Request) -> Result<(), Command
     let chosen = match () {
         () if transaction.is_refused() => Err(CommandError::Aborted),
         () if guard.has_failed => Err(CommandError::Discarded("WATCH has failed")),
+        () if guard.is_swapped(door.backend.databases()) => {
+            transaction.clear();
+            context.writer.null_array();
+            return Ok(());
+        }
         () => step::choose(door, session, transaction, &guard.watched),
     };
     session.command = "EXEC";

@@ -28,6 +28,7 @@ pub(in crate::frontend::resp::command) fn watch(
         return Err(CommandError::NotOffered("WATCH inside MULTI is not allowed"));
     }
     let keys = new_keys(context, request).inspect_err(|_| context.transaction.guard.has_failed = true)?;
+    context.transaction.guard.watch_in(context.session.database, context.session.keyspace);
     if keys.is_empty() {
         context.writer.ok();
         return Ok(());
