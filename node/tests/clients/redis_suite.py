@@ -26,7 +26,8 @@ def read(file, unit):
             ignored += 1
         else:
             failed[f"the unit itself: {what}"] = after.strip()
-    failed = {name: why for name, why in failed.items() if name not in alone_passed or name in alone_failed}
+    still = (name for name in failed if name not in alone_passed or name in alone_failed)
+    failed = {name: alone_failed.get(name, failed[name]) for name in still}
     passed = (passed | alone_passed) - failed.keys()
     return passed, failed, ignored, done
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs Redis's own tests of strings, expiry and the key space against a node of a Shoal cluster, and holds what fails against
+# Runs Redis's own tests of strings, keys, transactions and scripts against a Shoal cluster, and holds what fails against
 # redis_suite.txt, which explains every failure that is meant.
 #
 #   redis_suite.sh [UNIT...]
@@ -12,7 +12,9 @@ readonly HERE=$PWD/node/tests/clients OUT=$PWD/target/clients/redis
 
 readonly NODES=3 ZONES=(default) MEMORY=256MiB
 readonly FIRST=${FIRST:-26800}
-readonly UNITS=(unit/type/string unit/expire unit/keyspace unit/scan unit/other unit/protocol unit/quit)
+readonly UNITS=(unit/{type/string,type/incr,bitops,bitfield,expire,keyspace,scan,other,protocol,quit,multi,scripting})
+# The suite cannot report their failure: 36 need DEBUG PROTOCOL and break its parser, one needs a replica and passes regardless.
+readonly SKIPPED='/^test RESP./. .* protocol parsing$|^INCRBYFLOAT: We can call scripts'
 readonly RELEASE=bookworm VERSION=7.0.15
 # For one unit and for one test, in seconds.
 readonly PATIENCE=300
@@ -32,6 +34,8 @@ fetch() {
     # of the settings.
     sed -i 's/^    r function flush$/    catch {r function flush}/; s/^\( *\)r config set \$param \$val$/\1catch {r config set $param $val}/' \
         "$OUT/redis-$VERSION/tests/support/server.tcl"
+    # Outside a test, an error of DEBUG would end the unit.
+    sed -i 's/^    \(r debug set-disable-deny-scripts .\)$/    catch {\1}/' "$OUT/redis-$VERSION/tests/unit/scripting.tcl"
 }
 
 # Runs a unit or what is left of it by `--only`; it tells of each test in a line that begins with [ok], [err] or so.
@@ -39,7 +43,7 @@ suite() {
     (
         cd "$OUT/redis-$VERSION"
         timeout "$PATIENCE" tclsh tests/test_helper.tcl --host 127.0.0.1 --port "$(port 0 0)" --singledb --cluster-mode \
-            --ignore-encoding --ignore-digest --no-latency --durable --clients 1 --single "$@" 2>&1
+            --ignore-encoding --ignore-digest --no-latency --durable --clients 1 --skiptest "$SKIPPED" --single "$@" 2>&1
     ) | sed 's/\x1b\[[0-9;]*m//g'
 }
 
