@@ -1,0 +1,73 @@
+#!/usr/bin/env bash
+# Installs what the named suites need below target/frameworks, and Ruby from Debian. Versions are pinned.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
+readonly HERE=$PWD/node/tests/frameworks OUT=$PWD/target/frameworks
+readonly RELEASE=bookworm RAILS=6.1.7.10
+
+# What other pins have installed is stale.
+pins=$(cat "$HERE"/{install.sh,python/*.txt,node/package-lock.json} | cksum)
+if [[ $(cat "$OUT/pins" 2>/dev/null) != "$pins" ]]; then rm -rf "$OUT"; fi
+mkdir -p "$OUT/done"
+cd "$OUT"
+echo "$pins" >pins
+
+once() {
+    if [[ -e done/$* ]]; then return; fi
+    "$@"
+    touch "done/$*"
+}
+
+as_root() {
+    if [[ $(id -u) -eq 0 ]]; then "$@"; else sudo "$@"; fi
+}
+
+requirements() {
+    once python3 -m venv venv
+    venv/bin/pip install --quiet --disable-pip-version-check --no-compile --no-deps -r "$HERE/python/$1.txt"
+}
+
+unpack() {
+    mkdir -p "$1"
+    tar -xf "$2" -C "$1" --strip-components 1 --no-same-owner
+}
+
+# Only the source distribution has the tests.
+sdist() {
+    once requirements quick
+    if [[ $1 != django ]]; then once requirements rest; fi
+    venv/bin/pip download --quiet --disable-pip-version-check --no-deps --no-binary :all: --no-build-isolation "$1==$2"
+    unpack "$1" "$1-$2.tar.gz"
+}
+
+javascript() {
+    cp "$HERE"/node/package{,-lock}.json .
+    npm ci --silent --no-audit --no-fund --ignore-scripts --legacy-peer-deps
+}
+
+rails() {
+    local options=(-o "Dir::Etc::sourcelist=$OUT/source.list" -o Dir::Etc::sourceparts=- -o "Dir::State::lists=$OUT/lists")
+    as_root apt-get update -qq
+    as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \
+        ruby ruby-{activesupport,connection-pool,hiredis,rack,redis}
+    printf "gem '%s'\n" activesupport connection_pool hiredis rack redis >Gemfile
+    mkdir -p lists/partial
+    echo "deb-src http://deb.debian.org/debian $RELEASE main" >source.list
+    apt-get "${options[@]}" update -qq
+    apt-get "${options[@]}" source -qq --download-only rails
+    unpack rails "rails_$RAILS+dfsg.orig.tar.xz"
+}
+
+for suite; do
+    case $suite in
+        django_memcached) once requirements rest ;&
+        django_*) once sdist django 5.2.20 ;;
+        flask_caching) once sdist flask_caching 2.5.1 ;&
+        cachelib) once sdist cachelib 0.17.2 ;;
+        aiocache) once sdist aiocache 0.12.3 ;;
+        dogpile) once sdist dogpile_cache 1.5.0 ;;
+        limits) once sdist limits 5.8.0 ;;
+        locks) once requirements quick ;;
+        javascript | rails) once "$suite" ;;
+    esac
+done
