@@ -88,7 +88,7 @@ impl<'a> Round<'a> {
             let accepted = self.accept_here(&edits);
             self.has_edited = match &accepted {
                 Err(Refusal::Outbid(_)) => false,
-                Err(Refusal::Full | Refusal::Invalid(_)) => edits.entries.len() > 1,
+                Err(Refusal::Full) => edits.entries.len() > 1,
                 _ => true,
             };
             accepted.map_err(|refusal| self.learn(refusal))?;
@@ -169,7 +169,10 @@ impl<'a> Round<'a> {
     }
 
     fn accept_here(&self, accept: &Accept) -> Result<(), Refusal> {
-        self.leader.replicas.local.accept(Some(&self.plan.stamp), accept)
+        let accepted = self.leader.replicas.local.accept(Some(&self.plan.stamp), accept);
+        // This node's own round is invalid only if an entry is larger than its memory.
+        accepted
+            .map_err(|refusal| if matches!(refusal, Refusal::Invalid(_)) { Refusal::Full } else { refusal })
     }
 
     /// Sends `accept` to all other owners, and waits for a quorum.
