@@ -344,11 +344,10 @@ fn edges(sources: &[Source], table: &Edges, edge: fn(&str) -> Option<&str>) -> V
 
 /// Modules that the tables have forgotten.
 fn unlisted(sources: &[Source]) -> Vec<String> {
-    let whole = ["shoal_node", "shoal_node::assembly"];
+    let knows_all = |module: &str| module == "shoal_node" || within(module, "shoal_node::assembly");
     let inside = |module: &str, table: &Edges| table.iter().any(|(from, _)| within(module, from));
     let listed = |module: &str| {
-        inside(module, CRATES)
-            && (!within(module, "shoal_node") || whole.contains(&module) || inside(module, NODE))
+        inside(module, CRATES) && (!within(module, "shoal_node") || knows_all(module) || inside(module, NODE))
     };
     let forgotten = sources.iter().filter(|source| !listed(&source.module));
     forgotten.map(|source| format!("{}: no table lists {}", source.file, source.module)).collect()

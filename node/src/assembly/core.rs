@@ -1,0 +1,219 @@
+//! The parts of a node behind its frontends, and their workers.
+
+use super::{
+    NodeError, StartOptions,
+    resume::resume,
+    upkeep::{expire, resize},
+};
+use crate::{
+    anti_entropy::AntiEntropy,
+    config::{NodeConfig, OnLoss},
+    coordinator::{Coordinator, CoordinatorConfig, Hints},
+    limits,
+    metrics::Metrics,
+    rebuild::{Rebuild, RebuildConfig},
+    replica::{LocalReplica, Peers, PeersConfig, Replicas, VnodeStates, handshake::Identity},
+    ring::{AbsencePatience, Absences, Handovers, RingAgent, RingEditor, RingLedger, RingSettings},
+    runtime_config::RuntimeConfig,
+    timekeeper::Timekeeper,
+};
+use parking_lot::Mutex;
+use shoal_membership::{Cluster, ClusterTime, Env, HybridClock, NodeInfo, gossip::Gossip};
+use shoal_proto::types::NodeState;
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+use tokio::{sync::watch, task::JoinHandle};
+use tokio_util::sync::CancellationToken;
+
+/// Everything that serves a request once a frontend has parsed it.
+pub(super) struct Core {
+    pub(super) identity: Identity,
+    /// Which start of the node this is.
+    pub(super) incarnation: u64,
+    pub(super) live: Arc<RuntimeConfig>,
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) cluster: Arc<Cluster>,
+    pub(super) replicas: Replicas,
+    pub(super) hints: Arc<Hints>,
+    pub(super) coordinator: Arc<Coordinator>,
+    pub(super) timekeeper: Arc<Timekeeper>,
+    editor: Arc<RingEditor>,
+    /// Ends all workers, and the frontends with them.
+    pub(super) shutdown: CancellationToken,
+}
+
+impl Core {
+    /// Builds the parts. None of them runs yet.
+    pub(super) fn new(config: &NodeConfig, env: &Env) -> Result<Self, NodeError> {
+        let (shutdown, metrics) = (CancellationToken::new(), Arc::new(Metrics::default()));
+        let live = Arc::new(RuntimeConfig::new(config));
+        let hints = Arc::new(Hints::new(
+            limits::HINT_BYTES_PER_TARGET,
+            hint_bytes(config),
+            config.hint_window,
+            metrics.clone(),
+        ));
+        let (local, incarnation) = local_replica(config, env, hints.clone())?;
+        let cluster = local.cluster.clone();
+        let identity = Identity {
+            cluster: config.cluster.clone(),
+            secrets: config.secrets.clone(),
+            node_id: config.node_id.clone(),
+            generation: cluster.me().generation,
+        };
+        let peers = Arc::new(Peers::new(
+            PeersConfig { identity: identity.clone(), tls: config.tls.clone() },
+            cluster.clone(),
+            env.clone(),
+            shutdown.clone(),
+        ));
+        let replicas = Replicas { local: local.clone(), peers: peers.clone() };
+        let editor =
+            RingEditor::new(local.ring.clone(), cluster.clone(), peers.clone(), env.rng("ring edits"));
+        let editor = Arc::new(editor);
+        let coordinator = Arc::new(Coordinator::new(
+            cluster.clone(),
+            replicas.clone(),
+            editor.clone(),
+            hints.clone(),
+            metrics.clone(),
+            CoordinatorConfig {
+                live: live.clone(),
+                read_patience: config.read_patience,
+                replicas: config.replicas,
+                sampled_reads: config.sampled_reads,
+            },
+        ));
+        let timekeeper =
+            Arc::new(Timekeeper::new(cluster.clone(), replicas.clone(), metrics.clone(), patience(config)));
+
+        Ok(Self {
+            identity,
+            incarnation,
+            live,
+            metrics,
+            cluster,
+            replicas,
+            hints,
+            coordinator,
+            timekeeper,
+            editor,
+            shutdown,
+        })
+    }
+
+    /// Starts the work that no request asks for.
+    pub(super) fn start_workers(
+        &self,
+        options: &StartOptions,
+        config: &NodeConfig,
+        env: &Env,
+        gossip: &Gossip,
+    ) -> Vec<JoinHandle<()>> {
+        let Self {
+            live, metrics, cluster, replicas, hints, coordinator, timekeeper, editor, shutdown, ..
+        } = self;
+        let Replicas { local, peers } = replicas;
+        let settings = RingSettings { replicas: config.replicas, vnodes: config.vnodes };
+        let agent =
+            RingAgent::new(local.ring.clone(), cluster.clone(), peers.clone(), settings, env.rng("ring"))
+                .knowing(gossip.seeds(), options.first_members);
+        let patience =
+            AbsencePatience { forget_after: config.forget_after, remove_after: config.dead_node_grace };
+        let absences = Absences::new(editor.clone(), cluster.clone(), local.clone(), patience);
+        let handovers =
+            Handovers::new(editor.clone(), cluster.clone(), replicas.clone(), config.rebuild_patience);
+        let rebuild_config = RebuildConfig { patience: config.rebuild_patience, on_loss: config.on_loss };
+        let rebuild = Rebuild::new(cluster.clone(), replicas.clone(), metrics.clone(), rebuild_config);
+        let anti_entropy = AntiEntropy::new(
+            cluster.clone(),
+            replicas.clone(),
+            live.clone(),
+            metrics.clone(),
+            config.settle_step,
+            env.rng("rounds"),
+        );
+        vec![
+            tokio::spawn(peers.clone().follow()),
+            tokio::spawn(agent.run(shutdown.clone())),
+            tokio::spawn(timekeeper.clone().run(shutdown.clone())),
+            tokio::spawn(rebuild.run(shutdown.clone())),
+            tokio::spawn(handovers.run(shutdown.clone())),
+            tokio::spawn(absences.run(shutdown.clone())),
+            tokio::spawn(anti_entropy.run(shutdown.clone())),
+            tokio::spawn(hints.clone().replay(replicas.clone(), cluster.clone(), shutdown.clone())),
+            tokio::spawn(coordinator.clone().follow_up(shutdown.clone())),
+            tokio::spawn(coordinator.clone().send_gathered_each(shutdown.clone())),
+            tokio::spawn(expire(local.clone(), shutdown.clone())),
+            tokio::spawn(resize(local.clone(), live.clone(), shutdown.clone())),
+            tokio::spawn(local.clone().sweep(shutdown.clone())),
+        ]
+    }
+}
+
+/// This node's own copy, with what its last start has left; and the number of this start.
+fn local_replica(
+    config: &NodeConfig,
+    env: &Env,
+    hints: Arc<Hints>,
+) -> Result<(Arc<LocalReplica>, u64), NodeError> {
+    let (state, store, resumed) = resume(config, env)?;
+    let cluster = Arc::new(Cluster::new(describe(config, &state)));
+    let clock = Arc::<HybridClock>::default();
+    let vnodes = Arc::new(VnodeStates::new(config.vnodes));
+    let incarnation = state.incarnation;
+    let mut wall_ahead_us = 0;
+    if let Some(resumed) = &resumed {
+        resumed.restore(&vnodes, &clock);
+        wall_ahead_us = resumed.wall_ahead_us();
+    }
+    let ledger = Arc::new(RingLedger::new(
+        state,
+        env.state.clone(),
+        cluster.clone(),
+        clock.clone(),
+        config.seeds.clone(),
+        config.vnodes,
+        vnodes.clone(),
+    )?);
+    let local = Arc::new(LocalReplica {
+        cluster,
+        store: Arc::new(store),
+        vnodes,
+        clock,
+        time: Arc::new(ClusterTime::resumed(env.clock.clone(), wall_ahead_us)),
+        ring: ledger,
+        swept: watch::Sender::new(0),
+        agreeing: Mutex::default(),
+        promises: Mutex::default(),
+        reporter: OnceLock::new(),
+        hints,
+    });
+    resumed.iter().for_each(|resumed| resumed.restore_promises(&local));
+    Ok((local, incarnation))
+}
+
+fn describe(config: &NodeConfig, state: &NodeState) -> NodeInfo {
+    NodeInfo {
+        node_id: config.node_id.clone(),
+        generation: state.generation,
+        addresses: config.advertise.clone(),
+        zone: config.zone.clone(),
+        capacity: config.capacity,
+        ring: None,
+        ready: false,
+        live: true,
+    }
+}
+
+/// What all hints together may take.
+fn hint_bytes(config: &NodeConfig) -> usize {
+    usize::try_from(config.max_memory / limits::HINT_MEMORY_DIVISOR).unwrap_or(usize::MAX)
+}
+
+/// How long a node that is cut off waits before it goes on with what there is.
+fn patience(config: &NodeConfig) -> Option<Duration> {
+    (config.on_loss == OnLoss::Reset).then_some(config.rebuild_patience)
+}

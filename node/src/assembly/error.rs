@@ -1,0 +1,49 @@
+//! Why a node does not run.
+
+use crate::{listen::BindError, ring::LearnError};
+use shoal_membership::{StateError, gossip::GossipError};
+use shoal_proto::types::NodeId;
+use std::net::SocketAddr;
+
+/// A node cannot start, or cannot go on.
+#[derive(Debug, thiserror::Error)]
+pub enum NodeError {
+    /// Its state file is unreadable.
+    #[error(transparent)]
+    State(#[from] StateError),
+    /// The state file is another node's.
+    #[error(
+        "the state file belongs to node {found}, this node is {expected}: give each node its own state directory"
+    )]
+    OtherNode {
+        /// Whose it is.
+        found: NodeId,
+        /// Who this is.
+        expected: NodeId,
+    },
+    /// The record in the state file does not fit.
+    #[error(transparent)]
+    Ring(#[from] LearnError),
+    /// A door cannot be bound.
+    #[error(transparent)]
+    Bind(#[from] BindError),
+    /// The advertised gossip address is no address.
+    #[error("advertised gossip address '{0}' is not of the form ip:port")]
+    GossipAddress(String),
+    /// Gossip cannot start.
+    #[error(transparent)]
+    Gossip(#[from] GossipError),
+    /// Another process runs under this node's id.
+    #[error("duplicate node id {node}: another process runs as start {incarnation} at {address}")]
+    DuplicateNodeId {
+        /// The id.
+        node: NodeId,
+        /// The other's start.
+        incarnation: u64,
+        /// Where it gossips.
+        address: SocketAddr,
+    },
+    /// Gossip ended by itself.
+    #[error("gossip ended: {0}")]
+    GossipEnded(String),
+}

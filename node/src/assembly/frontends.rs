@@ -1,0 +1,84 @@
+//! The services that a node offers on its sockets.
+
+use super::core::Core;
+use crate::{
+    auth::Auth,
+    config::NodeConfig,
+    frontend::{
+        Authorizer, Door,
+        grpc::GrpcDoor,
+        resp::{RespCounters, RespDoor, Tracker},
+    },
+    info::{NodeFacts, Parts},
+    listen::{DoorParts, Services},
+    metrics::{Connections, DoorName},
+    replica::{InboundLinks, ReplicaService, Replicas, Reporter},
+    store::Listener,
+};
+use shoal_membership::{Env, gossip::Gossip};
+use std::sync::{Arc, Weak};
+use tokio_util::sync::CancellationToken;
+
+/// The frontends over `core`, and the facts that they report. `closing` ends their streams.
+pub(super) fn services(
+    core: &Core,
+    config: &NodeConfig,
+    env: &Env,
+    gossip: &Gossip,
+    auth: &Arc<Auth>,
+    closing: &CancellationToken,
+) -> (Services, Arc<NodeFacts>) {
+    let Core { identity, live, metrics, cluster, replicas, hints, coordinator, timekeeper, .. } = core;
+    let Replicas { local, peers } = replicas;
+    let inbound = Arc::<InboundLinks>::default();
+    let resp_counters = Arc::new(RespCounters::default());
+    let [http_connections, grpc_connections, memcached_connections] =
+        [(); 3].map(|()| Arc::<Connections>::default());
+    let info = Arc::new(NodeFacts::new(Parts {
+        cluster_name: config.cluster.clone(),
+        cluster: cluster.clone(),
+        local: local.clone(),
+        peers: peers.clone(),
+        inbound: inbound.clone(),
+        hints: hints.clone(),
+        timekeeper: timekeeper.clone(),
+        metrics: metrics.clone(),
+        resp: resp_counters.clone(),
+        http: http_connections.clone(),
+        grpc: grpc_connections.clone(),
+        memcached: memcached_connections.clone(),
+        gossip: gossip.counters(),
+        tls: config.tls.clone(),
+    }));
+    let reporter: Weak<dyn Reporter> = Arc::<NodeFacts>::downgrade(&info);
+    let _ = local.reporter.set(reporter);
+
+    let rng = env.rng("handshakes");
+    let replica =
+        ReplicaService::new(identity.clone(), local.clone(), inbound, peers.clone(), rng, closing.clone())
+            .with_leader(coordinator.leader());
+    let door = |name| Door::new(coordinator.clone(), metrics.requests.door(name));
+    let gate = |name| Authorizer::new(auth.clone(), metrics.auth_refused.door(name));
+    let grpc = GrpcDoor::new(door(DoorName::Grpc), gate(DoorName::Grpc), info.clone(), closing.clone());
+    let backend = Arc::new(door(DoorName::Resp));
+    let resp = RespDoor::new(backend, gate(DoorName::Resp), info.clone(), resp_counters, live.clone());
+    let rest = |name, connections| DoorParts { door: door(name), gate: gate(name), connections };
+    let (rest, memcached) =
+        (rest(DoorName::Rest, http_connections), rest(DoorName::Memcached, memcached_connections));
+    let resp = Arc::new(resp);
+    local.store.listen(Arc::new(Changes(resp.tracker())));
+    (Services { replica, grpc, grpc_connections, resp, rest, memcached, info: info.clone() }, info)
+}
+
+/// Passes on what the store tells of changes to the clients of the RESP door.
+struct Changes(Arc<Tracker>);
+
+impl Listener for Changes {
+    fn listens(&self) -> bool {
+        self.0.listens()
+    }
+
+    fn changed(&self, hash: u64, key: &[u8]) {
+        self.0.changed(hash, key);
+    }
+}

@@ -1,0 +1,97 @@
+//! Builds a node from its modules. It alone knows them all, and owns the order of starting and stopping.
+
+mod core;
+mod error;
+mod frontends;
+mod resume;
+mod running;
+mod upkeep;
+
+pub use error::NodeError;
+pub use running::{RunningNode, StoppedNode};
+
+use self::core::Core;
+use crate::{
+    auth::Auth,
+    config::NodeConfig,
+    listen::{Security, Sockets},
+};
+use shoal_membership::{
+    Env,
+    gossip::{Gossip, GossipSettings},
+};
+use std::sync::Arc;
+
+/// The server as a library call.
+pub struct Node;
+
+/// What a node may be told besides its configuration.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct StartOptions {
+    /// How many first members the seeds stand for. Without it a name that is one seed of several stands for one, and a name alone
+    /// for as many as DNS has told of for a while.
+    pub first_members: Option<usize>,
+}
+
+impl StartOptions {
+    /// With so many first members.
+    #[must_use]
+    pub fn first_members(self, first_members: Option<usize>) -> Self {
+        Self { first_members, ..self }
+    }
+}
+
+impl Node {
+    /// Starts a node on bound sockets. It serves at once; it is ready when
+    /// [`ClusterInfo::is_ready`](crate::admin::ClusterInfo::is_ready) says so.
+    ///
+    /// # Errors
+    /// When its state, its configuration or its sockets do not allow it.
+    pub async fn start(config: NodeConfig, env: Env, sockets: Sockets) -> Result<RunningNode, NodeError> {
+        Self::start_with(StartOptions::default(), config, env, sockets).await
+    }
+
+    /// The same with options.
+    ///
+    /// # Errors
+    /// As [`Node::start`].
+    pub async fn start_with(
+        options: StartOptions,
+        config: NodeConfig,
+        env: Env,
+        sockets: Sockets,
+    ) -> Result<RunningNode, NodeError> {
+        let core = Core::new(&config, &env)?;
+        // Gossip first: if it cannot start, no door has been opened.
+        let gossip =
+            Gossip::start(gossip_settings(&config, core.incarnation)?, core.cluster.clone(), &env).await?;
+        let (auth, closing) = (Arc::new(Auth::new(config.credentials.clone())), core.shutdown.child_token());
+        let (services, info) = frontends::services(&core, &config, &env, &gossip, &auth, &closing);
+        let mut workers = core.start_workers(&options, &config, &env, &gossip);
+        let ended = || core.shutdown.clone().cancelled_owned();
+        workers.extend([
+            tokio::spawn(info.clone().watch(core.shutdown.clone())),
+            tokio::spawn(services.resp.clone().sweep(ended())),
+            tokio::spawn(services.resp.clone().follow_owners(ended())),
+            tokio::spawn(services.resp.clone().follow_swaps(ended())),
+        ]);
+        let security = Security { tls: config.tls, metrics: core.metrics.clone() };
+        let doors = sockets.open(services, &security, &closing);
+        let (gossip, leave_on_stop, snapshot) = (Some(gossip), config.leave_on_stop, env.snapshot);
+        Ok(RunningNode { auth, info, core, gossip, closing, doors, workers, leave_on_stop, snapshot })
+    }
+}
+
+fn gossip_settings(config: &NodeConfig, incarnation: u64) -> Result<GossipSettings, NodeError> {
+    let advertise = &config.advertise.gossip;
+    Ok(GossipSettings {
+        cluster: config.cluster.clone(),
+        incarnation,
+        secrets: config.secrets.clone(),
+        listen: config.listen.gossip,
+        advertise: advertise.parse().map_err(|_| NodeError::GossipAddress(advertise.clone()))?,
+        seeds: config.seeds.clone(),
+        timing: config.gossip.clone(),
+    })
+}

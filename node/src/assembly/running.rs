@@ -1,0 +1,189 @@
+//! A node at work, and the order in which it stops.
+
+use super::{NodeError, core::Core};
+use crate::{
+    admin::ClusterInfo, auth::Auth, coordinator::Coordinator, info::NodeFacts, limits, replica::LocalReplica,
+    runtime_config::RuntimeConfig, snapshot,
+};
+use futures::future::join_all;
+use shoal_membership::{
+    env::SnapshotFile,
+    gossip::{Gossip, GossipEvent},
+};
+use shoal_proto::types::{Entry, Key, Vnode};
+use std::{sync::Arc, time::Duration};
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+
+/// How long requests in progress have to be answered when the node stops.
+const DRAIN: Duration = Duration::from_secs(5);
+/// How long the workers then have to end before they are dropped.
+const STOP: Duration = Duration::from_secs(2);
+
+/// A node at work. Dropped, it stops at once; [`RunningNode::shutdown`] stops it in order.
+pub struct RunningNode {
+    pub(super) auth: Arc<Auth>,
+    pub(super) info: Arc<NodeFacts>,
+    pub(super) core: Core,
+    pub(super) gossip: Option<Gossip>,
+    /// Closes the doors.
+    pub(super) closing: CancellationToken,
+    pub(super) doors: Vec<JoinHandle<()>>,
+    pub(super) workers: Vec<JoinHandle<()>>,
+    pub(super) leave_on_stop: Duration,
+    pub(super) snapshot: Option<Arc<dyn SnapshotFile>>,
+}
+
+/// A node that has stopped, and what it held.
+pub struct StoppedNode {
+    local: Arc<LocalReplica>,
+    snapshot: Option<Arc<dyn SnapshotFile>>,
+    /// Nothing of it runs any more.
+    is_still: bool,
+}
+
+impl RunningNode {
+    /// Facts about the node and its cluster.
+    #[must_use]
+    pub fn info(&self) -> Arc<dyn ClusterInfo> {
+        self.info.clone()
+    }
+
+    /// The settings that can change while the node runs.
+    #[must_use]
+    pub fn live(&self) -> Arc<RuntimeConfig> {
+        self.core.live.clone()
+    }
+
+    /// The credentials that clients are asked for, to be replaced when they change.
+    #[must_use]
+    pub fn auth(&self) -> Arc<Auth> {
+        self.auth.clone()
+    }
+
+    /// The node's coordinator, for callers in the same process.
+    #[must_use]
+    pub fn coordinator(&self) -> Arc<Coordinator> {
+        self.core.coordinator.clone()
+    }
+
+    /// The node's own copy, for callers in the same process.
+    #[must_use]
+    pub fn local(&self) -> Arc<LocalReplica> {
+        self.core.replicas.local.clone()
+    }
+
+    /// Everything the node holds, as of now, in no particular order.
+    #[must_use]
+    pub fn dump(&self) -> Vec<(Key, Entry)> {
+        let vnodes = self.core.cluster.view().record().map_or(0, |record| record.table().vnodes());
+        let now = self.core.replicas.local.now();
+        let mut entries = Vec::new();
+        for vnode in (0..vnodes).map(Vnode) {
+            let mut after = None;
+            loop {
+                let (page, next) = self.core.replicas.local.store.scan(vnode, after, usize::MAX, now);
+                entries.extend(page);
+                match next {
+                    Some(hash) => after = Some(hash),
+                    None => break,
+                }
+            }
+        }
+        entries
+    }
+
+    /// Drops every stream to a peer; each is opened again.
+    pub fn break_links(&self) {
+        self.core.replicas.peers.break_streams();
+    }
+
+    /// Waits for something after which the node must not go on.
+    pub async fn wait_fatal(&self) -> NodeError {
+        let Some(gossip) = &self.gossip else { return NodeError::GossipEnded("stopped".into()) };
+        let mut events = gossip.events();
+        let event = match events.wait_for(Option::is_some).await {
+            Ok(event) => event.clone(),
+            Err(_) => None,
+        };
+        match event {
+            Some(GossipEvent::DuplicateNodeId { incarnation, gossip }) => NodeError::DuplicateNodeId {
+                node: self.core.cluster.me().node_id,
+                incarnation,
+                address: gossip,
+            },
+            Some(GossipEvent::Terminated(why)) => NodeError::GossipEnded(why),
+            None => NodeError::GossipEnded("its driver is gone".into()),
+        }
+    }
+
+    /// Leaves the ring, if it was told to do so before it stops. Requests go on meanwhile.
+    pub async fn leave(&self) {
+        if self.leave_on_stop.is_zero() || self.core.cluster.view().my_index().is_none() {
+            return;
+        }
+        match self.core.coordinator.leave(self.leave_on_stop).await {
+            Ok(()) => tracing::info!("this node has left, others hold what it held"),
+            Err(error) => tracing::warn!(%error, "this node stops without having left"),
+        }
+    }
+
+    /// Stops: doors close, requests in progress are answered, hints are handed over, workers end, gossip falls silent.
+    pub async fn shutdown(mut self) -> StoppedNode {
+        self.closing.cancel();
+        let doors = std::mem::take(&mut self.doors);
+        let answered = tokio::time::timeout(DRAIN, join_all(doors)).await.is_ok();
+        if !answered {
+            tracing::warn!("some requests were not answered in time");
+        }
+        self.core.coordinator.send_gathered();
+        self.core.hints.hand_over(&self.core.replicas, &self.core.cluster, limits::HINT_FAREWELL).await;
+        // Not before: requests in progress and hints need the links to their owners.
+        self.core.shutdown.cancel();
+        let workers = std::mem::take(&mut self.workers);
+        let ended = tokio::time::timeout(STOP, join_all(workers)).await.is_ok();
+        if !ended {
+            tracing::warn!("some workers did not stop in time");
+        }
+        if let Some(gossip) = self.gossip.take() {
+            gossip.shutdown().await;
+        }
+        StoppedNode {
+            local: self.core.replicas.local.clone(),
+            snapshot: self.snapshot.clone(),
+            is_still: answered && ended,
+        }
+    }
+}
+
+impl StoppedNode {
+    /// Leaves what the node held to its next start, if there is a place for it. Takes as long as writing all of it does.
+    /// Returns whether the next start has all of it.
+    pub fn leave_memory(self) -> bool {
+        if self.local.cluster.view().my_index().is_none() {
+            // It held nothing.
+            return true;
+        }
+        let Some(file) = self.snapshot.filter(|_| self.is_still && self.local.time.is_trusted()) else {
+            return false;
+        };
+        let left = snapshot::save(&self.local, &*file)
+            .map_err(|error| error.to_string())
+            .and_then(|checksum| self.local.ring.leave_snapshot(checksum).map_err(|error| error.to_string()));
+        match &left {
+            Ok(()) => tracing::info!("what this node held is kept for its next start"),
+            Err(error) => {
+                tracing::warn!(error, "what this node held cannot be kept for its next start");
+                // Half of it would only take room. If it cannot go either, it is known to be of no use.
+                let _ = file.remove();
+            }
+        }
+        left.is_ok()
+    }
+}
+
+impl Drop for RunningNode {
+    fn drop(&mut self) {
+        self.core.shutdown.cancel();
+    }
+}

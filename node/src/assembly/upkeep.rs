@@ -1,0 +1,46 @@
+//! Workers that keep the store within its limits.
+
+use crate::{mutant, replica::LocalReplica, runtime_config::RuntimeConfig};
+use std::{sync::Arc, time::Duration};
+use tokio_util::sync::CancellationToken;
+
+/// How often expired entries are reclaimed, and after how many of them whoever else waits for the thread has its turn.
+const EXPIRE_EVERY: Duration = Duration::from_millis(100);
+const EXPIRE_STEPS: usize = 128;
+
+/// Reclaims expired entries.
+pub(super) async fn expire(local: Arc<LocalReplica>, shutdown: CancellationToken) {
+    // By a wall clock that is ahead the store would get there first, and then wait for the cluster's time to come after.
+    tokio::select! {
+        biased;
+        () = shutdown.cancelled() => return,
+        () = local.time.wait_trusted() => {}
+    }
+    loop {
+        tokio::select! {
+            biased;
+            () = shutdown.cancelled() => return,
+            () = tokio::time::sleep(EXPIRE_EVERY) => {}
+        }
+        if mutant::active("serve_expired") {
+            continue;
+        }
+        // However many expire at once, all are reclaimed now, and nobody waits for more than a few of them.
+        while local.store.expire(local.now(), EXPIRE_STEPS) == EXPIRE_STEPS && !shutdown.is_cancelled() {
+            tokio::task::yield_now().await;
+        }
+    }
+}
+
+/// Lets the store follow its limit.
+pub(super) async fn resize(local: Arc<LocalReplica>, live: Arc<RuntimeConfig>, shutdown: CancellationToken) {
+    let mut changes = live.changes();
+    loop {
+        tokio::select! {
+            biased;
+            () = shutdown.cancelled() => return,
+            // The sender lives as long as `live`.
+            _ = changes.changed() => local.store.set_max_bytes(live.max_memory()),
+        }
+    }
+}
