@@ -19,7 +19,7 @@ readonly RESP=(6379 6360 7379) MEMCACHED=(11211 11212 22122)
 readonly PATIENCE=600
 
 case ${1:-} in
-    --quick) suites=(django_atomic django_sessions locks javascript) ;;
+    --quick) suites=(locks javascript) ;;
     '') suites=(django_{redis,memcached,sessions} cachelib flask_caching aiocache dogpile limits rails locks javascript) ;;
     *) suites=("$@") ;;
 esac
@@ -57,7 +57,6 @@ suite() {
     case $1 in
         django_redis) django cache.tests.RedisCacheTests ;;
         django_memcached) django cache.tests.{PyMemcache,PyLibMC}CacheTests ;;
-        django_atomic) django cache.tests.{Redis,PyMemcache}CacheTests -k '*_add' -k _incr -k _decr -k get_or_set -k '*_many' ;;
         django_sessions) django sessions_tests.tests.{Cache,CacheDB}SessionTests ;;
         cachelib) pytest cachelib tests/test_redis_cache.py::TestRedisCache tests/test_memcached_cache.py::TestMemcachedCache ;;
         flask_caching) pytest flask_caching tests/test_backend_cache.py::Test{Redis,Memcached}Cache ;;
