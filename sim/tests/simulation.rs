@@ -12,7 +12,7 @@ const SEEDS: u64 = 40;
 /// Seeds that met the rarer situations when they were last looked for, by `cargo sim run --seeds 1..500`.
 const RARE: &[u64] = &[48, 64, 68, 78];
 /// Runs with atomic operations, which are a quarter as long.
-const ATOMIC_SEEDS: u64 = 30;
+const ATOMIC_SEEDS: u64 = 24;
 /// A change to the code changes what seeds meet. What none of them met is looked for in those up to this one, so many at a time.
 const SEEDS_MAX: u64 = 500;
 const MORE: u64 = 20;

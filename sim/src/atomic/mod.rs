@@ -14,7 +14,7 @@ use std::{fmt, time::Duration};
 pub struct Sighting {
     /// The number, or the fencing token of a lock.
     pub value: u64,
-    /// Its revision.
+    /// Its revision; 0 if the client was not told.
     pub revision: u64,
 }
 

@@ -1,7 +1,10 @@
 //! The calls of a run with atomic operations.
 
 use super::{GIVE_UP, Session, tag_of};
-use crate::atomic::{Reply, Request, Sighting};
+use crate::{
+    atomic::{Reply, Request, Sighting, calls::Role},
+    content::KeyId,
+};
 use shoal_client::{CallOptions, ClientError, FencingToken, Revision};
 use shoal_proto::types::{Consistency, Key, Value};
 use tokio::time::timeout;
@@ -29,7 +32,13 @@ impl Session {
     ) -> Result<Reply, ClientError> {
         let client = &self.client;
         let expected = |old: Option<Sighting>| old.map(|old| Revision(old.revision));
+        let needs_revision = matches!(KeyId::parse(&key).map(Role::of), Some(Role::Mixed | Role::Document));
         Ok(match request {
+            // Only this kind of read is hedged, or confirmed by digests.
+            Request::Read if !needs_revision => {
+                let found = client.get(key, options).await?.value;
+                found.map_or(Reply::No, |value| Reply::Value(Sighting { value: decode(&value), revision: 0 }))
+            }
             Request::Read => {
                 let found = client.get_with_revision(key, options).await?;
                 found.value.map_or(Reply::No, |value| sighted(decode(&value), found.revision))
