@@ -32,7 +32,7 @@ impl Mutant {
 }
 
 /// All of them, by the rule that each breaks.
-pub const MUTANTS: [Mutant; 53] = [
+pub const MUTANTS: [Mutant; 54] = [
     // A quorum is more than half of the owners, asked under the same generations.
     mutant("write_to_one"),
     mutant("read_from_one"),
@@ -69,6 +69,7 @@ pub const MUTANTS: [Mutant; 53] = [
     mutant("read_owners_that_hold_nothing"),
     // Tags and expiry go by the cluster's time.
     mutant("untrusted_tags"),
+    mutant("untrusted_ballots"),
     mutant("time_by_wall_clock"),
     // Levels, sessions, errors and deadlines hold.
     mutant("one_phase_linearizable"),

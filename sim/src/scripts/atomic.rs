@@ -64,9 +64,8 @@ pub(super) const SCRIPTS: &[(Script, Moves)] = &[
     }),
     // B leads a whole round while the `Prepare` of A is on its way.
     (script::<2_000>("overtaken-leader", &["break_promises"]), || {
-        let slow =
-            vec![Move::Apply(|owners| slow(owners[B], 300)), Move::Apply(|owners| slow(owners[C], 300))];
-        let late = [slow, begin(A, COUNT), ms(60), prompt(B), prompt(C), answered()].concat();
+        let slow = vec![Move::Apply(|owners| slow(owners[B], 300))];
+        let late = [slow, begin(A, COUNT), losing(&[C], PREPARES, ms(80)), prompt(B), answered()].concat();
         vec![losing(&[A], ALL, [begin(B, COUNT), ms(300), late, answered()].concat()), call(B, Read)]
     }),
     // An answer rests only on what every later round finds.
@@ -102,6 +101,18 @@ pub(super) const SCRIPTS: &[(Script, Moves)] = &[
         let dropped = [ms(3_000), call(A, COUNT), call(C, COUNT)].concat();
         // Without C nothing is settled, so the first settlement that C misses covers the deletion.
         vec![call(A, DELETE), losing(&[C], ALL, ms(3_000)), losing(&[C], SETTLEMENTS, dropped)]
+    }),
+    // Ballots go by the cluster's time. B and C answer too late to tell it to A.
+    (script::<3_000>("leader-that-knows-no-time", &["untrusted_ballots"]), || {
+        let astray = vec![
+            Move::Apply(|owners| slow(owners[B], 1_100)),
+            Move::Apply(|owners| slow(owners[C], 1_100)),
+            Move::Apply(|owners| Step::Kill(owners[A])),
+            Move::Apply(|owners| Step::SetWall { node: owners[A], ahead_ms: 20_000 }),
+            Move::Apply(|owners| Step::Start(owners[A])),
+        ];
+        let forwarded = [ms(400), begin(B, COUNT)].concat().repeat(5);
+        vec![astray, forwarded, prompt(B), prompt(C), ms(2_000), vec![Move::AwaitReady], call(A, COUNT)]
     }),
     // A repeated operation takes effect once.
     (script::<400>("lost-decision", &["keep_no_receipts"]), || vec![losing(&[A], DECISIONS, call(B, COUNT))]),

@@ -101,6 +101,10 @@ impl<'a> Round<'a> {
     /// A ballot above all that this node knows of, and not older than any of the operations.
     fn ballot(&self, operations: &[Operation]) -> Option<EditBallot> {
         let local = &self.leader.replicas.local;
+        // A tick by the wall clock would take this node's tags along, and then those of all others.
+        if !local.time.is_trusted() && !mutant::active("untrusted_ballots") {
+            return None;
+        }
         let promised = local.ballot_to_beat(self.plan.vnode);
         promised.iter().for_each(|promised| local.clock.observe(promised.tag));
         let now = operations.iter().map(|operation| operation.number.issued).fold(local.now(), Ord::max);

@@ -10,15 +10,17 @@ use crate::{
     atomic::{Exchange, Reply, Request},
     evidence::Evidence,
 };
+use shoal_proto::types::Tag;
 
 /// Calls that a violation shows.
 const CONTEXT: usize = 32;
 
 type Judge = fn(&Evidence, &[Exchange]) -> Vec<Violation>;
 
-const JUDGES: [Judge; 8] = [
+const JUDGES: [Judge; 9] = [
     counts_are_unique,
     tokens_grow,
+    revisions_keep_time,
     linearizable::check,
     |evidence, exchanges| {
         availability::check_atomic(evidence, exchanges.iter().filter(is_atomic).map(Exchange::outline))
@@ -56,6 +58,19 @@ fn counts_are_unique(evidence: &Evidence, exchanges: &[Exchange]) -> Vec<Violati
 /// Fencing tokens grow, whatever becomes of the key.
 fn tokens_grow(_: &Evidence, exchanges: &[Exchange]) -> Vec<Violation> {
     grow("fencing tokens", exchanges, |call| matches!(call.request, Request::Lock(_)))
+}
+
+/// No ballot or tag runs ahead of the cluster's time: anti-entropy would leave its version out until then.
+fn revisions_keep_time(evidence: &Evidence, exchanges: &[Exchange]) -> Vec<Violation> {
+    let history = &evidence.history;
+    let is_ahead = |call: &&Exchange| {
+        let latest = history.wall(call.end.plus(history.clock_bound * 2));
+        matches!(call.reply, Reply::Value(seen) if Tag::from_bits(seen.revision).is_some_and(|tag| tag.millis() > latest))
+    };
+    let ahead = exchanges.iter().filter(is_ahead);
+    ahead
+        .map(|call| violation("cluster time", exchanges, call, format!("{call} is ahead of the time")))
+        .collect()
 }
 
 /// The numbers that the chosen calls on a key are told differ, and none is told before the call for a smaller one begins.
