@@ -33,7 +33,7 @@ mod workspace;
 pub use digest::digest;
 pub use error::ProgramError;
 pub use typed::Typed;
-pub use workspace::{Cell, Item, Workspace};
+pub use workspace::{Cell, Item, TimeLimit, Workspace};
 
 use bytes::Bytes;
 use shoal_proto::types::{Output, Program, Tag, UnixMillis, Value};

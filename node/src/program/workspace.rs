@@ -5,6 +5,7 @@ use crate::limits;
 use bytes::Bytes;
 use shoal_proto::types::{MAX_VALUE_BYTES, NamedKey, Tag, UnixMillis, Value, ValueTooLong};
 use smallvec::SmallVec;
+use std::{fmt, sync::Arc};
 
 /// A live value.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,6 +31,12 @@ pub struct Cell {
     pub is_final: bool,
 }
 
+/// Tells a script that its time is over. The caller has the clock.
+pub trait TimeLimit: fmt::Debug + Send + Sync {
+    /// Whether the script must end.
+    fn is_over(&self) -> bool;
+}
+
 /// All that a program sees. A clone is cheap, and serves to undo changes.
 #[derive(Debug, Clone)]
 pub struct Workspace<'a> {
@@ -41,6 +48,8 @@ pub struct Workspace<'a> {
     ends_round: bool,
     /// The steps that scripts have taken. Those of one transaction share a limit.
     pub script_steps: usize,
+    /// Ends scripts whose steps are slow: one instruction may compare megabytes.
+    pub time_limit: Option<Arc<dyn TimeLimit>>,
     /// Bytes of values that the program has copied or scanned.
     work: usize,
 }
@@ -60,6 +69,7 @@ impl<'a> Workspace<'a> {
             ballot,
             ends_round: false,
             script_steps: 0,
+            time_limit: None,
             work: 0,
         }
     }

@@ -5,6 +5,7 @@ use crate::{
     coordinator::Hints,
     limits,
     metrics::Metrics,
+    program::TimeLimit,
     replica::{Done, Forwarded, Leads, Replicas},
 };
 use parking_lot::Mutex;
@@ -49,6 +50,15 @@ struct Batch {
     key_bytes: usize,
 }
 
+#[derive(Debug)]
+struct Until(Instant);
+
+impl TimeLimit for Until {
+    fn is_over(&self) -> bool {
+        Instant::now() >= self.0
+    }
+}
+
 impl Leads for Leader {
     fn lead(self: Arc<Self>, request: Forwarded) {
         let vnode = match vnode_of(&self.replicas.local.cluster.glance(), &request.program) {
@@ -83,14 +93,16 @@ impl Leader {
     pub(super) async fn compute<T: Send + 'static>(
         &self,
         is_slow: bool,
-        work: impl FnOnce() -> T + Send + 'static,
+        patience: Duration,
+        work: impl FnOnce(Option<Arc<dyn TimeLimit>>) -> T + Send + 'static,
     ) -> Option<T> {
         if !is_slow {
-            return Some(work());
+            return Some(work(None));
         }
         let place = self.threads.clone().acquire_owned().await.ok()?;
+        let limit = Instant::now() + patience / limits::SCRIPT_TIME_DIVISOR;
         #[cfg_attr(madsim, expect(deprecated, reason = "the simulator runs it as a task"))]
-        let done = tokio::task::spawn_blocking(move || (work(), place));
+        let done = tokio::task::spawn_blocking(move || (work(Some(Arc::new(Until(limit)))), place));
         done.await.ok().map(|(result, _)| result)
     }
 

@@ -117,11 +117,13 @@ impl Coordinator {
         deadline: Instant,
     ) -> Result<Output, CoordinatorError> {
         let (now, ballot) = (self.now(), self.new_tag(&self.cluster.view(), None)?);
-        let output = self.leader.compute(program::is_slow(&program), move || {
+        let left = deadline.saturating_duration_since(Instant::now());
+        let output = self.leader.compute(program::is_slow(&program), left, move |time_limit| {
             let mut workspace = Workspace::new(&[], now, ballot, |_| Cell::default());
+            workspace.time_limit = time_limit;
             program::call(&mut workspace, &program.arguments).unwrap_or_else(Output::from)
         });
-        let output = tokio::time::timeout(deadline.saturating_duration_since(Instant::now()), output).await;
+        let output = tokio::time::timeout(left, output).await;
         output.ok().flatten().ok_or(CoordinatorError::Overloaded("too many scripts are running"))
     }
 

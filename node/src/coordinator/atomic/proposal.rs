@@ -3,7 +3,7 @@
 use super::evidence::{Base, Evidence};
 use crate::{
     limits, mutant,
-    program::{self, Cell, Item, Workspace},
+    program::{self, Cell, Item, TimeLimit, Workspace},
 };
 use shoal_proto::types::{
     Decision, Entry, Key, NamedKey, OperationNumber, Output, Program, Receipt, Setback, Tag, UnixMillis,
@@ -34,6 +34,7 @@ pub(super) struct Proposal {
 struct Draft<'a> {
     evidence: &'a Evidence,
     now: UnixMillis,
+    time_limit: Option<Arc<dyn TimeLimit>>,
     /// Parallel to the round's keys; `None` until an operation has used the key.
     keys: Vec<Option<(Base, Cell)>>,
     /// At least the bytes of all entries and outputs so far.
@@ -50,10 +51,12 @@ pub(super) fn propose(
     evidence: &Evidence,
     operations: &[Operation],
     now: UnixMillis,
+    time_limit: Option<Arc<dyn TimeLimit>>,
     flush_of: impl Fn(&Key) -> Option<Tag>,
 ) -> Proposal {
     let keys = vec![None; evidence.keys.len()];
-    let mut draft = Draft { evidence, now, keys, bytes: 0, receipts: Vec::new(), is_closed: false };
+    let mut draft =
+        Draft { evidence, now, time_limit, keys, bytes: 0, receipts: Vec::new(), is_closed: false };
     let mut decisions: Vec<_> = operations.iter().map_while(|operation| draft.add(operation).ok()).collect();
     if decisions.is_empty() {
         decisions.push(Decision::Failed { why: Setback::TooLarge, maybe: false });
@@ -110,6 +113,7 @@ impl Draft<'_> {
         let ballot = self.evidence.ballot.tag;
         let mut workspace =
             Workspace::new(&program.keys, self.now, ballot, |_| cells.next().unwrap_or_default());
+        workspace.time_limit = self.time_limit.clone();
         let decision = fate.unwrap_or_else(|| match program.is_read() {
             true => Decision::Read(None),
             false => {

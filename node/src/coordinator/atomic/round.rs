@@ -73,8 +73,8 @@ impl<'a> Round<'a> {
         let is_slow = operations.iter().any(|operation| program::is_slow(&operation.program));
         let (view, now) = (self.view.clone(), self.leader.replicas.local.now());
         let flush_of = move |key: &Key| view.record()?.settings().flush_of(key.as_bytes());
-        let proposal =
-            self.leader.compute(is_slow, move || propose(&evidence, &operations, now, flush_of)).await;
+        let work = move |time_limit| propose(&evidence, &operations, now, time_limit, flush_of);
+        let proposal = self.leader.compute(is_slow, self.left(), work).await;
         let Proposal { bases, edits, receipts, horizon, decisions } = proposal.ok_or(Setback::Unavailable)?;
         if !bases.is_empty() {
             sometimes("base of an edit spread");

@@ -2,7 +2,10 @@ use super::{
     evidence::{Evidence, UNKNOWN},
     proposal::{Operation, Proposal, propose},
 };
-use crate::{coordinator::Goal, program::touch};
+use crate::{
+    coordinator::Goal,
+    program::{TimeLimit, touch},
+};
 use shoal_proto::types::{
     Decision, EditBallot, Entry, Key, KeyCopy, MAX_VALUE_BYTES, OperationNumber, Output, Owners, Program,
     Promise, Receipt, Setback, Tag, UnixMillis, Value, WriterId,
@@ -92,7 +95,7 @@ fn evidence(promises: &[Promise]) -> Evidence {
 }
 
 fn round(promises: &[Promise], operations: &[Operation]) -> Proposal {
-    propose(&evidence(promises), operations, UnixMillis(NOW), |_| None)
+    propose(&evidence(promises), operations, UnixMillis(NOW), None, |_| None)
 }
 
 fn count(count: i64) -> Decision {
@@ -118,7 +121,8 @@ fn a_later_ballot_wins_whatever_the_expiries() {
 fn an_edit_outranks_dropped_tombstones_and_the_last_flush() {
     assert_eq!(round(&[empty(), empty()], &[add(1)]).edits[0].1, edit(FLOOR, NOW, "1"));
     assert_eq!(round(&[holding(&plain(5, "1")), empty()], &[add(1)]).edits[0].1, edit(FLOOR, NOW, "2"));
-    let flushed = propose(&evidence(&[empty(), empty()]), &[add(1)], UnixMillis(NOW), |_| Some(tag(40)));
+    let flushed =
+        propose(&evidence(&[empty(), empty()]), &[add(1)], UnixMillis(NOW), None, |_| Some(tag(40)));
     assert_eq!(Some(flushed.edits[0].1.rank().tag), tag(40).next());
 }
 
@@ -205,4 +209,28 @@ fn what_one_message_cannot_hold_waits_for_the_next_round_or_is_refused() {
     assert_eq!((made.decisions.len(), made.edits.len()), (1, 1));
     let left_out = round(&[but(holding(&plain(20, "5")), |copy| copy.value = None), empty()], &[add(1)]);
     assert_eq!(left_out.decisions, [Decision::Failed { why: Setback::TooLarge, maybe: false }]);
+}
+
+#[test]
+fn a_long_script_whose_time_is_over_changes_nothing_and_a_short_one_goes_on() {
+    #[derive(Debug)]
+    struct Over;
+    impl TimeLimit for Over {
+        fn is_over(&self) -> bool {
+            true
+        }
+    }
+    let script = |turns: u32| {
+        let source = format!(
+            "local n = redis.call('INCR', 'a') pcall(function() for _ = 1, {turns} do end end) return n"
+        );
+        let arguments = vec!["EVAL".into(), source.into(), "1".into(), "a".into()];
+        operation(turns.into(), Program { keys: vec![key("a").into()], arguments })
+    };
+    let (promises, scripts) = ([empty(), empty()], [script(1_000), script(100_000)]);
+    assert_eq!(round(&promises, &scripts).decisions, [count(1), count(2)]);
+    let made = propose(&evidence(&promises), &scripts, UnixMillis(NOW), Some(Arc::new(Over)), |_| None);
+    let late = Output::Error("ERR Script exceeded the limit of its time and changed nothing".into());
+    assert_eq!(made.decisions, [count(1), Decision::Done(late)]);
+    assert_eq!(made.edits, [(key("a"), edit(FLOOR, NOW, "1"))]);
 }

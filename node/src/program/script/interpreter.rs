@@ -53,7 +53,7 @@ impl Interpreter {
     ) -> Result<Output, ProgramError> {
         meter::check_steps(workspace.script_steps)?;
         let mut interpreter = IDLE.take().map_or_else(Self::new, Ok)?;
-        meter::start(&interpreter.lua, workspace.script_steps)?;
+        meter::start(&interpreter.lua, workspace.script_steps, workspace.time_limit.clone())?;
         let result = work(&mut interpreter, workspace);
         let meter = meter::finish(&interpreter.lua);
         workspace.script_steps = meter.steps;

@@ -4,8 +4,9 @@
 //! script runs, so the memory in use tells what the script has allocated.
 
 use super::{ProgramError, refusal};
-use crate::limits;
+use crate::{limits, program::TimeLimit};
 use mlua::{HookTriggers, Lua, VmState};
+use std::sync::Arc;
 
 /// Lua's error when an allocation fails.
 pub(super) const NO_MEMORY: &str = "not enough memory";
@@ -30,7 +31,7 @@ pub(super) struct Meter {
 }
 
 /// Begins to count for a new script, from `steps` on.
-pub(super) fn start(lua: &Lua, steps: usize) -> mlua::Result<()> {
+pub(super) fn start(lua: &Lua, steps: usize, time_limit: Option<Arc<dyn TimeLimit>>) -> mlua::Result<()> {
     let memory = lua.used_memory();
     lua.set_app_data(Meter {
         steps,
@@ -40,9 +41,14 @@ pub(super) fn start(lua: &Lua, steps: usize) -> mlua::Result<()> {
     });
     // The allocator refuses later than `charge`, so that Rust code does not run with the last free bytes.
     lua.set_memory_limit(memory + limits::SCRIPT_MEMORY_BYTES + limits::ATOMIC_BYTES)?;
-    lua.set_global_hook(HookTriggers::new().every_nth_instruction(STRIDE), |lua, _| {
-        let weight = 1 + lua.app_data_ref::<Meter>().map_or(0, |meter| meter.largest / WEIGHT_BYTES);
-        charge(lua, STRIDE as usize * weight).map(|()| VmState::Continue)
+    lua.set_global_hook(HookTriggers::new().every_nth_instruction(STRIDE), move |lua, _| {
+        let (steps, largest) =
+            lua.app_data_ref::<Meter>().map_or((0, 0), |meter| (meter.steps, meter.largest));
+        // A short script is late only because its thread had to wait.
+        if steps > limits::SCRIPT_SHARED_STEPS && time_limit.as_ref().is_some_and(|limit| limit.is_over()) {
+            return Err(stop(lua, refusal("Script exceeded the limit of its time and changed nothing")));
+        }
+        charge(lua, STRIDE as usize * (1 + largest / WEIGHT_BYTES)).map(|()| VmState::Continue)
     })
 }
 
