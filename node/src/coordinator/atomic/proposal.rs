@@ -121,8 +121,13 @@ impl Draft<'_> {
             }
         });
         let output = if let Decision::Done(output) = &decision { Some(output) } else { None };
+        let has_changed = workspace.cells().any(|(_, cell)| cell.is_changed);
+        if output.is_some() && !has_changed && found.iter().any(is_created) {
+            // Libraries expect the winner of a lock to hear first, and the answers of one round leave in any order.
+            return Err(Misfit);
+        }
         self.make_room(&workspace, &found, output)?;
-        if must_edit || workspace.cells().any(|(_, cell)| cell.is_changed) {
+        if must_edit || has_changed {
             self.receipts.push(receipt(program, number.id, &workspace, output));
         }
         for (named, used) in program.keys.iter().zip(found) {
@@ -207,6 +212,11 @@ impl Draft<'_> {
         }
         horizon
     }
+}
+
+/// Whether the round has given a value to a key that had none.
+fn is_created((base, cell): &(Base, Cell)) -> bool {
+    cell.item.is_some() && base.entry.as_ref().and_then(Entry::value).is_none()
 }
 
 fn receipt(

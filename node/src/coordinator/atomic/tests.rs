@@ -227,10 +227,19 @@ fn a_long_script_whose_time_is_over_changes_nothing_and_a_short_one_goes_on() {
         let arguments = vec!["EVAL".into(), source.into(), "1".into(), "a".into()];
         operation(turns.into(), Program { keys: vec![key("a").into()], arguments })
     };
-    let (promises, scripts) = ([empty(), empty()], [script(1_000), script(100_000)]);
+    let (promises, scripts) = ([holding(&plain(FLOOR, "0")), empty()], [script(1_000), script(100_000)]);
     assert_eq!(round(&promises, &scripts).decisions, [count(1), count(2)]);
     let made = propose(&evidence(&promises), &scripts, UnixMillis(NOW), Some(Arc::new(Over)), |_| None);
     let late = Output::Error("ERR Script exceeded the limit of its time and changed nothing".into());
     assert_eq!(made.decisions, [count(1), Decision::Done(late)]);
     assert_eq!(made.edits, [(key("a"), edit(FLOOR, NOW, "1"))]);
+}
+
+#[test]
+fn the_losers_of_a_lock_share_the_round_after_that_of_its_winner() {
+    let callers = [1, 2, 3].map(|id| operation(id, Program::on(key("a"), "SETNX", ["mine".into()])));
+    let first = round(&[empty(), empty()], &callers);
+    assert_eq!(first.decisions, [count(1)]);
+    let taken = holding(&first.edits[0].1);
+    assert_eq!(round(&[taken.clone(), taken], &callers[1..]).decisions, [count(0), count(0)]);
 }
