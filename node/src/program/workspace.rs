@@ -197,9 +197,8 @@ impl<'a> Workspace<'a> {
     fn replace(&mut self, name: &[u8], item: Option<Item>) -> Result<Option<Item>, ProgramError> {
         let place = self.place(name)?;
         let cell = &mut self.cells[place];
-        if item.is_some() || cell.item.is_some() {
-            (cell.revision, cell.is_rewritten, cell.is_changed) = (None, true, true);
-        }
+        // A missing key gets a tombstone, too: the owners of this round may have evicted a value that another still holds.
+        (cell.revision, cell.is_rewritten, cell.is_changed) = (None, true, true);
         Ok(std::mem::replace(&mut cell.item, item))
     }
 

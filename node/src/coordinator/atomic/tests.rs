@@ -243,3 +243,10 @@ fn the_losers_of_a_lock_share_the_round_after_that_of_its_winner() {
     let taken = holding(&first.edits[0].1);
     assert_eq!(round(&[taken.clone(), taken], &callers[1..]).decisions, [count(0), count(0)]);
 }
+
+#[test]
+fn a_deletion_outranks_a_settled_value_that_only_an_owner_outside_the_round_holds() {
+    let made = round(&[empty(), empty()], &[operation(1, Program::on(key("a"), "GETDEL", []))]);
+    assert_eq!(made.decisions, [Decision::Done(Output::Nil)]);
+    assert!(made.edits[0].1.value().is_none() && made.edits[0].1 > plain(FLOOR, "kept"));
+}
