@@ -108,16 +108,23 @@ impl ClusterView {
         self.owners(vnode).iter().copied().filter(|owner| Some(*owner) != self.my_index)
     }
 
-    /// The owners that writes to a vnode must reach as well, while it is on its way from some owners to others.
+    /// See [`RingRecord::owner_sets`]. There are none before there is a ring.
+    #[inline]
+    pub fn owner_sets(&self, vnode: Vnode) -> impl Iterator<Item = &[u16]> {
+        self.record.iter().flat_map(move |record| record.owner_sets(vnode))
+    }
+
+    /// The second of the [owner sets](Self::owner_sets).
     #[must_use]
+    #[deprecated(note = "use `owner_sets`")]
     pub fn counterparts(&self, vnode: Vnode) -> Option<&[u16]> {
-        self.record.as_ref()?.counterparts(vnode)
+        self.owner_sets(vnode).nth(1)
     }
 
     /// Whether a vnode is on its way to other owners.
     #[must_use]
     pub fn is_changing(&self, vnode: Vnode) -> bool {
-        self.counterparts(vnode).is_some()
+        self.record.as_ref().is_some_and(|record| record.owner_sets(vnode).count() > 1)
     }
 
     /// All who hold a vnode: its owners, then those that are owners only before or after a change.

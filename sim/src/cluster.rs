@@ -347,8 +347,7 @@ impl Cluster {
         };
         let groups_of = |key: KeyId| {
             let vnode = view.vnode_of(key.to_key().as_bytes())?;
-            let groups = [Some(view.owners(vnode)), view.counterparts(vnode)];
-            Some((key, groups.into_iter().flatten().map(numbers).collect()))
+            Some((key, view.owner_sets(vnode).map(numbers).collect()))
         };
         (0..self.keys).map(KeyId).filter_map(groups_of).collect()
     }

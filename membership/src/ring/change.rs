@@ -203,8 +203,7 @@ pub fn joiners(record: &RingRecord) -> BTreeMap<u16, Vec<Vnode>> {
     if record.phase() == Phase::WriteBothReadOld {
         for vnode in (0..record.table().vnodes()).map(Vnode) {
             let owners = record.table().row(vnode);
-            let new = record.counterparts(vnode).unwrap_or_default();
-            for owner in new.iter().filter(|owner| !owners.contains(owner)) {
+            for owner in record.holders(vnode).iter().filter(|owner| !owners.contains(owner)) {
                 joiners.entry(*owner).or_default().push(vnode);
             }
         }
@@ -217,7 +216,9 @@ pub fn joiners(record: &RingRecord) -> BTreeMap<u16, Vec<Vnode>> {
 #[must_use]
 pub fn has_passed(record: &RingRecord, adopted: &BTreeSet<u16>) -> bool {
     let vnodes = (0..record.table().vnodes()).map(Vnode);
-    vnodes.filter_map(|vnode| record.counterparts(vnode)).all(|owners| meets_every_quorum(owners, adopted))
+    vnodes
+        .flat_map(|vnode| record.owner_sets(vnode).skip(1))
+        .all(|owners| meets_every_quorum(owners, adopted))
 }
 
 /// Whether every quorum of `owners` has one of `members` in it.
@@ -362,8 +363,7 @@ mod tests {
                 for vnode in (0..64).map(Vnode) {
                     let before = names(&record, record.table().row(vnode));
                     let after = names(&next, next.table().row(vnode));
-                    let written: Vec<BTreeSet<NodeId>> = std::iter::once(record.table().row(vnode))
-                        .chain(record.counterparts(vnode))
+                    let written: Vec<BTreeSet<NodeId>> = record.owner_sets(vnode)
                         .map(|owners| names(&record, owners))
                         .collect();
                     // Who is read next has been written to before.

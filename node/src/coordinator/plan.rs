@@ -4,7 +4,6 @@ use super::{CoordinatorError, quorum::Goal};
 use crate::mutant;
 use shoal_membership::ClusterView;
 use shoal_proto::types::{Consistency, Fence, Key, Owners, Vnode};
-use smallvec::SmallVec;
 
 /// The owners of one key as a request at one level sees them.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,8 +18,7 @@ pub struct Plan {
     pub required: usize,
     /// Indices into the view's members, best asked first: this node, then the living in preference order, then the rest.
     pub owners: Owners,
-    /// While the vnode is on its way to other owners, or from them: these, whom writes must reach as well. Reads do not ask
-    /// them.
+    /// The second of the [owner sets](Self::owner_sets).
     pub counterparts: Option<Owners>,
 }
 
@@ -49,22 +47,22 @@ impl Plan {
         }
         // A stable sort keeps the preference order within each class.
         owners.sort_by_key(|owner| (Some(*owner) != view.my_index(), !view.member(*owner).live));
-        let counterparts = view.counterparts(vnode).map(Owners::from_slice);
+        let counterparts = view.owner_sets(vnode).nth(1).map(Owners::from_slice);
         let counterparts = counterparts.filter(|_| !mutant::active("one_quorum_while_owners_change"));
         Ok(Self { vnode, stamp, level, required, owners, counterparts })
     }
 
-    /// What a write needs: as many owners as the level says, before the change and after it.
+    /// The sets of owners that a write must reach. Reads ask the first.
+    pub fn owner_sets(&self) -> impl Iterator<Item = &Owners> {
+        std::iter::once(&self.owners).chain(&self.counterparts)
+    }
+
+    /// What a write needs: as many owners as the level says, in every owner set.
     #[must_use]
     pub fn write_goal(&self) -> Goal {
-        let needed = |owners: &Owners| self.level.required(owners.len()).min(owners.len());
-        let mut goal = Goal {
-            targets: self.owners.clone(),
-            quorums: SmallVec::from_iter([(self.owners.clone(), self.required)]),
-        };
-        if let Some(counterparts) = &self.counterparts {
-            goal.targets.extend(counterparts.iter().copied().filter(|owner| !self.owners.contains(owner)));
-            goal.quorums.push((counterparts.clone(), needed(counterparts)));
+        let mut goal = Goal::default();
+        for set in self.owner_sets() {
+            goal.require(set, self.level.required(set.len()).min(set.len()));
         }
         goal
     }
@@ -77,18 +75,12 @@ impl Plan {
         let held_by = |owners: &Owners| holders.iter().filter(|holder| owners.contains(holder)).count();
         let quorum = |owners: &Owners| Consistency::Quorum.required(owners.len());
         let missing = self.required.max(quorum(&self.owners)).saturating_sub(held_by(&self.owners));
-        let mut goal = Goal {
-            targets: Owners::from_slice(lagging),
-            quorums: SmallVec::from_iter([(Owners::from_slice(lagging), missing)]),
-        };
-        if let Some(counterparts) = &self.counterparts {
-            let missing = quorum(counterparts).saturating_sub(held_by(counterparts));
-            if missing > 0 {
-                let unasked = counterparts.iter().filter(|owner| !holders.contains(owner));
-                let unasked: Owners = unasked.copied().collect();
-                goal.targets.extend(unasked.iter().copied().filter(|owner| !lagging.contains(owner)));
-                goal.quorums.push((unasked, missing));
-            }
+        let mut goal = Goal::default();
+        goal.require(lagging, missing);
+        // The read has not asked the other sets, so any of their owners may lag.
+        for set in self.owner_sets().skip(1).filter(|set| held_by(set) < quorum(set)) {
+            let unasked: Owners = set.iter().copied().filter(|owner| !holders.contains(owner)).collect();
+            goal.require(&unasked, quorum(set) - held_by(set));
         }
         (goal.required() > 0).then_some(goal)
     }
@@ -142,7 +134,7 @@ mod tests {
         let view = handing_over();
         let plan = Plan::new(&view, &key("k"), Consistency::Quorum).unwrap();
         let (old, new) = (Owners::from_slice(&[0, 1, 2]), Owners::from_slice(&[0, 1, 3]));
-        assert_eq!((&plan.owners, &plan.counterparts), (&old, &Some(new.clone())));
+        assert_eq!(plan.owner_sets().collect::<Vec<_>>(), [&old, &new]);
         assert_eq!(plan.stamp.generations.len(), 4);
         let goal = plan.write_goal();
         assert_eq!((&goal.targets[..], &goal.quorums[..]), (&[0, 1, 2, 3][..], &[(old, 2), (new, 2)][..]));

@@ -77,7 +77,7 @@ impl QuorumTracker {
 
 /// Whom to write to, and how many of whom must take it: of one set of owners, or of two while their vnode is on its way from
 /// the one to the other. An owner that is in both counts in both.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Goal {
     /// Everyone who is written to.
     pub targets: Owners,
@@ -86,6 +86,16 @@ pub struct Goal {
 }
 
 impl Goal {
+    /// Adds a quorum: `required` of `owners` must answer.
+    pub(super) fn require(&mut self, owners: &[u16], required: usize) {
+        for owner in owners {
+            if !self.targets.contains(owner) {
+                self.targets.push(*owner);
+            }
+        }
+        self.quorums.push((Owners::from_slice(owners), required));
+    }
+
     /// All of `targets`.
     #[must_use]
     pub fn all(targets: &[u16]) -> Self {

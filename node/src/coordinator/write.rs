@@ -178,7 +178,7 @@ impl Attempt<'_> {
                     tracker.fail(owner);
                 }
                 Ok(ReplicaAnswer::Refused(Refusal::Starting))
-                    if plan.counterparts.is_some() && Instant::now() + NEW_OWNERS_PAUSE < deadline =>
+                    if plan.owner_sets().count() > 1 && Instant::now() + NEW_OWNERS_PAUSE < deadline =>
                 {
                     outcome.hinted = true;
                     starting.push(owner);

@@ -392,9 +392,9 @@ fn co_owners(
     pulled: Option<&BTreeSet<NodeId>>,
 ) -> Vec<CoOwner> {
     let mut others: Vec<u16> = view.co_owners(vnode).collect();
-    if let Some(staying) = view.counterparts(vnode).filter(|_| others.len() == view.owners(vnode).len()) {
+    if my_place(view, vnode).is_none() {
         // A new owner asks those first that go, with what only they may hold.
-        others.sort_by_key(|owner| staying.contains(owner));
+        others.sort_by_key(|owner| view.owner_sets(vnode).all(|set| set.contains(owner)));
     }
     let known = others.into_iter().map(|owner| {
         let node = &view.member(owner).node_id;

@@ -75,10 +75,9 @@ impl VnodeStates {
         };
         for vnode in (0..after.table().vnodes()).map(Vnode) {
             let keeps = place.is_some_and(|me| {
-                let comes_or_goes = || after.counterparts(vnode).is_some_and(|owners| owners.contains(&me));
                 // What a new owner had when an earlier change began or ended is not what it must have now.
                 let may_trust = goes_on || after.phase() == Phase::WriteBothReadNew;
-                after.table().row(vnode).contains(&me) || (may_trust && comes_or_goes())
+                after.table().row(vnode).contains(&me) || (may_trust && after.holders(vnode).contains(&me))
             });
             if !keeps && (held(vnode) || self.trust(vnode) > Trust::Starting) {
                 self.disown(vnode);

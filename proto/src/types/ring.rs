@@ -300,15 +300,24 @@ impl RingRecord {
         self.handover.as_ref()
     }
 
-    /// The owners that writes to `vnode` must reach as well; `None` unless it is on its way to other owners.
+    /// The sets of owners in each of which a write to `vnode` needs its quorum. Reads ask the first. A vnode has a second set
+    /// while its owners change.
     ///
     /// # Panics
     /// When the vnode is not in the table.
+    #[inline]
+    pub fn owner_sets(&self, vnode: Vnode) -> impl Iterator<Item = &[u16]> {
+        let read = self.table.row(vnode);
+        let differs = |set: &&[u16]| set.len() != read.len() || read.iter().any(|owner| !set.contains(owner));
+        let other = self.handover.as_ref().map(|handover| handover.table.row(vnode));
+        std::iter::once(read).chain(other.filter(differs))
+    }
+
+    /// The second of the [owner sets](Self::owner_sets).
     #[must_use]
+    #[deprecated(note = "use `owner_sets`")]
     pub fn counterparts(&self, vnode: Vnode) -> Option<&[u16]> {
-        let (row, other) = (self.table.row(vnode), self.handover.as_ref()?.table.row(vnode));
-        let is_same = row.len() == other.len() && row.iter().all(|owner| other.contains(owner));
-        (!is_same).then_some(other)
+        self.owner_sets(vnode).nth(1)
     }
 
     /// All who hold `vnode`: its owners, and after them those that are owners only before or after the change.
@@ -318,7 +327,7 @@ impl RingRecord {
     #[must_use]
     pub fn holders(&self, vnode: Vnode) -> Owners {
         let mut holders = Owners::from_slice(self.table.row(vnode));
-        for owner in self.counterparts(vnode).unwrap_or_default() {
+        for owner in self.owner_sets(vnode).skip(1).flatten() {
             if !holders.contains(owner) {
                 holders.push(*owner);
             }
