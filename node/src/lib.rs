@@ -87,6 +87,7 @@ pub mod limits;
 pub mod listen;
 pub mod metrics;
 mod mutant;
+pub mod operations;
 pub mod program;
 pub mod rebuild;
 pub mod replica;

@@ -244,7 +244,14 @@ impl Cluster {
         let options = RequestOptions { timeout: Some(CHANGE_PATIENCE), ..RequestOptions::default() };
         let name = |node: usize| &self.members[node].name;
         for running in self.members.iter().filter_map(Member::running) {
-            if running.coordinator().add_member(name(node), old.map(name), &options).await.is_ok() {
+            if running
+                .coordinator()
+                .operations()
+                .members
+                .add(name(node), old.map(name), &options)
+                .await
+                .is_ok()
+            {
                 return;
             }
         }
@@ -275,9 +282,11 @@ impl Cluster {
                 let coordinator = running.coordinator();
                 let begun = match (comes, goes) {
                     (Some(comes), goes) => {
-                        coordinator.add_member(name(comes), goes.map(name), &options).await
+                        coordinator.operations().members.add(name(comes), goes.map(name), &options).await
                     }
-                    (None, Some(goes)) => coordinator.remove_member(name(goes), false, &options).await,
+                    (None, Some(goes)) => {
+                        coordinator.operations().members.remove(name(goes), false, &options).await
+                    }
                     (None, None) => return,
                 };
                 tracing::debug!(?comes, ?goes, ?begun, "change of members");

@@ -122,7 +122,7 @@ impl RunningNode {
         if self.leave_on_stop.is_zero() || self.core.cluster.view().my_index().is_none() {
             return;
         }
-        match self.core.coordinator.leave(self.leave_on_stop).await {
+        match self.core.coordinator.operations().members.leave(self.leave_on_stop).await {
             Ok(()) => tracing::info!("this node has left, others hold what it held"),
             Err(error) => tracing::warn!(%error, "this node stops without having left"),
         }

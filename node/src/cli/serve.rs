@@ -77,7 +77,9 @@ impl Serve {
 async fn join(node: &RunningNode, replaces: Option<&NodeId>) {
     let me = node.info().me().node_id;
     let mut complaints = LogGate::new(limits::LOGGED_AGAIN);
-    while let Err(error) = node.coordinator().add_member(&me, replaces, &RequestOptions::default()).await {
+    while let Err(error) =
+        node.coordinator().operations().members.add(&me, replaces, &RequestOptions::default()).await
+    {
         if let Some(held_back) = complaints.pass(Instant::now()) {
             warn!(%error, held_back, "cannot join yet");
         }

@@ -1,12 +1,11 @@
 //! Runs a request over the owners of its key: plans, asks, counts, resolves, repairs, leaves hints.
 //!
-//! - `route` decides which owners take part in a request on a key. `plan`, `quorum`, `resolve`, `compare`, `explanation`, `cursor`
-//!   and `glob` decide, too, and know nothing of time or tasks.
+//! - `route` decides which owners take part in a request on a key. `plan`, `quorum`, `resolve` and `compare`
+//!   decide, too, and know nothing of time or tasks.
 //! - `here` serves a request by this node's copy alone, `batched_reads` and `batched_writes` serve many together.
 //! - `read`, `write` and `expire` ask the owners of one key, in an `attempt` after the other; `search` looks for owners, `tags`
 //!   makes the tags of writes.
 //! - `atomic` has one owner lead the operations that read and change keys in one step.
-//! - `flush`, `databases`, `namespace`, `members` and `scan` are about many keys, `explain` about what owners hold.
 //! - `read_sampling` follows up a sample of requests once they are answered.
 
 mod api;
@@ -15,18 +14,11 @@ mod attempt;
 mod batched_reads;
 mod batched_writes;
 mod compare;
-mod cursor;
-mod databases;
+mod deprecated;
 mod expire;
-mod explain;
-mod explanation;
-mod flush;
-mod glob;
 mod here;
 mod hints;
-mod members;
 mod mutants;
-mod namespace;
 mod plan;
 mod quorum;
 mod read;
@@ -34,7 +26,6 @@ mod read_sampling;
 mod resolve;
 mod route;
 mod samples;
-mod scan;
 mod search;
 mod tags;
 mod write;
@@ -47,21 +38,23 @@ pub use api::{
 };
 pub use batched_reads::BatchedReads;
 pub use batched_writes::{Set, UnfinishedSet};
-pub use explanation::{Explanation, Held, OwnerCopy};
-pub use flush::FlushReply;
-pub use glob::Glob;
 pub use hints::Hints;
-pub use members::MembersReply;
-pub use namespace::NamespaceReply;
 pub use plan::Plan;
 pub use quorum::{Goal, GoalTracker, QuorumTracker, Verdict};
 pub use resolve::{Resolution, ValueMissing, resolve};
-pub use scan::{KeyFilter, ScanReply, ScanRequest, SlotReply};
+
+// Programs of the first release find these here.
+#[doc(hidden)]
+pub use crate::operations::{
+    Explanation, FlushReply, Glob, Held, KeyFilter, MembersReply, NamespaceReply, OwnerCopy, ScanReply,
+    ScanRequest, SlotReply,
+};
 
 use crate::{
     limits,
     metrics::{Metrics, Operation},
     mutant,
+    operations::Operations,
     replica::Replicas,
     ring::RingEditor,
     runtime_config::RuntimeConfig,
@@ -71,13 +64,10 @@ use parking_lot::Mutex;
 use read::{Floor, ReadOutcome};
 use samples::Samples;
 use shoal_membership::{Budget, Cluster, ClusterView};
-use shoal_proto::types::{Consistency, Entry, Key, UnixMillis, Value, Version};
-use std::{
-    sync::{Arc, atomic::AtomicU64},
-    time::Duration,
-};
+use shoal_proto::types::{Consistency, Databases, Entry, Key, UnixMillis, Value, Version};
+use std::{sync::Arc, time::Duration};
 use tags::needs_another_tag;
-use tokio::{sync::Semaphore, time::Instant};
+use tokio::time::Instant;
 use write::WriteOutcome;
 
 /// The first name of [`BatchedReads`].
@@ -101,7 +91,6 @@ pub struct CoordinatorConfig {
 pub struct Coordinator {
     cluster: Arc<Cluster>,
     replicas: Replicas,
-    ring: Arc<RingEditor>,
     hints: Arc<Hints>,
     metrics: Arc<Metrics>,
     config: CoordinatorConfig,
@@ -110,14 +99,7 @@ pub struct Coordinator {
     leader: Arc<atomic::Leader>,
     /// What may be asked of other owners beyond what requests need. Held for an addition.
     budget: Mutex<Budget>,
-    /// How often a key of chance was asked for.
-    draws: AtomicU64,
-    /// Places of those who have a key explained.
-    explanations: Semaphore,
-    /// Places of those who flush.
-    flushes: Semaphore,
-    /// Places of those who have all keys told at once.
-    key_lists: Semaphore,
+    operations: Operations,
 }
 
 impl Coordinator {
@@ -131,18 +113,14 @@ impl Coordinator {
         metrics: Arc<Metrics>,
         config: CoordinatorConfig,
     ) -> Self {
-        let explanations = Semaphore::new(limits::EXPLANATIONS);
-        let flushes = Semaphore::new(limits::FLUSHES);
-        let key_lists = Semaphore::new(limits::KEYS_AT_ONCE);
+        let operations = Operations::new(&cluster, &replicas, ring, &config);
         let samples = Samples::new(config.sampled_reads);
         let budget = Mutex::new(Budget::new(limits::EXTRA_BURST));
-        let draws = AtomicU64::new(0);
         let leader =
             atomic::Leader::new(replicas.clone(), hints.clone(), metrics.clone(), config.read_patience);
         Self {
             cluster,
             replicas,
-            ring,
             hints,
             metrics,
             config,
@@ -150,11 +128,20 @@ impl Coordinator {
             outbox: Outbox::default(),
             leader: Arc::new(leader),
             budget,
-            draws,
-            explanations,
-            flushes,
-            key_lists,
+            operations,
         }
+    }
+
+    /// The parts that serve requests about the cluster or about many keys.
+    #[must_use]
+    pub fn operations(&self) -> &Operations {
+        &self.operations
+    }
+
+    /// Which keyspace each database names, by the newest record.
+    #[must_use]
+    pub fn databases(&self) -> Databases {
+        self.cluster.databases()
     }
 
     /// The cluster's time: what TTLs count from and expiry is judged by.
@@ -180,7 +167,7 @@ impl Coordinator {
 
     /// Waits until the node knows the cluster's time: before that it makes no tag and judges no expiry. It knows as soon
     /// as any member has told it, so this is no worse than to have another node coordinate.
-    async fn know_time(&self, deadline: Instant) -> Result<(), CoordinatorError> {
+    pub(crate) async fn know_time(&self, deadline: Instant) -> Result<(), CoordinatorError> {
         let time = &self.replicas.local.time;
         if time.is_trusted() || mutant::active("untrusted_tags") {
             return Ok(());
@@ -352,8 +339,7 @@ impl Coordinator {
 
     /// How long a request with these options may take.
     fn patience(&self, options: &RequestOptions) -> Duration {
-        let timeout = options.timeout.unwrap_or_else(|| self.config.live.request_timeout());
-        timeout.min(limits::REQUEST_TIMEOUT)
+        self.config.live.patience(options.timeout)
     }
 
     fn written(

@@ -40,7 +40,7 @@ impl Coordinator {
     }
 
     /// The client's tag if it made one, otherwise the next of this node's clock.
-    pub(super) fn new_tag(
+    pub(crate) fn new_tag(
         &self,
         view: &ClusterView,
         made_by_client: Option<Tag>,

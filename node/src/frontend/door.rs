@@ -7,6 +7,7 @@ use crate::{
     },
     limits,
     metrics::{DoorRequests, Operation, Tally},
+    operations::Operations,
 };
 use futures::{
     FutureExt as _, Stream,
@@ -195,6 +196,7 @@ impl Door {
     /// largest that is in it.
     async fn run(&self, command: Command, options: &RequestOptions) -> Result<Reply, CoordinatorError> {
         let coordinator = &self.coordinator;
+        let Operations { members, namespaces, keyspaces, explainer, .. } = coordinator.operations();
         match command {
             Command::Get(key) => coordinator.get(key, options).await.map(Reply::Value),
             Command::Set(key, value, expiry) => {
@@ -214,30 +216,30 @@ impl Door {
                 Box::pin(coordinator.perform(program, number, options)).await.map(Reply::Performed)
             }
             Command::Explain(key) => {
-                let explanation = Box::pin(coordinator.explain(key, options)).await?;
+                let explanation = Box::pin(explainer.explain(key, options)).await?;
                 Ok(Reply::Explained(Box::new(explanation)))
             }
             Command::Usage(key) => Box::pin(coordinator.usage(key, options)).await.map(Reply::Usage),
             Command::Flush { prefix, swept } => {
-                Box::pin(coordinator.flush(&prefix, swept, options)).await.map(Reply::Flushed)
+                Box::pin(keyspaces.flush(&prefix, swept, options)).await.map(Reply::Flushed)
             }
             Command::FlushKeyspace { keyspace, swept } => {
-                Box::pin(coordinator.flush_keyspace(keyspace, swept, options)).await.map(Reply::Flushed)
+                Box::pin(keyspaces.flush_keyspace(keyspace, swept, options)).await.map(Reply::Flushed)
             }
             Command::SwapDatabases(a, b) => {
-                Box::pin(coordinator.swap_databases(a, b, options)).await.map(|()| Reply::Swapped)
+                Box::pin(keyspaces.swap_databases(coordinator, a, b, options)).await.map(|()| Reply::Swapped)
             }
             Command::SetNamespace(prefix, levels) => {
-                Box::pin(coordinator.set_namespace(&prefix, levels, options)).await.map(Reply::Namespace)
+                Box::pin(namespaces.set(&prefix, levels, options)).await.map(Reply::Namespace)
             }
             Command::AddMember { node, replaces } => {
-                Box::pin(coordinator.add_member(&node, replaces.as_ref(), options)).await.map(Reply::Members)
+                Box::pin(members.add(&node, replaces.as_ref(), options)).await.map(Reply::Members)
             }
             Command::RemoveMember { node, accept_loss } => {
-                Box::pin(coordinator.remove_member(&node, accept_loss, options)).await.map(Reply::Members)
+                Box::pin(members.remove(&node, accept_loss, options)).await.map(Reply::Members)
             }
             Command::SetReplicas(replicas) => {
-                Box::pin(coordinator.set_replicas(replicas as usize, options)).await.map(Reply::Members)
+                Box::pin(members.set_replicas(replicas as usize, options)).await.map(Reply::Members)
             }
             Command::Scan(_) | Command::Keys(_) | Command::RandomKey | Command::Slot { .. } => {
                 Box::pin(self.list(Keyspace::FIRST, command, options)).await
@@ -252,17 +254,13 @@ impl Door {
         listing: Command,
         options: &RequestOptions,
     ) -> Result<Reply, CoordinatorError> {
-        let coordinator = &self.coordinator;
+        let scanner = &self.coordinator.operations().scanner;
         match listing {
-            Command::Scan(request) => {
-                coordinator.scan_in(keyspace, &request, options).await.map(Reply::Scanned)
-            }
-            Command::Keys(filter) => {
-                coordinator.keys_in(keyspace, &filter, options).await.map(Reply::Scanned)
-            }
-            Command::RandomKey => coordinator.random_key_in(keyspace, options).await.map(Reply::Scanned),
+            Command::Scan(request) => scanner.scan_in(keyspace, &request, options).await.map(Reply::Scanned),
+            Command::Keys(filter) => scanner.keys_in(keyspace, &filter, options).await.map(Reply::Scanned),
+            Command::RandomKey => scanner.random_key_in(keyspace, options).await.map(Reply::Scanned),
             Command::Slot { slot, limit } => {
-                coordinator.slot_keys_in(keyspace, slot, limit, options).await.map(Reply::Slot)
+                scanner.slot_keys_in(keyspace, slot, limit, options).await.map(Reply::Slot)
             }
             _ => Err(CoordinatorError::Invalid("the command lists no keys".into())),
         }

@@ -8,7 +8,7 @@ mod table;
 
 pub use table::SetError;
 
-use crate::{config::NodeConfig, store::EvictionPolicy};
+use crate::{config::NodeConfig, limits, store::EvictionPolicy};
 use shoal_proto::types::Consistency;
 use std::{
     sync::atomic::{AtomicU64, Ordering::Relaxed},
@@ -84,6 +84,11 @@ impl RuntimeConfig {
     #[must_use]
     pub fn request_timeout(&self) -> Duration {
         Duration::from_millis(self.request_timeout.load(Relaxed))
+    }
+
+    /// How long a request may take that asks for `timeout`.
+    pub(crate) fn patience(&self, timeout: Option<Duration>) -> Duration {
+        timeout.unwrap_or_else(|| self.request_timeout()).min(limits::REQUEST_TIMEOUT)
     }
 
     /// The level of reads that name none.

@@ -30,18 +30,19 @@ const CRATES: &Edges = &[
 ];
 
 /// Which modules of its crate each module of the node names. `assembly`, which knows them all, is not listed. `ring` and
-/// `replica` know each other: a replica hands votes to the ledger, the agent asks its peers.
+/// `replica` know each other: a replica hands votes to the ledger, the agent asks its peers. `coordinator` builds
+/// `operations` from `ring` only because its public constructor and deprecated methods require that.
 const NODE: &Edges = &[
     ("shoal_node::admin", &[]),
     ("shoal_node::auth", &[]),
     ("shoal_node::config", &["auth", "limits", "store", "tls"]),
     (
         "shoal_node::coordinator",
-        &["limits", "runtime_config", "metrics", "mutant", "program", "replica", "ring"],
+        &["limits", "runtime_config", "metrics", "mutant", "operations", "program", "replica", "ring"],
     ),
     (
         "shoal_node::frontend",
-        &["admin", "auth", "coordinator", "limits", "runtime_config", "metrics", "program"],
+        &["admin", "auth", "coordinator", "limits", "runtime_config", "metrics", "operations", "program"],
     ),
     ("shoal_node::hot_keys", &[]),
     (
@@ -53,6 +54,7 @@ const NODE: &Edges = &[
     ("shoal_node::runtime_config", &["config", "limits", "store"]),
     ("shoal_node::metrics", &["hot_keys", "limits"]),
     ("shoal_node::mutant", &[]),
+    ("shoal_node::operations", &["coordinator", "limits", "mutant", "replica", "ring", "runtime_config"]),
     ("shoal_node::program", &["limits"]),
     ("shoal_node::rebuild", &["config", "limits", "metrics", "mutant", "replica"]),
     ("shoal_node::replica", &["limits", "mutant", "ring", "store", "tls"]),
@@ -95,9 +97,6 @@ const PURE: &[&str] = &[
     "shoal_node::coordinator::api",
     "shoal_node::coordinator::atomic::evidence",
     "shoal_node::coordinator::atomic::proposal",
-    "shoal_node::coordinator::cursor",
-    "shoal_node::coordinator::explanation",
-    "shoal_node::coordinator::glob",
     "shoal_node::coordinator::plan",
     "shoal_node::coordinator::quorum",
     "shoal_node::coordinator::resolve",
@@ -115,6 +114,9 @@ const PURE: &[&str] = &[
     "shoal_node::frontend::resp::writer",
     "shoal_node::hot_keys",
     "shoal_node::info::load",
+    "shoal_node::operations::cursor",
+    "shoal_node::operations::explanation",
+    "shoal_node::operations::glob",
     "shoal_node::program",
     "shoal_node::runtime_config::notation",
     "shoal_node::rebuild::decide",

@@ -85,7 +85,7 @@ async fn plain_requests_and_atomic_operations_through_one_node_see_each_other() 
         }
         coordinator.delete(key(name), &one).await.unwrap();
         assert_eq!(cluster.count(node, name).await, 1);
-        coordinator.flush(&bytes::Bytes::new(), false, &one).await.unwrap();
+        coordinator.operations().keyspaces.flush(&bytes::Bytes::new(), false, &one).await.unwrap();
         assert_eq!([cluster.count(node, name).await, cluster.count(node, name).await], [1, 2]);
     }
 }

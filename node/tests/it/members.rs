@@ -58,12 +58,17 @@ fn members(cluster: &TestCluster, i: usize) -> Option<Vec<usize>> {
 
 async fn join(cluster: &TestCluster, asked: usize, i: usize) {
     let coordinator = cluster.node(asked).coordinator();
-    coordinator.add_member(&id(cluster, i), None, &RequestOptions::default()).await.unwrap();
+    coordinator.operations().members.add(&id(cluster, i), None, &RequestOptions::default()).await.unwrap();
 }
 
 async fn leave(cluster: &TestCluster, asked: usize, i: usize) {
     let coordinator = cluster.node(asked).coordinator();
-    coordinator.remove_member(&id(cluster, i), false, &RequestOptions::default()).await.unwrap();
+    coordinator
+        .operations()
+        .members
+        .remove(&id(cluster, i), false, &RequestOptions::default())
+        .await
+        .unwrap();
 }
 
 async fn until_members_are(cluster: &TestCluster, expected: &[usize]) {
@@ -171,7 +176,11 @@ async fn a_dead_member_is_replaced_and_too_few_are_refused() {
     eventually("the load is under way", async || cluster.requests(0, "set") > 50).await;
     let remove = async |cluster: &TestCluster, i, accept_loss| {
         let coordinator = cluster.node(0).coordinator();
-        coordinator.remove_member(&id(cluster, i), accept_loss, &RequestOptions::default()).await
+        coordinator
+            .operations()
+            .members
+            .remove(&id(cluster, i), accept_loss, &RequestOptions::default())
+            .await
     };
     let refused = remove(&cluster, 2, false).await.unwrap_err().to_string();
     assert!(refused.contains("keys would have 2 owners instead of 3"), "{refused}");
@@ -204,7 +213,13 @@ async fn a_node_takes_the_place_of_one_that_is_dead() {
     let coordinator = cluster.node(0).coordinator();
     let replace = async || {
         let (old, new) = (id(&cluster, 2), id(&cluster, 3));
-        coordinator.add_member(&new, Some(&old), &RequestOptions::default()).await.unwrap().epoch
+        coordinator
+            .operations()
+            .members
+            .add(&new, Some(&old), &RequestOptions::default())
+            .await
+            .unwrap()
+            .epoch
     };
     eventually("hints wait for the dead one", async || cluster.info(0).stats().hints > 0).await;
     assert_eq!(replace().await, 2);
@@ -297,7 +312,7 @@ async fn keys_get_more_owners_or_fewer_and_nobody_notices() {
     eventually("the load is under way", async || cluster.requests(0, "set") > 50).await;
     let coordinator = cluster.node(0).coordinator();
     for (wanted, next) in [(5, 5), (3, 4), (3, 3), (3, 3)] {
-        coordinator.set_replicas(wanted, &RequestOptions::default()).await.unwrap();
+        coordinator.operations().members.set_replicas(wanted, &RequestOptions::default()).await.unwrap();
         eventually(&format!("keys have {next} owners"), async || {
             (0..5).all(|i| {
                 let status = cluster.info(i).status();
@@ -306,7 +321,13 @@ async fn keys_get_more_owners_or_fewer_and_nobody_notices() {
         })
         .await;
     }
-    let refused = coordinator.set_replicas(6, &RequestOptions::default()).await.unwrap_err().to_string();
+    let refused = coordinator
+        .operations()
+        .members
+        .set_replicas(6, &RequestOptions::default())
+        .await
+        .unwrap_err()
+        .to_string();
     assert!(refused.contains("6 owners among 5 members"), "{refused}");
     let seen = load.stop().await;
     assert_eq!(seen.errors, [], "of {} requests", seen.requests);

@@ -1,12 +1,12 @@
 //! Begins changes of the members; `ring` brings them to their end.
 
 use super::{
-    Coordinator, CoordinatorError, RequestOptions,
-    flush::{not_agreed, patience},
+    agreement::{Agreement, patience},
     namespace::within_reach,
 };
+use crate::coordinator::{CoordinatorError, RequestOptions};
 use shoal_membership::{
-    ClusterView, NodeInfo,
+    Cluster, ClusterView, NodeInfo,
     hooks::sometimes,
     ring::change::{self, ChangeError},
 };
@@ -23,7 +23,19 @@ pub struct MembersReply {
     pub members: u32,
 }
 
-impl Coordinator {
+/// Adds and removes members, and changes how many owners keys have.
+pub struct Members {
+    cluster: Arc<Cluster>,
+    agreement: Agreement,
+    /// Owners that keys are to have, once there are as many members.
+    replicas: usize,
+}
+
+impl Members {
+    pub(super) fn new(cluster: Arc<Cluster>, agreement: Agreement, replicas: usize) -> Self {
+        Self { cluster, agreement, replicas }
+    }
+
     /// Has a node that gossip tells of become a member. It takes over its share of the keys from the others, and answers for
     /// them once it holds them. If it `replaces` a member, its share is what that one held, and that one leaves. A
     /// member whose zone or capacity has changed gets the share that it is entitled to now.
@@ -31,7 +43,7 @@ impl Coordinator {
     /// # Errors
     /// When the node is unknown or gone, when it cannot take over everything from those that live, and when no majority of the
     /// members agrees by the deadline.
-    pub async fn add_member(
+    pub async fn add(
         &self,
         node: &NodeId,
         replaces: Option<&NodeId>,
@@ -53,7 +65,7 @@ impl Coordinator {
         let join = |record: &RingRecord| {
             let old = replaces.and_then(|old| record.index_of(old));
             match (record.index_of(node), replaces.zip(old)) {
-                (None, None) => change::join(record, newcomer.clone(), self.config.replicas).map(Some),
+                (None, None) => change::join(record, newcomer.clone(), self.replicas).map(Some),
                 (None, Some((old, _))) => change::replace(record, old, newcomer.clone()).map(Some),
                 (Some(_), Some((old, index))) if !change::is_leaving(record, index) => {
                     change::leave(record, old).map(Some)
@@ -73,7 +85,7 @@ impl Coordinator {
     /// # Errors
     /// When the node is no member, when too few owners would remain, and when no majority of the members agrees by the
     /// deadline.
-    pub async fn remove_member(
+    pub async fn remove(
         &self,
         node: &NodeId,
         accept_loss: bool,
@@ -129,13 +141,13 @@ impl Coordinator {
     /// Has this node leave, and returns once the others have taken over what it held.
     ///
     /// # Errors
-    /// As [`Coordinator::remove_member`], and when that takes longer than `patience`.
+    /// As [`Members::remove`], and when that takes longer than `patience`.
     pub async fn leave(&self, patience: Duration) -> Result<(), CoordinatorError> {
         let mut views = self.cluster.subscribe();
         let me = self.cluster.me().node_id;
         let left = async {
             while self.cluster.view().my_index().is_some() {
-                match self.remove_member(&me, false, &RequestOptions::default()).await {
+                match self.remove(&me, false, &RequestOptions::default()).await {
                     Err(CoordinatorError::Unfinished { .. }) => continue,
                     begun => begun?,
                 };
@@ -185,12 +197,11 @@ impl Coordinator {
         let mut views = self.cluster.subscribe();
         loop {
             views.borrow_and_update();
-            let record = self.ring.edit(|record| change(record).ok().flatten(), deadline).await;
-            let record = record.map_err(not_agreed)?;
+            let record = self.agreement.edit(|record| change(record).ok().flatten(), deadline).await?;
             match change(&record) {
                 Ok(_) => {
                     sometimes("change of members begun");
-                    self.adopted(&record, deadline).await?;
+                    self.agreement.adopted(&record, deadline).await?;
                     return Ok(MembersReply {
                         epoch: record.epoch(),
                         members: record.members().len() as u32,

@@ -1,8 +1,11 @@
 //! Changes which levels requests are served at that name none, for keys that begin alike.
 
-use super::{Coordinator, CoordinatorError, RequestOptions, flush::patience};
+use super::agreement::{Agreement, patience};
+use crate::coordinator::{CoordinatorError, RequestOptions};
 use bytes::Bytes;
+use shoal_membership::Cluster;
 use shoal_proto::types::{NamespaceLevels, Settings};
+use std::sync::Arc;
 use tokio::time::Instant;
 
 /// A namespace that was changed.
@@ -16,14 +19,24 @@ pub struct NamespaceReply {
     pub members: u32,
 }
 
-impl Coordinator {
+/// Sets the default levels of prefixes.
+pub struct Namespaces {
+    cluster: Arc<Cluster>,
+    agreement: Agreement,
+}
+
+impl Namespaces {
+    pub(super) fn new(cluster: Arc<Cluster>, agreement: Agreement) -> Self {
+        Self { cluster, agreement }
+    }
+
     /// Has requests on keys with `prefix` that name no level be served at these; without any, by a shorter prefix again or
     /// by each node's own default.
     ///
     /// # Errors
     /// When the prefix is too long, there are too many, or a level needs more owners than keys have; when no majority of
     /// the members agrees by the deadline, or does not adopt it in time. It may still take effect then.
-    pub async fn set_namespace(
+    pub async fn set(
         &self,
         prefix: &Bytes,
         levels: NamespaceLevels,
@@ -34,7 +47,7 @@ impl Coordinator {
         let record = view.record().ok_or(CoordinatorError::NotReady)?;
         within_reach(record.table().replicas(), levels)?;
         let changed = |settings: &Settings| settings.with_levels(prefix, levels);
-        let (record, adopted) = self.change_settings(record, changed, deadline).await?;
+        let (record, adopted) = self.agreement.change_settings(record, changed, deadline).await?;
         Ok(NamespaceReply { epoch: record.epoch(), adopted, members: record.members().len() as u32 })
     }
 }

@@ -1,19 +1,28 @@
 //! Asks every member what it knows of a key.
 
-use super::{
-    Coordinator, CoordinatorError, RequestOptions,
-    explanation::{Explanation, Told, assemble},
-};
+use super::explanation::{Explanation, Told, assemble};
 use crate::{
+    coordinator::{CoordinatorError, RequestOptions},
     limits,
-    replica::{ReplicaError, ReplicaResult},
+    replica::{ReplicaError, ReplicaResult, Replicas},
 };
-use shoal_membership::ClusterView;
+use shoal_membership::{Cluster, ClusterView};
 use shoal_proto::types::{Key, NodeId, Refusal, ReplicaAnswer, ReplicaOp};
 use std::{collections::BTreeMap, sync::Arc};
-use tokio::time::Instant;
+use tokio::{sync::Semaphore, time::Instant};
 
-impl Coordinator {
+/// Reports what every owner holds of a key.
+pub struct Explainer {
+    cluster: Arc<Cluster>,
+    replicas: Replicas,
+    places: Semaphore,
+}
+
+impl Explainer {
+    pub(super) fn new(cluster: Arc<Cluster>, replicas: Replicas) -> Self {
+        Self { cluster, replicas, places: Semaphore::new(limits::EXPLANATIONS) }
+    }
+
     /// Tells what is known of a key: its owners in preference order, what each of them holds, and where hints wait. All
     /// members are asked, since hints lie on whichever coordinated a write; those that other gateways keep are not seen.
     /// Whoever does not answer soon is named. Counts as no use of the key. Of the options only the timeout is heeded,
@@ -23,14 +32,14 @@ impl Coordinator {
     /// Before there is a ring, and while [`limits::EXPLANATIONS`] are being made.
     pub async fn explain(&self, key: Key, options: &RequestOptions) -> Result<Explanation, CoordinatorError> {
         let _place = self
-            .explanations
+            .places
             .try_acquire()
             .map_err(|_| CoordinatorError::Overloaded("too many keys are being explained at once"))?;
         let patience = options.timeout.unwrap_or(limits::EXPLANATION_TIMEOUT);
         let deadline = Instant::now() + patience.min(limits::EXPLANATION_TIMEOUT);
         let view = self.cluster.view();
         let told = self.inspect(&view, &key, deadline).await;
-        assemble(&view, key, &told, self.now()).ok_or(CoordinatorError::NotReady)
+        assemble(&view, key, &told, self.replicas.local.now()).ok_or(CoordinatorError::NotReady)
     }
 
     /// What the members, and this node if it is none, know of `key` by the deadline.

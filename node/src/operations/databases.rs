@@ -1,28 +1,23 @@
 //! Flushes and swaps Redis's numbered databases.
 
-use super::{Coordinator, CoordinatorError, FlushReply, RequestOptions, flush::patience};
+use super::{FlushReply, Keyspaces, agreement::patience};
+use crate::coordinator::{Coordinator, CoordinatorError, RequestOptions};
 use bytes::Bytes;
-use shoal_proto::types::{Database, Databases, Keyspace, Settings};
+use shoal_proto::types::{Database, Keyspace, Settings};
 use tokio::time::Instant;
 
-impl Coordinator {
-    /// Which keyspace each database names, by the newest record.
-    #[must_use]
-    pub fn databases(&self) -> Databases {
-        self.cluster.databases()
-    }
-
-    /// [`Coordinator::flush`] of one keyspace.
+impl Keyspaces {
+    /// [`Keyspaces::flush`] of one keyspace.
     ///
     /// # Errors
-    /// As [`Coordinator::flush`].
+    /// As [`Keyspaces::flush`].
     pub async fn flush_keyspace(
         &self,
         keyspace: Keyspace,
         swept: bool,
         options: &RequestOptions,
     ) -> Result<FlushReply, CoordinatorError> {
-        if keyspace == Keyspace::FIRST && !self.has_atomic_operations() {
+        if keyspace == Keyspace::FIRST && self.check_databases().is_err() {
             // An older release spares no keyspace, and all members must drop the same keys.
             return self.flush(&Bytes::new(), swept, options).await;
         }
@@ -30,13 +25,15 @@ impl Coordinator {
         self.flush_by(|settings, tag| settings.with_keyspace_flush(keyspace, tag), swept, options).await
     }
 
-    /// Gives two databases each other's keys. Every living member has adopted the swap when it returns.
+    /// Gives two databases each other's keys, under a tag that `coordinator` makes. Every living member has adopted the swap
+    /// when it returns.
     ///
     /// # Errors
     /// When no majority agrees or adopts it in time, and when a swap through another node overtakes it. The error says whether
     /// it may have taken effect.
     pub async fn swap_databases(
         &self,
+        coordinator: &Coordinator,
         a: Database,
         b: Database,
         options: &RequestOptions,
@@ -47,15 +44,15 @@ impl Coordinator {
         self.check_databases()?;
         let _place = self.flush_place()?;
         let deadline = Instant::now() + patience(options);
-        self.know_time(deadline).await?;
+        coordinator.know_time(deadline).await?;
         let view = self.cluster.view();
         let record = view.record().ok_or(CoordinatorError::NotReady)?;
         if let Some(last) = record.settings().last_swap() {
             self.replicas.local.clock.observe(last);
         }
-        let tag = self.new_tag(&view, None)?;
+        let tag = coordinator.new_tag(&view, None)?;
         let swapped = |settings: &Settings| Ok(settings.with_swap(a, b, tag));
-        let (record, _) = self.change_settings(record, swapped, deadline).await?;
+        let (record, _) = self.agreement.change_settings(record, swapped, deadline).await?;
         if record.settings().last_swap() == Some(tag) {
             return Ok(());
         }

@@ -1,24 +1,31 @@
-//! Walks over all keys of one keyspace, page by page, from whichever rebuilt owners can be asked. The public methods walk the first.
+//! Walks over all keys of one keyspace, page by page, from whichever rebuilt owners can be asked.
 
 use super::{
-    Coordinator, CoordinatorError, RequestOptions,
     cursor::{Cursor, Within, starts},
     glob::Glob,
 };
 use crate::{
+    coordinator::{CoordinatorError, RequestOptions},
     limits,
-    replica::{Done, ReplicaRequest},
+    replica::{Done, ReplicaRequest, Replicas},
+    runtime_config::RuntimeConfig,
 };
 use bytes::Bytes;
-use shoal_membership::{ClusterView, ring};
+use shoal_membership::{Cluster, ClusterView, ring};
 use shoal_proto::types::{
     Consistency, Key, KeyListing, KeysPage, Keyspace, PullCursor, ReplicaAnswer, ReplicaOp, Vnode,
 };
 use std::{
     collections::BTreeSet,
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
 };
-use tokio::{sync::mpsc, time::Instant};
+use tokio::{
+    sync::{Semaphore, mpsc},
+    time::Instant,
+};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Which keys a scan tells.
@@ -62,22 +69,30 @@ pub struct SlotReply {
     pub keys: Vec<Key>,
 }
 
-impl Coordinator {
+/// Lists the keys of the cluster.
+pub struct Scanner {
+    cluster: Arc<Cluster>,
+    replicas: Replicas,
+    config: Arc<RuntimeConfig>,
+    /// Counts the requests for a random key, so that those of one millisecond differ.
+    draws: AtomicU64,
+    /// Bounds the requests that list all keys at once.
+    key_lists: Semaphore,
+}
+
+impl Scanner {
+    pub(super) fn new(cluster: Arc<Cluster>, replicas: Replicas, config: Arc<RuntimeConfig>) -> Self {
+        let key_lists = Semaphore::new(limits::KEYS_AT_ONCE);
+        Self { cluster, replicas, config, draws: AtomicU64::new(0), key_lists }
+    }
+
     /// Takes a step of a walk over all keys. A key that is held from the first step to the last is told at least once,
     /// and one that a restarted or lost owner was asked for in the meantime perhaps twice. Counts as no use of the keys.
     /// What an owner missed and nobody has repaired yet may be missed, as by any read at ONE.
     ///
     /// # Errors
     /// Before there is a ring, for a cursor that no step returned, and when no rebuilt owner of a vnode can be asked.
-    pub async fn scan(
-        &self,
-        request: &ScanRequest,
-        options: &RequestOptions,
-    ) -> Result<ScanReply, CoordinatorError> {
-        self.scan_in(Keyspace::FIRST, request, options).await
-    }
-
-    pub(crate) async fn scan_in(
+    pub async fn scan_in(
         &self,
         keyspace: Keyspace,
         request: &ScanRequest,
@@ -88,7 +103,7 @@ impl Coordinator {
             KeyFilter::Glob(pattern) => Some(pattern_of(pattern)?),
             KeyFilter::All | KeyFilter::Nothing => None,
         };
-        let deadline = self.deadline(options);
+        let deadline = Instant::now() + self.config.patience(options.timeout);
         let mut cursor = Cursor::from_bits(request.cursor).ok_or_else(unknown)?;
         let (mut keys, mut looked_at, mut bytes) = (Vec::new(), 0, 0);
         let count = request.count.clamp(1, limits::SCAN_KEYS);
@@ -120,16 +135,8 @@ impl Coordinator {
     /// Tells all keys at once, in their order, unless there are too many for one answer: then the cursor is not 0.
     ///
     /// # Errors
-    /// As [`Coordinator::scan`].
-    pub async fn keys(
-        &self,
-        filter: &KeyFilter,
-        options: &RequestOptions,
-    ) -> Result<ScanReply, CoordinatorError> {
-        self.keys_in(Keyspace::FIRST, filter, options).await
-    }
-
-    pub(crate) async fn keys_in(
+    /// As [`Scanner::scan_in`].
+    pub async fn keys_in(
         &self,
         keyspace: Keyspace,
         filter: &KeyFilter,
@@ -157,19 +164,15 @@ impl Coordinator {
     /// Tells a key of chance; none if there are no keys. Vnodes are drawn alike, whether they have many keys or few.
     ///
     /// # Errors
-    /// As [`Coordinator::scan`].
-    pub async fn random_key(&self, options: &RequestOptions) -> Result<ScanReply, CoordinatorError> {
-        self.random_key_in(Keyspace::FIRST, options).await
-    }
-
-    pub(crate) async fn random_key_in(
+    /// As [`Scanner::scan_in`].
+    pub async fn random_key_in(
         &self,
         keyspace: Keyspace,
         options: &RequestOptions,
     ) -> Result<ScanReply, CoordinatorError> {
         let view = self.cluster.view();
         let vnodes = view.record().ok_or(CoordinatorError::NotReady)?.table().vnodes();
-        let seed = self.now().0 ^ self.draws.fetch_add(1, Relaxed) << 48;
+        let seed = self.replicas.local.now().0 ^ self.draws.fetch_add(1, Relaxed) << 48;
         let drawn = xxh3_64(&seed.to_le_bytes());
         let vnode = Vnode((drawn % u64::from(vnodes)) as u16);
         let owner = self.candidates(&view, vnode).first().copied();
@@ -193,16 +196,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// Before there is a ring, and when no rebuilt owner of the slot can be asked.
-    pub async fn keys_in_slot(
-        &self,
-        slot: u16,
-        limit: u32,
-        options: &RequestOptions,
-    ) -> Result<SlotReply, CoordinatorError> {
-        self.slot_keys_in(Keyspace::FIRST, slot, limit, options).await
-    }
-
-    pub(crate) async fn slot_keys_in(
+    pub async fn slot_keys_in(
         &self,
         keyspace: Keyspace,
         slot: u16,
@@ -212,7 +206,7 @@ impl Coordinator {
         let view = self.cluster.view();
         let record = view.record().ok_or(CoordinatorError::NotReady)?;
         let vnode = ring::vnode_of_slot(slot, record.table().vnodes());
-        let deadline = self.deadline(options);
+        let deadline = Instant::now() + self.config.patience(options.timeout);
         for owner in self.candidates(&view, vnode) {
             let listing = KeyListing {
                 vnodes: vec![vnode],

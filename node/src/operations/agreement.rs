@@ -1,0 +1,166 @@
+//! Has the members agree on a changed ring record and adopt it.
+
+use crate::{
+    coordinator::{CoordinatorError, RequestOptions},
+    limits, mutant,
+    replica::Replicas,
+    ring::{self, EditError, RingEditor},
+};
+use shoal_membership::{Cluster, ring::change};
+use shoal_proto::types::{InvalidNamespace, NodeId, OwnerTable, RingRecord, Settings};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use tokio::time::{Instant, sleep};
+
+/// How long members have to adopt the record before it is sent to them again.
+const ADOPTION: Duration = Duration::from_millis(300);
+/// The pause before that.
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// Changes the ring record on behalf of a request.
+#[derive(Clone)]
+pub(super) struct Agreement {
+    pub(super) cluster: Arc<Cluster>,
+    pub(super) replicas: Replicas,
+    pub(super) ring: Arc<RingEditor>,
+}
+
+impl Agreement {
+    /// Has the members agree on what `change` makes of the newest record. Returns the record that holds afterwards.
+    pub(super) async fn edit(
+        &self,
+        change: impl Fn(&RingRecord) -> Option<RingRecord>,
+        deadline: Instant,
+    ) -> Result<Arc<RingRecord>, CoordinatorError> {
+        self.ring.edit(change, deadline).await.map_err(not_agreed)
+    }
+
+    /// Has the members agree on other settings and adopt them; where nothing is left to change, at once. Returns the
+    /// record, and how many have.
+    pub(super) async fn change_settings(
+        &self,
+        record: &RingRecord,
+        changed: impl Fn(&Settings) -> Result<Settings, InvalidNamespace>,
+        deadline: Instant,
+    ) -> Result<(Arc<RingRecord>, u32), CoordinatorError> {
+        let invalid = |error: InvalidNamespace| CoordinatorError::Invalid(error.to_string());
+        changed(record.settings()).map_err(invalid)?;
+        let change = |record: &RingRecord| {
+            let settings =
+                changed(record.settings()).ok().filter(|settings| settings != record.settings())?;
+            Some(record.with_settings(settings))
+        };
+        let record = self.edit(change, deadline).await?;
+        // Others may have taken the last room meanwhile.
+        changed(record.settings()).map_err(invalid)?;
+        let adopted =
+            if mutant::active("flush_unadopted") { 1 } else { self.adopted(&record, deadline).await? };
+        Ok((record, adopted))
+    }
+
+    /// Has every member adopt `record`, or the one that has taken its place. Returns how many have once all that live have,
+    /// and at least so many that no quorum of any vnode's owners is left without it.
+    pub(super) async fn adopted(
+        &self,
+        record: &Arc<RingRecord>,
+        deadline: Instant,
+    ) -> Result<u32, CoordinatorError> {
+        let (mut adopted, mut number) = (BTreeSet::new(), record.number());
+        loop {
+            let view = self.cluster.view();
+            // This node has adopted it already.
+            let record = view.record().unwrap_or(record);
+            if number != record.number() {
+                // Members may have other numbers in it.
+                number = record.number();
+                adopted.clear();
+            }
+            let missing = (0..record.members().len() as u16).filter(|member| !adopted.contains(member));
+            let until = deadline.min(Instant::now() + ADOPTION);
+            adopted.extend(ring::tell(&self.replicas, &view, record, missing.collect(), until).await);
+            let waits_for = |member: &u16| !adopted.contains(member);
+            if meets_every_quorum(record, &adopted) && !view.living().iter().any(waits_for) {
+                return Ok(adopted.len() as u32);
+            }
+            if Instant::now() + PAUSE >= deadline {
+                return Err(not_adopted(record, &adopted));
+            }
+            sleep(PAUSE).await;
+        }
+    }
+}
+
+/// Whether every quorum of every vnode's owners has one of `members` in it, those before and after a change.
+pub(super) fn meets_every_quorum(record: &RingRecord, members: &BTreeSet<u16>) -> bool {
+    let tables = std::iter::once(record.table()).chain(record.handover().map(|handover| &handover.table));
+    tables.flat_map(OwnerTable::rows).all(|owners| change::meets_every_quorum(owners, members))
+}
+
+/// How long the members may take to agree on a change and to adopt it.
+pub(super) fn patience(options: &RequestOptions) -> Duration {
+    options.timeout.unwrap_or(limits::FLUSH_PATIENCE).min(limits::REQUEST_TIMEOUT)
+}
+
+fn not_agreed(error: EditError) -> CoordinatorError {
+    match error {
+        EditError::NoRecord => CoordinatorError::NotReady,
+        EditError::NoMajority { maybe: false, .. } => {
+            CoordinatorError::Unfinished { why: format!("nothing was changed: {error}"), maybe: false }
+        }
+        EditError::NoMajority { .. } | EditError::NotAdopted(_) => unfinished(format!("not agreed: {error}")),
+    }
+}
+
+fn not_adopted(record: &RingRecord, adopted: &BTreeSet<u16>) -> CoordinatorError {
+    let members = record.members().iter().enumerate();
+    let missing: Vec<&str> = members
+        .filter(|(index, _)| !adopted.contains(&(*index as u16)))
+        .map(|(_, member)| NodeId::as_str(&member.node_id))
+        .collect();
+    unfinished(format!(
+        "agreed as epoch {}, adopted by {} of {} members; it takes effect on {} when they are back",
+        record.epoch(),
+        adopted.len(),
+        record.members().len(),
+        missing.join(", ")
+    ))
+}
+
+pub(super) fn unfinished(why: String) -> CoordinatorError {
+    CoordinatorError::Unfinished { why, maybe: true }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_support::view_of;
+    use proptest::prelude::*;
+    use shoal_proto::types::Consistency;
+
+    proptest! {
+        #[test]
+        fn whoever_meets_every_quorum_has_a_member_in_each(
+            nodes in 1usize..7, replicas in 1usize..6, members in proptest::collection::btree_set(0u16..7, 0..7), quorum: u8
+        ) {
+            let replicas = replicas.min(nodes);
+            let view = view_of(nodes, replicas, 8);
+            let record = view.record().unwrap();
+            if meets_every_quorum(record, &members) {
+                for row in record.table().rows() {
+                    let chosen = row.iter().enumerate().filter(|(i, _)| quorum & (1 << i) != 0);
+                    let chosen: Vec<u16> = chosen.map(|(_, owner)| *owner).collect();
+                    if chosen.len() >= Consistency::Quorum.required(replicas) {
+                        prop_assert!(chosen.iter().any(|owner| members.contains(owner)));
+                    }
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn of_three_owners_any_two_will_do_and_one_will_not() {
+        let view = view_of(3, 3, 8);
+        let record = view.record().unwrap();
+        assert!(meets_every_quorum(record, &[0, 2].into()));
+        assert!(!meets_every_quorum(record, &[1].into()));
+    }
+}

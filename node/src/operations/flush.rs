@@ -1,0 +1,152 @@
+//! Empties the cluster, or what begins alike in it: an agreed record says that all of that up to some tag is gone.
+//!
+//! That tag must lie above everything that was acknowledged before, whosever clock made it, so the members' clocks are
+//! read first. Afterwards the flush is answered once no quorum of any key's owners is left that has not adopted it.
+
+use super::agreement::{Agreement, meets_every_quorum, patience, unfinished};
+use crate::{
+    coordinator::{CoordinatorError, RequestOptions},
+    limits, mutant,
+    replica::Replicas,
+};
+use bytes::Bytes;
+use shoal_membership::{Cluster, ClusterView, hooks::sometimes};
+use shoal_proto::types::{ClockReading, InvalidNamespace, ReplicaAnswer, ReplicaOp, Settings, Tag, WriterId};
+use std::{collections::BTreeSet, sync::Arc};
+use tokio::{
+    sync::{Semaphore, SemaphorePermit},
+    time::{Instant, timeout},
+};
+
+/// A flush that was answered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FlushReply {
+    /// All that was flushed at or under this tag is gone.
+    pub tag: Tag,
+    /// The epoch of the record that says so.
+    pub epoch: u64,
+    /// Members that have adopted it.
+    pub adopted: u32,
+    /// Members there are.
+    pub members: u32,
+}
+
+/// Flushes keys by prefix or by keyspace, and swaps databases.
+pub struct Keyspaces {
+    pub(super) cluster: Arc<Cluster>,
+    pub(super) replicas: Replicas,
+    pub(super) agreement: Agreement,
+    places: Semaphore,
+}
+
+impl Keyspaces {
+    pub(super) fn new(cluster: Arc<Cluster>, replicas: Replicas, agreement: Agreement) -> Self {
+        Self { cluster, replicas, agreement, places: Semaphore::new(limits::FLUSHES) }
+    }
+
+    /// Drops all keys with `prefix` that were written before: no read at QUORUM or above that begins after the answer
+    /// returns a value whose write was acknowledged at QUORUM before the flush began, and no value that is gone comes back.
+    /// With `swept` the answer waits until this node has dropped it from memory, too; other nodes do so in the background.
+    ///
+    /// # Errors
+    /// When no majority of the members agrees by the deadline, and when it agrees but does not adopt it in time. The
+    /// error says how far it got; the flush may still take effect then, and in the second case certainly does.
+    pub async fn flush(
+        &self,
+        prefix: &Bytes,
+        swept: bool,
+        options: &RequestOptions,
+    ) -> Result<FlushReply, CoordinatorError> {
+        self.flush_by(|settings, tag| settings.with_flush(prefix, tag), swept, options).await
+    }
+
+    /// The same, where `flush` notes in the settings which keys are gone.
+    pub(super) async fn flush_by(
+        &self,
+        flush: impl Fn(&Settings, Tag) -> Result<Settings, InvalidNamespace>,
+        swept: bool,
+        options: &RequestOptions,
+    ) -> Result<FlushReply, CoordinatorError> {
+        let _place = self.flush_place()?;
+        let deadline = Instant::now() + patience(options);
+        let view = self.cluster.view();
+        let record = view.record().ok_or(CoordinatorError::NotReady)?;
+        let (ticks, heard) = self.read_clocks(&view, deadline).await;
+        let tag = above(ticks)?;
+        let is_above_all = meets_every_quorum(record, &heard);
+        let flushed = |settings: &Settings| match flush(settings, tag)? {
+            same if same == *settings => Ok(same),
+            _ => flush(settings, past_last_flush(settings, tag)),
+        };
+        let (record, adopted) = self.agreement.change_settings(record, flushed, deadline).await?;
+        if !is_above_all {
+            return Err(unfinished(format!(
+                "flush agreed as epoch {}, but of the owners of some keys too few told their clock: what these have \
+                 acknowledged may outlive it",
+                record.epoch()
+            )));
+        }
+        if swept {
+            let left = deadline.saturating_duration_since(Instant::now());
+            // Nobody reads what is gone, whether it has been dropped or not.
+            let _ = timeout(left, self.replicas.local.wait_swept()).await;
+        }
+        sometimes("flush finished");
+        let (epoch, members) = (record.epoch(), record.members().len() as u32);
+        Ok(FlushReply { tag, epoch, adopted, members })
+    }
+
+    pub(super) fn flush_place(&self) -> Result<SemaphorePermit<'_>, CoordinatorError> {
+        self.places.try_acquire().map_err(|_| CoordinatorError::Overloaded("too many flushes are under way"))
+    }
+
+    /// The largest tick that any member has made or seen, and the members that are rebuilt among those that told.
+    async fn read_clocks(&self, view: &Arc<ClusterView>, deadline: Instant) -> (u64, BTreeSet<u16>) {
+        let left = deadline.saturating_duration_since(Instant::now());
+        let members = 0..view.members().len() as u16;
+        let questions = members.clone().map(|member| (member, ReplicaOp::ReadClock)).collect();
+        let answers = self.replicas.ask_each(view, None, questions, Instant::now() + left / 4).await;
+        let (mut highest, mut heard) = (self.replicas.local.clock.ticks(), BTreeSet::new());
+        for (member, answer) in members.zip(answers) {
+            let Some(Ok(ReplicaAnswer::Clock(ClockReading { ticks, ready, .. }))) = answer else { continue };
+            if !mutant::active("flush_by_own_clock") {
+                highest = highest.max(ticks);
+            }
+            if ready {
+                heard.insert(member);
+            }
+        }
+        (highest, heard)
+    }
+}
+
+/// The smallest tag that lies above all that were made by a clock which reads `ticks`, by whomever.
+fn above(ticks: u64) -> Result<Tag, CoordinatorError> {
+    Tag::from_ticks(ticks, WriterId::client(u64::MAX))
+        .ok_or_else(|| CoordinatorError::Invalid("the clock is past the year 2109".into()))
+}
+
+/// Owners sweep when the last flush tag grows. Flushes of different keys with no write between them read the same clocks.
+fn past_last_flush(settings: &Settings, tag: Tag) -> Tag {
+    let last = settings.last_flush().filter(|last| *last >= tag);
+    last.and_then(|last| above(last.ticks() + 1).ok()).unwrap_or(tag)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn no_tag_of_a_reading_lies_above_its_flush_and_every_later_one_does(ticks in 0u64..1 << 51, writer in 1u16..2048) {
+            let flush = above(ticks).unwrap();
+            let settings = Settings::default().with_flush(&Bytes::new(), flush).unwrap();
+            let writers = [WriterId::member(writer).unwrap(), WriterId::client(writer.into())];
+            for writer in writers {
+                prop_assert!(settings.flushes(b"k", Tag::from_ticks(ticks, writer).unwrap()));
+                prop_assert!(!settings.flushes(b"k", Tag::from_ticks(ticks + 1, writer).unwrap()));
+            }
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! Requests about the cluster or about many keys. No consistency level applies to them.
+//!
+//! - `members`, `namespace`, `flush` and `databases` change the ring record through `agreement`.
+//! - `scan` and `explain` ask owners what they hold; `cursor`, `glob` and `explanation` decide for them.
+
+mod agreement;
+mod cursor;
+mod databases;
+mod explain;
+mod explanation;
+mod flush;
+mod glob;
+mod members;
+mod namespace;
+mod scan;
+
+pub use explain::Explainer;
+pub use explanation::{Explanation, Held, OwnerCopy};
+pub use flush::{FlushReply, Keyspaces};
+pub use glob::Glob;
+pub use members::{Members, MembersReply};
+pub use namespace::{NamespaceReply, Namespaces};
+pub use scan::{KeyFilter, ScanReply, ScanRequest, Scanner, SlotReply};
+
+use crate::{coordinator::CoordinatorConfig, replica::Replicas, ring::RingEditor};
+use agreement::Agreement;
+use shoal_membership::Cluster;
+use std::sync::Arc;
+
+/// The parts of one node that serve such requests.
+#[non_exhaustive]
+pub struct Operations {
+    /// Changes the members.
+    pub members: Members,
+    /// Sets the default levels of prefixes.
+    pub namespaces: Namespaces,
+    /// Flushes keys and swaps databases.
+    pub keyspaces: Keyspaces,
+    /// Lists keys.
+    pub scanner: Scanner,
+    /// Reports the copies of a key.
+    pub explainer: Explainer,
+}
+
+impl Operations {
+    pub(crate) fn new(
+        cluster: &Arc<Cluster>,
+        replicas: &Replicas,
+        ring: Arc<RingEditor>,
+        config: &CoordinatorConfig,
+    ) -> Self {
+        let agreement = Agreement { cluster: cluster.clone(), replicas: replicas.clone(), ring };
+        Self {
+            members: Members::new(cluster.clone(), agreement.clone(), config.replicas),
+            namespaces: Namespaces::new(cluster.clone(), agreement.clone()),
+            keyspaces: Keyspaces::new(cluster.clone(), replicas.clone(), agreement),
+            scanner: Scanner::new(cluster.clone(), replicas.clone(), config.live.clone()),
+            explainer: Explainer::new(cluster.clone(), replicas.clone()),
+        }
+    }
+}
