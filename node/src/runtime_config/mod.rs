@@ -19,24 +19,9 @@ use tokio::sync::watch;
 /// The live settings of one node, and what the others were at its start.
 #[derive(Debug)]
 pub struct RuntimeConfig {
-    /// Milliseconds.
-    request_timeout: AtomicU64,
-    /// Places in [`Consistency::LEVELS`].
-    read_consistency: AtomicU64,
-    write_consistency: AtomicU64,
-    /// Bytes.
-    max_memory: AtomicU64,
-    max_clients: AtomicU64,
-    /// The most that the system can handle.
+    values: table::Values,
+    /// The most clients that the system can handle.
     most_clients: AtomicU64,
-    /// Seconds; 0 is never.
-    idle_timeout: AtomicU64,
-    tcp_keepalive: AtomicU64,
-    /// Bytes; 0 is no limit.
-    output_limit: AtomicU64,
-    client_memory: AtomicU64,
-    /// A place in [`notation::LOG_LEVELS`], or [`AS_STARTED`].
-    log: AtomicU64,
     /// Owners per key, as configured.
     replicas: usize,
     eviction_policy: EvictionPolicy,
@@ -58,22 +43,12 @@ impl RuntimeConfig {
     /// The settings as configured.
     #[must_use]
     pub fn new(config: &NodeConfig) -> Self {
-        let clients = &config.clients;
         Self {
-            request_timeout: AtomicU64::new(config.request_timeout.as_millis() as u64),
-            read_consistency: AtomicU64::new(config.read_consistency as u64),
-            write_consistency: AtomicU64::new(config.write_consistency as u64),
-            max_memory: AtomicU64::new(config.max_memory),
-            max_clients: AtomicU64::new(clients.max_clients as u64),
+            values: table::Values::new(config),
             most_clients: AtomicU64::new(u64::MAX),
-            idle_timeout: AtomicU64::new(clients.idle_timeout.as_secs()),
-            tcp_keepalive: AtomicU64::new(clients.tcp_keepalive.as_secs()),
-            output_limit: AtomicU64::new(clients.output_limit),
-            client_memory: AtomicU64::new(clients.client_memory),
-            log: AtomicU64::new(AS_STARTED),
             replicas: config.replicas,
             eviction_policy: config.eviction_policy,
-            debug_sleep: clients.debug_sleep,
+            debug_sleep: config.clients.debug_sleep,
             cluster_redirects: !config.told.contains(&("cluster_redirects", "false".to_owned())),
             told: config.told.clone(),
             changes: watch::Sender::new(()),
@@ -83,7 +58,7 @@ impl RuntimeConfig {
     /// How long a request may take unless it says otherwise.
     #[must_use]
     pub fn request_timeout(&self) -> Duration {
-        Duration::from_millis(self.request_timeout.load(Relaxed))
+        Duration::from_millis(self.values.request_timeout.load(Relaxed))
     }
 
     /// How long a request may take that asks for `timeout`.
@@ -94,19 +69,19 @@ impl RuntimeConfig {
     /// The level of reads that name none.
     #[must_use]
     pub fn read_consistency(&self) -> Consistency {
-        Consistency::LEVELS[self.read_consistency.load(Relaxed) as usize]
+        Consistency::LEVELS[self.values.read_consistency.load(Relaxed) as usize]
     }
 
     /// The level of writes that name none.
     #[must_use]
     pub fn write_consistency(&self) -> Consistency {
-        Consistency::LEVELS[self.write_consistency.load(Relaxed) as usize]
+        Consistency::LEVELS[self.values.write_consistency.load(Relaxed) as usize]
     }
 
     /// Bytes of entries, index and markers.
     #[must_use]
     pub fn max_memory(&self) -> u64 {
-        self.max_memory.load(Relaxed)
+        self.values.max_memory.load(Relaxed)
     }
 
     /// What is given up when memory is full. It does not change while the node runs: what is known of keys, and the lists
@@ -119,7 +94,7 @@ impl RuntimeConfig {
     /// RESP connections served at once.
     #[must_use]
     pub fn max_clients(&self) -> usize {
-        self.max_clients.load(Relaxed) as usize
+        self.values.max_clients.load(Relaxed) as usize
     }
 
     /// Has no change allow more clients than `most`, which is what the system can handle.
@@ -130,25 +105,25 @@ impl RuntimeConfig {
     /// How long a RESP connection may stay without a command; `None` is for ever.
     #[must_use]
     pub fn idle_timeout(&self) -> Option<Duration> {
-        seconds(&self.idle_timeout)
+        seconds(&self.values.idle_timeout)
     }
 
     /// How long a connection is silent before the operating system asks whether its client is still there.
     #[must_use]
     pub fn tcp_keepalive(&self) -> Option<Duration> {
-        seconds(&self.tcp_keepalive)
+        seconds(&self.values.tcp_keepalive)
     }
 
     /// Bytes of replies a RESP client may leave unread.
     #[must_use]
     pub fn output_limit(&self) -> usize {
-        bytes(&self.output_limit)
+        bytes(&self.values.output_limit)
     }
 
     /// Bytes of requests and replies held for all RESP clients together.
     #[must_use]
     pub fn client_memory(&self) -> usize {
-        bytes(&self.client_memory)
+        bytes(&self.values.client_memory)
     }
 
     /// Whether RESP clients may have the door sleep. No client can change that.
@@ -166,7 +141,7 @@ impl RuntimeConfig {
     /// The level the log was set to; `None` while it follows the filter it was started with.
     #[must_use]
     pub fn log(&self) -> Option<&'static str> {
-        notation::LOG_LEVELS.get(self.log.load(Relaxed) as usize).copied()
+        notation::LOG_LEVELS.get(self.values.log.load(Relaxed) as usize).copied()
     }
 
     /// Tells whenever a setting was changed.

@@ -1,7 +1,7 @@
 //! Which settings can be changed, under which names, and what all of them are.
 
 use super::{AS_STARTED, RuntimeConfig, notation::Notation};
-use crate::{limits, store::EvictionPolicy};
+use crate::{config::NodeConfig, limits, store::EvictionPolicy};
 use shoal_proto::types::Consistency;
 use std::{
     ops::RangeInclusive,
@@ -23,26 +23,43 @@ struct Row {
 const LAST_LEVEL: u64 = Consistency::LEVELS.len() as u64 - 1;
 const FOREVER: u64 = i32::MAX as u64;
 
-const ROWS: [Row; 10] = [
-    row("request_timeout", "", Notation::Span, 1..=limits::REQUEST_TIMEOUT.as_millis() as u64, |live| {
-        &live.request_timeout
-    }),
-    row("read_consistency", "", Notation::Level, 0..=LAST_LEVEL, |live| &live.read_consistency),
-    row("write_consistency", "", Notation::Level, 0..=LAST_LEVEL, |live| &live.write_consistency),
-    row("max_memory", "maxmemory", Notation::Bytes, limits::MIN_MEMORY_BYTES..=u64::MAX, |live| {
-        &live.max_memory
-    }),
-    row("max_clients", "maxclients", Notation::Count, 1..=limits::MAX_CLIENTS, |live| &live.max_clients),
-    row("idle_timeout", "timeout", Notation::Seconds, 0..=FOREVER, |live| &live.idle_timeout),
-    row("tcp_keepalive", "tcp-keepalive", Notation::Seconds, 0..=limits::MAX_TCP_KEEPALIVE, |live| {
-        &live.tcp_keepalive
-    }),
-    row("output_limit", "client-output-buffer-limit", Notation::OutputLimit, 0..=u64::MAX, |live| {
-        &live.output_limit
-    }),
-    row("client_memory", "maxmemory-clients", Notation::Bytes, 0..=u64::MAX, |live| &live.client_memory),
-    row("log", "loglevel", Notation::Log, 0..=5, |live| &live.log),
-];
+/// Makes [`Values`] and [`ROWS`] of one list: name, Redis's name, notation, range, and the value at the start.
+macro_rules! live_settings {
+    (|$config:ident| $($name:ident, $redis:literal, $notation:ident, $range:expr => $first:expr;)*) => {
+        /// The live settings, each as the number that its [`Notation`] reads and writes.
+        #[derive(Debug)]
+        pub(super) struct Values {
+            $(pub(super) $name: AtomicU64,)*
+        }
+
+        impl Values {
+            pub(super) fn new($config: &NodeConfig) -> Self {
+                Self { $($name: AtomicU64::new($first),)* }
+            }
+        }
+
+        const ROWS: &[Row] = &[$(Row {
+            name: stringify!($name),
+            redis: $redis,
+            notation: Notation::$notation,
+            range: $range,
+            field: |live| &live.values.$name,
+        }),*];
+    };
+}
+
+live_settings! { |config|
+    request_timeout, "", Span, 1..=limits::REQUEST_TIMEOUT.as_millis() as u64 => config.request_timeout.as_millis() as u64;
+    read_consistency, "", Level, 0..=LAST_LEVEL => config.read_consistency as u64;
+    write_consistency, "", Level, 0..=LAST_LEVEL => config.write_consistency as u64;
+    max_memory, "maxmemory", Bytes, limits::MIN_MEMORY_BYTES..=u64::MAX => config.max_memory;
+    max_clients, "maxclients", Count, 1..=limits::MAX_CLIENTS => config.clients.max_clients as u64;
+    idle_timeout, "timeout", Seconds, 0..=FOREVER => config.clients.idle_timeout.as_secs();
+    tcp_keepalive, "tcp-keepalive", Seconds, 0..=limits::MAX_TCP_KEEPALIVE => config.clients.tcp_keepalive.as_secs();
+    output_limit, "client-output-buffer-limit", OutputLimit, 0..=u64::MAX => config.clients.output_limit;
+    client_memory, "maxmemory-clients", Bytes, 0..=u64::MAX => config.clients.client_memory;
+    log, "loglevel", Log, 0..=5 => AS_STARTED;
+}
 
 /// What tools of Redis look for, and what cannot be otherwise here.
 const FIXED: [(&str, &str); 5] = [
@@ -55,16 +72,6 @@ const FIXED: [(&str, &str); 5] = [
 
 /// What Redis calls the eviction policy.
 const REDIS_POLICY: &str = "maxmemory-policy";
-
-const fn row(
-    name: &'static str,
-    redis: &'static str,
-    notation: Notation,
-    range: RangeInclusive<u64>,
-    field: fn(&RuntimeConfig) -> &AtomicU64,
-) -> Row {
-    Row { name, redis, notation, range, field }
-}
 
 /// Why nothing was changed. Texts that Redis has are Redis's.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -137,7 +144,7 @@ impl RuntimeConfig {
     #[must_use]
     pub fn all(&self) -> Vec<(&'static str, String)> {
         let mut all: Vec<(&'static str, String)> = Vec::new();
-        for row in &ROWS {
+        for row in ROWS {
             let value = match (row.field)(self).load(Relaxed) {
                 AS_STARTED => self.told(row.name).unwrap_or_default().to_owned(),
                 value => row.notation.show(value),

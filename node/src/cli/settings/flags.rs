@@ -1,4 +1,4 @@
-use super::table::{SETTINGS, Setting};
+use super::{declare::Setting, table::SETTINGS};
 use clap::{Arg, ArgMatches, Args, Command, Error, FromArgMatches};
 use std::{collections::BTreeMap, path::PathBuf};
 

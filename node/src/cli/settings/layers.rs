@@ -1,8 +1,9 @@
 use super::{
     Settings,
+    declare::Setting,
     fault::{Fault, SettingsError},
     flags::Flags,
-    table::{self, SETTINGS, Setting},
+    table::{self, SETTINGS},
     text_file,
 };
 use figment::{

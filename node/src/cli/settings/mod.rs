@@ -5,6 +5,7 @@
 //! table -> layers (defaults < file < environment < flags) -> Settings -> rules -> Setup
 //! ```
 
+mod declare;
 mod fault;
 mod flags;
 #[cfg(any(test, fuzzing))]
@@ -30,70 +31,8 @@ pub(crate) use text::read;
 pub(crate) use tls::complaint as tls_complaint;
 pub(crate) use units::{ByteSize, HostPort, LogFilter};
 
-use serde::Deserialize;
-use shoal_node::{config::OnLoss, store::EvictionPolicy};
-use shoal_proto::types::{Consistency, NodeId};
-use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, time::Duration};
-use text::Text;
-use units::{HostName, Name};
-
-/// The settings in their types. What each means stands in [`SETTINGS`], which has the same names.
-#[derive(Debug, Clone, PartialEq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Settings {
-    cluster: Text<Name>,
-    secret_file: Text<Option<PathBuf>>,
-    tls_cert_file: Text<Option<PathBuf>>,
-    tls_key_file: Text<Option<PathBuf>>,
-    tls_ca_file: Text<Option<PathBuf>>,
-    tls_client_ca_file: Text<Option<PathBuf>>,
-    tls_peer_name: Text<Option<HostName>>,
-    password_file: Text<Option<PathBuf>>,
-    tokens_file: Text<Option<PathBuf>>,
-    insecure_bind: Text<bool>,
-    seed: Text<Vec<HostPort>>,
-    first_members: Text<Option<usize>>,
-    bootstrap: Text<bool>,
-    node_id: Text<Option<NodeId>>,
-    zone: Text<Name>,
-    capacity: Text<u32>,
-    state_dir: Text<Option<PathBuf>>,
-    snapshot_dir: Text<Option<PathBuf>>,
-    resp: Text<SocketAddr>,
-    http: Text<SocketAddr>,
-    grpc: Text<SocketAddr>,
-    gossip: Text<SocketAddr>,
-    memcached: Text<Option<SocketAddr>>,
-    advertise_resp: Text<Option<HostPort>>,
-    advertise_http: Text<Option<HostPort>>,
-    advertise_grpc: Text<Option<HostPort>>,
-    advertise_gossip: Text<Option<SocketAddr>>,
-    replicas: Text<usize>,
-    vnodes: Text<u16>,
-    read_consistency: Text<Consistency>,
-    write_consistency: Text<Consistency>,
-    request_timeout: Text<Duration>,
-    read_patience: Text<Duration>,
-    sampled_reads: Text<u32>,
-    max_memory: Text<ByteSize>,
-    eviction_policy: Text<EvictionPolicy>,
-    max_clients: Text<usize>,
-    idle_timeout: Text<Duration>,
-    tcp_keepalive: Text<Duration>,
-    output_limit: Text<ByteSize>,
-    client_memory: Text<ByteSize>,
-    debug_sleep: Text<bool>,
-    cluster_redirects: Text<bool>,
-    on_loss: Text<OnLoss>,
-    rebuild_patience: Text<Duration>,
-    dead_node_grace: Text<Duration>,
-    leave_on_stop: Text<Duration>,
-    settle_step: Text<Duration>,
-    gossip_interval: Text<Duration>,
-    gossip_phi: Text<f64>,
-    gossip_grace: Text<Duration>,
-    log: Text<LogFilter>,
-}
+use std::collections::BTreeMap;
+use table::Settings;
 
 /// The variable that holds the token of a command that talks to a cluster. A node does not look at it.
 pub(crate) const TOKEN_VARIABLE: &str = "SHOAL_TOKEN";

@@ -1,5 +1,6 @@
 use super::{
     Layers, LogFilter, Settings,
+    declare::Derived,
     fault::SettingsError,
     rules::{self, Complaint, Given},
     secret,
@@ -8,20 +9,17 @@ use super::{
     tokens,
     units::{HostPort, is_unspecified},
 };
-use shoal_membership::{Addresses, Secrets, config::GossipConfig};
+use shoal_membership::{Addresses, Secrets};
 use shoal_node::{
     StartOptions,
     auth::{Credential, Credentials, DEFAULT_USER, Digest, Scope},
-    config::{ClientGrants, ListenAddresses, NodeConfig},
-    limits,
-    tls::Tls,
+    config::{ListenAddresses, NodeConfig},
 };
 use shoal_proto::types::NodeId;
 use std::{
     collections::BTreeMap,
     net::{IpAddr, SocketAddr},
     path::PathBuf,
-    sync::Arc,
 };
 
 /// All that a process needs to run one node.
@@ -51,13 +49,6 @@ pub(crate) struct Files {
     pub(crate) tokens: Option<PathBuf>,
     /// What TLS is made of.
     pub(crate) tls: Option<TlsFiles>,
-}
-
-/// What they hold.
-struct Contents {
-    secrets: Secrets,
-    credentials: Credentials,
-    tls: Option<Arc<Tls>>,
 }
 
 impl Files {
@@ -116,12 +107,14 @@ impl Setup {
             .tls
             .as_ref()
             .and_then(|files| files.load().map_err(|complaint| complaints.push(complaint)).ok());
-        let contents = Contents { secrets: Secrets::new(secrets), credentials, tls };
         let advertise = advertise(&settings, &mut complaints);
         let node_id = node_id(&settings, &advertise, &mut complaints);
         match node_id {
             Some(node_id) if complaints.is_empty() => {
-                Ok(Self::from_parts(settings, files, contents, advertise, node_id, told(layers)))
+                let (secrets, seeds) = (Secrets::new(secrets), seeds(&settings, &advertise));
+                let derived =
+                    Derived { secrets, credentials, tls, node_id, seeds, advertise, told: told(layers) };
+                Ok(Self::from_parts(settings, files, derived))
             }
             _ => {
                 let faults = complaints.into_iter().map(|(name, why)| layers.fault(name, why));
@@ -155,75 +148,28 @@ impl Setup {
         self.node.credentials.is_empty() && [resp, http, grpc].into_iter().chain(memcached).any(is_reachable)
     }
 
-    fn from_parts(
-        settings: Settings,
-        files: Files,
-        Contents { secrets, credentials, tls }: Contents,
-        advertise: Addresses,
-        node_id: NodeId,
-        told: Vec<(&'static str, String)>,
-    ) -> Self {
-        let directory = node_id.as_str().replace([':', '/'], "_");
-        let seeds = if settings.bootstrap.0 {
-            vec![advertise.gossip.clone()]
-        } else {
-            settings.seed.0.iter().map(HostPort::to_string).collect()
-        };
+    fn from_parts(settings: Settings, files: Files, derived: Derived) -> Self {
+        let directory = derived.node_id.as_str().replace([':', '/'], "_");
         Self {
-            state_dir: settings.state_dir.0.unwrap_or_else(|| PathBuf::from("shoal-state").join(directory)),
+            state_dir: settings
+                .state_dir
+                .0
+                .clone()
+                .unwrap_or_else(|| PathBuf::from("shoal-state").join(directory)),
             options: StartOptions::default().first_members(settings.first_members.0),
-            snapshot_dir: settings.snapshot_dir.0,
-            log: settings.log.0,
+            snapshot_dir: settings.snapshot_dir.0.clone(),
+            log: settings.log.0.clone(),
             files,
-            node: NodeConfig {
-                cluster: settings.cluster.0.to_string(),
-                secrets,
-                tls,
-                credentials,
-                node_id,
-                seeds,
-                zone: settings.zone.0.to_string(),
-                capacity: settings.capacity.0,
-                listen: ListenAddresses {
-                    resp: settings.resp.0,
-                    http: settings.http.0,
-                    grpc: settings.grpc.0,
-                    gossip: settings.gossip.0,
-                    memcached: settings.memcached.0,
-                },
-                advertise,
-                gossip: GossipConfig {
-                    interval: settings.gossip_interval.0,
-                    phi: settings.gossip_phi.0,
-                    grace: settings.gossip_grace.0,
-                },
-                replicas: settings.replicas.0,
-                vnodes: settings.vnodes.0,
-                read_consistency: settings.read_consistency.0,
-                write_consistency: settings.write_consistency.0,
-                request_timeout: settings.request_timeout.0,
-                read_patience: settings.read_patience.0,
-                sampled_reads: settings.sampled_reads.0,
-                hint_window: limits::HINT_WINDOW,
-                forget_after: limits::FORGET_AFTER,
-                max_memory: settings.max_memory.0.0,
-                eviction_policy: settings.eviction_policy.0,
-                rebuild_patience: settings.rebuild_patience.0,
-                settle_step: settings.settle_step.0,
-                on_loss: settings.on_loss.0,
-                dead_node_grace: settings.dead_node_grace.0,
-                leave_on_stop: settings.leave_on_stop.0,
-                clients: ClientGrants {
-                    max_clients: settings.max_clients.0,
-                    idle_timeout: settings.idle_timeout.0,
-                    tcp_keepalive: settings.tcp_keepalive.0,
-                    output_limit: settings.output_limit.0.0,
-                    client_memory: settings.client_memory.0.0,
-                    debug_sleep: settings.debug_sleep.0,
-                },
-                told,
-            },
+            node: settings.node_config(derived),
         }
+    }
+}
+
+fn seeds(settings: &Settings, advertise: &Addresses) -> Vec<String> {
+    if settings.bootstrap.0 {
+        vec![advertise.gossip.clone()]
+    } else {
+        settings.seed.0.iter().map(HostPort::to_string).collect()
     }
 }
 

@@ -1,239 +1,127 @@
-/// One setting: what the file, the environment, the flags and the help have in common.
-#[derive(Debug)]
-pub(crate) struct Setting {
-    /// Its name in the file. `SHOAL_` and the name in capitals is its variable, dashes make it the flag.
-    pub(crate) name: &'static str,
-    /// What the help calls the value.
-    pub(crate) value_name: &'static str,
-    /// The value as text; empty for none.
-    pub(crate) default: &'static str,
-    /// One line for people.
-    pub(crate) help: &'static str,
-}
+//! Every setting, once: its help, name, type and default, what the help calls its value, and the field that it fills.
 
-impl Setting {
-    /// The flag, without the two dashes in front.
-    pub(crate) fn flag(&self) -> String {
-        self.name.replace('_', "-")
-    }
-
-    /// The environment variable.
-    pub(crate) fn variable(&self) -> String {
-        format!("SHOAL_{}", self.name.to_ascii_uppercase())
-    }
-
-    /// Whether the bare flag means `true`.
-    pub(crate) fn is_switch(&self) -> bool {
-        self.default == "false"
-    }
-}
+use super::{
+    declare::{Derived, Setting, settings},
+    text::Text,
+    units::{ByteSize, HostName, HostPort, LogFilter, Name},
+};
+use shoal_membership::config::GossipConfig;
+use shoal_node::{
+    config::{ClientGrants, ListenAddresses, NodeConfig, OnLoss},
+    limits,
+    store::EvictionPolicy,
+};
+use shoal_proto::types::{Consistency, NodeId};
+use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 /// The row of the setting with this name.
 pub(crate) fn find(name: &str) -> Option<&'static Setting> {
     SETTINGS.iter().find(|setting| setting.name == name)
 }
 
-/// Every setting with its default.
-pub(crate) const SETTINGS: &[Setting] = &[
-    row("cluster", "NAME", "shoal", "Name of the cluster; nodes of different names do not talk"),
-    row(
-        "secret_file",
-        "FILE",
-        "",
-        "File with the cluster secret (or set SHOAL_SECRET); without one gRPC and gossip stay on loopback",
-    ),
-    row(
-        "password_file",
-        "FILE",
-        "",
-        "File with the password of clients that name no user (or set SHOAL_PASSWORD)",
-    ),
-    row(
-        "tokens_file",
-        "FILE",
-        "",
-        "File with named tokens of clients, a line each: name, read or write, secret",
-    ),
-    row(
-        "insecure_bind",
-        "BOOL",
-        "false",
-        "Listen for clients beyond loopback though they need neither password nor token",
-    ),
-    row(
-        "tls_cert_file",
-        "FILE",
-        "",
-        "PEM file with the node's certificate and those that lead to its CA: the TCP doors speak TLS alone",
-    ),
-    row("tls_key_file", "FILE", "", "PEM file with the private key of the certificate"),
-    row("tls_ca_file", "FILE", "", "PEM file with the CAs that must have signed the certificates of peers"),
-    row(
-        "tls_client_ca_file",
-        "FILE",
-        "",
-        "PEM file with CAs: whoever connects, peers too, must show a certificate that one of them signed",
-    ),
-    row(
-        "tls_peer_name",
-        "NAME",
-        "",
-        "Name that the certificates of peers must hold [default: the host that is dialled]",
-    ),
-    row(
-        "seed",
-        "HOST:PORT,...",
-        "",
-        "Gossip addresses of the first members; a node that is not among them is a gateway",
-    ),
-    row(
-        "first_members",
-        "N",
-        "",
-        "First members there are, if the name of a seed stands for several [default: what DNS tells for a while]",
-    ),
-    row("bootstrap", "BOOL", "false", "Found a cluster of this node alone, instead of naming seeds"),
-    row(
-        "node_id",
-        "ID",
-        "",
-        "Name of the node, kept across restarts [default: the advertised gossip address]",
-    ),
-    row("zone", "ZONE", "default", "Failure domain; copies of a key are spread over zones"),
-    row("capacity", "SHARE", "100", "Share of the data relative to other nodes"),
-    row("state_dir", "DIR", "", "Where the node keeps its identity [default: shoal-state/NODE_ID]"),
-    row(
-        "snapshot_dir",
-        "DIR",
-        "",
-        "Where a node that stops leaves its memory for its next start; without one it starts empty",
-    ),
-    row("resp", "ADDR", "127.0.0.1:7379", "Listen here for RESP (Redis) clients"),
-    row("http", "ADDR", "127.0.0.1:7380", "Listen here for HTTP: REST, the cluster page, health and metrics"),
-    row("grpc", "ADDR", "127.0.0.1:7381", "Listen here for gRPC: peers and clients"),
-    row("gossip", "ADDR", "127.0.0.1:7382", "Listen here for gossip (UDP)"),
-    row(
-        "memcached",
-        "ADDR",
-        "",
-        "Listen here for memcached clients, such as 127.0.0.1:11211 [default: nowhere]",
-    ),
-    row("advertise_resp", "HOST:PORT", "", "Where clients reach RESP [default: the listen address]"),
-    row("advertise_http", "HOST:PORT", "", "Where others reach HTTP [default: the listen address]"),
-    row(
-        "advertise_grpc",
-        "HOST:PORT",
-        "",
-        "Where peers and clients reach gRPC [default: the listen address]",
-    ),
-    row(
-        "advertise_gossip",
-        "ADDR",
-        "",
-        "Where peers reach gossip, an IP address [default: the listen address]",
-    ),
-    row("replicas", "N", "3", "Owners of each key, when this node founds a cluster"),
-    row("vnodes", "V", "1024", "Vnodes, a power of two, when this node founds a cluster"),
-    row("read_consistency", "LEVEL", "ONE", "Level of reads that name none"),
-    row("write_consistency", "LEVEL", "ONE", "Level of writes that name none"),
-    row("request_timeout", "TIME", "1s", "How long a request may take unless it says otherwise"),
-    row(
-        "read_patience",
-        "TIME",
-        "50ms",
-        "How long a read waits for the owners it asked before it asks another",
-    ),
-    row(
-        "sampled_reads",
-        "N",
-        "251",
-        "One read in N that one owner answered is compared with the others afterwards; 0 compares none",
-    ),
-    row("max_memory", "SIZE", "1GiB", "Memory for entries, index and markers; beyond it entries are evicted"),
-    row(
-        "eviction_policy",
-        "POLICY",
-        "wtinylfu",
-        "What is evicted when memory is full: wtinylfu, s3fifo, lru, lfu, or noeviction, which refuses writes",
-    ),
-    row("max_clients", "N", "10000", "RESP connections served at once; further ones are told so and closed"),
-    row("idle_timeout", "TIME", "0s", "Close RESP connections without a command for so long; 0s is never"),
-    row("tcp_keepalive", "TIME", "5m", "Ask after RESP clients that are silent for so long; 0s is never"),
-    row(
-        "output_limit",
-        "SIZE",
-        "128MiB",
-        "Close a RESP connection whose client leaves more of its replies unread; 0 is no limit",
-    ),
-    row(
-        "client_memory",
-        "SIZE",
-        "256MiB",
-        "Requests and replies held for all RESP clients; beyond it the largest clients are closed; 0 is no limit",
-    ),
-    row(
-        "debug_sleep",
-        "BOOL",
-        "false",
-        "Let RESP clients keep all others of the node waiting with DEBUG SLEEP, to test how they bear it",
-    ),
-    row(
-        "cluster_redirects",
-        "BOOL",
-        "true",
-        "Redirect a few reads of cluster clients when nodes come or go, so that they learn of it",
-    ),
-    row(
-        "on_loss",
-        "reset|stop",
-        "reset",
-        "When too few owners still hold a vnode: go on with what survives, or stop serving it",
-    ),
-    row(
-        "rebuild_patience",
-        "TIME",
-        "1m",
-        "How long a restarted node waits for enough owners to rebuild from",
-    ),
-    row(
-        "dead_node_grace",
-        "TIME",
-        "15m",
-        "Members that are dead for so long are removed if others can take their place; 0s is never",
-    ),
-    row(
-        "leave_on_stop",
-        "TIME",
-        "0s",
-        "How long a node that is told to stop may take to hand over and leave; with 0s it stays a member",
-    ),
-    row(
-        "settle_step",
-        "TIME",
-        "10s",
-        "Owners agree on what they hold in steps of so much time; the same for all nodes",
-    ),
-    row(
-        "gossip_interval",
-        "TIME",
-        "500ms",
-        "Time between rounds of gossip; a death is noticed after about six",
-    ),
-    row("gossip_phi", "PHI", "8", "Suspicion at which a silent node counts as dead"),
-    row("gossip_grace", "TIME", "15m", "How long gossip remembers dead nodes"),
-    row(
-        "log",
-        "LEVEL",
-        "info",
-        "What to log: error, warn, info, debug, trace, or a filter such as warn,shoal_node=debug",
-    ),
-];
-
-const fn row(
-    name: &'static str,
-    value_name: &'static str,
-    default: &'static str,
-    help: &'static str,
-) -> Setting {
-    Setting { name, value_name, default, help }
+settings! {
+    /// Name of the cluster; nodes of different names do not talk
+    cluster: Name = "shoal", "NAME" => node.cluster;
+    /// File with the cluster secret (or set SHOAL_SECRET); without one gRPC and gossip stay on loopback
+    secret_file: Option<PathBuf> = "", "FILE";
+    /// File with the password of clients that name no user (or set SHOAL_PASSWORD)
+    password_file: Option<PathBuf> = "", "FILE";
+    /// File with named tokens of clients, a line each: name, read or write, secret
+    tokens_file: Option<PathBuf> = "", "FILE";
+    /// Listen for clients beyond loopback though they need neither password nor token
+    insecure_bind: bool = "false", "BOOL";
+    /// PEM file with the node's certificate and those that lead to its CA: the TCP doors speak TLS alone
+    tls_cert_file: Option<PathBuf> = "", "FILE";
+    /// PEM file with the private key of the certificate
+    tls_key_file: Option<PathBuf> = "", "FILE";
+    /// PEM file with the CAs that must have signed the certificates of peers
+    tls_ca_file: Option<PathBuf> = "", "FILE";
+    /// PEM file with CAs: whoever connects, peers too, must show a certificate that one of them signed
+    tls_client_ca_file: Option<PathBuf> = "", "FILE";
+    /// Name that the certificates of peers must hold [default: the host that is dialled]
+    tls_peer_name: Option<HostName> = "", "NAME";
+    /// Gossip addresses of the first members; a node that is not among them is a gateway
+    seed: Vec<HostPort> = "", "HOST:PORT,...";
+    /// First members there are, if the name of a seed stands for several [default: what DNS tells for a while]
+    first_members: Option<usize> = "", "N";
+    /// Found a cluster of this node alone, instead of naming seeds
+    bootstrap: bool = "false", "BOOL";
+    /// Name of the node, kept across restarts [default: the advertised gossip address]
+    node_id: Option<NodeId> = "", "ID";
+    /// Failure domain; copies of a key are spread over zones
+    zone: Name = "default", "ZONE" => node.zone;
+    /// Share of the data relative to other nodes
+    capacity: u32 = "100", "SHARE" => node.capacity;
+    /// Where the node keeps its identity [default: shoal-state/NODE_ID]
+    state_dir: Option<PathBuf> = "", "DIR";
+    /// Where a node that stops leaves its memory for its next start; without one it starts empty
+    snapshot_dir: Option<PathBuf> = "", "DIR";
+    /// Listen here for RESP (Redis) clients
+    resp: SocketAddr = "127.0.0.1:7379", "ADDR" => listen.resp;
+    /// Listen here for HTTP: REST, the cluster page, health and metrics
+    http: SocketAddr = "127.0.0.1:7380", "ADDR" => listen.http;
+    /// Listen here for gRPC: peers and clients
+    grpc: SocketAddr = "127.0.0.1:7381", "ADDR" => listen.grpc;
+    /// Listen here for gossip (UDP)
+    gossip: SocketAddr = "127.0.0.1:7382", "ADDR" => listen.gossip;
+    /// Listen here for memcached clients, such as 127.0.0.1:11211 [default: nowhere]
+    memcached: Option<SocketAddr> = "", "ADDR" => listen.memcached;
+    /// Where clients reach RESP [default: the listen address]
+    advertise_resp: Option<HostPort> = "", "HOST:PORT";
+    /// Where others reach HTTP [default: the listen address]
+    advertise_http: Option<HostPort> = "", "HOST:PORT";
+    /// Where peers and clients reach gRPC [default: the listen address]
+    advertise_grpc: Option<HostPort> = "", "HOST:PORT";
+    /// Where peers reach gossip, an IP address [default: the listen address]
+    advertise_gossip: Option<SocketAddr> = "", "ADDR";
+    /// Owners of each key, when this node founds a cluster
+    replicas: usize = "3", "N" => node.replicas;
+    /// Vnodes, a power of two, when this node founds a cluster
+    vnodes: u16 = "1024", "V" => node.vnodes;
+    /// Level of reads that name none
+    read_consistency: Consistency = "ONE", "LEVEL" => node.read_consistency;
+    /// Level of writes that name none
+    write_consistency: Consistency = "ONE", "LEVEL" => node.write_consistency;
+    /// How long a request may take unless it says otherwise
+    request_timeout: Duration = "1s", "TIME" => node.request_timeout;
+    /// How long a read waits for the owners it asked before it asks another
+    read_patience: Duration = "50ms", "TIME" => node.read_patience;
+    /// One read in N that one owner answered is compared with the others afterwards; 0 compares none
+    sampled_reads: u32 = "251", "N" => node.sampled_reads;
+    /// Memory for entries, index and markers; beyond it entries are evicted
+    max_memory: ByteSize = "1GiB", "SIZE" => node.max_memory;
+    /// What is evicted when memory is full: wtinylfu, s3fifo, lru, lfu, or noeviction, which refuses writes
+    eviction_policy: EvictionPolicy = "wtinylfu", "POLICY" => node.eviction_policy;
+    /// RESP connections served at once; further ones are told so and closed
+    max_clients: usize = "10000", "N" => clients.max_clients;
+    /// Close RESP connections without a command for so long; 0s is never
+    idle_timeout: Duration = "0s", "TIME" => clients.idle_timeout;
+    /// Ask after RESP clients that are silent for so long; 0s is never
+    tcp_keepalive: Duration = "5m", "TIME" => clients.tcp_keepalive;
+    /// Close a RESP connection whose client leaves more of its replies unread; 0 is no limit
+    output_limit: ByteSize = "128MiB", "SIZE" => clients.output_limit;
+    /// Requests and replies held for all RESP clients; beyond it the largest clients are closed; 0 is no limit
+    client_memory: ByteSize = "256MiB", "SIZE" => clients.client_memory;
+    /// Let RESP clients keep all others of the node waiting with DEBUG SLEEP, to test how they bear it
+    debug_sleep: bool = "false", "BOOL" => clients.debug_sleep;
+    /// Redirect a few reads of cluster clients when nodes come or go, so that they learn of it
+    cluster_redirects: bool = "true", "BOOL";
+    /// When too few owners still hold a vnode: go on with what survives, or stop serving it
+    on_loss: OnLoss = "reset", "reset|stop" => node.on_loss;
+    /// How long a restarted node waits for enough owners to rebuild from
+    rebuild_patience: Duration = "1m", "TIME" => node.rebuild_patience;
+    /// Members that are dead for so long are removed if others can take their place; 0s is never
+    dead_node_grace: Duration = "15m", "TIME" => node.dead_node_grace;
+    /// How long a node that is told to stop may take to hand over and leave; with 0s it stays a member
+    leave_on_stop: Duration = "0s", "TIME" => node.leave_on_stop;
+    /// Owners agree on what they hold in steps of so much time; the same for all nodes
+    settle_step: Duration = "10s", "TIME" => node.settle_step;
+    /// Time between rounds of gossip; a death is noticed after about six
+    gossip_interval: Duration = "500ms", "TIME" => gossip.interval;
+    /// Suspicion at which a silent node counts as dead
+    gossip_phi: f64 = "8", "PHI" => gossip.phi;
+    /// How long gossip remembers dead nodes
+    gossip_grace: Duration = "15m", "TIME" => gossip.grace;
+    /// What to log: error, warn, info, debug, trace, or a filter such as warn,shoal_node=debug
+    log: LogFilter = "info", "LEVEL";
 }

@@ -5,7 +5,7 @@ use super::{
     *,
 };
 use shoal_membership::config::GossipConfig;
-use std::io::Write as _;
+use std::{io::Write as _, path::PathBuf, time::Duration};
 
 const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/shoal.toml");
 
