@@ -255,7 +255,7 @@ impl<'a> Connection<'a> {
                         self.prefetch();
                     }
                 },
-                () = until(prove_by), if !stopping && idle => self.is_late(),
+                () = until(prove_by), if prove_by.is_some() && !stopping && idle => self.is_late(),
                 // Made when first polled: a timer costs nothing while the client is quick.
                 () = patience.over(stall), if waiting => {
                     let is_reader = self.patience.awaited() == Awaited::Reader;
@@ -268,14 +268,25 @@ impl<'a> Connection<'a> {
     /// Has the memory fetched that the requests will need which have just been read.
     fn prefetch(&self) {
         if self.waiting.is_none() && !self.parser.is_within() {
-            self.door.backend.prefetch(&mut quick::keys(&self.input).take(limits::RESP_BATCH));
+            let mut keys = quick::keys(&self.input).take(limits::RESP_BATCH);
+            // A single key has no other to share its wait for memory with.
+            if let Some(first) = keys.next()
+                && let Some(second) = keys.next()
+            {
+                self.door.backend.prefetch(&mut [first, second].into_iter().chain(keys));
+            }
         }
     }
 
     /// Runs what has been read until something must be waited for.
     fn turn(&mut self) -> Turn {
-        let now = self.door.backend.now();
         self.session.identity = self.door.gate.renewed(self.session.identity.take());
+        if self.has_nothing_to_run() {
+            self.tell_news();
+            self.settle(None);
+            return Turn::Wait;
+        }
+        let now = self.door.backend.now();
         self.session.select(self.session.database, self.door.backend.databases());
         let wrong_passwords = self.wrong_passwords;
         let mut received = usize::from(self.redirect(now));
@@ -339,6 +350,15 @@ impl<'a> Connection<'a> {
         self.door.counters.commands.fetch_add(received as u64, Relaxed);
         self.settle((received > 0).then_some((self.session.command, now)));
         turn
+    }
+
+    /// Whether a turn would only wait. Such a turn follows each reply that the socket takes.
+    fn has_nothing_to_run(&self) -> bool {
+        self.input.is_empty()
+            && self.waiting.is_none()
+            && self.kept.is_none()
+            && self.stopping.is_none()
+            && self.session.transaction == Phase::None
     }
 
     /// Redirects the read at the front of what was received, if its client should ask again who owns which slots.
