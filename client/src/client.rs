@@ -9,7 +9,9 @@ use crate::load::Loads;
 use crate::retry::{Kind, TagOrigin};
 use crate::stats::Counters;
 use crate::topology::{Topologies, Topology};
-use crate::{ClientError, Deleted, Found, Session, Stats, Status, Stored, Touched, follow, seed, token};
+use crate::{
+    Activity, ClientError, Deleted, Found, Session, Stats, Status, Stored, Touched, follow, seed, token,
+};
 use bytes::Bytes;
 use shoal_membership::ring;
 use shoal_proto::types::{Consistency, Key, Tag, UnixMillis, Value, WriterId};
@@ -183,22 +185,21 @@ impl Client {
     /// # Errors
     /// See [`ClientError`].
     pub async fn status(&self) -> Result<Status, ClientError> {
-        Ok(self.status_and_notice().await?.0)
+        Ok(self.status_and_activity().await?.0)
     }
 
-    /// The same, and what the node waits for or what is wrong with its place in the cluster, if there is anything to tell. The
-    /// node is the subject of that text.
+    /// The same, and what the answering node is doing.
     ///
     /// # Errors
     /// See [`ClientError`].
-    pub async fn status_and_notice(&self) -> Result<(Status, Option<String>), ClientError> {
+    pub async fn status_and_activity(&self) -> Result<(Status, Activity), ClientError> {
         let answer = self.over_channel(async |channel| {
             let mut admin = AdminClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
             admin.status(self.request(StatusRequest {})).await
         });
         let mut answer = answer.await?.into_inner();
-        let notice = std::mem::take(&mut answer.notice);
-        Ok((answer.try_into()?, Some(notice).filter(|notice| !notice.is_empty())))
+        let activity = Activity::take(&mut answer);
+        Ok((answer.try_into()?, activity))
     }
 
     /// A request in the name of this client's token.

@@ -88,10 +88,10 @@ pub use outcome::Outcome;
 pub use session::Session;
 pub use shoal_proto::types::{
     Consistency, CopyState, HotKey, InvalidSession, Key, Namespace, NamespaceLevels, NodeId, NodeReport,
-    NodeStats, OwnerTable, Phase, Tag, Trust, UnixMillis, Value,
+    NodeStats, OwnerTable, Phase, Tag, Trust, UnixMillis, Value, WorkerStatus,
 };
 pub use stats::Stats;
-pub use status::{LocalStatus, NodeStatus, Status};
+pub use status::{Activity, LocalStatus, NodeStatus, Status};
 pub use tls::TlsConfig;
 pub use token::{InvalidToken, Token};
 pub use topology::{Topologies, Topology, TopologyNode};

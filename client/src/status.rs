@@ -1,7 +1,8 @@
 use crate::ClientError;
 use crate::keyspace::namespace;
-use shoal_proto::types::{HotKey, Key, Namespace, NodeId, NodeReport, NodeStats, Phase};
+use shoal_proto::types::{HotKey, Key, Namespace, NodeId, NodeReport, NodeStats, Phase, WorkerStatus};
 use shoal_proto::wire::admin::v1 as admin;
+use std::time::Duration;
 
 /// The cluster as one node sees it.
 #[derive(Debug, Clone, PartialEq)]
@@ -26,6 +27,30 @@ pub struct Status {
     pub local: LocalStatus,
     /// What holds for keys that begin alike, by prefix.
     pub namespaces: Vec<Namespace>,
+}
+
+/// What a node is doing besides requests.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Activity {
+    /// What it waits for, or what is wrong with its place in the cluster. The node is the subject of this text.
+    pub notice: Option<String>,
+    /// Its background workers. A node of the first release reports none.
+    pub workers: Vec<WorkerStatus>,
+}
+
+impl Activity {
+    pub(crate) fn take(response: &mut admin::StatusResponse) -> Self {
+        let worker = |admin::Worker { name, idle_ms, backlog }| WorkerStatus {
+            name,
+            idle: idle_ms.map(Duration::from_millis),
+            backlog,
+        };
+        Self {
+            notice: Some(std::mem::take(&mut response.notice)).filter(|notice| !notice.is_empty()),
+            workers: response.workers.drain(..).map(worker).collect(),
+        }
+    }
 }
 
 /// One node as the answering one sees it.

@@ -1,7 +1,9 @@
 //! What a node tells of itself and its cluster, read-only: for `INFO`, `CLUSTER`, `status`, clients that route by
 //! themselves, and the health endpoints.
 
-pub use shoal_proto::types::{DATABASES, HotKey, Keyspace, KeyspaceSize, NodeReport, NodeStats, PeerLink};
+pub use shoal_proto::types::{
+    DATABASES, HotKey, Keyspace, KeyspaceSize, NodeReport, NodeStats, PeerLink, WorkerStatus,
+};
 
 use futures::{future::BoxFuture, stream::BoxStream};
 use shoal_proto::types::{Namespace, NodeId};
@@ -152,6 +154,10 @@ pub trait ClusterInfo: Send + Sync + 'static {
     /// is nothing to tell.
     fn notice(&self) -> Option<String> {
         None
+    }
+    /// The state of this node's background workers.
+    fn workers(&self) -> Vec<WorkerStatus> {
+        Vec::new()
     }
     /// Why this node should not be stopped now; `None` if nothing would be lost.
     fn stop_risk(&self) -> Option<StopRisk>;

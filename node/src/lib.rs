@@ -99,6 +99,7 @@ pub mod store;
 mod test_support;
 pub mod timekeeper;
 pub mod tls;
+mod workers;
 
 pub use assembly::{Node, NodeError, RunningNode, StartOptions, StoppedNode};
 pub use listen::Sockets;

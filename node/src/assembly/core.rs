@@ -16,15 +16,16 @@ use crate::{
     ring::{AbsencePatience, Absences, Handovers, RingAgent, RingEditor, RingLedger, RingSettings},
     runtime_config::RuntimeConfig,
     timekeeper::Timekeeper,
+    workers::{Worker, Workers},
 };
 use parking_lot::Mutex;
 use shoal_membership::{Cluster, ClusterTime, Env, HybridClock, NodeInfo, gossip::Gossip};
-use shoal_proto::types::NodeState;
+use shoal_proto::types::{NodeState, Trust, Vnode};
 use std::{
     sync::{Arc, OnceLock},
     time::Duration,
 };
-use tokio::{sync::watch, task::JoinHandle};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 /// Everything that serves a request once a frontend has parsed it.
@@ -39,6 +40,7 @@ pub(super) struct Core {
     pub(super) hints: Arc<Hints>,
     pub(super) coordinator: Arc<Coordinator>,
     pub(super) timekeeper: Arc<Timekeeper>,
+    pub(super) workers: Arc<Workers>,
     editor: Arc<RingEditor>,
     /// Ends all workers, and the frontends with them.
     pub(super) shutdown: CancellationToken,
@@ -99,19 +101,20 @@ impl Core {
             hints,
             coordinator,
             timekeeper,
+            workers: Arc::default(),
             editor,
             shutdown,
         })
     }
 
-    /// Starts the work that no request asks for.
-    pub(super) fn start_workers(
+    /// The work that no request asks for.
+    pub(super) fn background_work(
         &self,
         options: &StartOptions,
         config: &NodeConfig,
         env: &Env,
         gossip: &Gossip,
-    ) -> Vec<JoinHandle<()>> {
+    ) -> Vec<Worker> {
         let Self {
             live, metrics, cluster, replicas, hints, coordinator, timekeeper, editor, shutdown, ..
         } = self;
@@ -136,21 +139,33 @@ impl Core {
             env.rng("rounds"),
         );
         vec![
-            tokio::spawn(peers.clone().follow()),
-            tokio::spawn(agent.run(shutdown.clone())),
-            tokio::spawn(timekeeper.clone().run(shutdown.clone())),
-            tokio::spawn(rebuild.run(shutdown.clone())),
-            tokio::spawn(handovers.run(shutdown.clone())),
-            tokio::spawn(absences.run(shutdown.clone())),
-            tokio::spawn(anti_entropy.run(shutdown.clone())),
-            tokio::spawn(hints.clone().replay(replicas.clone(), cluster.clone(), shutdown.clone())),
-            tokio::spawn(coordinator.clone().follow_up(shutdown.clone())),
-            tokio::spawn(coordinator.clone().send_gathered_each(shutdown.clone())),
-            tokio::spawn(expire(local.clone(), shutdown.clone())),
-            tokio::spawn(resize(local.clone(), live.clone(), shutdown.clone())),
-            tokio::spawn(local.clone().sweep(shutdown.clone())),
+            Worker::new("peer-links", peers.clone().follow()),
+            Worker::new("ring", agent.run(shutdown.clone())),
+            Worker::new("timekeeper", timekeeper.clone().run(shutdown.clone())),
+            Worker::new("rebuild", rebuild.run(shutdown.clone())).with_backlog(local, unready_vnodes),
+            Worker::new("handover", handovers.run(shutdown.clone())).with_backlog(cluster, changing_vnodes),
+            Worker::new("absences", absences.run(shutdown.clone())),
+            Worker::new("anti-entropy", anti_entropy.run(shutdown.clone())),
+            Worker::new("hints", hints.clone().replay(replicas.clone(), cluster.clone(), shutdown.clone()))
+                .with_backlog(hints, |hints| hints.size().0),
+            Worker::new("read-sampling", coordinator.clone().follow_up(shutdown.clone())),
+            Worker::new("replication", coordinator.clone().send_gathered_each(shutdown.clone())),
+            Worker::new("expiry", expire(local.clone(), shutdown.clone())),
+            Worker::new("memory-limit", resize(local.clone(), live.clone(), shutdown.clone())),
+            Worker::new("flush", local.clone().sweep(shutdown.clone())),
         ]
     }
+}
+
+fn unready_vnodes(local: &LocalReplica) -> u64 {
+    let held = local.cluster.view().held_vnodes();
+    held.into_iter().filter(|vnode| local.vnodes.trust(*vnode) != Trust::Ready).count() as u64
+}
+
+fn changing_vnodes(cluster: &Cluster) -> u64 {
+    let view = cluster.view();
+    let vnodes = view.record().map_or(0, |record| record.table().vnodes());
+    (0..vnodes).filter(|vnode| view.is_changing(Vnode(*vnode))).count() as u64
 }
 
 /// This node's own copy, with what its last start has left; and the number of this start.

@@ -49,6 +49,7 @@ pub(super) fn services(
         memcached: memcached_connections.clone(),
         gossip: gossip.counters(),
         tls: config.tls.clone(),
+        workers: core.workers.clone(),
     }));
     let reporter: Weak<dyn Reporter> = Arc::<NodeFacts>::downgrade(&info);
     let _ = local.reporter.set(reporter);

@@ -15,6 +15,7 @@ use crate::{
     auth::Auth,
     config::NodeConfig,
     listen::{Security, Sockets},
+    workers::Worker,
 };
 use shoal_membership::{
     Env,
@@ -68,14 +69,15 @@ impl Node {
             Gossip::start(gossip_settings(&config, core.incarnation)?, core.cluster.clone(), &env).await?;
         let (auth, closing) = (Arc::new(Auth::new(config.credentials.clone())), core.shutdown.child_token());
         let (services, info) = frontends::services(&core, &config, &env, &gossip, &auth, &closing);
-        let mut workers = core.start_workers(&options, &config, &env, &gossip);
+        let mut workers = core.background_work(&options, &config, &env, &gossip);
         let ended = || core.shutdown.clone().cancelled_owned();
         workers.extend([
-            tokio::spawn(info.clone().watch(core.shutdown.clone())),
-            tokio::spawn(services.resp.clone().sweep(ended())),
-            tokio::spawn(services.resp.clone().follow_owners(ended())),
-            tokio::spawn(services.resp.clone().follow_swaps(ended())),
+            Worker::new("load", info.clone().watch(core.shutdown.clone())),
+            Worker::new("idle-clients", services.resp.clone().sweep(ended())),
+            Worker::new("redirects", services.resp.clone().follow_owners(ended())),
+            Worker::new("database-swaps", services.resp.clone().follow_swaps(ended())),
         ]);
+        let workers = workers.into_iter().map(|worker| core.workers.start(worker)).collect();
         let security = Security { tls: config.tls, metrics: core.metrics.clone() };
         let doors = sockets.open(services, &security, &closing);
         let (gossip, leave_on_stop, snapshot) = (Some(gossip), config.leave_on_stop, env.snapshot);

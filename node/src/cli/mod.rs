@@ -24,6 +24,7 @@ mod status;
 mod tls_options;
 mod token;
 mod ttl;
+mod workers;
 
 use clap::{Parser, Subcommand};
 use std::{num::NonZeroUsize, process::ExitCode};

@@ -192,12 +192,14 @@ impl Remote {
         Ok(self.client.status().await?)
     }
 
-    /// The same, and what is to be said of the node's place in it.
+    /// The same, and what the node is doing.
     ///
     /// # Errors
     /// When no node answers.
-    pub(crate) async fn status_and_notice(&self) -> anyhow::Result<(shoal_client::Status, Option<String>)> {
-        Ok(self.client.status_and_notice().await?)
+    pub(crate) async fn status_and_activity(
+        &self,
+    ) -> anyhow::Result<(shoal_client::Status, shoal_client::Activity)> {
+        Ok(self.client.status_and_activity().await?)
     }
 }
 

@@ -1,4 +1,10 @@
-use super::{key_commands::Target, namespace, output, remote::Remote, settings::ByteSize};
+use super::{
+    key_commands::Target,
+    namespace, output,
+    remote::Remote,
+    settings::ByteSize,
+    workers::{self, Worker},
+};
 use clap::Args;
 use serde::Serialize;
 use shoal_client::{LocalStatus, NodeReport, NodeStatus};
@@ -10,6 +16,9 @@ use std::{process::ExitCode, time::Duration};
 pub(crate) struct Status {
     #[command(flatten)]
     target: Target,
+    /// List the node's background workers instead of the cluster
+    #[arg(long)]
+    workers: bool,
 }
 
 #[derive(Serialize)]
@@ -27,6 +36,8 @@ struct Cluster<'a> {
     /// What the answering node waits for, or what is wrong with its place in the cluster. Absent if nothing is.
     #[serde(skip_serializing_if = "Option::is_none")]
     notice: Option<String>,
+    /// Those of the answering node.
+    workers: Vec<Worker>,
 }
 
 #[derive(Serialize)]
@@ -87,10 +98,13 @@ struct LocalReport {
 
 impl Status {
     pub(crate) async fn run(self) -> anyhow::Result<ExitCode> {
-        let (status, notice) = Remote::connect(&self.target, None).await?.status_and_notice().await?;
-        let cluster = Cluster { notice, ..Cluster::from(&status) };
+        let (status, activity) = Remote::connect(&self.target, None).await?.status_and_activity().await?;
+        let workers = activity.workers.into_iter().map(Worker::from).collect();
+        let cluster = Cluster { notice: activity.notice, workers, ..Cluster::from(&status) };
         if self.target.json {
             output::json(&cluster)?
+        } else if self.workers {
+            workers::print(&cluster.workers)?
         } else {
             cluster.print()?
         }
@@ -112,6 +126,7 @@ impl<'a> From<&'a shoal_client::Status> for Cluster<'a> {
             local: status.local.into(),
             namespaces: status.namespaces.iter().map(Into::into).collect(),
             notice: None,
+            workers: Vec::new(),
         }
     }
 }
@@ -192,6 +207,9 @@ impl Cluster<'_> {
         output::line(self.summary())?;
         if let Some(notice) = &self.notice {
             output::line(format!("this node {notice}"))?;
+        }
+        if !self.workers.is_empty() {
+            output::line(workers::summary(&self.workers))?;
         }
         let headings = [
             "node",

@@ -7,7 +7,7 @@ mod survey;
 use crate::{
     admin::{
         ClusterInfo, ClusterStatus, HotKey, NodeAddress, NodeReport, NodeStats, NodeStatus, PeerLink,
-        SlotRange, StopRisk, Topology, TopologyNode,
+        SlotRange, StopRisk, Topology, TopologyNode, WorkerStatus,
     },
     coordinator::Hints,
     frontend::resp::RespCounters,
@@ -16,6 +16,7 @@ use crate::{
     replica::{InboundLinks, LocalReplica, Peers, Reporter},
     timekeeper::Timekeeper,
     tls::Tls,
+    workers::Workers,
 };
 use futures::{
     FutureExt as _, StreamExt as _,
@@ -73,6 +74,7 @@ pub(crate) struct Parts {
     pub(crate) memcached: Arc<Connections>,
     pub(crate) gossip: Arc<GossipCounters>,
     pub(crate) tls: Option<Arc<Tls>>,
+    pub(crate) workers: Arc<Workers>,
 }
 
 /// How busy the node has been, as of the last second.
@@ -267,6 +269,10 @@ impl ClusterInfo for NodeFacts {
 
     fn notice(&self) -> Option<String> {
         self.parts.local.ring.notice()
+    }
+
+    fn workers(&self) -> Vec<WorkerStatus> {
+        self.parts.workers.status()
     }
 
     fn stop_risk(&self) -> Option<StopRisk> {

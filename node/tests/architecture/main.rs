@@ -47,7 +47,18 @@ const NODE: &Edges = &[
     ("shoal_node::hot_keys", &[]),
     (
         "shoal_node::info",
-        &["admin", "coordinator", "frontend", "limits", "metrics", "replica", "store", "timekeeper", "tls"],
+        &[
+            "admin",
+            "coordinator",
+            "frontend",
+            "limits",
+            "metrics",
+            "replica",
+            "store",
+            "timekeeper",
+            "tls",
+            "workers",
+        ],
     ),
     ("shoal_node::limits", &[]),
     ("shoal_node::listen", &["admin", "config", "frontend", "limits", "metrics", "replica", "tls"]),
@@ -64,6 +75,7 @@ const NODE: &Edges = &[
     ("shoal_node::store", &["limits", "mutant"]),
     ("shoal_node::timekeeper", &["limits", "metrics", "replica"]),
     ("shoal_node::tls", &["metrics"]),
+    ("shoal_node::workers", &[]),
 ];
 
 /// Decisions: time, randomness and the view of the cluster are their arguments.

@@ -191,6 +191,11 @@ async fn the_status_names_every_node() {
         let named = status["nodes"].as_array().unwrap().iter().find(|row| row["node_id"] == id).unwrap();
         assert_eq!((&named["state"], &named["role"]), (&json!("up"), &json!("member")));
     }
+    let workers = status["workers"].as_array().unwrap();
+    assert!(told.contains(&format!("workers: {} running", workers.len())), "{told}");
+    let rebuild = workers.iter().find(|worker| worker["name"] == "rebuild").unwrap();
+    assert_eq!((&rebuild["state"], &rebuild["backlog"]), (&json!("running"), &json!(0)));
+    assert!(shoal.text(&["status", "--workers"]).await.contains("anti-entropy"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -74,3 +74,14 @@ pub struct PeerLink {
     /// For how long it has stood.
     pub age: Duration,
 }
+
+/// The state of one of a node's background workers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WorkerStatus {
+    /// Its task, such as `anti-entropy`.
+    pub name: String,
+    /// How long ago it last ran; `None` once it has stopped.
+    pub idle: Option<Duration>,
+    /// The hints or vnodes that wait for it; `None` if it counts none.
+    pub backlog: Option<u64>,
+}

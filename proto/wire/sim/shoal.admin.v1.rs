@@ -29,6 +29,20 @@ pub struct StatusResponse {
     /// there is nothing to tell.
     #[prost(string, tag = "11")]
     pub notice: ::prost::alloc::string::String,
+    /// The background workers of the answering node.
+    #[prost(message, repeated, tag = "12")]
+    pub workers: ::prost::alloc::vec::Vec<Worker>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Worker {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// How long ago it last ran; absent once it has stopped.
+    #[prost(uint64, optional, tag = "2")]
+    pub idle_ms: ::core::option::Option<u64>,
+    /// The hints or vnodes that wait for it; absent if it counts none.
+    #[prost(uint64, optional, tag = "3")]
+    pub backlog: ::core::option::Option<u64>,
 }
 /// What holds for all keys that begin alike.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

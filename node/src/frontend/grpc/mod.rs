@@ -276,6 +276,7 @@ impl Admin for GrpcDoor {
             self.info.status(),
             self.info.stats(),
             self.info.notice(),
+            self.info.workers(),
             reports,
         )))
     }

@@ -1,6 +1,8 @@
 //! Between the wire and the front ends' vocabulary. What cannot be translated is an invalid request that says why.
 
-use crate::admin::{ClusterStatus, HotKey, NodeReport, NodeStats, NodeStatus, Topology, TopologyNode};
+use crate::admin::{
+    ClusterStatus, HotKey, NodeReport, NodeStats, NodeStatus, Topology, TopologyNode, WorkerStatus,
+};
 use crate::coordinator::{
     CoordinatorError, ExistedReply, Expiry, GetReply, Outcome, RequestOptions, SetReply, ValueInfo,
 };
@@ -203,6 +205,7 @@ pub(super) fn status(
     status: ClusterStatus,
     stats: NodeStats,
     notice: Option<String>,
+    workers: Vec<WorkerStatus>,
     mut reports: BTreeMap<NodeId, NodeReport>,
 ) -> admin::StatusResponse {
     admin::StatusResponse {
@@ -224,7 +227,12 @@ pub(super) fn status(
         local: Some(local(stats)),
         namespaces: status.namespaces.into_iter().map(super::keyspace::namespace).collect(),
         notice: notice.unwrap_or_default(),
+        workers: workers.into_iter().map(worker).collect(),
     }
+}
+
+fn worker(WorkerStatus { name, idle, backlog }: WorkerStatus) -> admin::Worker {
+    admin::Worker { name, idle_ms: idle.map(|idle| idle.as_millis() as u64), backlog }
 }
 
 impl From<NodeStatus> for admin::Node {

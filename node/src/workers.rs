@@ -1,0 +1,85 @@
+//! Runs background work under a name, so that operators see its state.
+
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use shoal_proto::types::WorkerStatus;
+use std::{
+    future::poll_fn,
+    sync::{Arc, Weak},
+};
+use tokio::{task::JoinHandle, time::Instant};
+
+type Backlog = Box<dyn Fn() -> u64 + Send>;
+
+/// Work that no request asks for. It runs until the node stops.
+pub(crate) struct Worker {
+    name: &'static str,
+    work: BoxFuture<'static, ()>,
+    backlog: Option<Backlog>,
+}
+
+impl Worker {
+    pub(crate) fn new(name: &'static str, work: impl Future<Output = ()> + Send + 'static) -> Self {
+        Self { name, work: Box::pin(work), backlog: None }
+    }
+
+    /// Reports what `count` finds in `source` as the work that is left.
+    pub(crate) fn with_backlog<T: Send + Sync + 'static>(
+        self,
+        source: &Arc<T>,
+        count: fn(&T) -> u64,
+    ) -> Self {
+        let source = source.clone();
+        Self { backlog: Some(Box::new(move || count(&source))), ..self }
+    }
+}
+
+/// The workers that a node has started.
+#[derive(Default)]
+pub(crate) struct Workers(Mutex<Vec<Started>>);
+
+struct Started {
+    name: &'static str,
+    backlog: Option<Backlog>,
+    /// The task owns it, so it is gone once the task has returned or panicked.
+    last_ran: Weak<Mutex<Instant>>,
+}
+
+impl Workers {
+    pub(crate) fn start(&self, Worker { name, mut work, backlog }: Worker) -> JoinHandle<()> {
+        let last_ran = Arc::new(Mutex::new(Instant::now()));
+        self.0.lock().push(Started { name, backlog, last_ran: Arc::downgrade(&last_ran) });
+        tokio::spawn(poll_fn(move |context| {
+            *last_ran.lock() = Instant::now();
+            work.as_mut().poll(context)
+        }))
+    }
+
+    /// The state of each, in the order of their starts.
+    pub(crate) fn status(&self) -> Vec<WorkerStatus> {
+        let status = |worker: &Started| WorkerStatus {
+            name: worker.name.to_owned(),
+            idle: worker.last_ran.upgrade().map(|last_ran| last_ran.lock().elapsed()),
+            backlog: worker.backlog.as_ref().map(|count| count()),
+        };
+        self.0.lock().iter().map(status).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::future::pending;
+
+    #[tokio::test]
+    async fn a_worker_reports_its_backlog_and_that_it_has_stopped() {
+        let (workers, left) = (Workers::default(), Arc::new(Mutex::new(0)));
+        workers.start(Worker::new("waits", pending()).with_backlog(&left, |left| *left.lock()));
+        workers.start(Worker::new("returns", async {})).await.unwrap();
+        workers.start(Worker::new("panics", async { panic!("on purpose") })).await.unwrap_err();
+        *left.lock() = 7;
+        let status = workers.status();
+        let states: Vec<_> = status.iter().map(|it| (&*it.name, it.idle.is_some(), it.backlog)).collect();
+        assert_eq!(states, [("waits", true, Some(7)), ("returns", false, None), ("panics", false, None)]);
+    }
+}
