@@ -58,6 +58,16 @@ pub const ATOMIC_BYTES: usize = 9 * 1024 * 1024;
 pub const PROGRAM_WORK_BYTES: usize = 256 * 1024 * 1024;
 /// An operation that copies or scans more is the last of its round.
 pub const SHARED_ROUND_WORK_BYTES: usize = 256 * 1024;
+/// What one element of a collection counts as, beside its bytes.
+pub const ELEMENT_WORK_BYTES: usize = 96;
+/// Edits of larger collections travel as patches. A smaller one travels whole, which no owner can refuse for lack of its base.
+pub const UNPATCHED_BYTES: usize = 1024;
+/// The store packs a collection up to this size like a string, and copies it for each read and edit.
+pub const SMALL_COLLECTION_BYTES: usize = 4096;
+/// Values that a command on several hash slots fetches, together.
+pub const CROSS_SLOT_BYTES: usize = 64 * 1024 * 1024;
+/// Of them, how many it fetches at once.
+pub const CROSS_SLOT_READS: usize = 4;
 /// A program with more arguments is slow.
 pub const QUICK_ARGUMENTS: usize = 256;
 /// The longest number that `INCRBYFLOAT` reads.

@@ -104,7 +104,7 @@ pub struct Request {
     pub stamp: ::core::option::Option<Stamp>,
     #[prost(
         oneof = "request::Op",
-        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27"
+        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 30"
     )]
     pub op: ::core::option::Option<request::Op>,
 }
@@ -159,6 +159,8 @@ pub mod request {
         Prepare(super::Prepare),
         #[prost(message, tag = "27")]
         Accept(super::Accept),
+        #[prost(message, tag = "30")]
+        Query(super::Query),
     }
 }
 /// What the coordinator believed about the vnode when it planned the request.
@@ -204,6 +206,9 @@ pub struct Entry {
     /// The stamp of the last change of expiry; 0 if there was none. If `touch` is 65535, the ballot of an edit.
     #[prost(fixed64, tag = "6")]
     pub touched_at: u64,
+    /// `value` is an encoded collection.
+    #[prost(bool, tag = "7")]
+    pub collection: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Read {
@@ -324,6 +329,9 @@ pub struct ListKeys {
     /// Of this keyspace alone. The keys keep its prefix.
     #[prost(uint32, tag = "6")]
     pub keyspace: u32,
+    /// With values of this type alone: 0 string, 1 hash, 2 set, 3 sorted set, 4 list.
+    #[prost(uint32, optional, tag = "7")]
+    pub value_type: ::core::option::Option<u32>,
 }
 /// A step of a round about vnodes that have the same owners, in the same order: the stamp is that of each of them.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -502,6 +510,9 @@ pub struct ReadAnswer {
     /// The version is an edit that came in an Accept.
     #[prost(bool, tag = "7")]
     pub accepted: bool,
+    /// `value` is an encoded collection.
+    #[prost(bool, tag = "8")]
+    pub collection: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WriteAnswer {
@@ -750,7 +761,7 @@ pub struct WrittenEach {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Refusal {
-    #[prost(oneof = "refusal::Reason", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "refusal::Reason", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
     pub reason: ::core::option::Option<refusal::Reason>,
 }
 /// Nested message and enum types in `Refusal`.
@@ -787,6 +798,9 @@ pub mod refusal {
         /// The replica has promised this ballot.
         #[prost(message, tag = "10")]
         Outbid(super::EditBallot),
+        /// The replica lacks the version that a patch builds on, or a value for a query.
+        #[prost(message, tag = "11")]
+        LacksBase(super::LacksBase),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -881,7 +895,7 @@ pub struct Decided {
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Output {
     /// None is nil.
-    #[prost(oneof = "output::Kind", tags = "1, 2, 3, 4, 5")]
+    #[prost(oneof = "output::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
     pub kind: ::core::option::Option<output::Kind>,
 }
 /// Nested message and enum types in `Output`.
@@ -899,6 +913,16 @@ pub mod output {
         Error(::prost::alloc::string::String),
         #[prost(message, tag = "5")]
         Array(super::Outputs),
+        #[prost(bool, tag = "6")]
+        NilArray(bool),
+        #[prost(string, tag = "7")]
+        Double(::prost::alloc::string::String),
+        #[prost(message, tag = "8")]
+        Set(super::Outputs),
+        #[prost(message, tag = "9")]
+        Map(super::Outputs),
+        #[prost(message, tag = "10")]
+        Pairs(super::Outputs),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -957,6 +981,9 @@ pub struct KeyCopy {
     /// As in ReadAnswer.
     #[prost(bool, tag = "4")]
     pub accepted: bool,
+    /// `value` is an encoded collection.
+    #[prost(bool, tag = "5")]
+    pub collection: bool,
 }
 /// "Store these, unless you have promised a larger ballot."
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -972,6 +999,46 @@ pub struct Accept {
     /// Receipts of ballots up to here may be missing from them.
     #[prost(fixed64, tag = "5")]
     pub horizon: u64,
+    #[prost(message, repeated, tag = "6")]
+    pub patches: ::prost::alloc::vec::Vec<Patch>,
+}
+/// An edit of a collection, as its difference from `base`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Patch {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "2")]
+    pub base: ::core::option::Option<Version>,
+    #[prost(fixed64, tag = "3")]
+    pub tag: u64,
+    #[prost(uint64, tag = "4")]
+    pub key_expiry: u64,
+    #[prost(message, repeated, tag = "5")]
+    pub splices: ::prost::alloc::vec::Vec<Splice>,
+}
+/// Replaces `removed` elements from `place` on.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Splice {
+    #[prost(bool, tag = "1")]
+    pub by_score: bool,
+    #[prost(uint32, tag = "2")]
+    pub place: u32,
+    #[prost(uint32, tag = "3")]
+    pub removed: u32,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub inserted: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LacksBase {}
+/// Runs a command that only reads on the owner's own copy. A Decision answers it.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Query {
+    #[prost(message, repeated, tag = "1")]
+    pub keys: ::prost::alloc::vec::Vec<NamedKey>,
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub arguments: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    #[prost(fixed64, tag = "3")]
+    pub seed: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Accepted {}

@@ -149,5 +149,5 @@ impl Bringing<'_> {
 }
 
 fn bytes_of(key: &Key, entry: &Entry) -> usize {
-    64 + key.as_bytes().len() + entry.value().map_or(0, |value| value.as_bytes().len())
+    64 + key.as_bytes().len() + entry.value_size()
 }

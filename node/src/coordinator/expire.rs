@@ -105,10 +105,16 @@ impl Coordinator {
         let read = self.counted(level, read)?;
         let found = read.entry.as_ref().map(Entry::version);
         let reply = self.get_reply(read, level, options);
+        let is_collection = reply.value.as_ref().and_then(Value::collection).is_some();
+        if is_collection && change.read.is_some() {
+            // The frontend refuses such a value, so its expiry stays.
+            return Ok(Touched { value: reply.value, changed: false, outcome: reply.outcome });
+        }
         let is_edit = |version: Option<Version>| version.is_some_and(|version| version.ballot().is_some());
         // To remove an expiry has a condition only for the sake of its answer.
         let is_conditional = condition.is_some() && expiry != Expiry::Never;
-        if (is_conditional || (is_edit(found) && reply.value.is_some())) && self.has_atomic_operations() {
+        let is_atomic = is_conditional || (is_edit(found) && reply.value.is_some());
+        if is_collection || (is_atomic && self.has_atomic_operations()) {
             return self.touch_atomically(key, change, reply.outcome, deadline).await;
         }
         let Some((held, value)) = found.zip(reply.value) else {

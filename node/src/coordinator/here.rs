@@ -7,6 +7,7 @@ use super::{
     write::WriteOutcome,
 };
 use crate::{
+    limits,
     metrics::Operation,
     replica::{ValueInfo, ValueReader},
 };
@@ -57,6 +58,19 @@ impl Coordinator {
         now: UnixMillis,
         look: ValueReader<'_>,
     ) -> Option<Consistency> {
+        self.show_part(key, None, level, now, look)
+    }
+
+    /// The same for a string, or for one `field` of a hash.
+    #[inline]
+    pub(crate) fn show_part(
+        &self,
+        key: &[u8],
+        field: Option<&[u8]>,
+        level: Option<Consistency>,
+        now: UnixMillis,
+        look: ValueReader<'_>,
+    ) -> Option<Consistency> {
         let view = self.cluster.glance();
         let level = level.unwrap_or_else(|| self.level_by(&view, Operation::Get, key));
         let Route::Here(vnode) = Route::new(&view, Access::Read, key, level) else { return None };
@@ -64,9 +78,15 @@ impl Coordinator {
         if has_others && self.samples.is_read_due() {
             return None;
         }
-        let is_shown = self.replicas.local.show(&view, vnode, key, now, |seen| {
-            look(ValueInfo::of(seen), &mut seen.value());
-            true
+        let is_shown = self.replicas.local.show(&view, vnode, key, now, |seen| match field {
+            None => seen.is_string().then(|| look(ValueInfo::of(seen), &mut seen.value())).is_some(),
+            Some(name) => seen
+                .with_field(name, now, |value| {
+                    let info = ValueInfo { len: value.len(), ..ValueInfo::of(seen) };
+                    (info.len <= limits::SHOWN_VALUE_BYTES).then(|| look(info, &mut std::iter::once(value)))
+                })
+                .flatten()
+                .is_some(),
         });
         if is_shown && has_others {
             self.samples.pass_read();

@@ -57,7 +57,7 @@ struct Hint {
 
 impl Hint {
     fn bytes(&self, key: &Key) -> usize {
-        OVERHEAD + key.as_bytes().len() + self.entry.value().map_or(0, |value| value.as_bytes().len())
+        OVERHEAD + key.as_bytes().len() + self.entry.value_size()
     }
 }
 
@@ -270,8 +270,7 @@ impl PendingHints for Hints {
 
 fn detached(key: &Key, entry: &Entry) -> Option<(Key, Entry)> {
     let key = Key::new(Bytes::copy_from_slice(key.as_bytes())).ok()?;
-    let value = entry.value().map(|value| Value::new(Bytes::copy_from_slice(value.as_bytes())));
-    Some((key, Entry::from_parts(entry.version(), value.transpose().ok()?)?))
+    Some((key, Entry::from_parts(entry.version(), entry.value().map(Value::detached))?))
 }
 
 /// The deliberate bug of a hint that becomes a new write.

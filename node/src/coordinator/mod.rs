@@ -6,6 +6,7 @@
 //! - `read`, `write` and `expire` ask the owners of one key, in an `attempt` after the other; `search` looks for owners, `tags`
 //!   makes the tags of writes.
 //! - `atomic` has one owner lead the operations that read and change keys in one step.
+//! - `query` reads parts of values, and `cross_slot` combines keys of several slots.
 //! - `read_sampling` follows up a sample of requests once they are answered.
 
 mod api;
@@ -14,12 +15,14 @@ mod attempt;
 mod batched_reads;
 mod batched_writes;
 mod compare;
+mod cross_slot;
 mod deprecated;
 mod expire;
 mod here;
 mod hints;
 mod mutants;
 mod plan;
+mod query;
 mod quorum;
 mod read;
 mod read_sampling;
@@ -40,6 +43,7 @@ pub use batched_reads::BatchedReads;
 pub use batched_writes::{Set, UnfinishedSet};
 pub use hints::Hints;
 pub use plan::Plan;
+pub use query::QueryReply;
 pub use quorum::{Goal, GoalTracker, QuorumTracker, Verdict};
 pub use resolve::{Resolution, ValueMissing, resolve};
 
@@ -65,7 +69,10 @@ use read::{Floor, ReadOutcome};
 use samples::Samples;
 use shoal_membership::{Budget, Cluster, ClusterView};
 use shoal_proto::types::{Consistency, Databases, Entry, Key, UnixMillis, Value, Version};
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::AtomicU64},
+    time::Duration,
+};
 use tags::needs_another_tag;
 use tokio::time::Instant;
 use write::WriteOutcome;
@@ -95,6 +102,8 @@ pub struct Coordinator {
     metrics: Arc<Metrics>,
     config: CoordinatorConfig,
     samples: Samples,
+    /// Counts queries, to seed what they draw.
+    queries: AtomicU64,
     outbox: Outbox,
     leader: Arc<atomic::Leader>,
     /// What may be asked of other owners beyond what requests need. Held for an addition.
@@ -125,6 +134,7 @@ impl Coordinator {
             metrics,
             config,
             samples,
+            queries: AtomicU64::new(0),
             outbox: Outbox::default(),
             leader: Arc::new(leader),
             budget,
@@ -257,7 +267,9 @@ impl Coordinator {
         let replaced = match expiry {
             Expiry::Keep => {
                 let read = self.read(&key, level, deadline, options).await;
-                self.counted(level, read)?.entry.map(|entry| entry.rank())
+                self.counted(level, read)?
+                    .entry
+                    .map(|entry| Version { expires_at: entry.key_expiry(), ..entry.rank() })
             }
             _ => None,
         };
@@ -375,7 +387,7 @@ impl Coordinator {
 
     fn get_reply(&self, read: ReadOutcome, reached: Consistency, options: &RequestOptions) -> GetReply {
         let version = read.entry.as_ref().map(Entry::rank);
-        let expires_at = version.and_then(|version| version.expires_at);
+        let expires_at = read.entry.as_ref().and_then(Entry::key_expiry);
         let outcome = Outcome {
             tag: version.map(|version| version.tag),
             revision: version.map(|version| version.revision()),

@@ -49,6 +49,19 @@ pub trait Backend: Send + Sync + 'static {
         look: ValueReader<'_>,
     ) -> bool;
 
+    /// The same for a string, or for one `field` of a hash.
+    fn show_part(
+        &self,
+        key: &[u8],
+        field: Option<&[u8]>,
+        level: Option<Consistency>,
+        now: UnixMillis,
+        tally: &mut Tally,
+        look: ValueReader<'_>,
+    ) -> bool {
+        field.is_none() && self.show(key, level, now, tally, look)
+    }
+
     /// Reads that are to be answered together, none yet.
     fn batched_reads(&self, now: UnixMillis) -> BatchedReads;
 

@@ -215,6 +215,9 @@ impl Door {
             Command::Perform(program, number) => {
                 Box::pin(coordinator.perform(program, number, options)).await.map(Reply::Performed)
             }
+            Command::Query(program) => {
+                Box::pin(coordinator.query(program, options)).await.map(Reply::Queried)
+            }
             Command::Explain(key) => {
                 let explanation = Box::pin(explainer.explain(key, options)).await?;
                 Ok(Reply::Explained(Box::new(explanation)))
@@ -270,6 +273,7 @@ impl Door {
     fn note(&self, operation: Operation, answer: &Result<Reply, CoordinatorError>) {
         match answer {
             Ok(Reply::Value(reply)) => self.requests.read(operation, reply.value.is_some()),
+            Ok(Reply::Queried(reply)) => self.requests.read(operation, !reply.is_miss),
             Ok(_) => {}
             Err(error) => self.requests.failed(operation, failure_label(error)),
         }
@@ -320,10 +324,22 @@ impl Backend for Door {
         tally: &mut Tally,
         look: ValueReader<'_>,
     ) -> bool {
+        self.show_part(key, None, level, now, tally, look)
+    }
+
+    fn show_part(
+        &self,
+        key: &[u8],
+        field: Option<&[u8]>,
+        level: Option<Consistency>,
+        now: UnixMillis,
+        tally: &mut Tally,
+        look: ValueReader<'_>,
+    ) -> bool {
         if tally.is_sample_due() {
             return false;
         }
-        let Some(level) = self.coordinator.show(key, level, now, look) else { return false };
+        let Some(level) = self.coordinator.show_part(key, field, level, now, look) else { return false };
         self.requests.begin(tally, key);
         tally.answered(Operation::Get, level);
         true
@@ -376,6 +392,9 @@ impl Backend for Door {
             Command::Get(key) => coordinator.try_get(key, options, now).map(|r| r.map(Reply::Value)),
             Command::Set(key, value, expiry) => {
                 coordinator.try_set(key, value, *expiry, options).map(|r| r.map(Reply::Stored))
+            }
+            Command::Query(program) => {
+                coordinator.try_query(program, options, now).map(|r| r.map(Reply::Queried))
             }
             _ => None,
         };

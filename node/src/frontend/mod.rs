@@ -35,7 +35,8 @@ pub type Gate = Authorizer;
 use crate::auth::Scope;
 use crate::coordinator::{
     CoordinatorError, ExistedReply, Expiry, ExpiryCondition, Explanation, FlushReply, GetReply, KeyFilter,
-    MembersReply, NamespaceReply, Outcome, RequestOptions, ScanReply, ScanRequest, SetReply, SlotReply,
+    MembersReply, NamespaceReply, Outcome, QueryReply, RequestOptions, ScanReply, ScanRequest, SetReply,
+    SlotReply,
 };
 use crate::metrics::Operation;
 use bytes::Bytes;
@@ -61,6 +62,8 @@ pub enum Command {
     GetAndExpire(Key, Expiry),
     /// Read and change keys in one step; under this number, if the client repeats operations.
     Perform(Arc<Program>, Option<OperationNumber>),
+    /// Run a program that only reads, at the level of a read.
+    Query(Arc<Program>),
     /// Tell what every owner holds under a key.
     Explain(Key),
     /// Tell what a key and its value are charged.
@@ -132,6 +135,8 @@ pub enum Reply {
     Touched(ExistedReply),
     /// To [`Command::Perform`].
     Performed(Output),
+    /// To [`Command::Query`].
+    Queried(QueryReply),
     /// To [`Command::Explain`].
     Explained(Box<Explanation>),
     /// To [`Command::Usage`]; `None` of a key without a value.
@@ -158,6 +163,7 @@ impl Reply {
             Self::Value(reply) => Some(&reply.outcome),
             Self::Stored(reply) => Some(&reply.outcome),
             Self::Deleted(reply) | Self::Touched(reply) => Some(&reply.outcome),
+            Self::Queried(reply) => reply.outcome.as_ref(),
             Self::Performed(_)
             | Self::Explained(_)
             | Self::Usage(_)
@@ -184,7 +190,7 @@ impl Command {
             | Self::GetAndExpire(key, _)
             | Self::Explain(key)
             | Self::Usage(key) => Some(key),
-            Self::Perform(program, _) => program.keys.first().map(|named| &named.key),
+            Self::Perform(program, _) | Self::Query(program) => program.keys.first().map(|named| &named.key),
             Self::Flush { .. }
             | Self::FlushKeyspace { .. }
             | Self::SwapDatabases(..)
@@ -205,7 +211,7 @@ impl Command {
     pub fn payload_bytes(&self) -> usize {
         let value = match self {
             Self::Set(_, value, _) => value.as_bytes().len(),
-            Self::Perform(program, _) => return program.bytes(),
+            Self::Perform(program, _) | Self::Query(program) => return program.bytes(),
             _ => 0,
         };
         self.key().map_or(0, |key| key.as_bytes().len()) + value
@@ -215,7 +221,7 @@ impl Command {
     #[must_use]
     pub fn operation(&self) -> Option<Operation> {
         match self {
-            Self::Get(_) => Some(Operation::Get),
+            Self::Get(_) | Self::Query(_) => Some(Operation::Get),
             Self::Set(..) => Some(Operation::Set),
             Self::Delete(_) => Some(Operation::Delete),
             Self::Expire(..) | Self::ExpireIf(..) | Self::GetAndExpire(..) => Some(Operation::Expire),
@@ -248,6 +254,7 @@ impl Command {
     pub fn is_read(&self) -> bool {
         match self {
             Self::Get(_)
+            | Self::Query(_)
             | Self::Explain(_)
             | Self::Usage(_)
             | Self::Scan(_)

@@ -1,7 +1,7 @@
 //! Requests about the cluster or about many keys. No consistency level applies to them.
 //!
 //! - `members`, `namespace`, `flush` and `databases` change the ring record through `agreement`.
-//! - `scan` and `explain` ask owners what they hold; `cursor`, `glob` and `explanation` decide for them.
+//! - `scan` and `explain` ask owners what they hold; `cursor` and `explanation` decide for them.
 
 mod agreement;
 mod cursor;
@@ -9,15 +9,14 @@ mod databases;
 mod explain;
 mod explanation;
 mod flush;
-mod glob;
 mod members;
 mod namespace;
 mod scan;
 
+pub use crate::glob::Glob;
 pub use explain::Explainer;
 pub use explanation::{Explanation, Held, OwnerCopy};
 pub use flush::{FlushReply, Keyspaces};
-pub use glob::Glob;
 pub use members::{Members, MembersReply};
 pub use namespace::{NamespaceReply, Namespaces};
 pub use scan::{KeyFilter, ScanReply, ScanRequest, Scanner, SlotReply};

@@ -1,8 +1,8 @@
 //! Walks over all keys of one keyspace, page by page, from whichever rebuilt owners can be asked.
 
 use super::{
+    Glob,
     cursor::{Cursor, Within, starts},
-    glob::Glob,
 };
 use crate::{
     coordinator::{CoordinatorError, RequestOptions},
@@ -13,7 +13,7 @@ use crate::{
 use bytes::Bytes;
 use shoal_membership::{Cluster, ClusterView, ring};
 use shoal_proto::types::{
-    Consistency, Key, KeyListing, KeysPage, Keyspace, PullCursor, ReplicaAnswer, ReplicaOp, Vnode,
+    Consistency, Key, KeyListing, KeysPage, Keyspace, PullCursor, ReplicaAnswer, ReplicaOp, ValueType, Vnode,
 };
 use std::{
     collections::BTreeSet,
@@ -38,6 +38,8 @@ pub enum KeyFilter {
     Glob(Bytes),
     /// None.
     Nothing,
+    /// Those with values of a type, if they match the pattern or there is none.
+    Typed(ValueType, Option<Bytes>),
 }
 
 /// One step of a walk over all keys.
@@ -100,9 +102,15 @@ impl Scanner {
     ) -> Result<ScanReply, CoordinatorError> {
         let unknown = || CoordinatorError::Invalid("invalid cursor".into());
         let glob = match &request.filter {
-            KeyFilter::Glob(pattern) => Some(pattern_of(pattern)?),
-            KeyFilter::All | KeyFilter::Nothing => None,
+            KeyFilter::Glob(pattern) | KeyFilter::Typed(_, Some(pattern)) => Some(pattern_of(pattern)?),
+            KeyFilter::All | KeyFilter::Nothing | KeyFilter::Typed(_, None) => None,
         };
+        let value_type =
+            if let KeyFilter::Typed(value_type, _) = request.filter { Some(value_type) } else { None };
+        if value_type > Some(ValueType::String) && self.replicas.peers.without_edits().is_some() {
+            // An older member would list its strings.
+            return Ok(ScanReply::default());
+        }
         let deadline = Instant::now() + self.config.patience(options.timeout);
         let mut cursor = Cursor::from_bits(request.cursor).ok_or_else(unknown)?;
         let (mut keys, mut looked_at, mut bytes) = (Vec::new(), 0, 0);
@@ -113,7 +121,8 @@ impl Scanner {
             if cursor.vnode.0 >= vnodes {
                 return Err(unknown());
             }
-            let (page, next) = self.scan_page(&view, keyspace, cursor, count - looked_at, deadline).await?;
+            let (page, next) =
+                self.scan_page(&view, keyspace, value_type, cursor, count - looked_at, deadline).await?;
             looked_at += page.len() as u32;
             bytes += page.iter().map(|key| key.as_bytes().len()).sum::<usize>();
             keys.extend(page.into_iter().filter(|key| match (&request.filter, &glob) {
@@ -211,6 +220,7 @@ impl Scanner {
             let listing = KeyListing {
                 vnodes: vec![vnode],
                 slot: Some(slot),
+                value_type: None,
                 keyspace,
                 after: None,
                 limit: limits::SCAN_KEYS,
@@ -255,6 +265,7 @@ impl Scanner {
         &self,
         view: &Arc<ClusterView>,
         keyspace: Keyspace,
+        value_type: Option<ValueType>,
         cursor: Cursor,
         limit: u32,
         deadline: Instant,
@@ -266,7 +277,8 @@ impl Scanner {
             let vnodes = run_of(view, cursor.vnode, owner);
             let last = vnodes.last().copied().unwrap_or(cursor.vnode);
             let source_generation = view.member(owner).generation;
-            let listing = KeyListing { vnodes, slot: None, keyspace, after, limit, source_generation };
+            let listing =
+                KeyListing { vnodes, slot: None, keyspace, value_type, after, limit, source_generation };
             // Half of what is left, so that another can be asked if this one does not answer.
             let left = deadline.saturating_duration_since(Instant::now());
             let until = if view.my_index() == Some(owner) { deadline } else { deadline - left / 2 };

@@ -89,7 +89,7 @@ fn swap(
 }
 
 fn holds(workspace: &Workspace<'_>, key: &[u8], expected: &[u8]) -> Result<bool, ProgramError> {
-    let exists = workspace.get(key)?.is_some();
+    let exists = workspace.item(key)?.is_some();
     let is_held =
         |bits: &[u8; 8]| workspace.has_revision(key, Tag::from_bits(u64::from_be_bytes(*bits))) == Ok(true);
     Ok(match expected {

@@ -18,7 +18,7 @@ pub(super) const COMMANDS: &[Command] = &[
 ];
 
 /// A missing key counts from 0. The expiry stays.
-fn add(workspace: &mut Workspace<'_>, key: &[u8], amount: i64) -> Result<Output, ProgramError> {
+pub(super) fn add(workspace: &mut Workspace<'_>, key: &[u8], amount: i64) -> Result<Output, ProgramError> {
     let count = workspace.get(key)?.map_or(Ok(0), |item| integer(item.value.as_bytes()))?;
     let count = count.checked_add(amount).ok_or(ProgramError::Overflow)?;
     store(workspace, key, count.to_string(), Expiry::Keep)?;

@@ -1,7 +1,12 @@
 //! Why a command of a program fails.
 
-use shoal_proto::types::{Output, ValueTooLong};
+use shoal_proto::types::{CollectionTooLarge, Output, ValueTooLong};
 use std::ops::RangeInclusive;
+
+/// Redis's error for a command on a value of another type.
+pub(crate) const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
+/// Redis's error for keys that one atomic operation cannot take.
+pub(crate) const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot";
 
 /// A command has failed and changed nothing. The text is the error line of Redis, where Redis has one.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -36,6 +41,18 @@ pub enum ProgramError {
     /// The result is too long to be a value.
     #[error("ERR string exceeds maximum allowed size (proto-max-bulk-len)")]
     TooLong(#[from] ValueTooLong),
+    /// The result is too large to be a value.
+    #[error("ERR {0}")]
+    TooLarge(#[from] CollectionTooLarge),
+    /// The key's value has another type than the command works on.
+    #[error("{WRONG_TYPE}")]
+    WrongType,
+    /// The same as [`ProgramError::Invalid`], where the text names an argument.
+    #[error("ERR {0}")]
+    Described(String),
+    /// The same, with another code than `ERR`.
+    #[error("{0}")]
+    Coded(&'static str),
     /// The named argument is no number in this range.
     #[error("ERR {} must be a whole number from {} to {}", .0, .1.start(), .1.end())]
     NotWithin(&'static str, RangeInclusive<u64>),

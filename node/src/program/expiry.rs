@@ -85,9 +85,18 @@ impl Timing {
 
     /// The answer of `TTL` about a value: rounded to the nearest unit, or -1 if it never expires.
     pub(crate) fn show(self, expires_at: Option<UnixMillis>, now: UnixMillis) -> i64 {
+        self.units(expires_at, now, self.unit_millis / 2)
+    }
+
+    /// The answer of `HTTL`, which rounds up.
+    pub(super) fn show_rounded_up(self, expires_at: Option<UnixMillis>, now: UnixMillis) -> i64 {
+        self.units(expires_at, now, self.unit_millis - 1)
+    }
+
+    fn units(self, expires_at: Option<UnixMillis>, now: UnixMillis, rounding: i64) -> i64 {
         let millis =
             |at: UnixMillis| i64::try_from(at.0.saturating_sub(self.origin(now))).unwrap_or(i64::MAX);
-        expires_at.map_or(-1, |at| millis(at).saturating_add(self.unit_millis / 2) / self.unit_millis)
+        expires_at.map_or(-1, |at| millis(at).saturating_add(rounding) / self.unit_millis)
     }
 
     /// `None` unless the amount is positive. The instant must fit 64 bits of milliseconds.

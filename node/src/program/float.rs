@@ -1,4 +1,4 @@
-//! The sums of `INCRBYFLOAT`.
+//! Decimal numbers, and the sums of `INCRBYFLOAT`.
 //!
 //! Redis adds long doubles and prints 17 decimals, so 0.1 and 0.2 make 0.3. Doubles would not. Sums are therefore exact
 //! to 17 decimals as far as 128 bits hold them, which is up to 10^21. Larger ones are sums of doubles.
@@ -8,10 +8,18 @@ use crate::limits;
 
 const DECIMALS: usize = 17;
 const ONE: u128 = 10_u128.pow(DECIMALS as u32);
+const NOT_FLOAT: ProgramError = ProgramError::Invalid("value is not a valid float");
+
+/// A double other than NaN. Infinity must be spelled out.
+pub(super) fn double(text: &[u8]) -> Result<f64, ProgramError> {
+    let is_valid =
+        |number: &f64| number.is_finite() || (number.is_infinite() && !text.iter().any(u8::is_ascii_digit));
+    std::str::from_utf8(text).ok().and_then(|text| text.parse().ok()).filter(is_valid).ok_or(NOT_FLOAT)
+}
 
 /// The sum without an exponent or trailing zeros.
 pub(super) fn sum(a: &[u8], b: &[u8]) -> Result<String, ProgramError> {
-    let (a, b) = parse(a).zip(parse(b)).ok_or(ProgramError::Invalid("value is not a valid float"))?;
+    let (a, b) = parse(a).zip(parse(b)).ok_or(NOT_FLOAT)?;
     let rounded = a.rounded + b.rounded;
     if !rounded.is_finite() {
         return Err(ProgramError::Invalid("increment would produce NaN or Infinity"));

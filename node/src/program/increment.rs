@@ -1,7 +1,8 @@
 //! An increment that gives a new counter its TTL in the same step.
 
 use super::{
-    Command, Item, ProgramError, Typed, Workspace, call,
+    Command, Item, ProgramError, Typed, Workspace, counter,
+    number::integer,
     typed::{decimal, expiry, number},
 };
 use bytes::Bytes;
@@ -23,7 +24,7 @@ fn increment(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Outpu
     if workspace.get(key)?.is_none() {
         workspace.set(key, Item { value: Value::new("0")?, expires_at })?;
     }
-    call(workspace, &["INCRBY".into(), key.clone(), arguments[2].clone()])
+    counter::add(workspace, key, integer(&arguments[2])?)
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use super::{
     Command, Item, ProgramError, Workspace,
     expiry::{Expiry, ExpiryCondition, Timing},
     flag, is,
+    keys::TWO,
     options::expiry_condition,
     words,
 };
@@ -31,7 +32,9 @@ pub(super) const COMMANDS: &[Command] = &[
     }),
     Command::write("RENAME", 3, |workspace, arguments| {
         rename(workspace, arguments, true).map(|_| Output::ok())
-    }),
+    })
+    .offer("key newkey", "Moves a value to another key")
+    .across(TWO),
     Command::write("RENAMENX", 3, |workspace, arguments| rename(workspace, arguments, false).map(flag)),
     Command::write("UNLINK", -2, delete),
     Command::new("SHOAL.MOVE", 3, move_key),
@@ -39,7 +42,7 @@ pub(super) const COMMANDS: &[Command] = &[
 
 /// `EXISTS key...`: a key named twice counts twice.
 fn exists(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
-    count(&arguments[1..], |key| Ok(workspace.get(key)?.is_some()))
+    count(&arguments[1..], |key| Ok(workspace.item(key)?.is_some()))
 }
 
 /// `DEL key...`
@@ -56,11 +59,13 @@ fn count(
 
 /// `TYPE key`
 fn type_name(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
-    Ok(Output::Status(workspace.get(&arguments[1])?.map_or("none", |_| "string").into()))
+    Ok(Output::Status(
+        workspace.item(&arguments[1])?.map_or("none", |item| item.value.value_type().name()).into(),
+    ))
 }
 
 fn ttl(workspace: &Workspace<'_>, key: &[u8], timing: Timing) -> Result<Output, ProgramError> {
-    Ok(Output::Integer(workspace.get(key)?.map_or(-2, |item| timing.show(item.expires_at, workspace.now()))))
+    Ok(Output::Integer(workspace.item(key)?.map_or(-2, |item| timing.show(item.expires_at, workspace.now()))))
 }
 
 /// `EXPIRE key amount [NX | XX | GT | LT]`
@@ -87,7 +92,7 @@ fn expire_if(
     condition: ExpiryCondition,
 ) -> Result<Output, ProgramError> {
     let expires_at = expiry.instant(workspace.now(), None);
-    match workspace.get(key)?.filter(|item| condition.holds(item.expires_at, expires_at)).cloned() {
+    match workspace.item(key)?.filter(|item| condition.holds(item.expires_at, expires_at)).cloned() {
         Some(item) => workspace.set(key, Item { expires_at, ..item }).map(|()| flag(true)),
         None => Ok(flag(false)),
     }
@@ -96,7 +101,7 @@ fn expire_if(
 /// `RENAME key newkey`. Returns whether the value has moved.
 fn rename(workspace: &mut Workspace<'_>, arguments: &[Bytes], replaces: bool) -> Result<bool, ProgramError> {
     let (from, to) = (&arguments[1], &arguments[2]);
-    workspace.get(from)?.ok_or(ProgramError::Invalid("no such key"))?;
+    workspace.item(from)?.ok_or(ProgramError::Invalid("no such key"))?;
     let moves = from != to && duplicate(workspace, from, to, replaces)?;
     if moves {
         workspace.delete(from)?;
@@ -135,8 +140,8 @@ fn duplicate(
     to: &[u8],
     replaces: bool,
 ) -> Result<bool, ProgramError> {
-    let is_free = workspace.get(to)?.is_none() || replaces;
-    match workspace.get(from)?.filter(|_| is_free).cloned() {
+    let is_free = workspace.item(to)?.is_none() || replaces;
+    match workspace.item(from)?.filter(|_| is_free).cloned() {
         Some(item) => workspace.set(to, item).map(|()| true),
         None => Ok(false),
     }

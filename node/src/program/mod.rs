@@ -4,20 +4,25 @@
 
 mod bitfield;
 mod bitmap;
+mod collection;
 pub mod compare;
 mod counter;
 mod digest;
+pub(crate) mod directory;
 mod error;
 pub(crate) mod expiry;
 mod float;
+mod hyperloglog;
 pub mod increment;
 mod key;
 mod keyless;
+pub(crate) mod keys;
 pub mod lock;
 pub mod memcached;
 pub(crate) mod number;
 pub(crate) mod options;
 pub mod rate_limit;
+pub(crate) mod replace;
 #[cfg(not(madsim))]
 mod script;
 pub(crate) mod string;
@@ -32,24 +37,33 @@ mod workspace;
 
 pub use digest::digest;
 pub use error::ProgramError;
+pub(crate) use error::{CROSS_SLOT, WRONG_TYPE};
 pub use typed::Typed;
 pub use workspace::{Cell, Item, TimeLimit, Workspace};
 
 use bytes::Bytes;
+use directory::Directory;
+use keys::Keys;
 use shoal_proto::types::{Output, Program, Tag, UnixMillis, Value};
+use std::sync::LazyLock;
 
 /// Runs a command. The arguments begin with its name.
 type Run = fn(&mut Workspace<'_>, &[Bytes]) -> Result<Output, ProgramError>;
 
 /// A command of programs.
-struct Command {
-    name: &'static str,
+pub(crate) struct Command {
+    pub(crate) name: &'static str,
     /// How many arguments it takes, its name included; negative for "at least".
-    arity: i8,
+    pub(crate) arity: i8,
     run: Run,
     access: Access,
     /// It may compute for milliseconds, so it runs on a thread that serves no clients.
     is_slow: bool,
+    /// What follows its name and what it does, if the Redis frontend offers it as it is.
+    pub(crate) manual: Option<(&'static str, &'static str)>,
+    pub(crate) keys: Keys,
+    /// It takes keys of several slots, too, though not in one step.
+    crosses_slots: bool,
 }
 
 /// What a command does, for those that call it.
@@ -65,7 +79,16 @@ enum Access {
 
 impl Command {
     const fn new(name: &'static str, arity: i8, run: Run) -> Self {
-        Self { name, arity, run, access: Access::Internal, is_slow: false }
+        Self {
+            name,
+            arity,
+            run,
+            access: Access::Internal,
+            is_slow: false,
+            manual: None,
+            keys: keys::FIRST,
+            crosses_slots: false,
+        }
     }
 
     const fn read(name: &'static str, arity: i8, run: Run) -> Self {
@@ -74,6 +97,25 @@ impl Command {
 
     const fn write(name: &'static str, arity: i8, run: Run) -> Self {
         Self { access: Access::Write, ..Self::new(name, arity, run) }
+    }
+
+    /// Offers it to Redis clients.
+    const fn offer(self, arguments: &'static str, summary: &'static str) -> Self {
+        Self { manual: Some((arguments, summary)), ..self }
+    }
+
+    /// It has other keys than its first argument, all in one slot.
+    const fn on(self, keys: Keys) -> Self {
+        Self { keys, ..self }
+    }
+
+    /// It has other keys than its first argument, in any slots. To run it twice must do no harm.
+    const fn across(self, keys: Keys) -> Self {
+        Self { crosses_slots: true, ..self.on(keys) }
+    }
+
+    pub(crate) fn is_read(&self) -> bool {
+        self.access == Access::Read
     }
 
     fn takes(&self, arguments: usize) -> bool {
@@ -89,7 +131,21 @@ const FAMILIES: &[&[Command]] = &[
     key::COMMANDS,
     bitmap::COMMANDS,
     bitfield::COMMANDS,
+    hyperloglog::COMMANDS,
     keyless::COMMANDS,
+    collection::algebra::COMMANDS,
+    collection::geo::COMMANDS,
+    collection::geo::search::COMMANDS,
+    collection::hash::COMMANDS,
+    collection::hash::expiry::COMMANDS,
+    collection::list::COMMANDS,
+    collection::pop::COMMANDS,
+    collection::sample::COMMANDS,
+    collection::scan::COMMANDS,
+    collection::set::COMMANDS,
+    collection::sort::COMMANDS,
+    collection::sorted_set::COMMANDS,
+    collection::sorted_set::range::COMMANDS,
     #[cfg(not(madsim))]
     script::COMMANDS,
     compare::COMMANDS,
@@ -97,13 +153,20 @@ const FAMILIES: &[&[Command]] = &[
     lock::COMMANDS,
     memcached::COMMANDS,
     rate_limit::COMMANDS,
+    replace::COMMANDS,
     touch::COMMANDS,
     transaction::COMMANDS,
 ];
 
+/// All commands.
+pub(crate) fn all() -> impl Iterator<Item = &'static Command> {
+    FAMILIES.iter().copied().flatten()
+}
+
 fn find(arguments: &[Bytes]) -> Option<&'static Command> {
-    let name = arguments.first()?;
-    FAMILIES.iter().copied().flatten().find(|command| name.eq_ignore_ascii_case(command.name.as_bytes()))
+    static BY_NAME: LazyLock<Directory<&Command>> =
+        LazyLock::new(|| Directory::new(all().map(|it| (it.name, it))));
+    BY_NAME.get(arguments.first()?).copied()
 }
 
 /// Runs one command.
@@ -122,11 +185,27 @@ pub fn call(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output
     }
 }
 
-/// Runs a program that only looks at the bytes of one key, on a value that a plain read has found.
-pub(crate) fn inspect(program: &Program, value: Option<Value>) -> Output {
-    let cell = Cell { item: value.map(|value| Item { value, expires_at: None }), ..Cell::default() };
-    let mut workspace = Workspace::new(&program.keys, UnixMillis::default(), Tag::FIRST, |_| cell.clone());
+/// Runs a program that only reads, on the values that plain reads have found under its keys. `seed` decides what it draws.
+pub(crate) fn inspect(
+    program: &Program,
+    values: impl IntoIterator<Item = Option<Value>>,
+    now: UnixMillis,
+    seed: u64,
+) -> Output {
+    let mut items = values.into_iter().map(|value| Some(Item { value: value?, expires_at: None }));
+    let cell = |_: &_| Cell { item: items.next().flatten(), ..Cell::default() };
+    let mut workspace = Workspace::new(&program.keys, now, Tag::from_bits(seed).unwrap_or(Tag::FIRST), cell);
     call(&mut workspace, &program.arguments).unwrap_or_else(Output::from)
+}
+
+/// Whether `program` is a command that only reads.
+pub(crate) fn is_query(program: &Program) -> bool {
+    find(&program.arguments).is_some_and(Command::is_read)
+}
+
+/// Whether `program` takes keys of several slots.
+pub(crate) fn crosses_slots(program: &Program) -> bool {
+    find(&program.arguments).is_some_and(|command| command.crosses_slots)
 }
 
 /// Whether `program` may compute for milliseconds.
@@ -167,7 +246,7 @@ fn keyword<T: Copy>(argument: &[u8], meanings: &[(&str, T)]) -> Result<T, Progra
         .ok_or(ProgramError::Syntax)
 }
 
-fn words(arguments: &[Bytes]) -> impl Iterator<Item = &[u8]> {
+fn words(arguments: &[Bytes]) -> impl ExactSizeIterator<Item = &[u8]> + DoubleEndedIterator {
     arguments.iter().map(|argument| &argument[..])
 }
 

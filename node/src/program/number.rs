@@ -1,6 +1,7 @@
 //! Numbers in arguments and values.
 
-use super::ProgramError;
+use super::{ProgramError, float};
+use std::time::Duration;
 
 const LONGEST: &str = "-9223372036854775808";
 
@@ -10,6 +11,31 @@ pub(crate) fn integer(text: &[u8]) -> Result<i64, ProgramError> {
     let text =
         (is_canonical && text.len() <= LONGEST.len()).then(|| std::str::from_utf8(text).ok()).flatten();
     text.and_then(|text| text.parse().ok()).ok_or(ProgramError::NotInteger)
+}
+
+/// The cursor of a scan.
+pub(crate) fn cursor(text: &[u8]) -> Result<u64, ProgramError> {
+    let digits = std::str::from_utf8(text).ok().filter(|text| text.bytes().all(|byte| byte.is_ascii_digit()));
+    digits.and_then(|digits| digits.parse().ok()).ok_or(ProgramError::Invalid("invalid cursor"))
+}
+
+/// The `COUNT` of a scan. It may ask for more than one step looks at.
+pub(crate) fn scan_count(text: &[u8]) -> Result<u32, ProgramError> {
+    match integer(text)? {
+        ..1 => Err(ProgramError::Syntax),
+        count => Ok(u32::try_from(count).unwrap_or(u32::MAX)),
+    }
+}
+
+/// The seconds that a blocking command waits; `None` for ever.
+pub(crate) fn timeout(text: &[u8]) -> Result<Option<Duration>, ProgramError> {
+    match float::double(text).or(Err(ProgramError::Invalid("timeout is not a float or out of range")))? {
+        ..0.0 => Err(ProgramError::Invalid("timeout is negative")),
+        seconds if seconds >= (i64::MAX / 1000) as f64 => {
+            Err(ProgramError::Invalid("timeout is out of range"))
+        }
+        seconds => Ok((seconds > 0.0).then(|| Duration::from_secs_f64(seconds))),
+    }
 }
 
 #[cfg(test)]

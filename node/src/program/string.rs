@@ -20,7 +20,7 @@ pub(super) const COMMANDS: &[Command] = &[
     Command::read("SUBSTR", 4, getrange),
     Command::write("APPEND", 3, append),
     Command::write("DELIFEQ", 3, delifeq),
-    Command::write("GETDEL", 2, |workspace, arguments| Ok(bulk(workspace.delete(&arguments[1])?.as_ref()))),
+    Command::write("GETDEL", 2, getdel),
     Command::write("GETEX", -2, getex),
     Command::write("GETSET", 3, getset),
     Command::write("MSET", -3, mset),
@@ -45,8 +45,10 @@ pub(super) fn clamped(len: usize, start: i64, end: i64) -> Range<usize> {
     if start > end { 0..0 } else { start as usize..end as usize + 1 }
 }
 
+/// Nil unless it is a string.
 fn bulk(item: Option<&Item>) -> Output {
-    item.map_or(Output::Nil, |item| Output::Bulk(item.value.to_bytes()))
+    item.filter(|item| item.value.collection().is_none())
+        .map_or(Output::Nil, |item| Output::Bulk(item.value.to_bytes()))
 }
 
 fn strlen(workspace: &Workspace<'_>, key: &[u8]) -> Result<Output, ProgramError> {
@@ -55,7 +57,7 @@ fn strlen(workspace: &Workspace<'_>, key: &[u8]) -> Result<Output, ProgramError>
 
 /// `MGET key...`
 fn mget(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
-    let values = arguments[1..].iter().map(|key| workspace.get(key).map(bulk));
+    let values = arguments[1..].iter().map(|key| workspace.item(key).map(bulk));
     values.collect::<Result<_, _>>().map(Output::Array)
 }
 
@@ -80,7 +82,8 @@ fn getex(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, P
 /// `SET key value [NX | XX | IFEQ value] [GET] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]`
 fn set(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
     let SetOptions { condition, gets, expiry } = SetOptions::parse(words(&arguments[3..]), workspace.now())?;
-    let held = workspace.get(&arguments[1])?.cloned();
+    let reads = gets || matches!(condition, Some(Condition::Equals(_)));
+    let held = if reads { workspace.get(&arguments[1]) } else { workspace.item(&arguments[1]) }?.cloned();
     let stores = condition.is_none_or(|condition| condition.holds(held.as_ref()));
     if stores {
         store(workspace, &arguments[1], arguments[2].clone(), expiry)?;
@@ -103,6 +106,12 @@ fn setex(
     store(workspace, &arguments[1], arguments[3].clone(), expiry).map(|()| Output::ok())
 }
 
+/// `GETDEL key`
+fn getdel(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
+    let held = bulk(workspace.get(&arguments[1])?);
+    workspace.delete(&arguments[1]).map(|_| held)
+}
+
 /// `GETSET key value`
 fn getset(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
     let held = bulk(workspace.get(&arguments[1])?);
@@ -122,7 +131,7 @@ fn mset(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, Pr
 fn msetnx(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
     let (pairs, []) = arguments[1..].as_chunks() else { return Err(ProgramError::Arity("MSETNX")) };
     for [key, _] in pairs {
-        if workspace.get(key)?.is_some() {
+        if workspace.item(key)?.is_some() {
             return Ok(flag(false));
         }
     }
@@ -169,6 +178,6 @@ pub(super) fn store(
     value: impl Into<Bytes>,
     expiry: Expiry,
 ) -> Result<(), ProgramError> {
-    let expires_at = expiry.instant(workspace.now(), workspace.get(key)?.and_then(|item| item.expires_at));
+    let expires_at = expiry.instant(workspace.now(), workspace.item(key)?.and_then(|item| item.expires_at));
     workspace.set(key, Item { value: Value::new(value)?, expires_at })
 }

@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use shoal_proto::types::Key;
 
 /// A program that may use the keys `a`, `b` and `c`.
-fn program(line: &str) -> Program {
+pub(super) fn program(line: &str) -> Program {
     let keys = ["a", "b", "c"].map(|name| Key::new(name).unwrap().into()).into();
     Program { keys, arguments: line.split(' ').map(|word| word.to_owned().into()).collect() }
 }
@@ -20,22 +20,24 @@ fn bundle<'a>(lines: impl IntoIterator<Item = &'a str>) -> Bundle {
     bundle
 }
 
-fn keyspace() -> Keyspace {
+pub(super) fn keyspace() -> Keyspace {
     Keyspace { now: UnixMillis(1_700_000_000_250), ..Keyspace::default() }
 }
 
-fn shown(output: &Output) -> String {
+pub(super) fn shown(output: &Output) -> String {
     match output {
-        Output::Nil => "nil".into(),
+        Output::Nil | Output::NilArray => "nil".into(),
         Output::Integer(number) => number.to_string(),
         Output::Bulk(bytes) => format!("'{}'", bytes.escape_ascii()),
-        Output::Status(text) | Output::Error(text) => text.clone(),
-        Output::Array(outputs) => outputs.iter().map(shown).collect::<Vec<_>>().join(" "),
+        Output::Double(text) | Output::Status(text) | Output::Error(text) => text.clone(),
+        Output::Array(outputs) | Output::Set(outputs) | Output::Map(outputs) | Output::Pairs(outputs) => {
+            outputs.iter().map(shown).collect::<Vec<_>>().join(" ")
+        }
     }
 }
 
 /// Each row begins without keys, and runs once command by command and once as a transaction.
-fn check(rows: &[(&str, &str)]) {
+pub(super) fn check(rows: &[(&str, &str)]) {
     for (lines, expected) in rows {
         let mut keys = keyspace();
         let outputs = Output::Array(lines.split("; ").map(|line| keys.run(&program(line))).collect());

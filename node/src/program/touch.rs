@@ -61,7 +61,11 @@ impl Touched {
 /// `SHOAL.TOUCH key rank lowest highest reads`
 fn touch(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
     let (key, number) = (&arguments[1], |at: usize| integer(&arguments[at]));
-    let Some(Item { value, mut expires_at }) = workspace.get(key)?.cloned() else { return Ok(Output::Nil) };
+    let Some(Item { value, mut expires_at }) =
+        if number(5)? == 0 { workspace.item(key) } else { workspace.get(key) }?.cloned()
+    else {
+        return Ok(Output::Nil);
+    };
     let is_changed = (number(3)?..=number(4)?).contains(&rank(expires_at));
     if is_changed {
         expires_at = expiry(number(2)?);

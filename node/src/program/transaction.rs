@@ -96,7 +96,7 @@ fn groups(mut rest: &[Bytes]) -> impl Iterator<Item = &[Bytes]> {
 }
 
 fn expiry_rank(workspace: &Workspace<'_>, key: &[u8]) -> Result<i64, ProgramError> {
-    Ok(rank(workspace.get(key)?.and_then(|item| item.expires_at)))
+    Ok(rank(workspace.item(key)?.and_then(|item| item.expires_at)))
 }
 
 /// `SHOAL.WATCH key...`

@@ -6,11 +6,12 @@ use bytes::Bytes;
 use shoal_proto::types::{MAX_VALUE_BYTES, NamedKey, Tag, UnixMillis, Value, ValueTooLong};
 use smallvec::SmallVec;
 use std::{fmt, sync::Arc};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// A live value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Item {
-    /// Its bytes.
+    /// A string or a collection.
     pub value: Value,
     /// When it expires; `None` never.
     pub expires_at: Option<UnixMillis>,
@@ -52,6 +53,7 @@ pub struct Workspace<'a> {
     pub time_limit: Option<Arc<dyn TimeLimit>>,
     /// Bytes of values that the program has copied or scanned.
     work: usize,
+    draws: u64,
 }
 
 impl<'a> Workspace<'a> {
@@ -71,6 +73,7 @@ impl<'a> Workspace<'a> {
             script_steps: 0,
             time_limit: None,
             work: 0,
+            draws: 0,
         }
     }
 
@@ -86,12 +89,26 @@ impl<'a> Workspace<'a> {
         self.ballot
     }
 
-    /// The value of a key.
+    /// The value of a key, of any type.
     ///
     /// # Errors
     /// When the program has not declared the key. The same holds for every other method that takes a name.
-    pub fn get(&self, name: &[u8]) -> Result<Option<&Item>, ProgramError> {
+    pub fn item(&self, name: &[u8]) -> Result<Option<&Item>, ProgramError> {
         Ok(self.cells[self.place(name)?].item.as_ref())
+    }
+
+    /// The value of a key, which must be a string.
+    pub fn get(&self, name: &[u8]) -> Result<Option<&Item>, ProgramError> {
+        match self.item(name)? {
+            Some(item) if item.value.collection().is_some() => Err(ProgramError::WrongType),
+            item => Ok(item),
+        }
+    }
+
+    /// A number under `bound`, by chance. The ballot seeds it.
+    pub fn draw(&mut self, bound: usize) -> usize {
+        self.draws += 1;
+        (xxh3_64_with_seed(&self.draws.to_le_bytes(), self.ballot.to_bits()) % bound as u64) as usize
     }
 
     /// The bytes of a key's value; none if it has no value.

@@ -2,10 +2,10 @@
 
 use super::{LocalReplica, Promises};
 use crate::{limits, mutant, store::Found};
-use shoal_membership::ClusterView;
+use shoal_membership::{ClusterView, hooks::sometimes};
 use shoal_proto::types::{
-    Accept, Cause, EditBallot, Fence, Key, KeyCopy, Prepare, Promise, Receipt, Refusal, Tag, Trust, Version,
-    Vnode,
+    Accept, Cause, EditBallot, Entry, Fence, Key, KeyCopy, Prepare, Promise, Receipt, Refusal, Tag, Trust,
+    Version, Vnode,
 };
 use std::sync::Arc;
 
@@ -24,11 +24,13 @@ impl LocalReplica {
 
     /// Stores the entries of a round. One that a newer plain write supersedes counts as stored: it took effect just before.
     pub(crate) fn accept(&self, stamp: Option<&Fence>, accept: &Accept) -> Result<(), Refusal> {
-        let Accept { vnode, ballot, ref entries, .. } = *accept;
+        let Accept { vnode, ballot, .. } = *accept;
         let _agreeing = self.agreeing.lock();
-        let view = self.admit_round(stamp, vnode, ballot, entries.iter().map(|(key, _)| key))?;
-        let now = self.now();
-        for (place, (key, entry)) in entries.iter().enumerate() {
+        let keys =
+            accept.entries.iter().map(|(key, _)| key).chain(accept.patches.iter().map(|patch| &patch.key));
+        let view = self.admit_round(stamp, vnode, ballot, keys)?;
+        let (patched, now) = (self.patched(accept)?, self.now());
+        for (place, (key, entry)) in accept.entries.iter().chain(&patched).enumerate() {
             let cause = if entry.rank().ballot().is_some() { Cause::User } else { Cause::Repair };
             if let Err(refusal) = self.write(&view, vnode, key, entry.clone(), cause, now) {
                 if place > 0 || refusal != Refusal::Full {
@@ -42,19 +44,33 @@ impl LocalReplica {
         Ok(())
     }
 
+    /// The edits that the patches of a round stand for.
+    fn patched(&self, accept: &Accept) -> Result<Vec<(Key, Entry)>, Refusal> {
+        let edits = accept.patches.iter().map(|patch| {
+            let held = self.store.peek(accept.vnode, &patch.key, self.now());
+            let base =
+                held.filter(|held| held.version() == patch.base || mutant::active("patch_any_base"))?;
+            Some((patch.key.clone(), patch.apply(&base, accept.ballot.tag)?))
+        });
+        edits
+            .collect::<Option<_>>()
+            .ok_or(Refusal::LacksBase)
+            .inspect_err(|_| sometimes("patch without its base"))
+    }
+
     /// Checks the stamp and promises the ballot. The caller holds `agreeing`, so no watermark rises and no rebuild begins meanwhile.
     fn admit_round<'a>(
         &self,
         stamp: Option<&Fence>,
         vnode: Vnode,
         ballot: EditBallot,
-        mut keys: impl ExactSizeIterator<Item = &'a Key>,
+        mut keys: impl Iterator<Item = &'a Key> + Clone,
     ) -> Result<Arc<ClusterView>, Refusal> {
         let invalid =
             || Refusal::Invalid(format!("a round has 1 to {} keys of one vnode", limits::ATOMIC_KEYS));
         let (view, first) = self.admit(keys.next().ok_or_else(invalid)?, stamp)?;
         let is_foreign = |key: &Key| view.vnode_of(key.as_bytes()) != Some(vnode);
-        if first != vnode || keys.len() >= limits::ATOMIC_KEYS || keys.any(is_foreign) {
+        if first != vnode || keys.clone().count() >= limits::ATOMIC_KEYS || keys.any(is_foreign) {
             return Err(invalid());
         }
         if self.vnodes.trust(vnode) == Trust::Starting {
@@ -79,8 +95,8 @@ impl LocalReplica {
             Found::Ghost(version) => (version, None, true),
             Found::Nothing => return None,
         };
-        let value = value.filter(|value| Some(version) > known && value.as_bytes().len() <= *room);
-        *room -= value.as_ref().map_or(0, |value| value.as_bytes().len());
+        let value = value.filter(|value| Some(version) > known && value.size() <= *room);
+        *room -= value.as_ref().map_or(0, |value| value.size());
         Some(KeyCopy { version, value, is_evicted, is_accepted: self.has_accepted(vnode, &version) })
     }
 

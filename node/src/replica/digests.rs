@@ -23,7 +23,7 @@ impl LocalReplica {
         let mut held = None;
         self.show(view, vnode, key, now, |seen| {
             let version = seen.version();
-            if !self.vouches_for(vnode, &version) {
+            if !seen.is_string() || !self.vouches_for(vnode, &version) {
                 return false;
             }
             held = Some((version, stamp.digest(&version, seed(view))));

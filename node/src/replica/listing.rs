@@ -3,7 +3,7 @@
 use super::LocalReplica;
 use crate::limits;
 use shoal_membership::ring;
-use shoal_proto::types::{Key, KeyListing, KeysPage, Keyspace, PullCursor, Refusal, Vnode};
+use shoal_proto::types::{Key, KeyListing, KeysPage, Keyspace, PullCursor, Refusal, Value, Vnode};
 
 /// What a small entry takes in a page of the store.
 const SMALL_ENTRY_BYTES: usize = 100;
@@ -73,7 +73,7 @@ impl Pages<'_> {
             for (key, entry) in entries {
                 self.examined += 1;
                 let gone = self.replica.is_gone(&view, key.as_bytes(), entry.rank().tag);
-                if entry.value().is_some() && !gone && self.wants(&key) {
+                if !gone && entry.value().is_some_and(|value| self.wants(&key, value)) {
                     self.bytes += key.as_bytes().len() + size_of::<Key>();
                     self.page.keys.push(key);
                 }
@@ -91,8 +91,9 @@ impl Pages<'_> {
         (wanted * SMALL_ENTRY_BYTES).min(limits::SCAN_STEP_BYTES)
     }
 
-    fn wants(&self, key: &Key) -> bool {
+    fn wants(&self, key: &Key, value: &Value) -> bool {
         Keyspace::of(key.as_bytes()) == self.listing.keyspace
+            && self.listing.value_type.is_none_or(|wanted| wanted == value.value_type())
             && self.listing.slot.is_none_or(|slot| ring::slot(key.as_bytes()) == slot)
     }
 }

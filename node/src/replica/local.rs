@@ -160,6 +160,9 @@ impl LocalReplica {
             ReplicaOp::Accept(accept) => {
                 self.accept(stamp, &accept).map_or_else(refused, |()| ReplicaAnswer::Accepted)
             }
+            ReplicaOp::Query(program, seed) => {
+                self.query(stamp, &program, seed).map_or_else(refused, ReplicaAnswer::Decision)
+            }
             ReplicaOp::Perform(..) => refused(Refusal::Invalid("this node leads no operations".into())),
             ReplicaOp::WriteEach(writes) => match self.write_each(&writes) {
                 Ok(taken) => ReplicaAnswer::WrittenEach(taken),
@@ -431,10 +434,7 @@ impl LocalReplica {
             owner: owns(&view, vnode),
             trust: self.vnodes.trust(vnode),
             version: held.as_ref().map(Entry::version),
-            value_bytes: held
-                .as_ref()
-                .and_then(Entry::value)
-                .map_or(0, |value| value.as_bytes().len() as u64),
+            value_bytes: held.as_ref().map_or(0, Entry::value_size) as u64,
             ghost,
             hinted: self.hints.pending(key),
             uses: self.store.uses(key),
@@ -508,12 +508,11 @@ pub(super) fn owns(view: &ClusterView, vnode: Vnode) -> bool {
 
 /// About how many bytes an entry takes on the wire.
 fn size_of_entry(key: &Key, entry: &Entry) -> usize {
-    32 + key.as_bytes().len() + entry.value().map_or(0, |value| value.as_bytes().len())
+    32 + key.as_bytes().len() + entry.value_size()
 }
 
 /// The deliberate bug of a value that loses its end on the way.
 fn cut_short(value: Value) -> Value {
     let bytes = value.as_bytes();
-    let kept = if bytes.len() > 300 { bytes.len() - 1 } else { bytes.len() };
-    Value::new(bytes[..kept].to_vec()).unwrap_or(value)
+    if bytes.len() > 300 { value.part(0..bytes.len() - 1) } else { value }
 }

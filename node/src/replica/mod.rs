@@ -18,6 +18,7 @@ mod outcomes;
 mod peers;
 mod plain_writes;
 mod promises;
+mod query;
 mod rounds;
 mod server;
 pub mod stamp;

@@ -174,6 +174,7 @@ mod tests {
             };
             let (ballot, receipts) = (ballot(round, 1, 0), vec![Arc::new(receipt)]);
             promises.keep_receipts(&Accept {
+                patches: Vec::new(),
                 vnode: VNODE,
                 ballot,
                 entries: Vec::new(),

@@ -7,6 +7,7 @@ mod check;
 
 use super::{
     arena::{Arena, Loc},
+    body::{Body, Form, Shelf},
     class::{self, Class},
     fault,
     index::Index,
@@ -14,8 +15,8 @@ use super::{
     order::{CHAINS, LISTS, Order},
     record::{self, Fields},
 };
-use shoal_proto::types::Vnode;
-use std::ops::Range;
+use shoal_proto::types::{Collection, UnixMillis, Value, Vnode};
+use std::{borrow::Cow, ops::Range};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Entries that are charged more than this are given back piece by piece, as room is needed.
@@ -29,7 +30,7 @@ pub(super) struct New<'a> {
     pub(super) hash: u64,
     pub(super) fields: Fields,
     pub(super) key: &'a [u8],
-    pub(super) value: &'a [u8],
+    pub(super) body: Body<'a>,
 }
 
 /// How much stands in one list.
@@ -48,6 +49,7 @@ struct Debris {
 
 pub(super) struct Entries {
     arena: Arena,
+    shelf: Shelf,
     debris: Option<Debris>,
     ends: Ends,
     index: Index,
@@ -64,6 +66,7 @@ impl Entries {
         let ends = Ends::new(CHAINS + wheel_lists);
         Self {
             arena: Arena::default(),
+            shelf: Shelf::default(),
             debris: None,
             ends,
             index,
@@ -77,7 +80,7 @@ impl Entries {
 
     /// Bytes that the limit must cover: entries, begun pages, index.
     pub(super) fn bytes(&self) -> u64 {
-        self.arena.charged() + self.index.bytes()
+        self.arena.charged() + self.shelf.bytes() + self.index.bytes()
     }
 
     /// Of them, what [`Entries::clear_away`] would give back.
@@ -87,7 +90,7 @@ impl Entries {
 
     /// Bytes of pages taken from the system, and of the index.
     pub(super) fn taken(&self) -> u64 {
-        self.arena.taken() + self.index.bytes()
+        self.arena.taken() + self.shelf.bytes() + self.index.bytes()
     }
 
     /// Of them, what an index takes by itself.
@@ -170,12 +173,38 @@ impl Entries {
         self.pieces(at, 0..record::key_len(self.arena.at(at))).next().unwrap_or_default()
     }
 
-    /// The value, copied.
-    pub(super) fn value(&self, at: Loc) -> Vec<u8> {
-        match whole(self.arena.at(at)) {
-            Some((_, value)) => value.to_vec(),
-            None => self.copy(at, self.value_part(at)),
-        }
+    /// What a record would hold of `value`.
+    pub(super) fn body<'a>(&self, value: Option<&'a Value>) -> Body<'a> {
+        self.shelf.body(value)
+    }
+
+    /// The value: a copy, or a handle on a large collection.
+    pub(super) fn value(&self, at: Loc) -> Value {
+        self.shelf
+            .value(record::form(self.arena.at(at)), self.value_bytes(at))
+            .expect("was a value when it was stored")
+    }
+
+    /// Lets `read` see the value of a field where it lies, if the entry is a hash that has this field at `now`.
+    pub(super) fn with_field<T>(
+        &self,
+        at: Loc,
+        name: &[u8],
+        now: UnixMillis,
+        read: impl FnOnce(&[u8]) -> T,
+    ) -> Option<T> {
+        Some(match record::form(self.arena.at(at)) {
+            Form::String => return None,
+            Form::Encoded => read(Collection::encoded_field(&self.value_bytes(at), name, now)?.value),
+            Form::Shelved => {
+                read(self.shelf.get(&self.value_bytes(at))?.collection()?.field(name, now)?.value)
+            }
+        })
+    }
+
+    fn value_bytes(&self, at: Loc) -> Cow<'_, [u8]> {
+        whole(self.arena.at(at))
+            .map_or_else(|| self.copy(at, self.value_part(at)).into(), |(_, value)| value.into())
     }
 
     /// The value as it lies, in pieces of which some may be empty.
@@ -197,6 +226,19 @@ impl Entries {
 
     /// What the entry is charged.
     pub(super) fn weight(&self, at: Loc) -> u64 {
+        self.slots_weight(at) + if self.is_shelved(at) { self.shelved_weight(at) } else { 0 }
+    }
+
+    fn is_shelved(&self, at: Loc) -> bool {
+        self.shelf.bytes() > 0 && record::form(self.arena.at(at)) == Form::Shelved
+    }
+
+    #[cold]
+    fn shelved_weight(&self, at: Loc) -> u64 {
+        self.shelf.weight(&self.value_bytes(at))
+    }
+
+    fn slots_weight(&self, at: Loc) -> u64 {
         let head = self.arena.at(at);
         if !record::is_cut(head) {
             return self.arena.class(at).charge();
@@ -232,14 +274,17 @@ impl Entries {
     pub(super) fn replace(&mut self, at: Loc, new: &New<'_>) -> Option<(Loc, Option<Loc>)> {
         let (list, uses) = (self.list(at), record::uses(self.arena.at(at)));
         let (links, weight) = (record::list_links(self.arena.at(at)), self.weight(at));
-        let len = new.fields.header_len(false) + new.key.len() + new.value.len();
+        let len = new.fields.header_len(false) + new.key.len() + new.body.bytes.len();
         let class = Class::for_piece(len);
-        let in_place =
-            len <= class.size() && class == self.arena.class(at) && !record::is_cut(self.arena.at(at));
+        let in_place = len <= class.size()
+            && class == self.arena.class(at)
+            && !record::is_cut(self.arena.at(at))
+            && !self.is_shelved(at)
+            && new.body.form != Form::Shelved;
         let to = if in_place {
             let slot = self.arena.slot_mut(at);
-            let header_len = new.fields.write(slot, false);
-            Source { key: new.key, value: new.value }.fill(&mut slot[header_len..]);
+            let header_len = new.fields.write(slot, false, new.body.form);
+            Source { key: new.key, value: &new.body.bytes }.fill(&mut slot[header_len..]);
             at
         } else {
             self.write(new)?
@@ -408,16 +453,16 @@ impl Entries {
 
     /// Writes an entry into new slots, in no list and not in the index.
     fn write(&mut self, new: &New<'_>) -> Option<Loc> {
-        let payload = new.key.len() + new.value.len();
+        let payload = new.key.len() + new.body.bytes.len();
         let whole = Class::for_piece(new.fields.header_len(false) + payload);
         let cut = whole.size() < new.fields.header_len(false) + payload;
         let header_len = new.fields.header_len(cut);
         let class = if cut { Class::for_piece(header_len + payload) } else { whole };
         // A header that is longer for being cut can come to fit a slot by itself; then it has no second piece.
         let head = self.arena.take(class)?;
-        let mut source = Source { key: new.key, value: new.value };
+        let mut source = Source { key: new.key, value: &new.body.bytes };
         let slot = self.arena.slot_mut(head);
-        new.fields.write(slot, cut);
+        new.fields.write(slot, cut, new.body.form);
         source.fill(&mut slot[header_len..]);
         let mut prev = head;
         while source.left() > 0 {
@@ -433,12 +478,17 @@ impl Entries {
             source.fill(&mut slot[class::TAIL_HEADER..]);
             prev = at;
         }
+        self.shelf.put(&new.body);
         Some(head)
     }
 
     /// Gives an entry's slots back, which nothing leads to any more: a large one's later, unless another one waits for that.
     pub(super) fn free(&mut self, head: Loc) {
-        let bytes = self.weight(head);
+        if self.is_shelved(head) {
+            let ticket = self.value_bytes(head).into_owned();
+            self.shelf.remove(&ticket);
+        }
+        let bytes = self.slots_weight(head);
         if bytes <= LARGE {
             return self.free_all(head);
         }

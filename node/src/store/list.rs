@@ -41,7 +41,7 @@ impl List {
 
     pub(super) fn add(&mut self, hash: u64, held: Held) {
         let value = if let Held::Entry(entry) = &held { entry.value() } else { None };
-        self.bytes += value.map_or(0, |value| Value::as_bytes(value).len());
+        self.bytes += value.map_or(0, Value::size);
         self.last = Some(hash);
         self.all.push((hash, held));
     }

@@ -18,6 +18,7 @@
 //! before that leaves a ghost. Of a vnode that was never sealed nothing is known to be agreed, and nothing leaves ghosts.
 
 mod arena;
+mod body;
 mod census;
 mod class;
 mod digest;
@@ -63,7 +64,7 @@ use policy::steering::Steering;
 use scan::Page;
 use shard::{Layout, Limits, Place, Shard};
 use shoal_proto::types::{
-    Cause, DATABASES, Entry, Key, KeyspaceSize, Listed, Tag, UnixMillis, Value, Version, Vnode, WriterId,
+    Cause, DATABASES, Entry, Key, KeyspaceSize, Listed, Tag, UnixMillis, Version, Vnode, WriterId,
 };
 use slack::Slack;
 use smallvec::SmallVec;
@@ -657,8 +658,10 @@ impl Store {
 /// What an entry is charged: key, value, and what it takes to keep them.
 #[must_use]
 pub fn weight(key: &Key, entry: &Entry) -> u64 {
-    let value_len = entry.value().map_or(0, |value| Value::as_bytes(value).len());
-    class::charge(record::len(&entry.rank(), key.as_bytes().len() + value_len)) + ENTRY_OVERHEAD
+    let body = body::Shelf::default().body(entry.value());
+    class::charge(record::len(&entry.rank(), key.as_bytes().len() + body.bytes.len()))
+        + body.shelved_bytes()
+        + ENTRY_OVERHEAD
 }
 
 /// About what an entry takes of index and sketch.

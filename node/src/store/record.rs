@@ -1,7 +1,7 @@
 //! How an entry is laid out in bytes: a header, the key, the value.
 //!
 //! ```text
-//! flags 1 | use 1 | list 6 | tag 8 | vnode 2 | key length 2 | value length 3
+//! flags 1 | use 1 | list 6 | tag 8 | vnode and form 2 | key length 2 | value length 3
 //!         | next piece 3, if cut | expiry 6, if any | wheel 6, if a value that expires | since 6, if a marker
 //!         | hash 8, if a ghost | touch 2 and its stamp 8, if any
 //! ```
@@ -11,7 +11,7 @@
 //!
 //! Pieces behind the first begin with 7 bytes: a zero, where the piece before lies, where the next one.
 
-use super::arena::Loc;
+use super::{arena::Loc, body::Form};
 use shoal_proto::types::{Tag, UnixMillis, Version, Vnode};
 
 /// Beyond the byte of flags: a ghost.
@@ -32,6 +32,9 @@ const USE_AT: usize = 1;
 pub(super) const LIST_AT: usize = 2;
 const TAG_AT: usize = 8;
 const VNODE_AT: usize = 16;
+/// The form takes the bits above those of the vnode.
+const FORM_SHIFT: u32 = 14;
+const _: () = assert!(shoal_proto::types::MAX_VNODES <= 1 << FORM_SHIFT);
 const KEY_LEN_AT: usize = 18;
 const VALUE_LEN_AT: usize = 20;
 const FIXED: usize = 23;
@@ -140,14 +143,15 @@ impl Fields {
     }
 
     /// Writes the header of an entry that is in no list yet; returns its length.
-    pub(super) fn write(&self, bytes: &mut [u8], cut: bool) -> usize {
+    pub(super) fn write(&self, bytes: &mut [u8], cut: bool, form: Form) -> usize {
         let flags = self.flags(cut);
         bytes[..FIXED].fill(0);
         bytes[0] = flags as u8;
         bytes[USE_AT] = if self.key_len > usize::from(u16::MAX) { LONGEST_KEY } else { 0 }
             | if flags & GHOST != 0 { GHOST_USE } else { 0 };
         bytes[TAG_AT..TAG_AT + 8].copy_from_slice(&self.tag.to_bits().to_le_bytes());
-        bytes[VNODE_AT..VNODE_AT + 2].copy_from_slice(&self.vnode.0.to_le_bytes());
+        bytes[VNODE_AT..VNODE_AT + 2]
+            .copy_from_slice(&(self.vnode.0 | (form as u16) << FORM_SHIFT).to_le_bytes());
         bytes[KEY_LEN_AT..KEY_LEN_AT + 2].copy_from_slice(&(self.key_len as u16).to_le_bytes());
         bytes[VALUE_LEN_AT..VALUE_LEN_AT + 3].copy_from_slice(&(self.value_len as u32).to_le_bytes()[..3]);
         let mut at = FIXED;
@@ -232,7 +236,15 @@ pub(super) fn wheel_at(bytes: &[u8]) -> usize {
 }
 
 pub(super) fn vnode(bytes: &[u8]) -> Vnode {
-    Vnode(number::<2>(bytes, VNODE_AT) as u16)
+    Vnode(number::<2>(bytes, VNODE_AT) as u16 % (1 << FORM_SHIFT))
+}
+
+pub(super) fn form(bytes: &[u8]) -> Form {
+    match number::<2>(bytes, VNODE_AT) >> FORM_SHIFT {
+        0 => Form::String,
+        1 => Form::Encoded,
+        _ => Form::Shelved,
+    }
 }
 
 pub(super) fn key_len(bytes: &[u8]) -> usize {

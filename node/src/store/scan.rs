@@ -29,7 +29,7 @@ impl Page {
     }
 
     pub(super) fn add(&mut self, hash: u64, key: Key, entry: Entry) {
-        let value_len = entry.value().map_or(0, |value| Value::as_bytes(value).len());
+        let value_len = entry.value().map_or(0, Value::size);
         self.bytes += key.as_bytes().len() + value_len + ENVELOPE_BYTES;
         self.last = Some(hash);
         self.entries.push((key, entry));

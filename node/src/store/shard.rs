@@ -4,6 +4,7 @@ mod listing;
 use super::{
     Agreement, EvictionPolicy, Found, PutOutcome,
     arena::Loc,
+    body::{Body, Form},
     census::Census,
     class,
     entries::{Entries, New, Sum},
@@ -101,9 +102,20 @@ impl Seen<'_> {
     /// Its version. To know the hash of the value, all of that is read.
     #[must_use]
     pub fn version(&self) -> Version {
-        let whole = self.value().find(|piece| piece.len() == self.value_len());
-        let value_hash = whole.map_or_else(|| Value::hash_of(&self.entries.value(self.at)), Value::hash_of);
+        let whole = self.value().find(|piece| piece.len() == self.value_len() && self.is_string());
+        let value_hash = whole.map_or_else(|| self.entries.value(self.at).hash(), Value::hash_of);
         Version { value_hash, ..self.entries.fields(self.at).rank() }
+    }
+
+    /// Whether the value is a string. Only then are its bytes of use to readers.
+    #[must_use]
+    pub fn is_string(&self) -> bool {
+        record::form(self.entries.head(self.at)) == Form::String
+    }
+
+    /// Lets `read` see the value of a field, if this is a hash that has the field at `now`.
+    pub fn with_field<T>(&self, name: &[u8], now: UnixMillis, read: impl FnOnce(&[u8]) -> T) -> Option<T> {
+        self.entries.with_field(self.at, name, now, read)
     }
 
     /// Bytes of the value.
@@ -284,7 +296,7 @@ impl Shard {
                 return PutOutcome::Unchanged { was_live };
             }
         }
-        let new = new(place, entry, now);
+        let new = new(place, entry, self.entries.body(entry.value()), now);
         if let Some(refused) = self.refused(&new, found) {
             return refused;
         }
@@ -476,10 +488,7 @@ impl Shard {
     pub(super) fn held(&self, at: Loc) -> Entry {
         let Fields { tag, touch, expires_at, touched_at, kind, .. } = self.entries.fields(at);
         let entry = match kind {
-            Kind::Value => {
-                let value = Value::new(self.entries.value(at)).expect("was a value when it was stored");
-                Entry::live(tag, touch, expires_at, value)
-            }
+            Kind::Value => Entry::live(tag, touch, expires_at, self.entries.value(at)),
             Kind::Marker { .. } | Kind::Ghost { .. } => Entry::marker(tag, touch, expires_at),
         };
         entry.touched_at(touched_at)
@@ -509,13 +518,14 @@ impl Shard {
         if new.fields.kind != Kind::Value {
             return None;
         }
-        let len = new.fields.header_len(false) + new.key.len() + new.value.len();
+        let len = new.fields.header_len(false) + new.key.len() + new.body.bytes.len();
+        let shelved = new.body.shelved_bytes();
         let remains = self.fixed + self.policy.bytes() + self.entries.index_bytes();
         let limit = self.limits.bytes.saturating_sub(remains);
-        if self.policy.evicts() && class::cost_at_most(len) <= limit {
+        if self.policy.evicts() && class::cost_at_most(len) + shelved <= limit {
             return None;
         }
-        let bytes = class::cost(len, |_| false);
+        let bytes = class::cost(len, |_| false) + shelved;
         if bytes > limit {
             self.counters.refused.too_large += 1;
             return Some(PutOutcome::TooLarge { bytes, limit });
@@ -526,7 +536,7 @@ impl Shard {
         // Markers must find their part of the limit when they come.
         let for_markers = self.limits.marker_bytes.saturating_sub(self.entries.sum(MARKERS).bytes);
         let freed = found.map_or(0, |at| self.entries.weight(at));
-        let wanted = self.values().bytes + self.entries.cost(len) + for_markers;
+        let wanted = self.values().bytes + self.entries.cost(len) + shelved + for_markers;
         if wanted <= self.capacity() + freed {
             return None;
         }
@@ -586,7 +596,7 @@ impl Shard {
         let value = self.entries.fields(at);
         let fields = Fields { kind: Kind::Marker { since: now }, value_len: 0, ..value };
         let key = self.entries.key(at);
-        let new = New { hash: self.entries.hash(at), fields, key: &key, value: &[] };
+        let new = New { hash: self.entries.hash(at), fields, key: &key, body: Body::default() };
         self.unlink(at, new.hash);
         if !self.insert(&new, Cause::Repair) {
             self.agreement.digests.remove(new.hash, &value);
@@ -725,9 +735,8 @@ fn order(version: Version) -> impl Ord {
     (version.tag, version.dead && fault::active("marker_beats_touch"), version)
 }
 
-fn new<'a>(place: Place<'a>, entry: &'a Entry, now: UnixMillis) -> New<'a> {
+fn new<'a>(place: Place<'a>, entry: &Entry, body: Body<'a>, now: UnixMillis) -> New<'a> {
     let Version { tag, dead, touch, expires_at, touched_at, .. } = entry.rank();
-    let value = entry.value().map_or(&[][..], Value::as_bytes);
     let fields = Fields {
         vnode: place.vnode,
         tag,
@@ -736,9 +745,9 @@ fn new<'a>(place: Place<'a>, entry: &'a Entry, now: UnixMillis) -> New<'a> {
         touched_at,
         kind: if dead { Kind::Marker { since: now } } else { Kind::Value },
         key_len: place.key.len(),
-        value_len: value.len(),
+        value_len: body.bytes.len(),
     };
-    New { hash: place.hash, fields, key: place.key, value }
+    New { hash: place.hash, fields, key: place.key, body }
 }
 
 #[cfg(test)]

@@ -2,15 +2,14 @@
 
 use super::{
     DecodeError, atomic,
-    entry::{entries, entries_to_wire},
+    entry::{entries, entries_to_wire, is_collection, value, value_to_wire},
     finite, phase,
     ring::{accepted, boxed_record, record_to_wire},
     tag_to_wire,
 };
 use crate::types::{
     ClockReading, HotKey, Inspection, Key, KeysPage, NodeId, NodeReport, NodeStats, ReadAnswer, RebuildPage,
-    RebuildState, RebuildStates, Refusal, ReplicaAnswer, RingVote, RoundState, Tag, Trust, Value,
-    WriteAnswer,
+    RebuildState, RebuildStates, Refusal, ReplicaAnswer, RingVote, RoundState, Tag, Trust, WriteAnswer,
 };
 use crate::wire::replica::v1 as replica;
 
@@ -20,7 +19,8 @@ impl From<ReplicaAnswer> for replica::reply::Answer {
             ReplicaAnswer::Read(read) => Self::Read(replica::ReadAnswer {
                 votes: read.votes,
                 version: read.version.map(Into::into),
-                value: read.value.map(Value::into_bytes),
+                collection: is_collection(read.value.as_ref()),
+                value: read.value.map(value_to_wire),
                 ghost: tag_to_wire(read.ghost),
                 confirmed: tag_to_wire(read.confirmed),
                 settled: tag_to_wire(read.settled),
@@ -90,7 +90,7 @@ impl TryFrom<replica::reply::Answer> for ReplicaAnswer {
             Answer::Read(read) => Self::Read(ReadAnswer {
                 votes: read.votes,
                 version: read.version.map(TryInto::try_into).transpose()?,
-                value: read.value.map(Value::new).transpose()?,
+                value: read.value.map(|bytes| value(bytes, read.collection)).transpose()?,
                 ghost: Tag::from_bits(read.ghost),
                 confirmed: Tag::from_bits(read.confirmed),
                 settled: Tag::from_bits(read.settled),
@@ -333,6 +333,7 @@ impl From<Refusal> for replica::Refusal {
             Refusal::Starting => Reason::Starting(replica::Starting {}),
             Refusal::Sealed { through } => Reason::Sealed(replica::Sealed { through: through.to_bits() }),
             Refusal::Outbid(promised) => Reason::Outbid(promised.into()),
+            Refusal::LacksBase => Reason::LacksBase(replica::LacksBase {}),
             Refusal::Full => Reason::Full(replica::Full {}),
             Refusal::Invalid(why) => Reason::Invalid(why),
         };
@@ -359,6 +360,7 @@ impl TryFrom<replica::Refusal> for Refusal {
                 Self::Sealed { through: Tag::from_bits(through).ok_or(DecodeError::Missing("tag"))? }
             }
             Reason::Outbid(promised) => Self::Outbid(atomic::ballot(Some(promised))?),
+            Reason::LacksBase(replica::LacksBase {}) => Self::LacksBase,
             Reason::Full(replica::Full {}) => Self::Full,
             Reason::Invalid(why) => Self::Invalid(why),
         })

@@ -2,14 +2,15 @@
 
 use super::{
     DecodeError,
-    entry::{entries, entries_to_wire, required_tag},
-    expiry, narrow, tag_to_wire,
+    entry::{entries, entries_to_wire, is_collection, required_tag, required_version, value, value_to_wire},
+    expiry, expiry_to_wire, narrow, tag_to_wire,
 };
 use crate::types::{
-    Accept, Decision, EditBallot, Key, KeyCopy, NamedKey, OperationNumber, Output, Prepare, Program, Promise,
-    Receipt, ReplicaOp, Setback, Tag, UnixMillis, Value, Vnode,
+    Accept, Decision, EditBallot, Key, KeyCopy, NamedKey, OperationNumber, Output, Patch, Prepare, Program,
+    Promise, Receipt, ReplicaOp, Setback, Splice, Tag, UnixMillis, Vnode,
 };
 use crate::wire::replica::v1 as replica;
+use bytes::Bytes;
 use std::sync::Arc;
 
 fn id_to_wire(id: u128) -> replica::OperationId {
@@ -24,13 +25,21 @@ fn instant(millis: u64) -> Result<UnixMillis, DecodeError> {
     Ok(expiry(millis)?.unwrap_or_default())
 }
 
-pub(super) fn perform_to_wire(program: &Program, number: OperationNumber) -> replica::Perform {
+fn keys_to_wire(program: &Program) -> Vec<replica::NamedKey> {
     let named = |NamedKey { name, key }: &NamedKey| replica::NamedKey {
         key: key.to_bytes(),
         name: (name != key.as_bytes()).then(|| name.clone()),
     };
+    program.keys.iter().map(named).collect()
+}
+
+pub(super) fn query_to_wire(program: &Program, seed: u64) -> replica::Query {
+    replica::Query { keys: keys_to_wire(program), arguments: program.arguments.clone(), seed }
+}
+
+pub(super) fn perform_to_wire(program: &Program, number: OperationNumber) -> replica::Perform {
     replica::Perform {
-        keys: program.keys.iter().map(named).collect(),
+        keys: keys_to_wire(program),
         arguments: program.arguments.clone(),
         operation: Some(id_to_wire(number.id)),
         issued_ms: number.issued.0,
@@ -38,31 +47,45 @@ pub(super) fn perform_to_wire(program: &Program, number: OperationNumber) -> rep
     }
 }
 
-pub(super) fn perform(perform: replica::Perform) -> Result<ReplicaOp, DecodeError> {
+pub(super) fn program(
+    keys: Vec<replica::NamedKey>,
+    arguments: Vec<Bytes>,
+) -> Result<Arc<Program>, DecodeError> {
     let named = |replica::NamedKey { key, name }| {
         Ok(NamedKey { name: name.unwrap_or_else(|| key.clone()), key: Key::new(key)? })
     };
-    let keys = perform.keys.into_iter().map(named).collect::<Result<_, DecodeError>>()?;
+    Ok(Arc::new(Program {
+        keys: keys.into_iter().map(named).collect::<Result<_, DecodeError>>()?,
+        arguments,
+    }))
+}
+
+pub(super) fn perform(perform: replica::Perform) -> Result<ReplicaOp, DecodeError> {
     let number = OperationNumber {
         id: id(perform.operation.ok_or(DecodeError::Missing("operation id"))?),
         issued: instant(perform.issued_ms)?,
         is_repeat: perform.repeat,
     };
-    Ok(ReplicaOp::Perform(Arc::new(Program { keys, arguments: perform.arguments }), number))
+    Ok(ReplicaOp::Perform(program(perform.keys, perform.arguments)?, number))
 }
 
 impl From<Output> for replica::Output {
     fn from(output: Output) -> Self {
         use replica::output::Kind;
+        let each =
+            |items: Vec<Output>| replica::Outputs { items: items.into_iter().map(Into::into).collect() };
         let kind = match output {
             Output::Nil => return Self { kind: None },
             Output::Integer(number) => Kind::Integer(number),
             Output::Bulk(bytes) => Kind::Bulk(bytes),
             Output::Status(text) => Kind::Status(text),
             Output::Error(text) => Kind::Error(text),
-            Output::Array(items) => {
-                Kind::Array(replica::Outputs { items: items.into_iter().map(Into::into).collect() })
-            }
+            Output::NilArray => Kind::NilArray(true),
+            Output::Double(text) => Kind::Double(text),
+            Output::Array(items) => Kind::Array(each(items)),
+            Output::Set(items) => Kind::Set(each(items)),
+            Output::Map(items) => Kind::Map(each(items)),
+            Output::Pairs(items) => Kind::Pairs(each(items)),
         };
         Self { kind: Some(kind) }
     }
@@ -71,13 +94,19 @@ impl From<Output> for replica::Output {
 impl From<replica::Output> for Output {
     fn from(output: replica::Output) -> Self {
         use replica::output::Kind;
+        let each = |outputs: replica::Outputs| outputs.items.into_iter().map(Into::into).collect();
         match output.kind {
             None => Self::Nil,
             Some(Kind::Integer(number)) => Self::Integer(number),
             Some(Kind::Bulk(bytes)) => Self::Bulk(bytes),
             Some(Kind::Status(text)) => Self::Status(text),
             Some(Kind::Error(text)) => Self::Error(text),
-            Some(Kind::Array(array)) => Self::Array(array.items.into_iter().map(Into::into).collect()),
+            Some(Kind::NilArray(_)) => Self::NilArray,
+            Some(Kind::Double(text)) => Self::Double(text),
+            Some(Kind::Array(items)) => Self::Array(each(items)),
+            Some(Kind::Set(items)) => Self::Set(each(items)),
+            Some(Kind::Map(items)) => Self::Map(each(items)),
+            Some(Kind::Pairs(items)) => Self::Pairs(each(items)),
         }
     }
 }
@@ -184,7 +213,8 @@ impl From<Promise> for replica::Promise {
     fn from(promise: Promise) -> Self {
         let copy = |copy: KeyCopy| replica::KeyCopy {
             version: Some(copy.version.into()),
-            value: copy.value.map(Value::into_bytes),
+            collection: is_collection(copy.value.as_ref()),
+            value: copy.value.map(value_to_wire),
             evicted: copy.is_evicted,
             accepted: copy.is_accepted,
         };
@@ -204,7 +234,8 @@ impl TryFrom<replica::Promise> for Promise {
     fn try_from(promise: replica::Promise) -> Result<Self, DecodeError> {
         let copy = |copy: replica::KeyCopy| {
             let Some(version) = copy.version else { return Ok(None) };
-            let (version, value) = (version.try_into()?, copy.value.map(Value::new).transpose()?);
+            let (version, value) =
+                (version.try_into()?, copy.value.map(|bytes| value(bytes, copy.collection)).transpose()?);
             Ok(Some(KeyCopy { version, value, is_evicted: copy.evicted, is_accepted: copy.accepted }))
         };
         let accepted = |sent: replica::Receipt| Ok((required_tag(sent.ballot)?, receipt(sent)?));
@@ -223,6 +254,7 @@ impl From<&Accept> for replica::Accept {
             vnode: accept.vnode.0.into(),
             ballot: Some(accept.ballot.into()),
             entries: entries_to_wire(accept.entries.clone()),
+            patches: accept.patches.iter().map(patch_to_wire).collect(),
             receipts: accept.receipts.iter().map(|receipt| receipt_to_wire(None, receipt)).collect(),
             horizon: tag_to_wire(accept.horizon),
         }
@@ -237,10 +269,43 @@ impl TryFrom<replica::Accept> for Accept {
             vnode: Vnode(narrow("vnode", accept.vnode)?),
             ballot: ballot(accept.ballot)?,
             entries: entries(accept.entries)?,
+            patches: accept.patches.into_iter().map(patch).collect::<Result<_, _>>()?,
             receipts: accept.receipts.into_iter().map(receipt).collect::<Result<_, _>>()?,
             horizon: Tag::from_bits(accept.horizon),
         })
     }
+}
+
+fn patch_to_wire(patch: &Patch) -> replica::Patch {
+    let splice = |Splice { by_score, place, removed, inserted }| replica::Splice {
+        by_score,
+        place,
+        removed,
+        inserted,
+    };
+    replica::Patch {
+        key: patch.key.to_bytes(),
+        base: Some(patch.base.into()),
+        tag: patch.tag.to_bits(),
+        key_expiry: expiry_to_wire(patch.key_expiry),
+        splices: patch.splices.iter().cloned().map(splice).collect(),
+    }
+}
+
+fn patch(patch: replica::Patch) -> Result<Patch, DecodeError> {
+    let splice = |replica::Splice { by_score, place, removed, inserted }| Splice {
+        by_score,
+        place,
+        removed,
+        inserted,
+    };
+    Ok(Patch {
+        key: Key::new(patch.key)?,
+        base: required_version(patch.base)?,
+        tag: required_tag(patch.tag)?,
+        key_expiry: expiry(patch.key_expiry)?,
+        splices: patch.splices.into_iter().map(splice).collect(),
+    })
 }
 
 fn receipt_to_wire(ballot: Option<Tag>, receipt: &Receipt) -> replica::Receipt {

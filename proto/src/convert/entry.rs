@@ -1,8 +1,29 @@
 //! Versions and entries.
 
 use super::{DecodeError, expiry, expiry_to_wire, narrow, tag_to_wire};
-use crate::types::{Entry, InvalidEntry, Key, Tag, Value, Version};
+use crate::types::{Collection, Entry, InvalidEntry, Key, Tag, Value, Version};
 use crate::wire::replica::v1 as replica;
+use bytes::Bytes;
+
+pub(super) fn is_collection(value: Option<&Value>) -> bool {
+    value.and_then(Value::collection).is_some()
+}
+
+pub(super) fn value_to_wire(value: Value) -> Bytes {
+    match value.collection() {
+        Some(collection) => collection.encode().into(),
+        None => value.into_bytes(),
+    }
+}
+
+pub(super) fn value(bytes: Bytes, is_collection: bool) -> Result<Value, DecodeError> {
+    if !is_collection {
+        return Ok(Value::new(bytes)?);
+    }
+    Collection::decode(&bytes)
+        .and_then(|it| it.try_into().ok())
+        .ok_or(DecodeError::Missing("a valid collection"))
+}
 
 impl From<Version> for replica::Version {
     fn from(v: Version) -> Self {
@@ -41,7 +62,8 @@ impl From<Entry> for replica::Entry {
             touch: version.touch.into(),
             expires_at: expiry_to_wire(version.expires_at),
             touched_at: tag_to_wire(version.touched_at),
-            value: entry.into_value().map(Value::into_bytes).unwrap_or_default(),
+            collection: is_collection(entry.value()),
+            value: entry.into_value().map(value_to_wire).unwrap_or_default(),
         }
     }
 }
@@ -56,7 +78,7 @@ impl TryFrom<replica::Entry> for Entry {
         let entry = match (e.dead, e.value.is_empty()) {
             (true, true) => Self::marker(tag, touch, expires_at),
             (true, false) => return Err(InvalidEntry::DeadWithValue.into()),
-            (false, _) => Self::live(tag, touch, expires_at, Value::new(e.value)?),
+            (false, _) => Self::live(tag, touch, expires_at, value(e.value, e.collection)?),
         };
         Ok(entry.touched_at(Tag::from_bits(e.touched_at)))
     }

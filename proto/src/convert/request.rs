@@ -9,7 +9,7 @@ use super::{
 };
 use crate::types::{
     Cause, Fence, Key, KeyDigests, KeyListing, Keyspace, Listed, Listing, NodeId, PlainWrite, PlainWrites,
-    PullCursor, ReplicaOp, Round, RoundAction, Tag, Vnode,
+    PullCursor, ReplicaOp, Round, RoundAction, Tag, ValueType, Vnode,
 };
 use crate::wire::replica::v1 as replica;
 use std::sync::Arc;
@@ -88,6 +88,7 @@ impl From<ReplicaOp> for replica::request::Op {
                 vnodes: vnodes_to_wire(listing.vnodes),
                 slot: listing.slot.map(Into::into),
                 keyspace: listing.keyspace.index() as u32,
+                value_type: listing.value_type.map(|it| it as u32),
                 after: listing.after.map(Into::into),
                 limit: listing.limit,
                 source_generation: listing.source_generation,
@@ -112,6 +113,7 @@ impl From<ReplicaOp> for replica::request::Op {
                 Self::CompareDigests(replica::CompareDigests { keys: keys.into(), lengths, digests })
             }
             ReplicaOp::Perform(program, number) => Self::Perform(atomic::perform_to_wire(&program, number)),
+            ReplicaOp::Query(program, seed) => Self::Query(atomic::query_to_wire(&program, seed)),
             ReplicaOp::Prepare(prepare) => Self::Prepare((&*prepare).into()),
             ReplicaOp::Accept(accept) => Self::Accept((&*accept).into()),
             ReplicaOp::WriteEach(writes) => {
@@ -186,6 +188,13 @@ impl TryFrom<replica::request::Op> for ReplicaOp {
                 slot: listing.slot.map(|slot| narrow("slot", slot)).transpose()?,
                 keyspace: Keyspace::new(listing.keyspace)
                     .ok_or(DecodeError::OutOfRange { field: "keyspace", value: listing.keyspace.into() })?,
+                value_type: listing
+                    .value_type
+                    .map(u64::from)
+                    .map(|value| {
+                        ValueType::from_number(value).ok_or(DecodeError::OutOfRange { field: "type", value })
+                    })
+                    .transpose()?,
                 after: listing.after.map(TryInto::try_into).transpose()?,
                 limit: listing.limit,
                 source_generation: listing.source_generation,
@@ -213,6 +222,7 @@ impl TryFrom<replica::request::Op> for ReplicaOp {
             }
             Op::WriteEach(writes) => Self::WriteEach(Arc::new(plain_writes(writes)?)),
             Op::Perform(perform) => atomic::perform(perform)?,
+            Op::Query(query) => Self::Query(atomic::program(query.keys, query.arguments)?, query.seed),
             Op::Prepare(prepare) => Self::Prepare(Arc::new(prepare.try_into()?)),
             Op::Accept(accept) => Self::Accept(Arc::new(accept.try_into()?)),
         })

@@ -1,6 +1,6 @@
 //! The two phases in which the owners of a vnode agree on edits. `docs/PROTOCOL.md` has the rules.
 
-use super::{Entry, Key, Output, Tag, UnixMillis, Value, Version, Vnode};
+use super::{Entry, Key, Output, Splice, Tag, UnixMillis, Value, Version, Vnode};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
@@ -63,10 +63,56 @@ pub struct Accept {
     pub ballot: EditBallot,
     /// Edits of this ballot, or the plain writes that they are to build on.
     pub entries: Vec<(Key, Entry)>,
+    /// Further edits, each as its difference from the version before.
+    pub patches: Vec<Patch>,
     /// The operations that take effect with the edits.
     pub receipts: Vec<Arc<Receipt>>,
     /// Receipts of ballots up to here may be missing from them.
     pub horizon: Option<Tag>,
+}
+
+/// An edit of a collection, for an owner that holds the version that it builds on.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Patch {
+    /// The collection's key.
+    pub key: Key,
+    /// The version that it builds on.
+    pub base: Version,
+    /// The edit's tag.
+    pub tag: Tag,
+    /// See [`Entry::key_expiry`].
+    pub key_expiry: Option<UnixMillis>,
+    /// What changes.
+    pub splices: Vec<Splice>,
+}
+
+impl Patch {
+    /// The patch from `base` to `edit`, if both are collections of one type.
+    #[must_use]
+    pub fn between(key: &Key, base: &Entry, edit: &Entry) -> Option<Self> {
+        let (old, new) = (base.value()?.collection()?, edit.value()?.collection()?);
+        (old.value_type() == new.value_type()).then(|| Self {
+            key: key.clone(),
+            base: base.version(),
+            tag: edit.rank().tag,
+            key_expiry: edit.key_expiry(),
+            splices: new.difference_from(old),
+        })
+    }
+
+    /// The edit of the round of `ballot`; `None` if the patch does not fit `base`.
+    #[must_use]
+    pub fn apply(&self, base: &Entry, ballot: Tag) -> Option<Entry> {
+        let value = base.value()?.collection()?.patched(&self.splices)?.try_into().ok()?;
+        Some(Entry::edit(self.tag, ballot, Some((value, self.key_expiry))))
+    }
+
+    /// About the bytes that it takes on the wire.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        let splices = self.splices.iter().map(|splice| size_of::<Splice>() + splice.inserted.len());
+        self.key.as_bytes().len() + splices.sum::<usize>()
+    }
 }
 
 /// Says that an operation is part of a round's edits.

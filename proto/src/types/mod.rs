@@ -1,5 +1,6 @@
 //! The words every crate uses.
 
+mod collection;
 mod consensus;
 mod consistency;
 mod database;
@@ -19,7 +20,8 @@ mod time;
 mod value;
 mod version;
 
-pub use consensus::{Accept, EditBallot, KeyCopy, Prepare, Promise, Receipt};
+pub use collection::{Collection, Element, MAX_ELEMENTS, Sequence, Splice};
+pub use consensus::{Accept, EditBallot, KeyCopy, Patch, Prepare, Promise, Receipt};
 pub use consistency::{Consistency, UnknownConsistency};
 pub use database::{DATABASES, Database, Databases, Keyspace, KeyspaceSize};
 pub use key::{Key, KeyTooLong, MAX_KEY_BYTES};
@@ -44,7 +46,7 @@ pub use settings::{
 pub use snapshot::{SnapshotHead, SnapshotPage};
 pub use stamp::{Fence, Generations};
 pub use time::UnixMillis;
-pub use value::{MAX_VALUE_BYTES, Value, ValueTooLong};
+pub use value::{CollectionTooLarge, MAX_VALUE_BYTES, Value, ValueTooLong, ValueType};
 pub use version::{CopyState, Entry, InvalidEntry, Tag, Version, WriterId};
 
 /// The first name of [`Fence`].

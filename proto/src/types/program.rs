@@ -83,6 +83,16 @@ pub enum Output {
     Error(String),
     /// Several outputs, nested at most [`Output::MAX_DEPTH`] deep.
     Array(Vec<Output>),
+    /// No array.
+    NilArray,
+    /// A floating-point number in decimal.
+    Double(String),
+    /// Distinct outputs in no order.
+    Set(Vec<Output>),
+    /// Names, each followed by its value.
+    Map(Vec<Output>),
+    /// The same where order matters or names repeat. RESP3 has an array for each pair.
+    Pairs(Vec<Output>),
 }
 
 impl Output {
@@ -100,19 +110,25 @@ impl Output {
     pub fn bytes(&self) -> usize {
         ENVELOPE_BYTES
             + match self {
-                Self::Nil | Self::Integer(_) => 0,
+                Self::Nil | Self::NilArray | Self::Integer(_) => 0,
                 Self::Bulk(bytes) => bytes.len(),
-                Self::Status(text) | Self::Error(text) => text.len(),
-                Self::Array(items) => items.iter().map(Self::bytes).sum(),
+                Self::Status(text) | Self::Error(text) | Self::Double(text) => text.len(),
+                Self::Array(items) | Self::Set(items) | Self::Map(items) | Self::Pairs(items) => {
+                    items.iter().map(Self::bytes).sum()
+                }
             }
     }
 
     /// A copy that keeps no larger buffer alive.
     #[must_use]
     pub fn detached(&self) -> Self {
+        let each = |items: &[Self]| items.iter().map(Self::detached).collect();
         match self {
             Self::Bulk(bytes) => Self::Bulk(Bytes::copy_from_slice(bytes)),
-            Self::Array(items) => Self::Array(items.iter().map(Self::detached).collect()),
+            Self::Array(items) => Self::Array(each(items)),
+            Self::Set(items) => Self::Set(each(items)),
+            Self::Map(items) => Self::Map(each(items)),
+            Self::Pairs(items) => Self::Pairs(each(items)),
             other => other.clone(),
         }
     }

@@ -1,6 +1,7 @@
 use super::{
     Accept, Ballot, Decision, EditBallot, Entry, Generations, Key, KeyDigests, Keyspace, NodeId, NodeReport,
-    OperationNumber, Phase, PlainWrites, Prepare, Program, Promise, RingRecord, Tag, Value, Version, Vnode,
+    OperationNumber, Phase, PlainWrites, Prepare, Program, Promise, RingRecord, Tag, Value, ValueType,
+    Version, Vnode,
 };
 use std::sync::Arc;
 
@@ -37,6 +38,8 @@ pub struct KeyListing {
     pub slot: Option<u16>,
     /// Of this keyspace alone. The keys keep its prefix.
     pub keyspace: Keyspace,
+    /// With values of this type alone.
+    pub value_type: Option<ValueType>,
     /// Where the last page ended. Of a hash only the upper [`KeyListing::POSITION_BITS`] count: pages end between two
     /// of these, so that a position fits a cursor of a client.
     pub after: Option<PullCursor>,
@@ -229,6 +232,8 @@ pub enum ReplicaOp {
     WriteEach(Arc<PlainWrites>),
     /// Lead this atomic operation.
     Perform(Arc<Program>, OperationNumber),
+    /// Run this program, which only reads, on your own copy of its key. The number seeds what it draws by chance.
+    Query(Arc<Program>, u64),
     /// A round of edits, first phase.
     Prepare(Arc<Prepare>),
     /// A round of edits, second phase.
@@ -412,6 +417,8 @@ pub enum Refusal {
     Invalid(String),
     /// It has promised this ballot, and takes no part in a round under it.
     Outbid(EditBallot),
+    /// It does not hold the version that a patch builds on, or a value to run a query on. Nothing was stored.
+    LacksBase,
 }
 
 /// What one node answers another.
@@ -461,7 +468,7 @@ pub enum ReplicaAnswer {
     DigestsCompared(Vec<bool>),
     /// To [`ReplicaOp::WriteEach`], parallel to its writes: whether it was taken. What was not is to be sent by itself.
     WrittenEach(Vec<bool>),
-    /// To [`ReplicaOp::Perform`].
+    /// To [`ReplicaOp::Perform`] and [`ReplicaOp::Query`].
     Decision(Decision),
     /// To [`ReplicaOp::Prepare`].
     Promise(Promise),

@@ -1,13 +1,65 @@
+use super::{Collection, MAX_ELEMENTS};
 use bytes::Bytes;
-use std::fmt;
+use std::{cmp::Ordering, fmt, sync::Arc};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The longest value, in bytes.
 pub const MAX_VALUE_BYTES: usize = 8 * 1024 * 1024;
 
-/// A cached value: any bytes, at most [`MAX_VALUE_BYTES`] of them.
-#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Value(Bytes);
+/// A cached value: a string of any bytes, or a collection. Either takes at most [`MAX_VALUE_BYTES`].
+#[derive(Clone)]
+pub struct Value(Content);
+
+#[derive(Clone)]
+enum Content {
+    String(Bytes),
+    Collection(Arc<Collection>),
+}
+
+/// The type of a value. Nodes exchange and store these numbers.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum ValueType {
+    /// Any bytes.
+    #[default]
+    String = 0,
+    /// Fields with values.
+    Hash = 1,
+    /// Distinct members.
+    Set = 2,
+    /// Distinct members in the order of their scores.
+    SortedSet = 3,
+    /// Items in the order in which they are put.
+    List = 4,
+}
+
+impl ValueType {
+    /// All types.
+    pub const ALL: &[Self] = &[Self::String, Self::Hash, Self::Set, Self::SortedSet, Self::List];
+
+    /// The type with this number.
+    #[must_use]
+    pub fn from_number(number: u64) -> Option<Self> {
+        Self::ALL.iter().copied().find(|it| *it as u64 == number)
+    }
+
+    /// What Redis's `TYPE` calls it.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::String => "string",
+            Self::Hash => "hash",
+            Self::Set => "set",
+            Self::SortedSet => "zset",
+            Self::List => "list",
+        }
+    }
+}
+
+/// The collection exceeds [`MAX_VALUE_BYTES`] or [`MAX_ELEMENTS`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("a collection holds at most {MAX_ELEMENTS} elements of {MAX_VALUE_BYTES} bytes together")]
+pub struct CollectionTooLarge;
 
 /// The value is longer than [`MAX_VALUE_BYTES`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -24,43 +76,85 @@ impl Value {
     /// When there are more than [`MAX_VALUE_BYTES`].
     pub fn new(bytes: impl Into<Bytes>) -> Result<Self, ValueTooLong> {
         let bytes = bytes.into();
-        if bytes.len() > MAX_VALUE_BYTES { Err(ValueTooLong { len: bytes.len() }) } else { Ok(Self(bytes)) }
+        if bytes.len() > MAX_VALUE_BYTES {
+            Err(ValueTooLong { len: bytes.len() })
+        } else {
+            Ok(Self(Content::String(bytes)))
+        }
     }
 
-    /// A part of it, sharing its buffer. Panics past its end.
+    /// Its type.
+    #[must_use]
+    pub fn value_type(&self) -> ValueType {
+        self.collection().map_or(ValueType::String, Collection::value_type)
+    }
+
+    /// The collection, unless it is a string.
+    #[must_use]
+    #[inline]
+    pub fn collection(&self) -> Option<&Collection> {
+        if let Content::Collection(collection) = &self.0 { Some(collection) } else { None }
+    }
+
+    pub(super) fn collection_mut(&mut self) -> Option<&mut Collection> {
+        if let Content::Collection(collection) = &mut self.0 { Some(Arc::make_mut(collection)) } else { None }
+    }
+
+    /// The bytes that it takes in a message.
+    #[must_use]
+    #[inline]
+    pub fn size(&self) -> usize {
+        self.collection().map_or(self.as_bytes().len(), Collection::size)
+    }
+
+    /// A part of a string, sharing its buffer. Panics past its end.
     #[must_use]
     pub fn part(&self, range: std::ops::Range<usize>) -> Self {
-        Self(self.0.slice(range))
+        Self(Content::String(self.to_bytes().slice(range)))
     }
 
-    /// The bytes of the value.
+    /// The bytes of a string. A collection has none.
     #[must_use]
+    #[inline]
     pub fn as_bytes(&self) -> &[u8] {
-        &self.0
+        if let Content::String(bytes) = &self.0 { bytes } else { &[] }
     }
 
-    /// The value's shared buffer.
+    /// The shared buffer of a string.
     #[must_use]
     pub fn into_bytes(self) -> Bytes {
-        self.0
+        if let Content::String(bytes) = self.0 { bytes } else { Bytes::new() }
     }
 
-    /// A handle on the value's shared buffer.
+    /// A handle on the shared buffer of a string.
     #[must_use]
     pub fn to_bytes(&self) -> Bytes {
-        self.0.clone()
+        self.clone().into_bytes()
     }
 
-    /// Whether nothing else shares its buffer.
+    /// Whether it is a string whose buffer nothing else shares.
     #[must_use]
     pub fn is_unique(&self) -> bool {
-        self.0.is_unique()
+        matches!(&self.0, Content::String(bytes) if bytes.is_unique())
     }
 
-    /// The hash that stands for the value in a [`Version`](super::Version).
+    /// A copy that keeps no larger buffer alive.
+    #[must_use]
+    pub fn detached(&self) -> Self {
+        match &self.0 {
+            Content::String(bytes) => Self(Content::String(Bytes::copy_from_slice(bytes))),
+            Content::Collection(_) => self.clone(),
+        }
+    }
+
+    /// The hash that stands for the value in a [`Version`](super::Version). That of a collection covers only its size: it is
+    /// always an edit, and the ballot tells it from all others.
     #[must_use]
     pub fn hash(&self) -> u64 {
-        Self::hash_of(&self.0)
+        match &self.0 {
+            Content::String(bytes) => Self::hash_of(bytes),
+            Content::Collection(collection) => Self::hash_of(&(collection.size() as u64).to_le_bytes()),
+        }
     }
 
     /// The same of a value that lies elsewhere.
@@ -70,8 +164,44 @@ impl Value {
     }
 }
 
+impl TryFrom<Collection> for Value {
+    type Error = CollectionTooLarge;
+
+    fn try_from(collection: Collection) -> Result<Self, CollectionTooLarge> {
+        let fits = collection.size() <= MAX_VALUE_BYTES && collection.elements().len() <= MAX_ELEMENTS;
+        fits.then(|| Self(Content::Collection(Arc::new(collection)))).ok_or(CollectionTooLarge)
+    }
+}
+
+impl Default for Value {
+    fn default() -> Self {
+        Self(Content::String(Bytes::new()))
+    }
+}
+
+impl Ord for Value {
+    fn cmp(&self, other: &Self) -> Ordering {
+        let encoded = |value: &Self| value.collection().map(Collection::encode);
+        self.as_bytes().cmp(other.as_bytes()).then_with(|| encoded(self).cmp(&encoded(other)))
+    }
+}
+
+impl PartialOrd for Value {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Value {
+    fn eq(&self, other: &Self) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl Eq for Value {}
+
 impl fmt::Debug for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Value({} bytes)", self.0.len())
+        write!(f, "Value({} bytes)", self.size())
     }
 }

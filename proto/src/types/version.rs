@@ -252,11 +252,18 @@ impl Entry {
         Self { rank, value: Some(value), value_hash: OnceLock::new() }
     }
 
-    /// The result of an atomic operation: a value with its expiry, or a deletion.
+    /// The result of an atomic operation: a value with its key's expiry, or a deletion.
     #[must_use]
     pub fn edit(tag: Tag, ballot: Tag, value: Option<(Value, Option<UnixMillis>)>) -> Self {
         let entry = match value {
-            Some((value, expires_at)) => Self::live(tag, Version::EDIT, expires_at, value),
+            Some((mut value, key_expiry)) => {
+                let last_field = value.collection_mut().and_then(|collection| {
+                    let last_field = collection.last_expiry();
+                    collection.key_expiry = last_field.and(key_expiry);
+                    last_field
+                });
+                Self::live(tag, Version::EDIT, key_expiry.into_iter().chain(last_field).min(), value)
+            }
             None => Self::marker(tag, Version::EDIT, None),
         };
         entry.touched_at(ballot)
@@ -300,6 +307,21 @@ impl Entry {
     #[must_use]
     pub fn rank(&self) -> Version {
         self.rank
+    }
+
+    /// The expiry that users have given the key. The entry of a hash expires sooner if all its fields do.
+    #[must_use]
+    #[inline]
+    pub fn key_expiry(&self) -> Option<UnixMillis> {
+        let expiring = self.value().and_then(Value::collection).filter(|it| it.last_expiry().is_some());
+        expiring.map_or(self.rank.expires_at, |hash| hash.key_expiry)
+    }
+
+    /// The [size](Value::size) of its value, or 0.
+    #[must_use]
+    #[inline]
+    pub fn value_size(&self) -> usize {
+        self.value().map_or(0, Value::size)
     }
 
     /// The value, unless dead.

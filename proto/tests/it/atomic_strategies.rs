@@ -3,8 +3,9 @@
 use crate::strategies::{key, stamped, tag, value, version};
 use proptest::{collection::vec, option::of, prelude::*, sample::select};
 use shoal_proto::types::{
-    Accept, Decision, EditBallot, KeyCopy, NamedKey, OperationNumber, Output, Prepare, Program, Promise,
-    Receipt, Refusal, ReplicaAnswer, ReplicaOp, Setback, UnixMillis, Value, Vnode,
+    Accept, Collection, Decision, EditBallot, Element, Entry, KeyCopy, NamedKey, OperationNumber, Output,
+    Patch, Prepare, Program, Promise, Receipt, Refusal, ReplicaAnswer, ReplicaOp, Setback, UnixMillis, Value,
+    ValueType, Vnode,
 };
 use std::sync::Arc;
 
@@ -19,12 +20,31 @@ fn instant() -> impl Strategy<Value = UnixMillis> {
 fn output() -> BoxedStrategy<Output> {
     let leaf = prop_oneof![
         Just(Output::Nil),
+        Just(Output::NilArray),
+        "[0-9]{1,4}".prop_map(Output::Double),
         any::<i64>().prop_map(Output::Integer),
         value().prop_map(|value| Output::Bulk(value.into_bytes())),
         "[A-Z]{0,4}".prop_map(Output::Status),
         "[A-Z]{0,4}".prop_map(Output::Error),
     ];
-    leaf.prop_recursive(2, 8, 3, |inner| vec(inner, 0..3).prop_map(Output::Array)).boxed()
+    let nestings = [Output::Array, Output::Set, Output::Map, Output::Pairs];
+    leaf.prop_recursive(2, 8, 3, move |inner| {
+        (0..4_usize, vec(inner, 0..3)).prop_map(move |(at, items)| nestings[at](items))
+    })
+    .boxed()
+}
+
+fn list() -> impl Strategy<Value = Value> {
+    vec(key(), 1..4).prop_map(|items| {
+        Collection::of(ValueType::List, items.iter().map(|item| Element::named(item.as_bytes())).collect())
+            .try_into()
+            .unwrap()
+    })
+}
+
+fn edit() -> impl Strategy<Value = Entry> {
+    (tag(), tag(), list())
+        .prop_map(|(tag, ballot, list)| Entry::edit(tag, ballot, Some((list, Some(UnixMillis::MAX)))))
 }
 
 fn receipt() -> impl Strategy<Value = Arc<Receipt>> {
@@ -53,12 +73,17 @@ pub(crate) fn op() -> BoxedStrategy<ReplicaOp> {
             ReplicaOp::Prepare(Arc::new(Prepare { vnode, ballot, keys, operations, issued }))
         },
     );
-    let accept = (round(), vec((key(), stamped()), 0..3), vec(receipt(), 0..3), of(tag())).prop_map(
-        |((vnode, ballot), entries, receipts, horizon)| {
-            ReplicaOp::Accept(Arc::new(Accept { vnode, ballot, entries, receipts, horizon }))
+    let query = (key(), any::<u64>())
+        .prop_map(|(key, seed)| ReplicaOp::Query(Arc::new(Program::on(key, "HLEN", [])), seed));
+    let patch =
+        (key(), edit(), edit()).prop_map(|(key, base, edit)| Patch::between(&key, &base, &edit).unwrap());
+    let entries = vec((key(), prop_oneof![stamped(), edit()]), 0..3).boxed();
+    let accept = (round(), entries, vec(patch, 0..2).boxed(), vec(receipt(), 0..3), of(tag())).prop_map(
+        |((vnode, ballot), entries, patches, receipts, horizon)| {
+            ReplicaOp::Accept(Arc::new(Accept { vnode, ballot, entries, patches, receipts, horizon }))
         },
     );
-    prop_oneof![perform, prepare, accept].boxed()
+    prop_oneof![perform, query, prepare, accept].boxed()
 }
 
 pub(crate) fn answer() -> BoxedStrategy<ReplicaAnswer> {
@@ -70,7 +95,7 @@ pub(crate) fn answer() -> BoxedStrategy<ReplicaAnswer> {
         instant().prop_map(Decision::TooOld),
         (setback, any::<bool>()).prop_map(|(why, maybe)| Decision::Failed { why, maybe }),
     ];
-    let copy = (version(), of(value()), any::<[bool; 2]>()).prop_map(
+    let copy = (version(), of(prop_oneof![value(), list()].boxed()), any::<[bool; 2]>()).prop_map(
         |(version, value, [is_evicted, is_accepted])| KeyCopy { version, value, is_evicted, is_accepted },
     );
     let promise = (any::<bool>(), vec(of(copy), 0..3), vec((tag(), receipt()), 0..3), of(tag()))
@@ -79,6 +104,7 @@ pub(crate) fn answer() -> BoxedStrategy<ReplicaAnswer> {
         decision.prop_map(ReplicaAnswer::Decision),
         promise.prop_map(ReplicaAnswer::Promise),
         Just(ReplicaAnswer::Accepted),
+        Just(ReplicaAnswer::Refused(Refusal::LacksBase)),
         edit_ballot().prop_map(|promised| ReplicaAnswer::Refused(Refusal::Outbid(promised))),
     ]
     .boxed()

@@ -11,7 +11,15 @@ use shoal_proto::wire::replica::v1::{self as replica, reply::Answer, request::Op
 use shoal_proto::wire::ring::v1 as ring;
 
 fn entry() -> replica::Entry {
-    replica::Entry { tag: 1, dead: false, touch: 0, expires_at: 0, value: "v".into(), touched_at: 0 }
+    replica::Entry {
+        collection: false,
+        tag: 1,
+        dead: false,
+        touch: 0,
+        expires_at: 0,
+        value: "v".into(),
+        touched_at: 0,
+    }
 }
 
 fn record() -> ring::RingRecord {

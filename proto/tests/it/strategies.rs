@@ -279,6 +279,7 @@ fn listed() -> impl Strategy<Value = Listed> {
 fn listing() -> impl Strategy<Value = KeyListing> {
     (vnodes(), of(any::<u16>()), 0..DATABASES, of(cursor()), any::<u32>(), any::<u64>()).prop_map(
         |(vnodes, slot, keyspace, after, limit, source_generation)| KeyListing {
+            value_type: shoal_proto::types::ValueType::from_number(u64::from(limit) % 6),
             vnodes,
             slot,
             keyspace: Keyspace::new(keyspace).unwrap(),

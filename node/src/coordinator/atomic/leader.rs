@@ -28,6 +28,8 @@ pub(in crate::coordinator) struct Leader {
     pub(super) metrics: Arc<Metrics>,
     /// How long a round waits for an owner before it asks another.
     pub(super) patience: Duration,
+    /// Owners that have refused a patch. The next round waits for them: while edits keep coming, a hint is always too old.
+    pub(super) lagging: Mutex<BTreeMap<Vnode, BTreeSet<u16>>>,
     /// A vnode has a queue for as long as a task runs its rounds. Never held across an await.
     queues: Mutex<BTreeMap<Vnode, VecDeque<Waiting>>>,
     /// Bytes of operations that may still be queued.
@@ -86,7 +88,16 @@ impl Leader {
     ) -> Self {
         let [room, threads] =
             [limits::ATOMIC_QUEUE_BYTES, limits::SLOW_PROGRAMS].map(|n| Arc::new(Semaphore::new(n)));
-        Self { replicas, hints, metrics, patience, queues: Mutex::default(), room, threads }
+        Self {
+            replicas,
+            hints,
+            metrics,
+            patience,
+            lagging: Mutex::default(),
+            queues: Mutex::default(),
+            room,
+            threads,
+        }
     }
 
     /// Does `work`: on another thread if it is slow, so that other clients do not wait. `None` if it panics there.
@@ -131,7 +142,7 @@ impl Leader {
     }
 
     /// The round for a batch, and its operations; `None` unless this node owns their keys.
-    fn round(&self, batch: &Batch) -> Option<(Round<'_>, Vec<Operation>)> {
+    fn round<'a>(self: &'a Arc<Self>, batch: &Batch) -> Option<(Round<'a>, Vec<Operation>)> {
         let view = self.replicas.local.cluster.view();
         let requests = batch.waiting.iter().map(|waiting| &waiting.request);
         let mut origins = Owners::new();
@@ -147,7 +158,7 @@ impl Leader {
     }
 
     /// Runs a round and answers its operations. Returns those that did not fit it.
-    async fn decide(&self, batch: Batch) -> Vec<Waiting> {
+    async fn decide(self: &Arc<Self>, batch: Batch) -> Vec<Waiting> {
         let round = self.round(&batch);
         let Batch { mut waiting, keys, .. } = batch;
         let decided = match round {

@@ -44,6 +44,9 @@ impl Coordinator {
         number: Option<OperationNumber>,
         options: &RequestOptions,
     ) -> Result<Output, CoordinatorError> {
+        if !share_slot(&program) && program::crosses_slots(&program) {
+            return Box::pin(self.perform_across(&program, self.deadline(options))).await;
+        }
         let performed = self.perform_by(program, number, self.deadline(options)).await;
         self.counted(Consistency::Quorum, performed)
     }
@@ -151,9 +154,14 @@ fn vnode_of(view: &ClusterView, program: &Program) -> Result<Vnode, CoordinatorE
         return Err(TOO_LARGE);
     }
     match keys.next() {
-        Some(first) if keys.all(|key| ring::slot(key) == ring::slot(first)) => {
-            view.vnode_of(first).ok_or(CoordinatorError::NotReady)
-        }
+        Some(first) if share_slot(program) => view.vnode_of(first).ok_or(CoordinatorError::NotReady),
         _ => Err(CoordinatorError::Invalid("an atomic operation takes keys of one hash slot".into())),
     }
+}
+
+fn share_slot(program: &Program) -> bool {
+    program
+        .keys
+        .windows(2)
+        .all(|pair| ring::slot(pair[0].key.as_bytes()) == ring::slot(pair[1].key.as_bytes()))
 }

@@ -6,7 +6,8 @@ use crate::{
     program::{self, Cell, Item, TimeLimit, Workspace},
 };
 use shoal_proto::types::{
-    Decision, Entry, Key, NamedKey, OperationNumber, Output, Program, Receipt, Setback, Tag, UnixMillis,
+    Decision, Entry, Key, NamedKey, OperationNumber, Output, Patch, Program, Receipt, Setback, Tag,
+    UnixMillis,
 };
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -23,6 +24,8 @@ pub(super) struct Proposal {
     /// Plain writes that a quorum must hold before anything is built on them.
     pub(super) bases: Vec<(Key, Entry)>,
     pub(super) edits: Vec<(Key, Entry)>,
+    /// Some of the edits once more, as patches.
+    pub(super) patches: Vec<Patch>,
     pub(super) receipts: Vec<Arc<Receipt>>,
     /// Receipts up to this ballot may be missing from them.
     pub(super) horizon: Option<Tag>,
@@ -62,7 +65,7 @@ pub(super) fn propose(
         decisions.push(Decision::Failed { why: Setback::TooLarge, maybe: false });
     }
     let horizon = draft.carry_receipts();
-    let (mut bases, mut edits) = (Vec::new(), Vec::new());
+    let (mut bases, mut edits, mut patches) = (Vec::new(), Vec::new(), Vec::new());
     for (key, used) in evidence.keys.iter().zip(&mut draft.keys) {
         let Some((base, cell)) = used else { continue };
         if base.needs_spreading {
@@ -70,6 +73,11 @@ pub(super) fn propose(
         }
         if cell.is_rewritten {
             let edit = edit(evidence, base, cell.item.take(), flush_of(key));
+            if let Some(base) = base.entry.as_ref().filter(|_| edit.value_size() > limits::UNPATCHED_BYTES) {
+                patches.extend(
+                    Patch::between(key, base, &edit).filter(|patch| patch.bytes() < edit.value_size() / 2),
+                );
+            }
             edits.push((key.clone(), base.entry.insert(edit).clone()));
         }
     }
@@ -79,7 +87,7 @@ pub(super) fn propose(
             *entry = draft.keys[evidence.place(&named.key)].as_ref().and_then(|(base, _)| base.entry.clone());
         }
     }
-    Proposal { bases, edits, receipts: draft.receipts, horizon, decisions }
+    Proposal { bases, edits, patches, receipts: draft.receipts, horizon, decisions }
 }
 
 /// The version that stands above `base` and all that owners have dropped, and below every plain write that the round has not seen.
@@ -150,7 +158,7 @@ impl Draft<'_> {
         }
         let base = self.evidence.base(place, self.now).map_err(|_| Misfit)?;
         let item =
-            |entry: &Entry| Some(Item { value: entry.value()?.clone(), expires_at: entry.rank().expires_at });
+            |entry: &Entry| Some(Item { value: entry.value()?.clone(), expires_at: entry.key_expiry() });
         let cell = Cell {
             item: base.entry.as_ref().and_then(item),
             revision: base.entry.as_ref().map(|entry| entry.rank().revision()),
@@ -167,12 +175,22 @@ impl Draft<'_> {
         before: &[(Base, Cell)],
         output: Option<&Output>,
     ) -> Result<(), Misfit> {
-        let bytes = |cell: &Cell| cell.item.as_ref().map_or(0, |item| item.value.as_bytes().len());
+        let bytes = |cell: &Cell| cell.item.as_ref().map_or(0, |item| item.value.size());
         let was_final =
             |key| self.keys[self.evidence.place(key)].as_ref().is_some_and(|(_, cell)| cell.is_final);
+        let counted = |named: &NamedKey| {
+            self.keys[self.evidence.place(&named.key)]
+                .as_ref()
+                .filter(|(_, cell)| cell.is_rewritten)
+                .map_or(0, |(_, cell)| bytes(cell))
+        };
         // Each of the three travels in a message of its own.
         let bases = before.iter().filter(|(base, _)| base.needs_spreading).map(|(_, cell)| bytes(cell)).sum();
-        let edits = after.cells().filter(|(_, cell)| cell.is_rewritten).map(|(_, cell)| bytes(cell)).sum();
+        let edits = after
+            .cells()
+            .filter(|(_, cell)| cell.is_rewritten)
+            .map(|(named, cell)| bytes(cell).saturating_sub(counted(named)))
+            .sum();
         let bytes = self.bytes + output.map_or(0, Output::bytes).max(bases).max(edits);
         if bytes > limits::ATOMIC_BYTES
             || after.cells().any(|(named, cell)| cell.is_changed && was_final(&named.key))

@@ -15,8 +15,8 @@ use shoal_membership::{
     hooks::{crash_point, sometimes},
 };
 use shoal_proto::types::{
-    Accept, Consistency, Decision, EditBallot, Key, Owners, Prepare, Refusal, ReplicaAnswer, ReplicaOp,
-    Setback,
+    Accept, Consistency, Decision, EditBallot, Key, Owners, Patch, Prepare, Refusal, ReplicaAnswer,
+    ReplicaOp, Setback,
 };
 use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout};
@@ -26,12 +26,13 @@ const COURTESY: u32 = 8;
 
 /// One round at its leader.
 pub(super) struct Round<'a> {
-    leader: &'a Leader,
+    leader: &'a Arc<Leader>,
     view: Arc<ClusterView>,
     plan: Plan,
     goal: Goal,
     me: u16,
     /// The owners that forwarded operations. Both phases wait for them, so that their clients read their own writes at ONE.
+    /// They wait for lagging owners, too.
     origins: Owners,
     deadline: Instant,
     /// An owner may hold edits of this round.
@@ -51,14 +52,15 @@ struct Phase {
 impl<'a> Round<'a> {
     /// A round on the vnode of `key`; `None` unless this node owns that.
     pub(super) fn new(
-        leader: &'a Leader,
+        leader: &'a Arc<Leader>,
         view: Arc<ClusterView>,
         key: &Key,
-        origins: Owners,
+        mut origins: Owners,
         deadline: Instant,
     ) -> Option<Self> {
         let plan = Plan::new(&view, key, Consistency::Quorum).ok()?;
         let me = view.my_index().filter(|me| plan.owners.contains(me))?;
+        origins.extend(leader.lagging.lock().remove(&plan.vnode).unwrap_or_default());
         Some(Self { leader, goal: plan.write_goal(), view, plan, me, origins, deadline, has_edited: false })
     }
 
@@ -75,16 +77,24 @@ impl<'a> Round<'a> {
         let flush_of = move |key: &Key| view.record()?.settings().flush_of(key.as_bytes());
         let work = move |time_limit| propose(&evidence, &operations, now, time_limit, flush_of);
         let proposal = self.leader.compute(is_slow, self.left(), work).await;
-        let Proposal { bases, edits, receipts, horizon, decisions } = proposal.ok_or(Setback::Unavailable)?;
+        let Proposal { bases, edits, patches, receipts, horizon, decisions } =
+            proposal.ok_or(Setback::Unavailable)?;
         if !bases.is_empty() {
             sometimes("base of an edit spread");
-            let bases =
-                Arc::new(Accept { vnode, ballot, entries: bases, receipts: Vec::new(), horizon: None });
+            let bases = Arc::new(Accept {
+                vnode,
+                ballot,
+                entries: bases,
+                patches: Vec::new(),
+                receipts: Vec::new(),
+                horizon: None,
+            });
             self.accept_here(&bases).map_err(|refusal| self.learn(refusal))?;
-            self.accept_elsewhere(&bases).await?;
+            self.accept_elsewhere(&bases, Vec::new()).await?;
         }
         if !edits.is_empty() {
-            let edits = Arc::new(Accept { vnode, ballot, entries: edits, receipts, horizon });
+            let edits =
+                Arc::new(Accept { vnode, ballot, entries: edits, patches: Vec::new(), receipts, horizon });
             let accepted = self.accept_here(&edits);
             self.has_edited = match &accepted {
                 Err(Refusal::Outbid(_)) => false,
@@ -92,7 +102,7 @@ impl<'a> Round<'a> {
                 _ => true,
             };
             accepted.map_err(|refusal| self.learn(refusal))?;
-            self.accept_elsewhere(&edits).await?;
+            self.accept_elsewhere(&edits, patches).await?;
             crash_point("decided, not answered", self.view.me().as_str()).await;
         }
         Ok(decisions)
@@ -179,14 +189,15 @@ impl<'a> Round<'a> {
             .map_err(|refusal| if matches!(refusal, Refusal::Invalid(_)) { Refusal::Full } else { refusal })
     }
 
-    /// Sends `accept` to all other owners, and waits for a quorum.
-    async fn accept_elsewhere(&self, accept: &Arc<Accept>) -> Result<(), Setback> {
-        let mut phase = self.phase();
-        for owner in self.others() {
+    /// Sends `accept` to all other owners, and waits for a quorum. `patches` stand for some of its edits until an owner refuses them.
+    async fn accept_elsewhere(&self, accept: &Arc<Accept>, patches: Vec<Patch>) -> Result<(), Setback> {
+        let offer = |phase: &mut Phase, owner, message: &Arc<Accept>| {
             phase.awaited.push(owner);
             let done = self.hinting(owner, accept.clone(), phase.outcomes.of(owner));
-            self.send(owner, ReplicaOp::Accept(accept.clone()), done);
-        }
+            self.send(owner, ReplicaOp::Accept(message.clone()), done);
+        };
+        let (mut phase, patched) = (self.phase(), patched(accept, patches));
+        self.others().for_each(|owner| offer(&mut phase, owner, &patched));
         let mut accepted = Owners::from_slice(&[self.me]);
         loop {
             let has_quorum =
@@ -201,41 +212,53 @@ impl<'a> Round<'a> {
             }
             match self.next(&mut phase, self.leader.patience).await {
                 Some((owner, Some(ReplicaAnswer::Accepted))) => accepted.push(owner),
+                Some((owner, Some(ReplicaAnswer::Refused(Refusal::LacksBase)))) => {
+                    offer(&mut phase, owner, accept)
+                }
                 None if !has_quorum && phase.is_lost() => return Err(phase.setback),
                 _ => {}
             }
         }
     }
 
-    /// Leaves hints if `owner` is out of reach, so that its reads at ONE catch up before anti-entropy does.
+    /// Leaves hints if `owner` is out of reach or lags, so that its reads at ONE catch up before anti-entropy does.
     fn hinting(
         &self,
         owner: u16,
         accept: Arc<Accept>,
         tell: impl FnOnce(ReplicaResult) + Send + 'static,
     ) -> Done {
-        let (hints, view) = (self.leader.hints.clone(), self.view.clone());
+        let (leader, view) = (self.leader.clone(), self.view.clone());
         Done::new(move |outcome| {
-            if matches!(outcome, Err(_) | Ok(ReplicaAnswer::Refused(Refusal::Late | Refusal::Behind { .. })))
+            let lags = matches!(outcome, Ok(ReplicaAnswer::Refused(Refusal::LacksBase)));
+            if lags {
+                leader.lagging.lock().entry(accept.vnode).or_default().insert(owner);
+            }
+            if lags
+                || matches!(
+                    outcome,
+                    Err(_) | Ok(ReplicaAnswer::Refused(Refusal::Late | Refusal::Behind { .. }))
+                )
             {
                 for (key, entry) in &accept.entries {
-                    hints.store(&view.member(owner).node_id, key, entry);
+                    leader.hints.store(&view.member(owner).node_id, key, entry);
                 }
             }
             tell(outcome);
         })
     }
 
-    /// The next owner that is heard within `patience`, with its answer unless it failed or refused.
+    /// The next owner that is heard within `patience`, with its answer unless it failed.
     async fn next(&self, phase: &mut Phase, patience: Duration) -> Option<(u16, Option<ReplicaAnswer>)> {
         let (owner, outcome) = timeout(patience.min(self.left()), phase.outcomes.next()).await.ok()?;
         phase.awaited.retain(|other| *other != owner);
-        let Ok(ReplicaAnswer::Refused(refusal)) = outcome else { return Some((owner, outcome.ok())) };
-        match self.learn(refusal) {
-            Setback::Unavailable => {}
-            setback => phase.setback = setback,
+        if let Ok(ReplicaAnswer::Refused(refusal)) = &outcome {
+            match self.learn(refusal.clone()) {
+                Setback::Unavailable => {}
+                setback => phase.setback = setback,
+            }
         }
-        Some((owner, None))
+        Some((owner, outcome.ok()))
     }
 
     /// Learns what a refusal tells, so that the next round is not refused for the same reason.
@@ -295,4 +318,19 @@ impl Phase {
 /// Whether more promises might tell what became of an earlier attempt.
 fn is_in_doubt(evidence: &Evidence, Operation { program, number }: &Operation) -> bool {
     number.is_repeat && evidence.fate(program, *number) == Some(UNKNOWN)
+}
+
+/// `whole` with `patches` in the place of their edits.
+fn patched(whole: &Arc<Accept>, patches: Vec<Patch>) -> Arc<Accept> {
+    if patches.is_empty() {
+        return whole.clone();
+    }
+    sometimes("edit sent as a patch");
+    let others = whole.entries.iter().filter(|(key, _)| patches.iter().all(|patch| patch.key != *key));
+    Arc::new(Accept {
+        entries: others.cloned().collect(),
+        patches,
+        receipts: whole.receipts.clone(),
+        ..**whole
+    })
 }

@@ -131,6 +131,7 @@ pub(super) fn result(id: u64, answer: Result<Reply, CoordinatorError>) -> kv::Op
         Ok(Reply::Touched(reply)) => Answer::Expire(reply.into()),
         Ok(
             Reply::Performed(_)
+            | Reply::Queried(_)
             | Reply::Explained(_)
             | Reply::Usage(_)
             | Reply::Flushed(_)

@@ -5,12 +5,13 @@ use super::{
     outcome,
     output::Output,
     plan::ReplyContext,
-    writer::Writer,
+    writer::{Protocol, Writer},
 };
 use crate::{
     coordinator::{CoordinatorError, Outcome},
     frontend::{Reply, error_map::resp_error},
     limits,
+    program::WRONG_TYPE,
 };
 use bytes::Bytes;
 use shoal_proto::types::{self, Key, Value};
@@ -57,7 +58,15 @@ impl Answer {
 
     /// The value that was read, or null.
     pub(super) fn value(reply: Reply, _: ReplyContext) -> Self {
-        Self::Value(reply.into_value())
+        Self::of_string(reply, Self::Value)
+    }
+
+    /// What `answer` makes of the value that was read, unless that is a collection.
+    pub(super) fn of_string(reply: Reply, answer: impl FnOnce(Option<Value>) -> Self) -> Self {
+        match reply.into_value() {
+            Some(value) if value.collection().is_some() => Self::Untold(WRONG_TYPE),
+            value => answer(value),
+        }
     }
 
     /// Whether the key existed: 1 or 0.
@@ -68,9 +77,13 @@ impl Answer {
         }))
     }
 
-    /// The output of an atomic operation.
+    /// The output of a program.
     pub(super) fn performed(reply: Reply, _: ReplyContext) -> Self {
-        if let Reply::Performed(output) = reply { Self::Output(output) } else { Self::NULL }
+        match reply {
+            Reply::Performed(output) => Self::Output(output),
+            Reply::Queried(reply) => Self::Output(reply.output),
+            _ => Self::NULL,
+        }
     }
 
     /// A number, or null.
@@ -163,20 +176,27 @@ fn write_value(value: Option<&Value>, writer: &mut Writer<'_>) {
 }
 
 fn write_output(output: &types::Output, writer: &mut Writer<'_>) {
-    use types::Output::{Array, Bulk, Error, Integer, Nil, Status};
+    use types::Output::{Array, Bulk, Double, Error, Integer, Map, Nil, NilArray, Pairs, Set, Status};
+    let nests = matches!(output, Pairs(_)) && writer.protocol() == Protocol::Resp3;
     match output {
         Nil => writer.null(),
+        NilArray => writer.null_array(),
         Integer(number) => writer.integer(*number),
-        Bulk(bytes) => match Value::new(bytes.clone()) {
-            Ok(value) => writer.value(&value),
-            Err(_) => writer.bulk(bytes),
-        },
+        Double(text) => writer.double(text),
+        Bulk(bytes) => writer.shared(bytes),
         Status(text) => writer.simple(text),
         Error(text) => writer.error(text),
-        Array(outputs) => {
-            writer.array(outputs.len());
-            outputs.iter().for_each(|output| write_output(output, writer));
+        Pairs(items) if nests => writer.array(items.len() / 2),
+        Array(items) | Pairs(items) => writer.array(items.len()),
+        Set(items) => writer.set(items.len()),
+        Map(items) => writer.map(items.len() / 2),
+    }
+    let (Array(items) | Pairs(items) | Set(items) | Map(items)) = output else { return };
+    for pair in items.chunks(2) {
+        if nests {
+            writer.array(2);
         }
+        pair.iter().for_each(|item| write_output(item, writer));
     }
 }
 

@@ -394,7 +394,13 @@ impl<'a> Connection<'a> {
             return begun;
         }
         while begun < most && !self.is_full() {
-            let Some(Get { key, end }) = quick::get(&self.input) else { break };
+            let (Get { key, end }, field, name) = if let Some(get) = quick::get(&self.input) {
+                (get, None, "GET")
+            } else if let Some((get, field)) = quick::hget(&self.input) {
+                (get, Some(field), "HGET")
+            } else {
+                break;
+            };
             let (key, level) = (&self.input[key], self.session.consistency);
             let mut writer = Writer::new(&mut self.output, self.session.protocol);
             let write = &mut |shown: ValueInfo, pieces: &mut dyn Iterator<Item = &[u8]>| {
@@ -402,13 +408,13 @@ impl<'a> Connection<'a> {
             };
             let is_shown = self.pipeline.is_empty() && {
                 let (backend, tally) = self.pipeline.at_once();
-                backend.show(key, level, now, tally, write)
+                backend.show_part(key, field, level, now, tally, write)
             };
-            if !is_shown && !self.pipeline.take(key, level, now) {
+            if !is_shown && (field.is_some() || !self.pipeline.take(key, level, now)) {
                 break;
             }
             self.input.advance(end);
-            self.session.command = "GET";
+            self.session.command = name;
             begun += 1;
         }
         begun
@@ -462,8 +468,13 @@ impl<'a> Connection<'a> {
     /// Notes what the client is about to read: of what changes from now on it is told.
     fn track(&self, plan: &Plan) {
         let Some(tracking) = &self.session.tracking else { return };
-        let plain = plan.commands().iter().filter(|command| command.is_read()).filter_map(Command::key);
-        let atomic = plan.program().into_iter().filter(|it| program::may_read(it)).flat_map(|it| &it.keys);
+        let plain = plan
+            .commands()
+            .iter()
+            .filter(|command| command.is_read() && plan.any_program().is_none())
+            .filter_map(Command::key);
+        let atomic =
+            plan.any_program().into_iter().filter(|it| program::may_read(it)).flat_map(|it| &it.keys);
         for key in plain.chain(atomic.map(|named| &named.key)) {
             self.door.tracker.reads(tracking, self.door.backend.hears_of(key), key.as_bytes());
         }

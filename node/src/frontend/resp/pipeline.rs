@@ -106,7 +106,9 @@ impl<'a> Pipeline<'a> {
         let commands = plan.commands();
         let conflicts = |command: &Command| match (command, command.key()) {
             (_, None) => true,
-            (Command::Perform(program, _), _) => hashes(program).any(|hash| self.conflicts(hash, false)),
+            (Command::Perform(program, _) | Command::Query(program), _) => {
+                hashes(program).any(|hash| self.conflicts(hash, command.is_read()))
+            }
             (_, Some(key)) => self.conflicts(hash(key.as_bytes()), command.is_read()),
         };
         self.is_empty()
@@ -248,16 +250,16 @@ impl<'a> Pipeline<'a> {
     fn run_one(&self, command: Command, terms: Terms, is_next: bool) -> BoxFuture<'a, Done> {
         let (backend, mut share) = (self.backend, Share::of(&self.budget));
         // What changes something is done once, whatever it has read.
-        let may_wait = !is_next && matches!(command, Command::Get(_));
+        let again =
+            (!is_next && matches!(command, Command::Get(_) | Command::Query(_))).then(|| command.clone());
         let waited = self.wait_for(&command, &terms);
         let reply = backend.execute(command, terms.options);
         let done = reply.map(move |result| {
             let answer = terms.answer(result, backend.now());
             let fits = share.take(answer.value_bytes());
-            let again = if fits || !may_wait { None } else { waited.key.clone() };
             waited.end();
-            if let Some(key) = again {
-                return Done::Postponed(terms.again(Commands::One(Command::Get(key))));
+            if let Some(read) = again.filter(|_| !fits) {
+                return Done::Postponed(terms.again(Commands::One(read)));
             }
             if !fits {
                 share.hold(answer.value_bytes());
@@ -344,8 +346,8 @@ impl<'a> Pipeline<'a> {
         self.bytes += command.payload_bytes();
         match (command, command.key()) {
             (_, None) => self.about_all = true,
-            (Command::Perform(program, _), _) => {
-                self.keys.extend(hashes(program).map(|hash| (hash, true)));
+            (Command::Perform(program, _) | Command::Query(program), _) => {
+                self.keys.extend(hashes(program).map(|hash| (hash, !command.is_read())));
                 if program::is_slow(program) {
                     self.admitted += limits::RESP_SLOW_WEIGHT - 1;
                 }

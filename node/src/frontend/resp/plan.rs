@@ -92,6 +92,15 @@ impl Plan {
         if let Commands::One(Command::Perform(program, _)) = &self.commands { Some(program) } else { None }
     }
 
+    /// Its program, if it is an atomic operation or a query.
+    pub(super) fn any_program(&self) -> Option<&Arc<Program>> {
+        if let Commands::One(Command::Query(program)) = &self.commands {
+            Some(program)
+        } else {
+            self.program()
+        }
+    }
+
     /// The commands in the order of their keys.
     pub(super) fn commands(&self) -> &[Command] {
         match &self.commands {

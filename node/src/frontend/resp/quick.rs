@@ -23,7 +23,22 @@ pub(super) fn get(buffer: &[u8]) -> Option<Get> {
     if front != b"*2\r\n$3\r\n" || !name.eq_ignore_ascii_case(b"GET") || !rest.starts_with(b"\r\n$") {
         return None;
     }
-    let Length { value, end: start } = length(buffer, 14).ok()??;
+    argument(buffer, 14)
+}
+
+/// The same for `HGET`, with its field.
+pub(super) fn hget(buffer: &[u8]) -> Option<(Get, &[u8])> {
+    const FRONT: &[u8] = b"*3\r\n$4\r\nHGET\r\n$";
+    buffer.get(..FRONT.len()).filter(|front| front[5] == b'4' && front.eq_ignore_ascii_case(FRONT))?;
+    let Get { key, end } = argument(buffer, FRONT.len()).filter(|key| buffer.get(key.end) == Some(&b'$'))?;
+    let Get { key: field, end } = argument(buffer, end + 1)?;
+    Some((Get { key, end }, &buffer[field]))
+}
+
+/// The argument whose length begins `at` this place.
+#[inline]
+fn argument(buffer: &[u8], at: usize) -> Option<Get> {
+    let Length { value, end: start } = length(buffer, at).ok()??;
     let key = start..start.checked_add(usize::try_from(value).ok()?)?;
     buffer.get(key.end..)?.starts_with(b"\r\n").then(|| Get { end: key.end + 2, key })
 }

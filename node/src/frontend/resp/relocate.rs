@@ -27,7 +27,7 @@ fn relocate(command: &mut Command, to: Keyspace) -> Result<(), KeyTooLong> {
         | Command::GetAndExpire(key, _)
         | Command::Explain(key)
         | Command::Usage(key) => *key = to.key(key.as_bytes())?,
-        Command::Perform(program, _) => {
+        Command::Perform(program, _) | Command::Query(program) => {
             for named in &mut Arc::make_mut(program).keys {
                 named.key = to.key(named.key.as_bytes())?;
             }

@@ -98,7 +98,7 @@ impl Run {
             let mut results = stream::iter(unconfirmed).map(read).buffer_unordered(limits::RESP_BATCH);
             while let Some((number, result)) = results.next().await {
                 let answer = match result {
-                    Ok(reply) => Answer::Value(reply.into_value()),
+                    Ok(reply) => Answer::of_string(reply, Answer::Value),
                     Err(error) => Answer::Error(error),
                 };
                 if share.take(answer.value_bytes()) {

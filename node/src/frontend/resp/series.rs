@@ -1,4 +1,4 @@
-//! Pipelined changes of one counter. They run as one atomic operation, since each would wait for the round of the last.
+//! Pipelined changes of one key. They run as one atomic operation, since each would wait for the round of the last.
 
 use super::{answer::Answer, plan::Terms};
 use crate::{coordinator::CoordinatorError, frontend::Reply, limits, program::transaction::Bundle};
@@ -6,7 +6,10 @@ use shoal_proto::types::{Output, Program, UnixMillis};
 use std::sync::Arc;
 
 /// Their answers are numbers, so the answers of a whole series fit the receipt by which it is repeated.
-const COMMANDS: [&str; 6] = ["APPEND", "DECR", "DECRBY", "INCR", "INCRBY", "SETBIT"];
+const COMMANDS: &[&str] = &[
+    "APPEND", "DECR", "DECRBY", "HDEL", "HINCRBY", "HMSET", "HSET", "INCR", "INCRBY", "LPUSH", "RPUSH",
+    "SADD", "SETBIT", "SREM", "ZADD", "ZREM",
+];
 
 /// Operations on one key that have not begun yet.
 #[derive(Default)]

@@ -123,6 +123,10 @@ impl MapBackend {
             Command::Expire(key, _) | Command::ExpireIf(key, ..) => {
                 Reply::Touched(ExistedReply { existed: map.contains_key(&key), outcome })
             }
+            Command::Query(program) => {
+                let values = program.keys.iter().map(|named| map.get(&named.key).cloned());
+                Reply::Queried(crate::program::inspect(&program, values, self.now(), 0).into())
+            }
             Command::Perform(program, _) => {
                 let item = |(key, value): (Key, Value)| {
                     let revision = shoal_proto::types::Tag::from_bits(value.hash());

@@ -1,6 +1,6 @@
 use super::output::Output;
 use crate::limits;
-use bytes::BufMut as _;
+use bytes::{BufMut as _, Bytes};
 use shoal_proto::types::Value;
 
 /// The version of the protocol a client asked for.
@@ -68,6 +68,14 @@ impl<'a> Writer<'a> {
         self.header(b':', value);
     }
 
+    /// A floating-point number in decimal. In RESP2 a bulk string.
+    pub fn double(&mut self, text: &str) {
+        match self.protocol {
+            Protocol::Resp2 => self.bulk(text.as_bytes()),
+            Protocol::Resp3 => self.line(b',', text),
+        }
+    }
+
     /// Any bytes.
     pub fn bulk(&mut self, bytes: &[u8]) {
         self.output.encoded.reserve(bytes.len() + 2 + HEADER_BYTES);
@@ -91,12 +99,19 @@ impl<'a> Writer<'a> {
 
     /// A value. A large one is not copied.
     pub fn value(&mut self, value: &Value) {
-        let bytes = value.as_bytes();
+        match value.as_bytes() {
+            bytes if bytes.len() < limits::RESP_SHARED_BYTES => self.bulk(bytes),
+            _ => self.shared(&value.to_bytes()),
+        }
+    }
+
+    /// Any bytes. Many are not copied.
+    pub(super) fn shared(&mut self, bytes: &Bytes) {
         if bytes.len() < limits::RESP_SHARED_BYTES {
             return self.bulk(bytes);
         }
         self.header(b'$', bytes.len() as i64);
-        self.output.share(value.to_bytes());
+        self.output.share(bytes.clone());
         self.output.encoded.extend_from_slice(b"\r\n");
     }
 

@@ -16,14 +16,38 @@ pub(super) fn line(text: &[u8]) -> String {
 
 /// The reply of a command, as a script sees it.
 pub(super) fn to_lua(lua: &Lua, output: &Output, is_resp3: bool) -> Result<Value> {
+    let each =
+        |items: &[Output]| items.iter().map(|item| to_lua(lua, item, is_resp3)).collect::<Result<Vec<_>>>();
+    let tagged = |tag, value: Value| lua.create_table_from([(tag, value)]).map(Value::Table);
     Ok(match output {
-        Output::Nil if is_resp3 => Value::Nil,
-        Output::Nil => Value::Boolean(false),
+        Output::Nil | Output::NilArray if is_resp3 => Value::Nil,
+        Output::Nil | Output::NilArray => Value::Boolean(false),
         Output::Integer(number) => Value::Number(*number as f64),
         Output::Bulk(bytes) => Value::String(lua.create_string(bytes)?),
         Output::Status(text) => Value::Table(lua.create_table_from([("ok", text.as_str())])?),
         Output::Error(text) => Value::Table(lua.create_table_from([("err", text.as_str())])?),
-        Output::Array(items) => {
+        Output::Double(text) if is_resp3 => {
+            tagged("double", Value::Number(text.parse().unwrap_or_default()))?
+        }
+        Output::Double(text) => Value::String(lua.create_string(text)?),
+        Output::Set(items) if is_resp3 => {
+            let set = lua.create_table()?;
+            items.iter().try_for_each(|member| set.raw_set(to_lua(lua, member, true)?, true))?;
+            tagged("set", Value::Table(set))?
+        }
+        Output::Map(items) if is_resp3 => {
+            let map = lua.create_table()?;
+            for [name, value] in items.as_chunks().0 {
+                map.raw_set(to_lua(lua, name, true)?, to_lua(lua, value, true)?)?;
+            }
+            tagged("map", Value::Table(map))?
+        }
+        Output::Pairs(items) if is_resp3 => {
+            let pairs = lua.create_table()?;
+            items.chunks(2).try_for_each(|pair| pairs.raw_push(each(pair)?))?;
+            Value::Table(pairs)
+        }
+        Output::Array(items) | Output::Set(items) | Output::Map(items) | Output::Pairs(items) => {
             let table = lua.create_table_with_capacity(items.len(), 0)?;
             for (at, item) in items.iter().enumerate() {
                 table.raw_set(at + 1, to_lua(lua, item, is_resp3)?)?;

@@ -5,12 +5,14 @@ use shoal_proto::types::{Key, Output, Program, UnixMillis};
 
 fn shown(output: &Output) -> String {
     match output {
-        Output::Nil => "nil".into(),
+        Output::Nil | Output::NilArray => "nil".into(),
         Output::Integer(number) => format!(":{number}"),
         Output::Bulk(bytes) => String::from_utf8_lossy(bytes).into(),
-        Output::Status(text) => format!("+{text}"),
+        Output::Double(text) | Output::Status(text) => format!("+{text}"),
         Output::Error(text) => format!("-{text}"),
-        Output::Array(items) => format!("[{}]", items.iter().map(shown).collect::<Vec<_>>().join(" ")),
+        Output::Array(items) | Output::Set(items) | Output::Map(items) | Output::Pairs(items) => {
+            format!("[{}]", items.iter().map(shown).collect::<Vec<_>>().join(" "))
+        }
     }
 }
 

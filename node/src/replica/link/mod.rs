@@ -220,11 +220,14 @@ pub(super) fn payload_bytes(op: &ReplicaOp) -> usize {
         ReplicaOp::Write { key, entry, .. } | ReplicaOp::KeepHint { key, entry, .. } => {
             entry_bytes(key, entry)
         }
-        ReplicaOp::Perform(program, _) => program.bytes(),
+        ReplicaOp::Perform(program, _) | ReplicaOp::Query(program, _) => program.bytes(),
         ReplicaOp::Prepare(prepare) => prepare.keys.iter().map(|(key, _)| key.as_bytes().len()).sum(),
         ReplicaOp::Accept(accept) => {
             let entries = accept.entries.iter().map(|(key, entry)| entry_bytes(key, entry));
-            entries.chain(accept.receipts.iter().map(|receipt| receipt.bytes())).sum()
+            entries
+                .chain(accept.patches.iter().map(|patch| patch.bytes()))
+                .chain(accept.receipts.iter().map(|receipt| receipt.bytes()))
+                .sum()
         }
         ReplicaOp::CompareDigests(asked) => asked.bytes(),
         ReplicaOp::WriteEach(writes) => writes.bytes(),
@@ -233,7 +236,7 @@ pub(super) fn payload_bytes(op: &ReplicaOp) -> usize {
 }
 
 fn entry_bytes(key: &Key, entry: &Entry) -> usize {
-    key.as_bytes().len() + entry.value().map_or(0, |value| value.as_bytes().len())
+    key.as_bytes().len() + entry.value_size()
 }
 
 struct Driver {

@@ -13,7 +13,7 @@ impl Entries {
         assert_eq!(self.arena.charged(), charged + (classes.len() * crate::store::arena::PAGE) as u64);
 
         let mut due = BTreeSet::new();
-        let mut count = 0;
+        let (mut count, mut shelved) = (0, 0);
         for list in 0..LISTS {
             let mut sum = Sum::default();
             let mut next = self.last(list);
@@ -21,6 +21,7 @@ impl Entries {
                 assert_eq!(self.list(at), list);
                 sum.count += 1;
                 sum.bytes += self.check_entry(at, &mut slots);
+                shelved += self.weight(at) - self.slots_weight(at);
                 if record::due(self.arena.at(at)).is_some() {
                     due.insert(at);
                 }
@@ -36,6 +37,7 @@ impl Entries {
                 "{left} bytes are left, not {bytes}"
             );
         }
+        assert_eq!(shelved, self.shelf.bytes(), "collections that belong to no entry");
         assert_eq!(slots, BTreeSet::new(), "slots that belong to no entry");
         assert_eq!((self.index.len() as u64, self.all.count), (count, count));
         assert_eq!(self.all.bytes, self.sums.iter().map(|sum| sum.bytes).sum::<u64>());
@@ -74,8 +76,8 @@ impl Entries {
             assert_eq!(self.find(vnode, hash, &self.key(at)), Some(at));
         }
         let bytes = self.check_pieces(at, slots);
-        assert_eq!(bytes, self.weight(at));
-        bytes
+        assert_eq!(bytes, self.slots_weight(at));
+        self.weight(at)
     }
 
     fn check_pieces(&self, at: Loc, slots: &mut BTreeSet<Loc>) -> u64 {

@@ -68,7 +68,7 @@ impl Shard {
             }
             self.remove(at);
         }
-        self.add(&New { hash, fields: ghost, key: &[], value: &[] }, Cause::Round);
+        self.add(&New { hash, fields: ghost, key: &[], body: Body::default() }, Cause::Round);
         self.shed(EVICTIONS, Need::Marker);
     }
 
@@ -147,7 +147,7 @@ impl Shard {
         let fields = Fields { kind: Kind::Ghost { hash }, key_len: 0, value_len: 0, ..value };
         self.unlink(at, hash);
         // It counts as held all the same.
-        if !self.insert(&New { hash, fields, key: &[], value: &[] }, Cause::Repair) {
+        if !self.insert(&New { hash, fields, key: &[], body: Body::default() }, Cause::Repair) {
             self.agreement.digests.remove(hash, &fields);
             self.counters.ghosts_dropped += 1;
         }

@@ -1,4 +1,5 @@
 mod agreement;
+mod collections;
 mod laws;
 mod model;
 mod stress;

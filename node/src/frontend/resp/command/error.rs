@@ -4,7 +4,7 @@ use crate::{
         request::Request,
         transaction::TooMuchQueued,
     },
-    program::ProgramError,
+    program::{CROSS_SLOT, ProgramError},
     runtime_config::SetError,
 };
 use shoal_proto::types::{KeyTooLong, UnknownConsistency, ValueTooLong};
@@ -28,7 +28,7 @@ pub(in crate::frontend::resp) enum CommandError {
     Unrecognized(String),
     #[error("Unknown client type '{0}'")]
     ClientType(String),
-    #[error("Keys in request don't hash to the same slot")]
+    #[error("{CROSS_SLOT}")]
     CrossSlot,
     #[error(transparent)]
     Program(#[from] ProgramError),
@@ -131,7 +131,7 @@ impl CommandError {
     pub(in crate::frontend::resp) fn text(&self) -> String {
         match self {
             Self::Program(error) => error.to_string(),
-            Self::CrossSlot => format!("CROSSSLOT {self}"),
+            Self::CrossSlot => self.to_string(),
             Self::NoScript => format!("NOSCRIPT {self}"),
             Self::NotBusy => format!("NOTBUSY {self}"),
             Self::Protocol => format!("NOPROTO {self}"),

@@ -1,10 +1,11 @@
 //! `COMMAND`: the table of commands, as clients and people read it.
 
-use super::{Context, Handler, Keys, SPECS, Spec, error::CommandError, is, lookup, script};
+use super::{Context, DIRECTORY, Handler, Keys, Spec, error::CommandError, is, lookup, script};
 use crate::{
     coordinator::Glob,
     frontend::resp::{request::Request, writer::Writer},
 };
+use bytes::Bytes;
 
 const HELP: &[&str] = &[
     "COMMAND <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
@@ -28,15 +29,16 @@ const HELP: &[&str] = &[
 /// `COMMAND [COUNT | LIST | INFO [name...] | DOCS [name...] | GETKEYS command [argument...]]`
 pub(super) fn command(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
     let writer = &mut context.writer;
+    let specs = DIRECTORY.sorted();
     match request.argument(1) {
         _ if request.len() == 1 => {
-            writer.array(SPECS.len());
-            SPECS.iter().for_each(|spec| describe(spec, writer));
+            writer.array(specs.len());
+            specs.iter().for_each(|spec| describe(spec, writer));
         }
-        sub if is(sub, "COUNT") && request.len() == 2 => writer.integer(SPECS.len() as i64),
+        sub if is(sub, "COUNT") && request.len() == 2 => writer.integer(specs.len() as i64),
         sub if is(sub, "LIST") && request.len() == 2 => {
-            writer.array(SPECS.len());
-            SPECS.iter().for_each(|spec| writer.bulk(spec.name.to_ascii_lowercase().as_bytes()));
+            writer.array(specs.len());
+            specs.iter().for_each(|spec| writer.bulk(spec.name.to_ascii_lowercase().as_bytes()));
         }
         sub if is(sub, "LIST") && request.len() == 5 && is(request.argument(2), "FILTERBY") => {
             let (by, what) = (request.argument(3), request.argument(4).to_ascii_lowercase());
@@ -50,13 +52,13 @@ pub(super) fn command(context: &mut Context<'_>, request: &Request) -> Result<()
                 }
                 _ => return Err(CommandError::Syntax),
             };
-            let chosen: Vec<&Spec> = SPECS.iter().filter(|spec| chosen(spec, &what)).collect();
+            let chosen: Vec<&Spec> = specs.iter().copied().filter(|spec| chosen(spec, &what)).collect();
             writer.array(chosen.len());
             chosen.iter().for_each(|spec| writer.bulk(spec.name.to_ascii_lowercase().as_bytes()));
         }
         sub if is(sub, "INFO") && request.len() == 2 => {
-            writer.array(SPECS.len());
-            SPECS.iter().for_each(|spec| describe(spec, writer));
+            writer.array(specs.len());
+            specs.iter().for_each(|spec| describe(spec, writer));
         }
         sub if is(sub, "INFO") => {
             writer.array(request.len() - 2);
@@ -72,8 +74,8 @@ pub(super) fn command(context: &mut Context<'_>, request: &Request) -> Result<()
                 request.len() == 2
                     || request.arguments().skip(2).any(|name| name.eq_ignore_ascii_case(spec.name.as_bytes()))
             };
-            writer.map(SPECS.iter().filter(asked).count());
-            SPECS.iter().filter(asked).for_each(|spec| document(spec, writer));
+            writer.map(specs.iter().copied().filter(asked).count());
+            specs.iter().copied().filter(asked).for_each(|spec| document(spec, writer));
         }
         sub if (is(sub, "GETKEYS") || is(sub, "GETKEYSANDFLAGS")) && request.len() > 2 => {
             let mut inner = request.clone();
@@ -87,7 +89,7 @@ pub(super) fn command(context: &mut Context<'_>, request: &Request) -> Result<()
             let spec = lookup(inner.argument(0));
             let keys = match spec.map(|spec| spec.handler) {
                 Some(Handler::Script(_)) => script::key_places(&inner)?.collect(),
-                _ => keys(spec, inner.len())?,
+                _ => keys(spec, &inner.to_vec())?,
             };
             let flags = spec.filter(|_| is(sub, "GETKEYSANDFLAGS")).map(key_flags);
             writer.array(keys.len());
@@ -146,7 +148,7 @@ fn categories(spec: &Spec) -> Vec<&'static str> {
 
 /// Where the keys are, as a key specification of Redis: an index, and a range that starts there.
 fn describe_keys(spec: &Spec, writer: &mut Writer<'_>) {
-    let Keys { first, last, step } = spec.keys;
+    let Keys { first, last, step, .. } = spec.keys;
     let search = |writer: &mut Writer<'_>, name: &str, kind: &str, fields: &[(&str, i64)]| {
         writer.bulk(name.as_bytes());
         writer.map(2);
@@ -226,9 +228,9 @@ fn split(line: &'static str) -> Vec<&'static str> {
 }
 
 /// Which of the arguments of a command are its keys.
-fn keys(spec: Option<&Spec>, arguments: usize) -> Result<Vec<usize>, CommandError> {
+fn keys(spec: Option<&Spec>, arguments: &[Bytes]) -> Result<Vec<usize>, CommandError> {
     let spec = spec.ok_or(CommandError::NotOffered("Invalid command specified"))?;
-    if !spec.accepts(arguments) {
+    if !spec.accepts(arguments.len()) {
         return Err(CommandError::NotOffered("Invalid number of arguments specified for command"));
     }
     let places: Vec<_> = spec.keys.places(arguments).collect();
@@ -251,7 +253,7 @@ mod tests {
 
     #[test]
     fn keys_are_found_where_the_table_says() {
-        let of = |name: &str, arguments| keys(lookup(name.as_bytes()), arguments);
+        let of = |name: &str, arguments| keys(lookup(name.as_bytes()), &vec![Bytes::new(); arguments]);
         assert_eq!(of("GET", 2), Ok(vec![1]));
         assert_eq!(of("MSET", 5), Ok(vec![1, 3]));
         assert_eq!(of("DEL", 4), Ok(vec![1, 2, 3]));

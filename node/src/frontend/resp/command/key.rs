@@ -35,7 +35,9 @@ pub(super) fn exists(request: &Request, _: UnixMillis) -> Result<Plan, CommandEr
 
 /// `TYPE key`
 pub(super) fn type_name(request: &Request, _: UnixMillis) -> Result<Plan, CommandError> {
-    reading(request, |reply, _| Answer::Text(if reply.into_value().is_some() { "string" } else { "none" }))
+    reading(request, |reply, _| {
+        Answer::Text(reply.into_value().map_or("none", |value| value.value_type().name()))
+    })
 }
 
 /// `TTL key`

@@ -1,6 +1,10 @@
 //! Commands about all keys.
 
-use super::{error::CommandError, is, number::integer};
+use super::{
+    error::CommandError,
+    is,
+    number::{cursor, scan_count},
+};
 use crate::{
     coordinator::{KeyFilter, ScanRequest},
     frontend::{
@@ -9,12 +13,10 @@ use crate::{
     },
 };
 use bytes::Bytes;
-use shoal_proto::types::{Keyspace, UnixMillis, Value};
+use shoal_proto::types::{Keyspace, UnixMillis, Value, ValueType};
 
 /// How many keys a step of a scan looks at unless it is told.
 const COUNT: u32 = 10;
-/// The only type there is.
-const TYPE: &str = "string";
 
 /// `FLUSHALL [ASYNC | SYNC]`
 pub(super) fn flush_all(request: &Request, _: UnixMillis) -> Result<Plan, CommandError> {
@@ -40,21 +42,23 @@ fn is_sync(request: &Request) -> Result<bool, CommandError> {
 pub(super) fn scan(request: &Request, _: UnixMillis) -> Result<Plan, CommandError> {
     let mut scan =
         ScanRequest { cursor: cursor(request.argument(1))?, count: COUNT, ..ScanRequest::default() };
-    let mut is_string = true;
+    let (mut pattern, mut value_type) = (None, None);
     for at in (2..request.len()).step_by(2) {
         if at + 1 == request.len() {
             return Err(CommandError::Syntax);
         }
         match request.argument(at) {
-            option if is(option, "MATCH") => scan.filter = KeyFilter::Glob(request.shared(at + 1)),
-            option if is(option, "COUNT") => scan.count = count(request.argument(at + 1))?,
-            option if is(option, "TYPE") => is_string = is(request.argument(at + 1), TYPE),
+            option if is(option, "MATCH") => pattern = Some(request.shared(at + 1)),
+            option if is(option, "COUNT") => scan.count = scan_count(request.argument(at + 1))?,
+            option if is(option, "TYPE") => value_type = Some(request.argument(at + 1)),
             _ => return Err(CommandError::Syntax),
         }
     }
-    if !is_string {
-        scan.filter = KeyFilter::Nothing;
-    }
+    scan.filter = match value_type.map(|name| ValueType::ALL.iter().find(|it| is(name, it.name()))) {
+        None => pattern.map_or(KeyFilter::All, KeyFilter::Glob),
+        Some(Some(value_type)) => KeyFilter::Typed(*value_type, pattern),
+        Some(None) => KeyFilter::Nothing,
+    };
     Ok(Plan::one(Command::Scan(scan), |reply, context| match reply {
         Reply::Scanned(page) => Answer::written(context, |writer| {
             writer.array(2);
@@ -81,17 +85,4 @@ pub(super) fn random_key(_: &Request, _: UnixMillis) -> Result<Plan, CommandErro
         }
         _ => Answer::NULL,
     }))
-}
-
-fn cursor(text: &[u8]) -> Result<u64, CommandError> {
-    let digits = std::str::from_utf8(text).ok().filter(|text| text.bytes().all(|byte| byte.is_ascii_digit()));
-    digits.and_then(|digits| digits.parse().ok()).ok_or(CommandError::NotOffered("invalid cursor"))
-}
-
-/// More than are looked at in one step may be asked for.
-fn count(text: &[u8]) -> Result<u32, CommandError> {
-    match integer(text)? {
-        ..1 => Err(CommandError::Syntax),
-        count => Ok(u32::try_from(count).unwrap_or(u32::MAX)),
-    }
 }

@@ -39,9 +39,16 @@ use crate::{
     coordinator::RequestOptions,
     frontend::Command,
     metrics::Refused,
-    program::{is, number},
+    program::{
+        self,
+        directory::Directory,
+        is,
+        keys::{ALL, FIRST, FROM_SECOND, Keys, NONE, PAIRS, SECOND, TWO},
+        number,
+    },
 };
 use shoal_proto::types::{Key, Keyspace, UnixMillis};
+use std::sync::LazyLock;
 
 /// What is to be done about a request.
 #[derive(Debug)]
@@ -98,7 +105,10 @@ fn try_prepare(
             translate(&request, now)?
         }
     };
-    if plan.program().is_some_and(|program| !atomic::share_slot(door, &program.keys)) {
+    if plan
+        .program()
+        .is_some_and(|program| !atomic::share_slot(door, &program.keys) && !program::crosses_slots(program))
+    {
         return Err(CommandError::CrossSlot);
     }
     if session.keyspace != Keyspace::FIRST && !matches!(spec.handler, Handler::Across(_)) {
@@ -115,7 +125,7 @@ pub(super) fn may_be_shown(prepared: &Prepared, session: &Session) -> bool {
 }
 
 /// One command.
-#[derive(Debug)]
+#[derive(Debug, Clone, Copy)]
 struct Spec {
     /// In capitals.
     name: &'static str,
@@ -128,22 +138,6 @@ struct Spec {
     flags: &'static [&'static str],
     keys: Keys,
     handler: Handler,
-}
-
-/// Which arguments are keys, as Redis tells it; the last one is counted from the end when negative.
-#[derive(Debug, Clone, Copy)]
-struct Keys {
-    first: i64,
-    last: i64,
-    step: i64,
-}
-
-impl Keys {
-    /// The places of the keys among so many arguments.
-    fn places(self, arguments: usize) -> impl Iterator<Item = usize> {
-        let last = if self.last < 0 { arguments as i64 + self.last } else { self.last };
-        (self.first.max(1)..=last).step_by(self.step.max(1) as usize).map(|at| at as usize)
-    }
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -183,21 +177,13 @@ impl Spec {
     }
 }
 
-const NONE: Keys = Keys { first: 0, last: 0, step: 0 };
-const FIRST: Keys = Keys { first: 1, last: 1, step: 1 };
-const SECOND: Keys = Keys { first: 2, last: 2, step: 1 };
-const TWO: Keys = Keys { first: 1, last: 2, step: 1 };
-const FROM_SECOND: Keys = Keys { first: 2, last: -1, step: 1 };
-const ALL: Keys = Keys { first: 1, last: -1, step: 1 };
-const PAIRS: Keys = Keys { first: 1, last: -1, step: 2 };
-
 const READ: &[&str] = &["readonly", "fast"];
 const WRITE: &[&str] = &["write"];
 const PLAIN: &[&str] = &["fast", "loading", "stale"];
 /// Where its keys are, `COMMAND GETKEYS` tells.
 const MOVABLE: &[&str] = &["fast", "loading", "stale", "movablekeys"];
-const READING_SCRIPT: &[&str] = &["readonly", "movablekeys"];
-const WRITING_SCRIPT: &[&str] = &["write", "movablekeys"];
+const MOVABLE_READ: &[&str] = &["readonly", "movablekeys"];
+const MOVABLE_WRITE: &[&str] = &["write", "movablekeys"];
 /// They tell what other clients do.
 const TELLING: &[&str] = &["admin", "loading", "stale"];
 const UNPROVEN: &[&str] = &["fast", "loading", "stale", "no_auth"];
@@ -254,7 +240,7 @@ const fn atomic(
 
 /// One that `program` runs on the result of a plain read.
 const fn inspect(name: &'static str, arguments: &'static str, summary: &'static str, arity: i64) -> Spec {
-    read(name, arguments, summary, arity, FIRST, atomic::inspect)
+    read(name, arguments, summary, arity, FIRST, atomic::query)
 }
 
 const fn local(
@@ -309,7 +295,7 @@ fn reading(request: &Request, answer: ToAnswer) -> Result<Plan, CommandError> {
     Ok(Plan::one(Command::Get(Key::new(request.shared(1))?), answer))
 }
 
-/// All commands, sorted by name. The function that a row names says what the coordinator is asked and what the client is answered.
+/// The commands that `program` does not offer itself. The function that a row names says what the coordinator is asked and what the client is answered.
 const SPECS: &[Spec] = &[
     local("ACL", "WHOAMI", "Tells which user the connection is", -2, acl::acl),
     atomic("APPEND", "key value", "Appends to a value", 3, FIRST),
@@ -377,10 +363,10 @@ const SPECS: &[Spec] = &[
     atomic("DELIFEQ", "key value", "Deletes a key if it has this value", 3, FIRST),
     local("DISCARD", "", "Forgets the commands since MULTI", 1, transaction::discard),
     local("ECHO", "message", "Answers the message", 2, connection::echo),
-    scripted("EVAL", "Runs a Lua script on keys of one slot", WRITING_SCRIPT, script::eval),
-    scripted("EVALSHA", "Runs a script by its SHA-1", WRITING_SCRIPT, script::eval_sha),
-    scripted("EVALSHA_RO", "Runs a script that only reads, by its SHA-1", READING_SCRIPT, script::eval_sha),
-    scripted("EVAL_RO", "Runs a Lua script that only reads", READING_SCRIPT, script::eval),
+    scripted("EVAL", "Runs a Lua script on keys of one slot", MOVABLE_WRITE, script::eval),
+    scripted("EVALSHA", "Runs a script by its SHA-1", MOVABLE_WRITE, script::eval_sha),
+    scripted("EVALSHA_RO", "Runs a script that only reads, by its SHA-1", MOVABLE_READ, script::eval_sha),
+    scripted("EVAL_RO", "Runs a Lua script that only reads", MOVABLE_READ, script::eval),
     local(
         "EXEC",
         "",
@@ -406,8 +392,8 @@ const SPECS: &[Spec] = &[
         key::expire_at,
     ),
     read("EXPIRETIME", "key", "Tells when a key expires, in Unix seconds", 2, FIRST, key::expire_time),
-    scripted("FCALL", "Runs a function by its name", WRITING_SCRIPT, function::call),
-    scripted("FCALL_RO", "Runs a function that only reads", READING_SCRIPT, function::call),
+    scripted("FCALL", "Runs a function by its name", MOVABLE_WRITE, function::call),
+    scripted("FCALL_RO", "Runs a function that only reads", MOVABLE_READ, function::call),
     flush("FLUSHALL", "Drops all keys of the whole cluster", keyspace::flush_all),
     flush(
         "FLUSHDB",
@@ -528,7 +514,6 @@ const SPECS: &[Spec] = &[
     },
     local("READONLY", "", "Accepted: every node serves reads and writes", 1, cluster::readonly),
     local("READWRITE", "", "Accepted: every node serves reads and writes", 1, cluster::readwrite),
-    atomic("RENAME", "key newkey", "Moves a value to another key", 3, TWO),
     atomic("RENAMENX", "key newkey", "Moves a value to a key that does not exist", 3, TWO),
     unproven("RESET", "", "Makes the connection as it began", 1, connection::reset),
     Spec {
@@ -611,7 +596,7 @@ const SPECS: &[Spec] = &[
         key::exists,
     ),
     read("TTL", "key", "Tells how long a key has to live, in seconds", 2, FIRST, key::ttl),
-    read("TYPE", "key", "Tells the type of a value: string", 2, FIRST, key::type_name),
+    read("TYPE", "key", "Tells the type of a value", 2, FIRST, key::type_name),
     write("UNLINK", "key [key ...]", "Deletes keys, as DEL does", -2, ALL, key::delete),
     local("UNWATCH", "", "Forgets the watched keys", 1, transaction::unwatch),
     Spec {
@@ -626,39 +611,26 @@ const SPECS: &[Spec] = &[
     },
 ];
 
-/// The longest name, rounded up to what fits one comparison.
-const NAME_BYTES: usize = 16;
+/// The tables of all files. Their rows outrank those of `program`.
+const TABLES: &[&[Spec]] = &[SPECS];
 
-/// The names of [`SPECS`] as numbers that sort as they do.
-static NAMES: [u128; SPECS.len()] = {
-    let mut names = [0; SPECS.len()];
-    let mut at = 0;
-    while at < SPECS.len() {
-        names[at] = packed(SPECS[at].name.as_bytes());
-        assert!(at == 0 || names[at - 1] < names[at], "commands are sorted by name");
-        at += 1;
-    }
-    names
-};
+static DIRECTORY: LazyLock<Directory<Spec>> = LazyLock::new(|| {
+    let specs = TABLES.iter().copied().flatten().copied().chain(program::all().filter_map(offered));
+    Directory::new(specs.map(|spec| (spec.name, spec)))
+});
 
-/// Where in [`SPECS`] the names begin that have each first letter; behind the last, where they end.
-static LETTERS: [usize; 27] = {
-    let mut letters = [SPECS.len(); 27];
-    let mut at = SPECS.len();
-    while at > 0 {
-        at -= 1;
-        letters[(SPECS[at].name.as_bytes()[0] - b'A') as usize] = at;
-    }
-    // Those without any begin where the next ones do.
-    let mut letter = 26;
-    while letter > 0 {
-        letter -= 1;
-        if letters[letter] == SPECS.len() {
-            letters[letter] = letters[letter + 1];
-        }
-    }
-    letters
-};
+/// The row of a command that `program` offers: a query if it only reads, and else an atomic operation.
+fn offered(command: &program::Command) -> Option<Spec> {
+    let (arguments, summary) = command.manual?;
+    let flags = match (command.is_read(), command.keys.movable) {
+        (true, None) => READ,
+        (true, Some(_)) => MOVABLE_READ,
+        (false, None) => WRITE,
+        (false, Some(_)) => MOVABLE_WRITE,
+    };
+    let plan = if command.is_read() { atomic::query } else { atomic::perform };
+    Some(Spec { flags, ..write(command.name, arguments, summary, command.arity.into(), command.keys, plan) })
+}
 
 /// The command `request` names.
 fn find(request: &Request) -> Result<&'static Spec, CommandError> {
@@ -699,25 +671,7 @@ fn permitted(door: &RespDoor, session: &Session, request: &Request) -> Result<&'
 
 /// The command of that name, in any case.
 fn lookup(name: &[u8]) -> Option<&'static Spec> {
-    if name.len() > NAME_BYTES {
-        return None;
-    }
-    let letter = usize::from(name.first()?.to_ascii_uppercase().checked_sub(b'A')?);
-    let (from, to) = (*LETTERS.get(letter)?, *LETTERS.get(letter + 1)?);
-    let spec = &SPECS[from + NAMES[from..to].binary_search(&packed(name)).ok()?];
-    // Names are padded with zeros, which a client could send too.
-    (spec.name.len() == name.len()).then_some(spec)
-}
-
-/// A name of at most [`NAME_BYTES`] in capitals, as one number.
-const fn packed(name: &[u8]) -> u128 {
-    let mut bytes = [0; NAME_BYTES];
-    let mut at = 0;
-    while at < name.len() {
-        bytes[at] = name[at].to_ascii_uppercase();
-        at += 1;
-    }
-    u128::from_be_bytes(bytes)
+    DIRECTORY.get(name)
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use crate::{
         resp::{answer::Answer, plan::Plan, request::Request},
     },
 };
-use shoal_proto::types::{CopyState, Key, Value};
+use shoal_proto::types::{Collection, CopyState, Key, Value, ValueType};
 
 const OBJECT_HELP: [&str; 11] = [
     "OBJECT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
@@ -58,12 +58,31 @@ pub(super) fn object_plan(request: &Request) -> Result<Option<Plan>, CommandErro
 fn encoding(value: &Value) -> &'static str {
     const EMBEDDED_BYTES: usize = 44;
     let bytes = value.as_bytes();
-    if integer(bytes).is_ok() {
+    if let Some(collection) = value.collection() {
+        collection_encoding(collection)
+    } else if integer(bytes).is_ok() {
         "int"
     } else if bytes.len() <= EMBEDDED_BYTES {
         "embstr"
     } else {
         "raw"
+    }
+}
+
+/// The same for a collection, by the default settings of Redis.
+fn collection_encoding(collection: &Collection) -> &'static str {
+    let elements = collection.elements();
+    let is_packed =
+        collection.is_small() && elements.iter().all(|it| it.name.len().max(it.value.len()) <= 64);
+    match collection.value_type() {
+        ValueType::List if collection.size() <= 8192 => "listpack",
+        ValueType::List => "quicklist",
+        ValueType::Set if elements.len() <= 512 && elements.iter().all(|it| integer(it.name).is_ok()) => {
+            "intset"
+        }
+        _ if is_packed => "listpack",
+        ValueType::SortedSet => "skiplist",
+        _ => "hashtable",
     }
 }
 
@@ -95,7 +114,7 @@ pub(super) fn object(context: &mut Context<'_>, request: &Request) -> Result<(),
     Ok(())
 }
 
-/// `MEMORY USAGE key [SAMPLES count]`: a value has no parts to sample.
+/// `MEMORY USAGE key [SAMPLES count]`: the answer is exact without samples.
 pub(super) fn memory_plan(request: &Request) -> Result<Option<Plan>, CommandError> {
     match (request.argument(1), request.len()) {
         (sub, 3) if is(sub, "USAGE") => {}

@@ -43,7 +43,7 @@ pub(super) fn eval_sha(door: &RespDoor, request: &Request) -> Result<Plan, Comma
 
 /// Runs the request with `head` in place of what precedes `numkeys`.
 pub(super) fn plan(request: &Request, head: impl IntoIterator<Item = Bytes>) -> Result<Plan, CommandError> {
-    let mut program = atomic::program(request, key_places(request)?)?;
+    let mut program = atomic::program(request.to_vec(), key_places(request)?)?;
     program.arguments.splice(..2, head);
     Ok(Plan::one(Command::Perform(Arc::new(program), None), Answer::performed))
 }

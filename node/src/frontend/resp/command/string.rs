@@ -35,8 +35,10 @@ pub(super) fn getex(request: &Request, now: UnixMillis) -> Result<Plan, CommandE
 pub(super) fn getrange(request: &Request, _: UnixMillis) -> Result<Plan, CommandError> {
     let (start, end) = (integer(request.argument(2))?, integer(request.argument(3))?);
     let answer = move |reply: Reply, _| {
-        let value = reply.into_value().unwrap_or_default();
-        Answer::Value(Some(value.part(range(value.as_bytes().len(), start, end))))
+        Answer::of_string(reply, |value| {
+            let value = value.unwrap_or_default();
+            Answer::Value(Some(value.part(range(value.as_bytes().len(), start, end))))
+        })
     };
     Ok(Plan::capturing(Command::Get(Key::new(request.shared(1))?), answer))
 }
@@ -44,14 +46,16 @@ pub(super) fn getrange(request: &Request, _: UnixMillis) -> Result<Plan, Command
 /// `STRLEN key`
 pub(super) fn strlen(request: &Request, _: UnixMillis) -> Result<Plan, CommandError> {
     reading(request, |reply, _| {
-        Answer::Integer(reply.into_value().map_or(0, |value| value.as_bytes().len() as i64))
+        Answer::of_string(reply, |value| Answer::Integer(value.map_or(0, |value| value.size() as i64)))
     })
 }
 
 /// `MGET key...`
 pub(super) fn mget(request: &Request, _: UnixMillis) -> Result<Plan, CommandError> {
     let commands = (1..request.len()).map(|at| Ok(Command::Get(Key::new(request.shared(at))?)));
-    Ok(Plan::many(commands.collect::<Result<_, CommandError>>()?, Answer::value))
+    Ok(Plan::many(commands.collect::<Result<_, CommandError>>()?, |reply, _| {
+        Answer::Value(reply.into_value().filter(|value| value.collection().is_none()))
+    }))
 }
 
 /// `SET key value [option...]`: an atomic operation if it depends on the old value.

@@ -78,7 +78,7 @@ fn set(text: &str, expiry: Expiry) -> Plan {
 
 #[test]
 fn every_name_is_found_in_any_case_and_nothing_else_is() {
-    for spec in SPECS {
+    for spec in DIRECTORY.sorted() {
         assert_eq!(spec.name, spec.name.to_ascii_uppercase());
         for name in [spec.name.to_owned(), spec.name.to_ascii_lowercase()] {
             assert_eq!(lookup(name.as_bytes()).unwrap().name, spec.name);
@@ -106,7 +106,7 @@ fn no_command_is_reached_without_the_scope_its_flags_say() {
         }
     };
     let mut reached = 0;
-    for spec in SPECS {
+    for spec in DIRECTORY.sorted() {
         let arguments = std::iter::repeat_n("1", spec.arity.unsigned_abs() as usize - 1);
         let line = [spec.name].into_iter().chain(arguments).collect::<Vec<_>>().join(" ");
         let flagged = |flag| spec.flags.contains(&flag);
@@ -149,13 +149,14 @@ fn no_command_is_reached_without_the_scope_its_flags_say() {
 
 #[test]
 fn before_a_client_has_authenticated_it_may_say_what_redis_lets_it_say() {
-    let names: Vec<&str> = SPECS.iter().filter(|spec| spec.scope().is_none()).map(|spec| spec.name).collect();
+    let names: Vec<&str> =
+        DIRECTORY.sorted().iter().filter(|spec| spec.scope().is_none()).map(|spec| spec.name).collect();
     assert_eq!(names, ["AUTH", "HELLO", "QUIT", "RESET"]);
 }
 
 #[test]
 fn too_few_or_too_many_arguments_are_refused_for_every_command() {
-    for spec in SPECS {
+    for spec in DIRECTORY.sorted() {
         let line = |count: usize| {
             [spec.name].into_iter().chain(std::iter::repeat_n("1", count - 1)).collect::<Vec<_>>().join(" ")
         };

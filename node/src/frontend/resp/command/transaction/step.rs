@@ -72,7 +72,7 @@ fn bundle<'a>(
     let (mut bundle, mut step) = (Bundle::default(), Step { is_required: slot.is_some(), ..Step::default() });
     for (request, prepared) in commands {
         let plan = if let Prepared::Plan(plan) = &prepared { Some(plan) } else { None };
-        let own = plan.and_then(Plan::program);
+        let own = plan.and_then(Plan::any_program);
         let program = own.cloned().unwrap_or_else(|| Arc::new(plain(request, plan, keyspace)));
         slot = slot.or_else(|| program.keys.first().map(slot_of));
         let foreign = program.keys.iter().filter(|named| Some(slot_of(named)) != slot).count();
@@ -103,7 +103,7 @@ impl Step {
         for command in plan.commands() {
             match command {
                 Command::Perform(..) => self.is_required = true,
-                Command::Get(_) => self.reads += 1,
+                Command::Get(_) | Command::Query(_) => self.reads += 1,
                 _ => self.writes += 1,
             }
             let level = door.backend.level(command, &plan.terms.options);

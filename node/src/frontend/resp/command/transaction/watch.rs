@@ -82,7 +82,7 @@ pub(in crate::frontend::resp::command) fn unwatch(
 pub(in crate::frontend::resp) fn read_at_quorum(door: &RespDoor, plan: &mut Plan) {
     let is_weak = |command: &Command| {
         let level = door.backend.level(command, &plan.terms.options);
-        matches!(command, Command::Get(_) | Command::GetAndExpire(..))
+        matches!(command, Command::Get(_) | Command::Query(_) | Command::GetAndExpire(..))
             && !matches!(level, Some(Consistency::All | Consistency::Linearizable))
     };
     if plan.commands().iter().any(is_weak) {

@@ -1,0 +1,102 @@
+//! Hashes.
+
+pub(in crate::program) mod expiry;
+
+use super::{Result, bulk, len, names, number, pairs, remove};
+use crate::program::{Command, ProgramError, Workspace, flag, float, number::integer};
+use bytes::Bytes;
+use shoal_proto::types::{Collection, Element, Output, ValueType::Hash};
+
+pub(in crate::program) const COMMANDS: &[Command] = &[
+    Command::read("HEXISTS", 3, |w, a| field(w, a, |value| flag(value.is_some())))
+        .offer("key field", "Tells whether a hash has a field"),
+    Command::read("HGET", 3, |w, a| field(w, a, |value| value.map_or(Output::Nil, bulk)))
+        .offer("key field", "Reads a field"),
+    Command::read("HGETALL", 2, |w, a| all(w, a, |fields| Output::Map(pairs(fields, Hash))))
+        .offer("key", "Reads all fields with their values"),
+    Command::read("HKEYS", 2, |w, a| all(w, a, |fields| Output::Array(names(fields))))
+        .offer("key", "Lists the fields of a hash"),
+    Command::read("HLEN", 2, |w, a| len(w, &a[1], Hash)).offer("key", "Counts the fields of a hash"),
+    Command::read("HMGET", -3, |w, a| get_each(w, &a[1], &a[2..]))
+        .offer("key field [field ...]", "Reads several fields"),
+    Command::read("HSTRLEN", 3, |w, a| field(w, a, |value| number(value.map_or(0, <[u8]>::len))))
+        .offer("key field", "Tells the length of a field's value"),
+    Command::read("HVALS", 2, |w, a| all(w, a, values)).offer("key", "Lists the values of a hash"),
+    Command::write("HDEL", -3, |w, a| remove(w, a, Hash)).offer("key field [field ...]", "Deletes fields"),
+    Command::write("HINCRBY", 4, add).offer("key field increment", "Adds to the integer in a field"),
+    Command::write("HINCRBYFLOAT", 4, add_float)
+        .offer("key field increment", "Adds to the decimal number in a field"),
+    Command::write("HMSET", -4, |w, a| set(w, a, "HMSET").map(|_| Output::ok()))
+        .offer("key field value [field value ...]", "Stores fields"),
+    Command::write("HSET", -4, |w, a| set(w, a, "HSET"))
+        .offer("key field value [field value ...]", "Stores fields, and counts the new ones"),
+    Command::write("HSETNX", 4, set_new).offer("key field value", "Stores a field unless it exists"),
+];
+
+fn field(workspace: &mut Workspace<'_>, arguments: &[Bytes], answer: fn(Option<&[u8]>) -> Output) -> Result {
+    let hash = workspace.collection(&arguments[1], Hash)?;
+    let output = answer(hash.field(&arguments[2], workspace.now()).map(|field| field.value));
+    workspace.charge(output.bytes()).map(|()| output)
+}
+
+fn get_each(workspace: &mut Workspace<'_>, key: &[u8], fields: &[Bytes]) -> Result {
+    let hash = workspace.collection(key, Hash)?;
+    let get = |name: &Bytes| match hash.field(name, workspace.now()) {
+        Some(field) => workspace.charge(field.value.len()).map(|()| bulk(field.value)),
+        None => Ok(Output::Nil),
+    };
+    fields.iter().map(get).collect::<Result<_>>().map(Output::Array)
+}
+
+fn all(workspace: &mut Workspace<'_>, arguments: &[Bytes], answer: fn(&[Element<'_>]) -> Output) -> Result {
+    let hash = workspace.collection(&arguments[1], Hash)?;
+    Ok(answer(&workspace.gather(hash.live(workspace.now()))?))
+}
+
+fn values(fields: &[Element<'_>]) -> Output {
+    Output::Array(fields.iter().map(|field| bulk(field.value)).collect())
+}
+
+fn set(workspace: &mut Workspace<'_>, arguments: &[Bytes], command: &'static str) -> Result {
+    let (fields, []) = arguments[2..].as_chunks() else { return Err(ProgramError::Arity(command)) };
+    workspace.change(&arguments[1], Hash, |hash| {
+        Ok(number(
+            fields.iter().filter(|[name, value]| hash.put(Element { name, value, score: None })).count(),
+        ))
+    })
+}
+
+fn set_new(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result {
+    let field = Element { name: &arguments[2], value: &arguments[3], score: None };
+    workspace.change(&arguments[1], Hash, |hash| Ok(flag(hash.get(field.name).is_none() && hash.put(field))))
+}
+
+fn add(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result {
+    let amount = integer(&arguments[3])?;
+    let add = |held: &[u8]| {
+        let count = integer(held).or(Err(ProgramError::Invalid("hash value is not an integer")))?;
+        count.checked_add(amount).ok_or(ProgramError::Overflow)
+    };
+    workspace.change(&arguments[1], Hash, |hash| count(hash, &arguments[2], add)).map(Output::Integer)
+}
+
+fn add_float(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result {
+    if float::double(&arguments[3])?.is_infinite() {
+        return Err(ProgramError::Invalid("value is NaN or Infinity"));
+    }
+    let add = |held: &[u8]| {
+        float::double(held).or(Err(ProgramError::Invalid("hash value is not a float")))?;
+        float::sum(held, &arguments[3])
+    };
+    workspace
+        .change(&arguments[1], Hash, |hash| count(hash, &arguments[2], add))
+        .map(|sum| Output::Bulk(sum.into()))
+}
+
+/// A missing field counts from 0. The expiry stays.
+fn count<T: ToString>(hash: &mut Collection, name: &[u8], add: impl FnOnce(&[u8]) -> Result<T>) -> Result<T> {
+    let Element { value, score, .. } = hash.get(name).unwrap_or(Element { name, value: b"0", score: None });
+    let sum = add(value)?;
+    hash.put(Element { name, value: sum.to_string().as_bytes(), score });
+    Ok(sum)
+}

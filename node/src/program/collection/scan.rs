@@ -1,0 +1,67 @@
+//! Walks over a collection by a cursor.
+
+use super::{Result, bulk, operand, sorted_set::score};
+use crate::{
+    glob::Glob,
+    limits,
+    program::{
+        Command, ProgramError, Workspace, is,
+        number::{cursor, scan_count},
+        words,
+    },
+};
+use bytes::Bytes;
+use shoal_proto::types::{
+    Output,
+    ValueType::{self, Hash, Set, SortedSet},
+};
+
+pub(in crate::program) const COMMANDS: &[Command] = &[
+    Command::read("HSCAN", -3, |w, a| scan(w, a, Hash, Some("NOVALUES")))
+        .offer("key cursor [MATCH pattern] [COUNT count] [NOVALUES]", "Walks over a hash"),
+    Command::read("SSCAN", -3, |w, a| scan(w, a, Set, None))
+        .offer("key cursor [MATCH pattern] [COUNT count]", "Walks over a set"),
+    Command::read("ZSCAN", -3, |w, a| scan(w, a, SortedSet, Some("NOSCORES")))
+        .offer("key cursor [MATCH pattern] [COUNT count] [NOSCORES]", "Walks over a sorted set"),
+];
+
+/// `names_only` is the option that leaves out values or scores.
+fn scan(
+    workspace: &mut Workspace<'_>,
+    arguments: &[Bytes],
+    value_type: ValueType,
+    names_only: Option<&str>,
+) -> Result {
+    let (from, held) = (cursor(&arguments[2])?, workspace.collection(&arguments[1], value_type)?);
+    let (mut pattern, mut count, mut in_pairs) = (None, 10, names_only.is_some());
+    let mut options = words(&arguments[3..]);
+    while let Some(option) = options.next() {
+        match option {
+            _ if is(option, "MATCH") => pattern = Some(operand(&mut options)?),
+            _ if is(option, "COUNT") => count = scan_count(operand(&mut options)?)?,
+            _ if names_only.is_some_and(|word| is(option, word)) => in_pairs = false,
+            _ => return Err(ProgramError::Syntax),
+        }
+    }
+    if pattern.is_some_and(|pattern| pattern.len() > limits::SCAN_PATTERN_BYTES) {
+        return Err(ProgramError::NotWithin(
+            "the length of the pattern",
+            0..=limits::SCAN_PATTERN_BYTES as u64,
+        ));
+    }
+    let (glob, (places, next)) = (pattern.map(Glob::new), held.scan(from, count as usize));
+    let row = if held.is_small() && value_type == SortedSet { held.by_score() } else { held.elements() };
+    let mut page = Vec::new();
+    for element in workspace.gather(row.range(places))? {
+        if held.is_live(&element, workspace.now())
+            && glob.as_ref().is_none_or(|glob| glob.is_match(element.name))
+        {
+            page.push(bulk(element.name));
+            page.extend(in_pairs.then(|| match element.score.filter(|_| value_type == SortedSet) {
+                Some(score) => Output::Bulk(score::text(score).into()),
+                None => bulk(element.value),
+            }));
+        }
+    }
+    Ok(Output::Array(vec![Output::Bulk(next.to_string().into()), Output::Array(page)]))
+}

@@ -1,0 +1,90 @@
+//! Sorted sets: commands on single members.
+
+pub(in crate::program) mod range;
+pub(super) mod score;
+
+use super::{Result, len, number, pop::End, remove};
+use crate::program::{Command, ProgramError, Workspace, float, is, words};
+use bytes::Bytes;
+use shoal_proto::types::{Collection, Element, Output, ValueType::SortedSet};
+
+const MEMBERS: &str = "key member [member ...]";
+
+pub(in crate::program) const COMMANDS: &[Command] = &[
+    Command::read("ZCARD", 2, |w, a| len(w, &a[1], SortedSet))
+        .offer("key", "Counts the members of a sorted set"),
+    Command::read("ZMSCORE", -3, scores).offer(MEMBERS, "Reads the scores of members"),
+    Command::read("ZRANK", -3, |w, a| rank(w, a, End::Front, "ZRANK"))
+        .offer("key member [WITHSCORE]", "Tells a member's rank from the lowest"),
+    Command::read("ZREVRANK", -3, |w, a| rank(w, a, End::Back, "ZREVRANK"))
+        .offer("key member [WITHSCORE]", "Tells a member's rank from the highest"),
+    Command::read("ZSCORE", 3, |w, a| Ok(score::output(score_of(&w.collection(&a[1], SortedSet)?, &a[2]))))
+        .offer("key member", "Reads the score of a member"),
+    Command::write("ZADD", -4, |w, a| add(w, a, false)).offer(
+        "key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]",
+        "Adds members, or changes their scores",
+    ),
+    Command::write("ZINCRBY", 4, |w, a| add(w, a, true))
+        .offer("key increment member", "Adds to the score of a member"),
+    Command::write("ZREM", -3, |w, a| remove(w, a, SortedSet))
+        .offer(MEMBERS, "Removes members from a sorted set"),
+];
+
+fn score_of(set: &Collection, member: &[u8]) -> Option<f64> {
+    set.get(member)?.score
+}
+
+fn scores(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result {
+    let set = workspace.collection(&arguments[1], SortedSet)?;
+    Ok(Output::Array(words(&arguments[2..]).map(|member| score::output(score_of(&set, member))).collect()))
+}
+
+fn rank(workspace: &mut Workspace<'_>, arguments: &[Bytes], from: End, command: &'static str) -> Result {
+    let with_score = match &arguments[3..] {
+        [] => false,
+        [option] if is(option, "WITHSCORE") => true,
+        [_] => return Err(ProgramError::Syntax),
+        _ => return Err(ProgramError::Arity(command)),
+    };
+    let set = workspace.collection(&arguments[1], SortedSet)?;
+    let Some(score) = score_of(&set, &arguments[2]) else {
+        return Ok(if with_score { Output::NilArray } else { Output::Nil });
+    };
+    let rank = set.rank(&arguments[2], score);
+    let rank = number(if from == End::Front { rank } else { set.by_score().len().saturating_sub(rank + 1) });
+    Ok(if with_score { Output::Array(vec![rank, score::output(Some(score))]) } else { rank })
+}
+
+pub(super) fn add(workspace: &mut Workspace<'_>, arguments: &[Bytes], increments: bool) -> Result {
+    const OPTIONS: [&str; 6] = ["NX", "XX", "GT", "LT", "CH", "INCR"];
+    let named = words(&arguments[2..]).take_while(|word| OPTIONS.iter().any(|option| is(word, option)));
+    let (options, members) = arguments[2..].split_at(named.count());
+    let [nx, xx, gt, lt, ch, incr] = OPTIONS.map(|option| words(options).any(|word| is(word, option)));
+    let (members @ [_, ..], []) = members.as_chunks() else { return Err(ProgramError::Syntax) };
+    let conflicts = [
+        (nx && xx, "XX and NX options at the same time are not compatible"),
+        ((gt && lt) || (nx && (gt || lt)), "GT, LT, and/or NX options at the same time are not compatible"),
+        (incr && members.len() > 1, "INCR option supports a single increment-element pair"),
+    ];
+    if let Some((_, why)) = conflicts.iter().find(|(holds, _)| *holds) {
+        return Err(ProgramError::Invalid(why));
+    }
+    let members: Vec<_> =
+        members.iter().map(|[score, name]| Ok((float::double(score)?, name))).collect::<Result<_>>()?;
+    let increments = increments || incr;
+    workspace.change(&arguments[1], SortedSet, |set| {
+        let (mut counted, mut stored) = (0, None);
+        for (score, name) in members {
+            let old = score_of(set, name);
+            let new = score + old.filter(|_| increments && !nx).unwrap_or(0.0);
+            if new.is_nan() {
+                return Err(ProgramError::Invalid("resulting score is not a number (NaN)"));
+            }
+            if !old.map_or(xx, |old| nx || (gt && new <= old) || (lt && new >= old)) {
+                counted += usize::from(set.put(Element::scored(name, new)) || (ch && old != Some(new)));
+                stored = Some(new);
+            }
+        }
+        Ok(if increments { score::output(stored) } else { number(counted) })
+    })
+}

@@ -1,0 +1,36 @@
+//! One step of a command on several slots: a compare-and-set of a value of any type.
+
+use super::{Command, Item, ProgramError, Workspace, flag, number::integer, typed::decimal};
+use bytes::Bytes;
+use shoal_proto::types::{Collection, Key, Output, Program, Tag, UnixMillis, Value};
+
+const NAME: &str = "SHOAL.REPLACE";
+
+pub(super) const COMMANDS: &[Command] = &[Command::new(NAME, -3, replace)];
+
+/// Stores `item`, or deletes the key, if the key still has `revision`. It answers 1 if it did.
+pub(crate) fn program(key: Key, revision: Option<Tag>, item: Option<&Item>) -> Program {
+    let item = item.map(|Item { value, expires_at }| {
+        let bytes = value.collection().map_or_else(|| value.to_bytes(), |it| it.encode().into());
+        [decimal(value.value_type() as u8), bytes, decimal(expires_at.map_or(0, |at| at.0))]
+    });
+    let revision = decimal(revision.map_or(0, Tag::to_bits).cast_signed());
+    Program::on(key, NAME, [revision].into_iter().chain(item.into_iter().flatten()))
+}
+
+/// `SHOAL.REPLACE key revision [type value expiry]`
+fn replace(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
+    let key = &arguments[1];
+    if !workspace.has_revision(key, Tag::from_bits(integer(&arguments[2])?.cast_unsigned()))? {
+        return Ok(flag(false));
+    }
+    let [value_type, bytes, expiry] = &arguments[3..] else {
+        return workspace.delete(key).map(|_| flag(true));
+    };
+    let value = match integer(value_type)? {
+        0 => Value::new(bytes.clone())?,
+        _ => Collection::decode(bytes).ok_or(ProgramError::Syntax)?.try_into()?,
+    };
+    let expires_at = Some(UnixMillis(integer(expiry)?.unsigned_abs())).filter(|at| at.0 != 0);
+    workspace.set(key, Item { value, expires_at }).map(|()| flag(true))
+}

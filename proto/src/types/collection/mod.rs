@@ -1,0 +1,273 @@
+//! Hashes, sets, sorted sets and lists.
+//!
+//! All four are a row of [`Element`]s. A list keeps them as its user puts them. The others keep a few in order of arrival, and
+//! many by the hashes of their names. A second row has the elements with a score in the order of that score.
+
+mod difference;
+mod element;
+mod sequence;
+#[cfg(test)]
+mod tests;
+
+pub use difference::Splice;
+pub use element::Element;
+pub use sequence::Sequence;
+
+use super::{UnixMillis, ValueType};
+use element::{Packed, varint};
+use prost::encoding::encode_varint;
+use std::ops::Range;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// The most elements of a collection. An answer with all of them takes some 150 bytes for each while it is built.
+pub const MAX_ELEMENTS: usize = 1 << 20;
+/// So many elements stay in order of arrival, as in Redis.
+const FEW: usize = if cfg!(test) { 8 } else { 128 };
+/// The encoded type, key expiry and length take at most this.
+const HEADER_BYTES: usize = 12;
+
+/// A hash, a set, a sorted set or a list. A clone is cheap, and shares memory until one of the two changes.
+#[derive(Debug, Clone)]
+pub struct Collection {
+    value_type: ValueType,
+    elements: Sequence,
+    by_score: Sequence,
+    /// The key's own expiry while all fields expire: its entry then ends with the last of them, which may be sooner.
+    pub(super) key_expiry: Option<UnixMillis>,
+}
+
+impl Collection {
+    /// An empty collection.
+    #[must_use]
+    pub fn new(value_type: ValueType) -> Self {
+        Self { value_type, elements: Sequence::default(), by_score: Sequence::default(), key_expiry: None }
+    }
+
+    /// A collection of `elements`. Their names must differ, except in a list.
+    #[must_use]
+    pub fn of(value_type: ValueType, mut elements: Vec<Element<'_>>) -> Self {
+        let mut collection = Self::new(value_type);
+        if value_type != ValueType::List && elements.len() > FEW {
+            elements.sort_by_cached_key(|element| order(element.name));
+        }
+        collection.elements.splice(0..0, elements.iter().copied());
+        let mut scored: Vec<_> = elements.iter().filter_map(|it| Some((it.score?, it.name))).collect();
+        // Adding zero makes both zeros alike.
+        scored.sort_unstable_by(|a, b| (a.0 + 0.0).total_cmp(&(b.0 + 0.0)).then(a.1.cmp(b.1)));
+        collection
+            .by_score
+            .splice(0..0, scored.into_iter().map(|(score, name)| Element::scored(name, score)));
+        collection
+    }
+
+    /// Which of the four it is.
+    #[must_use]
+    pub fn value_type(&self) -> ValueType {
+        self.value_type
+    }
+
+    /// All elements, expired fields included.
+    #[must_use]
+    pub fn elements(&self) -> &Sequence {
+        &self.elements
+    }
+
+    /// Names and scores, ascending by score and then by name.
+    #[must_use]
+    pub fn by_score(&self) -> &Sequence {
+        &self.by_score
+    }
+
+    /// The elements that have not expired at `now`, in the order that users expect.
+    pub fn live(&self, now: UnixMillis) -> impl Iterator<Item = Element<'_>> {
+        let all = if self.value_type == ValueType::SortedSet { &self.by_score } else { &self.elements };
+        all.iter().filter(move |element| self.is_live(element, now))
+    }
+
+    /// Whether one of its elements has not expired at `now`.
+    #[must_use]
+    pub fn is_live(&self, element: &Element<'_>, now: UnixMillis) -> bool {
+        self.value_type != ValueType::Hash || outlives(element, now)
+    }
+
+    /// How many fields have expired at `now`. They come first in [`Collection::by_score`].
+    #[must_use]
+    pub fn expired(&self, now: UnixMillis) -> usize {
+        self.by_score.partition_point(|element| !self.is_live(&element, now))
+    }
+
+    /// When the last field expires, if this is a hash and all its fields do.
+    pub(super) fn last_expiry(&self) -> Option<UnixMillis> {
+        let all_expire = self.value_type == ValueType::Hash && self.by_score.len() == self.elements.len();
+        let last = self.by_score.len().checked_sub(1).filter(|_| all_expire)?;
+        Some(UnixMillis(self.by_score.get(last)?.score? as u64).min(UnixMillis::MAX))
+    }
+
+    /// The element of this name, expired or not. Like all methods that take a name, it is not for lists.
+    #[must_use]
+    pub fn get(&self, name: &[u8]) -> Option<Element<'_>> {
+        self.find(name).1
+    }
+
+    /// The field of this name, if this is a hash and the field has not expired at `now`.
+    #[must_use]
+    pub fn field(&self, name: &[u8], now: UnixMillis) -> Option<Element<'_>> {
+        self.get(name).filter(|field| self.value_type == ValueType::Hash && outlives(field, now))
+    }
+
+    /// [`Collection::field`] of an [encoded](Collection::encode) collection, without a copy.
+    #[must_use]
+    pub fn encoded_field<'a>(encoded: &'a [u8], name: &[u8], now: UnixMillis) -> Option<Element<'a>> {
+        let (_, _, [elements, _]) =
+            parts(encoded).filter(|(value_type, ..)| *value_type == ValueType::Hash)?;
+        Packed(elements).find(|field| field.name == name).filter(|field| outlives(field, now))
+    }
+
+    /// The place that an element has, or would have, in [`Collection::by_score`].
+    #[must_use]
+    pub fn rank(&self, name: &[u8], score: f64) -> usize {
+        self.by_score.partition_point(|other| (other.score, other.name) < (Some(score), name))
+    }
+
+    /// Adds an element, or replaces that of its name. Returns whether it is new.
+    pub fn put(&mut self, element: Element<'_>) -> bool {
+        let is_new = !self.replace(element.name, Some(element));
+        if is_new && self.elements.len() == FEW + 1 {
+            *self = Self::of(self.value_type, self.elements.iter().collect());
+        }
+        is_new
+    }
+
+    /// Removes the element of this name. Returns whether there was one.
+    pub fn remove(&mut self, name: &[u8]) -> bool {
+        self.replace(name, None)
+    }
+
+    /// Removes the elements at these places of [`Collection::by_score`].
+    pub fn remove_ranks(&mut self, ranks: Range<usize>) {
+        for element in self.by_score.range(ranks.clone()) {
+            let (places, _) = self.find(element.name);
+            self.elements.splice(places, None);
+        }
+        self.by_score.splice(ranks, None);
+    }
+
+    /// Puts `items` where those at `places` of a list are.
+    pub fn splice<'a>(&mut self, places: Range<usize>, items: impl IntoIterator<Item = &'a [u8]>) {
+        self.elements.splice(places, items.into_iter().map(Element::named));
+    }
+
+    /// The places of about `count` elements from `cursor` on, and the next cursor; 0 is the first and follows the last. A walk
+    /// meets every element that stays, whatever else changes.
+    #[must_use]
+    pub fn scan(&self, cursor: u64, count: usize) -> (Range<usize>, u64) {
+        if self.is_small() {
+            return (0..self.elements.len(), 0);
+        }
+        // Clients keep cursors in doubles.
+        let position = |element: Element<'_>| order(element.name).0 >> 16;
+        let start = self.elements.partition_point(|element| position(element) < cursor);
+        let last =
+            self.elements.get(start.saturating_add(count.saturating_sub(1))).map_or(u64::MAX, position);
+        let end = self.elements.partition_point(|element| position(element) <= last);
+        (start..end, self.elements.get(end).map_or(0, position))
+    }
+
+    /// Whether it has so few elements that they stay in order of arrival.
+    #[must_use]
+    pub fn is_small(&self) -> bool {
+        self.elements.len() <= FEW
+    }
+
+    /// Whether this is a clone of `other` that has not changed.
+    #[must_use]
+    pub fn is_clone_of(&self, other: &Self) -> bool {
+        self.elements.address() == other.elements.address()
+    }
+
+    /// At least the bytes of its encoding.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        HEADER_BYTES + self.elements.bytes() + self.by_score.bytes()
+    }
+
+    /// The bytes of all its allocations, that of an `Arc` around it included.
+    #[must_use]
+    pub fn memory(&self) -> usize {
+        sequence::allocation(size_of::<Self>()) + self.elements.memory() + self.by_score.memory()
+    }
+
+    /// Its form between nodes, in snapshots and in the store. Three varints come first: the type, the key's expiry or 0, and
+    /// the bytes of the first row. Both rows follow, packed.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        let mut encoded = Vec::with_capacity(self.size());
+        let header =
+            [self.value_type as u64, self.key_expiry.map_or(0, |at| at.0), self.elements.bytes() as u64];
+        header.into_iter().for_each(|number| encode_varint(number, &mut encoded));
+        self.elements.pack_into(&mut encoded);
+        self.by_score.pack_into(&mut encoded);
+        encoded
+    }
+
+    /// The reverse of [`Collection::encode`]; `None` for other bytes. It trusts the order of the elements.
+    #[must_use]
+    pub fn decode(encoded: &[u8]) -> Option<Self> {
+        let (value_type, key_expiry, [elements, by_score]) = parts(encoded)?;
+        let mut collection = Self { key_expiry, ..Self::new(value_type) };
+        collection.elements.splice_packed(0..0, elements)?;
+        collection.by_score.splice_packed(0..0, by_score)?;
+        Some(collection)
+    }
+
+    /// The element of this name with its place, or the empty range where it belongs.
+    fn find(&self, name: &[u8]) -> (Range<usize>, Option<Element<'_>>) {
+        let (end, found) = if self.is_small() {
+            let found = (1..).zip(self.elements.iter()).find(|(_, element)| element.name == name);
+            found.map_or((self.elements.len(), None), |(end, element)| (end, Some(element)))
+        } else {
+            let wanted = order(name);
+            let (end, last) = self.elements.seek(|element| order(element.name) <= wanted);
+            (end, last.filter(|element| element.name == name))
+        };
+        (end - usize::from(found.is_some())..end, found)
+    }
+
+    /// Returns whether there was an element of this name.
+    fn replace(&mut self, name: &[u8], new: Option<Element<'_>>) -> bool {
+        let (places, old) = self.find(name);
+        let existed = old.is_some();
+        if old == new {
+            return existed;
+        }
+        if let Some(score) = old.and_then(|old| old.score) {
+            let rank = self.rank(name, score);
+            self.by_score.splice(rank..self.by_score.len().min(rank + 1), None);
+        }
+        if let Some(score) = new.and_then(|new| new.score) {
+            let rank = self.rank(name, score);
+            self.by_score.splice(rank..rank, [Element::scored(name, score)]);
+        }
+        self.elements.splice(places, new);
+        existed
+    }
+}
+
+/// The hash makes cursors numbers. Names that collide cost no more than others.
+fn order(name: &[u8]) -> (u64, &[u8]) {
+    (xxh3_64(name), name)
+}
+
+fn outlives(field: &Element<'_>, now: UnixMillis) -> bool {
+    field.score.is_none_or(|expires_at| expires_at > now.0 as f64)
+}
+
+/// The type, the key's expiry, and both rows.
+type Parts<'a> = (ValueType, Option<UnixMillis>, [&'a [u8]; 2]);
+
+fn parts(mut encoded: &[u8]) -> Option<Parts<'_>> {
+    let value_type = ValueType::from_number(varint(&mut encoded)?).filter(|it| *it != ValueType::String)?;
+    let key_expiry = Some(UnixMillis(varint(&mut encoded)?).min(UnixMillis::MAX)).filter(|at| at.0 != 0);
+    let len = varint(&mut encoded)? as usize;
+    Some((value_type, key_expiry, encoded.split_at_checked(len)?.into()))
+}
