@@ -134,6 +134,7 @@ impl Rebuild {
         for vnode in open.iter().copied() {
             if newcomer {
                 // It never held anything that could have been lost.
+                self.adopt_watermarks(vnode, &[]);
                 self.replicas.local.vnodes.raise(vnode, Trust::Ready);
                 advanced = true;
                 continue;
@@ -207,9 +208,10 @@ impl Rebuild {
         }
     }
 
+    /// Seals the vnode even before its first round of anti-entropy: the store keeps eviction records only of sealed vnodes.
     fn adopt_watermarks(&self, vnode: Vnode, co_owners: &[CoOwner]) {
         let (sealed, settled) = decide::agreed(co_owners);
-        self.replicas.local.adopt_watermarks(vnode, sealed, settled);
+        self.replicas.local.adopt_watermarks(vnode, sealed.or(Some(Tag::FIRST)), settled);
     }
 
     /// One question to each co-owner about all vnodes it shares with this node. Some may be silent, and clients do not wait for

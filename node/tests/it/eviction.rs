@@ -12,6 +12,7 @@ use shoal_proto::{
     types::{Consistency, Key, Value},
     wire::kv::v1::{self as kv, failure::Kind, kv_client::KvClient},
 };
+use std::time::Duration;
 use tonic::Code;
 use tonic_types::StatusExt as _;
 
@@ -75,6 +76,22 @@ async fn without_eviction_every_door_refuses_what_has_no_room_and_goes_on_servin
     // Deletions are taken however full it is, and make room.
     assert_eq!(client.ask(&[b"DEL", b"key0", b"key1"]).await, ":2");
     assert_eq!(client.ask(&[b"SET", b"new", &value]).await, "+OK");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_cluster_keeps_eviction_records_before_its_first_round_of_anti_entropy() {
+    let cluster = TestCluster::start_with(1, |config| {
+        config.max_memory = MIN_MEMORY_BYTES;
+        config.settle_step = Duration::from_secs(3_600);
+    })
+    .await;
+    let mut client = cluster.connect(0).await;
+    let value = vec![b'v'; VALUE_BYTES];
+    for i in 0..MANY {
+        let _: () = client.set(i, &value).await.unwrap();
+    }
+    assert!(cluster.metric(0, "shoal_store_evictions_total") > 0);
+    assert!(cluster.metric(0, "shoal_store_ghosts") > 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
