@@ -88,14 +88,9 @@ impl Absences {
     }
 
     async fn leave_behind(&self, view: &ClusterView, node: &NodeId) {
-        let known = view.members().iter().find(|member| member.node_id == *node);
-        let Some(generation) = known.map(|member| member.generation) else { return };
-        let go_on = |record: &RingRecord| {
-            let member = record.index_of(node)?;
-            let is_done = record.members()[usize::from(member)].generation_floor > generation;
-            (!is_done && record.handover().is_none()).then(|| record.leaving_behind(member, generation))
-        };
-        match self.editor.edit(go_on, Instant::now() + AGREEMENT).await {
+        match self.editor.edit(|record| leaving_behind(record, node, view), Instant::now() + AGREEMENT).await
+        {
+            Ok(record) if !record.members().iter().any(|it| it.node_id == *node && it.left_behind) => {}
             Ok(_) => {
                 sometimes("member left behind");
                 tracing::warn!(%node, "a member is away for too long: it will have to take over anew what it owns");
@@ -142,11 +137,22 @@ fn still_away(view: &ClusterView, before: &Away, now: Instant) -> Away {
 /// still to take over: it may be the one to take it from.
 fn can_be_left_behind(record: &RingRecord, node: &NodeId, view: &ClusterView) -> bool {
     let counts = view.members().iter().any(|member| member.node_id == *node && !member.left_behind);
-    let is_whole = |info: &NodeInfo| info.ready || !info.live || record.index_of(&info.node_id).is_none();
+    // Gossip may still tell of a generation whose memory is gone.
+    let is_ready = |info: &NodeInfo, member| info.ready && info.generation >= view.member(member).generation;
+    let is_whole = |info: &NodeInfo| {
+        !info.live || record.index_of(&info.node_id).is_none_or(|member| is_ready(info, member))
+    };
     counts
         && record.handover().is_none()
         && view.nodes().values().all(is_whole)
         && change::out_of_reach(record, &view.living()) == 0
+}
+
+/// Pure: the successor of `record` that leaves a member behind, if `view` was judged by that record. A later one may have left
+/// another member behind, and two together take acknowledged writes along.
+fn leaving_behind(record: &RingRecord, node: &NodeId, view: &ClusterView) -> Option<RingRecord> {
+    let member = view.record().filter(|judged| judged.number() == record.number())?.index_of(node)?;
+    Some(record.leaving_behind(member, view.member(member).generation))
 }
 
 /// Pure: whether keys keep as many owners without a member, and the others hold what it held.
@@ -182,6 +188,19 @@ mod tests {
         cluster.view()
     }
 
+    /// The same, and all are ready.
+    fn whole(dead: &[usize]) -> Cluster {
+        let cluster = cluster_of(5, 3, 8);
+        cluster.set_ready(true);
+        let nodes = cluster.view().nodes().clone();
+        cluster.observe_nodes(nodes.into_values().map(|mut info| {
+            info.ready = true;
+            info.live &= !dead.iter().any(|i| node(*i) == info.node_id);
+            info
+        }));
+        cluster
+    }
+
     #[test]
     fn absence_is_counted_from_when_it_was_noticed_and_only_beside_a_majority() {
         let noticed = Instant::now();
@@ -206,17 +225,6 @@ mod tests {
     #[test]
     fn a_member_is_left_behind_only_once_and_while_the_others_have_everything() {
         let is_ready = |view: &ClusterView, i| can_be_left_behind(view.record().unwrap(), &node(i), view);
-        let whole = |dead: &[usize]| {
-            let cluster = cluster_of(5, 3, 8);
-            cluster.set_ready(true);
-            let nodes = cluster.view().nodes().clone();
-            cluster.observe_nodes(nodes.into_values().map(|mut info| {
-                info.ready = true;
-                info.live &= !dead.iter().any(|i| node(*i) == info.node_id);
-                info
-            }));
-            cluster
-        };
         let without_one = whole(&[2]);
         assert!(is_ready(&without_one.view(), 2));
         assert!(!is_ready(&without_one.view(), 7), "a stranger");
@@ -231,5 +239,17 @@ mod tests {
         assert!(without_one.view().member(2).left_behind && !is_ready(&without_one.view(), 2));
         without_one.observe_generation(&node(2), generation + 2);
         assert!(!without_one.view().member(2).left_behind, "it has begun anew");
+    }
+
+    #[test]
+    fn a_member_is_not_left_behind_just_after_another_one() {
+        let cluster = whole(&[2]);
+        let before = cluster.view();
+        let record = before.record().unwrap();
+        let without_another = Arc::new(record.leaving_behind(3, before.member(3).generation));
+        assert!(leaving_behind(record, &node(2), &before).is_some());
+        assert!(leaving_behind(&without_another, &node(2), &before).is_none(), "the other won the election");
+        cluster.publish_record(without_another.clone());
+        assert!(!can_be_left_behind(&without_another, &node(2), &cluster.view()), "gossip lags behind");
     }
 }
