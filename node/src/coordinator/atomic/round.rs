@@ -148,7 +148,8 @@ impl<'a> Round<'a> {
         let (prepare, mut phase) = (Arc::new(prepare), self.phase());
         let mut unasked: Owners = self.others().collect();
         unasked.sort_by_key(|owner| !self.origins.contains(owner));
-        let mut is_slow = false;
+        // A repeat may come from a silent leader, which is the first owner that this one would ask.
+        let mut is_slow = operations.iter().any(|operation| operation.number.is_repeat);
         loop {
             let has_quorum = evidence.suffices(&[]) || mutant::active("edit_own_copy");
             let is_in_doubt =
