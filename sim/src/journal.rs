@@ -3,6 +3,7 @@
 use crate::{
     atomic::Exchange,
     evidence::Incident,
+    fault::FaultKind,
     history::{Operation, SimTime},
 };
 use madsim::{net::NetSim, time::TimeHandle};
@@ -80,6 +81,12 @@ impl Journal {
     pub(crate) fn incident(&self, incident: Incident) {
         self.trace(&format!("{incident:?}"));
         self.lock().incidents.push(incident);
+    }
+
+    /// For how long the effects of past faults of this kind go on.
+    pub(crate) fn aftermath(&self, kind: FaultKind) -> Duration {
+        let end = self.lock().incidents.iter().filter(|it| it.kind == kind).map(|it| it.to).max();
+        Duration::from_micros(end.unwrap_or_default().0.saturating_sub(self.now().0))
     }
 
     /// Anything else that two runs of one seed must share.

@@ -149,6 +149,8 @@ impl Phases {
         self.journal.trace(&"heal");
         set_weather(PERFECT);
         let at_heal = self.snapshot();
+        // The network is not perfect while the simulator still holds back packets, and the listeners that wait for them.
+        sleep(self.journal.aftermath(FaultKind::Spikes)).await;
         if !self.cluster.await_ready(HEAL_LIMIT).await {
             let unready = self.cluster.unready();
             self.object("recovery", format!("nodes {unready:?} are not ready {HEAL_LIMIT:?} after the heal"));

@@ -3,6 +3,7 @@
 use super::Violation;
 use crate::{
     evidence::{Evidence, Incident},
+    fault::FaultKind,
     history::{Answer, Operation, SimTime},
 };
 use serde::{Deserialize, Serialize};
@@ -96,16 +97,19 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
 
 /// The same of the outlines of atomic operations.
 pub(super) fn check_atomic(evidence: &Evidence, atomic: impl Iterator<Item = Operation>) -> Vec<Violation> {
-    let tolerated: Vec<Operation> =
-        atomic.filter(|operation| is_tolerated(evidence, operation, 0) && !lost_contact(operation)).collect();
+    let tolerated: Vec<Operation> = atomic
+        .filter(|operation| is_tolerated(evidence, operation, 0) && !lost_contact(evidence, operation))
+        .collect();
     let share = Share::of(tolerated.iter(), |operation| operation.reached().is_some());
     below(&[("atomic operations succeeded where a majority stood", share, TOLERATED_FLOOR)])
 }
 
-/// Whether the connection of a client without retries broke. In the simulator one lost packet breaks it, whatever the nodes do.
-fn lost_contact(operation: &Operation) -> bool {
+/// Whether the connection of a client broke that has no retries, or uses them up under heavy loss. In the simulator one lost
+/// packet breaks it, whatever the nodes do.
+fn lost_contact(evidence: &Evidence, operation: &Operation) -> bool {
     const BROKEN: [&str; 2] = ["transport error", "connection refused"];
-    operation.via.is_some()
+    let is_loss = |it: &Incident| it.kind == FaultKind::Loss && it.overlaps(operation.start, operation.end);
+    (operation.via.is_some() || evidence.incidents.iter().any(is_loss))
         && matches!(&operation.answer, Answer::Failed { error, .. } if BROKEN.iter().any(|text| error.ends_with(text)))
 }
 
@@ -161,7 +165,7 @@ fn is_tolerated(evidence: &Evidence, operation: &Operation, after: u64) -> bool 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{fault::FaultKind, invariants::testing::*};
+    use crate::invariants::testing::*;
 
     fn with_incident(operations: Vec<Operation>, nodes: Vec<usize>) -> Evidence {
         let mut evidence = evidence(operations);
@@ -206,6 +210,20 @@ mod tests {
     fn a_call_through_a_node_that_is_out_is_beyond_the_tolerance() {
         let usefulness = measure(&with_incident(calls(100, 50, 120..130), vec![4]));
         assert_eq!((usefulness.tolerated.whole, usefulness.quorum.whole), (0, 100));
+    }
+
+    #[test]
+    fn under_loss_only_broken_connections_excuse_a_client_that_retries() {
+        let broken = |kind, error: &str| {
+            let mut evidence = with_incident(Vec::new(), vec![0]);
+            evidence.incidents[0].kind = kind;
+            let answer = Answer::Failed { maybe: true, error: error.to_owned() };
+            let call = Operation { via: None, answer, ..hit(1, 120..130, 1) };
+            check_atomic(&evidence, std::iter::repeat_n(call, 100)).len()
+        };
+        assert_eq!(broken(FaultKind::Loss, "transport error"), 0);
+        assert_eq!(broken(FaultKind::Loss, "no answer within 400 ms"), 1);
+        assert_eq!(broken(FaultKind::Pause, "transport error"), 1);
     }
 
     #[test]
