@@ -19,26 +19,7 @@ readonly LOADS=(
 readonly KEY=counter:__rand_int__
 source docs/images/cluster.sh
 source benches/redis.sh
-
-# Prints requests a second, p99 and the longest wait in ms. An error of the server ends it.
-count() {
-    # shellcheck disable=SC2086
-    redis-benchmark -p "$1" -n "$2" $3 --csv INCR "$KEY" | tail -n 1 | tr -d '"' | awk -F, '{ print $2, $7, $8 }'
-}
-
-# The same, after the microseconds of processor time that each request takes the further arguments.
-measure() {
-    local before result
-    before=$(ticks "${@:4}")
-    result=$(count "$1" "$2" "$3")
-    awk "BEGIN { print ($(ticks "${@:4}") - $before) * 10000 / $2, \"$result\" }"
-}
-
-# The median of an expression of awk over the turns, with its range.
-median() {
-    awk "{ print $2 }" "$WORK/turns" | sort -g |
-        awk -v f="$1" '{ v[NR] = $1 } END { printf " " f " (" f " to " f ") |", v[int((NR + 1) / 2)], v[1], v[NR] }'
-}
+source benches/turns.sh
 
 build
 start_nodes
@@ -50,8 +31,8 @@ echo "|---|---|---|---|---|---|---|"
 for load in "${LOADS[@]}"; do
     IFS='|' read -r name requests options <<<"$load"
     for ((turn = 0; turn < TURNS; turn++)); do
-        ours=$(measure "$(port "$leader" 0)" "$requests" "$options" "${started[@]:0:NODES}")
-        echo "$ours $(measure "$REDIS" "$requests" "$options" "${started[NODES]}")"
+        ours=$(measure "$(port "$leader" 0)" "$requests" "$options INCR $KEY" "${started[@]:0:NODES}")
+        echo "$ours $(measure "$REDIS" "$requests" "$options INCR $KEY" "${started[NODES]}")"
     done >"$WORK/turns"
     echo "| $name |$(median %.1f '$1')$(median %.1f '$5')$(median %.1f '$1 / $5')$(median %d '$2')$(median %d '$6')$(median %.2f '$3')"
 done
@@ -60,7 +41,7 @@ other=$(port $(((leader + 1) % NODES)) 0)
 for signal in STOP KILL; do
     before=$(redis-cli -p "$other" INCRBY "$KEY" 0)
     (sleep 1 && kill "-$signal" "${started[leader]}") &
-    read -r _ _ longest < <(count "$other" 300000 '-c 50')
+    read -r _ _ longest < <(count "$other" 300000 "-c 50 INCR $KEY")
     echo "SIG$signal to the leader: $(($(redis-cli -p "$other" INCRBY "$KEY" 0) - before)) of 300000 counted, longest wait $longest ms"
     # The others need some seconds to make it their leader again.
     if [[ $signal == STOP ]]; then kill -CONT "${started[leader]}" && sleep 10; fi
