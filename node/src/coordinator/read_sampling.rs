@@ -17,7 +17,9 @@ use futures::{
     future::{join, join_all, ready},
 };
 use shoal_membership::hooks::sometimes;
-use shoal_proto::types::{Cause, Consistency, Entry, Key, ReadAnswer, ReplicaAnswer, ReplicaOp, Version};
+use shoal_proto::types::{
+    Cause, Consistency, Entry, Key, ReadAnswer, ReplicaAnswer, ReplicaOp, Tag, Version,
+};
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::mpsc, time::Instant};
 use tokio_stream::wrappers::ReceiverStream;
@@ -63,9 +65,11 @@ impl Coordinator {
     async fn compare(&self, key: &Key, held: Version) {
         let (began, patience) = (Instant::now(), self.config.live.request_timeout());
         let Ok(attempt) = Attempt::new(self, key, Consistency::One, began, began + patience) else { return };
+        // No version is above this one, so the owner sends no value: that of a busy collection may have megabytes.
+        let known = Tag::from_bits(u64::MAX).map(|tag| Version { tag, ..held });
         let ask = |place| match place {
             // Who would be asked if the first had failed.
-            1 => ReplicaOp::Read { key: key.clone(), known: Some(held) },
+            1 => ReplicaOp::Read { key: key.clone(), known },
             _ => ReplicaOp::ReadVersion { key: key.clone() },
         };
         let answers = attempt.ask_each(&attempt.plan.owners, ask).await;
