@@ -2,15 +2,13 @@
 
 use crate::{limits, mutant};
 use shoal_proto::types::{Accept, EditBallot, Prepare, Receipt, Tag, Vnode};
-use std::{
-    collections::{BTreeMap, VecDeque},
-    sync::Arc,
-};
+use std::{collections::VecDeque, sync::Arc};
 
 /// Promises and receipts of the vnodes that have seen an atomic operation.
 #[derive(Debug, Default)]
 pub struct Promises {
-    vnodes: BTreeMap<Vnode, VnodePromises>,
+    /// By number; it grows as needed.
+    vnodes: Vec<Option<Box<VnodePromises>>>,
     /// The vnode of every receipt, the oldest first.
     order: VecDeque<Vnode>,
     bytes: usize,
@@ -30,7 +28,7 @@ struct VnodePromises {
 impl Promises {
     /// The largest ballot that this owner has promised.
     pub(super) fn promised(&self, vnode: Vnode) -> Option<EditBallot> {
-        self.vnodes.get(&vnode)?.promised
+        self.get(vnode)?.promised
     }
 
     /// Refuses what is under `ballot` from now on. Returns the whole promise.
@@ -62,12 +60,12 @@ impl Promises {
 
     /// Whether an edit of this ballot that the owner holds came in an `Accept`.
     pub(super) fn has_accepted(&self, vnode: Vnode, ballot: Tag) -> bool {
-        self.vnodes.get(&vnode).is_some_and(|state| state.copied < Some(ballot))
+        self.get(vnode).is_some_and(|state| state.copied < Some(ballot))
             || mutant::active("trust_copied_edit")
     }
 
     pub(super) fn horizon(&self, vnode: Vnode) -> Option<Tag> {
-        self.vnodes.get(&vnode)?.horizon
+        self.get(vnode)?.horizon
     }
 
     /// Notes that receipts up to this ballot may be missing.
@@ -127,13 +125,21 @@ impl Promises {
         vnode: Vnode,
         is_before: impl Fn(Tag) -> bool,
     ) -> impl Iterator<Item = &(Tag, Arc<Receipt>)> {
-        let kept = self.vnodes.get(&vnode).map(|state| &state.receipts);
+        let kept = self.get(vnode).map(|state| &state.receipts);
         kept.into_iter()
             .flat_map(move |kept| kept.range(kept.partition_point(|(ballot, _)| is_before(*ballot))..))
     }
 
+    fn get(&self, vnode: Vnode) -> Option<&VnodePromises> {
+        self.vnodes.get(usize::from(vnode.0))?.as_deref()
+    }
+
     fn of(&mut self, vnode: Vnode) -> &mut VnodePromises {
-        self.vnodes.entry(vnode).or_default()
+        let number = usize::from(vnode.0);
+        if self.vnodes.len() <= number {
+            self.vnodes.resize_with(number + 1, || None);
+        }
+        self.vnodes[number].get_or_insert_default()
     }
 }
 
