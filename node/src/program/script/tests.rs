@@ -120,7 +120,7 @@ fn a_script_that_reaches_beyond_its_keys_changes_nothing() {
     );
     is_undone("redis.call('del', 'tagged')", "pass every key in KEYS");
     is_undone("pcall(redis.pcall, 'get', 'other') return 1", "pass every key in KEYS");
-    is_undone("redis.call('sscan', KEYS[2], 0)", "no 'sscan'");
+    is_undone("redis.call('xlen', KEYS[2], 0)", "no 'xlen'");
 }
 
 #[test]

@@ -14,7 +14,7 @@ use crate::{
     },
 };
 use bytes::BytesMut;
-use shoal_proto::types::{Consistency, Key, MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use shoal_proto::types::{Consistency, Key, MAX_KEY_BYTES, MAX_VALUE_BYTES, ValueType};
 use std::{sync::Arc, time::Duration};
 
 const NOW: UnixMillis = UnixMillis(1_700_000_000_000);
@@ -198,7 +198,7 @@ fn commands_that_are_not_offered_say_why_whatever_their_arguments() {
             }
         }
     }
-    assert_eq!(refusal("LPUSH k v"), "ERR 'LPUSH' works on lists; this store keeps strings only");
+    assert_eq!(refusal("XLEN k"), "ERR 'XLEN' works on streams, which this store does not have");
 }
 
 /// What stands between backticks.
@@ -256,13 +256,13 @@ fn the_reference_names_commands_that_there_are() {
 
 | Family | Commands | |
 |---|---|---|
-| Lists, Sets | `LPUSH` `SADD` `HSET` | |
+| Streams, Computing | `XLEN` `LCS` `HSET` | |
 | Queues | all | |
 ";
     let planted = [
         "PUT is not offered",
         "TTK is not offered",
-        "HSET is not refused with Lists, Sets",
+        "HSET is not refused with Streams, Computing",
         "no family is called Queues",
     ];
     assert_eq!(untrue(page), planted);
@@ -583,8 +583,8 @@ fn a_scan_is_read_as_redis_reads_it() {
         ("SCAN 0", scan(0, 10, KeyFilter::All)),
         ("scan 17 match a* count 100", scan(17, 100, glob("a*"))),
         ("SCAN 0 COUNT 99999999999", scan(0, u32::MAX, KeyFilter::All)),
-        ("SCAN 0 TYPE STRING MATCH *", scan(0, 10, glob("*"))),
-        ("SCAN 0 MATCH * TYPE hash", scan(0, 10, KeyFilter::Nothing)),
+        ("SCAN 0 TYPE STRING MATCH *", scan(0, 10, KeyFilter::Typed(ValueType::String, Some("*".into())))),
+        ("SCAN 0 MATCH * TYPE stream", scan(0, 10, KeyFilter::Nothing)),
     ] {
         assert_eq!(asked(line), expected, "{line}");
     }

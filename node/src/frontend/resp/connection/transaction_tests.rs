@@ -60,7 +60,7 @@ async fn nothing_takes_effect_of_a_transaction_with_a_command_that_is_refused() 
         ("GET", "wrong number of arguments for 'get' command"),
         ("EXPIRE a soon", "value is not an integer or out of range"),
         ("RENAME a", "wrong number of arguments for 'rename' command"),
-        ("LPUSH l x", "'LPUSH' works on lists; this store keeps strings only"),
+        ("XLEN s", "'XLEN' works on streams, which this store does not have"),
         ("DISCARD x", "wrong number of arguments for 'discard' command"),
         ("DEBUG SLEEP 0", "Command not allowed inside a transaction"),
         ("CLIENT REPLY OFF", "Command not allowed inside a transaction"),
