@@ -114,6 +114,11 @@ impl Cluster {
         address(node, GRPC_PORT).to_string()
     }
 
+    /// Where Redis clients reach it.
+    pub(crate) fn resp_address(&self, node: usize) -> SocketAddr {
+        address(node, RESP_PORT)
+    }
+
     /// The nodes that have started and not died since.
     pub(crate) fn up(&self) -> Vec<usize> {
         (0..self.size()).filter(|node| self.members[*node].running().is_some()).collect()

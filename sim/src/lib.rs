@@ -11,7 +11,7 @@
 //! - [`options`] draws every parameter from the seed; [`fault`] is the vocabulary of what can go wrong.
 //! - `cluster` and `session` are the joints with the product: real nodes, the real client. With the feature `client` the
 //!   latter is there in plain builds, too, for whoever breaks real processes and has the same judges.
-//! - [`calls`] draws what clients ask for; [`atomic`] turns that into counters, locks and compare-and-set.
+//! - [`calls`] draws what clients ask for; [`atomic`] turns that into counters, locks, compare-and-set and collections.
 //! - [`scenario`] fixes by hand what seeds leave to chance; [`scripts`] do so for deliberate bugs.
 //! - `workload` and `nemesis` drive them; `run` strings the phases together.
 //! - [`history`] and [`snapshot`] are the evidence, [`invariants`] judge it, [`report`] and [`timeline`] tell.

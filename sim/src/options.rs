@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 /// Nothing is evicted.
 pub(crate) const AMPLE_MEMORY: u64 = 256 << 20;
 
-/// Seeds from this one on draw short runs of counters, locks and compare-and-set, in every profile.
+/// Seeds from this one on draw short runs of counters, locks, compare-and-set and collections, in every profile.
 pub const FIRST_ATOMIC_SEED: u64 = 10_000_000;
 
 /// Which runs to draw.

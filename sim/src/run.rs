@@ -1,6 +1,7 @@
 //! One seed from boot to verdict.
 
 use crate::{
+    atomic::{calls::Hearsay, collection::Collection},
     cluster::{Cluster, set_weather},
     evidence::Evidence,
     fault::{FaultKind, Weather},
@@ -11,7 +12,7 @@ use crate::{
     options::Options,
     report::Report,
     scenario::Scenario,
-    scripts::atomic::Move,
+    scripts::atomic::{self, Move},
     snapshot::Snapshot,
     watch::Watch,
     workload::{self, Callers, World},
@@ -240,12 +241,16 @@ impl Phases {
     }
 
     fn world(&self) -> World {
+        let collections = self.atomic.as_deref().map(|moves| match moves {
+            [] => Collection::draw_all(&self.options),
+            moves => atomic::collections(moves),
+        });
         World {
             options: self.options.clone(),
             cluster: self.cluster.clone(),
             journal: self.journal.clone(),
             budget: Arc::new(AtomicU32::new(self.options.operations)),
-            hearsay: self.atomic.is_some().then(Arc::default),
+            hearsay: collections.map(|collections| Arc::new(Hearsay::new(collections).into())),
             pressed: Arc::default(),
             calls: self.scenario.calls,
         }

@@ -36,6 +36,7 @@ fn clusters_keep_their_promises_under_faults() {
         let mut next = seeds + 1;
         while batch.is_good() && !batch.never_met().is_empty() && next <= SEEDS_MAX {
             let more = (next..next + MORE).filter(|seed| !RARE.contains(seed));
+            let more = more.flat_map(|seed| [seed, FIRST_ATOMIC_SEED + seed]);
             batch.merge(plan.run_these(more, &simulation, || {}));
             next += MORE;
         }

@@ -1,6 +1,6 @@
 //! Turns the plain calls that clients and faults draw into atomic ones, by the role of their key.
 
-use super::{Exchange, Reply, Request, Sighting};
+use super::{Exchange, Reply, Request, Sighting, collection::Collection};
 use crate::{
     content::{KeyId, WriteId},
     history::Action,
@@ -14,7 +14,7 @@ const BRIEF: Duration = Duration::from_millis(400);
 /// More than the calls of a run: increments never lead from one written value to another.
 const SPACING: u64 = 10_000;
 
-/// What clients use a key for. They read keys of every role.
+/// What clients use a key for, unless it holds a collection. They read keys of every role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
     /// Increments, compare-and-set, plain writes and deletions.
@@ -39,23 +39,32 @@ impl Role {
 }
 
 /// What clients last heard of each key. They share it, so that they compete for one revision or token.
-#[derive(Debug, Default)]
-pub struct Hearsay(BTreeMap<KeyId, Sighting>);
+#[derive(Debug)]
+pub struct Hearsay {
+    heard: BTreeMap<KeyId, Sighting>,
+    collections: BTreeMap<KeyId, Collection>,
+}
 
 impl Hearsay {
+    /// Clients know only which keys hold collections.
+    #[must_use]
+    pub fn new(collections: BTreeMap<KeyId, Collection>) -> Self {
+        Self { heard: BTreeMap::new(), collections }
+    }
+
     /// Takes note of an answer.
     pub fn hear(&mut self, exchange: &Exchange) {
         let key = exchange.id.key;
         match (exchange.request, &exchange.reply) {
-            (_, Reply::Value(seen)) => self.0.insert(key, *seen),
+            (_, Reply::Value(seen)) => self.heard.insert(key, *seen),
             (Request::Lock(_), Reply::Number(token)) => {
-                self.0.insert(key, Sighting { value: *token, revision: 0 })
+                self.heard.insert(key, Sighting { value: *token, revision: 0 })
             }
             (Request::Write(Some(value), _), Reply::Written(tag)) => {
-                self.0.insert(key, Sighting { value, revision: tag.to_bits() })
+                self.heard.insert(key, Sighting { value, revision: tag.to_bits() })
             }
             (Request::Read, Reply::No) | (Request::Unlock(_) | Request::Swap { .. }, Reply::Yes) => {
-                self.0.remove(&key)
+                self.heard.remove(&key)
             }
             _ => None,
         };
@@ -64,6 +73,9 @@ impl Hearsay {
     /// The request that stands for `action` in the call `id`.
     pub fn request(&self, id: WriteId, action: Action, rng: &mut StdRng) -> Request {
         let unique = (u64::from(id.client) * SPACING + u64::from(id.sequence)) * SPACING;
+        if let Some(collection) = self.collections.get(&id.key) {
+            return collection.request(action, unique, rng);
+        }
         let (new, ttl) = match action {
             Action::Read => return Request::Read,
             Action::Flush => return Request::Flush,
@@ -72,7 +84,7 @@ impl Hearsay {
         };
         // Counters and locks have few different TTLs, because the judge tries only one of several equal calls in doubt.
         let brief = ttl.and(Some(BRIEF));
-        let (old, lease) = (self.0.get(&id.key).copied(), brief.unwrap_or(LEASE));
+        let (old, lease) = (self.heard.get(&id.key).copied(), brief.unwrap_or(LEASE));
         match (Role::of(id.key), old, rng.random_range(0..100)) {
             (Role::Counter, ..) => Request::Add(1, None),
             (Role::Lock, Some(held), 0..45) => Request::Unlock(held.value),

@@ -1,11 +1,13 @@
 //! The history of a run with atomic operations. Values are numbers there, so that every kind of call can meet every other.
 
 pub mod calls;
+pub mod collection;
 
 use crate::{
     content::{Content, KeyId, WriteId},
     history::{Action, Answer, Operation, SimTime},
 };
+use collection::{Collection, Command};
 use shoal_proto::types::{Consistency, Tag};
 use std::{fmt, time::Duration};
 
@@ -46,6 +48,22 @@ pub enum Request {
     Renew(u64, Duration),
     /// Frees the lock with this token.
     Unlock(u64),
+    /// A command on a collection, over RESP.
+    Typed(Collection, Command),
+}
+
+impl Request {
+    /// Whether it changes nothing.
+    #[must_use]
+    pub fn is_read(self) -> bool {
+        matches!(self, Self::Read | Self::Typed(_, Command::Get(_) | Command::GetAll))
+    }
+
+    /// Whether it takes a round, whatever its level.
+    #[must_use]
+    pub fn is_atomic(self) -> bool {
+        !self.is_read() && !matches!(self, Self::Write(..) | Self::Flush)
+    }
 }
 
 /// What it is told.
@@ -55,6 +73,8 @@ pub enum Reply {
     Value(Sighting),
     /// A count or a fencing token.
     Number(u64),
+    /// Members of a collection, each with its count.
+    Members(Vec<(u64, u64)>),
     /// The tag of a plain write or a flush.
     Written(Tag),
     /// The condition held.
@@ -96,6 +116,12 @@ impl Exchange {
         self.id.key == key || self.request == Request::Flush
     }
 
+    /// Whether it is a command on a collection.
+    #[must_use]
+    pub fn is_typed(&self) -> bool {
+        matches!(self.request, Request::Typed(..))
+    }
+
     /// Whether it failed, and may take effect at any time after its start.
     #[must_use]
     pub fn is_in_doubt(&self) -> bool {
@@ -113,7 +139,7 @@ impl Exchange {
     pub fn outline(&self) -> Operation {
         let Self { id: WriteId { client, sequence, key }, via, level, start, end, .. } = *self;
         let action = match self.request {
-            Request::Read => Action::Read,
+            request if request.is_read() => Action::Read,
             Request::Flush => Action::Flush,
             _ => Action::Write { ttl: None },
         };

@@ -32,7 +32,7 @@ impl Mutant {
 }
 
 /// All of them, by the rule that each breaks.
-pub const MUTANTS: [Mutant; 54] = [
+pub const MUTANTS: [Mutant; 55] = [
     // A quorum is more than half of the owners, asked under the same generations.
     mutant("write_to_one"),
     mutant("read_from_one"),
@@ -100,6 +100,8 @@ pub const MUTANTS: [Mutant; 54] = [
     mutant("carry_no_receipts"),
     mutant("repeat_without_edit"),
     mutant("inherit_no_promises"),
+    // A patch applies only to the version that it was made from.
+    mutant("patch_any_base"),
 ];
 
 /// Within how many seeds each must be caught that gets away with its script.

@@ -4,11 +4,15 @@
 
 use super::{Script, calm, with_hints};
 use crate::{
-    atomic::Request::{self, Add, Expire, Flush, Read, Swap, Write},
+    atomic::{
+        Request::{self, Add, Expire, Flush, Read, Swap, Typed, Write},
+        collection::{Collection, Command, Kind},
+    },
+    content::KeyId,
     fault::{How, Quirk, Step},
     options::Options,
 };
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 /// Where a node loses the operations that are forwarded to it.
 pub const FORWARDS: &str = "forwarded operation lost";
@@ -141,7 +145,24 @@ pub(super) const SCRIPTS: &[(Script, Moves)] = &[
         ];
         vec![unanswered, call(A, Read), call(A, WRITE), restart.into(), losing(&[A], ALL, answered())]
     }),
+    // A patch applies only to the version that it was made from. B misses an edit that leaves the size of the hash as it is.
+    (script::<400>("patch-after-a-missed-edit", &["patch_any_base"]), || {
+        let hash = Collection { kind: Kind::Hash, width: Collection::WIDE };
+        let add = |member| call(A, Typed(hash, Command::Add(member)));
+        let filled = (0..8).flat_map(add).collect();
+        vec![filled, losing(&[B], ACCEPTS, add(0)), add(7), without_a(Typed(hash, Command::GetAll))]
+    }),
 ];
+
+/// The collection that `moves` keep under their key, if they keep one.
+#[must_use]
+pub fn collections(moves: &[Move]) -> BTreeMap<KeyId, Collection> {
+    let named = moves.iter().filter_map(|next| match next {
+        Move::Begin(_, Typed(collection, _)) => Some((KeyId(0), *collection)),
+        _ => None,
+    });
+    named.collect()
+}
 
 /// The moves of `script`, if it is one of these.
 #[must_use]

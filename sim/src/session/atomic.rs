@@ -66,6 +66,7 @@ impl Session {
             }
             Request::Renew(token, ttl) => held(client.renew(key, FencingToken(token), ttl, options).await?),
             Request::Unlock(token) => held(client.unlock(key, FencingToken(token), options).await?),
+            Request::Typed(..) => unreachable!("commands on collections go over RESP"),
         })
     }
 }

@@ -1,6 +1,6 @@
 //! What clients do in a run with atomic operations.
 
-use super::{Client, World, machine};
+use super::{Client, World, machine, resp};
 use crate::{
     atomic::{Exchange, Reply, Request, calls::Role},
     content::{KeyId, WriteId},
@@ -26,21 +26,25 @@ impl Client {
         level: Consistency,
         bytes: usize,
     ) -> Operation {
-        let is_plain = matches!(request, Request::Read | Request::Write(..) | Request::Flush);
-        let level = if is_plain && level.is_quorum(self.world.options.replicas) {
+        let level = if !request.is_atomic() && level.is_quorum(self.world.options.replicas) {
             level
         } else {
             Consistency::Quorum
         };
         let bytes = if Role::of(id.key) == Role::Document { bytes } else { 0 };
-        let connected = self.connect(node).await;
+        let connected = if matches!(request, Request::Typed(..)) { Ok(()) } else { self.connect(node).await };
         let start = self.world.journal.now();
-        let (via, reply) = match (connected, &self.session) {
-            (Ok(()), Some(session)) => {
+        let (via, reply) = match (request, connected, &self.session) {
+            (Request::Typed(collection, command), ..) => {
+                let (address, patience) =
+                    (self.world.cluster.resp_address(node), self.world.options.request_timeout);
+                (Some(node), resp::request(address, (id.key, collection), command, level, patience).await)
+            }
+            (_, Ok(()), Some(session)) => {
                 (session.node, session.request(id.key.to_key(), request, level, bytes).await)
             }
-            (Err(error), _) => (Some(node), Reply::Failed { maybe: false, error }),
-            (Ok(()), None) => unreachable!("connecting leaves a session"),
+            (_, Err(error), _) => (Some(node), Reply::Failed { maybe: false, error }),
+            (_, Ok(()), None) => unreachable!("connecting leaves a session"),
         };
         let exchange = Exchange { id, via, level, start, end: self.world.journal.now(), request, reply };
         self.world.hearsay.iter().for_each(|hearsay| hearsay.lock().hear(&exchange));

@@ -18,21 +18,29 @@ const DOUBTS: [usize; 6] = [0, 1, 2, 4, 8, usize::MAX];
 /// Orders that a search tries between two answers. A history that needs more counts as a violation.
 const ORDERS: usize = 200_000;
 
-/// Keys whose answers no order explains.
+/// Keys whose answers no order explains. Collections have their own judge.
 pub(super) fn check(evidence: &Evidence, exchanges: &[Exchange]) -> Vec<Violation> {
     let keys: BTreeSet<KeyId> = exchanges.iter().map(|call| call.id.key).collect();
-    keys.into_iter().filter_map(|key| check_key(evidence, exchanges, key)).collect()
+    let is_string = |key: &KeyId| !exchanges.iter().any(|call| call.id.key == *key && call.is_typed());
+    let culprits = keys.into_iter().filter(is_string).filter_map(|key| unexplained(evidence, exchanges, key));
+    culprits
+        .map(|call| violation(NAME, exchanges, call, format!("no order of the calls explains {call}")))
+        .collect()
 }
 
-fn check_key(evidence: &Evidence, exchanges: &[Exchange], key: KeyId) -> Option<Violation> {
+/// The first call on `key` whose answer no order explains.
+pub(super) fn unexplained<'a>(
+    evidence: &Evidence,
+    exchanges: &'a [Exchange],
+    key: KeyId,
+) -> Option<&'a Exchange> {
     let counts = |call: &&Exchange| call.concerns(key) && (call.is_answered() || call.is_in_doubt());
     let mut calls: Vec<&Exchange> = exchanges.iter().filter(counts).collect();
     calls.sort_by_key(|call| if call.is_in_doubt() { call.start } else { call.end });
     let steps = calls.iter().map(|call| Step::new(evidence, call, &calls));
     let (doubtful, answered) = steps.partition(|step| step.call.is_in_doubt());
     let search = Search { answered, doubtful };
-    let culprit = search.answered[search.unexplained()?].call;
-    Some(violation(NAME, exchanges, culprit, format!("no order of the calls explains {culprit}")))
+    Some(search.answered[search.unexplained()?].call)
 }
 
 struct Search<'a> {

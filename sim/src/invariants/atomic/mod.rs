@@ -1,5 +1,6 @@
 //! What the product promises in runs with atomic operations.
 
+mod collections;
 mod linearizable;
 mod model;
 #[cfg(test)]
@@ -17,13 +18,17 @@ const CONTEXT: usize = 32;
 
 type Judge = fn(&Evidence, &[Exchange]) -> Vec<Violation>;
 
-const JUDGES: [Judge; 9] = [
+const JUDGES: [Judge; 10] = [
     counts_are_unique,
     tokens_grow,
     revisions_keep_time,
     linearizable::check,
+    collections::check,
     |evidence, exchanges| {
-        availability::check_atomic(evidence, exchanges.iter().filter(is_atomic).map(Exchange::outline))
+        availability::check_atomic(
+            evidence,
+            exchanges.iter().filter(|call| call.request.is_atomic()).map(Exchange::outline),
+        )
     },
     |evidence, _| deadlines::check(evidence),
     |evidence, _| memory::check(evidence),
@@ -38,10 +43,6 @@ pub const COUNT: usize = JUDGES.len();
 #[must_use]
 pub fn check_all(evidence: &Evidence, exchanges: &[Exchange]) -> Vec<Violation> {
     JUDGES.iter().flat_map(|judge| judge(evidence, exchanges)).collect()
-}
-
-fn is_atomic(exchange: &&Exchange) -> bool {
-    !matches!(exchange.request, Request::Read | Request::Write(..) | Request::Flush)
 }
 
 /// A counter answers no count twice, unless something may have reset it.

@@ -104,6 +104,8 @@ impl<'a> Step<'a> {
             (Request::Lock(_), _) => only_if(state.is_none(), fresh(told)),
             (Request::Renew(token, _), _) => only_if(holds(token), store(Some(token))),
             (Request::Unlock(token), _) => only_if(holds(token), None),
+            // The judge of collections turns every command but the removal of a member into one of the above.
+            (Request::Typed(..), _) => only_if(state.is_some(), None),
         }
     }
 }
@@ -114,7 +116,7 @@ fn expiry(call: &Exchange, skew: Duration) -> (SimTime, SimTime) {
             ttl
         }
         Request::Lock(ttl) | Request::Renew(_, ttl) => Some(ttl),
-        Request::Read | Request::Flush | Request::Unlock(_) => None,
+        Request::Read | Request::Flush | Request::Unlock(_) | Request::Typed(..) => None,
     };
     let end = if call.is_in_doubt() { NEVER } else { call.end };
     ttl.map_or((NEVER, NEVER), |ttl| (call.start.plus(ttl.saturating_sub(skew)), end.plus(ttl + skew)))

@@ -1,6 +1,11 @@
 use super::*;
 use crate::{
-    atomic::{Reply::*, Request::*, Sighting},
+    atomic::{
+        Reply::*,
+        Request::*,
+        Sighting,
+        collection::{Collection, Command, Kind},
+    },
     content::{KeyId, WriteId},
     evidence::Incident,
     fault::FaultKind,
@@ -42,7 +47,8 @@ fn broken(calls: &[Call]) -> Vec<String> {
 fn told(before: &[Call], (time, request): (Range<u64>, Request), right: Reply, wrong: Reply) {
     let with = |reply| broken(&[before, &[(time.clone(), request, reply)]].concat());
     assert_eq!(with(right), [""; 0]);
-    assert!(with(wrong).contains(&"atomicity".to_owned()));
+    let judge = if matches!(request, Typed(..)) { "collections" } else { "atomicity" };
+    assert!(with(wrong).contains(&judge.to_owned()));
 }
 
 fn failed(maybe: bool) -> Reply {
@@ -133,6 +139,42 @@ fn a_flush_or_an_eviction_resets_counts_and_no_tokens() {
         let calls = [(0..1, Lock(SECOND), Number(7)), flush.clone(), (4..5, Lock(SECOND), Number(token))];
         assert_eq!(broken_in(&evicting, &calls), expected);
     }
+}
+
+fn on(kind: Kind) -> impl Fn(Command) -> Request {
+    move |command| Typed(Collection { kind, width: 0 }, command)
+}
+
+fn members(members: &[u64]) -> Reply {
+    Members(members.iter().map(|member| (*member, 1)).collect())
+}
+
+#[test]
+fn no_edit_of_a_collection_is_lost_doubled_or_invented() {
+    let (hash, set) = (on(Kind::Hash), on(Kind::Set));
+    let before = [(0..1, hash(Command::Add(1)), Number(1)), (2..3, hash(Command::Add(2)), failed(true))];
+    for wrong in [members(&[2]), members(&[1, 1]), members(&[1, 3]), Members(vec![(1, 1), (2, 2)])] {
+        told(&before, (4..5, hash(Command::GetAll)), members(&[2, 1]), wrong);
+    }
+    told(&before, (4..5, hash(Command::Add(1))), Number(2), Number(1));
+    told(&before, (4..5, hash(Command::Remove(1))), Yes, No);
+    let added = (0..1, set(Command::Add(1)), Yes);
+    for (removal, reply) in [(set(Command::Remove(1)), Yes), (Write(None, None), Written(tag(1)))] {
+        told(&[added.clone(), (2..3, removal, reply)], (4..5, set(Command::Get(1))), No, members(&[1]));
+    }
+    told(&[added], (2..3, set(Command::Add(1))), No, Yes);
+}
+
+#[test]
+fn a_list_gives_each_member_once_and_in_order() {
+    let list = on(Kind::List);
+    let (push, pop) = (|member| list(Command::Add(member)), list(Command::Pop));
+    let calls =
+        [(0..1, push(1), Yes), (2..5, push(2), Yes), (3..4, push(3), Yes), (6..7, pop, members(&[1]))];
+    told(&calls[..3], (6..7, list(Command::GetAll)), members(&[1, 3, 2]), members(&[2, 1, 3]));
+    told(&calls[..3], (6..7, pop), members(&[1]), members(&[2]));
+    told(&calls, (8..9, pop), members(&[3]), members(&[1]));
+    told(&calls, (8..9, pop), members(&[2]), No);
 }
 
 #[test]
