@@ -98,7 +98,7 @@ impl Client {
     /// Reads a key. A miss is an answer.
     ///
     /// # Errors
-    /// See [`ClientError`].
+    /// See [`ClientError`]; a collection is [`ClientError::Invalid`].
     pub async fn get(&self, key: Key, options: &CallOptions) -> Result<Found, ClientError> {
         let (key, consistency) = (key.into_bytes(), self.level(options));
         let mut op = Op::Get(kv::GetRequest { key, consistency, deadline_ms: 0, session: None });

@@ -4,6 +4,10 @@ use std::time::Duration;
 
 /// The largest gRPC message either way: one value of the largest size, its key, and room for the envelope.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 12 * 1024 * 1024;
+/// The most elements that a call on a collection lists.
+pub(crate) const LISTED_ELEMENTS: usize = 10_000;
+/// Their bytes. No collection holds more.
+pub(crate) const LISTED_BYTES: usize = shoal_proto::types::MAX_VALUE_BYTES;
 /// Calls that may wait to be sent on one stream; further ones wait for room until their timeout.
 pub(crate) const QUEUED_CALLS: usize = 1_024;
 /// Calls sent on one stream and not yet answered.

@@ -1,6 +1,6 @@
 use crate::status::node_id;
 use crate::{Client, ClientError};
-use shoal_proto::types::{CopyState, Key, NodeId, Phase, Tag, Trust, UnixMillis, Version};
+use shoal_proto::types::{CopyState, Key, NodeId, Phase, Tag, Trust, UnixMillis, ValueType, Version};
 use shoal_proto::wire::admin::v1::{
     self as admin,
     admin_client::AdminClient,
@@ -97,10 +97,25 @@ impl Client {
     /// # Errors
     /// See [`ClientError`]. Owners that do not answer are no error: the explanation says why.
     pub async fn explain(&self, key: Key) -> Result<Explanation, ClientError> {
+        Ok(self.explain_with_type(key).await?.0)
+    }
+
+    /// The same, and the type of the newest version if that is a value.
+    ///
+    /// # Errors
+    /// As [`Client::explain`].
+    pub async fn explain_with_type(&self, key: Key) -> Result<(Explanation, Option<ValueType>), ClientError> {
         let request = admin::ExplainRequest { key: key.into_bytes() };
         let answer =
             self.over_channel(async |channel| AdminClient::new(channel).explain(self.request(request)).await);
-        answer.await?.into_inner().try_into()
+        let answer = answer.await?.into_inner();
+        let newest = answer.owners.iter().find(|owner| owner.newest && owner.state() == State::Value);
+        let value_type = newest.and_then(|owner| match &*owner.value_type {
+            // Releases without collections name no type.
+            "" => Some(ValueType::String),
+            name => ValueType::ALL.iter().copied().find(|it| it.name() == name),
+        });
+        Ok((answer.try_into()?, value_type))
     }
 }
 

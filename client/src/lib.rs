@@ -50,6 +50,7 @@ mod call;
 mod client;
 mod clock;
 mod cluster;
+pub mod collections;
 mod config;
 mod contact;
 mod course;
@@ -88,7 +89,7 @@ pub use outcome::Outcome;
 pub use session::Session;
 pub use shoal_proto::types::{
     Consistency, CopyState, HotKey, InvalidSession, Key, Namespace, NamespaceLevels, NodeId, NodeReport,
-    NodeStats, OwnerTable, Phase, Tag, Trust, UnixMillis, Value, WorkerStatus,
+    NodeStats, OwnerTable, Phase, Tag, Trust, UnixMillis, Value, ValueType, WorkerStatus,
 };
 pub use stats::Stats;
 pub use status::{Activity, LocalStatus, NodeStatus, Status};

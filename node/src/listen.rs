@@ -34,7 +34,8 @@ use futures::{Stream, StreamExt as _};
 use handshakes::Handshakes;
 use shoal_proto::wire::{
     admin::v1::admin_server::AdminServer, atomic::v1::atomic_server::AtomicServer,
-    kv::v1::kv_server::KvServer, replica::v1::replica_server::ReplicaServer,
+    collections::v1::collections_server::CollectionsServer, kv::v1::kv_server::KvServer,
+    replica::v1::replica_server::ReplicaServer,
 };
 #[cfg(not(madsim))]
 use std::os::fd::AsRawFd as _;
@@ -180,6 +181,9 @@ impl Sockets {
         let atomic = AtomicServer::new(grpc.clone())
             .max_decoding_message_size(limits::MAX_MESSAGE_BYTES)
             .max_encoding_message_size(limits::MAX_MESSAGE_BYTES);
+        let collections = CollectionsServer::new(grpc.clone())
+            .max_decoding_message_size(limits::MAX_MESSAGE_BYTES)
+            .max_encoding_message_size(limits::MAX_MESSAGE_BYTES);
         let admin = AdminServer::new(grpc);
         let replica = ReplicaServer::new(replica)
             .max_decoding_message_size(limits::MAX_MESSAGE_BYTES)
@@ -191,6 +195,7 @@ impl Sockets {
             let router = server
                 .add_service(InterceptedService::new(kv, known.clone()))
                 .add_service(InterceptedService::new(atomic, known.clone()))
+                .add_service(InterceptedService::new(collections, known.clone()))
                 .add_service(InterceptedService::new(admin, known.clone()))
                 .add_service(Unproven(replica));
             let router = standard::mount(router, known, info.clone(), shutdown.clone());
@@ -224,7 +229,12 @@ impl Sockets {
             let unused =
                 [rest, for_memcached].map(|DoorParts { door, gate, connections }| (door, gate, connections));
             drop((gate, unused, info, grpc_connections));
-            let router = server.add_service(kv).add_service(atomic).add_service(admin).add_service(replica);
+            let router = server
+                .add_service(kv)
+                .add_service(atomic)
+                .add_service(collections)
+                .add_service(admin)
+                .add_service(replica);
             let serving = router.serve_with_shutdown(self.grpc, closing);
             tasks.push(tokio::spawn(async move {
                 if let Err(error) = serving.await {

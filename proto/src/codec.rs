@@ -2,6 +2,7 @@
 //! the parts: a part without contents takes two bytes of the message, and some hundred once it is decoded.
 
 use crate::wire::{
+    collections::v1::{EditRequest, ReadRequest},
     kv::v1::{PipelineRequest, PipelineResponse},
     replica::v1::{LinkRequest, LinkResponse},
 };
@@ -10,7 +11,7 @@ use prost::{
     Message,
     encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field},
 };
-use std::{any::TypeId, marker::PhantomData};
+use std::{any::TypeId, marker::PhantomData, ops::Range};
 use tonic::{
     Status,
     codec::{BufferSettings, Codec, DecodeBuf, Decoder},
@@ -90,26 +91,27 @@ impl<U: Message + Default + 'static> Decoder for BoundedDecoder<U> {
     }
 }
 
-/// The field that holds the parts of a message which is only an envelope.
-fn envelope<U: 'static>() -> Option<u32> {
+/// The fields that hold the parts of a message which is only an envelope.
+fn envelope<U: 'static>() -> Range<u32> {
     match TypeId::of::<U>() {
-        id if id == TypeId::of::<LinkRequest>() => Some(3),
-        id if id == TypeId::of::<LinkResponse>() => Some(4),
-        _ => None,
+        id if id == TypeId::of::<LinkRequest>() => 3..4,
+        id if id == TypeId::of::<LinkResponse>() => 4..5,
+        id if id == TypeId::of::<ReadRequest>() || id == TypeId::of::<EditRequest>() => 16..u32::MAX,
+        _ => 0..0,
     }
 }
 
-/// How many fields a message has, up to where it is malformed or has too many; those of its field `envelope` are counted
-/// in its place.
-fn count(mut message: &[u8], envelope: Option<u32>) -> usize {
+/// How many fields a message has, up to where it is malformed or has too many; those of its fields in `envelope` count,
+/// too.
+fn count(mut message: &[u8], envelope: Range<u32>) -> usize {
     let mut parts = 0;
     while !message.is_empty() && parts <= MAX_PARTS {
         let Ok((tag, kind)) = decode_key(&mut message) else { break };
         parts += 1;
-        if Some(tag) == envelope && kind == WireType::LengthDelimited {
+        if envelope.contains(&tag) && kind == WireType::LengthDelimited {
             let inner = decode_varint(&mut message).ok().and_then(|len| usize::try_from(len).ok());
             let Some((inner, rest)) = inner.and_then(|len| message.split_at_checked(len)) else { break };
-            parts += count(inner, None);
+            parts += count(inner, 0..0);
             message = rest;
         } else if skip_field(kind, tag, &mut message, DecodeContext::default()).is_err() {
             break;
@@ -127,7 +129,7 @@ mod tests {
     fn parts_are_counted_where_they_are() {
         let operations =
             |count| kv::PipelineRequest { operations: vec![kv::Operation::default(); count], sent_ms: 0 };
-        let parts = |message: &kv::PipelineRequest| count(&message.encode_to_vec(), None);
+        let parts = |message: &kv::PipelineRequest| count(&message.encode_to_vec(), 0..0);
         assert_eq!((parts(&operations(0)), parts(&operations(7))), (0, 7));
         assert!(parts(&operations(MAX_PARTS)) <= MAX_PARTS);
         assert!(parts(&operations(10 * MAX_PARTS)) > MAX_PARTS);
@@ -144,7 +146,7 @@ mod tests {
         let value =
             kv::PipelineRequest { operations: vec![kv::Operation::default(); 9], sent_ms: 0 }.encode_to_vec();
         let set = kv::SetRequest { key: "k".into(), value: value.into(), ..Default::default() };
-        assert_eq!(count(&set.encode_to_vec(), None), 2);
+        assert_eq!(count(&set.encode_to_vec(), 0..0), 2);
     }
 
     #[test]
@@ -152,7 +154,7 @@ mod tests {
         for broken in
             [&b"\x0a"[..], b"\x0a\x05ab", b"\x0f", b"\xff\xff\xff\xff\xff\xff", b"\x1a\xff\xff\xff\xff\x0f"]
         {
-            assert!(count(broken, Some(3)) <= 1, "{broken:?}");
+            assert!(count(broken, 3..4) <= 1, "{broken:?}");
         }
     }
 }

@@ -616,6 +616,7 @@ pub mod kv_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
+        /// Every read of this service fails as INVALID on a collection: see collections.proto.
         pub async fn get(
             &mut self,
             request: impl tonic::IntoRequest<super::GetRequest>,
@@ -817,6 +818,7 @@ pub mod kv_server {
     /// Generated trait containing gRPC methods that should be implemented for use with KvServer.
     #[async_trait]
     pub trait Kv: std::marker::Send + std::marker::Sync + 'static {
+        /// Every read of this service fails as INVALID on a collection: see collections.proto.
         async fn get(
             &self,
             request: tonic::Request<super::GetRequest>,

@@ -3,8 +3,9 @@
 //! Attempts never run side by side: an earlier one may answer that it has changed nothing while a later one takes effect.
 
 use super::numbering::{Next, Numbering};
+use super::operation::{Head, Operation};
 use crate::cluster::Cluster;
-use crate::config::{MAX_MESSAGE_BYTES, ROUND_PAUSE, SEND_PATIENCE};
+use crate::config::{ROUND_PAUSE, SEND_PATIENCE};
 use crate::course::{ROUNDS, SLOW};
 use crate::keyspace::shortly_before;
 use crate::node::Node;
@@ -13,9 +14,7 @@ use crate::{Client, ClientError};
 use shoal_membership::{hooks::sometimes, ring};
 use shoal_proto::NUMBER_TOO_OLD;
 use shoal_proto::types::{Key, OperationNumber};
-use shoal_proto::wire::atomic::v1::{
-    self as wire, atomic_client::AtomicClient, perform_request::Operation, perform_response::Answer,
-};
+use shoal_proto::wire::atomic::v1 as wire;
 use std::{ops::ControlFlow, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status, transport::Channel};
@@ -24,10 +23,15 @@ use tonic_types::StatusExt as _;
 /// An attempt that another can follow takes at most one part in so many of the call's time.
 const SHARE: u32 = 3;
 
-type Answered = Result<Answer, ClientError>;
+type Answered<O> = Result<<O as Operation>::Answer, ClientError>;
 
 /// Goes on until an attempt is answered, nothing more can be tried, or `patience` is over.
-pub(super) async fn run(client: &Client, key: Key, operation: Operation, patience: Duration) -> Answered {
+pub(super) async fn run<O: Operation>(
+    client: &Client,
+    key: Key,
+    operation: O,
+    patience: Duration,
+) -> Answered<O> {
     let call = Call { client, key, operation, patience, begun: Instant::now() };
     let Some(cluster) = client.cluster() else {
         let channel = timeout(patience, client.channel()).await.map_err(|_| call.timed_out(false))??;
@@ -39,17 +43,22 @@ pub(super) async fn run(client: &Client, key: Key, operation: Operation, patienc
 }
 
 /// What all attempts share.
-struct Call<'a> {
+struct Call<'a, O> {
     client: &'a Client,
     key: Key,
-    operation: Operation,
+    operation: O,
     patience: Duration,
     begun: Instant,
 }
 
-impl Call<'_> {
-    async fn send(&self, channel: Channel, number: Option<OperationNumber>, patience: Duration) -> Answered {
-        let request = self.client.request(wire::PerformRequest {
+impl<O: Operation> Call<'_, O> {
+    async fn send(
+        &self,
+        channel: Channel,
+        number: Option<OperationNumber>,
+        patience: Duration,
+    ) -> Answered<O> {
+        let head = Head {
             key: self.key.to_bytes(),
             deadline_ms: shortly_before(patience).max(1),
             number: number.map(|number| wire::OperationNumber {
@@ -57,15 +66,13 @@ impl Call<'_> {
                 issued_ms: number.issued.0,
                 first_attempt: !number.is_repeat,
             }),
-            operation: Some(self.operation.clone()),
-        });
-        let mut service = AtomicClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
-        let sent = Instant::now();
+        };
+        let (sent, sending) = (Instant::now(), self.operation.clone().send(self.client, channel, head));
         let response =
-            timeout(patience, service.perform(request)).await.map_err(|_| self.timed_out(self.writes()))?;
-        let response = response.map_err(|status| self.failed(&status, number))?.into_inner();
-        self.client.shared.heard.clock(response.clock_ms, sent.elapsed());
-        response.answer.ok_or_else(super::mismatch)
+            timeout(patience, sending).await.map_err(|_| self.timed_out(self.operation.writes()))?;
+        let (clock_ms, answer) = response.map_err(|status| self.failed(&status, number))?;
+        self.client.shared.heard.clock(clock_ms, sent.elapsed());
+        Ok(answer)
     }
 
     fn failed(&self, status: &Status, number: Option<OperationNumber>) -> ClientError {
@@ -78,11 +85,11 @@ impl Call<'_> {
         }
         match ClientError::from_status(status) {
             _ if status.code() == Code::Unimplemented => {
-                let message = "the node runs a release without atomic operations".into();
+                let message = format!("the node runs a release without {}", O::FEATURE);
                 ClientError::Unavailable { message, maybe: false }
             }
             ClientError::Unavailable { message, maybe } => {
-                ClientError::Unavailable { message, maybe: maybe && self.writes() }
+                ClientError::Unavailable { message, maybe: maybe && self.operation.writes() }
             }
             error => error,
         }
@@ -93,25 +100,21 @@ impl Call<'_> {
         ClientError::Timeout { message, maybe }
     }
 
-    fn writes(&self) -> bool {
-        !matches!(self.operation, Operation::Read(_))
-    }
-
     fn left(&self) -> Duration {
         self.patience.saturating_sub(self.begun.elapsed())
     }
 }
 
-struct Attempts<'a> {
-    call: Call<'a>,
+struct Attempts<'a, O> {
+    call: Call<'a, O>,
     cluster: &'a Cluster,
     numbering: Numbering,
     /// Nodes that were sent the operation.
     sent: u32,
 }
 
-impl Attempts<'_> {
-    async fn run(&mut self) -> Answered {
+impl<O: Operation> Attempts<'_, O> {
+    async fn run(&mut self) -> Answered<O> {
         let slot = ring::slot(self.call.key.as_bytes());
         let mut last = ClientError::Connect { attempts: Vec::new() };
         for round in 1..=ROUNDS {
@@ -135,7 +138,7 @@ impl Attempts<'_> {
         Err(last)
     }
 
-    async fn attempt(&mut self, node: &Node, has_successor: bool) -> ControlFlow<Answered, ClientError> {
+    async fn attempt(&mut self, node: &Node, has_successor: bool) -> ControlFlow<Answered<O>, ClientError> {
         node.on_call();
         let patience = if has_successor { SEND_PATIENCE } else { self.call.patience / SHARE };
         let reached =
@@ -161,7 +164,7 @@ impl Attempts<'_> {
         node: &Node,
         channel: Channel,
         has_successor: bool,
-    ) -> ControlFlow<Answered, ClientError> {
+    ) -> ControlFlow<Answered<O>, ClientError> {
         self.sent += 1;
         loop {
             let number = self.numbering.next(self.cluster.operation_id(), self.cluster.heard.cluster_time());
@@ -184,7 +187,7 @@ impl Attempts<'_> {
         }
     }
 
-    fn repeat(&self, error: ClientError) -> ControlFlow<Answered, ClientError> {
+    fn repeat(&self, error: ClientError) -> ControlFlow<Answered<O>, ClientError> {
         tracing::debug!(%error, "attempt failed");
         if self.sent >= ATTEMPTS || !self.cluster.spend() {
             return ControlFlow::Break(Err(error));

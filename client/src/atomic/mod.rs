@@ -2,6 +2,7 @@
 
 mod attempts;
 mod numbering;
+mod operation;
 mod types;
 
 pub use types::{Admission, Expected, FencingToken, RateLimit, Revision, Versioned};
@@ -167,6 +168,16 @@ impl Client {
         operation: Operation,
         options: &CallOptions,
     ) -> Result<Answer, ClientError> {
+        self.attempt(key, operation, options).await?.ok_or_else(mismatch)
+    }
+
+    /// Sends `operation` until a node answers it.
+    pub(crate) async fn attempt<O: operation::Operation>(
+        &self,
+        key: Key,
+        operation: O,
+        options: &CallOptions,
+    ) -> Result<O::Answer, ClientError> {
         self.shared.counters.calls.count();
         // Too large to lie in the future of every caller.
         let answer = Box::pin(attempts::run(self, key, operation, self.patience(options))).await;
@@ -183,6 +194,6 @@ fn swap(expected: Expected, value: Option<Value>, ttl_ms: u64) -> Operation {
     Operation::CompareAndSet(wire::CompareAndSet { expected, value: value.map(Value::into_bytes), ttl_ms })
 }
 
-fn mismatch() -> ClientError {
+pub(crate) fn mismatch() -> ClientError {
     ClientError::Protocol("the answer belongs to another kind of operation".into())
 }

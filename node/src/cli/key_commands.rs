@@ -1,7 +1,7 @@
 //! `shoal get`, `set` and `del`.
 
 use super::{
-    NOTHING,
+    NOTHING, content,
     key_argument::{KeyArgument, Named},
     output,
     remote::{Outcome, Remote},
@@ -100,6 +100,10 @@ pub(crate) enum Finding<'a> {
     Value(Option<&'a str>),
     /// A value that is not UTF-8.
     Bytes(&'a [u8]),
+    Hash(serde_json::Value),
+    Set(serde_json::Value),
+    Zset(serde_json::Value),
+    List(serde_json::Value),
     Stored(bool),
     Existed(bool),
 }
@@ -108,16 +112,15 @@ impl Get {
     pub(crate) async fn run(self) -> anyhow::Result<ExitCode> {
         let key = self.key.key()?;
         let remote = Remote::connect(&self.target, self.level.consistency).await?;
-        let found = remote.get(key.clone()).await?;
-        let value = found.value.as_ref().map(Value::as_bytes);
+        let (value, outcome) = remote.get(key.clone()).await?;
         if self.target.json {
             output::json(&Answer {
                 key: Named::from(&key),
-                finding: Finding::read(value),
-                outcome: found.outcome.into(),
+                finding: content::finding(value.as_ref()),
+                outcome: outcome.into(),
             })?;
-        } else if let Some(value) = value {
-            output::bytes(value)?;
+        } else if let Some(value) = &value {
+            content::print(value)?;
         }
         Ok(if value.is_some() { ExitCode::SUCCESS } else { ExitCode::from(NOTHING) })
     }

@@ -2,6 +2,7 @@
 
 mod bench;
 mod check_config;
+mod content;
 mod dev;
 mod explain;
 mod flush;

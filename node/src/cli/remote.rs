@@ -5,6 +5,7 @@ use serde::Serialize;
 use shoal_client::{
     CallOptions, Client, ClientConfig, ClientError, Consistency, Deleted, Explanation, Flushed, Found, Key,
     MembersChanged, NamespaceLevels, NamespaceSet, NodeId, Routing, Scanned, Tag, Topology, Touched, Value,
+    ValueType, collections::Content,
 };
 use std::time::Duration;
 
@@ -60,12 +61,19 @@ impl Remote {
         Ok(Self { client, options: CallOptions { consistency, ..CallOptions::default() } })
     }
 
-    /// Reads a key.
+    /// Reads a value of any type.
     ///
     /// # Errors
     /// What the cluster could not do.
-    pub(crate) async fn get(&self, key: Key) -> anyhow::Result<Found> {
-        Ok(self.client.get(key, &self.options).await?)
+    pub(crate) async fn get(&self, key: Key) -> anyhow::Result<(Option<Content>, shoal_client::Outcome)> {
+        // Releases without collections know only the first call.
+        match self.client.get(key.clone(), &self.options).await {
+            Ok(Found { value, outcome }) => Ok((value.map(Value::into_bytes).map(Content::String), outcome)),
+            Err(ClientError::Invalid(why)) if why.starts_with("wrong type") => {
+                Ok(self.client.get_any(key, &self.options).await?)
+            }
+            Err(error) => Err(error.into()),
+        }
     }
 
     /// Reads many keys, each for itself; the answers stand in their order.
@@ -103,8 +111,8 @@ impl Remote {
     ///
     /// # Errors
     /// When the node does not tell.
-    pub(crate) async fn explain(&self, key: Key) -> anyhow::Result<Explanation> {
-        Ok(self.client.explain(key).await?)
+    pub(crate) async fn explain(&self, key: Key) -> anyhow::Result<(Explanation, Option<ValueType>)> {
+        Ok(self.client.explain_with_type(key).await?)
     }
 
     /// Drops all keys that begin so.

@@ -45,8 +45,8 @@ impl Ttl {
             let touched = remote.expire(key.clone(), self.set).await?;
             (touched.existed, touched.outcome)
         } else {
-            let read = remote.get(key.clone()).await?;
-            (read.value.is_some(), read.outcome)
+            let (value, outcome) = remote.get(key.clone()).await?;
+            (value.is_some(), outcome)
         };
         let ttl = outcome.ttl.filter(|_| found);
         if self.target.json {

@@ -3,7 +3,7 @@
 use super::{Backend as _, Door, Reply, Translated};
 use crate::{coordinator::CoordinatorError, metrics::Tally};
 use futures::StreamExt as _;
-use shoal_proto::types::Key;
+use shoal_proto::types::{Key, Value};
 use std::pin::pin;
 
 /// Runs commands side by side over the owners of their keys. The answers come in the order of the commands, errors in
@@ -54,7 +54,7 @@ struct Room {
 impl Room {
     fn admit(&mut self, answer: Result<Reply, CoordinatorError>) -> Result<Reply, CoordinatorError> {
         let bytes = match &answer {
-            Ok(Reply::Value(reply)) => reply.value.as_ref().map_or(0, |value| value.as_bytes().len()),
+            Ok(Reply::Value(reply)) => reply.value.as_ref().map_or(0, Value::size),
             _ => 0,
         };
         if bytes > self.left {
@@ -71,7 +71,6 @@ impl Room {
 mod tests {
     use super::*;
     use crate::{coordinator::GetReply, test_support::outcome};
-    use shoal_proto::types::Value;
 
     fn value(bytes: usize) -> Result<Reply, CoordinatorError> {
         Ok(Reply::Value(GetReply { value: Some(Value::new(vec![0; bytes]).unwrap()), outcome: outcome() }))

@@ -177,7 +177,19 @@ impl Reply {
     }
 }
 
+/// Why a read of a string fails on `value`, if that is a collection.
+#[inline]
+fn wrong_type(value: Option<&Value>) -> Option<String> {
+    let name = value?.collection()?.value_type().name();
+    Some(format!("wrong type: the key holds a {name}, not a string"))
+}
+
 impl Command {
+    /// Runs `program` as a query if it only reads, and otherwise as an atomic operation.
+    fn of_program(program: Arc<Program>, number: Option<OperationNumber>) -> Self {
+        if crate::program::is_query(&program) { Self::Query(program) } else { Self::Perform(program, number) }
+    }
+
     /// The key the command is about, or the first of them; `None` when it is about all of them.
     #[must_use]
     pub fn key(&self) -> Option<&Key> {

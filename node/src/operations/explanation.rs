@@ -1,7 +1,9 @@
 //! Pure: what the nodes' knowledge of one key comes to.
 
 use shoal_membership::{ClusterView, ring};
-use shoal_proto::types::{CopyState, Inspection, Key, NodeId, Phase, Tag, Trust, UnixMillis, Version, Vnode};
+use shoal_proto::types::{
+    CopyState, Inspection, Key, NodeId, Phase, Tag, Trust, UnixMillis, ValueType, Version, Vnode,
+};
 use std::collections::BTreeMap;
 
 /// Everything there is to know of one key: who owns it, who holds what, what is still on its way.
@@ -53,6 +55,8 @@ pub struct Held {
     pub ghost: Option<Tag>,
     /// The value's length, 0 without one.
     pub value_bytes: u64,
+    /// The value's type; `None` without one.
+    pub value_type: Option<ValueType>,
     /// How often the key was used lately, up to a small number; `None` where that is not counted.
     pub uses: Option<u32>,
     /// Up to when it knows that all owners of the vnode agree; `None` if they never have.
@@ -134,6 +138,7 @@ fn held(told: Option<&Told>, now: UnixMillis) -> Result<Held, String> {
             } else {
                 0
             },
+            value_type: inspection.version.filter(|v| v.is_live(now)).map(|_| inspection.value_type),
             uses: inspection.uses,
             settled: inspection.settled.map(Tag::millis),
             newest: false,
@@ -181,6 +186,7 @@ mod tests {
             trust: Trust::Ready,
             version,
             value_bytes: u64::from(version.is_some()),
+            value_type: ValueType::String,
             ghost: None,
             hinted: Vec::new(),
             uses: None,

@@ -35,6 +35,7 @@ pub(crate) mod transaction;
 mod typed;
 mod workspace;
 
+pub(crate) use collection::typed as collections;
 pub use digest::digest;
 pub use error::ProgramError;
 pub(crate) use error::{CROSS_SLOT, WRONG_TYPE};
@@ -146,6 +147,7 @@ const FAMILIES: &[&[Command]] = &[
     collection::sort::COMMANDS,
     collection::sorted_set::COMMANDS,
     collection::sorted_set::range::COMMANDS,
+    collection::typed::COMMANDS,
     #[cfg(not(madsim))]
     script::COMMANDS,
     compare::COMMANDS,

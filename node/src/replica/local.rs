@@ -435,6 +435,11 @@ impl LocalReplica {
             trust: self.vnodes.trust(vnode),
             version: held.as_ref().map(Entry::version),
             value_bytes: held.as_ref().map_or(0, Entry::value_size) as u64,
+            value_type: held
+                .as_ref()
+                .and_then(Entry::value)
+                .map(|value| value.value_type())
+                .unwrap_or_default(),
             ghost,
             hinted: self.hints.pending(key),
             uses: self.store.uses(key),

@@ -20,6 +20,7 @@ mod child;
 mod client_tags;
 mod clocks;
 mod cluster;
+mod collection_frontends;
 mod collections;
 mod command_line;
 mod crowd;

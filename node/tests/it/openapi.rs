@@ -53,7 +53,11 @@ async fn every_path_has_the_methods_that_the_document_gives_it_and_no_other() {
             }
         }
     }
-    assert_eq!(seen, 6 + 4 + 5 + 2 * 7, "a key, many keys, atomic operations, and all that can only be read");
+    assert_eq!(
+        seen,
+        6 + 4 + 5 + 16 + 2 * 7,
+        "a key, many keys, atomic operations, collections, and all that can only be read"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -79,7 +83,7 @@ async fn the_parameters_that_a_route_takes_are_those_of_the_document() {
             seen += 1;
         }
     }
-    assert_eq!(seen, 13);
+    assert_eq!(seen, 23);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -7,8 +7,15 @@ use anyhow::Result;
 use prost::Message as _;
 use std::{collections::BTreeMap, fs, path::Path};
 
-const PROTOS: [&str; 6] =
-    ["ring.proto", "replica.proto", "snapshot.proto", "kv.proto", "atomic.proto", "admin.proto"];
+const PROTOS: [&str; 7] = [
+    "ring.proto",
+    "replica.proto",
+    "snapshot.proto",
+    "kv.proto",
+    "atomic.proto",
+    "collections.proto",
+    "admin.proto",
+];
 
 /// The message that is not generated, and what stands for it.
 const RESULTS: (&str, &str) = (".shoal.kv.v1.PipelineResponse", "crate::results::PipelineResponse");

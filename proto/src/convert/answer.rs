@@ -9,7 +9,8 @@ use super::{
 };
 use crate::types::{
     ClockReading, HotKey, Inspection, Key, KeysPage, NodeId, NodeReport, NodeStats, ReadAnswer, RebuildPage,
-    RebuildState, RebuildStates, Refusal, ReplicaAnswer, RingVote, RoundState, Tag, Trust, WriteAnswer,
+    RebuildState, RebuildStates, Refusal, ReplicaAnswer, RingVote, RoundState, Tag, Trust, ValueType,
+    WriteAnswer,
 };
 use crate::wire::replica::v1 as replica;
 
@@ -286,6 +287,7 @@ impl From<Inspection> for replica::Inspection {
             trust: trust.into(),
             version: inspection.version.map(Into::into),
             value_bytes: inspection.value_bytes,
+            value_type: inspection.value_type as u64,
             hinted: inspection.hinted.iter().map(ToString::to_string).collect(),
             ghost: tag_to_wire(inspection.ghost),
             uses: inspection.uses,
@@ -310,6 +312,8 @@ impl TryFrom<replica::Inspection> for Inspection {
             trust,
             version: i.version.map(TryInto::try_into).transpose()?,
             value_bytes: i.value_bytes,
+            value_type: ValueType::from_number(i.value_type)
+                .ok_or(DecodeError::OutOfRange { field: "value_type", value: i.value_type })?,
             ghost: Tag::from_bits(i.ghost),
             hinted: i.hinted.iter().map(|node| Ok(NodeId::new(node)?)).collect::<Result<_, DecodeError>>()?,
             uses: i.uses,

@@ -371,6 +371,8 @@ pub struct Inspection {
     pub version: Option<Version>,
     /// The value's length, 0 without one.
     pub value_bytes: u64,
+    /// The value's type, the default without one.
+    pub value_type: ValueType,
     /// The tag of what it evicted under the key before all owners had confirmed it. Only where it holds nothing.
     pub ghost: Option<Tag>,
     /// Nodes it keeps a hint of the key for.

@@ -419,6 +419,7 @@ fn inspection() -> impl Strategy<Value = Inspection> {
             trust,
             version,
             value_bytes,
+            value_type: shoal_proto::types::ValueType::from_number(value_bytes % 5).unwrap(),
             ghost,
             hinted,
             uses,

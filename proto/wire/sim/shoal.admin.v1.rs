@@ -354,6 +354,9 @@ pub struct OwnerCopy {
     /// Up to when it knows that all owners of the vnode agree, in Unix milliseconds; 0 if they never have.
     #[prost(uint64, tag = "14")]
     pub settled_ms: u64,
+    /// `string`, `hash`, `set`, `zset` or `list`; empty without a value, and from releases that have only strings.
+    #[prost(string, tag = "15")]
+    pub value_type: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `OwnerCopy`.
 pub mod owner_copy {

@@ -675,6 +675,9 @@ pub struct Inspection {
     /// As in ReadAnswer.
     #[prost(fixed64, tag = "9")]
     pub settled: u64,
+    /// 0 for a string, or without a value; 1 to 4 for a hash, a set, a sorted set and a list.
+    #[prost(uint64, tag = "10")]
+    pub value_type: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClockReading {

@@ -10,7 +10,7 @@ use super::{
 };
 use clap::Args;
 use serde::Serialize;
-use shoal_client::{CopyState, Explanation, NodeId, OwnerCopy, Tag, Trust, UnixMillis};
+use shoal_client::{CopyState, Explanation, NodeId, OwnerCopy, Tag, Trust, UnixMillis, ValueType};
 use std::process::ExitCode;
 
 /// `shoal explain`.
@@ -26,6 +26,8 @@ pub(crate) struct Explain {
 struct Report<'a> {
     #[serde(flatten)]
     key: Named<'a>,
+    /// The type of the newest version; `null` unless that is a value.
+    r#type: Option<&'static str>,
     slot: u16,
     vnode: u16,
     epoch: u64,
@@ -66,20 +68,21 @@ struct OwnerReport<'a> {
 impl Explain {
     pub(crate) async fn run(self) -> anyhow::Result<ExitCode> {
         let key = self.key.key()?;
-        let explanation = Remote::connect(&self.target, None).await?.explain(key).await?;
+        let (explanation, value_type) = Remote::connect(&self.target, None).await?.explain(key).await?;
         if self.target.json {
-            output::json(&Report::from(&explanation))?;
+            output::json(&Report::new(&explanation, value_type))?;
         } else {
-            print(&explanation)?;
+            print(&explanation, value_type)?;
         }
         Ok(ExitCode::SUCCESS)
     }
 }
 
-impl<'a> From<&'a Explanation> for Report<'a> {
-    fn from(explanation: &'a Explanation) -> Self {
+impl<'a> Report<'a> {
+    fn new(explanation: &'a Explanation, value_type: Option<ValueType>) -> Self {
         Self {
             key: (&explanation.key).into(),
+            r#type: value_type.map(ValueType::name),
             slot: explanation.slot,
             vnode: explanation.vnode,
             epoch: explanation.epoch,
@@ -144,14 +147,16 @@ fn state_name(state: CopyState) -> &'static str {
     }
 }
 
-fn print(explanation: &Explanation) -> anyhow::Result<()> {
+fn print(explanation: &Explanation, value_type: Option<ValueType>) -> anyhow::Result<()> {
+    let collection = value_type.filter(|it| *it != ValueType::String);
     output::line(format!(
-        "key {}: slot {}, vnode {}, epoch {} phase {}",
+        "key {}: slot {}, vnode {}, epoch {} phase {}{}",
         output::printable(explanation.key.as_bytes()),
         explanation.slot,
         explanation.vnode,
         explanation.epoch,
         explanation.phase.number(),
+        collection.map(|it| format!(", type {}", it.name())).unwrap_or_default(),
     ))?;
     let headings = [
         "owner",

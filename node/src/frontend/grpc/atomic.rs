@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     auth::Scope,
-    coordinator::{GetReply, RequestOptions},
+    coordinator::{GetReply, QueryReply, RequestOptions},
     frontend::{Command, Reply, error_map},
     program::{
         Typed,
@@ -39,14 +39,10 @@ impl Atomic for GrpcDoor {
     ) -> Result<Response<wire::PerformResponse>, Status> {
         let is_read = matches!(request.get_ref().operation, Some(Operation::Read(_)));
         self.caller(&request, if is_read { Scope::Read } else { Scope::Write })?;
-        let (patience, is_resent) =
-            (deadline::of(&request)?, request.metadata().contains_key(EARLIER_ATTEMPTS));
+        let sent = request.get_ref();
+        let call =
+            Call::new(self, &request, translate::options(0, sent.deadline_ms, 0)?, sent.number.as_ref())?;
         let request = request.into_inner();
-        let call = Call {
-            service: self,
-            number: request.number.map(|sent| number(&sent, is_resent)).transpose()?,
-            options: deadline::within(translate::options(0, request.deadline_ms, 0)?, patience),
-        };
         let operation = request.operation.ok_or_else(|| Fault::from(DecodeError::Missing("operation")))?;
         let answer = Some(call.answer(translate::key(request.key)?, operation).await?);
         Ok(Response::new(wire::PerformResponse { clock_ms: self.door.told_time().0, answer }))
@@ -54,13 +50,31 @@ impl Atomic for GrpcDoor {
 }
 
 /// What all operations have in common.
-struct Call<'a> {
+pub(super) struct Call<'a> {
     service: &'a GrpcDoor,
     number: Option<OperationNumber>,
     options: RequestOptions,
+    /// The key expires this long after the operation; 0 leaves that to the operation.
+    pub(super) key_ttl_ms: u64,
 }
 
-impl Call<'_> {
+impl<'a> Call<'a> {
+    pub(super) fn new<T>(
+        service: &'a GrpcDoor,
+        request: &Request<T>,
+        options: RequestOptions,
+        sent: Option<&wire::OperationNumber>,
+    ) -> Result<Self, Status> {
+        let is_resent = request.metadata().contains_key(EARLIER_ATTEMPTS);
+        let number = sent.map(|sent| number(sent, is_resent)).transpose()?;
+        Ok(Self {
+            service,
+            number,
+            options: deadline::within(options, deadline::of(request)?),
+            key_ttl_ms: 0,
+        })
+    }
+
     async fn answer(&self, key: Key, operation: Operation) -> Result<Answer, Status> {
         Ok(match operation {
             Operation::Read(read) => Answer::Found(self.read(key, read).await?),
@@ -91,17 +105,26 @@ impl Call<'_> {
 
     async fn read(&self, key: Key, read: wire::Read) -> Result<wire::Found, Status> {
         let level = kv::Consistency::level(read.consistency).map_err(Fault::from)?;
-        let options = RequestOptions { consistency: level.or(Some(Consistency::Quorum)), ..self.options };
-        let reply = self.service.answer(Ok((Command::Get(key), options)), None).await?;
-        let Reply::Value(GetReply { value, outcome }) = reply else { return Err(mismatch()) };
-        let revision = outcome.revision.filter(|_| value.is_some()).map_or(0, Tag::to_bits);
-        Ok(wire::Found { value: value.map(Value::into_bytes), revision, outcome: Some(outcome.into()) })
+        let reply = self.get(key, level.or(Some(Consistency::Quorum))).await?;
+        let revision = reply.outcome.revision.filter(|_| reply.value.is_some()).map_or(0, Tag::to_bits);
+        let found = kv::GetResponse::try_from(reply).map_err(|error| error_map::status(&error))?;
+        Ok(wire::Found { value: found.value, revision, outcome: found.outcome })
     }
 
-    async fn run<T>(&self, typed: Typed<T>) -> Result<T, Status> {
-        let command = Command::Perform(typed.program.clone(), self.number);
+    /// Reads a whole value at `level`, or else at that of the call.
+    pub(super) async fn get(&self, key: Key, level: Option<Consistency>) -> Result<GetReply, Status> {
+        let options = RequestOptions { consistency: level.or(self.options.consistency), ..self.options };
+        match self.service.answer(Ok((Command::Get(key), options)), None).await? {
+            Reply::Value(reply) => Ok(reply),
+            _ => Err(mismatch()),
+        }
+    }
+
+    pub(super) async fn run<T>(&self, typed: Typed<T>) -> Result<T, Status> {
+        let typed = typed.expiring(self.key_ttl_ms);
+        let command = Command::of_program(typed.program.clone(), self.number);
         match self.service.execute(command, self.options).await? {
-            Ok(Reply::Performed(output)) => {
+            Ok(Reply::Performed(output) | Reply::Queried(QueryReply { output, .. })) => {
                 typed.read(&output).map_err(|why| error_map::fault("operation", why))
             }
             Ok(_) => Err(mismatch()),

@@ -49,7 +49,9 @@ fn common(
 pub(super) fn got(answer: Answer) -> kv::batch_get_response::Item {
     use kv::batch_get_response::{Item, item::Result};
     let result = match answer {
-        Ok(Reply::Value(reply)) => Result::Answer(reply.into()),
+        Ok(Reply::Value(reply)) => {
+            reply.try_into().map_or_else(|error| Result::Failure(error_map::failure(&error)), Result::Answer)
+        }
         Ok(_) => Result::Failure(mismatch()),
         Err(error) => Result::Failure(error_map::failure(&error)),
     };

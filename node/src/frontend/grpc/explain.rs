@@ -3,7 +3,7 @@
 use super::translate;
 use crate::coordinator::{Explanation, OwnerCopy, RequestOptions};
 use crate::frontend::Command;
-use shoal_proto::types::{CopyState, NodeId, Tag, Trust};
+use shoal_proto::types::{CopyState, NodeId, Tag, Trust, ValueType};
 use shoal_proto::wire::admin::v1::{
     self as admin,
     owner_copy::{State, Trust as WireTrust},
@@ -61,6 +61,7 @@ impl From<OwnerCopy> for admin::OwnerCopy {
             touch: held.version.map_or(0, |version| version.touch.into()),
             expires_at: held.version.and_then(|version| version.expires_at).map_or(0, |at| at.0),
             value_bytes: held.value_bytes,
+            value_type: held.value_type.map_or("", ValueType::name).into(),
             newest: held.newest,
             settled_ms: held.settled.map_or(0, |at| at.0),
             ..unknown

@@ -6,6 +6,7 @@ mod access;
 mod atomic;
 mod batch;
 mod caller;
+mod collections;
 mod deadline;
 mod explain;
 #[cfg(any(test, fuzzing))]
@@ -119,7 +120,8 @@ impl Kv for GrpcDoor {
         let visit = session::join(token, &mut request)?;
         match self.answer(request, patience).await? {
             Reply::Value(reply) => {
-                let mut response = kv::GetResponse::from(reply);
+                let mut response =
+                    kv::GetResponse::try_from(reply).map_err(|error| error_map::status(&error))?;
                 response.session = session::after(visit, response.outcome.as_ref());
                 Ok(Response::new(response))
             }

@@ -6,7 +6,7 @@ use crate::admin::{
 use crate::coordinator::{
     CoordinatorError, ExistedReply, Expiry, GetReply, Outcome, RequestOptions, SetReply, ValueInfo,
 };
-use crate::frontend::{Command, Reply, error_map};
+use crate::frontend::{Command, Reply, error_map, wrong_type};
 use shoal_proto::convert::DecodeError;
 use shoal_proto::types::{Consistency, Key, NodeId, Tag, UnixMillis, Value};
 use shoal_proto::wire::kv::v1::{operation::Op, operation_result::Result as Answer};
@@ -125,7 +125,9 @@ pub(super) fn expiry(ttl_ms: u64, now: UnixMillis) -> Result<Expiry, Fault> {
 
 pub(super) fn result(id: u64, answer: Result<Reply, CoordinatorError>) -> kv::OperationResult {
     let answer = match answer {
-        Ok(Reply::Value(reply)) => Answer::Get(reply.into()),
+        Ok(Reply::Value(reply)) => {
+            reply.try_into().map_or_else(|error| Answer::Failure(error_map::failure(&error)), Answer::Get)
+        }
         Ok(Reply::Stored(reply)) => Answer::Set(reply.into()),
         Ok(Reply::Deleted(reply)) => Answer::Delete(reply.into()),
         Ok(Reply::Touched(reply)) => Answer::Expire(reply.into()),
@@ -146,9 +148,17 @@ pub(super) fn result(id: u64, answer: Result<Reply, CoordinatorError>) -> kv::Op
     kv::OperationResult { id, result: Some(answer) }
 }
 
-impl From<GetReply> for kv::GetResponse {
-    fn from(reply: GetReply) -> Self {
-        Self { value: reply.value.map(Value::into_bytes), outcome: Some(reply.outcome.into()), session: None }
+impl TryFrom<GetReply> for kv::GetResponse {
+    type Error = CoordinatorError;
+
+    /// A collection is INVALID: all clients know that kind, and none repeats the request.
+    fn try_from(GetReply { value, outcome }: GetReply) -> Result<Self, CoordinatorError> {
+        match wrong_type(value.as_ref()) {
+            Some(why) => Err(CoordinatorError::Invalid(why)),
+            None => {
+                Ok(Self { value: value.map(Value::into_bytes), outcome: Some(outcome.into()), session: None })
+            }
+        }
     }
 }
 

@@ -173,7 +173,8 @@ impl Tell {
     }
 
     fn write_value(&self, GetReply { value, outcome }: &GetReply, output: &mut BytesMut) {
-        let Some((bits, data)) = value.as_ref().map(|value| flags::detach(value.as_bytes())) else {
+        let string = value.as_ref().filter(|value| value.collection().is_none());
+        let Some((bits, data)) = string.map(|value| flags::detach(value.as_bytes())) else {
             if !self.wants(b'q') {
                 self.write_line("EN", &Facts::default(), output);
             }

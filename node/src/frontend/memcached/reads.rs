@@ -13,7 +13,7 @@ use crate::{
 };
 use bytes::{BufMut as _, BytesMut};
 use futures::StreamExt as _;
-use shoal_proto::types::{Key, Tag};
+use shoal_proto::types::{Key, Tag, Value};
 use std::{collections::VecDeque, pin::pin};
 
 /// How many keys are read together: as many as there was room for, and then more again.
@@ -78,6 +78,9 @@ impl Reads {
         let replies: Vec<Reply> = answers.into_iter().collect::<Result<_, _>>().map_err(Fault::Failed)?;
         for (key, reply) in self.keys.drain(..replies.len()).zip(replies) {
             let Reply::Value(GetReply { value: Some(value), outcome }) = reply else { continue };
+            if value.collection().is_some() {
+                continue;
+            }
             let version = self.versions.then(|| outcome.revision.map_or(0, Tag::to_bits));
             write_value(key.as_bytes(), value.as_bytes(), version, output);
         }
@@ -99,7 +102,7 @@ pub(super) async fn read_first(
 ) -> Vec<Answer> {
     let mut admit = |answer: Answer| {
         let bytes = match &answer {
-            Ok(Reply::Value(reply)) => reply.value.as_ref().map_or(0, |value| value.as_bytes().len()),
+            Ok(Reply::Value(reply)) => reply.value.as_ref().map_or(0, Value::size),
             _ => 0,
         };
         room = room.checked_sub(bytes)?;
@@ -135,7 +138,6 @@ pub(super) async fn read_first(
 mod tests {
     use super::*;
     use crate::{coordinator::CoordinatorError, test_support::outcome};
-    use shoal_proto::types::Value;
 
     fn value(bytes: &'static str) -> Answer {
         Ok(Reply::Value(GetReply { value: Some(Value::new(bytes).unwrap()), outcome: outcome() }))

@@ -2,7 +2,7 @@
 
 use super::writer::Writer;
 use crate::coordinator::{Explanation, Held, OwnerCopy};
-use shoal_proto::types::{CopyState, Keyspace, NodeId, Trust, UnixMillis};
+use shoal_proto::types::{CopyState, Keyspace, NodeId, Trust, UnixMillis, ValueType};
 
 /// Writes a map of maps; numbers that may not fit 63 bits, as tags, are text.
 pub(super) fn write(explanation: &Explanation, writer: &mut Writer<'_>) {
@@ -21,7 +21,7 @@ pub(super) fn write(explanation: &Explanation, writer: &mut Writer<'_>) {
 }
 
 fn write_owner(owner: &OwnerCopy, now: UnixMillis, writer: &mut Writer<'_>) {
-    writer.map(if owner.held.is_ok() { 14 } else { 6 });
+    writer.map(if owner.held.is_ok() { 15 } else { 6 });
     field("node", writer).bulk(owner.node_id.as_str().as_bytes());
     field("zone", writer).bulk(owner.zone.as_bytes());
     field("live", writer).integer(owner.live.into());
@@ -66,6 +66,7 @@ fn write_held(held: &Held, now: UnixMillis, writer: &mut Writer<'_>) {
         }
     }
     field("value-bytes", writer).integer(integer(held.value_bytes));
+    field("type", writer).bulk(held.value_type.map_or("none", ValueType::name).as_bytes());
 }
 
 fn names(name: &str, nodes: &[NodeId], writer: &mut Writer<'_>) {
@@ -105,6 +106,7 @@ mod tests {
             version: Some(version),
             ghost: None,
             value_bytes: 1,
+            value_type: Some(ValueType::Hash),
             uses: None,
             settled: Some(UnixMillis(40)),
             newest: true,
@@ -132,12 +134,12 @@ mod tests {
     fn it_is_a_map_with_a_map_per_owner_and_flat_arrays_before_resp3() {
         let owner = "$4 node $2 n1 $4 zone $1 z $4 live :1 $10 generation :3 $9 hinted-by *1 $2 n1 ";
         let held = "$5 trust $5 ready $5 state $5 value $6 newest :1 $7 version $5 20481 $5 touch :2 \
-                    $10 expires-at :70 $6 ttl-ms :20 $14 settled-lag-ms :10 $11 value-bytes :1 ";
+                    $10 expires-at :70 $6 ttl-ms :20 $14 settled-lag-ms :10 $11 value-bytes :1 $4 type $4 hash ";
         let resp3 = written(Protocol::Resp3);
         let head = "%8 $3 key $1 k $4 slot :12706 $5 vnode :794 $5 epoch :1 $5 phase :3 $8 clock-ms :50 $6 owners *2 ";
-        assert!(resp3.starts_with(&format!("{head}%14 {owner}{held}%6 $4 node $2 n2 ")), "{resp3}");
+        assert!(resp3.starts_with(&format!("{head}%15 {owner}{held}%6 $4 node $2 n2 ")), "{resp3}");
         assert!(resp3.ends_with("$5 error $11 unreachable $6 silent *1 $2 n2 "), "{resp3}");
         let resp2 = written(Protocol::Resp2);
-        assert_eq!(resp2, resp3.replace("%8", "*16").replace("%14", "*28").replace("%6", "*12"));
+        assert_eq!(resp2, resp3.replace("%8", "*16").replace("%15", "*30").replace("%6", "*12"));
     }
 }

@@ -12,6 +12,7 @@ pub(super) mod sort;
 pub(super) mod sorted_set;
 #[cfg(test)]
 mod tests;
+pub(crate) mod typed;
 
 use super::{Item, ProgramError, Workspace, number::integer, words};
 use crate::limits;

@@ -1,4 +1,6 @@
 //! Runs edits. The arguments of each begin with the key, the token (empty for none), and whether to tell the new one.
+//!
+//! Reads miss a collection, and edits do the same. But its key is not free: only a plain `set` or a delete ends it.
 
 use super::{After, Edited, Mode, flags};
 use crate::program::{Command, Item, ProgramError, Workspace, expiry::Expiry, typed::decimal};
@@ -21,8 +23,10 @@ pub(in crate::program) const COMMANDS: &[Command] = &[
 /// `... mode value expiry`
 fn store(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
     let mode = Mode::of(&arguments[4]).ok_or(ProgramError::Syntax)?;
-    let item = match (mode, workspace.get(&arguments[1])?.cloned()) {
+    let (held, is_collection) = string(workspace, &arguments[1])?;
+    let item = match (mode, held) {
         (Mode::Set | Mode::Replace, None) if !arguments[2].is_empty() => return Ok(Edited::NotFound.output()),
+        (Mode::Add, None) if is_collection => None,
         (Mode::Add, Some(_)) | (Mode::Replace | Mode::Append | Mode::Prepend, None) => None,
         (_, Some(_)) if is_stale(workspace, arguments)? => return Ok(Edited::Exists.output()),
         (Mode::Append | Mode::Prepend, Some(held)) => {
@@ -43,7 +47,7 @@ fn store(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, P
 }
 
 fn delete(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
-    if workspace.get(&arguments[1])?.is_some() && is_stale(workspace, arguments)? {
+    if workspace.item(&arguments[1])?.is_some() && is_stale(workspace, arguments)? {
         return Ok(Edited::Exists.output());
     }
     Ok(workspace.delete(&arguments[1])?.map_or(Edited::NotFound, |_| Edited::Done(After::default())).output())
@@ -56,7 +60,9 @@ fn count(
     step: fn(u64, u64) -> u64,
 ) -> Result<Output, ProgramError> {
     let now = workspace.now();
-    let (bits, count, expires_at) = match workspace.get(&arguments[1])?.cloned() {
+    let (held, is_collection) = string(workspace, &arguments[1])?;
+    let (bits, count, expires_at) = match held {
+        None if is_collection => return Ok(Edited::NotNumeric.output()),
         None if arguments[5].is_empty() => return Ok(Edited::NotFound.output()),
         None => (0, unsigned(&arguments[5])?, expiry(&arguments[6])?.instant(now, None)),
         Some(_) if is_stale(workspace, arguments)? => return Ok(Edited::Exists.output()),
@@ -69,6 +75,14 @@ fn count(
     };
     let expires_at = expiry(&arguments[7])?.instant(now, expires_at);
     write(workspace, arguments, Item { value: flags::attach(bits, decimal(count))?, expires_at }, count)
+}
+
+/// The string under a key, and whether a collection is there instead.
+fn string(workspace: &Workspace<'_>, key: &[u8]) -> Result<(Option<Item>, bool), ProgramError> {
+    match workspace.get(key) {
+        Err(ProgramError::WrongType) => Ok((None, true)),
+        held => Ok((held?.cloned(), false)),
+    }
 }
 
 fn write(

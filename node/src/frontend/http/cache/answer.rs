@@ -1,10 +1,11 @@
 //! Answers of the coordinator as HTTP.
 
-use super::super::problem::{PRECONDITION_FAILED, Problem};
+use super::super::problem::{INAPPLICABLE, PRECONDITION_FAILED, Problem};
 use super::accept::{BYTES, Format, JSON};
 use super::condition::{etag, is_known};
+use super::content::Content;
 use crate::coordinator::{ExistedReply, GetReply, Outcome};
-use crate::frontend::buffers::Buffers;
+use crate::frontend::{buffers::Buffers, wrong_type};
 use crate::program::compare::Swapped;
 use axum::{
     body::Body,
@@ -13,7 +14,7 @@ use axum::{
 };
 use schemars::JsonSchema;
 use serde::Serialize;
-use shoal_proto::types::{Consistency, Tag, Value};
+use shoal_proto::types::{Collection, Consistency, Tag, UnixMillis, Value, ValueType};
 
 const VERSION: HeaderName = HeaderName::from_static("shoal-version");
 const REACHED: HeaderName = HeaderName::from_static("shoal-reached");
@@ -31,6 +32,14 @@ const USUAL_HEADERS: usize = 12;
 #[derive(Serialize, JsonSchema)]
 pub(super) struct Read<'a> {
     value: &'a str,
+}
+
+/// A string or a collection.
+#[derive(Serialize, JsonSchema)]
+#[serde(untagged)]
+pub(super) enum AnyValue<'a> {
+    String(Read<'a>),
+    Collection(Content<'a>),
 }
 
 /// What became of a write.
@@ -53,10 +62,11 @@ pub(super) enum Done {
 
 /// To a read: the value, nothing new, or a miss.
 pub(super) fn value(
-    reply: GetReply,
+    mut reply: GetReply,
     format: Format,
     asked: &HeaderMap,
     buffers: &Buffers,
+    now: impl FnOnce() -> UnixMillis,
 ) -> Result<Response, Problem> {
     let mut headers = outcome(&reply.outcome);
     headers.insert(
@@ -64,6 +74,13 @@ pub(super) fn value(
         HeaderValue::from_static("accept, authorization, shoal-consistency, shoal-session"),
     );
     let Some(value) = reply.value else { return Err(Problem::miss().with_headers(headers)) };
+    let collection = value.collection().map(|collection| (collection, now()));
+    if let Some((collection, now)) = collection {
+        if matches!(format, Format::Bytes) {
+            only_string(Some(&value))?;
+        }
+        end_with_next_field(&mut reply.outcome, collection, now);
+    }
     headers.insert(header::CACHE_CONTROL, keep(&reply.outcome));
     if let Some(etag) = etag(reply.outcome.revision, reply.outcome.expires_at) {
         let known = is_known(asked, &etag);
@@ -72,22 +89,41 @@ pub(super) fn value(
             return Ok((StatusCode::NOT_MODIFIED, headers).into_response());
         }
     }
-    let (media_type, body) = match format {
-        Format::Bytes => (BYTES, value.into_bytes()),
-        Format::Json => {
+    let (media_type, body) = match (format, collection) {
+        (_, Some((collection, now))) => {
+            (JSON, buffers.hold(json(&AnyValue::Collection(Content::of(collection, now)?))?)?.into_bytes())
+        }
+        (Format::Bytes, None) => (BYTES, value.into_bytes()),
+        (Format::Json, None) => {
             let Some(value) = text(&value) else {
                 return Err(Problem::not_acceptable(
                     "the value is not UTF-8, so JSON cannot hold it: ask for it with the header 'Accept: application/octet-stream'",
                 )
                 .with_headers(headers));
             };
-            (JSON, buffers.hold(json(&Read { value })?)?.into_bytes())
+            (JSON, buffers.hold(json(&AnyValue::String(Read { value }))?)?.into_bytes())
         }
     };
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type));
     let mut response = Response::new(Body::from(body));
     *response.headers_mut() = headers;
     Ok(response)
+}
+
+/// A hash keeps its revision when a field expires, so the client's copy and its entity tag must end then.
+fn end_with_next_field(outcome: &mut Outcome, collection: &Collection, now: UnixMillis) {
+    if collection.value_type() == ValueType::Hash
+        && let Some(at) = collection.by_score().get(collection.expired(now)).and_then(|field| field.score)
+    {
+        let at = UnixMillis(at as u64).min(outcome.expires_at.unwrap_or(UnixMillis::MAX));
+        (outcome.expires_at, outcome.ttl) = (Some(at), Some(at.saturating_since(now)));
+    }
+}
+
+/// Refuses a collection.
+pub(super) fn only_string(value: Option<&Value>) -> Result<(), Problem> {
+    wrong_type(value)
+        .map_or(Ok(()), |why| Err(Problem::new(INAPPLICABLE, why + "; ask for it alone, as JSON")))
 }
 
 pub(super) fn stored(headers: HeaderMap) -> Result<Response, Problem> {

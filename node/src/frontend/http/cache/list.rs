@@ -1,12 +1,14 @@
-//! Lists in JSON, whose length is up to the client.
+//! Lists and objects in JSON, whose length is up to the client.
 
 use super::super::problem::Problem;
 use crate::limits;
+use bytes::Bytes;
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{
     Deserialize, Deserializer,
-    de::{IgnoredAny, SeqAccess, Visitor},
+    de::{IgnoredAny, MapAccess, SeqAccess, Visitor},
 };
-use std::{fmt, marker::PhantomData};
+use std::{borrow::Cow, fmt, marker::PhantomData};
 
 /// The items of a list, up to [`limits::BATCH_KEYS`]: further ones are counted alone.
 #[derive(Debug)]
@@ -66,6 +68,70 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for Items<T> {
             count += 1;
         }
         Ok(List { items, count })
+    }
+}
+
+impl<T: JsonSchema> JsonSchema for List<T> {
+    fn inline_schema() -> bool {
+        true
+    }
+
+    fn schema_name() -> Cow<'static, str> {
+        format!("List_of_{}", T::schema_name()).into()
+    }
+
+    fn json_schema(generator: &mut SchemaGenerator) -> Schema {
+        let (each, most) = (generator.subschema_for::<T>(), limits::BATCH_KEYS);
+        json_schema!({ "type": "array", "items": each, "minItems": 1, "maxItems": most })
+    }
+}
+
+/// The members of an object, within the same bound.
+pub(super) struct Object<T>(List<(String, T)>);
+
+impl<T> Object<T> {
+    /// As [`List::all`].
+    pub(super) fn all<U: From<T>>(self, name: &str) -> Result<Vec<(Bytes, U)>, Problem> {
+        Ok(self.0.all(name)?.into_iter().map(|(name, value)| (name.into(), value.into())).collect())
+    }
+}
+
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for Object<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(Self(List { items: Vec::new(), count: 0 }))
+    }
+}
+
+impl<'de, T: Deserialize<'de>> Visitor<'de> for Object<T> {
+    type Value = Self;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut object: A) -> Result<Self, A::Error> {
+        while let Some(member) = object.next_entry()? {
+            self.0.count += 1;
+            if self.0.count <= limits::BATCH_KEYS {
+                self.0.items.push(member);
+            }
+        }
+        Ok(self)
+    }
+}
+
+impl<T: JsonSchema> JsonSchema for Object<T> {
+    fn inline_schema() -> bool {
+        true
+    }
+
+    fn schema_name() -> Cow<'static, str> {
+        format!("Object_of_{}", T::schema_name()).into()
+    }
+
+    fn json_schema(generator: &mut SchemaGenerator) -> Schema {
+        let (each, most) = (generator.subschema_for::<T>(), limits::BATCH_KEYS);
+        json_schema!({ "type": "object", "additionalProperties": each, "minProperties": 1, "maxProperties": most })
     }
 }
 

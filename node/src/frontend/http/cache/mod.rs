@@ -6,7 +6,9 @@ mod accept;
 mod answer;
 mod atomic;
 mod body;
+mod collections;
 mod condition;
+mod content;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzzing;
 mod list;
@@ -14,13 +16,14 @@ mod many;
 mod request;
 mod routes;
 mod session;
+mod whole;
 
 use super::{
     problem::{INAPPLICABLE, Problem},
     route::Served,
 };
-use crate::coordinator::{CoordinatorError, RequestOptions};
-use crate::frontend::{Command, Door, Reply, buffers::Buffers};
+use crate::coordinator::{CoordinatorError, QueryReply, RequestOptions};
+use crate::frontend::{Backend as _, Command, Door, Reply, buffers::Buffers};
 use crate::limits;
 use crate::program::{
     Typed,
@@ -49,7 +52,7 @@ pub(super) fn routes(door: Door) -> Vec<Served> {
         routes::STORE_MANY.by(store_many, cache.clone()),
         routes::DELETE_MANY.by(delete_many, cache.clone()),
     ];
-    plain.into_iter().chain(atomic::routes(&cache)).collect()
+    plain.into_iter().chain(atomic::routes(&cache)).chain(collections::routes(&cache)).collect()
 }
 
 #[derive(Clone)]
@@ -80,10 +83,15 @@ impl Cache {
         answer.map_err(problem)
     }
 
-    /// Runs an atomic operation. Sessions do not cover those.
+    /// Runs an atomic operation or a query. Sessions do not cover those.
     async fn perform<T>(&self, typed: Typed<T>, options: RequestOptions) -> Result<T, Problem> {
-        match self.run(Command::Perform(typed.program.clone(), None), options, &mut Visit::default()).await? {
-            Reply::Performed(output) => typed.read(&output).map_err(|why| Problem::new(INAPPLICABLE, why)),
+        match self
+            .run(Command::of_program(typed.program.clone(), None), options, &mut Visit::default())
+            .await?
+        {
+            Reply::Performed(output) | Reply::Queried(QueryReply { output, .. }) => {
+                typed.read(&output).map_err(|why| Problem::new(INAPPLICABLE, why))
+            }
             _ => Err(mismatch()),
         }
     }
@@ -143,7 +151,9 @@ async fn read(State(cache): State<Cache>, request: Request) -> Result<Response, 
     let command = Command::Get(request::key(&head.uri)?);
     let mut session = Visit::begin(&head.headers)?;
     match cache.run(command, options, &mut session).await? {
-        Reply::Value(reply) => session.tell(answer::value(reply, format, &head.headers, &cache.buffers)),
+        Reply::Value(reply) => {
+            session.tell(answer::value(reply, format, &head.headers, &cache.buffers, || cache.door.now()))
+        }
         _ => Err(mismatch()),
     }
 }

@@ -3,6 +3,7 @@
 use super::super::{percent, problem::Problem};
 use crate::coordinator::{Expiry, RequestOptions};
 use axum::http::{HeaderMap, HeaderName, Uri, header, request::Parts};
+use bytes::Bytes;
 use shoal_proto::types::{Consistency, Key};
 use std::{collections::BTreeMap, fmt, str::FromStr, time::Duration};
 
@@ -99,6 +100,47 @@ impl<'a> Query<'a> {
         })
     }
 
+    /// A parameter that must be there.
+    pub(super) fn bytes(&self, name: &str) -> Result<Bytes, Problem> {
+        decoded(name, self.required(name)?)
+    }
+
+    /// The same, divided by commas.
+    pub(super) fn list(&self, name: &str) -> Result<Vec<Bytes>, Problem> {
+        let parts = self.required(name)?.split(',');
+        super::list::check(parts.clone().count())?;
+        parts.map(|part| decoded(name, part)).collect()
+    }
+
+    pub(super) fn whole<T: FromStr>(&self, name: &str) -> Result<Option<T>, Problem> {
+        self.optional(name, "a whole number in range", |text| text.parse().ok())
+    }
+
+    pub(super) fn finite(&self, name: &str) -> Result<Option<f64>, Problem> {
+        self.optional(name, "a number", |text| text.parse().ok().filter(|number: &f64| number.is_finite()))
+    }
+
+    /// A parameter that may be there. `read` takes what is `expected`.
+    pub(super) fn optional<T>(
+        &self,
+        name: &str,
+        expected: &str,
+        read: fn(&str) -> Option<T>,
+    ) -> Result<Option<T>, Problem> {
+        let Some(text) = self.0.get(name) else { return Ok(None) };
+        let value = read(&String::from_utf8_lossy(&decoded(name, text)?));
+        value
+            .map(Some)
+            .ok_or_else(|| Problem::invalid(format!("{name}: expected {expected}, not '{}'", shown(text))))
+    }
+
+    fn required(&self, name: &str) -> Result<&'a str, Problem> {
+        self.0
+            .get(name)
+            .copied()
+            .ok_or_else(|| Problem::invalid(format!("query parameter '{name}' is missing")))
+    }
+
     fn chosen<T: PartialEq>(
         &self,
         name: &str,
@@ -175,6 +217,10 @@ pub(super) fn refuse_conditions(headers: &HeaderMap, conditions: &[HeaderName]) 
         }
         None => Ok(()),
     }
+}
+
+fn decoded(name: &str, text: &str) -> Result<Bytes, Problem> {
+    percent::decode(text).map(Bytes::from).map_err(|error| Problem::invalid(format!("{name}: {error}")))
 }
 
 /// Digits alone: `parse` would take a sign, too.

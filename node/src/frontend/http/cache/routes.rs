@@ -2,14 +2,14 @@
 
 use super::super::{
     problem::{
-        BODY_TOO_SLOW, Document, INTERNAL, MISS, NOT_ACCEPTABLE, PRECONDITION_FAILED, UNSUPPORTED,
-        UNSUPPORTED_MEDIA_TYPE,
+        BODY_TOO_SLOW, Document, INAPPLICABLE, INTERNAL, MISS, NOT_ACCEPTABLE, PRECONDITION_FAILED,
+        UNSUPPORTED, UNSUPPORTED_MEDIA_TYPE,
     },
     route::{Answer, Form, Header, Parameter, Place, Route},
 };
 use super::{
     accept::BYTES,
-    answer::{Read, Written},
+    answer::{AnyValue, Written},
     body::{DeletedManyDocument, StoredDocument, StoredManyDocument, TouchedDocument},
     many::{Found, Results},
     request::MOST_TTL_SECONDS,
@@ -30,8 +30,8 @@ pub(super) static READ: Route = Route {
     answers: &[
         Answer {
             status: 200,
-            about: "The value, as JSON if it is text, or as it is.",
-            forms: &[Form::json::<Read<'_>>(), Form::plain(BYTES)],
+            about: "The value, as JSON if it is text or a collection, or as it is.",
+            forms: &[Form::json::<AnyValue<'_>>(), Form::plain(BYTES)],
             headers: &[&[CACHE_CONTROL, ETAG, VARY], &OUTCOME],
         },
         Answer {
@@ -42,7 +42,7 @@ pub(super) static READ: Route = Route {
         },
         NO_VALUE,
     ],
-    problems: &[&COORDINATING, &[MISS, NOT_ACCEPTABLE]],
+    problems: &[&COORDINATING, &[MISS, NOT_ACCEPTABLE, INAPPLICABLE]],
 };
 
 pub(super) static CREATE: Route = Route {
@@ -107,7 +107,7 @@ pub(super) static READ_MANY: Route = Route {
         forms: &[Form::json::<Found>()],
         headers: &[&OUTCOME],
     }],
-    problems: &[&COORDINATING, &[NOT_ACCEPTABLE, Kind::TOO_LARGE]],
+    problems: &[&COORDINATING, &[NOT_ACCEPTABLE, INAPPLICABLE, Kind::TOO_LARGE]],
 };
 
 pub(super) static STORE_MANY: Route = Route {
@@ -188,7 +188,7 @@ const KEYS: Parameter = Parameter {
     place: Place::Query,
     name: "keys",
     about: "Keys that are text, each percent-encoded, with commas between them.",
-    schema: || json!({ "type": "array", "items": text(), "minItems": 1, "maxItems": limits::BATCH_KEYS }),
+    schema: texts,
     required: true,
 };
 
@@ -200,7 +200,7 @@ const TTL_SECONDS: Parameter = Parameter {
     required: false,
 };
 
-const TTL_HEADER: Parameter = Parameter {
+pub(super) const TTL_HEADER: Parameter = Parameter {
     place: Place::Header,
     name: "Shoal-Ttl-Seconds",
     about: "The same as `ttlSeconds`, which it must not contradict.",
@@ -213,6 +213,22 @@ const IF_NONE_MATCH: Parameter = Parameter {
     name: "If-None-Match",
     about: "The `ETag` of a value that the client has already.",
     schema: text,
+    required: false,
+};
+
+pub(super) const LEVEL: Parameter = Parameter {
+    place: Place::Query,
+    name: "consistency",
+    about: "The consistency level; else the namespace's default, then the node's, or QUORUM to delete.",
+    schema: level,
+    required: false,
+};
+
+pub(super) const LEVEL_HEADER: Parameter = Parameter {
+    place: Place::Header,
+    name: "Shoal-Consistency",
+    about: "The same as `consistency`, which it must not contradict.",
+    schema: level,
     required: false,
 };
 
@@ -252,20 +268,8 @@ const CONDITIONS: [Parameter; 2] = [
 
 /// How many owners must take part, how long they have for it, and what the client has seen. Query and header must agree.
 const CHOICES: [Parameter; 5] = [
-    Parameter {
-        place: Place::Query,
-        name: "consistency",
-        about: "The consistency level; else the namespace's default, then the node's, or QUORUM to delete.",
-        schema: level,
-        required: false,
-    },
-    Parameter {
-        place: Place::Header,
-        name: "Shoal-Consistency",
-        about: "The same as `consistency`, which it must not contradict.",
-        schema: level,
-        required: false,
-    },
+    LEVEL,
+    LEVEL_HEADER,
     TIMEOUT,
     TIMEOUT_HEADER,
     Parameter {
@@ -317,7 +321,11 @@ pub(super) const fn header(
     Header { name, about, schema, always }
 }
 
-fn text() -> Value {
+pub(super) fn texts() -> Value {
+    json!({ "type": "array", "items": text(), "minItems": 1, "maxItems": limits::BATCH_KEYS })
+}
+
+pub(super) fn text() -> Value {
     json!({ "type": "string" })
 }
 
@@ -333,7 +341,7 @@ fn millis() -> Value {
     json!({ "type": "integer", "minimum": 1, "maximum": u64::MAX })
 }
 
-fn seconds() -> Value {
+pub(super) fn seconds() -> Value {
     json!({ "type": "integer", "minimum": 1, "maximum": MOST_TTL_SECONDS })
 }
 

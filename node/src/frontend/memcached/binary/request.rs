@@ -202,7 +202,7 @@ impl Head {
     pub(in crate::frontend::memcached) fn tell(self, key: &[u8], answer: Answer, output: &mut BytesMut) {
         let key = if self.is_keyed() { key } else { &[] };
         match answer {
-            Ok(Reply::Value(GetReply { value: Some(value), outcome })) => {
+            Ok(Reply::Value(GetReply { value: Some(value), outcome })) if value.collection().is_none() => {
                 let (bits, data) = flags::detach(value.as_bytes());
                 let version = outcome.revision.map_or(0, Tag::to_bits);
                 self.answer(DONE, version, [&bits.to_be_bytes(), key, data], output);

@@ -10,6 +10,7 @@ use super::{
     },
     Cache, body,
     request::{self, Query, no_conditions},
+    whole::{MOST_EXACT, Whole},
 };
 use crate::{
     coordinator::RequestOptions,
@@ -26,7 +27,7 @@ use axum::{
     http::{StatusCode, header, request::Parts},
     response::{IntoResponse as _, Response},
 };
-use documents::{Allowance, Count, Increment, Lease, Limit, Lock, MOST_EXACT, Whole};
+use documents::{Allowance, Count, Increment, Lease, Limit, Lock};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 use shoal_proto::types::Key;

@@ -2,7 +2,8 @@
 
 use super::{
     super::routes::{CARRYING, COORDINATING, KEY, TIMEOUT, TIMEOUT_HEADER, count, header},
-    documents::{Allowance, Count, Increment, Lease, Limit, Lock, MOST_EXACT},
+    super::whole::MOST_EXACT,
+    documents::{Allowance, Count, Increment, Lease, Limit, Lock},
 };
 use crate::{
     auth::Scope,

@@ -1,7 +1,7 @@
 use super::super::super::{percent, problem::Problem};
 use super::super::{
     accept::JSON,
-    answer::{json, outcome, text},
+    answer::{json, only_string, outcome, text},
     list, mismatch,
     request::key_from,
 };
@@ -59,6 +59,7 @@ pub(in super::super) fn found(answers: Answers, buffers: &Buffers) -> Result<Res
             Ok(_) => return Err(about(mismatch())),
             Err(error) => return Err(about(error.into())),
         };
+        only_string(value.as_ref()).map_err(about)?;
         if value.as_ref().is_some_and(|value| text(value).is_none()) {
             return Err(about(Problem::not_acceptable(
                 "a value is not UTF-8, so JSON cannot hold it: ask for it alone, as application/octet-stream",
