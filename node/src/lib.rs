@@ -90,6 +90,7 @@ pub mod metrics;
 mod mutant;
 pub mod operations;
 pub mod program;
+mod pubsub;
 pub mod rebuild;
 pub mod replica;
 pub mod ring;

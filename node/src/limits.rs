@@ -231,6 +231,20 @@ pub const TRACKED_PREFIXES: usize = 16 * 1024;
 pub const NEWS: usize = 1_024;
 /// Bytes of them.
 pub const NEWS_BYTES: usize = 256 * 1024;
+/// Bytes of published messages that wait for one peer, which loses further ones, or for one subscriber, which is disconnected.
+pub const PUBSUB_QUEUE_BYTES: usize = 32 * 1024 * 1024;
+/// How long a peer has to take a batch of messages before the next one leaves.
+pub const PUBSUB_PATIENCE: Duration = Duration::from_secs(10);
+/// How often a node tells its peers that it has keyspace events on.
+pub const PUBSUB_HEARTBEAT: Duration = Duration::from_secs(1);
+/// How long they remember that, and its last batch.
+pub const PUBSUB_LEASE: Duration = Duration::from_secs(30);
+/// Distinct patterns that the clients of a node subscribe to. Every message is held against each.
+pub const PUBSUB_PATTERNS: usize = 4_096;
+/// Bytes of all subscriptions on a node.
+pub const SUBSCRIPTIONS_BYTES: usize = 128 * 1024 * 1024;
+/// Keys of which a leader remembers that clients are blocked on them.
+pub const AWAITED_KEYS: usize = 256 * 1024;
 /// Bytes of an argument that are shown to who watches the commands of others.
 pub const SHOWN_BYTES: usize = 128;
 /// Arguments that are shown of a command.

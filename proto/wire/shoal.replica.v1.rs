@@ -104,7 +104,7 @@ pub struct Request {
     pub stamp: ::core::option::Option<Stamp>,
     #[prost(
         oneof = "request::Op",
-        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 30"
+        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 30"
     )]
     pub op: ::core::option::Option<request::Op>,
 }
@@ -159,6 +159,8 @@ pub mod request {
         Prepare(super::Prepare),
         #[prost(message, tag = "27")]
         Accept(super::Accept),
+        #[prost(message, tag = "28")]
+        Publish(super::Publish),
         #[prost(message, tag = "30")]
         Query(super::Query),
     }
@@ -429,6 +431,30 @@ pub struct WriteEach {
 pub struct Replies {
     #[prost(message, repeated, tag = "1")]
     pub replies: ::prost::alloc::vec::Vec<Reply>,
+}
+/// Messages for the receiver's clients. It answers Accepted.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Publish {
+    /// The pair grows with each batch of a sender. A batch that another has overtaken is dropped.
+    #[prost(uint64, tag = "1")]
+    pub generation: u64,
+    #[prost(uint64, tag = "2")]
+    pub number: u64,
+    /// The classes of keyspace events that the sender's settings turn on, a bit each.
+    #[prost(uint32, tag = "3")]
+    pub events: u32,
+    #[prost(message, repeated, tag = "4")]
+    pub messages: ::prost::alloc::vec::Vec<Publication>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Publication {
+    /// 0: on a channel. 1: on a shard channel. 2: for clients that are blocked on the key in `channel`.
+    #[prost(uint32, tag = "1")]
+    pub kind: u32,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub channel: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub payload: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Reply {

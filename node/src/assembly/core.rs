@@ -138,6 +138,7 @@ impl Core {
             config.settle_step,
             env.rng("rounds"),
         );
+        let writer = coordinator.clone();
         vec![
             Worker::new("peer-links", peers.clone().follow()),
             Worker::new("ring", agent.run(shutdown.clone())),
@@ -150,6 +151,10 @@ impl Core {
                 .with_backlog(hints, |hints| hints.size().0),
             Worker::new("read-sampling", coordinator.clone().follow_up(shutdown.clone())),
             Worker::new("replication", coordinator.clone().send_gathered_each(shutdown.clone())),
+            Worker::new(
+                "pubsub",
+                coordinator.bus.clone().run(move || writer.send_gathered(), shutdown.clone()),
+            ),
             Worker::new("expiry", expire(local.clone(), shutdown.clone())),
             Worker::new("memory-limit", resize(local.clone(), live.clone(), shutdown.clone())),
             Worker::new("flush", local.clone().sweep(shutdown.clone())),

@@ -12,6 +12,7 @@ use crate::{
     info::{NodeFacts, Parts},
     listen::{DoorParts, Services},
     metrics::{Connections, DoorName},
+    pubsub::Bus,
     replica::{InboundLinks, ReplicaService, Replicas, Reporter},
     store::Listener,
 };
@@ -57,7 +58,8 @@ pub(super) fn services(
     let rng = env.rng("handshakes");
     let replica =
         ReplicaService::new(identity.clone(), local.clone(), inbound, peers.clone(), rng, closing.clone())
-            .with_leader(coordinator.leader());
+            .with_leader(coordinator.leader())
+            .with_bus(coordinator.bus.clone());
     let door = |name| Door::new(coordinator.clone(), metrics.requests.door(name));
     let gate = |name| Authorizer::new(auth.clone(), metrics.auth_refused.door(name));
     let grpc = GrpcDoor::new(door(DoorName::Grpc), gate(DoorName::Grpc), info.clone(), closing.clone());
@@ -66,13 +68,13 @@ pub(super) fn services(
     let rest = |name, connections| DoorParts { door: door(name), gate: gate(name), connections };
     let (rest, memcached) =
         (rest(DoorName::Rest, http_connections), rest(DoorName::Memcached, memcached_connections));
-    let resp = Arc::new(resp);
-    local.store.listen(Arc::new(Changes(resp.tracker())));
+    let resp = Arc::new(resp.with_bus(coordinator.bus.clone()));
+    local.store.listen(Arc::new(Changes(resp.tracker(), coordinator.bus.clone())));
     (Services { replica, grpc, grpc_connections, resp, rest, memcached, info: info.clone() }, info)
 }
 
 /// Passes on what the store tells of changes to the clients of the RESP door.
-struct Changes(Arc<Tracker>);
+struct Changes(Arc<Tracker>, Arc<Bus>);
 
 impl Listener for Changes {
     fn listens(&self) -> bool {
@@ -81,5 +83,9 @@ impl Listener for Changes {
 
     fn changed(&self, hash: u64, key: &[u8]) {
         self.0.changed(hash, key);
+    }
+
+    fn expired(&self, key: &[u8]) {
+        self.1.expired(key);
     }
 }

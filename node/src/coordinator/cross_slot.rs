@@ -6,7 +6,7 @@
 use super::{Coordinator, CoordinatorError, GetReply, RequestOptions};
 use crate::{
     limits,
-    program::{self, Cell, Item, Workspace, replace},
+    program::{self, Cell, Item, Workspace, effect::Effect, replace},
 };
 use futures::future::try_join_all;
 use shoal_proto::types::{Consistency, Output, Program, Tag, UnixMillis, Value};
@@ -65,24 +65,26 @@ impl Coordinator {
         has_written: &mut bool,
     ) -> Result<Option<Output>, CoordinatorError> {
         let options = RequestOptions { consistency: Some(Consistency::Quorum), ..RequestOptions::default() };
-        let (output, steps) = steps(program, &self.get_all(program, &options, deadline).await?, self.now());
+        let (output, steps, effects) =
+            steps(program, &self.get_all(program, &options, deadline).await?, self.now());
         for step in steps.into_iter().rev() {
             if self.perform_by(Arc::new(step), None, deadline).await? != Output::Integer(1) {
                 return Ok(None);
             }
             *has_written = true;
         }
+        self.bus.publish_effects(&effects);
         Ok(Some(output))
     }
 }
 
-/// What `program` answers after `reads` of its keys, and the compare-and-set of each key that it changes.
-fn steps(program: &Program, reads: &[GetReply], now: UnixMillis) -> (Output, Vec<Program>) {
+/// What `program` answers after `reads` of its keys, the compare-and-set of each key that it changes, and its events.
+fn steps(program: &Program, reads: &[GetReply], now: UnixMillis) -> (Output, Vec<Program>, Vec<Effect>) {
     // Strings serve as locks and counters, whose users rely on one step.
     if program::is(&program.arguments[0], "RENAME")
         && reads[0].value.as_ref().is_some_and(|it| it.collection().is_none())
     {
-        return (Output::Error(program::CROSS_SLOT.into()), Vec::new());
+        return (Output::Error(program::CROSS_SLOT.into()), Vec::new(), Vec::new());
     }
     let mut items = reads
         .iter()
@@ -91,6 +93,7 @@ fn steps(program: &Program, reads: &[GetReply], now: UnixMillis) -> (Output, Vec
         item: items.next().flatten(),
         ..Cell::default()
     });
+    workspace.raises_events = true;
     let output = program::call(&mut workspace, &program.arguments).unwrap_or_else(Output::from);
     let changed = workspace.cells().zip(reads).filter(|((_, cell), _)| cell.is_changed);
     let steps = changed.map(|((named, cell), read)| {
@@ -100,5 +103,5 @@ fn steps(program: &Program, reads: &[GetReply], now: UnixMillis) -> (Output, Vec
             cell.item.as_ref(),
         )
     });
-    (output, steps.collect())
+    (output, steps.collect(), workspace.effects.list)
 }

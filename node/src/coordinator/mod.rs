@@ -59,6 +59,7 @@ use crate::{
     metrics::{Metrics, Operation},
     mutant,
     operations::Operations,
+    pubsub::Bus,
     replica::Replicas,
     ring::RingEditor,
     runtime_config::RuntimeConfig,
@@ -106,6 +107,7 @@ pub struct Coordinator {
     queries: AtomicU64,
     outbox: Outbox,
     leader: Arc<atomic::Leader>,
+    pub(crate) bus: Arc<Bus>,
     /// What may be asked of other owners beyond what requests need. Held for an addition.
     budget: Mutex<Budget>,
     operations: Operations,
@@ -125,8 +127,15 @@ impl Coordinator {
         let operations = Operations::new(&cluster, &replicas, ring, &config);
         let samples = Samples::new(config.sampled_reads);
         let budget = Mutex::new(Budget::new(limits::EXTRA_BURST));
-        let leader =
-            atomic::Leader::new(replicas.clone(), hints.clone(), metrics.clone(), config.read_patience);
+        let bus =
+            Arc::new(Bus::new(cluster.clone(), replicas.peers.clone(), config.live.clone(), metrics.clone()));
+        let leader = atomic::Leader::new(
+            replicas.clone(),
+            hints.clone(),
+            metrics.clone(),
+            bus.clone(),
+            config.read_patience,
+        );
         Self {
             cluster,
             replicas,
@@ -137,6 +146,7 @@ impl Coordinator {
             queries: AtomicU64::new(0),
             outbox: Outbox::default(),
             leader: Arc::new(leader),
+            bus,
             budget,
             operations,
         }
@@ -363,6 +373,9 @@ impl Coordinator {
         degraded: bool,
     ) -> Outcome {
         let Version { tag, expires_at, .. } = entry.rank();
+        if !self.bus.events().is_empty() {
+            self.bus.written(key, entry, outcome.was_live);
+        }
         if outcome.superseded_by.is_some() {
             self.metrics.superseded.inc(reached);
         } else {

@@ -82,6 +82,10 @@ fn connections(parts: &Parts, stats: &NodeStats) -> Vec<Family> {
         ),
         Family::counter("resp_commands", "RESP commands received, those without a key among them")
             .value(stats.commands),
+        Family::gauge("resp_subscriptions", "Subscriptions to channels and patterns")
+            .value(parts.resp.subscriptions()),
+        Family::gauge("resp_blocked_clients", "Clients that wait in a blocking command")
+            .value(parts.resp.blocked()),
     ]
 }
 

@@ -120,6 +120,12 @@ metrics! {
     unconfirmed_reads: Counters<Consistency> = "coordinator_unconfirmed_reads";
     /// Reads of this node's own copies, many at once, of which other owners said that they hold the same.
     confirmed_reads: Counters<Consistency> = "reads_confirmed";
+    /// Messages, keyspace events and wake-ups of blocked clients that this node has published.
+    pubsub_published: Counter = "pubsub_published";
+    /// Messages queued for subscribers on this node, once per subscription.
+    pubsub_delivered: Counter = "pubsub_delivered";
+    /// Messages that a peer may have missed because it was unreachable or too slow, once per peer.
+    pubsub_dropped: Counter = "pubsub_dropped";
     /// Rounds of atomic operations that this node has led.
     atomic_rounds: Counter = "atomic_rounds";
     /// Attempts at atomic operations in the rounds that this node has led.

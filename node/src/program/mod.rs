@@ -4,12 +4,15 @@
 
 mod bitfield;
 mod bitmap;
+pub(crate) mod blocking;
 mod collection;
 pub mod compare;
 mod counter;
 mod digest;
 pub(crate) mod directory;
+pub(crate) mod effect;
 mod error;
+mod event;
 pub(crate) mod expiry;
 mod float;
 mod hyperloglog;
@@ -21,6 +24,7 @@ pub mod lock;
 pub mod memcached;
 pub(crate) mod number;
 pub(crate) mod options;
+pub(crate) mod publish;
 pub mod rate_limit;
 pub(crate) mod replace;
 #[cfg(not(madsim))]
@@ -134,6 +138,7 @@ const FAMILIES: &[&[Command]] = &[
     bitfield::COMMANDS,
     hyperloglog::COMMANDS,
     keyless::COMMANDS,
+    publish::COMMANDS,
     collection::algebra::COMMANDS,
     collection::geo::COMMANDS,
     collection::geo::search::COMMANDS,
@@ -180,11 +185,19 @@ pub fn call(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output
     if !command.takes(arguments.len()) {
         return Err(ProgramError::Arity(command.name));
     }
-    match command.access {
+    let result = match command.access {
         // A snapshot would share the value, so that each `APPEND` of a transaction would copy it.
         Access::Read | Access::Write => (command.run)(workspace, arguments),
         Access::Internal => workspace.all_or_nothing(|workspace| (command.run)(workspace, arguments)),
+    };
+    if workspace.raises_events {
+        let changes = std::mem::take(&mut workspace.changes);
+        // The coordinator of a command on several slots raises its events, not each of its steps.
+        if result.is_ok() && command.name != replace::NAME {
+            event::raise(workspace, command.name, arguments, changes);
+        }
     }
+    result
 }
 
 /// Runs a program that only reads, on the values that plain reads have found under its keys. `seed` decides what it draws.

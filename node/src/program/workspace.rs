@@ -1,6 +1,6 @@
 //! The keys of one program, as it reads and changes them.
 
-use super::ProgramError;
+use super::{ProgramError, effect::Effects, event::Change};
 use crate::limits;
 use bytes::Bytes;
 use shoal_proto::types::{MAX_VALUE_BYTES, NamedKey, Tag, UnixMillis, Value, ValueTooLong};
@@ -54,6 +54,11 @@ pub struct Workspace<'a> {
     /// Bytes of values that the program has copied or scanned.
     work: usize,
     draws: u64,
+    pub(crate) effects: Effects,
+    /// Commands add keyspace events to the effects.
+    pub(crate) raises_events: bool,
+    /// If so, what the running command has changed.
+    pub(super) changes: Vec<Change<'a>>,
 }
 
 impl<'a> Workspace<'a> {
@@ -74,6 +79,9 @@ impl<'a> Workspace<'a> {
             time_limit: None,
             work: 0,
             draws: 0,
+            effects: Effects::default(),
+            raises_events: false,
+            changes: Vec::new(),
         }
     }
 
@@ -207,13 +215,24 @@ impl<'a> Workspace<'a> {
     /// # Errors
     /// That of `step`.
     pub fn all_or_nothing<T, E>(&mut self, step: impl FnOnce(&mut Self) -> Result<T, E>) -> Result<T, E> {
-        let before = self.cells.clone();
-        step(self).inspect_err(|_| self.cells = before)
+        let (before, effects) = (self.cells.clone(), self.effects.list.len());
+        step(self).inspect_err(|_| {
+            self.cells = before;
+            self.effects.list.truncate(effects);
+        })
     }
 
     fn replace(&mut self, name: &[u8], item: Option<Item>) -> Result<Option<Item>, ProgramError> {
         let place = self.place(name)?;
         let cell = &mut self.cells[place];
+        if self.raises_events {
+            let [before, after] = [&cell.item, &item].map(|item| item.as_ref().map(|it| it.expires_at));
+            let key = &self.keys[place];
+            match self.changes.iter_mut().find(|change| change.key == key) {
+                Some(change) => change.after = after,
+                None => self.changes.push(Change { key, before, after }),
+            }
+        }
         // A missing key gets a tombstone, too: the owners of this round may have evicted a value that another still holds.
         (cell.revision, cell.is_rewritten, cell.is_changed) = (None, true, true);
         Ok(std::mem::replace(&mut cell.item, item))

@@ -31,7 +31,7 @@ pub use outcomes::Outcomes;
 pub use peers::{Peers, PeersConfig};
 pub use plain_writes::add_write;
 pub use promises::Promises;
-pub(crate) use server::{Forwarded, Leads};
+pub(crate) use server::{Delivers, Forwarded, Leads};
 pub use server::{Proof, ReplicaService};
 pub use vnodes::VnodeStates;
 

@@ -1,5 +1,7 @@
 //! The links to all peers.
 
+mod messages;
+
 use super::{
     LinkCounters, ReplicaError, ReplicaRequest,
     handshake::{Identity, PROTOCOL_OF_EDITS},
@@ -41,6 +43,8 @@ struct Lanes {
 /// Carries operations to other nodes. Follows the cluster view: a link for every node that is, or may become, an owner.
 pub struct Peers {
     lanes: RwLock<BTreeMap<NodeId, Lanes>>,
+    /// Links to living nodes that are no members. Only published messages open and use them.
+    gateways: RwLock<BTreeMap<NodeId, (Arc<Link>, DropGuard)>>,
     cluster: Arc<Cluster>,
     config: PeersConfig,
     env: Env,
@@ -52,7 +56,15 @@ impl Peers {
     /// No links yet; [`Peers::follow`] opens them.
     #[must_use]
     pub fn new(config: PeersConfig, cluster: Arc<Cluster>, env: Env, shutdown: CancellationToken) -> Self {
-        Self { lanes: RwLock::default(), cluster, config, env, counters: Arc::default(), shutdown }
+        Self {
+            lanes: RwLock::default(),
+            gateways: RwLock::default(),
+            cluster,
+            config,
+            env,
+            counters: Arc::default(),
+            shutdown,
+        }
     }
 
     /// Opens and closes links as the view changes, until shutdown, and calls whoever returns.
@@ -142,6 +154,8 @@ impl Peers {
 
     fn fit_to(&self, view: &ClusterView) {
         let wanted = wanted(view);
+        let lives = |node: &NodeId| view.nodes().get(node).is_some_and(|it| it.live);
+        self.gateways.write().retain(|node, _| lives(node) && !wanted.contains(node));
         let mut lanes = self.lanes.write();
         lanes.retain(|node, _| wanted.contains(node));
         for node in wanted {

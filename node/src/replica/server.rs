@@ -14,7 +14,7 @@ use shoal_membership::{
 };
 use shoal_proto::{
     convert::DecodeError,
-    types::{Fence, NodeId, OperationNumber, Program, Refusal, ReplicaAnswer, ReplicaOp},
+    types::{Fence, MessageBatch, NodeId, OperationNumber, Program, Refusal, ReplicaAnswer, ReplicaOp},
     wire::replica::v1::{
         self as wire, LinkRequest, LinkResponse, link_request, link_response, replica_server::Replica,
     },
@@ -56,6 +56,13 @@ pub struct ReplicaService {
     unproven: Arc<Semaphore>,
     refusals: Arc<Mutex<LogGate>>,
     leader: Option<Arc<dyn Leads>>,
+    bus: Option<Arc<dyn Delivers>>,
+}
+
+/// Gives published messages to this node's clients.
+pub(crate) trait Delivers: Send + Sync {
+    /// Waits for no client.
+    fn receive(&self, peer: &NodeId, batch: &MessageBatch);
 }
 
 /// Leads atomic operations. It lies with the coordinator, of which a replica knows no more than this.
@@ -112,12 +119,29 @@ impl ReplicaService {
         let unproven = Arc::new(Semaphore::new(limits::UNPROVEN_PEERS));
         let refusals = Arc::new(Mutex::new(LogGate::new(limits::LOGGED_AGAIN)));
         let (counters, rng) = (peers.counters(), Arc::new(Mutex::new(rng)));
-        Self { identity, local, inbound, peers, counters, rng, shutdown, unproven, refusals, leader: None }
+        Self {
+            identity,
+            local,
+            inbound,
+            peers,
+            counters,
+            rng,
+            shutdown,
+            unproven,
+            refusals,
+            leader: None,
+            bus: None,
+        }
     }
 
     /// The same service, which gives forwarded atomic operations to `leader`.
     pub(crate) fn with_leader(self, leader: Arc<dyn Leads>) -> Self {
         Self { leader: Some(leader), ..self }
+    }
+
+    /// The same service, which gives published messages to `bus`.
+    pub(crate) fn with_bus(self, bus: Arc<dyn Delivers>) -> Self {
+        Self { bus: Some(bus), ..self }
     }
 
     /// Counts a refusal. Returns whether it is to be logged.
@@ -253,6 +277,10 @@ impl ReplicaService {
                     (Some(caller.node.clone()), received + patience.min(limits::REQUEST_TIMEOUT));
                 leader.clone().lead(Forwarded { program, number, origin, deadline, done });
                 None
+            }
+            (Ok((_, ReplicaOp::Publish(batch))), _) => {
+                self.bus.iter().for_each(|bus| bus.receive(&caller.node, &batch));
+                Some(reply(ReplicaAnswer::Accepted))
             }
             (Ok((stamp, op)), _) => Some(reply(self.local.handle(stamp.as_ref(), op))),
             (Err(error), _) => refuse(Refusal::Invalid(error.to_string())),

@@ -9,7 +9,7 @@ mod table;
 pub use table::SetError;
 
 use crate::{config::NodeConfig, limits, store::EvictionPolicy};
-use shoal_proto::types::Consistency;
+use shoal_proto::types::{Consistency, EventClasses};
 use std::{
     sync::atomic::{AtomicU64, Ordering::Relaxed},
     time::Duration,
@@ -142,6 +142,12 @@ impl RuntimeConfig {
     #[must_use]
     pub fn log(&self) -> Option<&'static str> {
         notation::LOG_LEVELS.get(self.values.log.load(Relaxed) as usize).copied()
+    }
+
+    /// The keyspace events that this node turns on for the whole cluster.
+    #[must_use]
+    pub fn keyspace_events(&self) -> EventClasses {
+        EventClasses::from_bits(self.values.notify_keyspace_events.load(Relaxed) as u32)
     }
 
     /// Tells whenever a setting was changed.

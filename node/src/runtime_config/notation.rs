@@ -1,7 +1,7 @@
 //! Pure: how live settings are written, in and out of numbers.
 
 use crate::config::unit_bytes;
-use shoal_proto::types::Consistency;
+use shoal_proto::types::{Consistency, EventClasses};
 use std::time::Duration;
 
 /// Levels of the log, the quietest first.
@@ -29,6 +29,8 @@ pub(super) enum Notation {
     Level,
     /// A level of the log.
     Log,
+    /// The letters of [`EventClasses`].
+    Events,
 }
 
 impl Notation {
@@ -46,6 +48,9 @@ impl Notation {
             }
             Self::Bytes => bytes(text).ok_or("argument must be a memory value"),
             Self::OutputLimit => output_limit(text),
+            Self::Events => {
+                text.parse().map(|it: EventClasses| it.to_bits().into()).map_err(|_| EventClasses::EXPECTED)
+            }
             Self::Level => {
                 text.parse::<Consistency>().map(|level| level as u64).map_err(|_| Consistency::EXPECTED)
             }
@@ -66,6 +71,7 @@ impl Notation {
             Self::Span => humantime::format_duration(Duration::from_millis(value)).to_string(),
             Self::OutputLimit => format!("{NORMAL} {value} 0 0"),
             Self::Level => Consistency::LEVELS[value as usize].name().into(),
+            Self::Events => EventClasses::from_bits(value as u32).to_string(),
             Self::Log => LOG_LEVELS[value as usize].into(),
         }
     }

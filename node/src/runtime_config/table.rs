@@ -58,7 +58,14 @@ live_settings! { |config|
     tcp_keepalive, "tcp-keepalive", Seconds, 0..=limits::MAX_TCP_KEEPALIVE => config.clients.tcp_keepalive.as_secs();
     output_limit, "client-output-buffer-limit", OutputLimit, 0..=u64::MAX => config.clients.output_limit;
     client_memory, "maxmemory-clients", Bytes, 0..=u64::MAX => config.clients.client_memory;
+    notify_keyspace_events, "notify-keyspace-events", Events, 0..=u64::MAX => first_events(config);
     log, "loglevel", Log, 0..=5 => AS_STARTED;
+}
+
+/// [`NodeConfig`] has no field for this setting, because programs of the first release name all its fields.
+fn first_events(config: &NodeConfig) -> u64 {
+    let told = config.told.iter().find(|(name, _)| *name == "notify_keyspace_events");
+    told.and_then(|(_, text)| Notation::Events.parse(text).ok()).unwrap_or(0)
 }
 
 /// What tools of Redis look for, and what cannot be otherwise here.

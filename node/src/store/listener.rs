@@ -2,13 +2,16 @@ use std::sync::{Arc, OnceLock};
 
 /// Who wants to know which keys change.
 pub trait Listener: Send + Sync {
-    /// Whether it does at the moment: as long as not, nothing else is asked of it.
+    /// Whether it does at the moment: as long as not, it is told of no change.
     fn listens(&self) -> bool;
 
     /// A read of this key, whose [`Store::hash`](super::Store::hash) this is, may find something else now: a value was stored,
     /// replaced, deleted or evicted, or has expired. Called under a lock of the store: it must be quick, and ask the store
     /// nothing.
     fn changed(&self, hash: u64, key: &[u8]);
+
+    /// The value of this key has expired. Called in the same way, whether it listens or not.
+    fn expired(&self, _key: &[u8]) {}
 }
 
 /// The one listener of a store, once there is one.
@@ -19,6 +22,10 @@ impl Listening {
     /// Only the first counts.
     pub(super) fn begin(&self, listener: Arc<dyn Listener>) {
         self.0.get_or_init(|| listener);
+    }
+
+    pub(super) fn expired(&self, key: &[u8]) {
+        self.0.get().into_iter().for_each(|listener| listener.expired(key));
     }
 
     /// Who wants to hear of a change now.

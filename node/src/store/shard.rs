@@ -602,6 +602,7 @@ impl Shard {
             self.agreement.digests.remove(new.hash, &value);
         }
         self.counters.expirations += 1;
+        self.listening.expired(&key);
         self.shed(EVICTIONS, Need::Marker);
     }
 

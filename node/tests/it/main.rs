@@ -52,6 +52,7 @@ mod openapi;
 mod peer_bad_input;
 mod ports;
 mod processes;
+mod pubsub;
 mod raw;
 mod read_sampling;
 mod rebuild;

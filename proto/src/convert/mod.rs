@@ -4,6 +4,7 @@ mod answer;
 mod atomic;
 mod entry;
 mod level;
+mod message;
 mod request;
 mod ring;
 mod snapshot;

@@ -112,6 +112,7 @@ impl From<ReplicaOp> for replica::request::Op {
                 let (keys, lengths, digests) = asked.into_parts();
                 Self::CompareDigests(replica::CompareDigests { keys: keys.into(), lengths, digests })
             }
+            ReplicaOp::Publish(batch) => Self::Publish(batch.into()),
             ReplicaOp::Perform(program, number) => Self::Perform(atomic::perform_to_wire(&program, number)),
             ReplicaOp::Query(program, seed) => Self::Query(atomic::query_to_wire(&program, seed)),
             ReplicaOp::Prepare(prepare) => Self::Prepare((&*prepare).into()),
@@ -221,6 +222,7 @@ impl TryFrom<replica::request::Op> for ReplicaOp {
                 Self::CompareDigests(KeyDigests::from_parts(keys.into(), lengths, digests)?)
             }
             Op::WriteEach(writes) => Self::WriteEach(Arc::new(plain_writes(writes)?)),
+            Op::Publish(batch) => Self::Publish(batch.try_into()?),
             Op::Perform(perform) => atomic::perform(perform)?,
             Op::Query(query) => Self::Query(atomic::program(query.keys, query.arguments)?, query.seed),
             Op::Prepare(prepare) => Self::Prepare(Arc::new(prepare.try_into()?)),

@@ -1,7 +1,7 @@
 use super::{
-    Accept, Ballot, Decision, EditBallot, Entry, Generations, Key, KeyDigests, Keyspace, NodeId, NodeReport,
-    OperationNumber, Phase, PlainWrites, Prepare, Program, Promise, RingRecord, Tag, Value, ValueType,
-    Version, Vnode,
+    Accept, Ballot, Decision, EditBallot, Entry, Generations, Key, KeyDigests, Keyspace, MessageBatch,
+    NodeId, NodeReport, OperationNumber, Phase, PlainWrites, Prepare, Program, Promise, RingRecord, Tag,
+    Value, ValueType, Version, Vnode,
 };
 use std::sync::Arc;
 
@@ -238,6 +238,8 @@ pub enum ReplicaOp {
     Prepare(Arc<Prepare>),
     /// A round of edits, second phase.
     Accept(Arc<Accept>),
+    /// Give these messages to your clients.
+    Publish(MessageBatch),
 }
 
 /// What a replica holds under a key.
@@ -474,7 +476,7 @@ pub enum ReplicaAnswer {
     Decision(Decision),
     /// To [`ReplicaOp::Prepare`].
     Promise(Promise),
-    /// To [`ReplicaOp::Accept`].
+    /// To [`ReplicaOp::Accept`] and [`ReplicaOp::Publish`].
     Accepted,
     /// To anything.
     Refused(Refusal),

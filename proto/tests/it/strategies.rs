@@ -6,12 +6,12 @@ use proptest::option::of;
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
 use shoal_proto::types::{
-    Ballot, Cause, ClockReading, Consistency, DATABASES, Database, Entry, Fence, Generations, Handover,
-    HotKey, Inspection, Key, KeyDigests, KeyListing, KeysPage, Keyspace, Listed, Listing, Member, Namespace,
-    NamespaceLevels, NodeId, NodeReport, NodeState, NodeStats, OwnerTable, Phase, PlainWritesMut, PullCursor,
-    ReadAnswer, RebuildPage, RebuildState, RebuildStates, Refusal, ReplicaAnswer, ReplicaOp, RingRecord,
-    RingVote, Round, RoundAction, RoundState, Settings, SnapshotHead, SnapshotPage, Tag, Trust, UnixMillis,
-    Value, Version, Vnode, WriteAnswer, WriterId,
+    Ballot, Cause, ClockReading, Consistency, DATABASES, Database, Entry, EventClasses, Fence, Generations,
+    Handover, HotKey, Inspection, Key, KeyDigests, KeyListing, KeysPage, Keyspace, Listed, Listing, Member,
+    Message, MessageBatch, MessageKind, Namespace, NamespaceLevels, NodeId, NodeReport, NodeState, NodeStats,
+    OwnerTable, Phase, PlainWritesMut, PullCursor, ReadAnswer, RebuildPage, RebuildState, RebuildStates,
+    Refusal, ReplicaAnswer, ReplicaOp, RingRecord, RingVote, Round, RoundAction, RoundState, Settings,
+    SnapshotHead, SnapshotPage, Tag, Trust, UnixMillis, Value, Version, Vnode, WriteAnswer, WriterId,
 };
 use std::sync::Arc;
 
@@ -243,6 +243,7 @@ pub(crate) fn op() -> impl Strategy<Value = ReplicaOp> {
         (any::<u16>(), vec((any::<u64>(), version()), 0..8))
             .prop_map(|(vnode, ghosts)| ReplicaOp::Ghosts { vnode: Vnode(vnode), ghosts }),
         (node_id(), key(), stamped()).prop_map(|(node, key, entry)| ReplicaOp::KeepHint { node, key, entry }),
+        message_batch().prop_map(ReplicaOp::Publish),
         vec((key(), any::<u64>()), 0..8).prop_map(|keys| {
             let mut digests = KeyDigests::default();
             keys.iter().for_each(|(key, digest)| digests.push(key.as_bytes(), *digest));
@@ -441,4 +442,12 @@ fn refusal() -> impl Strategy<Value = Refusal> {
         Just(Refusal::Full),
         ".{0,40}".prop_map(Refusal::Invalid),
     ]
+}
+
+fn message_batch() -> impl Strategy<Value = MessageBatch> {
+    let kind = prop_oneof![Just(MessageKind::Plain), Just(MessageKind::Sharded), Just(MessageKind::WakeUp)];
+    let message = (kind, any::<[Vec<u8>; 2]>())
+        .prop_map(|(kind, [channel, payload])| Message::new(kind, &channel, &payload));
+    (any::<(u64, u64)>(), any::<u32>().prop_map(EventClasses::from_bits), vec(message, 0..3))
+        .prop_map(|(sequence, events, messages)| MessageBatch { sequence, events, messages })
 }

@@ -11,7 +11,7 @@ use shoal_node::{
     limits,
     store::EvictionPolicy,
 };
-use shoal_proto::types::{Consistency, NodeId};
+use shoal_proto::types::{Consistency, EventClasses, NodeId};
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 /// The row of the setting with this name.
@@ -102,6 +102,8 @@ settings! {
     output_limit: ByteSize = "128MiB", "SIZE" => clients.output_limit;
     /// Requests and replies held for all RESP clients; beyond it the largest clients are closed; 0 is no limit
     client_memory: ByteSize = "256MiB", "SIZE" => clients.client_memory;
+    /// Keyspace events that the whole cluster publishes, in Redis's letters, such as Egx [default: none]
+    notify_keyspace_events: EventClasses = "", "LETTERS";
     /// Let RESP clients keep all others of the node waiting with DEBUG SLEEP, to test how they bear it
     debug_sleep: bool = "false", "BOOL" => clients.debug_sleep;
     /// Redirect a few reads of cluster clients when nodes come or go, so that they learn of it

@@ -1,7 +1,7 @@
 use super::units::{ByteSize, HostName, HostPort, LogFilter, Name};
 use serde::de::{self, Deserialize, Deserializer, Error as _, SeqAccess, Visitor};
 use shoal_node::{config::OnLoss, store::EvictionPolicy};
-use shoal_proto::types::{Consistency, NodeId};
+use shoal_proto::types::{Consistency, EventClasses, NodeId};
 use std::{fmt, net::SocketAddr, path::PathBuf, str::FromStr, time::Duration};
 
 /// A value that is read from text wherever it stands, so that `replicas = 3`, `SHOAL_REPLICAS=3` and `--replicas 3`
@@ -83,6 +83,7 @@ from_str! {
     ByteSize: "expected a size such as 512MiB or 4GiB",
     LogFilter: "expected error, warn, info, debug, trace, or a filter such as warn,shoal_node=debug",
     Consistency: Consistency::EXPECTED,
+    EventClasses: EventClasses::EXPECTED,
     PathBuf: "expected a path",
     HostName: "expected a host name or an IP address",
     bool: "expected true or false",

@@ -6,6 +6,7 @@ use crate::{
     limits,
     metrics::Metrics,
     program::TimeLimit,
+    pubsub::Bus,
     replica::{Done, Forwarded, Leads, Replicas},
 };
 use parking_lot::Mutex;
@@ -26,6 +27,7 @@ pub(in crate::coordinator) struct Leader {
     pub(super) replicas: Replicas,
     pub(super) hints: Arc<Hints>,
     pub(super) metrics: Arc<Metrics>,
+    pub(super) bus: Arc<Bus>,
     /// How long a round waits for an owner before it asks another.
     pub(super) patience: Duration,
     /// Owners that have refused a patch. The next round waits for them: while edits keep coming, a hint is always too old.
@@ -84,6 +86,7 @@ impl Leader {
         replicas: Replicas,
         hints: Arc<Hints>,
         metrics: Arc<Metrics>,
+        bus: Arc<Bus>,
         patience: Duration,
     ) -> Self {
         let [room, threads] =
@@ -92,6 +95,7 @@ impl Leader {
             replicas,
             hints,
             metrics,
+            bus,
             patience,
             lagging: Mutex::default(),
             queues: Mutex::default(),
@@ -175,6 +179,7 @@ impl Leader {
             sometimes("operations share a round");
         }
         for (waiting, decision) in waiting.drain(..decisions.len()).zip(decisions) {
+            self.bus.decided(&waiting.request.program, &decision);
             waiting.request.done.call(Ok(ReplicaAnswer::Decision(decision)));
         }
         waiting

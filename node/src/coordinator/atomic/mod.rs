@@ -124,10 +124,16 @@ impl Coordinator {
         let output = self.leader.compute(program::is_slow(&program), left, move |time_limit| {
             let mut workspace = Workspace::new(&[], now, ballot, |_| Cell::default());
             workspace.time_limit = time_limit;
-            program::call(&mut workspace, &program.arguments).unwrap_or_else(Output::from)
+            (
+                program::call(&mut workspace, &program.arguments).unwrap_or_else(Output::from),
+                workspace.effects.list,
+            )
         });
         let output = tokio::time::timeout(left, output).await;
-        output.ok().flatten().ok_or(CoordinatorError::Overloaded("too many scripts are running"))
+        let (output, effects) =
+            output.ok().flatten().ok_or(CoordinatorError::Overloaded("too many scripts are running"))?;
+        self.bus.publish_effects(&effects);
+        Ok(output)
     }
 
     /// A tag is unique within one start of a node; the name and the generation tell starts apart.

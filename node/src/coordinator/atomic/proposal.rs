@@ -3,7 +3,7 @@
 use super::evidence::{Base, Evidence};
 use crate::{
     limits, mutant,
-    program::{self, Cell, Item, TimeLimit, Workspace},
+    program::{self, Cell, Item, TimeLimit, Workspace, effect::Effect},
 };
 use shoal_proto::types::{
     Decision, Entry, Key, NamedKey, OperationNumber, Output, Patch, Program, Receipt, Setback, Tag,
@@ -31,6 +31,8 @@ pub(super) struct Proposal {
     pub(super) horizon: Option<Tag>,
     /// The answers once a quorum has accepted the edits: of the first operation, and of those that fit the round with it.
     pub(super) decisions: Vec<Decision>,
+    /// What the leader then publishes.
+    pub(super) effects: Vec<Effect>,
 }
 
 /// A round in the making.
@@ -44,6 +46,8 @@ struct Draft<'a> {
     bytes: usize,
     receipts: Vec<Arc<Receipt>>,
     is_closed: bool,
+    raises_events: bool,
+    effects: Vec<Effect>,
 }
 
 /// The operation does not fit into the round.
@@ -55,11 +59,21 @@ pub(super) fn propose(
     operations: &[Operation],
     now: UnixMillis,
     time_limit: Option<Arc<dyn TimeLimit>>,
+    raises_events: bool,
     flush_of: impl Fn(&Key) -> Option<Tag>,
 ) -> Proposal {
     let keys = vec![None; evidence.keys.len()];
-    let mut draft =
-        Draft { evidence, now, time_limit, keys, bytes: 0, receipts: Vec::new(), is_closed: false };
+    let mut draft = Draft {
+        evidence,
+        now,
+        time_limit,
+        keys,
+        bytes: 0,
+        receipts: Vec::new(),
+        is_closed: false,
+        raises_events,
+        effects: Vec::new(),
+    };
     let mut decisions: Vec<_> = operations.iter().map_while(|operation| draft.add(operation).ok()).collect();
     if decisions.is_empty() {
         decisions.push(Decision::Failed { why: Setback::TooLarge, maybe: false });
@@ -87,7 +101,7 @@ pub(super) fn propose(
             *entry = draft.keys[evidence.place(&named.key)].as_ref().and_then(|(base, _)| base.entry.clone());
         }
     }
-    Proposal { bases, edits, patches, receipts: draft.receipts, horizon, decisions }
+    Proposal { bases, edits, patches, receipts: draft.receipts, horizon, decisions, effects: draft.effects }
 }
 
 /// The version that stands above `base` and all that owners have dropped, and below every plain write that the round has not seen.
@@ -122,6 +136,7 @@ impl Draft<'_> {
         let mut workspace =
             Workspace::new(&program.keys, self.now, ballot, |_| cells.next().unwrap_or_default());
         workspace.time_limit = self.time_limit.clone();
+        workspace.raises_events = self.raises_events;
         let decision = fate.unwrap_or_else(|| match program.is_read() {
             true => Decision::Read(None),
             false => {
@@ -145,6 +160,10 @@ impl Draft<'_> {
             if let Some((_, kept)) = &mut self.keys[self.evidence.place(&named.key)] {
                 *kept = cell.clone();
             }
+        }
+        // An attempt that changes nothing leaves no receipt, so an earlier one may have published already.
+        if has_changed || !number.is_repeat {
+            self.effects.append(&mut workspace.effects.list);
         }
         self.is_closed = workspace.ends_round();
         Ok(decision)
@@ -191,7 +210,8 @@ impl Draft<'_> {
             .filter(|(_, cell)| cell.is_rewritten)
             .map(|(named, cell)| bytes(cell).saturating_sub(counted(named)))
             .sum();
-        let bytes = self.bytes + output.map_or(0, Output::bytes).max(bases).max(edits);
+        let bytes =
+            self.bytes + output.map_or(0, Output::bytes).max(bases).max(edits).max(after.effects.bytes());
         if bytes > limits::ATOMIC_BYTES
             || after.cells().any(|(named, cell)| cell.is_changed && was_final(&named.key))
         {

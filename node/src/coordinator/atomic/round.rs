@@ -75,9 +75,11 @@ impl<'a> Round<'a> {
         let is_slow = operations.iter().any(|operation| program::is_slow(&operation.program));
         let (view, now) = (self.view.clone(), self.leader.replicas.local.now());
         let flush_of = move |key: &Key| view.record()?.settings().flush_of(key.as_bytes());
-        let work = move |time_limit| propose(&evidence, &operations, now, time_limit, flush_of);
+        let raises_events = !self.leader.bus.events().is_empty();
+        let work =
+            move |time_limit| propose(&evidence, &operations, now, time_limit, raises_events, flush_of);
         let proposal = self.leader.compute(is_slow, self.left(), work).await;
-        let Proposal { bases, edits, patches, receipts, horizon, decisions } =
+        let Proposal { bases, edits, patches, receipts, horizon, decisions, effects } =
             proposal.ok_or(Setback::Unavailable)?;
         if !bases.is_empty() {
             sometimes("base of an edit spread");
@@ -105,6 +107,7 @@ impl<'a> Round<'a> {
             self.accept_elsewhere(&edits, patches).await?;
             crash_point("decided, not answered", self.view.me().as_str()).await;
         }
+        self.leader.bus.publish_effects(&effects);
         Ok(decisions)
     }
 

@@ -128,7 +128,10 @@ impl Clients {
     pub(super) fn end_idle(&self, now: UnixMillis, idle: Duration) {
         for client in self.all.lock().values() {
             let seen = client.seen.lock();
-            if seen.holding.is_idle() && now.saturating_since(seen.active) >= idle {
+            if seen.holding.is_idle()
+                && seen.session.subscriptions.is_none()
+                && now.saturating_since(seen.active) >= idle
+            {
                 drop(seen);
                 client.end(Ending::Idle);
             }
@@ -187,6 +190,11 @@ impl Present<'_> {
     /// Notes what the client has agreed on.
     pub(super) fn agree(&self, session: &Session) {
         self.client.seen.lock().session = session.clone();
+    }
+
+    /// Lets the client go.
+    pub(super) fn end(&self, ending: Ending) {
+        self.client.end(ending);
     }
 
     /// Waits until the client is let go; says why.

@@ -17,7 +17,8 @@ use super::{
     request::Request,
     session::{Replies, Session},
     transaction::{Phase, Transaction},
-    writer::Writer,
+    waiters::Unblocked,
+    writer::{Protocol, Writer},
 };
 use crate::{
     coordinator::ValueInfo,
@@ -109,7 +110,7 @@ async fn arrived(news: Option<&News>) {
 }
 
 /// Until then; forever without an instant.
-async fn until(instant: Option<Instant>) {
+pub(super) async fn until(instant: Option<Instant>) {
     match instant {
         Some(instant) => tokio::time::sleep_until(instant).await,
         None => pending().await,
@@ -148,6 +149,8 @@ struct Connection<'a> {
     is_ahead: bool,
     /// An answer for which there is no room among them, and its bytes.
     kept: Option<(Answer, usize)>,
+    /// Bytes of the messages that wait for the client.
+    mail: usize,
     patience: Patience,
     watch: Watch,
     /// Bytes that came and went since others had their turn.
@@ -158,6 +161,14 @@ struct Connection<'a> {
     stopping: Option<Ending>,
     /// How often the client was wrong about its password.
     wrong_passwords: u32,
+}
+
+impl Drop for Connection<'_> {
+    fn drop(&mut self) {
+        if self.session.subscriptions.is_some() {
+            self.door.subscriptions.remove_all(self.session.id);
+        }
+    }
 }
 
 impl<'a> Connection<'a> {
@@ -175,6 +186,7 @@ impl<'a> Connection<'a> {
             output: Output::default(),
             is_ahead: false,
             kept: None,
+            mail: 0,
             unflushed: false,
             patience: Patience::new(),
             watch: Watch::default(),
@@ -244,7 +256,6 @@ impl<'a> Connection<'a> {
                         self.unflushed = writer.flush().now_or_never().transpose()?.is_none();
                     }
                 }
-                () = arrived(session.news.as_deref()), if idle && !full && session.news.is_some() => {}
                 () = door.pause.over(), if *paused => {}
                 () = std::future::ready(()), if turn == Turn::More => tokio::task::yield_now().await,
                 () = &mut shutdown, if !stopping => self.stopping = Some(Ending::Shutdown),
@@ -253,6 +264,8 @@ impl<'a> Connection<'a> {
                     count => {
                         self.moved(count);
                         self.prefetch();
+                        // News that is older than a request precedes its answer.
+                        self.tell_news();
                     }
                 },
                 () = until(prove_by), if prove_by.is_some() && !stopping && idle => self.is_late(),
@@ -261,6 +274,8 @@ impl<'a> Connection<'a> {
                     let is_reader = self.patience.awaited() == Awaited::Reader;
                     return Ok(if is_reader { Ending::SlowReader } else { Ending::SlowRequest });
                 }
+                // Last, so that a flood of messages keeps no request from being read.
+                () = arrived(session.news.as_deref()), if session.news.is_some() => {}
             }
         }
     }
@@ -311,6 +326,9 @@ impl<'a> Connection<'a> {
             }
             // What follows `SWAPDB` must find its keyspace in a later turn.
             if self.is_full() || self.pipeline.is_about_all() {
+                // A blocked client that has left takes no element, and its further commands do not run.
+                self.session.closing |=
+                    self.stopping.is_some() && self.door.waiters.unblock(self.session.id, Unblocked::Closed);
                 break Turn::Wait;
             }
             let prepared = match self.waiting.take() {
@@ -456,6 +474,7 @@ impl<'a> Connection<'a> {
     fn is_held(&self, prepared: &Prepared) -> bool {
         let is_write = || match prepared {
             Prepared::Plan(plan) => !plan.commands().iter().all(Command::is_read),
+            Prepared::Blocking(_) => true,
             Prepared::Local(..) | Prepared::Refused(_) => false,
         };
         self.door.pause.may_hold()
@@ -483,13 +502,26 @@ impl<'a> Connection<'a> {
     /// Tells the client what it has not asked for, once all it has asked for is answered: what it was told to forget it must
     /// have got before.
     fn tell_news(&mut self) {
-        if let Some(news) = &self.session.news
-            && self.pipeline.is_empty()
+        self.mail = 0;
+        let session = &self.session;
+        let Some(news) = &session.news else { return };
+        if (self.pipeline.is_empty() || self.door.waiters.is_blocked(session.id))
             && self.kept.is_none()
-            && !matches!(self.session.transaction, Phase::Asking | Phase::Running)
+            && !matches!(session.transaction, Phase::Asking | Phase::Running)
             && self.output.len() < limits::RESP_CHUNK_BYTES
         {
-            news.write(&mut Writer::new(&mut self.output, self.session.protocol));
+            let mut writer = Writer::new(&mut self.output, session.protocol);
+            news.write(&mut writer);
+            let listens = session.protocol == Protocol::Resp3 || session.only_listens();
+            if listens && session.identity.is_some() {
+                news.take_messages(limits::RESP_CHUNK_BYTES).write(&mut writer);
+            } else {
+                news.take_messages(usize::MAX);
+            }
+        }
+        match news.message_bytes() {
+            Some(bytes) => self.mail = bytes,
+            None => self.present.end(Ending::OutputLimit),
         }
     }
 
@@ -517,7 +549,7 @@ impl<'a> Connection<'a> {
             unread: self.input.len(),
             input: self.input.capacity() + self.parser.held_bytes() + self.transaction.held_bytes(),
             unsent: self.output.unsent(),
-            output: self.output.held_bytes(),
+            output: self.output.held_bytes() + self.mail,
             running: self.pipeline.len() + usize::from(self.waiting.is_some()),
             under_way: self.pipeline.held_bytes() + self.kept.as_ref().map_or(0, |(_, bytes)| *bytes),
         }
@@ -533,6 +565,8 @@ impl<'a> Connection<'a> {
         let parsed = self.parse()?;
         self.session.begin();
         Some(match parsed {
+            Ok(request) if self.session.only_listens() => command::check_subscribed(&request)
+                .map_or_else(Prepared::Refused, |()| self.prepare(request, now)),
             Ok(request) => self.prepare(request, now),
             Err(error) => Prepared::Refused(error),
         })
@@ -614,6 +648,7 @@ impl<'a> Connection<'a> {
                 result
             }
             Prepared::Refused(error) => Err(error),
+            Prepared::Blocking(blocking) => return self.pipeline.block(*blocking),
             Prepared::Plan(_) => Ok(()),
         };
         let mut ending = Ending::Left;
@@ -679,6 +714,8 @@ impl<'a> Connection<'a> {
 mod ahead_tests;
 #[cfg(test)]
 mod auth_tests;
+#[cfg(test)]
+mod pubsub_tests;
 #[cfg(test)]
 mod script_tests;
 #[cfg(test)]

@@ -53,6 +53,7 @@ pub fn commands(data: &[u8]) {
                 assert!(!plan.commands().is_empty());
                 continue;
             }
+            Prepared::Blocking(_) => continue,
             Prepared::Local(handler, request) => handler(&mut context, &request),
             Prepared::Refused(error) => Err(error),
         };
@@ -60,6 +61,10 @@ pub fn commands(data: &[u8]) {
             context.writer.error(&error.text());
         }
         if output.is_empty() && (session.replies != Replies::On || transaction.question.is_some()) {
+            continue;
+        }
+        // Each channel gets a confirmation of its own.
+        if session.command.ends_with("SUBSCRIBE") {
             continue;
         }
         let output = output.to_vec();

@@ -15,10 +15,14 @@
 //! - `redirects` has cluster clients ask again who owns which slots.
 //! - `pause` holds commands back as long as `CLIENT PAUSE` says.
 //! - `transaction` keeps the commands between `MULTI` and `EXEC`.
+//! - `subscriptions` puts published messages into each subscriber's `mailbox`.
+//! - `blocking` runs commands that wait for elements, and `waiters` wakes them.
 //! - `output` keeps replies until the socket takes them, large values as they are.
 //! - `connection` moves bytes between the socket and the above.
 
 mod answer;
+mod audience;
+mod blocking;
 mod budget;
 mod clients;
 mod command;
@@ -27,6 +31,7 @@ mod explanation;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzzing;
 mod inline;
+mod mailbox;
 mod monitor;
 mod news;
 mod outcome;
@@ -46,8 +51,10 @@ mod series;
 mod session;
 mod since_reset;
 mod slow_log;
+mod subscriptions;
 mod tracking;
 mod transaction;
+mod waiters;
 mod writer;
 
 pub use connection::{Ends, serve};
@@ -63,6 +70,7 @@ use crate::{
     admin::ClusterInfo,
     limits,
     metrics::{Connections, Place},
+    pubsub::Bus,
     runtime_config::RuntimeConfig,
 };
 use clients::Clients;
@@ -82,6 +90,8 @@ use std::{
     },
     time::Duration,
 };
+use subscriptions::Subscriptions;
+use waiters::Waiters;
 
 /// What all connections of the RESP door share.
 pub struct RespDoor {
@@ -93,6 +103,10 @@ pub struct RespDoor {
     clients: Clients,
     tracker: Arc<Tracker>,
     monitors: Monitors,
+    subscriptions: Arc<Subscriptions>,
+    waiters: Arc<Waiters>,
+    /// Without it, messages stay within this frontend.
+    bus: Option<Arc<Bus>>,
     slow: SlowLog,
     pause: Pause,
     redirects: Redirects,
@@ -113,6 +127,8 @@ pub struct RespCounters {
     /// Its connections.
     pub connections: Arc<Connections>,
     commands: AtomicU64,
+    subscriptions: AtomicU64,
+    blocked: AtomicU64,
 }
 
 impl RespCounters {
@@ -120,6 +136,18 @@ impl RespCounters {
     #[must_use]
     pub fn commands(&self) -> u64 {
         self.commands.load(Relaxed)
+    }
+
+    /// Subscriptions of all clients.
+    #[must_use]
+    pub fn subscriptions(&self) -> u64 {
+        self.subscriptions.load(Relaxed)
+    }
+
+    /// Clients that wait in a blocking command.
+    #[must_use]
+    pub fn blocked(&self) -> u64 {
+        self.blocked.load(Relaxed)
     }
 }
 
@@ -138,6 +166,9 @@ impl RespDoor {
             backend,
             gate,
             info,
+            subscriptions: Arc::new(Subscriptions::new(counters.clone())),
+            waiters: Arc::new(Waiters::new(counters.clone())),
+            bus: None,
             counters,
             live,
             clients: Clients::default(),
@@ -172,7 +203,7 @@ impl RespDoor {
         self.tracker.clone()
     }
 
-    /// Lets idle clients go as the settings say, and forgets what was noted for those that are gone, until `shutdown` completes.
+    /// Lets idle clients go as the settings say, forgets those that are gone, and has blocked ones try again, until `shutdown` completes.
     pub async fn sweep(self: Arc<Self>, shutdown: impl Future<Output = ()>) {
         let mut shutdown = pin!(shutdown);
         loop {
@@ -182,6 +213,7 @@ impl RespDoor {
                 () = tokio::time::sleep(limits::RESP_SWEEP) => {}
             }
             self.tracker.sweep();
+            self.waiters.poll();
             if let Some(idle) = self.live.idle_timeout() {
                 self.clients.end_idle(self.backend.now(), idle);
             }

@@ -1,8 +1,10 @@
-//! What a client is told besides answers: keys that have changed, and commands of others.
+//! What a client is told besides answers: keys that have changed, commands of others, and published messages.
 
-use super::writer::Writer;
+use super::{mailbox::Mailbox, writer::Writer};
 use crate::limits;
+use bytes::Bytes;
 use parking_lot::Mutex;
+use shoal_proto::types::Message;
 use std::collections::{BTreeSet, VecDeque};
 use tokio::sync::Notify;
 
@@ -11,6 +13,7 @@ use tokio::sync::Notify;
 pub(super) struct News {
     // Held for an instant, at times under a lock of the store.
     waiting: Mutex<Waiting>,
+    mailbox: Mutex<Mailbox>,
     arrived: Notify,
 }
 
@@ -74,12 +77,28 @@ impl News {
         self.arrived.notify_one();
     }
 
+    /// A message matches a subscription of the client.
+    pub(super) fn message(&self, message: &Message, pattern: Option<&Bytes>) {
+        self.mailbox.lock().push(message, pattern);
+        self.arrived.notify_one();
+    }
+
+    /// See [`Mailbox::take`].
+    pub(super) fn take_messages(&self, most: usize) -> Mailbox {
+        self.mailbox.lock().take(most)
+    }
+
+    /// See [`Mailbox::bytes`].
+    pub(super) fn message_bytes(&self) -> Option<usize> {
+        self.mailbox.lock().bytes()
+    }
+
     /// Waits until there may be something.
     pub(super) async fn arrived(&self) {
         self.arrived.notified().await;
     }
 
-    /// Tells all there is. It must not come between the parts of an answer, nor before that of a read that has found what was
+    /// Tells all but messages. It must not come between the parts of an answer, nor before that of a read that has found what was
     /// there before.
     pub(super) fn write(&self, writer: &mut Writer<'_>) {
         let Waiting { changed, all_changed, commands, missed, .. } =

@@ -3,6 +3,7 @@
 use super::{
     Backend, RespDoor,
     answer::{Answer, Gathering},
+    blocking::Blocking,
     budget::{Budget, Share},
     plan::{Commands, Plan, Terms},
     run::Run,
@@ -43,7 +44,7 @@ pub(super) struct Pipeline<'a> {
     series: Series,
     /// Hashes of the keys that had to be waited for since the pipeline was last empty; true where one is written.
     keys: BTreeMap<u64, bool>,
-    /// Something about all keys is under way.
+    /// Something about all keys is under way, or a blocking command.
     about_all: bool,
     /// Commands started since then.
     admitted: usize,
@@ -85,7 +86,7 @@ impl<'a> Pipeline<'a> {
         self.running.is_empty() && self.run.is_none() && self.sets.is_empty() && self.series.0.is_empty()
     }
 
-    /// Whether a command about all keys is under way. Nothing starts beside it.
+    /// Whether a command about all keys is under way, or a blocking one. Nothing starts beside it.
     pub(super) fn is_about_all(&self) -> bool {
         self.about_all
     }
@@ -178,6 +179,15 @@ impl<'a> Pipeline<'a> {
             Commands::One(command) => self.start_one(command, terms, now),
             Commands::Many(commands) => self.start_many(commands, terms, now),
         }
+    }
+
+    /// Starts a blocking command. Only while nothing is under way.
+    pub(super) fn block(&mut self, blocking: Blocking) {
+        self.about_all = true;
+        self.bytes += blocking.attempts.iter().map(|program| program.bytes()).sum::<usize>();
+        let share = Share::of(&self.budget);
+        let answer = blocking.begin(self.door, self.client);
+        self.running.push_back(answer.map(|answer| Done::Answer(answer, share)).boxed());
     }
 
     /// What answers at once, and what counts it. Only while nothing is under way.

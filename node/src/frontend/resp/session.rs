@@ -1,5 +1,6 @@
 use super::{
     news::News,
+    subscriptions::{Counts, Kind},
     tracking::{Mode, Tracking},
     transaction::Phase,
     writer::Protocol,
@@ -56,6 +57,8 @@ pub(super) struct Session {
     pub(super) chosen: Chosen,
     /// It sees the commands of all clients.
     pub(super) monitors: bool,
+    /// How many subscriptions it has, if any.
+    pub(super) subscriptions: Option<Counts>,
     /// How far it is with a transaction.
     pub(super) transaction: Phase,
     /// It reads from any owner, as it has said.
@@ -114,6 +117,7 @@ impl Session {
             tracking: None,
             chosen: Chosen::default(),
             monitors: false,
+            subscriptions: None,
             transaction: Phase::None,
             reads_replicas: false,
         }
@@ -130,6 +134,7 @@ impl Session {
         self.no_touch = false;
         self.reads_replicas = false;
         (self.news, self.tracking, self.monitors) = (None, None, false);
+        self.subscriptions = None;
         self.transaction = Phase::None;
     }
 
@@ -167,11 +172,23 @@ impl Session {
         })
     }
 
+    pub(super) fn count_subscriptions(&mut self, kind: Kind, change: isize) {
+        let mut counts = self.subscriptions.unwrap_or_default();
+        counts[kind as usize] = counts[kind as usize].saturating_add_signed(change);
+        self.subscriptions = (counts != Counts::default()).then_some(counts);
+    }
+
+    /// Whether it is a subscriber in RESP2, which may send few commands.
+    pub(super) fn only_listens(&self) -> bool {
+        self.subscriptions.is_some() && self.protocol == Protocol::Resp2
+    }
+
     /// Whether a read is answered with its value and has no other effect.
     pub(super) fn reads_plainly(&self) -> bool {
         self.identity.is_some()
             && self.replies == Replies::On
             && self.tracking.is_none()
+            && !self.only_listens()
             && !self.with_outcome
             && !self.closing
             && self.transaction == Phase::None

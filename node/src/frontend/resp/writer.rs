@@ -162,6 +162,14 @@ impl<'a> Writer<'a> {
         self.header(b'>', len as i64);
     }
 
+    /// Begins a message to a subscriber; `len` replies follow. In RESP2 an array.
+    pub(super) fn message(&mut self, len: usize) {
+        match self.protocol {
+            Protocol::Resp2 => self.array(len),
+            Protocol::Resp3 => self.push(len),
+        }
+    }
+
     /// Plain text for people to read. In RESP2 a bulk string.
     pub fn text(&mut self, text: &str) {
         match self.protocol {

@@ -229,6 +229,7 @@ pub(super) fn payload_bytes(op: &ReplicaOp) -> usize {
                 .chain(accept.receipts.iter().map(|receipt| receipt.bytes()))
                 .sum()
         }
+        ReplicaOp::Publish(batch) => batch.bytes(),
         ReplicaOp::CompareDigests(asked) => asked.bytes(),
         ReplicaOp::WriteEach(writes) => writes.bytes(),
         _ => 0,

@@ -5,7 +5,12 @@ mod line;
 mod tracking;
 
 use super::{Context, error::CommandError, is, number::integer};
-use crate::frontend::resp::{pause::Held, request::Request, session::Replies};
+use crate::frontend::resp::{
+    pause::Held,
+    request::Request,
+    session::{Replies, Session},
+    waiters::Unblocked,
+};
 use bytes::Bytes;
 use std::{collections::BTreeSet, time::Duration};
 
@@ -32,8 +37,8 @@ const HELP: &[&str] = &[
     "    Whether what the next command reads counts, with OPTIN or OPTOUT.",
     "TRACKINGINFO | GETREDIR",
     "    Tell what TRACKING has set.",
-    "UNBLOCK <id>",
-    "    Nothing blocks here.",
+    "UNBLOCK <id> [TIMEOUT | ERROR]",
+    "    End the wait of a connection in a blocking command.",
     "PAUSE <milliseconds> [WRITE | ALL]",
     "    Let the commands of all clients of this node wait, or those that change something.",
     "UNPAUSE",
@@ -92,7 +97,7 @@ pub(super) fn client(context: &mut Context<'_>, request: &Request) -> Result<(),
         (sub, 2) if is(sub, "INFO") => writer.text(&line::of_this(door, session)),
         (sub, _) if is(sub, "LIST") => {
             let chosen = Chosen::read(request)?;
-            writer.text(&line::of_all(door, session, |id| chosen.has(id)));
+            writer.text(&line::of_all(door, session, |other| chosen.has(other)));
         }
         (sub, 3..) if is(sub, "KILL") => kill::kill(context, request)?,
         (sub, 3) if is(sub, "REPLY") => match request.argument(2) {
@@ -120,9 +125,14 @@ pub(super) fn client(context: &mut Context<'_>, request: &Request) -> Result<(),
         (sub, 3..) if is(sub, "TRACKING") => tracking::tracking(context, request)?,
         (sub, 3) if is(sub, "CACHING") => tracking::caching(context, request)?,
         (sub, 3 | 4) if is(sub, "UNBLOCK") => {
-            integer(request.argument(2))?;
-            // No command blocks.
-            writer.integer(0);
+            let why = match request.arguments().nth(3) {
+                Some(why) if is(why, "ERROR") => Unblocked::Error,
+                Some(why) if !is(why, "TIMEOUT") => {
+                    return Err(CommandError::NotOffered("CLIENT UNBLOCK reason should be TIMEOUT or ERROR"));
+                }
+                _ => Unblocked::Timeout,
+            };
+            writer.integer(door.waiters.unblock(integer(request.argument(2))?.cast_unsigned(), why).into());
         }
         (sub, 3 | 4) if is(sub, "PAUSE") => {
             let held = match request.arguments().nth(3) {
@@ -153,19 +163,18 @@ pub(super) fn client(context: &mut Context<'_>, request: &Request) -> Result<(),
 
 /// Which clients `CLIENT LIST` is to tell of.
 struct Chosen {
-    /// Clients are there but of one type.
-    any: bool,
+    is_of_type: IsOfType,
     ids: Option<BTreeSet<u64>>,
 }
 
 impl Chosen {
     fn read(request: &Request) -> Result<Self, CommandError> {
-        let mut chosen = Self { any: true, ids: None };
+        let mut chosen = Self { is_of_type: |_| true, ids: None };
         let mut at = 2;
         while at < request.len() {
             match request.argument(at) {
                 option if is(option, "TYPE") && at + 1 < request.len() => {
-                    chosen.any = is_type(request.argument(at + 1))?;
+                    chosen.is_of_type = client_type(request.argument(at + 1))?;
                     at += 2;
                 }
                 option if is(option, "ID") && at + 1 < request.len() => {
@@ -179,16 +188,19 @@ impl Chosen {
         Ok(chosen)
     }
 
-    fn has(&self, id: u64) -> bool {
-        self.any && self.ids.as_ref().is_none_or(|ids| ids.contains(&id))
+    fn has(&self, session: &Session) -> bool {
+        (self.is_of_type)(session) && self.ids.as_ref().is_none_or(|ids| ids.contains(&session.id))
     }
 }
 
-/// Whether clients are of this type: all are normal ones.
-fn is_type(name: &[u8]) -> Result<bool, CommandError> {
+type IsOfType = fn(&Session) -> bool;
+
+/// Tells the clients of the type with this name.
+fn client_type(name: &[u8]) -> Result<IsOfType, CommandError> {
     match name {
-        name if is(name, "NORMAL") => Ok(true),
-        name if ["MASTER", "REPLICA", "SLAVE", "PUBSUB"].iter().any(|other| is(name, other)) => Ok(false),
+        name if is(name, "NORMAL") => Ok(|session| session.subscriptions.is_none()),
+        name if is(name, "PUBSUB") => Ok(|session| session.subscriptions.is_some()),
+        name if ["MASTER", "REPLICA", "SLAVE"].iter().any(|other| is(name, other)) => Ok(|_| false),
         name => Err(CommandError::client_type(name)),
     }
 }

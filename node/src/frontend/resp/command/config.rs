@@ -35,6 +35,7 @@ pub(super) fn config(context: &mut Context<'_>, request: &Request) -> Result<(),
             let words: Vec<_> = request.arguments().skip(2).map(String::from_utf8_lossy).collect();
             let pairs: Vec<(&str, &str)> = words.chunks_exact(2).map(|pair| (&*pair[0], &*pair[1])).collect();
             context.door.live.set(&pairs)?;
+            context.door.bus.iter().for_each(|bus| bus.refresh_events());
             tracing::info!(?pairs, client = %context.session.peer, "settings changed");
             writer.ok();
         }

@@ -7,6 +7,11 @@ use shoal_proto::types::Database;
 /// `PING [message]`
 pub(super) fn ping(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
     match request.len() {
+        1 | 2 if context.session.only_listens() => {
+            context.writer.array(2);
+            context.writer.bulk(b"pong");
+            context.writer.bulk(request.argument(1));
+        }
         1 => context.writer.simple("PONG"),
         2 => context.writer.bulk(request.argument(1)),
         _ => return Err(CommandError::Arity("PING")),
@@ -29,6 +34,7 @@ pub(super) fn quit(context: &mut Context<'_>, _: &Request) -> Result<(), Command
 
 /// `RESET`: the connection is as it began.
 pub(super) fn reset(context: &mut Context<'_>, _: &Request) -> Result<(), CommandError> {
+    context.door.subscriptions.remove_all(context.session.id);
     context.session.reset();
     context.session.select(Database::default(), context.door.backend.databases());
     context.transaction.clear();

@@ -20,6 +20,11 @@ pub(in crate::frontend::resp) enum CommandError {
     SubcommandArity(&'static str, &'static str),
     #[error("wrong number of arguments for '{}' command", .0.to_ascii_lowercase())]
     Arity(&'static str),
+    #[error(
+        "Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context",
+        .0.to_ascii_lowercase()
+    )]
+    Subscribed(&'static str),
     #[error("syntax error")]
     Syntax,
     #[error("value is not an integer or out of range")]

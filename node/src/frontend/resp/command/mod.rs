@@ -2,6 +2,7 @@
 
 mod acl;
 mod atomic;
+mod blocking;
 mod client;
 mod cluster;
 mod config;
@@ -16,6 +17,7 @@ mod introspection;
 mod key;
 mod keyspace;
 mod object;
+mod pubsub;
 mod refused;
 mod script;
 mod server;
@@ -24,10 +26,12 @@ mod transaction;
 
 pub(super) use cluster::told_ranges;
 pub(super) use error::CommandError;
+pub(super) use pubsub::check_subscribed;
 pub(super) use transaction::{prepare_asking, prepare_within, read_at_quorum, tell_output};
 
 use super::{
     RespDoor,
+    blocking::Blocking,
     plan::{Plan, ToAnswer},
     request::Request,
     session::Session,
@@ -55,6 +59,8 @@ use std::sync::LazyLock;
 pub(super) enum Prepared {
     /// Run this.
     Plan(Plan),
+    /// Run this until it finds an element, once everything before it has been answered.
+    Blocking(Box<Blocking>),
     /// Let the connection answer, once everything before it has been.
     Local(fn(&mut Context<'_>, &Request) -> Result<(), CommandError>, Request),
     /// Answer this error, once everything before it has been.
@@ -105,14 +111,16 @@ fn try_prepare(
             translate(&request, now)?
         }
     };
-    if plan
-        .program()
-        .is_some_and(|program| !atomic::share_slot(door, &program.keys) && !program::crosses_slots(program))
-    {
-        return Err(CommandError::CrossSlot);
-    }
     if session.keyspace != Keyspace::FIRST && !matches!(spec.handler, Handler::Across(_)) {
         plan.relocate(session.keyspace)?;
+    }
+    if let Some(program) = plan.program() {
+        if let Some(blocking) = blocking::prepare(door, session, &plan, program)? {
+            return Ok(blocking);
+        }
+        if !atomic::share_slot(door, &program.keys) && !program::crosses_slots(program) {
+            return Err(CommandError::CrossSlot);
+        }
     }
     plan.terms.with_outcome = session.with_outcome && matches!(spec.handler, Handler::Data(_));
     Ok(Prepared::Plan(plan.named(spec.name, options)))
@@ -612,7 +620,7 @@ const SPECS: &[Spec] = &[
 ];
 
 /// The tables of all files. Their rows outrank those of `program`.
-const TABLES: &[&[Spec]] = &[SPECS];
+const TABLES: &[&[Spec]] = &[SPECS, pubsub::SPECS];
 
 static DIRECTORY: LazyLock<Directory<Spec>> = LazyLock::new(|| {
     let specs = TABLES.iter().copied().flatten().copied().chain(program::all().filter_map(offered));

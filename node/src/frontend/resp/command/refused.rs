@@ -40,21 +40,6 @@ pub(super) const FAMILIES: &[Family] = &[
         names: &["LCS"],
     },
     Family {
-        title: "Pub/sub",
-        reason: "passes messages between clients; this store keeps values only",
-        names: &[
-            "PSUBSCRIBE",
-            "PUBLISH",
-            "PUBSUB",
-            "PUNSUBSCRIBE",
-            "SPUBLISH",
-            "SSUBSCRIBE",
-            "SUBSCRIBE",
-            "SUNSUBSCRIBE",
-            "UNSUBSCRIBE",
-        ],
-    },
-    Family {
         title: "Replication",
         reason: "is about a leader and its replicas, and there are none: a level (CL) says how many owners of the key \
                  take part before a command is answered",

@@ -3,7 +3,7 @@
 use super::{Context, error::CommandError, is};
 use crate::{
     admin::{ClusterStatus, NodeStats},
-    frontend::resp::{RespDoor, request::Request},
+    frontend::resp::{RespDoor, request::Request, subscriptions::Kind},
 };
 use shoal_proto::types::{DATABASES, Database, KeyspaceSize};
 use std::fmt::Write as _;
@@ -87,8 +87,8 @@ fn client_lines(Facts { door, .. }: &Facts<'_>) -> Lines {
     vec![
         ("connected_clients", door.counters.connections.open().to_string()),
         ("maxclients", door.live.max_clients().to_string()),
-        // No command waits for another client's.
-        ("blocked_clients", "0".into()),
+        ("blocked_clients", door.counters.blocked().to_string()),
+        ("pubsub_clients", door.subscriptions.clients().to_string()),
     ]
 }
 
@@ -116,6 +116,9 @@ fn stats_lines(Facts { door, stats, .. }: &Facts<'_>) -> Lines {
         ("keyspace_misses", since.misses.to_string()),
         ("expired_keys", since.expirations.to_string()),
         ("evicted_keys", since.evictions.to_string()),
+        ("pubsub_channels", door.subscriptions.count(Kind::Channel).to_string()),
+        ("pubsub_patterns", door.subscriptions.count(Kind::Pattern).to_string()),
+        ("pubsubshard_channels", door.subscriptions.count(Kind::ShardChannel).to_string()),
         ("markers", stats.markers.to_string()),
         ("hints", stats.hints.to_string()),
         ("hint_bytes", stats.hint_bytes.to_string()),

@@ -102,7 +102,7 @@ fn no_command_is_reached_without_the_scope_its_flags_say() {
             Prepared::Refused(error) => {
                 Some(error.text()).filter(|text| text.starts_with("NOAUTH") || text.starts_with("NOPERM"))
             }
-            Prepared::Plan(_) | Prepared::Local(..) => None,
+            _ => None,
         }
     };
     let mut reached = 0;

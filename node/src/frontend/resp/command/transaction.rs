@@ -48,7 +48,7 @@ pub(in crate::frontend::resp) fn prepare_within(
     }
     match prepare(door, session, request.clone(), now) {
         Prepared::Refused(error) => Prepared::Refused(error),
-        Prepared::Plan(_) | Prepared::Local(..) => Prepared::Local(queue, request),
+        _ => Prepared::Local(queue, request),
     }
 }
 
@@ -72,7 +72,7 @@ pub(super) fn multi(context: &mut Context<'_>, _: &Request) -> Result<(), Comman
 /// `EXEC`
 pub(super) fn exec(context: &mut Context<'_>, _: &Request) -> Result<(), CommandError> {
     let Context { door, session, transaction, .. } = context;
-    if std::mem::take(&mut session.transaction) == Phase::None {
+    if session.transaction == Phase::None {
         return Err(CommandError::NotOffered("EXEC without MULTI"));
     }
     let guard = std::mem::take(&mut transaction.guard);
@@ -81,12 +81,13 @@ pub(super) fn exec(context: &mut Context<'_>, _: &Request) -> Result<(), Command
         () if guard.has_failed => Err(CommandError::Discarded("WATCH has failed")),
         () if guard.is_swapped(door.backend.databases()) => {
             transaction.clear();
+            session.transaction = Phase::None;
             context.writer.null_array();
             return Ok(());
         }
         () => step::choose(door, session, transaction, &guard.watched),
     };
-    session.command = "EXEC";
+    (session.command, session.transaction) = ("EXEC", Phase::None);
     match chosen.inspect_err(|_| transaction.clear())? {
         Some((program, step)) => {
             ask(context, "EXEC", program, move |context, answer| conclude(context, &step, answer))

@@ -405,7 +405,7 @@ async fn settings_that_are_live_change_and_counters_begin_anew() {
     client.ask("CONFIG REWRITE", "-ERR The server is running without a config file\r\n").await;
     client.ask("CONFIG RESETSTAT", "+OK\r\n").await;
     client.send(b"INFO stats\r\n").await;
-    client.expect("$193\r\n# Stats\r\ntotal_connections_received:0\r\nrejected_connections:0\r\n").await;
+    client.expect("$255\r\n# Stats\r\ntotal_connections_received:0\r\nrejected_connections:0\r\n").await;
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! `CLIENT KILL`
 
-use super::{super::Context, is_type, number};
+use super::{super::Context, IsOfType, client_type, number};
 use crate::{
     auth::{DEFAULT_USER, Identity},
     frontend::resp::{
@@ -18,8 +18,7 @@ struct Filter<'a> {
     peer: Option<&'a [u8]>,
     local: Option<&'a [u8]>,
     user: Option<&'a [u8]>,
-    /// None is of the type that was asked for.
-    none: bool,
+    is_of_type: Option<IsOfType>,
     age: Option<Duration>,
     with_me: bool,
 }
@@ -34,7 +33,7 @@ pub(super) fn kill(context: &mut Context<'_>, request: &Request) -> Result<(), C
     let now = context.door.backend.now();
     let fits = |seen: &Seen| {
         let session = &seen.session;
-        !filter.none
+        filter.is_of_type.is_none_or(|is_of_type| is_of_type(session))
             && filter.id.is_none_or(|id| id == session.id)
             && filter.peer.is_none_or(|peer| peer == session.peer.as_bytes())
             && filter.local.is_none_or(|local| local == session.local.as_bytes())
@@ -73,7 +72,7 @@ fn read(request: &Request) -> Result<Filter<'_>, CommandError> {
             name if is(name, "ID") => filter.id = Some(number(value)?),
             name if is(name, "ADDR") => filter.peer = Some(value),
             name if is(name, "LADDR") => filter.local = Some(value),
-            name if is(name, "TYPE") => filter.none |= !is_type(value)?,
+            name if is(name, "TYPE") => filter.is_of_type = Some(client_type(value)?),
             name if is(name, "USER") => filter.user = Some(value),
             name if is(name, "MAXAGE") => {
                 let seconds = u64::try_from(integer(value)?).map_err(|_| CommandError::NotAnInteger)?;

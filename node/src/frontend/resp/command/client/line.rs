@@ -12,21 +12,21 @@ const CONNECTION_BYTES: usize = 4 * 1024;
 
 /// The line of the client that asks.
 pub(super) fn of_this(door: &RespDoor, session: &Session) -> String {
-    of_all(door, session, |id| id == session.id)
+    of_all(door, session, |other| other.id == session.id)
 }
 
 /// The lines of the clients that are chosen; `session` is the one that asks, as of now.
-pub(super) fn of_all(door: &RespDoor, session: &Session, chosen: impl Fn(u64) -> bool) -> String {
+pub(super) fn of_all(door: &RespDoor, session: &Session, chosen: impl Fn(&Session) -> bool) -> String {
     let mut text = String::new();
-    for seen in door.clients.list().into_iter().filter(|seen| chosen(seen.session.id)) {
+    for seen in door.clients.list().into_iter().filter(|seen| chosen(&seen.session)) {
         let is_this = seen.session.id == session.id;
         let seen = if is_this { Seen { session: session.clone(), ..seen } } else { seen };
-        write(&mut text, &seen, door.backend.now());
+        write(&mut text, &seen, door.waiters.is_blocked(seen.session.id), door.backend.now());
     }
     text
 }
 
-fn write(text: &mut String, seen: &Seen, now: UnixMillis) {
+fn write(text: &mut String, seen: &Seen, is_blocked: bool, now: UnixMillis) {
     let Seen { session, holding, active } = seen;
     let name = |bytes| String::from_utf8_lossy(bytes).into_owned();
     let user = session.identity.as_ref().map_or(DEFAULT_USER, Identity::name);
@@ -36,13 +36,16 @@ fn write(text: &mut String, seen: &Seen, now: UnixMillis) {
     };
     let set = [
         (session.monitors, 'O'),
+        (session.subscriptions.is_some(), 'P'),
         (session.transaction != Phase::None, 'x'),
+        (is_blocked, 'b'),
         (session.tracking.is_some(), 't'),
         (session.no_evict, 'e'),
         (session.no_touch, 'T'),
     ];
     let flags: String = set.into_iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).collect();
     let flags = if flags.is_empty() { "N" } else { &flags };
+    let [channels, patterns, shard_channels] = session.subscriptions.unwrap_or_default();
     let fields: [(&str, &dyn std::fmt::Display); 28] = [
         ("id", &session.id),
         ("addr", &session.peer),
@@ -53,9 +56,9 @@ fn write(text: &mut String, seen: &Seen, now: UnixMillis) {
         ("idle", &now.saturating_since(*active).as_secs()),
         ("flags", &flags),
         ("db", &session.database),
-        ("sub", &0),
-        ("psub", &0),
-        ("ssub", &0),
+        ("sub", &channels),
+        ("psub", &patterns),
+        ("ssub", &shard_channels),
         ("multi", &queued),
         ("qbuf", &holding.unread),
         ("qbuf-free", &holding.input.saturating_sub(holding.unread)),

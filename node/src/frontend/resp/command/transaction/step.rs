@@ -21,6 +21,8 @@ use crate::{
 use shoal_proto::types::{Consistency, Key, Keyspace, NamedKey, Program};
 use std::sync::Arc;
 
+/// Commands that change no key and run after the atomic operation. So a message follows the writes that it tells of.
+const AFTERWARDS: [&str; 3] = ["PUBLISH", "SPUBLISH", "UNWATCH"];
 const OLD_MEMBER: &str = "atomic operations begin when every member is upgraded";
 const UNGUARDED: &str = "after WATCH, each command must name keys, all or none of them in the watched hash slot, and those in \
                          it must fit one atomic operation: no CL, at most 256 keys and 9 MiB";
@@ -78,9 +80,10 @@ fn bundle<'a>(
         let foreign = program.keys.iter().filter(|named| Some(slot_of(named)) != slot).count();
         let is_covered = foreign == 0 && (own.is_some() || program::is_public(&program.arguments));
         let is_elsewhere = foreign > 0 && foreign == program.keys.len() && !watched.is_empty();
-        let is_idle = matches!(prepared, Prepared::Refused(_)) || is(request.argument(0), "UNWATCH");
+        let is_later = matches!(prepared, Prepared::Refused(_))
+            || AFTERWARDS.iter().any(|name| is(request.argument(0), name));
         match () {
-            () if is_idle || is_elsewhere => step.covers.push(false),
+            () if is_later || is_elsewhere => step.covers.push(false),
             () if is_covered => bundle.push(&program).map(|()| step.cover(door, plan))?,
             () => return None,
         }

@@ -1,0 +1,33 @@
+//! Joins the frontend to the message bus.
+
+use super::{RespDoor, subscriptions::Subscriptions, waiters::Waiters};
+use crate::pubsub::{Audience, Bus};
+use shoal_proto::types::{Message, MessageKind};
+use std::sync::Arc;
+
+/// The clients that wait for messages.
+struct Listeners(Arc<Subscriptions>, Arc<Waiters>);
+
+impl Audience for Listeners {
+    fn deliver(&self, message: &Message) -> usize {
+        let Self(subscriptions, waiters) = self;
+        if message.kind != MessageKind::WakeUp {
+            return subscriptions.deliver(message);
+        }
+        waiters.wake(&message.channel);
+        0
+    }
+}
+
+impl RespDoor {
+    /// The same frontend, whose clients exchange messages with those of other nodes.
+    pub(crate) fn with_bus(self, bus: Arc<Bus>) -> Self {
+        bus.serve(Arc::new(Listeners(self.subscriptions.clone(), self.waiters.clone())));
+        Self { bus: Some(bus), ..self }
+    }
+
+    /// Returns how many subscriptions on this node have received `message`.
+    pub(super) fn publish(&self, message: &Message) -> usize {
+        self.bus.as_ref().map_or_else(|| self.subscriptions.deliver(message), |bus| bus.publish(message))
+    }
+}

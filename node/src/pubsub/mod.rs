@@ -1,0 +1,108 @@
+//! Carries published messages to the clients of every node: at most once, and in the order of their publisher.
+//!
+//! - `outbox` queues messages for peers, `relay` sends them, and `inbox` takes those of peers.
+//! - `events` publishes keyspace events.
+//! - `wake` tells blocked clients when to try again.
+
+mod events;
+mod inbox;
+mod outbox;
+mod relay;
+mod wake;
+
+use crate::{metrics::Metrics, program::effect::Effect, replica::Peers, runtime_config::RuntimeConfig};
+use inbox::Inbox;
+use outbox::Outbox;
+use parking_lot::Mutex;
+use shoal_membership::Cluster;
+use shoal_proto::types::Message;
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, OnceLock, atomic::AtomicU32},
+};
+use tokio::sync::Notify;
+
+/// The clients of this node.
+pub(crate) trait Audience: Send + Sync {
+    /// Returns how many subscriptions have received `message`. It may run under a lock of the store.
+    fn deliver(&self, message: &Message) -> usize;
+}
+
+/// This node's end of the cluster's message bus.
+pub(crate) struct Bus {
+    cluster: Arc<Cluster>,
+    peers: Arc<Peers>,
+    live: Arc<RuntimeConfig>,
+    metrics: Arc<Metrics>,
+    audience: OnceLock<Arc<dyn Audience>>,
+    outbox: Mutex<Outbox>,
+    /// Tells the relay that the outbox has grown.
+    queued: Notify,
+    inbox: Mutex<Inbox>,
+    /// The classes of events that any node has turned on. It changes under the lock of the inbox.
+    events: AtomicU32,
+    /// Hashes of the keys that this node leads and on which clients of any node are blocked.
+    awaited: Mutex<BTreeSet<u64>>,
+}
+
+impl Bus {
+    pub(crate) fn new(
+        cluster: Arc<Cluster>,
+        peers: Arc<Peers>,
+        live: Arc<RuntimeConfig>,
+        metrics: Arc<Metrics>,
+    ) -> Self {
+        Self {
+            events: AtomicU32::new(live.keyspace_events().to_bits()),
+            cluster,
+            peers,
+            live,
+            metrics,
+            audience: OnceLock::new(),
+            outbox: Mutex::default(),
+            queued: Notify::new(),
+            inbox: Mutex::default(),
+            awaited: Mutex::default(),
+        }
+    }
+
+    /// Delivers to `audience` from now on. Only the first counts.
+    pub(crate) fn serve(&self, audience: Arc<dyn Audience>) {
+        self.audience.get_or_init(|| audience);
+    }
+
+    /// Publishes without waiting for any peer. Returns how many subscriptions on this node have received `message`.
+    pub(crate) fn publish(&self, message: &Message) -> usize {
+        self.metrics.pubsub_published.inc();
+        self.queue(Some(message));
+        self.deliver(message)
+    }
+
+    /// Publishes the effects of programs whose round is decided.
+    pub(crate) fn publish_effects(&self, effects: &[Effect]) {
+        for effect in effects {
+            match effect {
+                Effect::Message(message) => drop(self.publish(message)),
+                Effect::Event(event, key) => self.notify(*event, key.as_bytes()),
+            }
+        }
+    }
+
+    /// Makes a batch due for every living peer.
+    fn queue(&self, message: Option<&Message>) {
+        let (view, mut outbox) = (self.cluster.glance(), self.outbox.lock());
+        for peer in view.nodes().values().filter(|node| node.node_id != *view.me()) {
+            if peer.live && outbox.push(&peer.node_id, message) {
+                self.queued.notify_one();
+            } else if message.is_some() {
+                self.metrics.pubsub_dropped.inc();
+            }
+        }
+    }
+
+    fn deliver(&self, message: &Message) -> usize {
+        let receivers = self.audience.get().map_or(0, |audience| audience.deliver(message));
+        self.metrics.pubsub_delivered.inc_by(receivers as u64);
+        receivers
+    }
+}

@@ -1,0 +1,44 @@
+//! Carries published messages, which gateways receive as well as members.
+
+use super::{Lane, Peers};
+use crate::{
+    limits,
+    replica::{Done, ReplicaRequest, handshake::PROTOCOL_OF_EDITS, link::Link},
+};
+use shoal_proto::types::{MessageBatch, NodeId, ReplicaAnswer, ReplicaOp};
+use std::{sync::Arc, time::Duration};
+use tokio::{sync::oneshot, time::Instant};
+
+/// How often a batch looks whether its stream stands.
+const LOOK_AGAIN: Duration = Duration::from_millis(20);
+
+impl Peers {
+    /// Sends `batch` once, as soon as a stream stands. Returns false if subscribers on `target` may have missed it.
+    pub(crate) async fn publish(&self, target: &NodeId, batch: MessageBatch) -> bool {
+        let (link, deadline) =
+            (self.link_for(target, batch.bytes()), Instant::now() + limits::PUBSUB_PATIENCE);
+        while !link.is_up() && Instant::now() < deadline {
+            link.call();
+            tokio::time::sleep(LOOK_AGAIN).await;
+        }
+        if link.protocol().is_some_and(|protocol| protocol < PROTOCOL_OF_EDITS) {
+            // The first release has no subscribers.
+            return true;
+        }
+        let (tell, told) = oneshot::channel();
+        let done = Done::new(move |outcome| drop(tell.send(outcome)));
+        link.submit(ReplicaRequest { stamp: None, op: ReplicaOp::Publish(batch), deadline, done });
+        matches!(told.await, Ok(Ok(ReplicaAnswer::Accepted)))
+    }
+
+    fn link_for(&self, target: &NodeId, bytes: usize) -> Arc<Link> {
+        if let Some(lanes) = self.lanes.read().get(target) {
+            return if bytes > limits::BULK_BYTES { lanes.bulk.clone() } else { lanes.operations.clone() };
+        }
+        let open = || {
+            let closed = self.shutdown.child_token();
+            (self.open(target, Lane::Bulk, closed.clone()), closed.drop_guard())
+        };
+        self.gateways.write().entry(target.clone()).or_insert_with(open).0.clone()
+    }
+}
