@@ -41,7 +41,8 @@ pub(super) fn offset(text: &[u8], width: usize) -> Result<usize, ProgramError> {
 
 /// `GETBIT key offset`
 fn getbit(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
-    Ok(flag(bit(&workspace.bytes(&arguments[1])?, offset(&arguments[2], 1)?)))
+    let at = offset(&arguments[2], 1)?;
+    Ok(flag(bit(&workspace.bytes(&arguments[1])?, at)))
 }
 
 /// `SETBIT key offset bit`

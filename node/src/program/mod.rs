@@ -8,6 +8,7 @@ pub(crate) mod blocking;
 mod collection;
 pub mod compare;
 mod counter;
+pub(crate) mod derived;
 mod digest;
 pub(crate) mod directory;
 pub(crate) mod effect;

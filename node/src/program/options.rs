@@ -112,10 +112,8 @@ enum Form {
 
 impl<'a> ExpiryOption<'a> {
     fn timed(&mut self, word: &[u8], amount: Option<&'a [u8]>) -> Result<(), ProgramError> {
-        let timings =
-            [("EX", Timing::EX), ("PX", Timing::PX), ("EXAT", Timing::EXAT), ("PXAT", Timing::PXAT)];
         self.amount = amount.ok_or(ProgramError::Syntax)?;
-        choose(&mut self.form, Form::Timed(keyword(word, &timings)?))
+        choose(&mut self.form, Form::Timed(timing(word)?))
     }
 
     fn or(self, default: Expiry, now: UnixMillis, command: &'static str) -> Result<Expiry, ProgramError> {
@@ -124,6 +122,11 @@ impl<'a> ExpiryOption<'a> {
             Form::Timed(timing) => timing.positive(self.amount, now, command),
         }
     }
+}
+
+/// The timing that an option names.
+pub(super) fn timing(word: &[u8]) -> Result<Timing, ProgramError> {
+    keyword(word, &[("EX", Timing::EX), ("PX", Timing::PX), ("EXAT", Timing::EXAT), ("PXAT", Timing::PXAT)])
 }
 
 /// An option may be repeated, but excludes its alternatives.

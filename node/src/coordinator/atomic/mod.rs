@@ -40,14 +40,23 @@ impl Coordinator {
     /// when owners no longer remember operations as old as `number`. An error of the program itself is an [`Output`].
     pub async fn perform(
         &self,
-        program: Arc<Program>,
+        mut program: Arc<Program>,
         number: Option<OperationNumber>,
         options: &RequestOptions,
     ) -> Result<Output, CoordinatorError> {
         if !share_slot(&program) && program::crosses_slots(&program) {
             return Box::pin(self.perform_across(&program, self.deadline(options))).await;
         }
-        let performed = self.perform_by(program, number, self.deadline(options)).await;
+        let (deadline, most_keys) =
+            (self.deadline(options), program.keys.len() + limits::SCRIPT_DERIVED_KEYS);
+        let performed = loop {
+            let performed = self.perform_by(program.clone(), number, deadline).await;
+            match performed.as_ref().ok().and_then(|output| program::derived::widened(&program, output)) {
+                // A caller's number stands for one program.
+                Some(wider) if number.is_none() && wider.keys.len() <= most_keys => program = Arc::new(wider),
+                _ => break performed,
+            }
+        };
         self.counted(Consistency::Quorum, performed)
     }
 

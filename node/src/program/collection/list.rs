@@ -56,6 +56,9 @@ fn place(list: &Collection, index: &[u8]) -> Result<Range<usize>> {
 
 fn get(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result {
     let list = workspace.collection(&arguments[1], List)?;
+    if list.elements().is_empty() {
+        return Ok(Output::Nil);
+    }
     let found = workspace.gather(list.elements().range(place(&list, &arguments[2])?))?;
     Ok(found.first().map_or(Output::Nil, |item| bulk(item.name)))
 }

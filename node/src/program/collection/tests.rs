@@ -144,6 +144,20 @@ fn places_and_estimates_are_those_of_redis() {
 }
 
 #[test]
+fn corners_are_those_of_redis() {
+    check(&[
+        ("HSET a f 1 g 2; HGETEX a EX 0 FIELDS 1 f; HSETEX a PXAT 0 FIELDS 1 g 3; EXISTS a", "2 '1' 1 0"),
+        ("HSETEX a EX -1 FIELDS 1 f 1", "ERR invalid expire time, must be >= 0"),
+        ("LINDEX a x", "nil"),
+        ("SADD a 1; GETBIT a x", "1 ERR bit offset is not an integer or out of range"),
+        (
+            "GEOSEARCHSTORE a b FROMLONLAT 0 0 BYRADIUS 1 m WITHDIST",
+            "ERR GEOSEARCHSTORE is not compatible with WITHDIST, WITHHASH and WITHCOORD options",
+        ),
+    ]);
+}
+
+#[test]
 fn an_expired_field_is_gone_for_reads_and_edits() {
     let mut keys = keyspace();
     keys.run(&program("HSET a short 5 long 6"));

@@ -5,7 +5,7 @@ use super::{
     meter::{self, BYTES_PER_STEP, VALUE_STEPS},
     refusal,
 };
-use crate::program::{self, Access, ProgramError, Workspace};
+use crate::program::{self, Access, ProgramError, Workspace, derived};
 use bytes::Bytes;
 use mlua::{Lua, Table, Value};
 use shoal_proto::types::Output;
@@ -19,12 +19,12 @@ const GLOBAL: [&str; 6] = ["DBSIZE", "FLUSHALL", "FLUSHDB", "KEYS", "RANDOMKEY",
 pub(super) struct Bridge<'a, 'keys> {
     pub(super) workspace: &'a mut Workspace<'keys>,
     pub(super) access: Access,
-    /// The script has asked for a command that Redis may have, and Shoal has not.
+    /// The script has asked for a command or a key that Redis may offer it, and Shoal does not.
     pub(super) has_met_unknown: bool,
 }
 
 impl Bridge<'_, '_> {
-    /// Runs the command in the first `count` places of `list`. Fails only when the script must end.
+    /// Runs the command in the first `count` places of `list`. Fails when `redis.pcall` must not hide the error.
     pub(super) fn call(&mut self, lua: &Lua, list: &Table, count: usize) -> mlua::Result<Output> {
         meter::charge(lua, COMMAND_STEPS + count * VALUE_STEPS)?;
         let Some(arguments) = arguments(lua, list, count)? else {
@@ -42,8 +42,18 @@ impl Bridge<'_, '_> {
         let result = self.run(&arguments);
         meter::charge(lua, self.bytes(&arguments).saturating_sub(before) / BYTES_PER_STEP)?;
         match result {
-            Err(error @ ProgramError::UndeclaredKey) => Err(meter::stop(lua, error)),
+            Err(ProgramError::UndeclaredKey) => Err(self.refuse_undeclared(lua, &arguments)),
             result => Ok(result.unwrap_or_else(Output::from)),
+        }
+    }
+
+    /// Lua's own `pcall` may catch this error: scripts for Redis Cluster so leave the keys of other slots to their client.
+    fn refuse_undeclared(&mut self, lua: &Lua, arguments: &[Bytes]) -> mlua::Error {
+        self.has_met_unknown = true;
+        match arguments.iter().find_map(|name| derived::missing(name, |key| self.workspace.item(key).is_ok()))
+        {
+            Some(error) => meter::stop(lua, error),
+            None => mlua::Error::runtime(ProgramError::UndeclaredKey.to_string().trim_start_matches("ERR ")),
         }
     }
 

@@ -128,7 +128,7 @@ impl Interpreter {
         Ok(list)
     }
 
-    /// A script that raises an error keeps its changes, as in Redis, unless a missing command may be the cause.
+    /// A script that raises an error keeps its changes, as in Redis, unless a missing command or key may be the cause.
     pub(super) fn run(&self, workspace: &mut Workspace<'_>, call: Call<'_>) -> Result<Output, ProgramError> {
         let Call { kind, name, function, keys, arguments, access } = call;
         let (keys, arguments) = (self.strings(keys)?, self.strings(arguments)?);

@@ -135,9 +135,10 @@ impl<'a> Options<'a> {
             }
         }
         if it.destination.is_some() && it.with.contains(&true) {
-            return Err(ProgramError::Invalid(
-                "STORE option in GEORADIUS is not compatible with WITHDIST, WITHHASH and WITHCOORD options",
-            ));
+            let what = if store == Store::ByOption { "STORE option in GEORADIUS" } else { "GEOSEARCHSTORE" };
+            return Err(ProgramError::Described(format!(
+                "{what} is not compatible with WITHDIST, WITHHASH and WITHCOORD options"
+            )));
         }
         if it.takes_any && it.count.is_none() {
             return Err(ProgramError::Invalid("the ANY argument requires COUNT argument"));

@@ -7,7 +7,7 @@ use crate::program::{
     expiry::{Expiry, Timing},
     flag, is,
     number::integer,
-    options::{SetOptions, expiry_condition, getex_expiry},
+    options::{expiry_condition, timing},
     words,
 };
 use bytes::Bytes;
@@ -68,6 +68,14 @@ fn split(arguments: &[Bytes], options: usize, width: usize) -> Result<(&[Bytes],
     Ok((options, fields))
 }
 
+/// Unlike `SET`, these commands take 0, which deletes the field.
+fn parse_expiry(timing: Timing, amount: &[u8], now: UnixMillis, command: &'static str) -> Result<Expiry> {
+    if integer(amount)? < 0 {
+        return Err(ProgramError::Invalid("invalid expire time, must be >= 0"));
+    }
+    Ok(timing.future(amount, now, command)?.unwrap_or(Expiry::At(now)))
+}
+
 fn expiry_of(field: Element<'_>) -> Option<UnixMillis> {
     field.score.map(|at| UnixMillis(at as u64))
 }
@@ -117,11 +125,8 @@ fn expire(
     timing: Timing,
     command: &'static str,
 ) -> Result {
-    if integer(&arguments[2])? < 0 {
-        return Err(ProgramError::Invalid("invalid expire time, must be >= 0"));
-    }
     let now = workspace.now();
-    let expiry = timing.future(&arguments[2], now, command)?.unwrap_or(Expiry::At(now));
+    let expiry = parse_expiry(timing, &arguments[2], now, command)?;
     let (options, fields) = split(&arguments[3..], 1, 1)?;
     let condition = expiry_condition(words(options))?.unwrap_or_default();
     let refusal = |present| (!condition.holds(present, expiry.instant(now, None))).then_some(UNCHANGED);
@@ -137,7 +142,12 @@ fn persist(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result {
 
 fn get_and_expire(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result {
     let (options, fields) = split(&arguments[2..], 2, 1)?;
-    let expiry = getex_expiry(words(options), workspace.now())?;
+    let expiry = match options {
+        [] => Expiry::Keep,
+        [option] if is(option, "PERSIST") => Expiry::Never,
+        [option, amount] => parse_expiry(timing(option)?, amount, workspace.now(), "HGETEX")?,
+        _ => return Err(ProgramError::Syntax),
+    };
     let values = get_each(workspace, &arguments[1], fields)?;
     expire_each(workspace, &arguments[1], fields, expiry, |_| None).map(|_| values)
 }
@@ -157,9 +167,13 @@ fn get_and_delete(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result 
 fn set(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result {
     let ((options, fields), now) = (split(&arguments[2..], 3, 2)?, workspace.now());
     let [none_exist, all_exist] = ["FNX", "FXX"].map(|option| words(options).any(|word| is(word, option)));
-    let timing = words(options).filter(|word| !is(word, if none_exist { "FNX" } else { "FXX" }));
-    let SetOptions { condition: None, gets: false, expiry } = SetOptions::parse(timing, now)? else {
-        return Err(ProgramError::Syntax);
+    let others: Vec<_> =
+        words(options).filter(|word| !is(word, if none_exist { "FNX" } else { "FXX" })).collect();
+    let expiry = match others[..] {
+        [] => Expiry::Never,
+        [option] if is(option, "KEEPTTL") => Expiry::Keep,
+        [option, amount] => parse_expiry(timing(option)?, amount, now, "HSETEX")?,
+        _ => return Err(ProgramError::Syntax),
     };
     workspace.change(&arguments[1], Hash, |hash| {
         let (fields, _) = fields.as_chunks();
