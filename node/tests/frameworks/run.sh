@@ -8,8 +8,10 @@
 # names the command; without it, it is built. The suites flush servers on fixed ports, so they get a network of their own.
 # Some tests of the full run allow only 30 ms for a request, and need an idle machine.
 #
-# `locks` and `javascript` are programs of ours, because packages of npm come without tests. Debian has no redis_rate for Go:
-# redis-gcra, a script for the same algorithm, stands in. Rails is the release that Debian 12 has.
+# `locks`, `javascript`, `next` and `laravel` are programs of ours around the real libraries, whose packages come without tests.
+# `replays` only sends the commands of ASP.NET, Spring Session and Laravel 12. Debian has no redis_rate for Go: redis-gcra, a
+# script for the same algorithm, stands in. Rails, Symfony and Laravel are the releases that Debian 12 has. `django_redis` is
+# Django's own backend, and `django-redis` the library.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 readonly HERE=$PWD/node/tests/frameworks OUT=$PWD/target/frameworks
@@ -20,7 +22,10 @@ readonly PATIENCE=600
 
 case ${1:-} in
     --quick) suites=(locks javascript) ;;
-    '') suites=(django_{redis,memcached,sessions} cachelib flask_caching aiocache dogpile limits rails locks javascript) ;;
+    '')
+        suites=(django_{redis,memcached,sessions} django-redis cachelib flask_caching aiocache dogpile limits rails)
+        suites+=(symfony laravel locks replays javascript next)
+        ;;
     *) suites=("$@") ;;
 esac
 
@@ -41,7 +46,7 @@ port() {
 within() (
     cd "$OUT/$1"
     shift
-    export CI=true PYTHONPATH=$PWD:$PWD/src:$OUT/cachelib/src:$HERE/python PYTHONPYCACHEPREFIX=$OUT/bytecode
+    export CI=true PYTHONPATH=$PWD:$PWD/src:$OUT/cachelib/src:$OUT/django:$HERE/python PYTHONPYCACHEPREFIX=$OUT/bytecode
     PATH=$OUT/venv/bin:$PATH NODE_PATH=$OUT/node_modules timeout "$PATIENCE" "$@"
 )
 
@@ -58,6 +63,7 @@ suite() {
         django_redis) django cache.tests.RedisCacheTests ;;
         django_memcached) django cache.tests.{PyMemcache,PyLibMC}CacheTests ;;
         django_sessions) django sessions_tests.tests.{Cache,CacheDB}SessionTests ;;
+        django-redis) pytest django_redis tests -k 'not sqlite_' ;;
         cachelib) pytest cachelib tests/test_redis_cache.py::TestRedisCache tests/test_memcached_cache.py::TestMemcachedCache ;;
         flask_caching) pytest flask_caching tests/test_backend_cache.py::Test{Redis,Memcached}Cache ;;
         aiocache) pytest aiocache tests/acceptance -m 'redis or memcached' ;;
@@ -75,13 +81,22 @@ suite() {
             PARALLEL_WORKERS=1 BUNDLE_GEMFILE=$OUT/Gemfile \
                 within rails/activesupport ruby -I lib test/cache/stores/redis_cache_store_test.rb --verbose --seed 1
             ;;
-        locks) within . python "$HERE/python/locks.py" -v ;;
+        symfony)
+            REDIS_HOST=127.0.0.1:${RESP[0]} within symfony phpunit --no-configuration --testdox --bootstrap "$HERE/php/symfony.php" \
+                src/Symfony/Component/Cache/Tests/Adapter/RedisTagAwareAdapterTest.php
+            ;;
+        laravel) within . phpunit --testdox "$HERE/php/LaravelTest.php" ;;
+        locks | replays) within . python "$HERE/python/$1.py" -v ;;
+        next) within . node --test-reporter=tap "$HERE/node/next.js" ;;
         javascript) within . node --test-reporter=tap "$HERE/node/libraries.js" ;;
         *) fail "there is no suite $1" ;;
     esac
 }
 
-for ((i = 0; i < NODES; i++)); do start_node "$i" --memcached "127.0.0.1:${MEMCACHED[i]}" --request-timeout 30s; done
+# Symfony refuses a server that may evict its sets of tags. No suite fills the memory.
+for ((i = 0; i < NODES; i++)); do
+    start_node "$i" --memcached "127.0.0.1:${MEMCACHED[i]}" --request-timeout 30s --eviction-policy noeviction
+done
 for ((i = 0; i < NODES; i++)); do ready "$i"; done
 for name in "${suites[@]}"; do
     redis-cli -p "${RESP[0]}" FLUSHALL >/dev/null

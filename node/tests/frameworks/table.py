@@ -1,12 +1,12 @@
-"""table.py EXCEPTIONS LOGS SUITE...: counts results in the logs of unittest, pytest, Minitest and Node.js."""
+"""table.py EXCEPTIONS LOGS SUITE...: counts results in the logs of unittest, pytest, Minitest, PHPUnit and Node.js."""
 
 import re
 import sys
 from pathlib import Path
 
-PASSED = r"(?:^|\.\.\. )ok$|^PASSED | s = \.$|^ok \d+ "
-FAILED = r"^(?:FAIL|ERROR): (.+)|^(?:FAILED|ERROR) (tests/\S+)|\d\) (?:Failure|Error):\n(\S+#\S+)|^not ok \d+ - (.+)"
-FINISHED = r"^Ran \d+ tests|^=.* passed.* in [\d.]+s|^\d+ runs, |^# duration_ms"
+PASSED = r"(?:^|\.\.\. )ok$|^PASSED | s = \.$|^ok \d+ |^ ✔ "
+FAILED = r"^(?:FAIL|ERROR): (.+)|^(?:FAILED|ERROR) (tests/\S+)|\d\) (?:Failure|Error):\n(\S+#\S+)|^not ok \d+ - (.+)|^ ✘ (.+)"
+FINISHED = r"^Ran \d+ tests|^=.* passed.* in [\d.]+s|^\d+ runs, |^# duration_ms|^Time: "
 
 
 def judge(suite, log, excepted):
