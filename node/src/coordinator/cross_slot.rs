@@ -80,9 +80,10 @@ impl Coordinator {
 
 /// What `program` answers after `reads` of its keys, the compare-and-set of each key that it changes, and its events.
 fn steps(program: &Program, reads: &[GetReply], now: UnixMillis) -> (Output, Vec<Program>, Vec<Effect>) {
-    // Strings serve as locks and counters, whose users rely on one step.
+    // Strings serve as locks and counters, whose users rely on one step. An empty one is only a marker, such as
+    // Spring Session renames at a login.
     if program::is(&program.arguments[0], "RENAME")
-        && reads[0].value.as_ref().is_some_and(|it| it.collection().is_none())
+        && reads[0].value.as_ref().is_some_and(|it| it.collection().is_none() && !it.as_bytes().is_empty())
     {
         return (Output::Error(program::CROSS_SLOT.into()), Vec::new(), Vec::new());
     }

@@ -3,23 +3,16 @@
 //! A round reads its keys before it runs a program. So the script ends without a change, its error names the key, and the
 //! coordinator runs it again with that key.
 
-use super::ProgramError;
 use shoal_proto::types::{Key, NamedKey, Output, Program};
 
-const MISSING: &str =
+/// The error that asks for a key. The name follows.
+pub(super) const MISSING: &str =
     "ERR Script attempted to access a key that it has not declared: pass it in KEYS. Its name in hex is ";
 
 /// The name that `name` derives from.
-fn origin(name: &[u8]) -> Option<&[u8]> {
+pub(super) fn origin(name: &[u8]) -> Option<&[u8]> {
     let rest = name.strip_prefix(b"{")?;
     Some(&rest[..rest.iter().position(|byte| *byte == b'}')?]).filter(|origin| !origin.is_empty())
-}
-
-/// The error that asks for `name`, if it is a derived key that the program lacks.
-#[cfg_attr(madsim, expect(dead_code, reason = "the simulation has no scripts"))]
-pub(super) fn missing(name: &[u8], is_declared: impl Fn(&[u8]) -> bool) -> Option<ProgramError> {
-    (is_declared(origin(name)?) && !is_declared(name))
-        .then(|| ProgramError::Script(format!("{MISSING}{}", hex::encode(name))))
 }
 
 /// `program` with the key that its `output` asks for, in the database of the key's origin.

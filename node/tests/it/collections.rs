@@ -78,6 +78,8 @@ async fn types_stay_apart_and_commands_cross_slots() {
         "HSET old user 7",
         "EXPIRE old 900",
         "RENAME old new",
+        "EVAL redis.call('set','{marker}old','') 1 marker",
+        "RENAME {marker}old moved",
         "HSETEX brief EX 900 FIELDS 1 f 1",
     ] {
         ask::<()>(&client, line).await.unwrap();

@@ -637,7 +637,7 @@ impl<'a> Connection<'a> {
 
     /// Answers what needs no coordinator.
     fn answer(&mut self, prepared: Prepared) {
-        let (mute, place) = (self.session.is_mute(), self.output.place());
+        let (mut mute, place) = (self.session.is_mute(), self.output.place());
         let writer = Writer::new(&mut self.output, self.session.protocol);
         let (session, transaction) = (&mut self.session, &mut self.transaction);
         let mut context = Context { door: self.door, session, transaction, writer };
@@ -645,6 +645,8 @@ impl<'a> Connection<'a> {
             Prepared::Local(handler, request) => {
                 let result = handler(&mut context, &request);
                 self.present.agree(context.session);
+                // A confirmation is a message, and `CLIENT REPLY` silences only replies.
+                mute = mute && !(result.is_ok() && command::is_subscription(&request));
                 result
             }
             Prepared::Refused(error) => Err(error),

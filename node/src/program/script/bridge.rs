@@ -50,9 +50,14 @@ impl Bridge<'_, '_> {
     /// Lua's own `pcall` may catch this error: scripts for Redis Cluster so leave the keys of other slots to their client.
     fn refuse_undeclared(&mut self, lua: &Lua, arguments: &[Bytes]) -> mlua::Error {
         self.has_met_unknown = true;
-        match arguments.iter().find_map(|name| derived::missing(name, |key| self.workspace.item(key).is_ok()))
+        let is_declared = |name: &[u8]| self.workspace.item(name).is_ok();
+        match arguments
+            .iter()
+            .find(|name| derived::origin(name).is_some_and(is_declared) && !is_declared(name))
         {
-            Some(error) => meter::stop(lua, error),
+            Some(name) => {
+                meter::stop(lua, ProgramError::Script([derived::MISSING, &hex::encode(name)].concat()))
+            }
             None => mlua::Error::runtime(ProgramError::UndeclaredKey.to_string().trim_start_matches("ERR ")),
         }
     }

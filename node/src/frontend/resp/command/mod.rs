@@ -26,7 +26,7 @@ mod transaction;
 
 pub(super) use cluster::told_ranges;
 pub(super) use error::CommandError;
-pub(super) use pubsub::check_subscribed;
+pub(super) use pubsub::{check_subscribed, is_subscription};
 pub(super) use transaction::{prepare_asking, prepare_within, read_at_quorum, tell_output};
 
 use super::{

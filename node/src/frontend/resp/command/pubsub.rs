@@ -78,9 +78,14 @@ const fn row(
 pub(in crate::frontend::resp) fn check_subscribed(request: &Request) -> Result<(), CommandError> {
     match find(request)?.name {
         "PING" | "QUIT" | "RESET" => Ok(()),
-        name if name.ends_with("SUBSCRIBE") => Ok(()),
+        _ if is_subscription(request) => Ok(()),
         name => Err(CommandError::Subscribed(name)),
     }
+}
+
+/// Whether a request begins or ends subscriptions.
+pub(in crate::frontend::resp) fn is_subscription(request: &Request) -> bool {
+    find(request).is_ok_and(|spec| spec.name.ends_with("SUBSCRIBE"))
 }
 
 fn publish(context: &mut Context<'_>, request: &Request, kind: MessageKind) -> Result<(), CommandError> {

@@ -21,7 +21,7 @@ async fn a_subscriber_in_resp2_gets_the_answers_of_redis() {
     let [mut client, mut other] = [(); 2].map(|()| Client::connect(&door));
     let arrays = |lines: &[&str]| frames('*', lines);
     client.ask("SET k v", "+OK\r\n").await;
-    client.ask("UNSUBSCRIBE", &arrays(&["unsubscribe $-1 :0"])).await;
+    client.ask("CLIENT REPLY SKIP\r\nUNSUBSCRIBE", &arrays(&["unsubscribe $-1 :0"])).await;
     client.ask("SUBSCRIBE a b a", &arrays(&["subscribe a :1", "subscribe b :2", "subscribe a :2"])).await;
     client.ask("PSUBSCRIBE a*\r\nSSUBSCRIBE a", &arrays(&["psubscribe a* :3", "ssubscribe a :1"])).await;
     other.ask("PUBLISH a x\r\nSPUBLISH a y\r\nPUBLISH c z", ":2\r\n:1\r\n:0\r\n").await;
