@@ -48,7 +48,8 @@ WORDS = {
     "sorting": ["ALPHA", "ALPHA", "DESC", "LIMIT index index", "STORE key", "GET #"],
     "lasting": ["EXAT at", "EXAT at", "PERSIST", "KEEPTTL"],
     "fields": ["FIELDS 1 name", "FIELDS 2 name name"] * 9 + ["FIELDS 2 name", "FIELDS 0 name"],
-    "east": [n / 7 for n in range(-1260, 1280)],
+    # At exactly 180 degrees, the score of Redis overflows its 52 bits.
+    "east": [n / 7 for n in range(-1280, 1260)],
     "north": [n / 7 for n in range(-595, 605)],
     "length": [0, 900, 5000, 9000, 30000] * 4 + [-1, "x"],
     "measure": ["km", "KM", "mi", "mi", "m", "ft"] * 3 + ["x"],
@@ -100,10 +101,11 @@ LINSERT key BEFORE name name; LINSERT key AFTER name name; LPOS key name , findi
 RPOPLPUSH key key; LMPOP 2 key key side , COUNT count; BLPOP key key 0.01; BRPOP key 0.01; BLMOVE key key side side 0.01
 BRPOPLPUSH key key 0.01; BLMPOP 0.01 count key side; SORT key , sorting , sorting; SORT_RO key , sorting
 """
+# Without the key, Redis leaves the radius of GEORADIUSBYMEMBER unchecked. Shoal checks it, so that one is valid here.
 PLACES = """GEOADD key east north name , east north name; GEOADD key adding east north name; GEODIST key name name , measure
 GEOHASH key , name , name; GEOPOS key , name , name; GEOSEARCH key centre shape ASC , searching , searching
 GEOSEARCHSTORE key key centre shape , searching; GEORADIUS key east north length measure ASC , searching , STORE key
-GEORADIUSBYMEMBER_RO key name length measure ASC , searching
+GEORADIUSBYMEMBER_RO key name 9000 km ASC , searching
 """
 SKETCHES = "PFADD key , name , east; PFCOUNT key , key; PFMERGE key , key , key"
 

@@ -7,6 +7,10 @@ set ::preparations {
     {^debug (quicklist-packed-threshold|set-disable-deny-scripts)} OK
 }
 
+# These tests expect one thread to serve all connections in order, and a push to serve blocked clients before it answers. Shoal
+# promises neither, nor an order of keyspace events, so their commands keep a distance.
+set ::racing {without arguments|multiple blocked|^(Linked|Circular|Self-referential|Keyspace notifications:) }
+
 rename ::redis::__dispatch__raw__ ::redis::send_command
 proc ::redis::__dispatch__raw__ {id method argv} {
     if {$method in {config debug}} {
@@ -14,6 +18,7 @@ proc ::redis::__dispatch__raw__ {id method argv} {
             if {[regexp $pattern "$method $argv"]} {return $answer}
         }
     }
+    if {[regexp $::racing $::cur_test]} {after 50}
     send_command $id $method $argv
 }
 
@@ -31,12 +36,12 @@ proc ::redis::redis_read_reply {id fd} {
     read_arrived_reply $id $fd
 }
 
-# A test that fails leaves its own connections blocked or subscribed, and later tests count those.
+# A test that fails leaves connections blocked, subscribed or within a transaction.
 rename test run_test
 proc test args {
     lassign [list $::num_failed $::redis::id] failed id
     uplevel 1 [list run_test {*}$args]
-    while {$::num_failed > $failed && [incr id] <= $::redis::id} {
-        if {"::redis::redisHandle$id" ne [srv 0 client]} {catch {::redis::redisHandle$id close}}
-    }
+    if {$::num_failed == $failed || $::servers eq {}} return
+    reconnect
+    while {[incr id] < $::redis::id} {catch {::redis::redisHandle$id close}}
 }
