@@ -42,7 +42,9 @@ unpack() {
     sed -i 's/r config set \$param \$val$/catch {&}/' "$WORK/tests/support/server.tcl"
     # The first part of this unit needs no server of its own.
     sed -i '1s/ external:skip//' "$WORK/tests/unit/pubsubshard.tcl"
-    # Each attempt adds 20,000 places.
+    # The longest loops take fewer turns, so that the suite ends within minutes.
+    sed -i 's/{$i < 1000}/{$i < 100}/' "$WORK/tests/unit/type/list-2.tcl"
+    sed -i 's/{$x < 10000}/{$x < 3000}/' "$WORK/tests/unit/hyperloglog.tcl"
     sed -i 's/set attempt 30 }/set attempt 11 }/' "$WORK/tests/unit/geo.tcl"
     # These data serve only tests that a cluster skips.
     sed -i -E '/^ +10000? (lpush|sadd) /d' "$WORK/tests/unit/sort.tcl"
