@@ -1,5 +1,7 @@
 //! What bytes from the network must never do, whatever they are: one function for each way in, which panics when they do
 //! it. `node/fuzz` calls them with inputs that a fuzzer makes up, and the tests below with those that are kept.
+//!
+//! Add any input that broke a target to `node/fuzz/seeds/`.
 
 pub use crate::frontend::{
     grpc::fuzzing::messages as grpc_messages,

@@ -2,6 +2,10 @@
 //!
 //! To the others the node has then merely been asleep: it is of the same generation, and holds what it has acknowledged under
 //! that. So a snapshot is good for the very next start, and as a whole or not at all. Which one is, the state file says.
+//!
+//! The snapshot has the watermarks and the clock, and the state file has its checksum. The next start removes the checksum,
+//! then reads the snapshot and keeps the generation. It refuses a snapshot as a whole if it is damaged, not the last one, or
+//! too large for `max_memory`.
 
 use crate::{
     limits,

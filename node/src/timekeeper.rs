@@ -1,4 +1,9 @@
 //! Keeps the node's copy of the cluster's time: asks the members for theirs, and follows what is judged of the answers.
+//!
+//! Once a second each node asks the members for their time (`ReadClock`). A reading counts as taken half-way between question
+//! and answer, so half the round trip bounds its error; answers slower than 500 ms do not count. The node approaches the median
+//! of a majority by at most a twentieth of the time that passes. If it is over 500 ms off, as after a sleep, it sets its time
+//! at once.
 
 mod readings;
 

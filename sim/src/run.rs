@@ -1,4 +1,13 @@
 //! One seed from boot to verdict.
+//!
+//! A run has five phases:
+//!
+//! 1. **Boot.** Nodes with wall clocks up to 288 s off found a cluster.
+//! 2. **Faults.** Clients call at mixed levels, while faults from the seed strike. Each fault undoes itself.
+//! 3. **Heal.** On a perfect network every node must become ready within 60 s.
+//! 4. **Converge.** Within 60 s all owners must hold the same: in one seed of six by anti-entropy alone, without reads or
+//!    hints.
+//! 5. **Service.** Every level must work through every node, and no task may outlive its clients.
 
 use crate::{
     atomic::{calls::Hearsay, collection::Collection},

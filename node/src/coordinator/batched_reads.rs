@@ -2,6 +2,9 @@
 //!
 //! Where they do, that is a read in which all answers agree. Whatever else can come of one (owners that differ, are silent or do
 //! not vote, a value that has just expired) is left to [`Coordinator::get`], by which what does not stand is read again.
+//!
+//! A digest is a hash over version and stamp. Where enough match, full answers would have agreed. The hash's seed is secret, so
+//! that clients cannot construct values that collide.
 
 use super::{
     Coordinator, GetReply, RequestOptions, floor,

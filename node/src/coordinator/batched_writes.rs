@@ -3,6 +3,9 @@
 //! Those that it has acknowledged by itself, and nobody waits for, gather for a moment; those of a request that waits for others are
 //! sent at once. What an owner does not simply take is sent to it once more, by itself, and is left a hint in the end, like any other
 //! write.
+//!
+//! Writes at ONE gather for up to 1 ms. An owner does not take a write whose stamp is stale, or of whose key it knows something
+//! newer.
 
 use super::{
     Coordinator, CoordinatorError, Expiry, RequestOptions, SetReply,

@@ -2,6 +2,9 @@
 //!
 //! A hint never counts towards a level. Only the newest version per key and target is kept; an expired one shrinks to
 //! its marker, so that what it had overwritten does not come back. Bounded in bytes per target and in age.
+//!
+//! Dropping expired hints would save memory, but reads at ONE would return overwritten values. So an expired hint uses the
+//! memory of its value until it is sent, and one message then.
 
 mod hand_over;
 

@@ -2,6 +2,21 @@
 //!
 //! That tag must lie above everything that was acknowledged before, whosever clock made it, so the members' clocks are
 //! read first. Afterwards the flush is answered once no quorum of any key's owners is left that has not adopted it.
+//!
+//! To flush, a coordinator
+//!
+//! 1. takes the largest reading of all members' hybrid clocks. An owner merges every tag it acknowledges, so the flush is above
+//!    everything acknowledged at QUORUM once N − W + 1 rebuilt owners of every key have answered;
+//! 2. proposes the record with this flush;
+//! 3. sends it until all living members and N − W + 1 owners of every key have adopted it. Then no quorum is left that accepts
+//!    requests under the older record.
+//!
+//! If time runs out, the error says how far the flush got; an agreed record takes effect all the same. A flushed write that was
+//! not yet sent gets a new tag; a client's own tag is refused (`TAG_FLUSHED`). If it was sent, the client receives `maybe`. At
+//! ONE, an owner out of sight may still acknowledge a write under the older record, and drops it later.
+//!
+//! The record notes the flush of a database as that of its key prefix. The empty prefix stands for database 0 alone. Each flush
+//! gets a tag above all earlier ones, because owners sweep when the largest tag grows.
 
 use super::agreement::{Agreement, meets_every_quorum, patience, unfinished};
 use crate::{

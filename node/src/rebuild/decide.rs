@@ -3,6 +3,20 @@
 //! A write acknowledged by W owners may have counted this node's lost memory, but then W-1 others hold it; whoever has
 //! asked N-W+1 of the other N-1 has asked one of them. W is a quorum. A new owner asks as many of all N, for the same
 //! reason: each write that was acknowledged before it is on W of them.
+//!
+//! Per vnode, the first rule that applies decides:
+//!
+//! 1. A co-owner remembers that this very start took part in founding the vnode: Ready. Nothing was lost.
+//! 2. Enough co-owners are copied in full: Ready.
+//! 3. All co-owners answered and none is Ready: all are empty. They found the vnode anew under these generations, which each
+//!    remembers for rule 1.
+//! 4. Enough are Ready: copy their versions in pages of 128 KiB (`RebuildPull`), then their eviction records. A value is kept
+//!    even if another owner evicted it.
+//! 5. Otherwise wait; once enough have answered, the vnode is Rebuilding. After `rebuild_patience` (1 min) copy from those that
+//!    are Ready. If none is left, `on_loss = reset` goes on with what survives and logs an error; `stop` keeps waiting. A node
+//!    that gets no answer at all always waits: it may be the one that is cut off.
+//!
+//! A first member in the start that the founding record names is Ready at once.
 
 use super::Answer;
 use crate::mutant;

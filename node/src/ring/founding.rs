@@ -1,4 +1,10 @@
 //! Pure: who the first members are, when they found the cluster, and which seat is kept for one that comes late.
+//!
+//! The *first members* are the nodes behind the configured seeds. Each seed is one first member, with two exceptions: a single
+//! name stands for all its addresses, and so do several names if `first_members` is larger than their number.
+//!
+//! A first member that is out of sight gets a *seat*: a member with generation floor 0. When it arrives under another id, it
+//! proposes a record that gives it the seat, once gossip has shown no other node of that name for 2 s.
 
 use shoal_membership::{ClusterView, NodeInfo, gossip::Seeds};
 use shoal_proto::types::{InvalidNodeId, Member, NodeId, NodeState, RingRecord};

@@ -6,6 +6,9 @@
 //!
 //! Sums of neighbouring buckets can be added up, so that owners need not keep the same: each keeps the newest few and one
 //! of everything older.
+//!
+//! A sum covers the hash of each key and its version. A seed in the ring record, which clients never see, makes key hashes
+//! equal on all nodes. A bucket spans 10 s by default, and the newest eight are separate.
 
 use super::record::Fields;
 use parking_lot::Mutex;

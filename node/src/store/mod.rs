@@ -16,6 +16,25 @@
 //!
 //! Owners agree on each vnode up to [`Watermarks`], by [`Digest`]s of what they hold: see [`Store::seal`]. What one gives up
 //! before that leaves a ghost. Of a vnode that was never sealed nothing is known to be agreed, and nothing leaves ghosts.
+//!
+//! A key's hash chooses its shard, which spreads a hot vnode over all locks. In return the store visits every shard to list,
+//! count or drop a vnode.
+//!
+//! - **Shards.** A store has at least 8 shards, so that threads rarely wait, unless that leaves less than 16 MiB to each. A
+//!   shard can grow to 96 MiB when the limit is raised.
+//! - **Large entries.** If a lowered limit makes a shard's share smaller than an entry, the other shards lend it the room.
+//!   There is one loan at a time.
+//!
+//! An eviction record takes 32 bytes, 40 with an expiry, and a cell of the index. It speaks only for a key that is not held:
+//! older writes are refused as superseded, the same version counts as held, a newer one replaces it. A record from another
+//! owner does the same to what is held here, except to its own value: that stays, with the later expiry of the two. So an
+//! eviction is neither a deletion nor a difference between owners.
+//!
+//! Dropping is lazy: after a vnode settles, `expire` visits each tombstone and record once, in bounded steps. A vnode that was
+//! never sealed keeps tombstones for an hour and makes no eviction records; a node seals each before its first write.
+//!
+//! A write reads the watermarks under its shard's lock. `seal` and `confirm` raise them and then take every shard's lock once.
+//! When they return, no write is under way that has not seen the new mark.
 
 mod arena;
 mod body;

@@ -4,6 +4,8 @@
 //! turn is over once a fifth of the list was used in it. Behind a list by use stands a chain for every turn that is
 //! told apart; a value is in that of the turn in which it was last moved, and moves on to that of its last use when it
 //! comes to be the last of all.
+//!
+//! Only a value's first hit in a turn updates the sketch.
 
 use super::{
     arena::{Arena, Loc},

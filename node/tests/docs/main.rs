@@ -19,6 +19,8 @@
 //! - `cargo` may run and build the command. Tests and simulations are left to other tests (`DONE_ELSEWHERE`).
 //!
 //! Variables, files and jobs last until the page ends. Each page has a network namespace, so the default ports are free.
+//!
+//! `SHOAL_SNIPPETS_OF=docs/OPERATIONS.md cargo test -p shoal-node --test docs` checks one page.
 #![cfg(not(madsim))]
 
 mod commands;

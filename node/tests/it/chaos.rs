@@ -1,5 +1,12 @@
 //! Real processes on machines of their own are killed, frozen and cut off while clients work. What clients saw is judged
 //! as it is in the simulation.
+//!
+//! The machines are three network namespaces. They need `ip`, `bridge` and the right to make a namespace. A seed repeats a run
+//! roughly:
+//!
+//! ```text
+//! SHOAL_CHAOS_SEED=7 cargo test -p shoal-node --test it -- chaos --nocapture
+//! ```
 
 use crate::{
     child::{self, Process},

@@ -1,5 +1,7 @@
 //! Today's nodes beside those of the last release, and with what these have stored. The folder that `SHOAL_RELEASED` names holds
 //! the released command and what its nodes left behind.
+//!
+//! Without that variable these tests are skipped.
 
 use crate::{
     child::{Process, shoal},

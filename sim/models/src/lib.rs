@@ -1,6 +1,14 @@
 //! Models of one rule each, small enough for [`model`] to try out everything that can happen.
 //!
 //! They are a package of their own because only they need an optimized build for their tests.
+//!
+//! Ordinary tests visit up to 100,000 states of each scenario. Others leave out each sentence of the rules and demand a
+//! counterexample. A new sentence is a `Sentence`, the place that heeds it, and a line of `NEEDED` in `tests.rs`. A longer
+//! search:
+//!
+//! ```text
+//! SHOAL_MODEL_STATES=8000000 SHOAL_MODEL_WALKS=1000000 cargo test --release -p shoal-models watermark -- --nocapture
+//! ```
 
 pub mod atomic;
 pub mod handover;

@@ -3,6 +3,18 @@
 //! - `dial` opens streams, `carry` moves operations and answers over one after the other, `pulse` tells whether the peer answers.
 //! - What is in flight is kept per link, not per stream: when secrets change, or the peer falls silent, a new stream takes
 //!   over, and the answers of the one before still count.
+//!
+//! Large messages would delay small ones on a shared stream, so they have their own.
+//!
+//! **Rejected:** a call per operation, which costs HTTP/2 framing each time. Chunks of large values, which need buffers to
+//! assemble them, bounds on these, and rules for chunks that never arrive.
+//!
+//! **Cost:** answers return on the stream of their request, so the answer to a read of a large value delays those behind it.
+//! Two operations on one key may overtake each other; versions make that harmless. Both ends hold each value in memory as a
+//! whole.
+//!
+//! If a peer owes answers for 0.5 s, the node sends further requests over a new stream. After 1 s it asks this peer last, and
+//! after 3 s it closes the old stream. Requests on a closed stream fail, but may have been done.
 
 mod carry;
 mod dial;

@@ -1,4 +1,12 @@
 //! Whether a peer answers, by when it was asked and when it was last heard. Reads no clock: times are handed in.
+//!
+//! After a partition heals, a transport may wait many seconds before it sends again. So a node that waits for answers dials a
+//! second connection after 0.5 s, and gives the old stream up after 3 s. That is longer than the pauses of a healthy process.
+//!
+//! **Rejected:** HTTP/2 keepalive. It detects dead peers, not transports that wait.
+//!
+//! **Cost:** a peer that is busy for 0.5 s may be dialled needlessly. One that is frozen for 3 s loses its streams; writes to
+//! it become hints.
 
 use super::QUIET;
 use std::time::Duration;

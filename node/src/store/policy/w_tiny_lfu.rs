@@ -3,6 +3,11 @@
 //! New values enter the window, a list by last use. What leaves it at the end is a candidate for the main part, and is
 //! admitted if it was used more often than those that must go for it, which are weighed together. The main part is
 //! divided by last use, too: a protected list for what was used there, and a list on probation.
+//!
+//! A candidate must have been used more often than all its victims together, averaged over their bytes, and slightly more often
+//! still if it displaces several. The newest value is never a victim.
+//!
+//! One in 128 popular candidates is always admitted, so that colliding keys cannot block admission.
 
 use super::{Entries, Loc, Policy, Sample, Sum, Uses, sketch::Sketch, steering, values};
 use crate::store::{order::BY_USE, record};

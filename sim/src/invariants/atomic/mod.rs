@@ -1,4 +1,26 @@
 //! What the product promises in runs with atomic operations.
+//!
+//! The judges demand that:
+//!
+//! - the history of each string, and of each member of a collection, is linearizable. A failure with `maybe` may take effect at
+//!   any later time, another one never;
+//! - lists keep their order;
+//! - no count is answered twice, fencing tokens only grow, and ballots follow the cluster's time;
+//! - 80 % of the operations succeed where a majority stands. Broken connections do not count without retries or under loss.
+//!
+//! They allow that:
+//!
+//! - a compare-and-set by revision fails without a change of the value;
+//! - a plain write at QUORUM loses to an earlier one with a larger tag;
+//! - a value expires up to 2 s early or late, and a plain read misses it if its expiry is put off just then;
+//! - any call misses a value where nodes evict.
+//!
+//! These runs leave out operations on several keys, Lua, changes of the expiry of plain writes, expiry of collections and
+//! fields, and reads of collections at ONE. The timeline shows atomic operations as writes. Their scripts are in
+//! `sim/src/scripts/atomic.rs`.
+//!
+//! These runs are shorter than others and have every fault. Their owners also lose single messages of rounds. A third of the
+//! keys hold collections, some over 4 KiB, which clients reach over RESP.
 
 mod collections;
 mod linearizable;
