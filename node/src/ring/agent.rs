@@ -11,7 +11,6 @@ use rand::{Rng, SeedableRng as _, rngs::StdRng, seq::IndexedRandom};
 use shoal_membership::{
     Cluster, ClusterView, NodeInfo,
     gossip::{Seeds, is_own},
-    hooks::sometimes,
     ring::{self, change, table},
 };
 use shoal_proto::types::{
@@ -220,7 +219,6 @@ impl RingAgent {
         };
         match self.editor.edit(sit, Instant::now() + AGREEMENT).await {
             Ok(_) => {
-                sometimes("late first member seated");
                 tracing::info!(%seat, "took the place of a first member that was expected under another name");
             }
             Err(error) => self.tell(Some(format!("cannot take the place of {seat} yet: {error}"))),
