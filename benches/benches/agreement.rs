@@ -1,4 +1,4 @@
-//! What it costs that owners agree: how many hits for the room that ghosts take, and how much time of a write for the sums
+//! What it costs that owners agree: how many hits for the room that eviction records take, and how much time of a write for the sums
 //! that owners compare.
 //!
 //! The traces are read from the folder that `SHOAL_TRACES` names; without them there are only times.
@@ -10,11 +10,11 @@ use std::{fs::File, io::Read as _, path::Path, time::Duration};
 
 const VNODES: u16 = 1_024;
 const START: UnixMillis = UnixMillis(1_700_000_000_000);
-/// Of keys of 8 bytes and values of so many, ghosts take more than of larger ones.
+/// Of keys of 8 bytes and values of so many, eviction records take more than of larger ones.
 const VALUE: [u8; 100] = [7; 100];
 /// What an entry takes with its part of index and sketch.
 const ENTRY_BYTES: u64 = 150;
-/// Pages that are begun: of values, and of ghosts.
+/// Pages that are begun: of values, and of eviction records.
 const BEGUN_BYTES: u64 = 2 * 16 * 1024;
 /// By how much the watermark lags.
 const LAG: Duration = Duration::from_secs(30);
@@ -38,7 +38,7 @@ fn hits(folder: &Path) {
     println!("lags by 30 s there are as many requests as the cache has values.\n");
     println!("| trace | % | no ghosts | watermark 30 s behind | watermark that never rises |");
     println!("|---|---|---|---|---|");
-    // No smaller caches: there the page that the first ghost begins is a good part of the memory.
+    // No smaller caches: there the page that the first eviction record begins is a good part of the memory.
     let traces: [(&str, &[f64]); 3] =
         [("cache2k_web07", &[10.0]), ("cache2k_orm_busy", &[1.0, 10.0]), ("arc_oltp", &[5.0, 10.0])];
     for (name, percents) in traces {
@@ -53,7 +53,8 @@ fn hits(folder: &Path) {
             let objects = ((keys as f64 * percent / 100.0) as u64).max(1);
             let cells = [Watermark::None, Watermark::Lags, Watermark::Stands]
                 .map(|watermark| run(&requests, objects, watermark));
-            let cells = cells.map(|(hits, ghosts)| format!("{hits:.2} ({ghosts:.1} % ghosts)"));
+            let cells =
+                cells.map(|(hits, eviction_records)| format!("{hits:.2} ({eviction_records:.1} % ghosts)"));
             println!("| {name} | {percent} | {} |", cells.join(" | "));
         }
     }
@@ -80,9 +81,9 @@ enum Watermark {
     Stands,
 }
 
-/// Percent of the requests that hit, and of the memory that ghosts take in the end.
+/// Percent of the requests that hit, and of the memory that eviction records take in the end.
 fn run(requests: &[u32], objects: u64, watermark: Watermark) -> (f64, f64) {
-    // What the store takes beside its entries leaves little of a small limit; markers have their part of the rest alone.
+    // What the store takes beside its entries leaves little of a small limit; tombstones have their part of the rest alone.
     let (room, fixed) = (objects * ENTRY_BYTES, store(1 << 20, 0.0).stats().overhead_bytes + BEGUN_BYTES);
     let store = store(room + fixed, 0.05 * room as f64 / (room + fixed) as f64);
     let millis = LAG.as_millis() as u64;

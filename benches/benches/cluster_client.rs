@@ -21,7 +21,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 #[derive(Parser)]
 struct Options {
-    /// RESP doors of some nodes
+    /// RESP frontends of some nodes
     #[arg(long, value_delimiter = ',')]
     node: Vec<String>,
     /// Requests per second
@@ -39,7 +39,7 @@ struct Options {
 }
 
 #[derive(Default)]
-struct Seen {
+struct CallCounts {
     hits: u64,
     misses: u64,
     writes: u64,
@@ -54,7 +54,7 @@ async fn main() -> anyhow::Result<()> {
     ensure!(options.rate > 0 && options.keys > 0, "a rate and keys are needed");
     let nodes: Vec<String> = options.node.iter().map(|node| format!("redis://{node}")).collect();
     let client = ClusterClient::new(nodes)?.get_async_connection().await.context("cannot connect")?;
-    let seen = Arc::new(Mutex::new((Seen::default(), Histogram::<u64>::new(3)?)));
+    let seen = Arc::new(Mutex::new((CallCounts::default(), Histogram::<u64>::new(3)?)));
     let places = Arc::new(Semaphore::new(UNDER_WAY));
     let mut rng = StdRng::seed_from_u64(1);
     let mut due = interval(Duration::from_secs(1) / options.rate);

@@ -1,4 +1,4 @@
-//! A crowd of bad clients before the RESP door of one node: some that say nothing, some that ask for large values and
+//! A crowd of bad clients before the RESP frontend of one node: some that say nothing, some that ask for large values and
 //! hardly read them, some that send garbage, leave requests unfinished and break off. Goes on until it is ended, and says
 //! on its standard output when everyone is there. `benches/crowd.sh` measures what others notice of it.
 
@@ -32,7 +32,7 @@ const RECEIVE_BUFFER: u32 = 4096;
 
 #[derive(Parser)]
 struct Options {
-    /// The node's RESP door
+    /// The node's RESP frontend
     address: SocketAddr,
     /// Clients that say nothing
     #[arg(long, default_value_t = 10_000)]

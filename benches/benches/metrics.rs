@@ -2,7 +2,7 @@
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use prometheus_client::metrics::histogram;
-use shoal_node::metrics::{DoorName, Histogram, Metrics, Operation};
+use shoal_node::metrics::{FrontendName, Histogram, Metrics, Operation};
 use shoal_proto::types::{Consistency, Key};
 use std::{hint::black_box, time::Duration};
 
@@ -31,7 +31,7 @@ fn histograms(criterion: &mut Criterion) {
 fn turn(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("metrics/turn");
     group.throughput(Throughput::Elements(TURN));
-    let requests = Metrics::default().requests.door(DoorName::Resp);
+    let requests = Metrics::default().requests.frontend(FrontendName::Resp);
     let keys: Vec<Key> = (0..TURN).map(|n| Key::new(format!("key:{n:012}")).expect("short")).collect();
     let mut tally = requests.tally();
     group.bench_function("16 reads", |b| {

@@ -76,14 +76,14 @@ fn allowed(size: usize) -> Duration {
 }
 
 /// What was seen of operations.
-struct Seen {
+struct Latencies {
     histogram: Histogram<u64>,
     over: u64,
     /// The one nearest to what it may take, or furthest beyond.
     worst: Option<(u64, Duration)>,
 }
 
-impl Seen {
+impl Latencies {
     fn new() -> Self {
         let histogram = Histogram::new_with_bounds(1, LONGEST.as_nanos() as u64, 3).expect("in range");
         Self { histogram, over: 0, worst: None }
@@ -129,7 +129,7 @@ fn main() -> ExitCode {
 /// The machine alone: hashes that take a while, no memory, no store.
 fn nothing() {
     let text = vec![7_u8; 16 << 10];
-    let mut seen = Seen::new();
+    let mut seen = Latencies::new();
     for number in 0..if is_quick() { 10_000 } else { 2_000_000 } {
         let (_, took) = timed(|| black_box(xxh3_64(black_box(&text))));
         seen.note(number, took, MOST);
@@ -145,7 +145,7 @@ fn measure(load: &Load, runs: usize) -> u64 {
     let bytes = bytes::Bytes::from(vec![7_u8; largest]);
     for run in 1..=runs {
         let store = load::store(EvictionPolicy::default(), load.limit);
-        let (mut seen, faults) = (Seen::new(), usage::page_faults().unwrap_or_default());
+        let (mut seen, faults) = (Latencies::new(), usage::page_faults().unwrap_or_default());
         for number in 0..puts {
             let size = (load.size)(number);
             let value = bytes.slice(..size);
@@ -157,7 +157,7 @@ fn measure(load: &Load, runs: usize) -> u64 {
         let faults = usage::page_faults().unwrap_or_default() - faults;
         seen.print(&format!("{}, run {run}, {:.3} page faults each", load.name, faults as f64 / puts as f64));
     }
-    let mut seen = Seen::new();
+    let mut seen = Latencies::new();
     for (number, nanos) in (0..).zip(least) {
         seen.note(number, Duration::from_nanos(nanos.into()), allowed((load.size)(number)));
     }

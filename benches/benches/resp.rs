@@ -1,4 +1,4 @@
-//! The RESP door's pure parts: a pipeline of 64 commands parsed, and its replies encoded.
+//! The RESP frontend's pure parts: a pipeline of 64 commands parsed, and its replies encoded.
 
 use bytes::BytesMut;
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};

@@ -23,7 +23,7 @@ const WRITTEN: u32 = 500;
 
 #[derive(Parser)]
 struct Options {
-    /// gRPC door of a node
+    /// gRPC frontend of a node
     #[arg(long)]
     node: String,
     /// Streams, all over one connection

@@ -20,7 +20,7 @@ pub struct Session(
 );
 
 impl Session {
-    /// The session that was handed on as a token of [`Session::token`], or by another door.
+    /// The session that was handed on as a token of [`Session::token`], or by another frontend.
     ///
     /// # Errors
     /// When the bytes are no session.

@@ -38,7 +38,7 @@ pub struct TopologyNode {
     pub zone: String,
     /// Relative share of the data; 100 is the default.
     pub capacity: u32,
-    /// Where its gRPC door is (`host:port`); empty while unknown.
+    /// Where its gRPC frontend is (`host:port`); empty while unknown.
     pub grpc_address: String,
     /// It answers, as far as is known.
     pub live: bool,

@@ -2,7 +2,7 @@
 
 use shoal_proto::types::{NodeId, Phase};
 
-/// Where a node's doors are, as others should dial them (`host:port`).
+/// Where a node's frontends are, as others should dial them (`host:port`).
 #[derive(Debug, Clone, PartialEq, Eq, Default, serde::Serialize, serde::Deserialize)]
 pub struct Addresses {
     /// UDP gossip.
@@ -22,7 +22,7 @@ pub struct NodeInfo {
     pub node_id: NodeId,
     /// Which start of the node this is.
     pub generation: u64,
-    /// Its doors.
+    /// Its frontends.
     pub addresses: Addresses,
     /// Its failure domain.
     pub zone: String,

@@ -20,16 +20,16 @@ pub struct SlotRange {
     pub owners: Vec<NodeAddress>,
 }
 
-/// A node and its RESP door.
+/// A node and its RESP frontend.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeAddress {
     /// Its name.
     pub node_id: NodeId,
     /// 40 hex digits that stand for the name where Redis clients expect such.
     pub redis_id: String,
-    /// Host of the RESP door.
+    /// Host of the RESP frontend.
     pub host: String,
-    /// Port of the RESP door.
+    /// Port of the RESP frontend.
     pub port: u16,
 }
 
@@ -72,7 +72,7 @@ pub struct TopologyNode {
     pub node_id: NodeId,
     /// Its failure domain.
     pub zone: String,
-    /// Where its gRPC door is; empty while unknown.
+    /// Where its gRPC frontend is; empty while unknown.
     pub grpc_address: String,
     /// Worth asking.
     pub live: bool,
@@ -118,7 +118,7 @@ pub enum StopRisk {
     Alone(u32),
 }
 
-/// Read-only facts for the front ends.
+/// Read-only facts for the frontends.
 pub trait ClusterInfo: Send + Sync + 'static {
     /// This node.
     fn me(&self) -> NodeAddress;

@@ -27,11 +27,11 @@ pub struct ListenAddresses {
     pub grpc: SocketAddr,
     /// UDP gossip.
     pub gossip: SocketAddr,
-    /// Memcached clients; `None` for no such door.
+    /// Memcached clients; `None` for no such frontend.
     pub memcached: Option<SocketAddr>,
 }
 
-/// What clients of the RESP and the memcached door are granted at first; see [`RuntimeConfig`](crate::runtime_config::RuntimeConfig).
+/// What clients of the RESP and the memcached frontend are granted at first; see [`RuntimeConfig`](crate::runtime_config::RuntimeConfig).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ClientGrants {
     /// Connections served at once.
@@ -44,7 +44,7 @@ pub struct ClientGrants {
     pub output_limit: u64,
     /// Bytes of requests and replies held for all clients together; 0 is no limit.
     pub client_memory: u64,
-    /// They may have the door sleep, to test how they bear it.
+    /// They may have the frontend sleep, to test how they bear it.
     pub debug_sleep: bool,
 }
 
@@ -82,9 +82,9 @@ pub struct NodeConfig {
     /// What nodes of the cluster prove to each other; without any, everything stays on loopback. May be replaced while
     /// the node runs.
     pub secrets: Secrets,
-    /// How the TCP doors and the streams to peers are secured; `None` leaves them in the clear. May be replaced, too.
+    /// How the TCP frontends and the streams to peers are secured; `None` leaves them in the clear. May be replaced, too.
     pub tls: Option<Arc<Tls>>,
-    /// What clients are asked for; without any, everybody who reaches a door may do everything.
+    /// What clients are asked for; without any, everybody who reaches a frontend may do everything.
     pub credentials: Credentials,
     /// The node's name.
     pub node_id: NodeId,
@@ -94,7 +94,7 @@ pub struct NodeConfig {
     pub zone: String,
     /// Relative share of the data; 100 is the default.
     pub capacity: u32,
-    /// Where the doors are bound.
+    /// Where the frontends are bound.
     pub listen: ListenAddresses,
     /// Where others reach them.
     pub advertise: Addresses,
@@ -120,7 +120,7 @@ pub struct NodeConfig {
     pub hint_window: Duration,
     /// How long a member may be away before the others go on without what it holds.
     pub forget_after: Duration,
-    /// Bytes of entries, index and markers.
+    /// Bytes of entries, index and tombstones.
     pub max_memory: u64,
     /// What is given up when they are full.
     pub eviction_policy: EvictionPolicy,
@@ -132,7 +132,7 @@ pub struct NodeConfig {
     pub dead_node_grace: Duration,
     /// How long a node that is told to stop may take to hand over and leave; with zero it stays a member.
     pub leave_on_stop: Duration,
-    /// What clients of the RESP door are granted.
+    /// What clients of the RESP frontend are granted.
     pub clients: ClientGrants,
     /// Every setting as it was written, by name, for those who ask the node.
     pub told: Vec<(&'static str, String)>,

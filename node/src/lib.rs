@@ -5,7 +5,7 @@
 //! membership:  gossip -> view -> ring record -> plan
 //! ```
 //!
-//! A request enters by a door ([`frontend`]), is planned and counted by the [`coordinator`], and served by the copies of
+//! A request enters by a [`frontend`], is planned and counted by the [`coordinator`], and served by the copies of
 //! its key ([`replica`]): this node's [`store`] and, over one long-lived stream each, its peers'. [`ring`] agrees on who
 //! owns what, [`rebuild`] fills the memory of a restarted node, and [`assembly`] puts it all together.
 //!

@@ -152,17 +152,17 @@ pub const TCP_KEEPALIVE: u64 = 300;
 pub const MAX_TCP_KEEPALIVE: u64 = 32_767;
 /// The least memory a node can be given: less cannot hold a few of the largest values beside the index.
 pub const MIN_MEMORY_BYTES: u64 = 16 * 1024 * 1024;
-/// Connections accepted and not yet taken over by their door.
+/// Connections accepted and not yet taken over by their frontend.
 pub const ACCEPTED_AHEAD: usize = 16;
-/// TLS handshakes under way at one door; one more ends that which has been under way for longest.
+/// TLS handshakes under way at one frontend; one more ends that which has been under way for longest.
 pub const HANDSHAKES: usize = 512;
 /// How long a TLS handshake may take.
 pub const HANDSHAKE_PATIENCE: Duration = Duration::from_secs(5);
-/// How long a door rests after each connection while more is to be done than the node keeps up with.
+/// How long a frontend rests after each connection while more is to be done than the node keeps up with.
 pub const CROWDED_PAUSE: Duration = Duration::from_millis(10);
 /// How long accepting rests after it failed.
 pub const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// Connections that the operating system keeps for each door until it accepts them, or fewer if the system's own limit is lower:
+/// Connections that the operating system keeps for each frontend until it accepts them, or fewer if the system's own limit is lower:
 /// beyond them it ignores clients, which knock again after a second and more.
 pub const BACKLOG: i32 = 1_024;
 /// Files that a node needs beside the connections of its clients.
@@ -345,7 +345,7 @@ pub const HINT_WINDOW: Duration = Duration::from_secs(600);
 
 /// How long a member may be away before the others go on without what it holds: until then they keep every deletion for it.
 pub const FORGET_AFTER: Duration = Duration::from_secs(3600);
-/// The part of the room for markers and ghosts that may be taken before they go on without it sooner.
+/// The part of the room for tombstones and eviction records that may be taken before they go on without it sooner.
 pub const FORGET_AT_PRESSURE: f64 = 0.5;
 
 /// Bytes, and entries, of one page that is looked through for what was flushed, before a pause.
@@ -397,10 +397,10 @@ pub const ROUND_IN_FLIGHT: usize = 64;
 pub const ROUND_BYTES_PER_SECOND: u64 = 1024 * 1024;
 /// How long owners have to answer one question of a round.
 pub const ROUND_ANSWER: Duration = Duration::from_secs(2);
-/// How long tombstones and expired markers are kept where owners have never begun to agree.
-pub const MARKER_LIFE: Duration = Duration::from_secs(3600);
-/// The part of a node's memory that is for markers alone.
-pub const MARKER_SHARE: f64 = 0.05;
+/// How long tombstones are kept where owners have never begun to agree.
+pub const TOMBSTONE_LIFE: Duration = Duration::from_secs(3600);
+/// The part of a node's memory that is for tombstones alone.
+pub const TOMBSTONE_SHARE: f64 = 0.05;
 /// How long the time is of whose stamps owners compare what they hold in one number.
 pub const TAG_BUCKET: Duration = Duration::from_secs(10);
 
@@ -453,3 +453,11 @@ const _: () =
 const _: () = assert!(HTTP_JSON_BYTES < HTTP_BUFFER_BYTES && 6 * BATCH_VALUE_BYTES < HTTP_BUFFER_BYTES);
 const _: () = assert!(HTTP_BUFFER_BYTES <= u32::MAX as usize, "taken in permits, many at once");
 const _: () = assert!(KEY_AND_VALUE < STORE_SHARD_BYTES_MIN as usize);
+
+/// The first name of [`TOMBSTONE_LIFE`].
+#[deprecated(note = "it is called `TOMBSTONE_LIFE`")]
+pub const MARKER_LIFE: Duration = TOMBSTONE_LIFE;
+
+/// The first name of [`TOMBSTONE_SHARE`].
+#[deprecated(note = "it is called `TOMBSTONE_SHARE`")]
+pub const MARKER_SHARE: f64 = TOMBSTONE_SHARE;

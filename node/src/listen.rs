@@ -1,7 +1,7 @@
 //! Sockets. The one file of this crate in which a simulated node differs from a real one: the simulator knows gRPC
 //! servers by address alone and has no HTTP.
 //!
-//! Every other door takes its connections from `accept`, which leaves those of a door with TLS to `handshakes` first.
+//! Every other frontend takes its connections from `accept`, which leaves those of a frontend with TLS to `handshakes` first.
 
 mod accept;
 mod handshakes;
@@ -13,19 +13,19 @@ mod unproven;
 use crate::frontend::{
     grpc::interceptor,
     http,
-    memcached::{self, MemcachedDoor},
+    memcached::{self, MemcachedFrontend},
     places, standard,
 };
 use crate::{
     admin::ClusterInfo,
     config::ListenAddresses,
     frontend::{
-        Authorizer, Door,
-        grpc::GrpcDoor,
-        resp::{Ends, RespDoor, serve},
+        Authorizer, Dispatcher,
+        grpc::GrpcFrontend,
+        resp::{Ends, RespFrontend, serve},
     },
     limits,
-    metrics::{Connections, Metrics, SecuredDoor},
+    metrics::{Connections, Metrics, SecuredFrontend},
     replica::ReplicaService,
     tls::Tls,
 };
@@ -70,32 +70,32 @@ pub struct Sockets {
 /// What stands behind the sockets.
 pub(crate) struct Services {
     pub(crate) replica: ReplicaService,
-    pub(crate) grpc: GrpcDoor,
+    pub(crate) grpc: GrpcFrontend,
     pub(crate) grpc_connections: Arc<Connections>,
-    pub(crate) resp: Arc<RespDoor>,
-    pub(crate) rest: DoorParts,
-    pub(crate) memcached: DoorParts,
+    pub(crate) resp: Arc<RespFrontend>,
+    pub(crate) rest: FrontendParts,
+    pub(crate) memcached: FrontendParts,
     pub(crate) info: Arc<dyn ClusterInfo>,
 }
 
-/// What doors are secured with, if they are, and where they count who is let in.
+/// What frontends are secured with, if they are, and where they count who is let in.
 pub(crate) struct Security {
     pub(crate) tls: Option<Arc<Tls>>,
     pub(crate) metrics: Arc<Metrics>,
 }
 
-/// What the HTTP and the memcached door run their requests by, and where it counts its connections.
-pub(crate) struct DoorParts {
-    pub(crate) door: Door,
+/// What the HTTP and the memcached frontend run their requests by, and where it counts its connections.
+pub(crate) struct FrontendParts {
+    pub(crate) dispatcher: Dispatcher,
     pub(crate) gate: Authorizer,
     pub(crate) connections: Arc<Connections>,
 }
 
-/// A door's address is taken or not this machine's.
+/// A frontend's address is taken or not this machine's.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot listen on {address} for {door}: {}", reason(cause))]
+#[error("cannot listen on {address} for {frontend}: {}", reason(cause))]
 pub struct BindError {
-    door: &'static str,
+    frontend: &'static str,
     address: SocketAddr,
     // Not its source: the text has said it already, in other words.
     cause: io::Error,
@@ -118,10 +118,10 @@ fn reason(error: &io::Error) -> String {
 }
 
 impl Sockets {
-    /// Binds all doors.
+    /// Binds all frontends.
     ///
     /// # Errors
-    /// Names the door that could not be bound.
+    /// Names the frontend that could not be bound.
     pub async fn bind(addresses: &ListenAddresses) -> Result<Self, BindError> {
         Ok(Self {
             resp: bind("RESP", addresses.resp).await?,
@@ -139,7 +139,7 @@ impl Sockets {
         })
     }
 
-    /// Opens the doors until shutdown.
+    /// Opens the frontends until shutdown.
     pub(crate) fn open(
         self,
         services: Services,
@@ -148,8 +148,9 @@ impl Sockets {
     ) -> Vec<JoinHandle<()>> {
         let Services { replica, grpc, grpc_connections, resp, rest, memcached: for_memcached, info } =
             services;
-        let enter = |door, listener, tasks: &mut Vec<_>| {
-            let (accepting, incoming) = accept(door, listener, security.handshakes(door), shutdown.clone());
+        let enter = |frontend, listener, tasks: &mut Vec<_>| {
+            let (accepting, incoming) =
+                accept(frontend, listener, security.handshakes(frontend), shutdown.clone());
             tasks.push(accepting);
             incoming
         };
@@ -160,7 +161,7 @@ impl Sockets {
         if let Some(files) = open_files() {
             live.bound_clients(files.saturating_sub(limits::OTHER_FILES));
         }
-        let incoming = enter(SecuredDoor::Resp, self.resp, &mut tasks);
+        let incoming = enter(SecuredFrontend::Resp, self.resp, &mut tasks);
         tasks.push(tokio::spawn(serve_each(incoming, shutdown.clone(), move |(stream, peer), closing| {
             #[cfg(not(madsim))]
             keep_alive(stream.socket(), resp.live().tcp_keepalive());
@@ -199,7 +200,7 @@ impl Sockets {
                 .add_service(InterceptedService::new(admin, known.clone()))
                 .add_service(Unproven(replica));
             let router = standard::mount(router, known, info.clone(), shutdown.clone());
-            let incoming = enter(SecuredDoor::Grpc, self.grpc, &mut tasks).map(|(stream, _)| Ok(stream));
+            let incoming = enter(SecuredFrontend::Grpc, self.grpc, &mut tasks).map(|(stream, _)| Ok(stream));
             let incoming = places::admit(incoming, grpc_connections, limits::GRPC_CLIENTS);
             let serving = router.serve_with_incoming_shutdown(incoming, closing);
             tasks.push(tokio::spawn(async move {
@@ -208,26 +209,32 @@ impl Sockets {
                 }
             }));
             if let Some(listener) = self.memcached {
-                let incoming = enter(SecuredDoor::Memcached, listener, &mut tasks);
-                let DoorParts { door, gate, connections } = for_memcached;
-                let door = Arc::new(MemcachedDoor::new(door, gate, info.clone(), live.clone(), connections));
+                let incoming = enter(SecuredFrontend::Memcached, listener, &mut tasks);
+                let FrontendParts { dispatcher, gate, connections } = for_memcached;
+                let frontend = Arc::new(MemcachedFrontend::new(
+                    dispatcher,
+                    gate,
+                    info.clone(),
+                    live.clone(),
+                    connections,
+                ));
                 tasks.push(tokio::spawn(serve_each(
                     incoming,
                     shutdown.clone(),
                     move |(stream, _), closing| {
                         keep_alive(stream.socket(), live.tcp_keepalive());
-                        memcached::serve(stream, door.clone(), closing)
+                        memcached::serve(stream, frontend.clone(), closing)
                     },
                 )));
             }
-            let router = http::router(rest.door, rest.gate, info);
-            let incoming = enter(SecuredDoor::Http, self.http, &mut tasks).map(|(stream, _)| stream);
+            let router = http::router(rest.dispatcher, rest.gate, info);
+            let incoming = enter(SecuredFrontend::Http, self.http, &mut tasks).map(|(stream, _)| stream);
             tasks.push(tokio::spawn(http::serve(incoming, router, rest.connections, shutdown.clone())));
         }
         #[cfg(madsim)]
         {
-            let unused =
-                [rest, for_memcached].map(|DoorParts { door, gate, connections }| (door, gate, connections));
+            let unused = [rest, for_memcached]
+                .map(|FrontendParts { dispatcher, gate, connections }| (dispatcher, gate, connections));
             drop((gate, unused, info, grpc_connections));
             let router = server
                 .add_service(kv)
@@ -246,8 +253,8 @@ impl Sockets {
     }
 }
 
-async fn bind(door: &'static str, address: SocketAddr) -> Result<TcpListener, BindError> {
-    let failed = |cause| BindError { door, address, cause };
+async fn bind(frontend: &'static str, address: SocketAddr) -> Result<TcpListener, BindError> {
+    let failed = |cause| BindError { frontend, address, cause };
     let listener = TcpListener::bind(address).await.map_err(failed)?;
     // It listens already. To say so once more changes nothing but how many may wait.
     #[cfg(not(madsim))]
@@ -261,18 +268,18 @@ fn open_files() -> Option<u64> {
     rlimit::getrlimit(rlimit::Resource::NOFILE).ok().map(|(allowed, _)| allowed)
 }
 
-/// Whether a door may keep a new connection, or the last files are for others.
+/// Whether a frontend may keep a new connection, or the last files are for others.
 #[cfg(not(madsim))]
-fn has_files_for(door: SecuredDoor, stream: &TcpStream) -> bool {
+fn has_files_for(frontend: SecuredFrontend, stream: &TcpStream) -> bool {
     let Some(allowed) = open_files() else { return true };
     let spare = limits::SPARE_FILES.min(allowed / 8);
-    let spare = if door == SecuredDoor::Http { spare / 3 } else { spare };
+    let spare = if frontend == SecuredFrontend::Http { spare / 3 } else { spare };
     // A new file gets the lowest number that is free: all below are open.
     stream.as_raw_fd() as u64 + spare < allowed
 }
 
 #[cfg(madsim)]
-fn has_files_for(_: SecuredDoor, _: &TcpStream) -> bool {
+fn has_files_for(_: SecuredFrontend, _: &TcpStream) -> bool {
     true
 }
 
@@ -297,12 +304,12 @@ fn keep_alive(stream: &TcpStream, time: Option<std::time::Duration>) {
 }
 
 impl Security {
-    fn handshakes(&self, door: SecuredDoor) -> Option<Handshakes> {
-        self.tls.clone().map(|tls| Handshakes::new(door, tls, self.metrics.clone()))
+    fn handshakes(&self, frontend: SecuredFrontend) -> Option<Handshakes> {
+        self.tls.clone().map(|tls| Handshakes::new(frontend, tls, self.metrics.clone()))
     }
 }
 
-/// Who is connected, for the services behind the gRPC door.
+/// Who is connected, for the services behind the gRPC frontend.
 #[cfg(not(madsim))]
 impl tonic::transport::server::Connected for crate::tls::Stream<tokio::net::TcpStream> {
     type ConnectInfo = tonic::transport::server::TcpConnectInfo;

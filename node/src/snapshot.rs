@@ -156,8 +156,8 @@ impl Resumed {
                 _ => {}
             }
         }
-        for ghost in page.ghosts {
-            store.put_ghost(page.vnode, ghost.hash, ghost.version, now);
+        for eviction_record in page.ghosts {
+            store.put_eviction_record(page.vnode, eviction_record.hash, eviction_record.version, now);
         }
         Ok(())
     }

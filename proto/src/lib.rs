@@ -23,7 +23,7 @@
 //! let deleted = Entry::tombstone(tag(3_000));
 //! assert!(old < new && new < deleted);
 //!
-//! // An expiry is part of the version. Past it, the value is its marker: larger than the value, with the same tag.
+//! // An expiry is part of the version. Past it, the value is its tombstone: larger than the value, with the same tag.
 //! let expired = new.clone().as_of(UnixMillis(9_000));
 //! assert!(expired > new && expired < deleted);
 //! assert_eq!((expired.version().tag, expired.value()), (tag(2_000), None));

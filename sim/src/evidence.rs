@@ -66,7 +66,7 @@ pub struct Tenure {
 /// The most that a node was seen to hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Peak {
-    /// Bytes of entries, markers and index.
+    /// Bytes of entries, tombstones and index.
     pub bytes: u64,
     /// The limit on them.
     pub max_bytes: u64,

@@ -158,7 +158,7 @@ impl Operation {
         }
     }
 
-    /// What a read saw: the value's rank, or that of the marker it found instead.
+    /// What a read saw: the value's rank, or that of the tombstone it found instead.
     #[must_use]
     pub fn seen(&self) -> Option<Rank> {
         match self.answer {

@@ -133,7 +133,7 @@ pub const SCRIPTS: &[Script] = &[
             ]
         },
     },
-    // Owners forget the marker once they have agreed on it. Node 0 was no owner then.
+    // Owners forget the tombstone once they have agreed on it. Node 0 was no owner then.
     Script {
         name: "owner-again",
         catches: &["keep_what_others_forgot"],

@@ -36,7 +36,7 @@ pub fn agree(held: &[(usize, Option<&Entry>)]) -> bool {
 }
 
 impl Snapshot {
-    /// Takes the stores as of `now`: values whose expiry has passed by then count as their markers, whatever the
+    /// Takes the stores as of `now`: values whose expiry has passed by then count as their tombstones, whatever the
     /// nodes' own clocks say.
     #[must_use]
     pub fn new(

@@ -19,10 +19,10 @@ const LOOK: Duration = Duration::from_millis(50);
 
 /// What was seen so far.
 #[derive(Clone, Default)]
-pub(crate) struct Watch(Arc<Mutex<Seen>>);
+pub(crate) struct Watch(Arc<Mutex<Sightings>>);
 
 #[derive(Default)]
-struct Seen {
+struct Sightings {
     health: BTreeMap<usize, Health>,
     changes: Vec<Change>,
     peaks: BTreeMap<usize, Peak>,

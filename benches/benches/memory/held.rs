@@ -17,14 +17,14 @@ const COST: u64 = 48;
 const LIVES: u64 = 10_000_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Held {
+pub(crate) enum Subject {
     Shoal,
     QuickCache,
     Moka,
     FoyerMemory,
 }
 
-impl Held {
+impl Subject {
     pub(crate) const ALL: [Self; 4] = [Self::Shoal, Self::QuickCache, Self::Moka, Self::FoyerMemory];
 
     pub(crate) fn name(self) -> &'static str {

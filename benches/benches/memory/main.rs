@@ -7,7 +7,7 @@ mod held;
 mod server;
 
 use clap::Parser;
-use held::Held;
+use held::Subject;
 use server::Server;
 use shoal_benches::{goal, is_quick, machine};
 use std::process::{Command, ExitCode};
@@ -27,7 +27,7 @@ struct Options {
     value_size: usize,
     /// This process is to hold the entries itself
     #[arg(long, hide = true)]
-    hold: Option<Held>,
+    hold: Option<Subject>,
     #[arg(long, hide = true)]
     expiring: bool,
     #[arg(long, hide = true)]
@@ -64,11 +64,11 @@ fn main() -> anyhow::Result<ExitCode> {
     println!("| bytes per entry beyond key and value | without expiry | with expiry |\n|---|---|---|");
     let wanted = options.wanted.as_deref().unwrap_or_default();
     let (mut ours, mut absent) = (None, Vec::new());
-    for held in Held::ALL.into_iter().filter(|held| held.name().contains(wanted)) {
+    for held in Subject::ALL.into_iter().filter(|held| held.name().contains(wanted)) {
         let plain = in_process(held, load(false))?;
         let expiring = held.can_expire().then(|| in_process(held, load(true))).transpose()?;
         row(held.name(), plain, expiring);
-        ours = ours.or((held == Held::Shoal).then_some(expiring.unwrap_or(plain)));
+        ours = ours.or((held == Subject::Shoal).then_some(expiring.unwrap_or(plain)));
     }
     for server in Server::ALL.into_iter().filter(|server| server.program().contains(wanted)) {
         match server.version() {
@@ -94,7 +94,7 @@ fn row(name: &str, plain: f64, expiring: Option<f64>) {
 }
 
 /// Measures in a process that does nothing else.
-fn in_process(held: Held, load: Load) -> anyhow::Result<f64> {
+fn in_process(held: Subject, load: Load) -> anyhow::Result<f64> {
     let mut command = Command::new(std::env::current_exe()?);
     command.args(["--bench", "--hold", held.name()]);
     command.arg(format!("--entries={}", load.entries)).arg(format!("--value-size={}", load.value_size));

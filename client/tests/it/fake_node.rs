@@ -41,7 +41,7 @@ pub(crate) const LONG: Duration = Duration::from_secs(10);
 #[derive(Clone)]
 pub(crate) struct FakeNode {
     pub(crate) address: String,
-    seen: Arc<Mutex<Seen>>,
+    seen: Arc<Mutex<FakeState>>,
     resume: Arc<Notify>,
     down: CancellationToken,
     mood: Arc<Mutex<Mood>>,
@@ -68,7 +68,7 @@ pub(crate) enum Mood {
 }
 
 #[derive(Default)]
-pub(crate) struct Seen {
+pub(crate) struct FakeState {
     pub(crate) values: BTreeMap<Bytes, Bytes>,
     /// What is left of the time to live of every value, in milliseconds; 0 is forever.
     pub(crate) ttl_ms: u64,
@@ -159,11 +159,11 @@ impl FakeNode {
         self.resume.notify_one();
     }
 
-    pub(crate) fn seen<T>(&self, look: impl FnOnce(&Seen) -> T) -> T {
+    pub(crate) fn seen<T>(&self, look: impl FnOnce(&FakeState) -> T) -> T {
         look(&self.seen.lock().unwrap())
     }
 
-    pub(crate) fn change(&self, change: impl FnOnce(&mut Seen)) {
+    pub(crate) fn change(&self, change: impl FnOnce(&mut FakeState)) {
         change(&mut self.seen.lock().unwrap());
     }
 
@@ -210,7 +210,7 @@ impl FakeNode {
     }
 }
 
-impl Seen {
+impl FakeState {
     fn apply(&mut self, op: Op) -> Answer {
         if key(&op) == REFUSED.as_bytes() {
             let kind = kv::failure::Kind::Invalid.into();

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `v` | [`VERSION`] of this table |
 //! | `generation` | the life of its memory, decimal |
-//! | `grpc`, `resp`, `http` | where the doors are, `host:port`, or empty |
+//! | `grpc`, `resp`, `http` | where the frontends are, `host:port`, or empty |
 //! | `zone` | failure domain |
 //! | `capacity` | relative share of the data, decimal |
 //! | `ready` | `1` when all vnodes are rebuilt, else `0` |

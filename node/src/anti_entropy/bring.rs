@@ -62,10 +62,10 @@ impl Bringing<'_> {
                 evicted.extend(self.send_held(holder, held).await?);
             }
         }
-        self.send_ghosts(&evicted).await
+        self.send_eviction_records(&evicted).await
     }
 
-    /// Sends entries from their holder to who lacks them. Returns what is to be sent as ghosts instead: what the holder has
+    /// Sends entries from their holder to who lacks them. Returns what is to be sent as eviction records instead: what the holder has
     /// evicted since it listed it, and what an owner has no room for.
     async fn send_held(&self, holder: usize, mut held: &[Missing]) -> Option<Vec<Missing>> {
         let mut evicted = Vec::new();
@@ -121,7 +121,7 @@ impl Bringing<'_> {
         Some(declined)
     }
 
-    async fn send_ghosts(&self, evicted: &[Missing]) -> Option<()> {
+    async fn send_eviction_records(&self, evicted: &[Missing]) -> Option<()> {
         for evicted in evicted.chunks(limits::ROUND_PAGE) {
             let mut by_owner: BTreeMap<u16, Vec<(u64, Version)>> = BTreeMap::new();
             for missing in evicted {

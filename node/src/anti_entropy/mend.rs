@@ -59,7 +59,7 @@ pub fn missing(pages: &[Page], through: u64) -> Vec<Missing> {
     each.collect()
 }
 
-/// What of a version counts among owners: a ghost knows no value, and a value becomes its marker by each owner's clock.
+/// What of a version counts among owners: an eviction record knows no value, and a value becomes its tombstone by each owner's clock.
 fn rank(version: &Version) -> Version {
     let deleted = version.dead && version.expires_at.is_none();
     Version { dead: deleted, value_hash: 0, ..*version }
@@ -80,7 +80,7 @@ mod tests {
         Listed { hash, version: version(tick, false), ghost: false }
     }
 
-    fn ghost(hash: u64, tick: u64) -> Listed {
+    fn eviction_record(hash: u64, tick: u64) -> Listed {
         let version = Version { value_hash: 0, ..version(tick, false) };
         Listed { hash, version, ghost: true }
     }
@@ -96,18 +96,18 @@ mod tests {
     }
 
     #[test]
-    fn a_ghost_counts_as_holding_and_is_spread_where_nobody_holds() {
-        assert_eq!(missing(&pages(&[&[held(1, 5)], &[ghost(1, 5)]]), u64::MAX), []);
-        let found = missing(&pages(&[&[held(1, 4)], &[ghost(1, 5)], &[]]), u64::MAX);
+    fn an_eviction_record_counts_as_holding_and_is_spread_where_nobody_holds() {
+        assert_eq!(missing(&pages(&[&[held(1, 5)], &[eviction_record(1, 5)]]), u64::MAX), []);
+        let found = missing(&pages(&[&[held(1, 4)], &[eviction_record(1, 5)], &[]]), u64::MAX);
         assert_eq!((found[0].from, &found[0].to[..]), (None, &[0, 2][..]));
     }
 
     #[test]
-    fn an_expired_value_and_its_marker_are_the_same() {
+    fn an_expired_value_and_its_tombstone_are_the_same() {
         let expires = |dead| Version { expires_at: Some(UnixMillis(9)), ..version(5, dead) };
         let value = Listed { version: expires(false), ..held(1, 5) };
-        let marker = Listed { version: expires(true), ..held(1, 5) };
-        assert_eq!(missing(&pages(&[&[value], &[marker]]), u64::MAX), []);
+        let expired = Listed { version: expires(true), ..held(1, 5) };
+        assert_eq!(missing(&pages(&[&[value], &[expired]]), u64::MAX), []);
         let tombstone = Listed { hash: 1, version: version(5, true), ghost: false };
         assert_eq!(missing(&pages(&[&[held(1, 5)], &[tombstone]]), u64::MAX)[0].from, Some(1));
     }
@@ -130,7 +130,7 @@ mod tests {
                 proptest::collection::btree_map(0u64..6, (1u64..4, any::<bool>()), 0..6), 2..4)
         ) {
             let as_listed = |(hash, (tick, evicted)): (&u64, &(u64, bool))| {
-                if *evicted { ghost(*hash, *tick) } else { held(*hash, *tick) }
+                if *evicted { eviction_record(*hash, *tick) } else { held(*hash, *tick) }
             };
             let mut pages: Vec<Page> = owners.iter()
                 .map(|own| Page { listed: own.iter().map(as_listed).collect(), more: false })

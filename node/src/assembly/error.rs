@@ -24,7 +24,7 @@ pub enum NodeError {
     /// The record in the state file does not fit.
     #[error(transparent)]
     Ring(#[from] LearnError),
-    /// A door cannot be bound.
+    /// A frontend cannot be bound.
     #[error(transparent)]
     Bind(#[from] BindError),
     /// The advertised gossip address is no address.

@@ -5,13 +5,13 @@ use crate::{
     auth::Auth,
     config::NodeConfig,
     frontend::{
-        Authorizer, Door,
-        grpc::GrpcDoor,
-        resp::{RespCounters, RespDoor, Tracker},
+        Authorizer, Dispatcher,
+        grpc::GrpcFrontend,
+        resp::{RespCounters, RespFrontend, Tracker},
     },
     info::{NodeFacts, Parts},
-    listen::{DoorParts, Services},
-    metrics::{Connections, DoorName},
+    listen::{FrontendParts, Services},
+    metrics::{Connections, FrontendName},
     pubsub::Bus,
     replica::{InboundLinks, ReplicaService, Replicas, Reporter},
     store::Listener,
@@ -60,20 +60,27 @@ pub(super) fn services(
         ReplicaService::new(identity.clone(), local.clone(), inbound, peers.clone(), rng, closing.clone())
             .with_leader(coordinator.leader())
             .with_bus(coordinator.bus.clone());
-    let door = |name| Door::new(coordinator.clone(), metrics.requests.door(name));
-    let gate = |name| Authorizer::new(auth.clone(), metrics.auth_refused.door(name));
-    let grpc = GrpcDoor::new(door(DoorName::Grpc), gate(DoorName::Grpc), info.clone(), closing.clone());
-    let backend = Arc::new(door(DoorName::Resp));
-    let resp = RespDoor::new(backend, gate(DoorName::Resp), info.clone(), resp_counters, live.clone());
-    let rest = |name, connections| DoorParts { door: door(name), gate: gate(name), connections };
+    let dispatcher = |name| Dispatcher::new(coordinator.clone(), metrics.requests.frontend(name));
+    let gate = |name| Authorizer::new(auth.clone(), metrics.auth_refused.frontend(name));
+    let grpc = GrpcFrontend::new(
+        dispatcher(FrontendName::Grpc),
+        gate(FrontendName::Grpc),
+        info.clone(),
+        closing.clone(),
+    );
+    let backend = Arc::new(dispatcher(FrontendName::Resp));
+    let resp =
+        RespFrontend::new(backend, gate(FrontendName::Resp), info.clone(), resp_counters, live.clone());
+    let rest =
+        |name, connections| FrontendParts { dispatcher: dispatcher(name), gate: gate(name), connections };
     let (rest, memcached) =
-        (rest(DoorName::Rest, http_connections), rest(DoorName::Memcached, memcached_connections));
+        (rest(FrontendName::Rest, http_connections), rest(FrontendName::Memcached, memcached_connections));
     let resp = Arc::new(resp.with_bus(coordinator.bus.clone()));
     local.store.listen(Arc::new(Changes(resp.tracker(), coordinator.bus.clone())));
     (Services { replica, grpc, grpc_connections, resp, rest, memcached, info: info.clone() }, info)
 }
 
-/// Passes on what the store tells of changes to the clients of the RESP door.
+/// Passes on what the store tells of changes to the clients of the RESP frontend.
 struct Changes(Arc<Tracker>, Arc<Bus>);
 
 impl Listener for Changes {

@@ -64,7 +64,7 @@ impl Node {
         sockets: Sockets,
     ) -> Result<RunningNode, NodeError> {
         let core = Core::new(&config, &env)?;
-        // Gossip first: if it cannot start, no door has been opened.
+        // Gossip first: if it cannot start, no frontend has been opened.
         let gossip =
             Gossip::start(gossip_settings(&config, core.incarnation)?, core.cluster.clone(), &env).await?;
         let (auth, closing) = (Arc::new(Auth::new(config.credentials.clone())), core.shutdown.child_token());
@@ -79,9 +79,9 @@ impl Node {
         ]);
         let workers = workers.into_iter().map(|worker| core.workers.start(worker)).collect();
         let security = Security { tls: config.tls, metrics: core.metrics.clone() };
-        let doors = sockets.open(services, &security, &closing);
+        let frontends = sockets.open(services, &security, &closing);
         let (gossip, leave_on_stop, snapshot) = (Some(gossip), config.leave_on_stop, env.snapshot);
-        Ok(RunningNode { auth, info, core, gossip, closing, doors, workers, leave_on_stop, snapshot })
+        Ok(RunningNode { auth, info, core, gossip, closing, frontends, workers, leave_on_stop, snapshot })
     }
 }
 

@@ -21,8 +21,8 @@ pub(super) fn resume(
         policy: config.eviction_policy,
         vnodes: config.vnodes,
         seed: env.seed.derive("store index").0,
-        marker_life: limits::MARKER_LIFE,
-        marker_share: limits::MARKER_SHARE,
+        marker_life: limits::TOMBSTONE_LIFE,
+        marker_share: limits::TOMBSTONE_SHARE,
     };
     take_back(next_start(config, env)?, env, || Store::with_bucket(store_config, config.settle_step))
 }

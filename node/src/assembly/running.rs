@@ -26,9 +26,9 @@ pub struct RunningNode {
     pub(super) info: Arc<NodeFacts>,
     pub(super) core: Core,
     pub(super) gossip: Option<Gossip>,
-    /// Closes the doors.
+    /// Closes the frontends.
     pub(super) closing: CancellationToken,
-    pub(super) doors: Vec<JoinHandle<()>>,
+    pub(super) frontends: Vec<JoinHandle<()>>,
     pub(super) workers: Vec<JoinHandle<()>>,
     pub(super) leave_on_stop: Duration,
     pub(super) snapshot: Option<Arc<dyn SnapshotFile>>,
@@ -128,11 +128,11 @@ impl RunningNode {
         }
     }
 
-    /// Stops: doors close, requests in progress are answered, hints are handed over, workers end, gossip falls silent.
+    /// Stops: frontends close, requests in progress are answered, hints are handed over, workers end, gossip falls silent.
     pub async fn shutdown(mut self) -> StoppedNode {
         self.closing.cancel();
-        let doors = std::mem::take(&mut self.doors);
-        let answered = tokio::time::timeout(DRAIN, join_all(doors)).await.is_ok();
+        let frontends = std::mem::take(&mut self.frontends);
+        let answered = tokio::time::timeout(DRAIN, join_all(frontends)).await.is_ok();
         if !answered {
             tracing::warn!("some requests were not answered in time");
         }

@@ -10,8 +10,8 @@ use shoal_node::RunningNode;
 use std::{collections::BTreeMap, path::Path, process::ExitCode};
 use tokio::time::Instant;
 
-/// The doors, as settings, with the ports of the first node.
-const DOORS: [(&str, u16); 4] = [("resp", 7379), ("http", 7380), ("grpc", 7381), ("gossip", 7382)];
+/// The frontends, as settings, with the ports of the first node.
+const FRONTENDS: [(&str, u16); 4] = [("resp", 7379), ("http", 7380), ("grpc", 7381), ("gossip", 7382)];
 /// From one node's ports to the next one's.
 const PORT_STEP: u16 = 100;
 /// Copies of a key, if there are that many nodes.
@@ -59,13 +59,13 @@ impl Dev {
 
 /// What node `index` of `nodes` runs with: the defaults, on ports of its own.
 fn setup(index: u16, nodes: u16, directory: &Path, secret: &str) -> Result<Setup, settings::SettingsError> {
-    let seeds: Vec<String> = (0..nodes).map(|index| address(DOORS[3].1, index)).collect();
+    let seeds: Vec<String> = (0..nodes).map(|index| address(FRONTENDS[3].1, index)).collect();
     let mut values = BTreeMap::from([
         ("seed", seeds.join(",")),
         ("replicas", nodes.min(REPLICAS).to_string()),
         ("state_dir", directory.join(index.to_string()).display().to_string()),
     ]);
-    values.extend(DOORS.map(|(door, port)| (door, address(port, index))));
+    values.extend(FRONTENDS.map(|(frontend, port)| (frontend, address(port, index))));
     let environment = BTreeMap::from([(settings::CLUSTER_SECRET.variable.to_owned(), secret.to_owned())]);
     let mut setup = settings::load(&Flags { config: None, values }, &environment)?;
     setup.node.gossip = GossipConfig::local();
@@ -84,8 +84,8 @@ fn address(first_port: u16, index: u16) -> String {
 
 fn print_nodes(nodes: u16) -> anyhow::Result<()> {
     let row = |index: u16| {
-        let doors = DOORS.map(|(_, port)| address(port, index));
-        std::iter::once(index.to_string()).chain(doors).collect()
+        let frontends = FRONTENDS.map(|(_, port)| address(port, index));
+        std::iter::once(index.to_string()).chain(frontends).collect()
     };
     let rows: Vec<Vec<String>> = (0..nodes).map(row).collect();
     output::table(&["node", "RESP", "HTTP", "gRPC", "gossip (UDP)"], &rows)

@@ -85,7 +85,7 @@ pub(crate) struct Del {
 
 /// The answer to any of the commands, as JSON.
 #[derive(Serialize)]
-pub(crate) struct Answer<'a> {
+pub(crate) struct KeyReport<'a> {
     #[serde(flatten)]
     pub(crate) key: Named<'a>,
     #[serde(flatten)]
@@ -114,7 +114,7 @@ impl Get {
         let remote = Remote::connect(&self.target, self.level.consistency).await?;
         let (value, outcome) = remote.get(key.clone()).await?;
         if self.target.json {
-            output::json(&Answer {
+            output::json(&KeyReport {
                 key: Named::from(&key),
                 finding: content::finding(value.as_ref()),
                 outcome: outcome.into(),
@@ -136,7 +136,7 @@ impl Set {
         let remote = Remote::connect(&self.target, self.level.consistency).await?;
         let outcome = remote.set(key.clone(), value, self.ttl).await?;
         if self.target.json {
-            output::json(&Answer { key: Named::from(&key), finding: Finding::Stored(true), outcome })?;
+            output::json(&KeyReport { key: Named::from(&key), finding: Finding::Stored(true), outcome })?;
         } else {
             output::line("stored")?;
         }
@@ -150,7 +150,7 @@ impl Del {
         let remote = Remote::connect(&self.target, self.level.consistency).await?;
         let Deleted { existed, outcome } = remote.delete(key.clone()).await?;
         if self.target.json {
-            output::json(&Answer {
+            output::json(&KeyReport {
                 key: Named::from(&key),
                 finding: Finding::Existed(existed),
                 outcome: outcome.into(),

@@ -1,7 +1,7 @@
 use super::{
     NOTHING, TROUBLE,
     key_argument::{Named, Spelling},
-    key_commands::{Answer, Finding, Level, Target},
+    key_commands::{Finding, KeyReport, Level, Target},
     output,
     remote::Remote,
 };
@@ -29,7 +29,7 @@ pub(crate) struct Mget {
 #[derive(Serialize)]
 #[serde(untagged)]
 enum Item<'a> {
-    Answer(Answer<'a>),
+    Answer(KeyReport<'a>),
     Failure(Failure<'a>),
 }
 
@@ -79,7 +79,7 @@ fn grade<E>(found: &Result<bool, E>) -> u8 {
 
 fn item<'a>(key: &'a Key, got: &'a Got) -> Item<'a> {
     match got {
-        Ok(found) => Item::Answer(Answer {
+        Ok(found) => Item::Answer(KeyReport {
             key: key.into(),
             finding: Finding::read(found.value.as_ref().map(Value::as_bytes)),
             outcome: found.outcome.into(),

@@ -23,7 +23,7 @@ impl Bound {
     /// Binds the sockets of a node.
     ///
     /// # Errors
-    /// Names the door and the address that cannot be had.
+    /// Names the frontend and the address that cannot be had.
     pub(crate) async fn new(setup: Setup) -> anyhow::Result<Self> {
         let sockets = Sockets::bind(&setup.node.listen).await?;
         Ok(Self { setup, sockets })

@@ -45,12 +45,12 @@ pub(crate) fn allow_open_files(node: &NodeConfig) {
     }
 }
 
-/// Files that a node has open when every door has as many clients as it may.
+/// Files that a node has open when every frontend has as many clients as it may.
 fn files_needed(node: &NodeConfig) -> u64 {
     // Memcached clients have as many places of their own.
-    let doors = 1 + u64::from(node.listen.memcached.is_some());
+    let frontends = 1 + u64::from(node.listen.memcached.is_some());
     let others = (limits::HTTP_CLIENTS + limits::GRPC_CLIENTS) as u64 + limits::OTHER_FILES;
-    (node.clients.max_clients as u64).saturating_mul(doors).saturating_add(others)
+    (node.clients.max_clients as u64).saturating_mul(frontends).saturating_add(others)
 }
 
 /// Changes the level of the log.

@@ -1,4 +1,4 @@
-//! What the front ends see of a coordinator.
+//! What the frontends see of a coordinator.
 
 pub use crate::program::expiry::{Expiry, ExpiryCondition};
 use shoal_proto::types::{Consistency, Seen, Tag, UnixMillis, Value};
@@ -49,7 +49,7 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    /// What else is to be said of the answer, in the words of every door.
+    /// What else is to be said of the answer, in the words of every frontend.
     pub fn flags(&self) -> impl Iterator<Item = &'static str> + use<> {
         let flags = [
             ("repaired", self.repaired),

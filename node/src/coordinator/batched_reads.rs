@@ -194,7 +194,7 @@ impl Coordinator {
         let now = self.now();
         for read in &mut reads.reads {
             if !read.held.is_live(now) {
-                // Its marker has to be spread before the miss is told.
+                // Its tombstone has to be spread before the miss is told.
                 read.holders = 0;
             } else if read.stands() {
                 sometimes("read confirmed by digests");

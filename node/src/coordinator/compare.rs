@@ -52,8 +52,8 @@ mod tests {
         Entry::live(tag(tick), 0, expires_at.map(UnixMillis), value).version()
     }
 
-    fn answer(version: Option<Version>, ghost: Option<u64>) -> ReadAnswer {
-        ReadAnswer { votes: true, version, ghost: ghost.map(tag), ..ReadAnswer::default() }
+    fn answer(version: Option<Version>, eviction_record: Option<u64>) -> ReadAnswer {
+        ReadAnswer { votes: true, version, ghost: eviction_record.map(tag), ..ReadAnswer::default() }
     }
 
     #[test]

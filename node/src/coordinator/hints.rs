@@ -1,7 +1,7 @@
 //! Writes kept for owners that could not be reached, and their replay.
 //!
 //! A hint never counts towards a level. Only the newest version per key and target is kept; an expired one shrinks to
-//! its marker, so that what it had overwritten does not come back. Bounded in bytes per target and in age.
+//! its tombstone, so that what it had overwritten does not come back. Bounded in bytes per target and in age.
 //!
 //! Dropping expired hints would save memory, but reads at ONE would return overwritten values. So an expired hint uses the
 //! memory of its value until it is sent, and one message then.
@@ -248,7 +248,7 @@ impl Hints {
     fn settle(&self, target: &NodeId, key: &Key, version: Version) {
         let mut targets = self.targets.lock();
         let Some(kept) = targets.get_mut(target) else { return };
-        // A newer one may have come meanwhile; an expired one was sent as its marker.
+        // A newer one may have come meanwhile; an expired one was sent as its tombstone.
         if kept.hints.get(key).is_some_and(|hint| hint.entry.version() <= version)
             && let Some(hint) = kept.hints.remove(key)
         {
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_expired_hint_is_replayed_as_its_marker_and_then_forgotten() {
+    async fn an_expired_hint_is_replayed_as_its_tombstone_and_then_forgotten() {
         let hints = Hints::new(1000, 1000, Duration::MAX, Arc::default());
         hints.store(&node_id(1), &key(1), &entry(5, 10));
         let batch = hints.next_batch(&node_id(1), None, UnixMillis(100));

@@ -6,7 +6,7 @@ use shoal_proto::types::{Entry, Owners, ReadAnswer, UnixMillis, Version};
 /// The largest version among the answers, as of now, and how far it has spread.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Resolution {
-    /// The winner; a value past its expiry is its marker. `None` when nobody holds anything, or nothing that is not older
+    /// The winner; a value past its expiry is its tombstone. `None` when nobody holds anything, or nothing that is not older
     /// than what an owner has evicted.
     pub winner: Option<Entry>,
     /// The owners, as given with the answers, that hold exactly the winner, or have evicted it and know it still.
@@ -36,12 +36,13 @@ pub fn resolve(
         let holders = answers.iter().map(|(owner, _)| *owner).collect();
         return Ok(Resolution { winner: Some(known.clone()), holders, lagging: Owners::new() });
     }
-    // Each answer as of now before any is compared, as stores do: an expired value ranks as its marker.
+    // Each answer as of now before any is compared, as stores do: an expired value ranks as its tombstone.
     let newest = answers.iter().filter_map(|(_, answer)| Some(answer.version?.as_of(now)));
     let newest = newest.max_by_key(|version| order(*version));
     // Evicted, a newer value must not let an older one reappear.
-    let ghost = answers.iter().filter_map(|(_, answer)| answer.ghost).max();
-    let newest = newest.filter(|newest| ghost.is_none_or(|ghost| ghost <= newest.tag));
+    let eviction_record = answers.iter().filter_map(|(_, answer)| answer.ghost).max();
+    let newest =
+        newest.filter(|newest| eviction_record.is_none_or(|eviction_record| eviction_record <= newest.tag));
     let Some(newest) = newest else {
         return Ok(Resolution {
             winner: None,
@@ -50,7 +51,7 @@ pub fn resolve(
         });
     };
     let winner = entry(newest, answers, known).ok_or(ValueMissing)?;
-    // An owner whose slower clock still shows the value does not hold its marker: it might show the value to others.
+    // An owner whose slower clock still shows the value does not hold its tombstone: it might show the value to others.
     let holds = |answer: &ReadAnswer| answer.version == Some(newest) || answer.ghost == Some(newest.tag);
     Ok(Resolution {
         holders: owners(answers, holds),
@@ -77,7 +78,7 @@ pub(super) fn contradict(one: &ReadAnswer, other: &ReadAnswer) -> bool {
     is_outdated(one, other) || is_outdated(other, one)
 }
 
-/// A version's place among those of its key. The deliberate bug has a marker outrank later changes of the expiry.
+/// A version's place among those of its key. The deliberate bug has a tombstone outrank later changes of the expiry.
 fn order(version: Version) -> impl Ord {
     (version.tag, version.dead && mutant::active("marker_beats_touch"), version)
 }
@@ -192,54 +193,54 @@ mod tests {
         }
     }
 
-    /// What an owner tells: an entry, a ghost, or nothing.
+    /// What an owner tells: an entry, an eviction record, or nothing.
     #[derive(Debug, Clone)]
-    enum Told {
+    enum OwnerState {
         Held(Entry),
-        Ghost(Tag),
+        EvictionRecord(Tag),
         Nothing,
     }
 
-    fn arb_told() -> impl Strategy<Value = Told> {
+    fn arb_told() -> impl Strategy<Value = OwnerState> {
         prop_oneof![
-            3 => arb_entry().prop_map(Told::Held),
-            2 => arb_entry().prop_map(|entry| Told::Ghost(entry.version().tag)),
-            1 => Just(Told::Nothing),
+            3 => arb_entry().prop_map(OwnerState::Held),
+            2 => arb_entry().prop_map(|entry| OwnerState::EvictionRecord(entry.version().tag)),
+            1 => Just(OwnerState::Nothing),
         ]
     }
 
-    fn tell(told: &[Told]) -> Vec<(u16, ReadAnswer)> {
+    fn tell(told: &[OwnerState]) -> Vec<(u16, ReadAnswer)> {
         let each = told.iter().map(|told| match told {
-            Told::Held(entry) => answer(0, Some(entry)).1,
-            Told::Ghost(tag) => ReadAnswer { ghost: Some(*tag), ..answer(0, None).1 },
-            Told::Nothing => answer(0, None).1,
+            OwnerState::Held(entry) => answer(0, Some(entry)).1,
+            OwnerState::EvictionRecord(tag) => ReadAnswer { ghost: Some(*tag), ..answer(0, None).1 },
+            OwnerState::Nothing => answer(0, None).1,
         });
         (0..).zip(each).collect()
     }
 
     proptest! {
         #[test]
-        fn nothing_older_than_a_ghost_is_found_and_no_owner_is_sent_what_it_evicted(
+        fn nothing_older_than_an_eviction_record_is_found_and_no_owner_is_sent_what_it_evicted(
             told in proptest::collection::vec(arb_told(), 1..6),
             reordered in any::<prop::sample::Index>(),
         ) {
             let now = UnixMillis(11);
             let answers = tell(&told);
             let resolution = resolve(&answers, None, now).unwrap();
-            let ghost = answers.iter().filter_map(|(_, answer)| answer.ghost).max();
+            let eviction_record = answers.iter().filter_map(|(_, answer)| answer.ghost).max();
             let newest = answers.iter().filter_map(|(_, answer)| Some(answer.version?.as_of(now))).max();
-            match (&resolution.winner, ghost) {
-                (Some(winner), ghost) => {
+            match (&resolution.winner, eviction_record) {
+                (Some(winner), eviction_record) => {
                     prop_assert_eq!(Some(winner.version()), newest);
-                    prop_assert!(ghost.is_none_or(|ghost| ghost <= winner.version().tag));
+                    prop_assert!(eviction_record.is_none_or(|eviction_record| eviction_record <= winner.version().tag));
                 }
-                (None, Some(ghost)) => prop_assert!(newest.is_none_or(|newest| newest.tag < ghost)),
+                (None, Some(eviction_record)) => prop_assert!(newest.is_none_or(|newest| newest.tag < eviction_record)),
                 (None, None) => prop_assert_eq!(newest, None),
             }
             for owner in &resolution.lagging {
                 let told = &answers[usize::from(*owner)].1;
                 let winner = resolution.winner.as_ref().map(|winner| winner.version());
-                prop_assert!(told.ghost.is_none_or(|ghost| Some(ghost) < winner.map(|winner| winner.tag)));
+                prop_assert!(told.ghost.is_none_or(|eviction_record| Some(eviction_record) < winner.map(|winner| winner.tag)));
                 prop_assert!(told.version < winner);
             }
             let mut turned = told;
@@ -253,8 +254,14 @@ mod tests {
     fn an_owner_that_evicted_the_newest_counts_as_holding_it() {
         let tag = |tick| Tag::from_ticks(tick, WriterId::member(1).unwrap()).unwrap();
         let value = |tick| Entry::live(tag(tick), 0, None, Value::new("v").unwrap());
-        let told = |ghost| tell(&[Told::Held(value(5)), Told::Ghost(tag(ghost)), Told::Nothing]);
-        let of = |ghost| resolve(&told(ghost), None, UnixMillis(11)).unwrap();
+        let told = |eviction_record| {
+            tell(&[
+                OwnerState::Held(value(5)),
+                OwnerState::EvictionRecord(tag(eviction_record)),
+                OwnerState::Nothing,
+            ])
+        };
+        let of = |eviction_record| resolve(&told(eviction_record), None, UnixMillis(11)).unwrap();
         let (winner, owners) = (Some(value(5)), Owners::from_slice);
         assert_eq!(
             of(4),
@@ -278,14 +285,14 @@ mod tests {
     }
 
     #[test]
-    fn an_owner_that_still_shows_an_expired_value_lacks_its_marker() {
+    fn an_owner_that_still_shows_an_expired_value_lacks_its_tombstone() {
         let tag = Tag::from_ticks(5, WriterId::member(1).unwrap()).unwrap();
         let value = Entry::live(tag, 0, Some(UnixMillis(10)), Value::new("v").unwrap());
-        let marker = value.clone().as_of(UnixMillis(10));
-        let answers = [answer(0, Some(&value)), answer(1, Some(&marker))];
+        let tombstone = value.clone().as_of(UnixMillis(10));
+        let answers = [answer(0, Some(&value)), answer(1, Some(&tombstone))];
         let resolution = resolve(&answers, None, UnixMillis(11)).unwrap();
         let [holders, lagging] = [[1], [0]].map(|owner| Owners::from_slice(&owner));
-        assert_eq!(resolution, Resolution { winner: Some(marker), holders, lagging });
+        assert_eq!(resolution, Resolution { winner: Some(tombstone), holders, lagging });
     }
 
     #[test]

@@ -1,16 +1,16 @@
-//! One door's way to who its clients are: lets them in, asks what they may do, and counts whom it refuses.
+//! One frontend's way to who its clients are: lets them in, asks what they may do, and counts whom it refuses.
 
 use crate::{
     auth::{Auth, Identity, Scope, presented},
-    metrics::{DoorRefusals, Refused},
+    metrics::{FrontendRefusals, Refused},
 };
 use std::sync::Arc;
 
-/// What every door asks before it does anything for a client. Clones count together.
+/// What every frontend asks before it does anything for a client. Clones count together.
 #[derive(Clone)]
 pub struct Authorizer {
     auth: Arc<Auth>,
-    refusals: DoorRefusals,
+    refusals: FrontendRefusals,
 }
 
 /// A client is not let in, or not let do what it asks for.
@@ -36,7 +36,7 @@ pub enum Refusal {
 impl Authorizer {
     /// Knows clients by `auth` and counts in `refusals`.
     #[must_use]
-    pub fn new(auth: Arc<Auth>, refusals: DoorRefusals) -> Self {
+    pub fn new(auth: Arc<Auth>, refusals: FrontendRefusals) -> Self {
         Self { auth, refusals }
     }
 

@@ -9,7 +9,7 @@ use futures::{future::BoxFuture, stream::BoxStream};
 use shoal_proto::types::{Consistency, Databases, Key, UnixMillis};
 use std::time::Duration;
 
-/// What runs the commands of a frontend and counts them: a [`Door`](super::Door), or something that stands for one in a test.
+/// What runs the commands of a frontend and counts them: a [`Dispatcher`](super::Dispatcher), or something that stands for one in a test.
 pub trait Backend: Send + Sync + 'static {
     /// What TTLs count from.
     fn now(&self) -> UnixMillis;

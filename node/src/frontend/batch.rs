@@ -1,6 +1,6 @@
 //! Many commands of one request.
 
-use super::{Backend as _, Door, Reply, Translated};
+use super::{Backend as _, Dispatcher, Reply, Translated};
 use crate::{coordinator::CoordinatorError, metrics::Tally};
 use futures::StreamExt as _;
 use shoal_proto::types::{Key, Value};
@@ -12,7 +12,7 @@ use std::pin::pin;
 ///
 /// Commands on the same key keep no order. What is answered at once is counted by `tally`, which is the caller's own.
 pub(in crate::frontend) async fn execute_all(
-    door: &Door,
+    dispatcher: &Dispatcher,
     commands: Vec<Translated>,
     value_bytes: usize,
     tally: &mut Tally,
@@ -20,13 +20,13 @@ pub(in crate::frontend) async fn execute_all(
     let mut room = Room { left: value_bytes };
     let mut answers: Vec<Option<Result<Reply, CoordinatorError>>> = Vec::with_capacity(commands.len());
     let mut waiting = Vec::new();
-    let now = door.now();
+    let now = dispatcher.now();
     let keys = commands.iter().flatten().filter_map(|(command, _)| command.key());
-    door.prefetch(&mut keys.map(Key::as_bytes));
+    dispatcher.prefetch(&mut keys.map(Key::as_bytes));
     for (index, command) in commands.into_iter().enumerate() {
         let begun = match command {
             Ok((command, options)) => {
-                door.try_execute(command, &options, now, tally).map_err(|command| (command, options))
+                dispatcher.try_execute(command, &options, now, tally).map_err(|command| (command, options))
             }
             Err(error) => Ok(Err(error)),
         };
@@ -38,8 +38,8 @@ pub(in crate::frontend) async fn execute_all(
             }
         }
     }
-    door.conclude(tally);
-    let mut running = pin!(door.execute_each(waiting));
+    dispatcher.conclude(tally);
+    let mut running = pin!(dispatcher.execute_each(waiting));
     while let Some((index, answer)) = running.next().await {
         answers[index] = Some(room.admit(answer));
     }

@@ -1,11 +1,11 @@
-//! What the connections of one door hold together.
+//! What the connections of one frontend hold together.
 
 use crate::coordinator::CoordinatorError;
 use bytes::Bytes;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Bounds the large requests and answers that all connections of a door together hold.
+/// Bounds the large requests and answers that all connections of a frontend together hold.
 #[derive(Debug, Clone)]
 pub(super) struct Buffers(Arc<Semaphore>);
 
@@ -14,7 +14,7 @@ pub(super) type Room = OwnedSemaphorePermit;
 
 /// Bytes, with their share of the buffers.
 #[derive(Debug)]
-pub(super) struct Held {
+pub(super) struct ChargedBytes {
     bytes: Vec<u8>,
     room: Room,
 }
@@ -29,9 +29,9 @@ impl Buffers {
     ///
     /// # Errors
     /// When others have left no room for them.
-    pub(super) fn hold(&self, bytes: Vec<u8>) -> Result<Held, CoordinatorError> {
+    pub(super) fn hold(&self, bytes: Vec<u8>) -> Result<ChargedBytes, CoordinatorError> {
         let room = self.room(bytes.len())?;
-        Ok(Held { bytes, room })
+        Ok(ChargedBytes { bytes, room })
     }
 
     /// A share of so many bytes.
@@ -46,7 +46,7 @@ impl Buffers {
     }
 }
 
-impl Held {
+impl ChargedBytes {
     /// Adds `more` at the end.
     ///
     /// # Errors
@@ -72,7 +72,7 @@ impl Held {
     }
 }
 
-impl AsRef<[u8]> for Held {
+impl AsRef<[u8]> for ChargedBytes {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }

@@ -1,13 +1,13 @@
-//! The doors. Each translates its protocol to a [`Command`] and a [`Reply`] to its protocol; nothing else reaches the
+//! The frontends. Each translates its protocol to a [`Command`] and a [`Reply`] to its protocol; nothing else reaches the
 //! coordinator.
 
 mod authorizer;
 mod backend;
 mod batch;
-// Of doors that stand on the real network stack.
+// Of frontends that stand on the real network stack.
 #[cfg(not(madsim))]
 mod buffers;
-mod door;
+mod dispatcher;
 pub mod error_map;
 pub mod grpc;
 // The router stands on the real network stack.
@@ -26,7 +26,7 @@ pub mod standard;
 pub use authorizer::{Authorizer, Refusal};
 pub use backend::Backend;
 pub(in crate::frontend) use batch::execute_all;
-pub use door::{Answered, Door, Waiting};
+pub use dispatcher::{Answered, Dispatcher, Waiting};
 
 /// The first name of [`Authorizer`].
 #[deprecated(note = "it is called `Authorizer`")]
@@ -34,11 +34,13 @@ pub type Gate = Authorizer;
 
 use crate::auth::Scope;
 use crate::coordinator::{
-    CoordinatorError, ExistedReply, Expiry, ExpiryCondition, Explanation, FlushReply, GetReply, KeyFilter,
-    MembersReply, NamespaceReply, Outcome, QueryReply, RequestOptions, ScanReply, ScanRequest, SetReply,
-    SlotReply,
+    CoordinatorError, ExistedReply, Expiry, ExpiryCondition, GetReply, Outcome, QueryReply, RequestOptions,
+    SetReply,
 };
 use crate::metrics::Operation;
+use crate::operations::{
+    Explanation, FlushReply, KeyFilter, MembersReply, NamespaceReply, ScanReply, ScanRequest, SlotReply,
+};
 use bytes::Bytes;
 use shoal_proto::types::{
     Database, Key, Keyspace, NamespaceLevels, NodeId, OperationNumber, Output, Program, Value,
@@ -119,7 +121,7 @@ pub enum Command {
     ListIn(Keyspace, Box<Command>),
 }
 
-/// A request that a door has translated, or why it could not be.
+/// A request that a frontend has translated, or why it could not be.
 pub(in crate::frontend) type Translated = Result<(Command, RequestOptions), CoordinatorError>;
 
 /// An answer in no particular protocol.
@@ -290,3 +292,7 @@ impl Command {
         }
     }
 }
+
+/// The first name of [`Dispatcher`].
+#[deprecated(note = "it is called `Dispatcher`")]
+pub type Door = Dispatcher;

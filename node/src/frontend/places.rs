@@ -1,4 +1,4 @@
-//! The connections of the gRPC door: how many there are, and when they write.
+//! The connections of the gRPC frontend: how many there are, and when they write.
 
 use crate::{
     limits,

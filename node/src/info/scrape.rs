@@ -52,17 +52,17 @@ fn node(parts: &Parts, stats: &NodeStats) -> Vec<Family> {
 }
 
 fn connections(parts: &Parts, stats: &NodeStats) -> Vec<Family> {
-    let doors = [
+    let frontends = [
         ("resp", &parts.resp.connections),
         ("http", &parts.http),
         ("grpc", &parts.grpc),
         ("memcached", &parts.memcached),
     ];
     let each = |family: Family, number: fn(&Connections) -> u64| {
-        let labelled = |family: Family, (door, connections): &(&str, &Arc<Connections>)| {
-            family.labelled(vec![("door", (*door).to_owned())], number(connections))
+        let labelled = |family: Family, (frontend, connections): &(&str, &Arc<Connections>)| {
+            family.labelled(vec![("door", (*frontend).to_owned())], number(connections))
         };
-        doors.iter().fold(family, labelled)
+        frontends.iter().fold(family, labelled)
     };
     vec![
         each(Family::gauge("connections", "Connections open"), Connections::open),
@@ -71,11 +71,11 @@ fn connections(parts: &Parts, stats: &NodeStats) -> Vec<Family> {
             Family::counter("connections_refused", "Connections turned away because too many were open"),
             Connections::refused,
         ),
-        doors.iter().fold(
+        frontends.iter().fold(
             Family::counter("connections_ended", "Connections that ended, by reason"),
-            |family, (door, connections)| {
+            |family, (frontend, connections)| {
                 Ending::ALL.into_iter().fold(family, |family, ending| {
-                    let labels = vec![("door", (*door).to_owned()), ("reason", ending.name().to_owned())];
+                    let labels = vec![("door", (*frontend).to_owned()), ("reason", ending.name().to_owned())];
                     family.labelled(labels, connections.ended(ending))
                 })
             },

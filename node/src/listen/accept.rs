@@ -1,7 +1,7 @@
-//! One way into the node for all doors: a connection is accepted, shakes hands where the door has TLS, and is handed on.
+//! One way into the node for all frontends: a connection is accepted, shakes hands where the frontend has TLS, and is handed on.
 
 use super::{handshakes::Handshakes, has_files_for, is_crowded};
-use crate::{limits, metrics::SecuredDoor, tls::Stream};
+use crate::{limits, metrics::SecuredFrontend, tls::Stream};
 use shoal_membership::LogGate;
 use std::net::SocketAddr;
 use tokio::{
@@ -13,24 +13,24 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 
-/// A connection that its door may serve, and whose it is.
+/// A connection that its frontend may serve, and whose it is.
 pub(super) type Accepted = (Stream<TcpStream>, SocketAddr);
 
 /// Accepts connections until `closing` is cancelled or what comes of it is dropped; the listener is gone when the task has
-/// ended. With `handshakes` the door has TLS.
+/// ended. With `handshakes` the frontend has TLS.
 pub(super) fn accept(
-    door: SecuredDoor,
+    frontend: SecuredFrontend,
     listener: TcpListener,
     handshakes: Option<Handshakes>,
     closing: CancellationToken,
 ) -> (JoinHandle<()>, ReceiverStream<Accepted>) {
     let (accepted, incoming) = mpsc::channel(limits::ACCEPTED_AHEAD);
-    let accepting = tokio::spawn(run(door, listener, handshakes, accepted, closing));
+    let accepting = tokio::spawn(run(frontend, listener, handshakes, accepted, closing));
     (accepting, ReceiverStream::new(incoming))
 }
 
 async fn run(
-    door: SecuredDoor,
+    frontend: SecuredFrontend,
     listener: TcpListener,
     mut handshakes: Option<Handshakes>,
     accepted: mpsc::Sender<Accepted>,
@@ -49,17 +49,17 @@ async fn run(
             Err(error) => {
                 // Out of file descriptors, most likely: leave the clients in the backlog for a moment.
                 if let Some(held_back) = complaints.pass(Instant::now()) {
-                    tracing::warn!(door = door.name(), %error, held_back, "cannot accept a connection");
+                    tracing::warn!(door = frontend.name(), %error, held_back, "cannot accept a connection");
                 }
                 tokio::time::sleep(limits::ACCEPT_PAUSE).await;
                 continue;
             }
         };
-        if !has_files_for(door, &stream) {
+        if !has_files_for(frontend, &stream) {
             if let Some(held_back) = complaints.pass(Instant::now()) {
-                let door = door.name();
+                let frontend = frontend.name();
                 tracing::warn!(
-                    door,
+                    door = frontend,
                     held_back,
                     "too few files may be open for one more connection: it is closed"
                 );
@@ -69,7 +69,7 @@ async fn run(
         let _ = stream.set_nodelay(true);
         match &mut handshakes {
             Some(handshakes) => handshakes.begin(stream, peer, accepted.clone()),
-            // An error says that the door is closed.
+            // An error says that the frontend is closed.
             None => drop(accepted.send((Stream::Plain(stream), peer)).await),
         }
         // Those who are connected come first: to let one in costs several times what an answer does, and whoever has waited

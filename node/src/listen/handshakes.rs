@@ -1,9 +1,9 @@
-//! TLS handshakes of one door: each in a task of its own, and none for long.
+//! TLS handshakes of one frontend: each in a task of its own, and none for long.
 
 use super::accept::Accepted;
 use crate::{
     limits,
-    metrics::{HandshakeFailure, Metrics, SecuredDoor},
+    metrics::{HandshakeFailure, Metrics, SecuredFrontend},
     tls::{self, Stream, Tls},
 };
 use std::{collections::VecDeque, convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
@@ -25,7 +25,7 @@ pub(super) struct Handshakes {
 /// What every handshake needs.
 #[derive(Clone)]
 struct Host {
-    door: SecuredDoor,
+    frontend: SecuredFrontend,
     tls: Arc<Tls>,
     metrics: Arc<Metrics>,
     /// [`limits::HANDSHAKE_PATIENCE`], or less in a test.
@@ -33,8 +33,8 @@ struct Host {
 }
 
 impl Handshakes {
-    pub(super) fn new(door: SecuredDoor, tls: Arc<Tls>, metrics: Arc<Metrics>) -> Self {
-        let host = Host { door, tls, metrics, patience: limits::HANDSHAKE_PATIENCE };
+    pub(super) fn new(frontend: SecuredFrontend, tls: Arc<Tls>, metrics: Arc<Metrics>) -> Self {
+        let host = Host { frontend, tls, metrics, patience: limits::HANDSHAKE_PATIENCE };
         Self { host, under_way: VecDeque::new(), most: limits::HANDSHAKES }
     }
 
@@ -68,19 +68,19 @@ impl Host {
         };
         match shaken {
             Ok(stream) => {
-                self.metrics.handshakes.inc(self.door);
-                // An error says that the door is closed.
+                self.metrics.handshakes.inc(self.frontend);
+                // An error says that the frontend is closed.
                 drop(accepted.send((stream, peer)).await);
             }
             Err(why) => {
-                self.metrics.handshakes_failed.inc((self.door, why));
-                tracing::debug!(door = self.door.name(), %peer, reason = why.name(), "TLS handshake failed");
+                self.metrics.handshakes_failed.inc((self.frontend, why));
+                tracing::debug!(door = self.frontend.name(), %peer, reason = why.name(), "TLS handshake failed");
             }
         }
     }
 
     async fn shake_in_time(&self, stream: TcpStream) -> Result<Stream<TcpStream>, HandshakeFailure> {
-        match timeout(self.patience, self.tls.accept(self.door, stream)).await {
+        match timeout(self.patience, self.tls.accept(self.frontend, stream)).await {
             Ok(shaken) => shaken.map_err(|error| tls::refusal(&error)),
             Err(_) => Err(HandshakeFailure::Timeout),
         }

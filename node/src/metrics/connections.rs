@@ -3,7 +3,7 @@ use std::sync::{
     atomic::{AtomicU64, Ordering::Relaxed},
 };
 
-/// Connections of one door.
+/// Connections of one frontend.
 #[derive(Debug, Default)]
 pub struct Connections {
     accepted: AtomicU64,

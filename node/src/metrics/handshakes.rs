@@ -1,10 +1,10 @@
-//! TLS handshakes of the doors.
+//! TLS handshakes of the frontends.
 
 use super::table::{Label, Labels};
 
-/// A door that may have TLS.
+/// A frontend that may have TLS.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SecuredDoor {
+pub enum SecuredFrontend {
     /// RESP.
     Resp,
     /// HTTP.
@@ -15,7 +15,7 @@ pub enum SecuredDoor {
     Memcached,
 }
 
-/// Why a client of a door with TLS was not let in.
+/// Why a client of a frontend with TLS was not let in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HandshakeFailure {
     /// It said something else, such as plain text.
@@ -24,7 +24,7 @@ pub enum HandshakeFailure {
     ClientCertificate,
     /// It refused the node, whose certificate it does not trust perhaps.
     RefusedByClient,
-    /// It speaks versions, ciphers or protocols that the door does not.
+    /// It speaks versions, ciphers or protocols that the frontend does not.
     Incompatible,
     /// It went away.
     HungUp,
@@ -34,8 +34,8 @@ pub enum HandshakeFailure {
     Crowded,
 }
 
-impl SecuredDoor {
-    /// Every door.
+impl SecuredFrontend {
+    /// Every frontend.
     pub const ALL: [Self; 4] = [Self::Resp, Self::Http, Self::Grpc, Self::Memcached];
 
     /// Its name as a label.
@@ -76,9 +76,9 @@ impl HandshakeFailure {
     }
 }
 
-impl Label for SecuredDoor {
+impl Label for SecuredFrontend {
     fn all() -> Vec<Labels> {
-        Self::ALL.map(|door| vec![("door", door.name())]).into()
+        Self::ALL.map(|frontend| vec![("door", frontend.name())]).into()
     }
 
     fn index(self) -> usize {
@@ -86,15 +86,19 @@ impl Label for SecuredDoor {
     }
 }
 
-impl Label for (SecuredDoor, HandshakeFailure) {
+impl Label for (SecuredFrontend, HandshakeFailure) {
     fn all() -> Vec<Labels> {
-        let labels =
-            |door: SecuredDoor, why: HandshakeFailure| vec![("door", door.name()), ("reason", why.name())];
-        SecuredDoor::ALL.iter().flat_map(|door| HandshakeFailure::ALL.map(|why| labels(*door, why))).collect()
+        let labels = |frontend: SecuredFrontend, why: HandshakeFailure| {
+            vec![("door", frontend.name()), ("reason", why.name())]
+        };
+        SecuredFrontend::ALL
+            .iter()
+            .flat_map(|frontend| HandshakeFailure::ALL.map(|why| labels(*frontend, why)))
+            .collect()
     }
 
     fn index(self) -> usize {
-        let (door, why) = self;
-        door as usize * HandshakeFailure::ALL.len() + why as usize
+        let (frontend, why) = self;
+        frontend as usize * HandshakeFailure::ALL.len() + why as usize
     }
 }

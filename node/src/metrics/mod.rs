@@ -1,6 +1,6 @@
 //! What one node counts, in a registry of its own: several nodes share a process in `dev` and in simulation.
 //!
-//! - [`requests`] counts what doors answer, on the hot path.
+//! - [`requests`] counts what frontends answer, on the hot path.
 //! - [`Metrics`] holds the counters of everything rarer.
 //! - [`Family`] tells numbers that other parts keep themselves, read when a scrape comes.
 
@@ -14,11 +14,13 @@ mod sample;
 mod table;
 
 pub use connections::{Connections, Ending, Place};
-pub use handshakes::{HandshakeFailure, SecuredDoor};
+pub use handshakes::{HandshakeFailure, SecuredFrontend};
 pub use histogram::Histogram;
 pub use process::resident_bytes;
-pub use refusals::{DoorRefusals, Refused};
-pub use requests::{DoorName, DoorRequests, Failure, Operation, Requests, Tally};
+pub use refusals::{FrontendRefusals, Refused};
+#[expect(deprecated, reason = "programs of the first release use these names")]
+pub use requests::{DoorName, DoorRequests};
+pub use requests::{Failure, FrontendName, FrontendRequests, Operation, Requests, Tally};
 pub use sample::{Family, Value};
 pub use table::{Counters, Durations, Label, Labels};
 
@@ -39,7 +41,7 @@ macro_rules! metrics {
         pub struct Metrics {
             // Written once, read by scrapes.
             registry: Mutex<Registry>,
-            /// Requests of clients, by door.
+            /// Requests of clients, by frontend.
             pub requests: Requests,
             $(#[doc = $help] pub $field: $type,)*
         }
@@ -59,7 +61,7 @@ macro_rules! metrics {
 
 metrics! {
     /// Clients and requests refused for what they have not proven or may not do.
-    auth_refused: Counters<(DoorName, Refused)> = "auth_refused";
+    auth_refused: Counters<(FrontendName, Refused)> = "auth_refused";
     /// Requests whose level was out of reach.
     unavailable: Counters<Consistency> = "coordinator_unavailable";
     /// Requests whose deadline passed.
@@ -95,9 +97,9 @@ metrics! {
     /// Vnodes rebuilt.
     rebuild_vnodes: Counter = "rebuild_vnodes";
     /// TLS handshakes that led to a connection.
-    handshakes: Counters<SecuredDoor> = "tls_handshakes";
+    handshakes: Counters<SecuredFrontend> = "tls_handshakes";
     /// TLS handshakes that led to none, whose clients were let go.
-    handshakes_failed: Counters<(SecuredDoor, HandshakeFailure)> = "tls_handshakes_failed";
+    handshakes_failed: Counters<(SecuredFrontend, HandshakeFailure)> = "tls_handshakes_failed";
     /// Requests that had to wait until the node knew the cluster's time.
     clock_waits: Counter = "clock_waits";
     /// Times the node's copy of the cluster's time was too far off to be slewed, and was set.
@@ -108,7 +110,7 @@ metrics! {
     rounds_settled: Counter = "rounds_settled_vnodes";
     /// Vnodes on which a round of this node found owners to differ.
     rounds_differing: Counter = "rounds_differing_vnodes";
-    /// Entries and ghosts that rounds of this node sent to owners that lacked them.
+    /// Entries and eviction records that rounds of this node sent to owners that lacked them.
     rounds_repaired: Counter = "rounds_repaired_entries";
     /// Entries of those that owners had no room for and took as evicted.
     rounds_declined: Counter = "rounds_declined_entries";
@@ -175,3 +177,11 @@ impl Metrics {
         text::encode_eof(text)
     }
 }
+
+/// The first name of [`SecuredFrontend`].
+#[deprecated(note = "it is called `SecuredFrontend`")]
+pub type SecuredDoor = SecuredFrontend;
+
+/// The first name of [`FrontendRefusals`].
+#[deprecated(note = "it is called `FrontendRefusals`")]
+pub type DoorRefusals = FrontendRefusals;

@@ -1,7 +1,7 @@
 //! Clients that were not let in, or not let do what they asked for.
 
 use super::{
-    requests::{DOORS, DoorName},
+    requests::{FRONTENDS, FrontendName},
     table::{Counters, Label, Labels},
 };
 
@@ -37,36 +37,42 @@ impl Refused {
     }
 }
 
-impl Label for (DoorName, Refused) {
+impl Label for (FrontendName, Refused) {
     fn all() -> Vec<Labels> {
-        let labels = |door, why: Refused| vec![("door", door), ("reason", why.name())];
-        DOORS.iter().flat_map(|door| Refused::ALL.map(|why| labels(*door, why))).collect()
+        let labels = |frontend, why: Refused| vec![("door", frontend), ("reason", why.name())];
+        FRONTENDS.iter().flat_map(|frontend| Refused::ALL.map(|why| labels(*frontend, why))).collect()
     }
 
     fn index(self) -> usize {
-        let (door, why) = self;
-        door as usize * Refused::ALL.len() + why as usize
+        let (frontend, why) = self;
+        frontend as usize * Refused::ALL.len() + why as usize
     }
 }
 
-impl Counters<(DoorName, Refused)> {
-    /// Those of one door.
+impl Counters<(FrontendName, Refused)> {
+    /// Those of one frontend.
     #[must_use]
-    pub fn door(&self, door: DoorName) -> DoorRefusals {
-        DoorRefusals { door, all: self.clone() }
+    pub fn frontend(&self, frontend: FrontendName) -> FrontendRefusals {
+        FrontendRefusals { frontend, all: self.clone() }
+    }
+
+    /// The first name of [`Self::frontend`].
+    #[deprecated(note = "it is called `frontend`")]
+    pub fn door(&self, frontend: FrontendName) -> FrontendRefusals {
+        self.frontend(frontend)
     }
 }
 
-/// What one door counts. Clones count together.
+/// What one frontend counts. Clones count together.
 #[derive(Debug, Clone)]
-pub struct DoorRefusals {
-    door: DoorName,
-    all: Counters<(DoorName, Refused)>,
+pub struct FrontendRefusals {
+    frontend: FrontendName,
+    all: Counters<(FrontendName, Refused)>,
 }
 
-impl DoorRefusals {
+impl FrontendRefusals {
     /// Counts one more.
     pub fn count(&self, why: Refused) {
-        self.all.inc((self.door, why));
+        self.all.inc((self.frontend, why));
     }
 }

@@ -1,4 +1,4 @@
-//! Requests of clients, door by door.
+//! Requests of clients, frontend by frontend.
 //!
 //! A request answered at once costs no lock, no look-up and no reading of the clock: it is counted in the [`Tally`] of
 //! whoever runs it, and the tally is added up once for everything a turn has answered. They share the turn's time: the
@@ -31,7 +31,7 @@ use tokio::time::Instant;
 
 /// Where a request came in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DoorName {
+pub enum FrontendName {
     /// Redis clients.
     Resp,
     /// gRPC clients.
@@ -76,12 +76,12 @@ pub enum Failure {
     Invalid,
 }
 
-pub(super) const DOORS: [&str; 4] = ["resp", "grpc", "rest", "memcached"];
+pub(super) const FRONTENDS: [&str; 4] = ["resp", "grpc", "rest", "memcached"];
 const OPERATIONS: [&str; 5] = ["get", "set", "delete", "expire", "atomic"];
 const FAILURES: [&str; 7] =
     ["not_ready", "unavailable", "timeout", "overloaded", "tag_ahead", "out_of_memory", "invalid"];
 const LEVELS: usize = Consistency::LEVELS.len();
-/// Kinds of requests at one door.
+/// Kinds of requests at one frontend.
 const KINDS: usize = OPERATIONS.len() * LEVELS;
 
 /// One request in so many is looked at for hot keys. A prime, lest requests that come in rounds of 64 or 100 always show
@@ -100,15 +100,15 @@ struct Reads {
     told_hits: AtomicU64,
 }
 
-/// Requests of all doors.
+/// Requests of all frontends.
 #[derive(Debug, Clone)]
 pub struct Requests(Arc<Counts>);
 
 #[derive(Debug)]
 struct Counts {
-    /// By door, operation and level.
+    /// By frontend, operation and level.
     durations: Table<Histogram>,
-    /// By door, operation and failure.
+    /// By frontend, operation and failure.
     failures: Table<Counter>,
     reads: Reads,
     /// Sampled keys. Taken by one request in [`SAMPLED`], which does without if it would have to wait.
@@ -122,10 +122,14 @@ impl Requests {
     pub(super) fn new(registry: &mut Registry) -> Self {
         let kinds = |last: (&'static str, Vec<&'static str>)| {
             let (name, values) = last;
-            let every = DOORS.into_iter().flat_map(|door| OPERATIONS.into_iter().map(move |op| (door, op)));
+            let every = FRONTENDS
+                .into_iter()
+                .flat_map(|frontend| OPERATIONS.into_iter().map(move |op| (frontend, op)));
             let labels: Vec<Labels> = every
-                .flat_map(|(door, op)| {
-                    values.iter().map(move |value| vec![("door", door), ("operation", op), (name, *value)])
+                .flat_map(|(frontend, op)| {
+                    values
+                        .iter()
+                        .map(move |value| vec![("door", frontend), ("operation", op), (name, *value)])
                 })
                 .collect();
             labels
@@ -146,10 +150,16 @@ impl Requests {
         Self(Arc::new(Counts { durations, failures, reads, hot_keys, tallies }))
     }
 
-    /// Those of one door.
+    /// Those of one frontend.
     #[must_use]
-    pub fn door(&self, door: DoorName) -> DoorRequests {
-        DoorRequests { door: door as usize, counts: self.0.clone() }
+    pub fn frontend(&self, frontend: FrontendName) -> FrontendRequests {
+        FrontendRequests { frontend: frontend as usize, counts: self.0.clone() }
+    }
+
+    /// The first name of [`Self::frontend`].
+    #[deprecated(note = "it is called `frontend`")]
+    pub fn door(&self, frontend: FrontendName) -> FrontendRequests {
+        self.frontend(frontend)
     }
 
     /// How many were answered, with success or an error.
@@ -162,15 +172,17 @@ impl Requests {
     #[must_use]
     pub fn hits(&self) -> u64 {
         let Counts { durations, failures, reads, .. } = &*self.0;
-        let doors = 0..DOORS.len();
-        let gets: u64 = doors
+        let frontends = 0..FRONTENDS.len();
+        let gets: u64 = frontends
             .clone()
-            .flat_map(|door| Consistency::LEVELS.map(|level| door * KINDS + kind(Operation::Get, level)))
+            .flat_map(|frontend| {
+                Consistency::LEVELS.map(|level| frontend * KINDS + kind(Operation::Get, level))
+            })
             .map(|row| durations.at(row).count())
             .sum();
-        let failed_gets: u64 = doors
-            .flat_map(|door| {
-                (0..FAILURES.len()).map(move |failure| failure_row(door, Operation::Get) + failure)
+        let failed_gets: u64 = frontends
+            .flat_map(|frontend| {
+                (0..FAILURES.len()).map(move |failure| failure_row(frontend, Operation::Get) + failure)
             })
             .map(|row| failures.at(row).get())
             .sum();
@@ -220,10 +232,10 @@ impl EncodeMetric for Totals {
     }
 }
 
-/// Requests of one door.
+/// Requests of one frontend.
 #[derive(Debug, Clone)]
-pub struct DoorRequests {
-    door: usize,
+pub struct FrontendRequests {
+    frontend: usize,
     counts: Arc<Counts>,
 }
 
@@ -237,7 +249,7 @@ pub struct Tally {
     unsampled: u32,
 }
 
-impl DoorRequests {
+impl FrontendRequests {
     /// A tally for one connection, or for one call.
     #[must_use]
     pub fn tally(&self) -> Tally {
@@ -245,11 +257,11 @@ impl DoorRequests {
         Tally { answered: [0; KINDS], since: None, unsampled: (begun % u64::from(SAMPLED)) as u32 }
     }
 
-    /// How many requests for an operation were answered, at this door and all others.
+    /// How many requests for an operation were answered, at this frontend and all others.
     #[must_use]
-    pub fn at_all_doors(&self, operation: Operation) -> u64 {
-        let first = |door| door * KINDS + operation as usize * LEVELS;
-        let kinds = (0..DOORS.len()).flat_map(|door| first(door)..first(door) + LEVELS);
+    pub fn at_all_frontends(&self, operation: Operation) -> u64 {
+        let first = |frontend| frontend * KINDS + operation as usize * LEVELS;
+        let kinds = (0..FRONTENDS.len()).flat_map(|frontend| first(frontend)..first(frontend) + LEVELS);
         kinds.map(|kind| self.counts.durations.at(kind).count()).sum()
     }
 
@@ -276,13 +288,13 @@ impl DoorRequests {
         for (kind, answered) in tally.answered.iter_mut().enumerate().filter(|(_, answered)| **answered > 0) {
             let took = *took.get_or_insert_with(|| since.elapsed());
             let times = std::mem::take(answered);
-            self.counts.durations.at(self.door * KINDS + kind).observe_many(took, times.into());
+            self.counts.durations.at(self.frontend * KINDS + kind).observe_many(took, times.into());
         }
     }
 
     /// Counts a request that others had to be waited for.
     pub fn waited(&self, operation: Operation, level: Consistency, took: Duration) {
-        self.counts.durations.at(self.door * KINDS + kind(operation, level)).observe_many(took, 1);
+        self.counts.durations.at(self.frontend * KINDS + kind(operation, level)).observe_many(took, 1);
     }
 
     /// Counts requests, each by its level, that others had to be waited for together.
@@ -296,13 +308,13 @@ impl DoorRequests {
         levels.for_each(|level| answered[level as usize] += 1);
         for (level, times) in answered.into_iter().enumerate().filter(|(_, times)| *times > 0) {
             let kind = operation as usize * LEVELS + level;
-            self.counts.durations.at(self.door * KINDS + kind).observe_many(took, times);
+            self.counts.durations.at(self.frontend * KINDS + kind).observe_many(took, times);
         }
     }
 
     /// Notes an error, before its request is counted.
     pub fn failed(&self, operation: Operation, failure: Failure) {
-        self.counts.failures.at(failure_row(self.door, operation) + failure as usize).inc();
+        self.counts.failures.at(failure_row(self.frontend, operation) + failure as usize).inc();
     }
 
     /// Notes whether a read found a value, before it is counted. A `get` that did need not be noted.
@@ -335,10 +347,18 @@ fn kind(operation: Operation, level: Consistency) -> usize {
     operation as usize * LEVELS + level as usize
 }
 
-/// The first of a door's failures of an operation.
-fn failure_row(door: usize, operation: Operation) -> usize {
-    (door * OPERATIONS.len() + operation as usize) * FAILURES.len()
+/// The first of a frontend's failures of an operation.
+fn failure_row(frontend: usize, operation: Operation) -> usize {
+    (frontend * OPERATIONS.len() + operation as usize) * FAILURES.len()
 }
+
+/// The first name of [`FrontendName`].
+#[deprecated(note = "it is called `FrontendName`")]
+pub type DoorName = FrontendName;
+
+/// The first name of [`FrontendRequests`].
+#[deprecated(note = "it is called `FrontendRequests`")]
+pub type DoorRequests = FrontendRequests;
 
 #[cfg(test)]
 mod tests {
@@ -346,7 +366,8 @@ mod tests {
     use proptest::prelude::*;
     use shoal_proto::types::Key;
 
-    const ALL_DOORS: [DoorName; 4] = [DoorName::Resp, DoorName::Grpc, DoorName::Rest, DoorName::Memcached];
+    const ALL_FRONTENDS: [FrontendName; 4] =
+        [FrontendName::Resp, FrontendName::Grpc, FrontendName::Rest, FrontendName::Memcached];
     const ALL: [Operation; 4] = [Operation::Get, Operation::Set, Operation::Delete, Operation::Expire];
 
     fn key(n: usize) -> Key {
@@ -360,32 +381,32 @@ mod tests {
     }
 
     proptest! {
-        /// Every request is counted once, at its own door, operation and level, however it was answered.
+        /// Every request is counted once, at its own frontend, operation and level, however it was answered.
         #[test]
         fn each_request_is_counted_under_its_own_labels(
             answered in proptest::collection::vec((0usize..3, 0usize..4, 0usize..5, any::<bool>()), 0..60)
         ) {
             let mut registry = Registry::default();
             let requests = Requests::new(&mut registry);
-            let doors = ALL_DOORS.map(|door| requests.door(door));
-            let mut tallies = [0, 1, 2].map(|door| doors[door].tally());
-            for (door, op, level, at_once) in &answered {
+            let frontends = ALL_FRONTENDS.map(|frontend| requests.frontend(frontend));
+            let mut tallies = [0, 1, 2].map(|frontend| frontends[frontend].tally());
+            for (frontend, op, level, at_once) in &answered {
                 let (operation, level) = (ALL[*op], Consistency::LEVELS[*level]);
                 if *at_once {
-                    doors[*door].begin(&mut tallies[*door], b"0");
-                    tallies[*door].answered(operation, level);
+                    frontends[*frontend].begin(&mut tallies[*frontend], b"0");
+                    tallies[*frontend].answered(operation, level);
                 } else {
-                    doors[*door].waited(operation, level, Duration::from_millis(3));
+                    frontends[*frontend].waited(operation, level, Duration::from_millis(3));
                 }
             }
-            doors.iter().zip(&mut tallies).for_each(|(door, tally)| door.conclude(tally));
+            frontends.iter().zip(&mut tallies).for_each(|(frontend, tally)| frontend.conclude(tally));
             prop_assert_eq!(requests.total(), answered.len() as u64);
             let text = text(&registry);
-            for (door, op, level, _) in &answered {
-                let same = answered.iter().filter(|(d, o, l, _)| (d, o, l) == (door, op, level)).count();
+            for (frontend, op, level, _) in &answered {
+                let same = answered.iter().filter(|(d, o, l, _)| (d, o, l) == (frontend, op, level)).count();
                 let line = format!(
                     "requests_total{{door=\"{}\",operation=\"{}\",level=\"{}\"}} {same}",
-                    DOORS[*door], OPERATIONS[*op], Consistency::LEVELS[*level]
+                    FRONTENDS[*frontend], OPERATIONS[*op], Consistency::LEVELS[*level]
                 );
                 prop_assert!(text.lines().any(|found| found == line), "no {:?} in {}", line, text);
             }
@@ -395,26 +416,26 @@ mod tests {
     #[test]
     fn nothing_is_counted_before_its_turn_is_over_and_nothing_twice() {
         let requests = Requests::new(&mut Registry::default());
-        let door = requests.door(DoorName::Resp);
-        let mut tally = door.tally();
+        let frontend = requests.frontend(FrontendName::Resp);
+        let mut tally = frontend.tally();
         for n in 0..5 {
-            door.begin(&mut tally, key(n).as_bytes());
+            frontend.begin(&mut tally, key(n).as_bytes());
             tally.answered(Operation::Get, Consistency::One);
         }
         assert_eq!(requests.total(), 0);
-        door.conclude(&mut tally);
+        frontend.conclude(&mut tally);
         assert_eq!(requests.total(), 5);
-        door.conclude(&mut tally);
+        frontend.conclude(&mut tally);
         // Handed back to be waited for: counted by whoever waits.
-        door.begin(&mut tally, key(9).as_bytes());
-        door.conclude(&mut tally);
+        frontend.begin(&mut tally, key(9).as_bytes());
+        frontend.conclude(&mut tally);
         assert_eq!(requests.total(), 5);
     }
 
     #[test]
     fn reads_are_hits_misses_or_errors_and_hits_never_fall() {
         let requests = Requests::new(&mut Registry::default());
-        let (resp, rest) = (requests.door(DoorName::Resp), requests.door(DoorName::Rest));
+        let (resp, rest) = (requests.frontend(FrontendName::Resp), requests.frontend(FrontendName::Rest));
         let took = Duration::from_millis(1);
         let counted = || (requests.hits(), requests.misses());
         let mut tally = resp.tally();
@@ -446,8 +467,8 @@ mod tests {
     fn errors_are_counted_under_their_own_labels() {
         let mut registry = Registry::default();
         let requests = Requests::new(&mut registry);
-        requests.door(DoorName::Rest).failed(Operation::Expire, Failure::Invalid);
-        requests.door(DoorName::Resp).failed(Operation::Get, Failure::NotReady);
+        requests.frontend(FrontendName::Rest).failed(Operation::Expire, Failure::Invalid);
+        requests.frontend(FrontendName::Resp).failed(Operation::Get, Failure::NotReady);
         let text = text(&registry);
         let counted: Vec<&str> =
             text.lines().filter(|l| l.starts_with("request_errors_total") && l.ends_with(" 1")).collect();
@@ -464,11 +485,11 @@ mod tests {
     fn one_request_in_so_many_is_sampled_however_long_connections_live() {
         for per_tally in [1, 7, 64, 10_000] {
             let requests = Requests::new(&mut Registry::default());
-            let door = requests.door(DoorName::Grpc);
+            let frontend = requests.frontend(FrontendName::Grpc);
             let mut begun = 0;
             while begun < 20_000 {
-                let mut tally = door.tally();
-                (0..per_tally).for_each(|_| door.begin(&mut tally, key(1).as_bytes()));
+                let mut tally = frontend.tally();
+                (0..per_tally).for_each(|_| frontend.begin(&mut tally, key(1).as_bytes()));
                 begun += per_tally;
             }
             let hot = requests.hottest(1, Duration::from_secs(1));

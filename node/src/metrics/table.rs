@@ -135,7 +135,7 @@ impl Label for Consistency {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metrics::{DoorName, HandshakeFailure, Refused, SecuredDoor, requests::DOORS};
+    use crate::metrics::{FrontendName, HandshakeFailure, Refused, SecuredFrontend, requests::FRONTENDS};
     use prometheus_client::{encoding::text, registry::Registry};
 
     /// Counts each label as often as its place says, and compares what is told of it.
@@ -156,15 +156,15 @@ mod tests {
     #[test]
     fn each_label_is_counted_under_its_own_name() {
         check(&Consistency::LEVELS, |level| format!(r#"level="{level}""#));
-        check(&SecuredDoor::ALL, |door| format!(r#"door="{}""#, door.name()));
-        let failures = SecuredDoor::ALL.map(|door| HandshakeFailure::ALL.map(|why| (door, why)));
-        check(failures.as_flattened(), |(door, why)| {
-            format!(r#"door="{}",reason="{}""#, door.name(), why.name())
+        check(&SecuredFrontend::ALL, |frontend| format!(r#"door="{}""#, frontend.name()));
+        let failures = SecuredFrontend::ALL.map(|frontend| HandshakeFailure::ALL.map(|why| (frontend, why)));
+        check(failures.as_flattened(), |(frontend, why)| {
+            format!(r#"door="{}",reason="{}""#, frontend.name(), why.name())
         });
-        let refusals = [DoorName::Resp, DoorName::Grpc, DoorName::Rest, DoorName::Memcached]
-            .map(|door| Refused::ALL.map(|why| (door, why)));
-        check(refusals.as_flattened(), |(door, why)| {
-            format!(r#"door="{}",reason="{}""#, DOORS[door as usize], why.name())
+        let refusals = [FrontendName::Resp, FrontendName::Grpc, FrontendName::Rest, FrontendName::Memcached]
+            .map(|frontend| Refused::ALL.map(|why| (frontend, why)));
+        check(refusals.as_flattened(), |(frontend, why)| {
+            format!(r#"door="{}",reason="{}""#, FRONTENDS[frontend as usize], why.name())
         });
     }
 }

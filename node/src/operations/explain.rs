@@ -1,6 +1,6 @@
 //! Asks every member what it knows of a key.
 
-use super::explanation::{Explanation, Told, assemble};
+use super::explanation::{Explanation, Inspected, assemble};
 use crate::{
     coordinator::{CoordinatorError, RequestOptions},
     limits,
@@ -43,7 +43,12 @@ impl Explainer {
     }
 
     /// What the members, and this node if it is none, know of `key` by the deadline.
-    async fn inspect(&self, view: &Arc<ClusterView>, key: &Key, deadline: Instant) -> BTreeMap<NodeId, Told> {
+    async fn inspect(
+        &self,
+        view: &Arc<ClusterView>,
+        key: &Key,
+        deadline: Instant,
+    ) -> BTreeMap<NodeId, Inspected> {
         let members = view.members();
         let ask = || ReplicaOp::Inspect { key: key.clone() };
         let questions = (0..members.len()).map(|index| (index as u16, ask())).collect();
@@ -51,7 +56,7 @@ impl Explainer {
         let each = members.iter().zip(answers).map(|(member, answer)| {
             (member.node_id.clone(), said(answer.unwrap_or(Err(ReplicaError::Timeout))))
         });
-        let mut told: BTreeMap<NodeId, Told> = each.collect();
+        let mut told: BTreeMap<NodeId, Inspected> = each.collect();
         if view.my_index().is_none() {
             let own = self.replicas.local.handle(None, ask());
             told.insert(view.me().clone(), said(Ok(own)));
@@ -60,7 +65,7 @@ impl Explainer {
     }
 }
 
-fn said(outcome: ReplicaResult) -> Told {
+fn said(outcome: ReplicaResult) -> Inspected {
     match outcome {
         Ok(ReplicaAnswer::Inspection(inspection)) => Ok(inspection),
         Ok(ReplicaAnswer::Refused(Refusal::Behind { .. })) => Err("has no ring record yet".into()),

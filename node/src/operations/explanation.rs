@@ -84,13 +84,13 @@ impl Held {
 }
 
 /// What a node said of the key, or why it did not.
-pub(super) type Told = Result<Inspection, String>;
+pub(super) type Inspected = Result<Inspection, String>;
 
 /// Puts together what the nodes said of `key`; `None` before there is a ring.
 pub(super) fn assemble(
     view: &ClusterView,
     key: Key,
-    told: &BTreeMap<NodeId, Told>,
+    told: &BTreeMap<NodeId, Inspected>,
     now: UnixMillis,
 ) -> Option<Explanation> {
     let record = view.record()?;
@@ -126,7 +126,7 @@ pub(super) fn assemble(
     })
 }
 
-fn held(told: Option<&Told>, now: UnixMillis) -> Result<Held, String> {
+fn held(told: Option<&Inspected>, now: UnixMillis) -> Result<Held, String> {
     match told {
         Some(Ok(inspection)) if inspection.owner => Ok(Held {
             trust: inspection.trust,
@@ -149,16 +149,17 @@ fn held(told: Option<&Told>, now: UnixMillis) -> Result<Held, String> {
     }
 }
 
-fn hinted_by(owner: &NodeId, told: &BTreeMap<NodeId, Told>) -> Vec<NodeId> {
-    let keeps = |told: &Told| told.as_ref().is_ok_and(|inspection| inspection.hinted.contains(owner));
+fn hinted_by(owner: &NodeId, told: &BTreeMap<NodeId, Inspected>) -> Vec<NodeId> {
+    let keeps = |told: &Inspected| told.as_ref().is_ok_and(|inspection| inspection.hinted.contains(owner));
     told.iter().filter(|(_, told)| keeps(told)).map(|(node, _)| node.clone()).collect()
 }
 
 fn mark_newest(owners: &mut [OwnerCopy]) {
     let held = || owners.iter().filter_map(|owner| owner.held.as_ref().ok());
-    let ghost = held().filter_map(|held| held.ghost).max();
-    // As reads do: what is older than a ghost is as good as nothing, and who evicted the newest does not lack it.
-    let newest = held().filter_map(|held| held.version).max().filter(|version| ghost <= Some(version.tag));
+    let eviction_record = held().filter_map(|held| held.ghost).max();
+    // As reads do: what is older than an eviction record is as good as nothing, and who evicted the newest does not lack it.
+    let newest =
+        held().filter_map(|held| held.version).max().filter(|version| eviction_record <= Some(version.tag));
     for held in owners.iter_mut().filter_map(|owner| owner.held.as_mut().ok()) {
         let has_evicted_it = newest.is_some_and(|newest| held.ghost == Some(newest.tag));
         held.newest = held.version == newest || has_evicted_it;
@@ -179,7 +180,7 @@ mod tests {
         Entry::live(tag, 0, expires_at.map(UnixMillis), Value::new("v").unwrap()).version()
     }
 
-    fn holds(version: Option<Version>) -> Told {
+    fn holds(version: Option<Version>) -> Inspected {
         Ok(Inspection {
             generation: 5,
             owner: true,
@@ -195,7 +196,7 @@ mod tests {
     }
 
     /// The explanation of a key whose owners are n0, n1, n2 of four members, in some order.
-    fn explain(told: impl IntoIterator<Item = Told>) -> Explanation {
+    fn explain(told: impl IntoIterator<Item = Inspected>) -> Explanation {
         let view = view_of(4, 3, 1);
         let told = told.into_iter().enumerate().map(|(i, told)| (node_id(i), told)).collect();
         assemble(&view, Key::new("k").unwrap(), &told, NOW).unwrap()
@@ -255,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_seen_past_its_expiry_is_as_good_as_its_marker() {
+    fn a_value_seen_past_its_expiry_is_as_good_as_its_tombstone() {
         let seen = value(1, Some(100));
         let explanation = explain([holds(Some(seen)), holds(Some(seen.expired())), holds(None)]);
         assert_eq!(newest(&explanation), [Some(true), Some(true), Some(false)]);
@@ -266,7 +267,7 @@ mod tests {
     #[test]
     fn hints_are_found_wherever_they_lie_and_the_silent_are_named() {
         let keeper =
-            |told: Told| told.map(|told| Inspection { hinted: vec![node_id(1), node_id(3)], ..told });
+            |told: Inspected| told.map(|told| Inspection { hinted: vec![node_id(1), node_id(3)], ..told });
         let stranger = holds(None).map(|told| Inspection { owner: false, ..told });
         let told =
             [keeper(holds(Some(value(1, None)))), Err("unreachable".into()), holds(None), keeper(stranger)];

@@ -294,7 +294,8 @@ impl Rebuild {
             let reached = after.map_or(vnodes.len(), |cursor| vnodes.partition_point(|v| *v < cursor.vnode));
             // After the entries: what was evicted since is among them.
             for told in told[ended..reached.max(ended)].chunks(limits::ROUND_IN_FLIGHT) {
-                let pulled = join_all(told.iter().map(|(vnode, _)| self.pull_ghosts(source, *vnode))).await;
+                let pulled =
+                    join_all(told.iter().map(|(vnode, _)| self.pull_eviction_records(source, *vnode))).await;
                 for ((vnode, confirmed), _) in told.iter().zip(pulled).filter(|(_, pulled)| pulled.is_some())
                 {
                     // Up to there it held everything, and so does this node now. It must know: owners that are not asked
@@ -311,7 +312,7 @@ impl Rebuild {
     }
 
     /// Takes over what `source` remembers to have evicted of a vnode. `None` if that did not come to its end.
-    async fn pull_ghosts(&self, source: &NodeId, vnode: Vnode) -> Option<()> {
+    async fn pull_eviction_records(&self, source: &NodeId, vnode: Vnode) -> Option<()> {
         let stamp = self.cluster.view().stamp(vnode);
         let mut after = None;
         loop {
@@ -323,7 +324,7 @@ impl Rebuild {
             };
             after = page.last().map(|listed| listed.hash);
             for Listed { hash, version, .. } in page.into_iter().filter(|listed| listed.ghost) {
-                self.replicas.local.take_ghost(vnode, hash, version);
+                self.replicas.local.take_eviction_record(vnode, hash, version);
             }
             if !more || after.is_none() {
                 return Some(());

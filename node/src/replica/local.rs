@@ -142,7 +142,7 @@ impl LocalReplica {
                     Err(refusal) => refused(refusal),
                 }
             }
-            ReplicaOp::Ghosts { vnode, ghosts } => match self.take_ghosts(stamp, vnode, &ghosts) {
+            ReplicaOp::Ghosts { vnode, ghosts } => match self.take_eviction_records(stamp, vnode, &ghosts) {
                 Ok(()) => ReplicaAnswer::GhostsTaken,
                 Err(refusal) => refused(refusal),
             },
@@ -329,7 +329,7 @@ impl LocalReplica {
         self.vnodes.trust(vnode) == Trust::Ready || mutant::active("vote_when_empty")
     }
 
-    /// What is held under a key or the tag of its ghost, unless it is gone; no use of it.
+    /// What is held under a key or the tag of its eviction record, unless it is gone; no use of it.
     fn peek(&self, view: &ClusterView, vnode: Vnode, key: &Key) -> (Option<Entry>, Option<Tag>) {
         match self.unless_gone(view, key, self.store.look(vnode, key, self.now())) {
             Found::Held(entry) => (Some(entry), None),

@@ -12,10 +12,10 @@ use std::{
 /// The outcomes of one request, by who had to do with it, in the order in which they became known. There is one for each
 /// request that must be waited for: a channel would take more memory, and more time to make, than all else about a read.
 #[derive(Default)]
-pub struct Outcomes(Arc<Mutex<Told>>);
+pub struct Outcomes(Arc<Mutex<Inbox>>);
 
 #[derive(Default)]
-struct Told {
+struct Inbox {
     // A quorum of three owners.
     outcomes: SmallVec<[(u16, ReplicaResult); 2]>,
     listener: Option<Waker>,

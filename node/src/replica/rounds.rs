@@ -89,24 +89,30 @@ impl LocalReplica {
     }
 
     /// Takes over what another owner has evicted.
-    pub(super) fn take_ghosts(
+    pub(super) fn take_eviction_records(
         &self,
         stamp: Option<&Fence>,
         vnode: Vnode,
-        ghosts: &[(u64, Version)],
+        eviction_records: &[(u64, Version)],
     ) -> Result<(), Refusal> {
         self.take_part_or_refuse(stamp, vnode)?;
-        for (hash, version) in ghosts {
-            self.take_ghost(vnode, *hash, *version);
+        for (hash, version) in eviction_records {
+            self.take_eviction_record(vnode, *hash, *version);
         }
         Ok(())
     }
 
-    /// Takes over one ghost of another owner.
-    pub fn take_ghost(&self, vnode: Vnode, hash: u64, version: Version) {
+    /// Takes over one eviction record of another owner.
+    pub fn take_eviction_record(&self, vnode: Vnode, hash: u64, version: Version) {
         self.clock.observe(version.stamp());
         self.note_copy(vnode, &version);
-        self.store.put_ghost(vnode, hash, version, self.now());
+        self.store.put_eviction_record(vnode, hash, version, self.now());
+    }
+
+    /// The first name of [`Self::take_eviction_record`].
+    #[deprecated(note = "it is called `take_eviction_record`")]
+    pub fn take_ghost(&self, vnode: Vnode, hash: u64, version: Version) {
+        self.take_eviction_record(vnode, hash, version)
     }
 
     /// Takes over up to where co-owners have sealed and settled a vnode: before the first write of it is taken, and once

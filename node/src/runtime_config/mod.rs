@@ -1,4 +1,4 @@
-//! Settings that may change while the node runs. They begin as configured; `CONFIG SET` changes them, doors and the
+//! Settings that may change while the node runs. They begin as configured; `CONFIG SET` changes them, frontends and the
 //! coordinator read them whenever they need them, and nothing is written back to where they came from.
 //!
 //! `table` knows their names and bounds, `notation` how they are written.
@@ -78,7 +78,7 @@ impl RuntimeConfig {
         Consistency::LEVELS[self.values.write_consistency.load(Relaxed) as usize]
     }
 
-    /// Bytes of entries, index and markers.
+    /// Bytes of entries, index and tombstones.
     #[must_use]
     pub fn max_memory(&self) -> u64 {
         self.values.max_memory.load(Relaxed)
@@ -126,7 +126,7 @@ impl RuntimeConfig {
         bytes(&self.values.client_memory)
     }
 
-    /// Whether RESP clients may have the door sleep. No client can change that.
+    /// Whether RESP clients may have the frontend sleep. No client can change that.
     #[must_use]
     pub fn debug_sleep(&self) -> bool {
         self.debug_sleep

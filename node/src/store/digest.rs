@@ -1,7 +1,7 @@
 //! What is held of each vnode that is not settled, in a few numbers that owners can compare.
 //!
 //! Stamps fall into buckets of some seconds. Of each bucket a sum is kept over everything that is held with a stamp in it,
-//! or that a ghost stands for: so eviction changes nothing. Nor does expiry: a value and its marker count alike. The hash
+//! or that an eviction record stands for: so eviction changes nothing. Nor does expiry: a value and its tombstone count alike. The hash
 //! of the value does not count either: two values of one tag come of two clients whose writer ids happen to be the same.
 //!
 //! Sums of neighbouring buckets can be added up, so that owners need not keep the same: each keeps the newest few and one
@@ -218,7 +218,7 @@ impl Sum {
 
 /// What one version adds to a sum.
 pub(super) fn of_version(hash: u64, version: &Version) -> u64 {
-    // The marker of an expired value has its expiry, a tombstone has none: that tells it from a value.
+    // The tombstone of an expired value has its expiry, that of a deletion has none: that tells it from a value.
     let deleted = version.dead && version.expires_at.is_none();
     let touched_at = version.touched_at.map_or(0, Tag::to_bits);
     let expires_at = version.expires_at.map_or(0, |at| at.0);
@@ -321,9 +321,9 @@ mod tests {
                 of_version(hash, &Fields { touch, expires_at, touched_at, kind, ..held }.rank())
             };
             prop_assert_eq!(sum(a, Kind::Value) == sum(b, Kind::Value), a == b);
-            prop_assert_eq!(sum(a, Kind::Value), sum(a, Kind::Ghost { hash: a.1 }));
-            let marker = sum(a, Kind::Marker { since: UnixMillis(1) });
-            prop_assert_eq!(marker == sum(a, Kind::Value), a.3.is_some(), "deleted is not expired");
+            prop_assert_eq!(sum(a, Kind::Value), sum(a, Kind::EvictionRecord { hash: a.1 }));
+            let tombstone = sum(a, Kind::Tombstone { since: UnixMillis(1) });
+            prop_assert_eq!(tombstone == sum(a, Kind::Value), a.3.is_some(), "deleted is not expired");
         }
     }
 }

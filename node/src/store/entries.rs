@@ -112,19 +112,21 @@ impl Entries {
         self.index.find(vnode, hash, |at| self.has_key(at, vnode, key))
     }
 
-    /// The entry whose key has this hash; no ghost.
+    /// The entry whose key has this hash; no eviction record.
     pub(super) fn find_by_hash(&self, vnode: Vnode, hash: u64) -> Option<Loc> {
         let is_it = |at: Loc| {
             let head = self.arena.at(at);
-            record::vnode(head) == vnode && !record::is_ghost(head) && self.hash(at) == hash
+            record::vnode(head) == vnode && !record::is_eviction_record(head) && self.hash(at) == hash
         };
         self.index.find(vnode, hash, is_it)
     }
 
-    pub(super) fn find_ghost(&self, vnode: Vnode, hash: u64) -> Option<Loc> {
+    pub(super) fn find_eviction_record(&self, vnode: Vnode, hash: u64) -> Option<Loc> {
         let is_it = |at: Loc| {
             let head = self.arena.at(at);
-            record::vnode(head) == vnode && record::is_ghost(head) && record::ghost_hash(head) == hash
+            record::vnode(head) == vnode
+                && record::is_eviction_record(head)
+                && record::eviction_record_hash(head) == hash
         };
         self.index.find(vnode, hash, is_it)
     }
@@ -155,8 +157,8 @@ impl Entries {
     /// The hash of the entry's key.
     pub(super) fn hash(&self, at: Loc) -> u64 {
         let head = self.arena.at(at);
-        if record::is_ghost(head) {
-            return record::ghost_hash(head);
+        if record::is_eviction_record(head) {
+            return record::eviction_record_hash(head);
         }
         match whole(head) {
             Some((key, _)) => xxh3_64_with_seed(key, self.seed),
@@ -422,7 +424,10 @@ impl Entries {
 
     fn has_key(&self, at: Loc, vnode: Vnode, key: &[u8]) -> bool {
         let head = self.arena.at(at);
-        if record::vnode(head) != vnode || record::key_len(head) != key.len() || record::is_ghost(head) {
+        if record::vnode(head) != vnode
+            || record::key_len(head) != key.len()
+            || record::is_eviction_record(head)
+        {
             return false;
         }
         if record::is_cut(head) {

@@ -1,16 +1,16 @@
 use shoal_proto::types::{Entry, Listed, Tag, UnixMillis, Value, Version};
 
 /// Something held, on its way into a list.
-pub(super) enum Held {
+pub(super) enum ListItem {
     Entry(Entry),
-    Ghost(Version),
+    EvictionRecord(Version),
 }
 
 /// What is held with a stamp above one and at or under another, in ascending order of hash.
 pub(super) struct List {
     above: Option<Tag>,
     through: Tag,
-    all: Vec<(u64, Held)>,
+    all: Vec<(u64, ListItem)>,
     last: Option<u64>,
     bytes: usize,
     max: usize,
@@ -39,8 +39,8 @@ impl List {
         self.all.is_empty() || has_room || self.last == Some(hash)
     }
 
-    pub(super) fn add(&mut self, hash: u64, held: Held) {
-        let value = if let Held::Entry(entry) = &held { entry.value() } else { None };
+    pub(super) fn add(&mut self, hash: u64, held: ListItem) {
+        let value = if let ListItem::Entry(entry) = &held { entry.value() } else { None };
         self.bytes += value.map_or(0, Value::size);
         self.last = Some(hash);
         self.all.push((hash, held));
@@ -49,8 +49,8 @@ impl List {
     /// What was listed, and the hash after which the next page begins unless this one is the `end`.
     pub(super) fn finish(self, end: bool, now: UnixMillis) -> (Vec<Listed>, Option<u64>) {
         let each = self.all.into_iter().map(|(hash, held)| match held {
-            Held::Entry(entry) => Listed { hash, version: entry.version().as_of(now), ghost: false },
-            Held::Ghost(version) => Listed { hash, version, ghost: true },
+            ListItem::Entry(entry) => Listed { hash, version: entry.version().as_of(now), ghost: false },
+            ListItem::EvictionRecord(version) => Listed { hash, version, ghost: true },
         });
         (each.collect(), self.last.filter(|_| !end))
     }

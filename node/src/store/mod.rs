@@ -8,14 +8,14 @@
 //!               `-> wheel: which value expires next
 //! ```
 //!
-//! - A key holds a value or a marker (deleted or expired), and only ever moves up in the order of versions, until it is
-//!   evicted or its marker is dropped.
-//! - The limit covers everything: entries, begun pages, index, sketch. Markers and ghosts have a part of it that they may
+//! - A key holds a value or a tombstone (deleted or expired), and only ever moves up in the order of versions, until it is
+//!   evicted or its tombstone is dropped.
+//! - The limit covers everything: entries, begun pages, index, sketch. Tombstones and eviction records have a part of it that they may
 //!   not exceed.
 //! - No value is returned past its expiry; time is an argument.
 //!
 //! Owners agree on each vnode up to [`Watermarks`], by [`Digest`]s of what they hold: see [`Store::seal`]. What one gives up
-//! before that leaves a ghost. Of a vnode that was never sealed nothing is known to be agreed, and nothing leaves ghosts.
+//! before that leaves an eviction record.
 //!
 //! A key's hash chooses its shard, which spreads a hot vnode over all locks. In return the store visits every shard to list,
 //! count or drop a vnode.
@@ -106,7 +106,7 @@ const TRIES: u32 = 24;
 /// How a store is laid out.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct StoreConfig {
-    /// Bytes of everything: values, markers, index, what is known of keys.
+    /// Bytes of everything: values, tombstones, index, what is known of keys.
     pub max_bytes: u64,
     /// What is given up when they are full.
     pub policy: EvictionPolicy,
@@ -114,9 +114,9 @@ pub struct StoreConfig {
     pub vnodes: u16,
     /// Seed of the index hash, secret from those who choose keys.
     pub seed: u64,
-    /// How long a marker or a ghost stands at most: less if it is settled before.
+    /// How long a tombstone or an eviction record stands at most: less if it is settled before.
     pub marker_life: Duration,
-    /// The part of `max_bytes` that markers and ghosts may take together, 0 to 1.
+    /// The part of `max_bytes` that tombstones and eviction records may take together, 0 to 1.
     pub marker_share: f64,
 }
 
@@ -128,15 +128,15 @@ pub enum PutOutcome {
         /// A live value stood there before.
         was_live: bool,
     },
-    /// The same entry was held already, or was given up and has left its ghost, or has passed before this owner
+    /// The same entry was held already, or was given up and has left its eviction record, or has passed before this owner
     /// confirmed that it had seen everything of that time. It counts as held.
     Unchanged {
         /// It is a live value.
         was_live: bool,
     },
-    /// A larger version is held, or was given up and has left its ghost.
+    /// A larger version is held, or was given up and has left its eviction record.
     Superseded {
-        /// That version; without the hash of its value if it is a ghost's.
+        /// That version; without the hash of its value if it is an eviction record's.
         by: Version,
         /// It is a live value.
         was_live: bool,
@@ -231,7 +231,7 @@ impl Store {
         }
     }
 
-    /// Hashes keys by the seed that all nodes of the cluster share, which hashes in lists and ghosts refer to. Only the
+    /// Hashes keys by the seed that all nodes of the cluster share, which hashes in lists and eviction records refer to. Only the
     /// first call counts. It must come before anything is put.
     pub fn share_seed(&self, seed: u64) {
         self.shared_seed.get_or_init(|| {
@@ -246,7 +246,7 @@ impl Store {
     }
 
     /// What is known of `key`, read by a user: counts as use of the key and as a hit or a miss. An expired value is its
-    /// marker.
+    /// tombstone.
     #[must_use]
     pub fn read(&self, vnode: Vnode, key: &Key, now: UnixMillis) -> Found {
         let place = self.place(vnode, key);
@@ -328,10 +328,10 @@ impl Store {
     /// Keeps the larger of `entry` and what is held under `key`, in one step. The bytes are copied. A user's write
     /// counts as use of the key, any other only puts a new key among the recently used.
     ///
-    /// What is neither held nor superseded, not even by a ghost, is refused where the vnode is sealed, unless it comes from
+    /// What is neither held nor superseded, not even by an eviction record, is refused where the vnode is sealed, unless it comes from
     /// another owner, by a round, a repair or a rebuild; and where it is confirmed, unless a rebuild pulls it: there, what a
-    /// round or a repair brings counts as held. The marker of a value that is held is taken everywhere. A change of expiry
-    /// of a value that was confirmed and is not held leaves a ghost: the value was evicted or deleted since.
+    /// round or a repair brings counts as held. The tombstone of a value that is held is taken everywhere. A change of expiry
+    /// of a value that was confirmed and is not held leaves an eviction record: the value was evicted or deleted since.
     pub fn put(&self, vnode: Vnode, key: &Key, entry: Entry, cause: Cause, now: UnixMillis) -> PutOutcome {
         let (place, entry) = (self.place(vnode, key), entry.as_of(now));
         let put = || {
@@ -373,13 +373,13 @@ impl Store {
         page.finish(end)
     }
 
-    /// Forgets what is held under `key`, marker or value, if its tag is at or under `through`. Returns whether it was.
+    /// Forgets what is held under `key`, tombstone or value, if its tag is at or under `through`. Returns whether it was.
     pub fn forget(&self, vnode: Vnode, key: &Key, through: Tag) -> bool {
         let place = self.place(vnode, key);
         self.lock_shard(place.hash).forget(place, through)
     }
 
-    /// Turns expired values into markers, drops markers and ghosts that are settled or have stood for their life, and
+    /// Turns expired values into tombstones, drops tombstones and eviction records that are settled or have stood for their life, and
     /// gives back memory beyond the limit; at most `budget` steps of all these, a few at a time from each shard in turn.
     /// Returns how many: fewer than `budget` means that nothing is due any more.
     pub fn expire(&self, now: UnixMillis, budget: usize) -> usize {
@@ -396,7 +396,7 @@ impl Store {
         done
     }
 
-    /// Forgets everything of `vnode`: what is held, ghosts and watermarks. Nobody may use it meanwhile.
+    /// Forgets everything of `vnode`: what is held, eviction records and watermarks. Nobody may use it meanwhile.
     pub fn clear_vnode(&self, vnode: Vnode) {
         for shard in &self.shards {
             while !shard.lock().clear_vnode(vnode, CLEARED_AT_ONCE) {}
@@ -530,15 +530,15 @@ impl Store {
         self.await_puts();
     }
 
-    /// This owner holds everything up to `through` that any owner did when it was sealed, or its ghost, or something newer:
+    /// This owner holds everything up to `through` that any owner did when it was sealed, or its eviction record, or something newer:
     /// nothing installs there from now on. No further than the vnode is sealed.
     pub fn confirm(&self, vnode: Vnode, through: Tag) {
         self.agreement.marks.confirm(vnode, through);
         self.await_puts();
     }
 
-    /// All owners have confirmed: up to the last bucket that ends at or under `through`, eviction leaves no ghosts, and
-    /// ghosts and markers are dropped in the course of [`Store::expire`]; markers of what has expired once the watermark
+    /// All owners have confirmed: up to the last bucket that ends at or under `through`, eviction leaves no eviction records, and
+    /// eviction records and tombstones are dropped in the course of [`Store::expire`]; tombstones of what has expired once the watermark
     /// is past that time too. No further than this owner has confirmed. Late is as good as at once.
     pub fn settle(&self, vnode: Vnode, through: Tag) {
         let Agreement { marks, digests } = &*self.agreement;
@@ -570,7 +570,7 @@ impl Store {
     }
 
     /// What is held of `vnode`, and not settled, in sums per bucket, the oldest first; of buckets in which there is
-    /// something. What stands for a ghost is the value. Up to where the vnode is sealed the sums change only by what
+    /// something. What stands for an eviction record is the value. Up to where the vnode is sealed the sums change only by what
     /// rounds and rebuilds bring, by what is dropped for room, and by what settles.
     ///
     /// Owners may keep different buckets apart, but those of one are always unions of neighbouring ones of another: they
@@ -609,14 +609,14 @@ impl Store {
         self.digests(vnode).first().map(|digest| digest.through)
     }
 
-    /// How much of their part of the limit markers and ghosts take, in the shard where that is most. At 1 the oldest are
+    /// How much of their part of the limit tombstones and eviction records take, in the shard where that is most. At 1 the oldest are
     /// dropped, settled or not: whoever keeps the vnodes from settling should not be waited for any longer.
     #[must_use]
     pub fn pressure(&self) -> f64 {
         self.shards.iter().map(|shard| shard.lock().pressure()).fold(0.0, f64::max)
     }
 
-    /// What is held of `vnode`, ghosts too, with a stamp above one and at or under another: in ascending order of the
+    /// What is held of `vnode`, eviction records too, with a stamp above one and at or under another: in ascending order of the
     /// keys' hashes, beyond `after`, at most `max` of them but at least one; and where the next page begins, `None` if
     /// there is none.
     #[must_use]
@@ -662,10 +662,16 @@ impl Store {
         (page.finish(true).0, hashes.len())
     }
 
-    /// Takes over a ghost of another owner: what is held here and older goes, and what comes and is older is refused.
+    /// Takes over an eviction record of another owner: what is held here and older goes, and what comes and is older is refused.
     /// Without effect at or under what this owner has confirmed.
+    pub fn put_eviction_record(&self, vnode: Vnode, hash: u64, version: Version, now: UnixMillis) {
+        self.lock_shard(hash).put_eviction_record(vnode, hash, version, now);
+    }
+
+    /// The first name of [`Self::put_eviction_record`].
+    #[deprecated(note = "it is called `put_eviction_record`")]
     pub fn put_ghost(&self, vnode: Vnode, hash: u64, version: Version, now: UnixMillis) {
-        self.lock_shard(hash).put_ghost(vnode, hash, version, now);
+        self.put_eviction_record(vnode, hash, version, now)
     }
 
     /// Returns once every put has ended that may not have seen a watermark which was raised before.

@@ -2,11 +2,11 @@
 //!
 //! ```text
 //! flags 1 | use 1 | list 6 | tag 8 | vnode and form 2 | key length 2 | value length 3
-//!         | next piece 3, if cut | expiry 6, if any | wheel 6, if a value that expires | since 6, if a marker
-//!         | hash 8, if a ghost | touch 2 and its stamp 8, if any
+//!         | next piece 3, if cut | expiry 6, if any | wheel 6, if a value that expires | since 6, if a tombstone
+//!         | hash 8, if an eviction record | touch 2 and its stamp 8, if any
 //! ```
 //!
-//! A ghost is a marker without a key: the hash stands for it, and it is told apart by the byte of use, which only values
+//! An eviction record is a tombstone without a key: the hash stands for it, and it is told apart by the byte of use, which only values
 //! have a use for.
 //!
 //! Pieces behind the first begin with 7 bytes: a zero, where the piece before lies, where the next one.
@@ -14,13 +14,13 @@
 use super::{arena::Loc, body::Form};
 use shoal_proto::types::{Tag, UnixMillis, Version, Vnode};
 
-/// Beyond the byte of flags: a ghost.
-const GHOST: u16 = 1 << 8;
-/// In the byte of use of a marker: it is a ghost.
-const GHOST_USE: u8 = 1;
+/// Beyond the byte of flags: an eviction record.
+const EVICTION_RECORD: u16 = 1 << 8;
+/// In the byte of use of a tombstone: it is an eviction record.
+const EVICTION_RECORD_USE: u8 = 1;
 
 const HEAD: u8 = 1;
-const MARKER: u8 = 2;
+const TOMBSTONE: u8 = 2;
 const EXPIRY: u8 = 4;
 const CUT: u8 = 8;
 const TOUCH: u8 = 16;
@@ -66,11 +66,11 @@ pub(super) struct Fields {
 pub(super) enum Kind {
     Value,
     /// What is left of a deletion or of a value that has expired.
-    Marker {
+    Tombstone {
         since: UnixMillis,
     },
     /// What is left of a value that was given up. Its key is forgotten.
-    Ghost {
+    EvictionRecord {
         hash: u64,
     },
 }
@@ -88,7 +88,7 @@ impl Fields {
             value_len: value_len(bytes),
         };
         // Most entries have nothing but what all have.
-        if bytes[0] & (MARKER | EXPIRY | TOUCH) == 0 { plain } else { plain.with_rest(bytes) }
+        if bytes[0] & (TOMBSTONE | EXPIRY | TOUCH) == 0 { plain } else { plain.with_rest(bytes) }
     }
 
     /// With what only some entries have.
@@ -100,10 +100,10 @@ impl Fields {
             at - len
         };
         let expires_at = (flags & EXPIRY != 0).then(|| UnixMillis(number::<MILLIS>(bytes, skip(MILLIS))));
-        let kind = match (flags & MARKER != 0, is_ghost(bytes)) {
+        let kind = match (flags & TOMBSTONE != 0, is_eviction_record(bytes)) {
             (false, _) => Kind::Value,
-            (true, false) => Kind::Marker { since: UnixMillis(number::<MILLIS>(bytes, skip(MILLIS))) },
-            (true, true) => Kind::Ghost { hash: number::<HASH>(bytes, skip(HASH)) },
+            (true, false) => Kind::Tombstone { since: UnixMillis(number::<MILLIS>(bytes, skip(MILLIS))) },
+            (true, true) => Kind::EvictionRecord { hash: number::<HASH>(bytes, skip(HASH)) },
         };
         if kind == Kind::Value && expires_at.is_some() {
             skip(LINKS);
@@ -122,7 +122,7 @@ impl Fields {
             touch: self.touch,
             expires_at: self.expires_at,
             touched_at: self.touched_at,
-            dead: matches!(self.kind, Kind::Marker { .. }),
+            dead: matches!(self.kind, Kind::Tombstone { .. }),
             value_hash: 0,
         }
     }
@@ -130,11 +130,11 @@ impl Fields {
     fn flags(&self, cut: bool) -> u16 {
         let flag = |present: bool, flag: u8| u16::from(if present { flag } else { 0 });
         u16::from(HEAD)
-            | flag(self.kind != Kind::Value, MARKER)
+            | flag(self.kind != Kind::Value, TOMBSTONE)
             | flag(self.expires_at.is_some(), EXPIRY)
             | flag(cut, CUT)
             | flag(self.touch != 0 || self.touched_at.is_some(), TOUCH)
-            | if matches!(self.kind, Kind::Ghost { .. }) { GHOST } else { 0 }
+            | if matches!(self.kind, Kind::EvictionRecord { .. }) { EVICTION_RECORD } else { 0 }
     }
 
     /// Bytes of the header.
@@ -148,7 +148,7 @@ impl Fields {
         bytes[..FIXED].fill(0);
         bytes[0] = flags as u8;
         bytes[USE_AT] = if self.key_len > usize::from(u16::MAX) { LONGEST_KEY } else { 0 }
-            | if flags & GHOST != 0 { GHOST_USE } else { 0 };
+            | if flags & EVICTION_RECORD != 0 { EVICTION_RECORD_USE } else { 0 };
         bytes[TAG_AT..TAG_AT + 8].copy_from_slice(&self.tag.to_bits().to_le_bytes());
         bytes[VNODE_AT..VNODE_AT + 2]
             .copy_from_slice(&(self.vnode.0 | (form as u16) << FORM_SHIFT).to_le_bytes());
@@ -165,11 +165,11 @@ impl Fields {
         }
         match self.kind {
             Kind::Value => {}
-            Kind::Marker { since } => {
+            Kind::Tombstone { since } => {
                 bytes[at..at + MILLIS].copy_from_slice(&since.0.to_le_bytes()[..MILLIS]);
                 at += MILLIS;
             }
-            Kind::Ghost { hash } => {
+            Kind::EvictionRecord { hash } => {
                 bytes[at..at + HASH].copy_from_slice(&hash.to_le_bytes());
                 at += HASH;
             }
@@ -186,7 +186,7 @@ impl Fields {
 /// Bytes of an entry in one piece, with so many of key and value.
 pub(super) fn len(version: &Version, payload: usize) -> usize {
     let flag = |present: bool, flag: u8| if present { flag } else { 0 };
-    let flags = flag(version.dead, MARKER)
+    let flags = flag(version.dead, TOMBSTONE)
         | flag(version.expires_at.is_some(), EXPIRY)
         | flag(version.touch != 0 || version.touched_at.is_some(), TOUCH);
     header_len(flags.into()) + payload
@@ -198,16 +198,16 @@ pub(super) fn is_head(bytes: &[u8]) -> bool {
 
 /// Whether it is a value.
 pub(super) fn is_value(bytes: &[u8]) -> bool {
-    bytes[0] & MARKER == 0
+    bytes[0] & TOMBSTONE == 0
 }
 
-/// Whether it is a ghost.
-pub(super) fn is_ghost(bytes: &[u8]) -> bool {
-    !is_value(bytes) && uses(bytes) == GHOST_USE
+/// Whether it is an eviction record.
+pub(super) fn is_eviction_record(bytes: &[u8]) -> bool {
+    !is_value(bytes) && uses(bytes) == EVICTION_RECORD_USE
 }
 
-/// The hash that a ghost has in the place of a key.
-pub(super) fn ghost_hash(bytes: &[u8]) -> u64 {
+/// The hash that an eviction record has in the place of a key.
+pub(super) fn eviction_record_hash(bytes: &[u8]) -> u64 {
     let at = FIXED + if bytes[0] & EXPIRY != 0 { MILLIS } else { 0 };
     number::<HASH>(bytes, at)
 }
@@ -224,10 +224,10 @@ fn expiry_at(bytes: &[u8]) -> usize {
     FIXED + if is_cut(bytes) { Loc::BYTES } else { 0 }
 }
 
-/// When the value expires; `None` for a marker too.
+/// When the value expires; `None` for a tombstone too.
 pub(super) fn due(bytes: &[u8]) -> Option<UnixMillis> {
     let at = expiry_at(bytes);
-    (bytes[0] & (EXPIRY | MARKER) == EXPIRY).then(|| UnixMillis(number::<MILLIS>(bytes, at)))
+    (bytes[0] & (EXPIRY | TOMBSTONE) == EXPIRY).then(|| UnixMillis(number::<MILLIS>(bytes, at)))
 }
 
 /// Where a value that expires has its links in the wheel.
@@ -286,20 +286,20 @@ pub(super) fn set_uses(bytes: &mut [u8], uses: u8) {
 }
 
 pub(super) fn header_len_of(bytes: &[u8]) -> usize {
-    header_len(u16::from(bytes[0]) | if is_ghost(bytes) { GHOST } else { 0 })
+    header_len(u16::from(bytes[0]) | if is_eviction_record(bytes) { EVICTION_RECORD } else { 0 })
 }
 
 fn header_len(flags: u16) -> usize {
-    let ghost = if flags & GHOST != 0 { HASH - MILLIS } else { 0 };
-    usize::from(HEADER_LENS[usize::from(flags) % HEADER_LENS.len()]) + ghost
+    let eviction_record = if flags & EVICTION_RECORD != 0 { HASH - MILLIS } else { 0 };
+    usize::from(HEADER_LENS[usize::from(flags) % HEADER_LENS.len()]) + eviction_record
 }
 
-/// Lengths of all headers but those of ghosts, by the flags.
+/// Lengths of all headers but those of eviction records, by the flags.
 const HEADER_LENS: [u8; 1 << LIST_SHIFT] = {
     let mut lens = [FIXED as u8; 1 << LIST_SHIFT];
     let mut flags = 0;
     while flags < lens.len() {
-        let parts = [(CUT, Loc::BYTES), (EXPIRY, MILLIS + LINKS), (MARKER, MILLIS), (TOUCH, TOUCH_LEN)];
+        let parts = [(CUT, Loc::BYTES), (EXPIRY, MILLIS + LINKS), (TOMBSTONE, MILLIS), (TOUCH, TOUCH_LEN)];
         let mut n = 0;
         while n < parts.len() {
             if flags as u8 & parts[n].0 != 0 {
@@ -307,7 +307,7 @@ const HEADER_LENS: [u8; 1 << LIST_SHIFT] = {
             }
             n += 1;
         }
-        if flags as u8 & (EXPIRY | MARKER) == EXPIRY | MARKER {
+        if flags as u8 & (EXPIRY | TOMBSTONE) == EXPIRY | TOMBSTONE {
             lens[flags] -= LINKS as u8;
         }
         flags += 1;

@@ -1,4 +1,4 @@
-mod ghosts;
+mod eviction_records;
 mod listing;
 
 use super::{
@@ -21,14 +21,14 @@ use super::{
     stats::{Counters, Need, StoreStats},
     wheel::{self, Turn, Wheel},
 };
-use ghosts::Pass;
+use eviction_records::Pass;
 use shoal_proto::types::{
     Cause, DATABASES, Entry, Key, KeyspaceSize, Tag, UnixMillis, Value, Version, Vnode,
 };
 use std::{cmp::Ordering, sync::Arc, time::Duration};
 
-/// The list of markers and ghosts, the first to come last.
-const MARKERS: usize = policy::LISTS;
+/// The list of tombstones and eviction records, the first to come last.
+const TOMBSTONES: usize = policy::LISTS;
 /// Values given up in one step at most, or pieces of a large one, as long as there is slack for the rest.
 const EVICTIONS: usize = 128;
 /// Requests between which the policy is asked what it saw.
@@ -41,9 +41,9 @@ const SPARE: u64 = 100;
 pub(super) struct Limits {
     /// Bytes of everything.
     pub(super) bytes: u64,
-    /// Of them, bytes of markers and ghosts.
+    /// Of them, bytes of tombstones and eviction records.
     pub(super) marker_bytes: u64,
-    /// How long a marker stands.
+    /// How long a tombstone stands.
     pub(super) marker_life: Duration,
 }
 
@@ -75,7 +75,7 @@ pub struct Seen<'a> {
 }
 
 impl Seen<'_> {
-    /// Whether there is a value: otherwise it is a marker.
+    /// Whether there is a value: otherwise it is a tombstone.
     #[must_use]
     pub fn is_live(&self) -> bool {
         record::is_value(self.entries.head(self.at))
@@ -132,8 +132,8 @@ impl Seen<'_> {
 
 /// The keys of one range of hashes: a state machine without clock or lock.
 ///
-/// Every value stands in a list of the policy and, if it expires, in the wheel; every marker and every ghost in the list
-/// of markers.
+/// Every value stands in a list of the policy and, if it expires, in the wheel; every tombstone and every eviction record in the list
+/// of tombstones.
 ///
 /// Threads that share a shard wait for each line of memory that the other one has changed: what an ordinary read changes comes
 /// first, where the lock is.
@@ -150,8 +150,8 @@ pub(super) struct Shard {
     policy: Box<dyn Policy>,
     counters: Counters,
     census: Census,
-    /// Of the list of markers, what is ghosts.
-    ghosts: Sum,
+    /// Of the list of tombstones, what is eviction records.
+    eviction_records: Sum,
     pass: Pass,
     /// What the shard takes beside entries and what is known of them.
     fixed: u64,
@@ -182,7 +182,7 @@ impl Shard {
             policy: layout.policy.for_shard(layout.seed),
             counters: Counters::default(),
             census: Census::default(),
-            ghosts: Sum::default(),
+            eviction_records: Sum::default(),
             pass: Pass::default(),
             fixed: FIXED + layout.common_bytes,
             ceiling: limits.bytes,
@@ -276,19 +276,21 @@ impl Shard {
                 Ordering::Greater => {}
             }
         }
-        let ghost = if found.is_none() { self.find_ghost(place.vnode, place.hash) } else { None };
-        // Who takes over another's memory has not evicted anything itself yet: the value is better than its ghost.
-        let revived = ghost.filter(|_| cause == Cause::Rebuild).and_then(|at| self.revived(at, entry, now));
-        let barred = ghost.filter(|_| revived.is_none()).and_then(|at| self.haunted(at, entry));
+        let eviction_record =
+            if found.is_none() { self.find_eviction_record(place.vnode, place.hash) } else { None };
+        // Who takes over another's memory has not evicted anything itself yet: the value is better than its eviction record.
+        let revived =
+            eviction_record.filter(|_| cause == Cause::Rebuild).and_then(|at| self.revived(at, entry, now));
+        let barred = eviction_record.filter(|_| revived.is_none()).and_then(|at| self.haunted(at, entry));
         let entry = revived.as_ref().unwrap_or(entry);
         let closed = |shard: &mut Self| shard.closed(place.vnode, entry, cause, was_live);
-        let is_marker = self.is_marker_of(found, entry);
-        if let Some(outcome) = barred.or_else(|| (!is_marker).then(|| closed(self)).flatten()) {
+        let is_tombstone = self.is_tombstone_of(found, entry);
+        if let Some(outcome) = barred.or_else(|| (!is_tombstone).then(|| closed(self)).flatten()) {
             return outcome;
         }
-        if cause != Cause::Rebuild && self.lacks_value_of(place.vnode, found.or(ghost), entry) {
+        if cause != Cause::Rebuild && self.lacks_value_of(place.vnode, found.or(eviction_record), entry) {
             if entry.rank().ballot().is_none() {
-                self.put_ghost(place.vnode, place.hash, entry.rank(), now);
+                self.put_eviction_record(place.vnode, place.hash, entry.rank(), now);
                 return PutOutcome::Unchanged { was_live };
             }
             // An edit has a value of its own. But a late copy may have lost to a tombstone that is dropped by now.
@@ -300,7 +302,7 @@ impl Shard {
         if let Some(refused) = self.refused(&new, found) {
             return refused;
         }
-        if let Some(at) = ghost {
+        if let Some(at) = eviction_record {
             self.remove(at);
         }
         let kept = found.filter(|_| was_live == entry.value().is_some());
@@ -312,7 +314,7 @@ impl Shard {
             }
             (None, None) => self.add(&new, cause),
         }
-        self.shed(EVICTIONS, if new.fields.kind == Kind::Value { Need::Value } else { Need::Marker });
+        self.shed(EVICTIONS, if new.fields.kind == Kind::Value { Need::Value } else { Need::Tombstone });
         PutOutcome::Stored { was_live }
     }
 
@@ -320,7 +322,7 @@ impl Shard {
     pub(super) fn scan(&self, vnode: Vnode, after: u64, now: UnixMillis, page: &mut Page) -> bool {
         let from = page.last();
         self.in_order(vnode, after, from, |hash, at| {
-            if record::is_ghost(self.entries.head(at)) {
+            if record::is_eviction_record(self.entries.head(at)) {
                 return true;
             }
             let has_room = page.has_room(hash);
@@ -332,7 +334,7 @@ impl Shard {
         })
     }
 
-    /// Visits what is held of `vnode`, ghosts too, in ascending order of hash from `after` on, and beyond `beyond` if there
+    /// Visits what is held of `vnode`, eviction records too, in ascending order of hash from `after` on, and beyond `beyond` if there
     /// is such a hash, until told to stop; says whether that was all.
     fn in_order(
         &self,
@@ -359,7 +361,7 @@ impl Shard {
         true
     }
 
-    /// Turns expired values into markers, drops markers and ghosts that have outlived their life or their purpose and
+    /// Turns expired values into tombstones, drops tombstones and eviction records that have outlived their life or their purpose and
     /// catches up with a limit that is exceeded; at most `budget` steps of all these.
     pub(super) fn expire(&mut self, now: UnixMillis, budget: usize) -> usize {
         for done in 0..budget {
@@ -367,7 +369,7 @@ impl Shard {
                 Turn::Due(at) => self.expire_value(at, now),
                 Turn::Moved => {}
                 Turn::Idle => {
-                    if let Some(at) = self.outlived_marker(now) {
+                    if let Some(at) = self.outlived_tombstone(now) {
                         self.remove(at);
                     } else if !self.drop_settled(now) && !self.catch_up() {
                         return done;
@@ -382,8 +384,8 @@ impl Shard {
     pub(super) fn forget(&mut self, place: Place<'_>, through: Tag) -> bool {
         let found = self.entries.find(place.vnode, place.hash, place.key);
         let found = found.filter(|at| self.entries.fields(*at).tag <= through);
-        let ghost = self.find_ghost(place.vnode, place.hash);
-        if let Some(at) = found.or(ghost.filter(|at| self.entries.fields(*at).tag <= through)) {
+        let eviction_record = self.find_eviction_record(place.vnode, place.hash);
+        if let Some(at) = found.or(eviction_record.filter(|at| self.entries.fields(*at).tag <= through)) {
             self.remove(at);
         }
         found.is_some()
@@ -430,18 +432,19 @@ impl Shard {
 
     /// Adds this shard's numbers to `stats`.
     pub(super) fn add_to(&self, stats: &mut StoreStats) {
-        let (values, markers) = (self.values(), self.entries.sum(MARKERS));
+        let (values, tombstones) = (self.values(), self.entries.sum(TOMBSTONES));
         stats.entries += values.count;
         stats.expiring += self.entries.expiring();
-        stats.markers += markers.count - self.ghosts.count;
-        stats.ghosts += self.ghosts.count;
+        stats.markers += tombstones.count - self.eviction_records.count;
+        stats.ghosts += self.eviction_records.count;
         stats.bytes += values.bytes;
-        stats.marker_bytes += markers.bytes - self.ghosts.bytes;
-        stats.ghost_bytes += self.ghosts.bytes;
-        stats.overhead_bytes += self.used() - values.bytes - markers.bytes;
+        stats.marker_bytes += tombstones.bytes - self.eviction_records.bytes;
+        stats.ghost_bytes += self.eviction_records.bytes;
+        stats.overhead_bytes += self.used() - values.bytes - tombstones.bytes;
         stats.index_bytes += self.entries.index_bytes();
         stats.sketch_bytes += self.policy.bytes();
-        stats.slack_bytes += self.entries.bytes() - self.entries.index_bytes() - values.bytes - markers.bytes;
+        stats.slack_bytes +=
+            self.entries.bytes() - self.entries.index_bytes() - values.bytes - tombstones.bytes;
         stats.max_bytes += self.limits.bytes;
         stats.hits += self.hits;
         self.counters.add_to(stats);
@@ -453,9 +456,9 @@ impl Shard {
         self.census.add_to(all, sizes);
     }
 
-    /// The part of what markers and ghosts may take that is taken.
+    /// The part of what tombstones and eviction records may take that is taken.
     pub(super) fn pressure(&self) -> f64 {
-        self.entries.sum(MARKERS).bytes as f64 / self.limits.marker_bytes.max(1) as f64
+        self.entries.sum(TOMBSTONES).bytes as f64 / self.limits.marker_bytes.max(1) as f64
     }
 
     /// Bytes of everything.
@@ -464,7 +467,7 @@ impl Shard {
     }
 
     fn values(&self) -> Sum {
-        self.entries.sum_beside(MARKERS)
+        self.entries.sum_beside(TOMBSTONES)
     }
 
     /// Bytes that values may take: what all else leaves them.
@@ -480,7 +483,7 @@ impl Shard {
     pub(super) fn tell(&self, place: Place<'_>, found: Option<Loc>) -> Found {
         match found {
             Some(at) => Found::Held(self.held(at)),
-            None => self.ghost(place).map_or(Found::Nothing, Found::Ghost),
+            None => self.eviction_record(place).map_or(Found::Nothing, Found::Ghost),
         }
     }
 
@@ -489,7 +492,7 @@ impl Shard {
         let Fields { tag, touch, expires_at, touched_at, kind, .. } = self.entries.fields(at);
         let entry = match kind {
             Kind::Value => Entry::live(tag, touch, expires_at, self.entries.value(at)),
-            Kind::Marker { .. } | Kind::Ghost { .. } => Entry::marker(tag, touch, expires_at),
+            Kind::Tombstone { .. } | Kind::EvictionRecord { .. } => Entry::marker(tag, touch, expires_at),
         };
         entry.touched_at(touched_at)
     }
@@ -533,10 +536,10 @@ impl Shard {
         if self.policy.evicts() {
             return None;
         }
-        // Markers must find their part of the limit when they come.
-        let for_markers = self.limits.marker_bytes.saturating_sub(self.entries.sum(MARKERS).bytes);
+        // Tombstones must find their part of the limit when they come.
+        let for_tombstones = self.limits.marker_bytes.saturating_sub(self.entries.sum(TOMBSTONES).bytes);
         let freed = found.map_or(0, |at| self.entries.weight(at));
-        let wanted = self.values().bytes + self.entries.cost(len) + shelved + for_markers;
+        let wanted = self.values().bytes + self.entries.cost(len) + shelved + for_tombstones;
         if wanted <= self.capacity() + freed {
             return None;
         }
@@ -557,20 +560,20 @@ impl Shard {
                 self.seen.requests += u64::from(cause == Cause::User);
                 self.policy.list_of_new(new.hash, cause == Cause::User)
             }
-            Kind::Marker { .. } | Kind::Ghost { .. } => MARKERS,
+            Kind::Tombstone { .. } | Kind::EvictionRecord { .. } => TOMBSTONES,
         };
         let Some(at) = self.entries.insert(new, list) else { return false };
         self.census.add(new.key, &new.fields);
         self.wheel.add(&mut self.entries, at);
         self.tell_change(new);
-        if list == MARKERS && record::is_ghost(self.entries.head(at)) {
-            self.ghosts.count += 1;
-            self.ghosts.bytes += self.entries.weight(at);
+        if list == TOMBSTONES && record::is_eviction_record(self.entries.head(at)) {
+            self.eviction_records.count += 1;
+            self.eviction_records.bytes += self.entries.weight(at);
         }
         true
     }
 
-    /// Puts a new value in a value's place, or a new marker in a marker's.
+    /// Puts a new value in a value's place, or a new tombstone in a tombstone's.
     fn replace(&mut self, at: Loc, new: &New<'_>, cause: Cause) {
         self.forget_due(at);
         let before = self.entries.fields(at);
@@ -583,7 +586,7 @@ impl Shard {
         self.wheel.add(&mut self.entries, at);
         self.tell_change(new);
         if new.fields.kind != Kind::Value {
-            self.entries.move_first(at, MARKERS);
+            self.entries.move_first(at, TOMBSTONES);
         } else if cause == Cause::User {
             self.note_use(at, new.hash, 1);
         }
@@ -594,7 +597,7 @@ impl Shard {
 
     fn expire_value(&mut self, at: Loc, now: UnixMillis) {
         let value = self.entries.fields(at);
-        let fields = Fields { kind: Kind::Marker { since: now }, value_len: 0, ..value };
+        let fields = Fields { kind: Kind::Tombstone { since: now }, value_len: 0, ..value };
         let key = self.entries.key(at);
         let new = New { hash: self.entries.hash(at), fields, key: &key, body: Body::default() };
         self.unlink(at, new.hash);
@@ -603,19 +606,19 @@ impl Shard {
         }
         self.counters.expirations += 1;
         self.listening.expired(&key);
-        self.shed(EVICTIONS, Need::Marker);
+        self.shed(EVICTIONS, Need::Tombstone);
     }
 
-    /// Only where owners have never begun to agree is it time that ends a marker: an owner may be away for longer.
-    fn outlived_marker(&self, now: UnixMillis) -> Option<Loc> {
-        let at = self.entries.last(MARKERS)?;
+    /// Only where owners have never begun to agree is it time that ends a tombstone: an owner may be away for longer.
+    fn outlived_tombstone(&self, now: UnixMillis) -> Option<Loc> {
+        let at = self.entries.last(TOMBSTONES)?;
         let fields = self.entries.fields(at);
         if self.agreement.marks.sealed(fields.vnode).is_some() {
             return None;
         }
         let since = match fields {
-            Fields { kind: Kind::Marker { since }, .. } => since,
-            ghost => ghost.rank().stamp().millis(),
+            Fields { kind: Kind::Tombstone { since }, .. } => since,
+            eviction_record => eviction_record.rank().stamp().millis(),
         };
         (now.saturating_since(since) >= self.limits.marker_life).then_some(at)
     }
@@ -630,9 +633,9 @@ impl Shard {
         may_wait
     }
 
-    /// Gives up values and markers until the limits hold: at most `budget` values, unless there is no slack for the rest.
+    /// Gives up values and tombstones until the limits hold: at most `budget` values, unless there is no slack for the rest.
     fn shed(&mut self, budget: usize, need: Need) {
-        self.shed_markers();
+        self.shed_tombstones();
         let mut capacity = self.capacity();
         self.policy.settle(&mut self.entries, capacity);
         let mut done = 0;
@@ -656,11 +659,14 @@ impl Shard {
         }
     }
 
-    fn shed_markers(&mut self) {
-        while self.entries.sum(MARKERS).bytes > self.limits.marker_bytes
-            && let Some(at) = self.entries.last(MARKERS)
+    fn shed_tombstones(&mut self) {
+        while self.entries.sum(TOMBSTONES).bytes > self.limits.marker_bytes
+            && let Some(at) = self.entries.last(TOMBSTONES)
         {
-            match (self.is_settled(&self.entries.fields(at)), record::is_ghost(self.entries.head(at))) {
+            match (
+                self.is_settled(&self.entries.fields(at)),
+                record::is_eviction_record(self.entries.head(at)),
+            ) {
                 (true, _) => self.counters.settled += 1,
                 (false, true) => self.counters.ghosts_dropped += 1,
                 (false, false) => self.counters.markers_dropped += 1,
@@ -696,9 +702,9 @@ impl Shard {
 
     /// Forgets an entry that goes on to count among what is held, since something takes its place.
     fn unlink(&mut self, at: Loc, hash: u64) {
-        if record::is_ghost(self.entries.head(at)) {
-            self.ghosts.count -= 1;
-            self.ghosts.bytes -= self.entries.weight(at);
+        if record::is_eviction_record(self.entries.head(at)) {
+            self.eviction_records.count -= 1;
+            self.eviction_records.bytes -= self.entries.weight(at);
         }
         if self.is_live(at)
             && let Some(listener) = self.listening.listener()
@@ -729,9 +735,9 @@ impl Shard {
 }
 
 /// What a shard takes beside entries and what is known of them.
-const FIXED: u64 = (size_of::<Shard>() + (wheel::BUCKETS + MARKERS + 1) * 2 * size_of::<Loc>()) as u64;
+const FIXED: u64 = (size_of::<Shard>() + (wheel::BUCKETS + TOMBSTONES + 1) * 2 * size_of::<Loc>()) as u64;
 
-/// A version's place among those of its key. The deliberate bug has a marker outrank later changes of the expiry.
+/// A version's place among those of its key. The deliberate bug has a tombstone outrank later changes of the expiry.
 fn order(version: Version) -> impl Ord {
     (version.tag, version.dead && fault::active("marker_beats_touch"), version)
 }
@@ -744,7 +750,7 @@ fn new<'a>(place: Place<'a>, entry: &Entry, body: Body<'a>, now: UnixMillis) -> 
         touch,
         expires_at,
         touched_at,
-        kind: if dead { Kind::Marker { since: now } } else { Kind::Value },
+        kind: if dead { Kind::Tombstone { since: now } } else { Kind::Value },
         key_len: place.key.len(),
         value_len: body.bytes.len(),
     };
@@ -756,8 +762,8 @@ impl Shard {
     /// Checks that every structure tells the same story and that the limits hold.
     pub(super) fn check(&self) {
         self.entries.check(wheel::BUCKETS);
-        assert_eq!(self.ghosts, self.entries.count_ghosts(MARKERS));
+        assert_eq!(self.eviction_records, self.entries.count_eviction_records(TOMBSTONES));
         assert!(self.used() <= self.ceiling + self.beyond || !self.policy.evicts());
-        assert!(self.entries.sum(MARKERS).bytes <= self.limits.marker_bytes);
+        assert!(self.entries.sum(TOMBSTONES).bytes <= self.limits.marker_bytes);
     }
 }

@@ -10,15 +10,15 @@ pub struct StoreStats {
     pub entries: u64,
     /// Those of them that expire.
     pub expiring: u64,
-    /// Tombstones and expired markers held.
+    /// Tombstones of deletions and expiries held.
     pub markers: u64,
-    /// Traces held of values and markers that were given up before they were settled.
+    /// Traces held of values and tombstones that were given up before they were settled.
     pub ghosts: u64,
     /// Bytes charged for values.
     pub bytes: u64,
-    /// Bytes charged for markers.
+    /// Bytes charged for tombstones.
     pub marker_bytes: u64,
-    /// Bytes charged for ghosts.
+    /// Bytes charged for eviction records.
     pub ghost_bytes: u64,
     /// Bytes of everything else.
     pub overhead_bytes: u64,
@@ -41,13 +41,13 @@ pub struct StoreStats {
     pub evictions_by_list: [u64; policy::LISTS],
     /// The same by what needed the room.
     pub evictions_for: EvictedFor,
-    /// Values that became expired markers.
+    /// Values that became tombstones.
     pub expirations: u64,
-    /// Markers given up for room before their time.
+    /// Tombstones given up for room before their time.
     pub markers_dropped: u64,
-    /// Ghosts given up for room before they were settled.
+    /// Eviction records given up for room before they were settled.
     pub ghosts_dropped: u64,
-    /// Markers and ghosts dropped because they were settled.
+    /// Tombstones and eviction records dropped because they were settled.
     pub settled: u64,
     /// What was not taken.
     pub refused: Refused,
@@ -66,7 +66,7 @@ impl StoreStats {
 pub struct EvictedFor {
     /// Other values.
     pub values: u64,
-    /// Markers, of deletions or of what expired.
+    /// Tombstones, of deletions or of what expired.
     pub markers: u64,
     /// A limit that was lowered, or exceeded for the sake of short steps.
     pub limit: u64,
@@ -87,7 +87,7 @@ pub struct Refused {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Need {
     Value,
-    Marker,
+    Tombstone,
     Limit,
 }
 
@@ -109,7 +109,7 @@ impl Counters {
         self.evictions_by_list[list] += 1;
         match need {
             Need::Value => self.evictions_for.values += 1,
-            Need::Marker => self.evictions_for.markers += 1,
+            Need::Tombstone => self.evictions_for.markers += 1,
             Need::Limit => self.evictions_for.limit += 1,
         }
     }

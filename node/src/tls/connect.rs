@@ -9,7 +9,7 @@ use tokio_rustls::{
     rustls::{ClientConfig, pki_types::ServerName},
 };
 
-/// How a client of the doors speaks TLS.
+/// How a client of the frontends speaks TLS.
 #[derive(Clone)]
 pub struct Connector {
     config: Arc<ClientConfig>,

@@ -4,7 +4,7 @@ use super::{
     TlsError,
     error::{Fault as _, Part},
 };
-use crate::metrics::SecuredDoor;
+use crate::metrics::SecuredFrontend;
 use std::{fmt, sync::Arc};
 use tokio_rustls::rustls::{
     ClientConfig, RootCertStore, ServerConfig,
@@ -58,8 +58,8 @@ impl fmt::Debug for Client {
 /// What a node speaks TLS with, checked.
 pub(super) struct Material {
     pub(super) pem: Pem,
-    /// As [`SecuredDoor`] counts them.
-    pub(super) doors: Vec<Arc<ServerConfig>>,
+    /// As [`SecuredFrontend`] counts them.
+    pub(super) frontends: Vec<Arc<ServerConfig>>,
     pub(super) dialling: Dialling,
     pub(super) expires_at: u64,
 }
@@ -74,7 +74,7 @@ impl Material {
     pub(super) fn new(pem: &Pem) -> Result<Self, TlsError> {
         let chain = certificates(&pem.certificate, Part::Certificate)?;
         let expires_at = expires_at(&chain[0]).of(Part::Certificate)?;
-        let secured = |door| Ok(Arc::new(secure(pem, chain.clone(), door)?));
+        let secured = |frontend| Ok(Arc::new(secure(pem, chain.clone(), frontend)?));
         let client = Client {
             ca: pem.ca.clone(),
             identity: Some((pem.certificate.clone(), pem.key.clone())),
@@ -84,7 +84,7 @@ impl Material {
         client_config(&client)?;
         Ok(Self {
             pem: pem.clone(),
-            doors: SecuredDoor::ALL.into_iter().map(secured).collect::<Result<_, _>>()?,
+            frontends: SecuredFrontend::ALL.into_iter().map(secured).collect::<Result<_, _>>()?,
             dialling: Dialling {
                 config: ClientTlsConfig::new()
                     .ca_certificate(Certificate::from_pem(&pem.ca))
@@ -127,7 +127,7 @@ pub(super) fn client_config(client: &Client) -> Result<ClientConfig, TlsError> {
 fn secure(
     pem: &Pem,
     chain: Vec<CertificateDer<'static>>,
-    door: SecuredDoor,
+    frontend: SecuredFrontend,
 ) -> Result<ServerConfig, TlsError> {
     let builder = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
@@ -141,11 +141,11 @@ fn secure(
         }
     };
     let mut config = builder.with_single_cert(chain, key(&pem.key)?).of(Part::Key)?;
-    config.alpn_protocols = match door {
+    config.alpn_protocols = match frontend {
         // It has no name there.
-        SecuredDoor::Resp | SecuredDoor::Memcached => Vec::new(),
-        SecuredDoor::Http => vec![b"http/1.1".to_vec()],
-        SecuredDoor::Grpc => vec![b"h2".to_vec()],
+        SecuredFrontend::Resp | SecuredFrontend::Memcached => Vec::new(),
+        SecuredFrontend::Http => vec![b"http/1.1".to_vec()],
+        SecuredFrontend::Grpc => vec![b"h2".to_vec()],
     };
     Ok(config)
 }

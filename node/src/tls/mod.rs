@@ -1,10 +1,10 @@
 //! TLS: the one place that knows rustls.
 //!
-//! - [`Tls`] is how one node speaks TLS, at its doors and to its peers, and is replaced as a whole while the node runs.
+//! - [`Tls`] is how one node speaks TLS, at its frontends and to its peers, and is replaced as a whole while the node runs.
 //! - [`Pem`] is what that is made of, and [`Connector`] what a client needs.
 //! - [`Stream`] is a connection, secured or not.
 //!
-//! A door with TLS speaks nothing else, and each peer is dialled as any client is: its certificate must be signed by the
+//! A frontend with TLS speaks nothing else, and each peer is dialled as any client is: its certificate must be signed by the
 //! node's CA and hold the name or address that was dialled.
 
 mod connect;
@@ -17,7 +17,7 @@ pub use error::{Part, TlsError, fault, refusal, with_causes};
 pub use material::{Client, Pem};
 pub use stream::Stream;
 
-use crate::metrics::SecuredDoor;
+use crate::metrics::SecuredFrontend;
 use arc_swap::ArcSwap;
 use material::Material;
 use std::{fmt, io, sync::Arc};
@@ -60,11 +60,11 @@ impl Tls {
     ///
     /// # Errors
     /// When the client does not speak TLS as this node does; [`refusal`] says how so.
-    pub async fn accept<S>(&self, door: SecuredDoor, stream: S) -> io::Result<Stream<S>>
+    pub async fn accept<S>(&self, frontend: SecuredFrontend, stream: S) -> io::Result<Stream<S>>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let acceptor = TlsAcceptor::from(self.0.load().doors[door as usize].clone());
+        let acceptor = TlsAcceptor::from(self.0.load().frontends[frontend as usize].clone());
         match acceptor.accept(stream).into_fallible().await {
             Ok(stream) => Ok(Stream::Tls(Box::new(stream.into()))),
             Err((error, stream)) => {

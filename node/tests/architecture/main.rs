@@ -105,7 +105,7 @@ const NODE: &Edges = &[
 
 /// Decisions: time, randomness and the view of the cluster are their arguments.
 const PURE: &[&str] = &[
-    "shoal::cli::bench::doors::reply",
+    "shoal::cli::bench::frontends::reply",
     "shoal::cli::bench::keys",
     "shoal::cli::bench::payload",
     "shoal::cli::bench::plot",
@@ -232,7 +232,7 @@ const KEPT: &Edges = &[
     ("chitchat", &["shoal_membership::gossip::chitchat"]),
     ("clap", &["shoal", "shoal_benches", "shoal_sim::run_commands"]),
     ("hyper", &["shoal_node::frontend::http::server"]),
-    ("hyper_rustls", &["shoal::cli::bench::doors::rest"]),
+    ("hyper_rustls", &["shoal::cli::bench::frontends::rest"]),
     ("madsim", &["shoal_sim"]),
     ("mlua", &["shoal_node::program::script"]),
     ("plotters", &["shoal::cli::bench::plot"]),

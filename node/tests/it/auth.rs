@@ -1,4 +1,4 @@
-//! Clients that must prove who they are, at every door of a node.
+//! Clients that must prove who they are, at every frontend of a node.
 
 use crate::{
     cluster::{TestCluster, connect_by, eventually, patient},
@@ -44,8 +44,8 @@ pub(crate) fn guarded(config: &mut NodeConfig) {
     ]);
 }
 
-fn refused(cluster: &TestCluster, door: &str, reason: &str) -> u64 {
-    cluster.metric(0, &format!("shoal_auth_refused_total{{door=\"{door}\",reason=\"{reason}\"}}"))
+fn refused(cluster: &TestCluster, frontend: &str, reason: &str) -> u64 {
+    cluster.metric(0, &format!("shoal_auth_refused_total{{door=\"{frontend}\",reason=\"{reason}\"}}"))
 }
 
 async fn channel(cluster: &TestCluster) -> Channel {

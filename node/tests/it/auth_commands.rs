@@ -62,15 +62,15 @@ async fn commands_show_a_token_and_say_where_to_put_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn bench_shows_a_token_at_every_door() {
+async fn bench_shows_a_token_at_every_frontend() {
     let cluster = TestCluster::start_with(1, guarded).await;
     let listen = cluster.nodes[0].config.listen;
-    for (door, node) in [("resp", listen.resp), ("grpc", listen.grpc), ("rest", listen.http)] {
+    for (frontend, node) in [("resp", listen.resp), ("grpc", listen.grpc), ("rest", listen.http)] {
         let mut command = shoal();
         command.args([
             "bench",
             "--door",
-            door,
+            frontend,
             "--node",
             &node.to_string(),
             "--requests",
@@ -80,11 +80,11 @@ async fn bench_shows_a_token_at_every_door() {
         ]);
         command.args(["--concurrency", "2", "--threads", "1"]);
         let (code, said) = run(&mut command).await;
-        assert!(code == Some(2) && said.contains("set SHOAL_TOKEN or --token-file"), "{door}: {said}");
+        assert!(code == Some(2) && said.contains("set SHOAL_TOKEN or --token-file"), "{frontend}: {said}");
         let (code, said) = run(command.env("SHOAL_TOKEN", APP).args(["--user", "app"])).await;
-        assert_eq!(code, Some(0), "{door}: {said}");
+        assert_eq!(code, Some(0), "{frontend}: {said}");
         let (code, said) = run(command.env("SHOAL_TOKEN", "wrong")).await;
-        assert!(code == Some(2) && said.contains("set SHOAL_TOKEN or --token-file"), "{door}: {said}");
+        assert!(code == Some(2) && said.contains("set SHOAL_TOKEN or --token-file"), "{frontend}: {said}");
     }
 }
 

@@ -1,4 +1,4 @@
-//! What clients get wrong at the RESP door.
+//! What clients get wrong at the RESP frontend.
 
 use crate::{
     cluster::{TestCluster, eventually},

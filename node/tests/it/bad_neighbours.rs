@@ -157,12 +157,12 @@ async fn a_restart_with_other_vnodes_is_refused_with_the_number_to_set() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_port_that_is_taken_is_named_with_its_door() {
+async fn a_port_that_is_taken_is_named_with_its_frontend() {
     let listen = free_addresses();
-    for (door, address) in [("RESP", listen.resp), ("HTTP", listen.http), ("gRPC", listen.grpc)] {
+    for (frontend, address) in [("RESP", listen.resp), ("HTTP", listen.http), ("gRPC", listen.grpc)] {
         let _taken = TcpListener::bind(address).unwrap();
         let error = Sockets::bind(&listen).await.err().expect("the port is taken");
-        let expected = format!("cannot listen on {address} for {door}: the port is already in use");
+        let expected = format!("cannot listen on {address} for {frontend}: the port is already in use");
         assert_eq!(error.to_string(), expected);
     }
     let config = lone();

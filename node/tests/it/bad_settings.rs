@@ -92,8 +92,8 @@ async fn a_taken_port_and_a_damaged_state_end_the_process_with_their_names() {
     let directory = tempfile::tempdir().unwrap();
     let state_dir = directory.path().display().to_string();
     let listen = free_addresses();
-    let doors = [listen.resp, listen.http, listen.grpc, listen.gossip].map(|address| address.to_string());
-    let [resp, http, grpc, gossip] = &doors;
+    let frontends = [listen.resp, listen.http, listen.grpc, listen.gossip].map(|address| address.to_string());
+    let [resp, http, grpc, gossip] = &frontends;
     let arguments = [
         "--bootstrap",
         "--log",

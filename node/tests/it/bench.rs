@@ -1,4 +1,4 @@
-//! `shoal bench` against real nodes, through every door, and against Redis.
+//! `shoal bench` against real nodes, through every frontend, and against Redis.
 
 use crate::{
     child::{Process, shoal},
@@ -30,10 +30,10 @@ fn check(report: &Value, expected: &[(&str, Value)]) {
 }
 
 /// Keys that have been written are read, at a rate, with writes among the reads, and all values are whole.
-async fn preloaded_keys_are_hit(door: &str, nodes: &[SocketAddr]) {
+async fn preloaded_keys_are_hit(frontend: &str, nodes: &[SocketAddr]) {
     let arguments = [
         "--door",
-        door,
+        frontend,
         "--preload",
         "--keys",
         "50",
@@ -71,8 +71,8 @@ async fn load_goes_through_resp() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn load_goes_through_grpc() {
     let cluster = TestCluster::start(3).await;
-    let doors: Vec<SocketAddr> = cluster.nodes.iter().map(|node| node.config.listen.grpc).collect();
-    preloaded_keys_are_hit("grpc", &doors).await;
+    let frontends: Vec<SocketAddr> = cluster.nodes.iter().map(|node| node.config.listen.grpc).collect();
+    preloaded_keys_are_hit("grpc", &frontends).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -158,8 +158,8 @@ async fn a_node_that_stops_is_left_and_the_moment_is_drawn() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_is_not_there_is_named() {
     let nobody = free_addresses().resp;
-    for door in ["resp", "grpc", "rest"] {
-        let mut bench = start(&[nobody], &["--door", door]);
+    for frontend in ["resp", "grpc", "rest"] {
+        let mut bench = start(&[nobody], &["--door", frontend]);
         assert_eq!(bench.ended().await.code(), Some(2));
         let said = bench.stderr();
         assert!(said.starts_with("error: ") && said.contains(&nobody.to_string()), "{said}");

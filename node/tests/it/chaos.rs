@@ -118,8 +118,8 @@ impl Cluster {
 /// Where the nodes listen, each on the default ports of its machine.
 fn listen() -> Vec<ListenAddresses> {
     let at = |i: usize| {
-        let door = |port| SocketAddr::from((Hosts::address(i), port));
-        let (resp, http, grpc, gossip) = (door(7379), door(7380), door(7381), door(7382));
+        let frontend = |port| SocketAddr::from((Hosts::address(i), port));
+        let (resp, http, grpc, gossip) = (frontend(7379), frontend(7380), frontend(7381), frontend(7382));
         ListenAddresses { resp, http, grpc, gossip, memcached: None }
     };
     (0..NODES).map(at).collect()

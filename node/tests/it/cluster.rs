@@ -185,7 +185,7 @@ async fn start_by(
     Node::start(config, env, sockets).await
 }
 
-/// Its ports are free, or will be in a moment: a door whose last connection outlives the drain of a node that stops has its
+/// Its ports are free, or will be in a moment: a frontend whose last connection outlives the drain of a node that stops has its
 /// port a little longer, and a process that another test starts has all that is open here until it runs its own program.
 async fn bind(listen: &ListenAddresses) -> Result<Sockets, NodeError> {
     let deadline = Instant::now() + PATIENCE;

@@ -1,4 +1,4 @@
-//! A crowd of bad clients before the RESP door: good ones do not notice, and the node's memory stays within its bound.
+//! A crowd of bad clients before the RESP frontend: good ones do not notice, and the node's memory stays within its bound.
 
 use crate::{
     child::{Process, shoal},
@@ -72,13 +72,13 @@ async fn a_crowd_of_bad_clients_neither_disturbs_good_ones_nor_fills_the_memory(
         &MAX_CLIENTS.to_string(),
     ]);
     serve.arg("--state-dir").arg(directory.path());
-    let doors = [
+    let frontends = [
         ("--resp", listen.resp),
         ("--http", listen.http),
         ("--grpc", listen.grpc),
         ("--gossip", listen.gossip),
     ];
-    for (flag, address) in doors {
+    for (flag, address) in frontends {
         serve.args([flag, &address.to_string()]);
     }
     let _node = Process::start("node", &mut serve);

@@ -43,7 +43,7 @@ async fn fill(client: &mut Raw) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_eviction_every_door_refuses_what_has_no_room_and_goes_on_serving() {
+async fn without_eviction_every_frontend_refuses_what_has_no_room_and_goes_on_serving() {
     let cluster = start(1, EvictionPolicy::NoEviction).await;
     let mut client = Raw::connect(cluster.resp(0)).await;
     let taken = fill(&mut client).await;

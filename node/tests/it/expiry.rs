@@ -1,4 +1,4 @@
-//! How long values live, and how often that can be changed, at every door.
+//! How long values live, and how often that can be changed, at every frontend.
 
 use crate::{
     cluster::{TestCluster, eventually, patient},
@@ -40,7 +40,7 @@ fn is_left(told: i64, ttl: i64) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_expiry_can_be_changed_for_ever_at_every_door() {
+async fn an_expiry_can_be_changed_for_ever_at_every_frontend() {
     let cluster = start().await;
     let mut nodes = [cluster.connect(0).await, cluster.connect(1).await, cluster.connect(2).await];
     for (line, answer, ttl) in [
@@ -101,7 +101,7 @@ async fn an_expiry_can_be_changed_for_ever_at_every_door() {
 const YEAR_9999: &str = "253402300799";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_expiry_beyond_the_last_instant_is_kept_until_then_at_every_door() {
+async fn an_expiry_beyond_the_last_instant_is_kept_until_then_at_every_frontend() {
     let cluster = start().await;
     let listen = cluster.nodes[0].config.listen;
     let mut resp = cluster.connect(0).await;

@@ -155,7 +155,7 @@ async fn an_owner_that_missed_a_write_is_told_apart_until_it_has_caught_up() {
     for i in 0..3 {
         processes.connected(i).await;
     }
-    let door = |processes: &Processes, i: usize| processes.listen[i].grpc;
+    let frontend = |processes: &Processes, i: usize| processes.listen[i].grpc;
     let name = |processes: &Processes, i: usize| processes.listen[i].gossip.to_string();
     let (first, second, third) = (name(&processes, 0), name(&processes, 1), name(&processes, 2));
     let mut client = connect(processes.listen[0].resp).await;
@@ -164,7 +164,7 @@ async fn an_owner_that_missed_a_write_is_told_apart_until_it_has_caught_up() {
     // One that is frozen does not answer, and what it misses is kept for it.
     processes.running[2].signal("STOP");
     let _: () = client.set("k", "new").await.unwrap();
-    let told = explain(door(&processes, 0), "k").await;
+    let told = explain(frontend(&processes, 0), "k").await;
     let silent = copy(&told, &third);
     assert!(["no answer in time", "unreachable"].contains(&silent["error"].as_str().unwrap()), "{silent}");
     assert_eq!(
@@ -173,14 +173,14 @@ async fn an_owner_that_missed_a_write_is_told_apart_until_it_has_caught_up() {
     );
     assert_eq!(copy(&told, &first)["newest"], json!(true));
     eventually("a hint is kept for the frozen owner", async || {
-        let told = explain(door(&processes, 1), "k").await;
+        let told = explain(frontend(&processes, 1), "k").await;
         copy(&told, &third)["hinted_by"] == json!([first]) && copy(&told, &third)["error"] == "unreachable"
     })
     .await;
     // What was written before its stream was given up may still reach it when it wakes; this will not.
     let mut set = at(Consistency::Quorum, "SET");
     let _: () = set.arg("k").arg("newest").query_async(&mut client).await.unwrap();
-    let said = verdict(door(&processes, 1), "k").await;
+    let said = verdict(frontend(&processes, 1), "k").await;
     assert!(said.starts_with("The newest, on 2 of 3 owners (a quorum): there is a value.\n"), "{said}");
     assert!(said.contains(&format!("A hint at {first} waits for it and is delivered")), "{said}");
 
@@ -189,7 +189,7 @@ async fn an_owner_that_missed_a_write_is_told_apart_until_it_has_caught_up() {
     processes.running[2].signal("CONT");
     let mut told = Value::Null;
     eventually("the owner that has slept answers", async || {
-        told = explain(door(&processes, 1), "k").await;
+        told = explain(frontend(&processes, 1), "k").await;
         copy(&told, &third)["error"].is_null()
     })
     .await;
@@ -199,7 +199,7 @@ async fn an_owner_that_missed_a_write_is_told_apart_until_it_has_caught_up() {
     assert_eq!((&behind["state"], &behind["value_bytes"]), (&json!("value"), &json!(3)));
     let unreached = &copy(&told, &first)["error"];
     assert!(unreached.is_string(), "{told}");
-    let said = verdict(door(&processes, 1), "k").await;
+    let said = verdict(frontend(&processes, 1), "k").await;
     assert!(said.starts_with("The newest, on 1 of 3 owners (less than a quorum): "), "{said}");
     assert!(said.contains(&format!("{third} is behind. No hint waits for it: ")), "{said}");
 
@@ -213,7 +213,7 @@ async fn an_owner_that_missed_a_write_is_told_apart_until_it_has_caught_up() {
     })
     .await;
     assert_eq!(value.as_deref(), Some("newest"));
-    told = explain(door(&processes, 1), "k").await;
+    told = explain(frontend(&processes, 1), "k").await;
     assert_eq!(copy(&told, &third)["newest"], json!(true), "{told}");
 
     // The one that died comes back empty and takes over what it has lost, under a new generation.
@@ -221,7 +221,7 @@ async fn an_owner_that_missed_a_write_is_told_apart_until_it_has_caught_up() {
     processes.running[0] = processes.serve(0);
     processes.ready(0).await;
     eventually("all owners agree", async || {
-        told = explain(door(&processes, 1), "k").await;
+        told = explain(frontend(&processes, 1), "k").await;
         told["agreed"] == json!(true)
     })
     .await;

@@ -48,19 +48,19 @@ impl Site {
         command.args(["serve", "--insecure-bind", "--node-id", &format!("cache-{i}"), "--state-dir"]);
         command.arg(files.join(i.to_string())).args(seed).env("SHOAL_SECRET", "a secret of these tests");
         for (flag, port) in [("--resp", 7379), ("--http", 7380), ("--grpc", 7381), ("--gossip", 7382)] {
-            command.args([flag, &door(machine, port).to_string()]);
+            command.args([flag, &frontend(machine, port).to_string()]);
         }
         Process::start(format!("node {i}"), &mut self.hosts.on(machine, &command))
     }
 }
 
-fn door(i: usize, port: u16) -> SocketAddr {
+fn frontend(i: usize, port: u16) -> SocketAddr {
     (Hosts::address(i), port).into()
 }
 
 async fn ready(i: usize) {
     eventually(&format!("node {i} is ready"), async || {
-        http_get(door(i, 7380), "/health/ready").await.0 == 200
+        http_get(frontend(i, 7380), "/health/ready").await.0 == 200
     })
     .await;
 }
@@ -68,14 +68,14 @@ async fn ready(i: usize) {
 /// Waits until a node that is not ready says why.
 async fn notice(i: usize, expected: &str) {
     eventually(&format!("node {i} says: {expected}"), async || {
-        let (status, body) = http_get(door(i, 7380), "/health/ready").await;
+        let (status, body) = http_get(frontend(i, 7380), "/health/ready").await;
         status == 503 && body.contains(expected)
     })
     .await;
 }
 
 async fn status(i: usize) -> serde_json::Value {
-    child::run(&["status", "--json", "--node", &door(i, 7381).to_string()], b"").await.json()
+    child::run(&["status", "--json", "--node", &frontend(i, 7381).to_string()], b"").await.json()
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn one_name_for_all_founds_one_cluster_however_late_nodes_and_names_come() {
         let mut nodes = vec![site.serve(0, &seed), site.serve(1, &seed)];
         // Nobody waits for DNS but to found the cluster.
         notice(0, "unknown to DNS").await;
-        assert_eq!(http_get(door(0, 7380), "/health/live").await.0, 200);
+        assert_eq!(http_get(frontend(0, 7380), "/health/live").await.0, 200);
         site.name("10.77.0.1 shoal\n");
         notice(0, "1 of 3 first members in sight, 2 are needed").await;
         assert!(status(0).await["notice"].as_str().unwrap().contains("1 of 3 first members"));
@@ -111,7 +111,7 @@ fn one_name_for_all_founds_one_cluster_however_late_nodes_and_names_come() {
         assert_eq!((members(&late), &late_one.unwrap()["owned_vnodes"]), (3, &1024.into()), "{late}");
         assert_eq!(late.get("notice"), None);
 
-        let mut client = connect(door(2, 7379)).await;
+        let mut client = connect(frontend(2, 7379)).await;
         eventually("every key has three owners", async || {
             let mut all = redis::cmd("CL");
             all.arg(&["ALL", "SET", "k", "v"]).query_async::<()>(&mut client).await.is_ok()
@@ -130,7 +130,7 @@ fn one_name_for_all_founds_one_cluster_however_late_nodes_and_names_come() {
         site.name("");
         let _returned: Vec<Process> = (0..3).map(|i| site.serve_on((i + 1) % 3, i, &seed)).collect();
         eventually("a node is up and waits for the others", async || {
-            http_get(door(0, 7380), "/health/ready").await.0 == 503
+            http_get(frontend(0, 7380), "/health/ready").await.0 == 503
         })
         .await;
         site.name("10.77.0.1 shoal\n10.77.0.2 shoal\n10.77.0.3 shoal\n");

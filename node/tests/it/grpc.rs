@@ -164,8 +164,8 @@ async fn the_topology_is_told_at_once_and_again_when_a_node_dies() {
     for node in &now.nodes {
         assert!(node.live && node.ready && node.member, "{node:?}");
     }
-    let doors: BTreeSet<_> = now.nodes.iter().map(|node| node.grpc_address.clone()).collect();
-    assert_eq!(doors, cluster.nodes.iter().map(|node| node.config.listen.grpc.to_string()).collect());
+    let frontends: BTreeSet<_> = now.nodes.iter().map(|node| node.grpc_address.clone()).collect();
+    assert_eq!(frontends, cluster.nodes.iter().map(|node| node.config.listen.grpc.to_string()).collect());
     for row in now.owners.chunks(3) {
         assert_eq!(row.iter().collect::<BTreeSet<_>>().len(), 3, "{row:?}");
     }

@@ -1,4 +1,4 @@
-//! What the gRPC door makes of messages and metadata that no one should send.
+//! What the gRPC frontend makes of messages and metadata that no one should send.
 
 use crate::cluster::{TestCluster, eventually};
 use bytes::{Buf as _, BufMut as _, Bytes};
@@ -229,7 +229,7 @@ async fn who_does_not_read_is_not_written_for_and_holds_nobody_up() {
     let mut lazy = KvClient::new(channel(&cluster).await).max_decoding_message_size(16 << 20);
     let requests = tokio_stream::iter((0..READS).map(operations));
     let mut answers = lazy.pipeline(requests).await.unwrap().into_inner();
-    // More than the node may keep for it. The door goes on, and the node begins no more than it has room for.
+    // More than the node may keep for it. The frontend goes on, and the node begins no more than it has room for.
     for _ in 0..20 {
         let set = kv::SetRequest { key: "other".into(), value: "v".into(), ..Default::default() };
         client.set(set).await.unwrap();

@@ -37,8 +37,9 @@ impl Joining {
             let mut set = at(Consistency::Quorum, "SET");
             let () = set.arg(format!("large {n}")).arg(&value).query_async(&mut client).await.unwrap();
         }
-        let doors: Vec<_> = (0..MEMBERS).filter(|i| *i != doomed).map(|i| processes.listen[i].resp).collect();
-        let load = Load::start(&doors, 4, 3);
+        let frontends: Vec<_> =
+            (0..MEMBERS).filter(|i| *i != doomed).map(|i| processes.listen[i].resp).collect();
+        let load = Load::start(&frontends, 4, 3);
         let (node, asked) = (processes.listen[JOINER].gossip, processes.listen[asked].grpc);
         eventually("the fourth node is known", async || {
             let status = run(&["status", "--json", "--node", &asked.to_string()], b"").await.json();

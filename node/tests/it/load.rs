@@ -54,27 +54,27 @@ impl Cell {
 pub(crate) struct Load {
     write_every: usize,
     stop: watch::Sender<bool>,
-    workers: JoinSet<Seen>,
+    workers: JoinSet<LoadResults>,
     /// How many requests each connection has made.
     made: Vec<Arc<AtomicUsize>>,
 }
 
 /// What they saw.
 #[derive(Default)]
-pub(crate) struct Seen {
+pub(crate) struct LoadResults {
     pub(crate) cells: Vec<Cell>,
     pub(crate) requests: usize,
     pub(crate) errors: Vec<(Instant, String)>,
 }
 
 impl Load {
-    /// Connects `connections` times, to each door in turn. One request in `write_every` is a write.
-    pub(crate) fn start(doors: &[SocketAddr], connections: usize, write_every: usize) -> Self {
+    /// Connects `connections` times, to each frontend in turn. One request in `write_every` is a write.
+    pub(crate) fn start(frontends: &[SocketAddr], connections: usize, write_every: usize) -> Self {
         let (stop, stopped) = watch::channel(false);
         let (mut workers, mut made) = (JoinSet::new(), Vec::new());
-        for (worker, door) in doors.iter().cycle().take(connections).enumerate() {
+        for (worker, frontend) in frontends.iter().cycle().take(connections).enumerate() {
             let count = Arc::new(AtomicUsize::new(0));
-            workers.spawn(work(worker, *door, write_every, count.clone(), stopped.clone()));
+            workers.spawn(work(worker, *frontend, write_every, count.clone(), stopped.clone()));
             made.push(count);
         }
         Self { write_every, stop, workers, made }
@@ -89,9 +89,9 @@ impl Load {
         }
     }
 
-    pub(crate) async fn stop(self) -> Seen {
+    pub(crate) async fn stop(self) -> LoadResults {
         self.stop.send(true).unwrap();
-        let mut all = Seen::default();
+        let mut all = LoadResults::default();
         for seen in self.workers.join_all().await {
             all.cells.extend(seen.cells);
             all.requests += seen.requests;
@@ -104,18 +104,18 @@ impl Load {
 
 async fn work(
     worker: usize,
-    door: SocketAddr,
+    frontend: SocketAddr,
     write_every: usize,
     made: Arc<AtomicUsize>,
     stop: watch::Receiver<bool>,
-) -> Seen {
+) -> LoadResults {
     let cells = (0..KEYS_PER_CONNECTION)
         .map(|n| Cell { key: format!("key {worker} {n}"), ..Cell::default() })
         .collect();
-    let mut seen = Seen { cells, ..Seen::default() };
+    let mut seen = LoadResults { cells, ..LoadResults::default() };
     while !*stop.borrow() {
         // Over and over, while the node is away.
-        let error = match connect_by(&format!("redis://{door}/")).await {
+        let error = match connect_by(&format!("redis://{frontend}/")).await {
             Ok(mut client) => match requests(&mut seen, &mut client, write_every, &made, &stop).await {
                 Ok(()) => break,
                 Err(error) => error,
@@ -130,7 +130,7 @@ async fn work(
 
 /// Works until stopped or disconnected.
 async fn requests(
-    seen: &mut Seen,
+    seen: &mut LoadResults,
     client: &mut MultiplexedConnection,
     write_every: usize,
     made: &AtomicUsize,

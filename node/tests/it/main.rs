@@ -1,7 +1,7 @@
 //! Whole nodes on real sockets.
 #![cfg(not(madsim))]
 
-mod all_doors;
+mod all_frontends;
 mod atomic;
 mod atomic_grpc;
 mod atomic_processes;
@@ -25,11 +25,11 @@ mod collections;
 mod command_line;
 mod crowd;
 mod databases;
-mod doors;
 mod eviction;
 mod expiry;
 mod explain;
 mod founding;
+mod frontends;
 mod grpc;
 mod grpc_bad_input;
 mod hints;

@@ -81,9 +81,9 @@ async fn until_members_are(cluster: &TestCluster, expected: &[usize]) {
 
 /// Writes keys at ONE through a node until told to stop; returns how many, all of which were acknowledged.
 fn write_at_one(cluster: &TestCluster, through: usize, stop: Arc<AtomicBool>) -> JoinHandle<usize> {
-    let door = cluster.resp(through);
+    let frontend = cluster.resp(through);
     tokio::spawn(async move {
-        let mut client = crate::cluster::connect(door).await;
+        let mut client = crate::cluster::connect(frontend).await;
         let mut written = 0;
         while !stop.load(Ordering::SeqCst) {
             let key = format!("one {through} {written}");

@@ -1,4 +1,4 @@
-//! The memcached door, as its clients speak to it.
+//! The memcached frontend, as its clients speak to it.
 
 use crate::{
     auth::{APP, PROBE, guarded},
@@ -230,7 +230,7 @@ async fn a_get_may_name_any_number_of_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn values_are_the_same_at_every_door_and_every_node() {
+async fn values_are_the_same_at_every_frontend_and_every_node() {
     let cluster = TestCluster::start(3).await;
     let mut redis = cluster.connect(2).await;
     let mut client = Client::connect(&cluster, 0).await;

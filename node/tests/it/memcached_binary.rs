@@ -1,4 +1,4 @@
-//! The memcached door, as clients of the binary protocol speak to it.
+//! The memcached frontend, as clients of the binary protocol speak to it.
 
 use crate::{
     auth::{APP, PROBE, guarded},
@@ -58,15 +58,15 @@ fn ask(opcode: u8, key: &str) -> Vec<u8> {
 
 /// What an answer says: its opcode, its status, and its extras, key and value as text.
 #[derive(Debug, PartialEq)]
-struct Told(u8, u16, String, String, String);
+struct ResponsePacket(u8, u16, String, String, String);
 
-fn told(opcode: u8, status: u16, key: &str, value: &str) -> Told {
+fn told(opcode: u8, status: u16, key: &str, value: &str) -> ResponsePacket {
     let extras = if [GET, GET_Q, GET_K, GET_KQ, GAT, GAT_Q].contains(&opcode) && status == 0 {
         "\0\0\0\x05"
     } else {
         ""
     };
-    Told(opcode, status, extras.into(), key.into(), value.into())
+    ResponsePacket(opcode, status, extras.into(), key.into(), value.into())
 }
 
 struct Client(TcpStream);
@@ -81,7 +81,7 @@ impl Client {
     }
 
     /// The next answer; `None` once the connection is closed.
-    async fn next(&mut self) -> Option<Told> {
+    async fn next(&mut self) -> Option<ResponsePacket> {
         let read = async {
             let mut head = [0; 24];
             self.0.read_exact(&mut head).await.ok()?;
@@ -97,13 +97,19 @@ impl Client {
             let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
             let (extras, rest) = body.split_at(extras.into());
             let (key, value) = rest.split_at(key - extras.len());
-            Some(Told(opcode, u16::from_be_bytes([status, status_low]), text(extras), text(key), text(value)))
+            Some(ResponsePacket(
+                opcode,
+                u16::from_be_bytes([status, status_low]),
+                text(extras),
+                text(key),
+                text(value),
+            ))
         };
         timeout(PATIENCE, read).await.expect("no answer")
     }
 
     /// Sends requests and expects exactly these answers.
-    async fn says(&mut self, requests: &[Vec<u8>], answers: &[Told]) {
+    async fn says(&mut self, requests: &[Vec<u8>], answers: &[ResponsePacket]) {
         self.send(requests).await;
         for answer in answers {
             assert_eq!(self.next().await.as_ref(), Some(answer));

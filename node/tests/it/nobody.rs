@@ -1,4 +1,4 @@
-//! With TLS and authentication on, nobody who proves nothing is listened to: every door with every command, route and
+//! With TLS and authentication on, nobody who proves nothing is listened to: every frontend with every command, route and
 //! method, every message of a peer stream, every class of datagram.
 
 use crate::{

@@ -1,4 +1,4 @@
-//! The document at `/openapi.json` and the door it describes.
+//! The document at `/openapi.json` and the frontend it describes.
 
 use crate::{cluster::TestCluster, rest_client::send};
 use serde_json::{Map, Value};

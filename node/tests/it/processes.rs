@@ -112,8 +112,8 @@ pub(crate) fn serve(seeds: &[ListenAddresses], listen: ListenAddresses, director
 }
 
 /// Reads every key through a node.
-async fn check(cells: &mut [Cell], processes: &Processes, door: usize) {
-    let mut client = connect(processes.listen[door].resp).await;
+async fn check(cells: &mut [Cell], processes: &Processes, frontend: usize) {
+    let mut client = connect(processes.listen[frontend].resp).await;
     for cell in cells {
         cell.read(&mut client).await.unwrap();
     }
@@ -155,9 +155,9 @@ async fn a_killed_process_costs_no_acknowledged_write_and_comes_back() {
     processes.ready(2).await;
     eprintln!("the killed process is ready {:?} after its restart", restarted.elapsed());
     check(&mut seen.cells, &processes, 2).await;
-    let mut own_door = connect(processes.listen[2].resp).await;
+    let mut own_frontend = connect(processes.listen[2].resp).await;
     for cell in &mut seen.cells {
-        cell.write(&mut own_door).await.unwrap();
+        cell.write(&mut own_frontend).await.unwrap();
     }
     check(&mut seen.cells, &processes, 0).await;
 
@@ -216,10 +216,10 @@ async fn many_connect_at_once_while_a_process_is_busy() {
     processes.all_ready().await;
     processes.running[0].signal("STOP");
     let listen = processes.listen[0];
-    for door in [listen.resp, listen.http, listen.grpc] {
-        let connecting = join_all((0..AT_ONCE).map(|_| TcpStream::connect(door)));
+    for frontend in [listen.resp, listen.http, listen.grpc] {
+        let connecting = join_all((0..AT_ONCE).map(|_| TcpStream::connect(frontend)));
         let open = timeout(PATIENCE, connecting).await.expect("there is a place for each");
-        assert!(open.iter().all(Result::is_ok), "{door}");
+        assert!(open.iter().all(Result::is_ok), "{frontend}");
     }
     processes.running[0].signal("CONT");
     processes.ready(0).await;

@@ -38,9 +38,10 @@ async fn a_restarted_node_takes_over_everything_before_it_is_ready() {
     assert_eq!(cluster.info(1).stats().vnodes_ready, 64);
     assert_eq!(cluster.metric(1, "shoal_rebuild_lost_vnodes_total"), 0);
     assert_eq!(cluster.metric(1, "shoal_rebuild_vnodes_total"), 64);
-    let mut own_door = cluster.connect(1).await;
+    let mut own_frontend = cluster.connect(1).await;
     for (key, value) in expected {
-        let found: Vec<u8> = at(Consistency::One, "GET").arg(key).query_async(&mut own_door).await.unwrap();
+        let found: Vec<u8> =
+            at(Consistency::One, "GET").arg(key).query_async(&mut own_frontend).await.unwrap();
         assert_eq!(found, value);
     }
 }
@@ -68,8 +69,8 @@ async fn a_node_waits_for_a_missing_co_owner_and_then_counts_what_may_be_lost() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_node_may_lose_its_memory_in_turn_under_load() {
     let mut cluster = TestCluster::start(3).await;
-    let doors = [0, 1, 2].map(|i| cluster.resp(i));
-    let load = Load::start(&doors, 6, 2);
+    let frontends = [0, 1, 2].map(|i| cluster.resp(i));
+    let load = Load::start(&frontends, 6, 2);
     for i in [0, 1, 2, 0] {
         let before = cluster.requests((i + 1) % 3, "set");
         eventually("the load goes on", async || cluster.requests((i + 1) % 3, "set") > before + 50).await;

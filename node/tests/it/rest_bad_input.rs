@@ -1,4 +1,4 @@
-//! What the REST door makes of requests that no one should send.
+//! What the REST frontend makes of requests that no one should send.
 
 use crate::{
     cluster::TestCluster,

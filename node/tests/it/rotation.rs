@@ -39,8 +39,8 @@ impl Load {
         let (stop, done) = (Arc::<AtomicBool>::default(), Arc::<AtomicU64>::default());
         let mut workers = JoinSet::new();
         for worker in 0..6 {
-            let door = cluster.resp(worker % cluster.nodes.len());
-            workers.spawn(work(worker, door, stop.clone(), done.clone()));
+            let frontend = cluster.resp(worker % cluster.nodes.len());
+            workers.spawn(work(worker, frontend, stop.clone(), done.clone()));
         }
         Self { stop, done, workers }
     }
@@ -58,8 +58,13 @@ impl Load {
     }
 }
 
-async fn work(worker: usize, door: SocketAddr, stop: Arc<AtomicBool>, done: Arc<AtomicU64>) -> Vec<String> {
-    let (mut client, mut failed) = (connect(door).await, Vec::new());
+async fn work(
+    worker: usize,
+    frontend: SocketAddr,
+    stop: Arc<AtomicBool>,
+    done: Arc<AtomicU64>,
+) -> Vec<String> {
+    let (mut client, mut failed) = (connect(frontend).await, Vec::new());
     for n in 0_u64.. {
         if stop.load(Relaxed) {
             break;

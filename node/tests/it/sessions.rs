@@ -1,4 +1,4 @@
-//! Sessions that callers carry between doors and nodes.
+//! Sessions that callers carry between frontends and nodes.
 
 use crate::cluster::{TestCluster, patient};
 use crate::rest_client::{BYTES, JSON, send};
@@ -21,7 +21,7 @@ fn newer(tag: Tag) -> Tag {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_session_goes_from_door_to_door_and_reads_what_it_wrote() {
+async fn a_session_goes_from_frontend_to_frontend_and_reads_what_it_wrote() {
     let cluster = TestCluster::start(3).await;
     let begun = [BYTES, ("shoal-session", "new")];
     for n in 0..30 {

@@ -109,10 +109,10 @@ async fn who_was_away_for_too_long_does_not_bring_back_what_was_deleted() {
     let before = generations(&cluster);
     cluster.stop_node(2).await;
     let () = at(Consistency::Quorum, "DEL").arg("k").query_async(&mut client).await.unwrap();
-    let markers = |cluster: &TestCluster, i| cluster.info(i).stats().markers;
-    assert!(markers(&cluster, 0) > 0);
+    let tombstones = |cluster: &TestCluster, i| cluster.info(i).stats().markers;
+    assert!(tombstones(&cluster, 0) > 0);
     eventually("the others go on without it, and forget", async || {
-        (0..2).all(|i| markers(&cluster, i) == 0 && cluster.info(i).status().epoch == 2)
+        (0..2).all(|i| tombstones(&cluster, i) == 0 && cluster.info(i).status().epoch == 2)
     })
     .await;
 

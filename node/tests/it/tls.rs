@@ -1,4 +1,4 @@
-//! TLS on every door: who is let in, who is not, and what changes while nodes run.
+//! TLS on every frontend: who is let in, who is not, and what changes while nodes run.
 
 use crate::{
     certificates::{Authority, LOOPBACK, Signed},
@@ -14,27 +14,30 @@ use tokio::{
     time::timeout,
 };
 
-const DOORS: [&str; 3] = ["resp", "http", "grpc"];
+const FRONTENDS: [&str; 3] = ["resp", "http", "grpc"];
 
 /// Three nodes, each with a certificate of its own.
 async fn secured(authority: &Authority) -> TestCluster {
     TestCluster::start_with(3, |config| config.tls = authority.tls()).await
 }
 
-fn doors(cluster: &TestCluster, node: usize) -> [SocketAddr; 3] {
+fn frontends(cluster: &TestCluster, node: usize) -> [SocketAddr; 3] {
     let listen = cluster.nodes[node].config.listen;
     [listen.resp, listen.http, listen.grpc]
 }
 
-fn failures(cluster: &TestCluster, node: usize, door: &str, reason: &str) -> u64 {
-    cluster.metric(node, &format!("shoal_tls_handshakes_failed_total{{door=\"{door}\",reason=\"{reason}\"}}"))
+fn failures(cluster: &TestCluster, node: usize, frontend: &str, reason: &str) -> u64 {
+    cluster.metric(
+        node,
+        &format!("shoal_tls_handshakes_failed_total{{door=\"{frontend}\",reason=\"{reason}\"}}"),
+    )
 }
 
 async fn client(grpc: SocketAddr, tls: Option<TlsConfig>) -> Result<Client, ClientError> {
     Client::connect(&[grpc.to_string()], ClientConfig { tls, ..patient() }).await
 }
 
-/// A connection to a door, over TLS.
+/// A connection to a frontend, over TLS.
 pub(crate) async fn dial(address: SocketAddr, credentials: Credentials) -> Result<Stream<TcpStream>, String> {
     let connector = Connector::new(&credentials).unwrap();
     let stream = TcpStream::connect(address).await.unwrap();
@@ -72,11 +75,11 @@ async fn tool(name: &str, arguments: &[&str]) -> Option<Said> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_door_serves_clients_that_speak_tls() {
+async fn every_frontend_serves_clients_that_speak_tls() {
     let (authority, directory) = (Authority::new("ours"), tempfile::tempdir().unwrap());
     let ca = authority.write(directory.path()).display().to_string();
     let cluster = secured(&authority).await;
-    let [resp, http, grpc] = doors(&cluster, 0).map(|address| address.to_string());
+    let [resp, http, grpc] = frontends(&cluster, 0).map(|address| address.to_string());
 
     let (_, port) = resp.split_once(':').unwrap();
     let arguments = ["-h", "127.0.0.1", "-p", port, "--tls", "--cacert", &ca, "CL", "ALL", "SET", "k", "v"];
@@ -100,12 +103,12 @@ async fn every_door_serves_clients_that_speak_tls() {
 
     let said = child::run(&["get", "ours", "--node", &grpc, "--tls-ca", &ca], b"").await;
     assert_eq!((said.code, said.text()), (Some(0), "v"), "{}", said.stderr);
-    for (door, node) in [("resp", &resp), ("rest", &http), ("grpc", &grpc)] {
+    for (frontend, node) in [("resp", &resp), ("rest", &http), ("grpc", &grpc)] {
         let arguments = [
             "bench",
             "--json",
             "--door",
-            door,
+            frontend,
             "--node",
             node,
             "--tls-ca",
@@ -117,22 +120,25 @@ async fn every_door_serves_clients_that_speak_tls() {
             "--preload",
         ];
         let said = child::run(&arguments, b"").await;
-        assert_eq!(said.code, Some(0), "{door}: {}", said.stderr);
-        assert_eq!(said.json()["errors"], serde_json::json!({}), "{door}");
+        assert_eq!(said.code, Some(0), "{frontend}: {}", said.stderr);
+        assert_eq!(said.json()["errors"], serde_json::json!({}), "{frontend}");
     }
-    for door in DOORS {
-        assert!(cluster.metric(0, &format!("shoal_tls_handshakes_total{{door=\"{door}\"}}")) > 0, "{door}");
+    for frontend in FRONTENDS {
+        assert!(
+            cluster.metric(0, &format!("shoal_tls_handshakes_total{{door=\"{frontend}\"}}")) > 0,
+            "{frontend}"
+        );
     }
     let expires = cluster.metric(0, "shoal_tls_certificate_expires_at_seconds");
     assert_eq!(expires, cluster.nodes[0].config.tls.as_ref().unwrap().expires_at());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn plain_bytes_are_answered_by_no_door() {
+async fn plain_bytes_are_answered_by_no_frontend() {
     let authority = Authority::new("ours");
     let cluster = secured(&authority).await;
-    for (door, address) in DOORS.into_iter().zip(doors(&cluster, 0)) {
-        let before = failures(&cluster, 0, door, "not_tls");
+    for (frontend, address) in FRONTENDS.into_iter().zip(frontends(&cluster, 0)) {
+        let before = failures(&cluster, 0, frontend, "not_tls");
         for bytes in [
             b"*1\r\n$4\r\nPING\r\n".as_slice(),
             b"PING\r\n",
@@ -145,9 +151,10 @@ async fn plain_bytes_are_answered_by_no_door() {
             let _ = stream.write_all(bytes).await;
             let answer = rest(stream).await;
             // At most the alert with which TLS says that it did not understand.
-            assert!(answer.is_empty() || (answer[0] == 21 && answer.len() == 7), "{door}: {answer:?}");
+            assert!(answer.is_empty() || (answer[0] == 21 && answer.len() == 7), "{frontend}: {answer:?}");
         }
-        eventually("all are counted", async || failures(&cluster, 0, door, "not_tls") == before + 6).await;
+        eventually("all are counted", async || failures(&cluster, 0, frontend, "not_tls") == before + 6)
+            .await;
     }
     assert!(cluster.info(0).is_ready());
 }
@@ -200,7 +207,7 @@ async fn who_cannot_be_trusted_is_told_apart_by_clients() {
         let said = child::run(&arguments, b"").await;
         assert!(said.code == Some(2) && said.stderr.contains(expected), "{arguments:?}: {}", said.stderr);
     }
-    for address in doors(&cluster, 0) {
+    for address in frontends(&cluster, 0) {
         assert!(dial(address, trusting(&other)).await.unwrap_err().contains("not signed by the CA"));
         assert!(dial(address, trusting(&ours)).await.is_ok());
     }
@@ -222,17 +229,17 @@ async fn where_clients_must_show_certificates_nobody_comes_in_without() {
     .await;
     let shows = |Signed { certificate, key }| Some((certificate.into_bytes(), key.into_bytes()));
     let listen = cluster.nodes[0].config.listen;
-    for (door, address) in DOORS.into_iter().zip(doors(&cluster, 0)) {
-        let before = failures(&cluster, 0, door, "client_certificate");
+    for (frontend, address) in FRONTENDS.into_iter().zip(frontends(&cluster, 0)) {
+        let before = failures(&cluster, 0, frontend, "client_certificate");
         for identity in [None, shows(others.sign(LOOPBACK)), shows(clients.sign_expired(LOOPBACK))] {
             let credentials = Credentials { identity, ..trusting(&nodes) };
             // In TLS 1.3 a client has shaken hands before it is refused.
             if let Ok(mut stream) = dial(address, credentials).await {
-                assert!(ping(&mut stream).await.is_err(), "{door}");
+                assert!(ping(&mut stream).await.is_err(), "{frontend}");
             }
         }
         eventually("all are counted", async || {
-            failures(&cluster, 0, door, "client_certificate") == before + 3
+            failures(&cluster, 0, frontend, "client_certificate") == before + 3
         })
         .await;
     }
@@ -254,7 +261,7 @@ async fn new_connections_see_the_new_certificate_and_old_ones_live_on() {
     let renewed = after.node();
     assert!(tls.replace(&renewed).unwrap());
     assert!(!tls.replace(&renewed).unwrap(), "the same is no news");
-    for address in doors(&cluster, 0) {
+    for address in frontends(&cluster, 0) {
         assert!(dial(address, trusting(&before)).await.is_err());
         assert!(dial(address, trusting(&after)).await.is_ok());
     }
@@ -266,7 +273,7 @@ async fn silence_and_garbage_take_no_place_from_others() {
     let authority = Authority::new("ours");
     let cluster = TestCluster::start_with(1, |config| config.tls = authority.tls()).await;
     let most = shoal_node::limits::HANDSHAKES;
-    for (door, address) in DOORS.into_iter().zip(doors(&cluster, 0)) {
+    for (frontend, address) in FRONTENDS.into_iter().zip(frontends(&cluster, 0)) {
         let mut silent = Vec::new();
         for _ in 0..most + 50 {
             let mut stream = TcpStream::connect(address).await.unwrap();
@@ -274,11 +281,11 @@ async fn silence_and_garbage_take_no_place_from_others() {
             stream.write_all(&[22, 3, 1]).await.unwrap();
             silent.push(stream);
         }
-        eventually("the oldest made room", async || failures(&cluster, 0, door, "crowded") >= 50).await;
-        assert!(dial(address, trusting(&authority)).await.is_ok(), "{door}");
+        eventually("the oldest made room", async || failures(&cluster, 0, frontend, "crowded") >= 50).await;
+        assert!(dial(address, trusting(&authority)).await.is_ok(), "{frontend}");
         // Without doing anything they are gone in time.
         eventually("the others ran out of time", async || {
-            failures(&cluster, 0, door, "crowded") + failures(&cluster, 0, door, "timeout")
+            failures(&cluster, 0, frontend, "crowded") + failures(&cluster, 0, frontend, "timeout")
                 >= most as u64 + 50
         })
         .await;

@@ -130,8 +130,8 @@ fn what_the_release_has_stored_is_opened_whole() {
             [7379, 7380, 7381, 7382].map(|port| SocketAddr::from(([127, 0, 0, 1], port + step)));
         ListenAddresses { resp, http, grpc, gossip, memcached: None }
     });
-    let nodes = listen.iter().enumerate().map(|(i, doors)| {
-        let mut command = serve(&listen, *doors, &folder.path().join(format!("state-{i}")));
+    let nodes = listen.iter().enumerate().map(|(i, frontends)| {
+        let mut command = serve(&listen, *frontends, &folder.path().join(format!("state-{i}")));
         command.args(["--max-memory", "64MiB", "--snapshot-dir"]);
         command.arg(folder.path().join(format!("snapshot-{i}")));
         Process::start(format!("node {i}"), &mut command)

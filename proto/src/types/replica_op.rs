@@ -94,7 +94,7 @@ pub struct RoundState {
 pub struct Listed {
     /// The hash, the same on all nodes of the cluster.
     pub hash: u64,
-    /// The version. That of a ghost has no hash of the value.
+    /// The version. That of an eviction record has no hash of the value.
     pub version: Version,
     /// The value was given up; its owner counts as holding it all the same.
     pub ghost: bool,

@@ -8,9 +8,9 @@ pub struct NodeStats {
     pub entries: u64,
     /// Those of them that expire.
     pub expiring: u64,
-    /// Tombstones and expired markers held.
+    /// Tombstones of deletions and expiries held.
     pub markers: u64,
-    /// Bytes held: entries, markers, index.
+    /// Bytes held: entries, tombstones, index.
     pub bytes: u64,
     /// The limit on them.
     pub max_bytes: u64,
@@ -30,11 +30,11 @@ pub struct NodeStats {
     pub hints: u64,
     /// Their bytes.
     pub hint_bytes: u64,
-    /// Connections open at the RESP door.
+    /// Connections open at the RESP frontend.
     pub connections: u64,
     /// Commands served.
     pub commands: u64,
-    /// Requests of clients coordinated, by every door.
+    /// Requests of clients coordinated, by every frontend.
     pub requests: u64,
     /// Milliseconds since start.
     pub uptime_ms: u64,

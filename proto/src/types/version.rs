@@ -109,7 +109,7 @@ impl fmt::Debug for Tag {
 /// Everything that orders two states of a key, except the value's bytes. Replicas keep the larger.
 ///
 /// The fields are compared in this order: tag, touch count, expiry, stamp of the last touch, `dead`, value hash. So the
-/// marker of an expired version stands right above that version and below everything that outranks it: a replica that
+/// tombstone of an expired version stands right above that version and below everything that outranks it: a replica that
 /// expires what it holds never gets ahead of a change of the expiry that it has not heard of.
 ///
 /// The result of an atomic operation is an *edit*: it has the touch count [`Version::EDIT`], and its ballot in `touched_at`.
@@ -192,13 +192,13 @@ impl Version {
         }
     }
 
-    /// This version as of `now`: itself, or its marker's once the expiry has passed.
+    /// This version as of `now`: itself, or its tombstone's once the expiry has passed.
     #[must_use]
     pub fn as_of(self, now: UnixMillis) -> Self {
         if self.is_past(now) { self.expired() } else { self }
     }
 
-    /// The version of the marker that stands for this one once it has expired.
+    /// The version of the tombstone that stands for this one once it has expired.
     #[must_use]
     pub fn expired(self) -> Self {
         Self { dead: true, value_hash: 0, ..self }
@@ -216,7 +216,7 @@ pub enum CopyState {
     Tombstone,
     /// The mark of a value that has expired.
     Expired,
-    /// The ghost of a value: it was evicted before all owners had confirmed it.
+    /// The eviction record of a value: it was evicted before all owners had confirmed it.
     Evicted,
 }
 
@@ -275,7 +275,7 @@ impl Entry {
         Self::marker(tag, 0, None)
     }
 
-    /// A tombstone or expired marker. A marker keeps the touch count and the expiry of what it stands for.
+    /// A tombstone, of a deletion or an expiry. It keeps the touch count and the expiry of what it stands for.
     #[must_use]
     pub fn marker(tag: Tag, touch: u16, expires_at: Option<UnixMillis>) -> Self {
         let rank = Version { tag, dead: true, touch, expires_at, touched_at: None, value_hash: 0 };
@@ -336,7 +336,7 @@ impl Entry {
         self.value
     }
 
-    /// This entry as of `now`: itself, or its expired marker once the expiry has passed.
+    /// This entry as of `now`: itself, or its tombstone once the expiry has passed.
     #[must_use]
     pub fn as_of(self, now: UnixMillis) -> Self {
         if !self.rank.is_past(now) {
@@ -396,18 +396,18 @@ mod tests {
 
     #[test]
     fn later_tag_wins_then_touch_then_expiry_then_stamp_then_death_then_value() {
-        let marker = |touch, at| Entry::marker(tag(1, 2), touch, Some(UnixMillis(at)));
+        let tombstone = |touch, at| Entry::marker(tag(1, 2), touch, Some(UnixMillis(at)));
         let ascending = [
             live(tag(1, 1), 9, Some(9), "z"),
             live(tag(1, 2), 0, None, "a"),
             Entry::tombstone(tag(1, 2)),
             live(tag(1, 2), 0, Some(5), "a"),
-            marker(0, 5),
+            tombstone(0, 5),
             live(tag(1, 2), 0, Some(6), "a"),
-            marker(0, 6),
+            tombstone(0, 6),
             live(tag(1, 2), 1, None, "a"),
             live(tag(1, 2), 1, Some(5), "a").touched_at(tag(5, 1)),
-            marker(1, 5).touched_at(tag(5, 1)),
+            tombstone(1, 5).touched_at(tag(5, 1)),
             live(tag(1, 2), 1, Some(5), "a").touched_at(tag(6, 1)),
             live(tag(2, 1), 0, None, "a"),
         ];
@@ -463,7 +463,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_of_expiry_counts_at_its_own_stamp_in_the_value_and_in_its_marker() {
+    fn a_change_of_expiry_counts_at_its_own_stamp_in_the_value_and_in_its_tombstone() {
         let written = live(tag(3, 1), 0, None, "v");
         let touched = live(tag(3, 1), 1, Some(100), "v").touched_at(tag(9, 1));
         assert_eq!((written.version().stamp(), touched.version().stamp()), (tag(3, 1), tag(9, 1)));
@@ -471,18 +471,18 @@ mod tests {
     }
 
     #[test]
-    fn an_expired_value_is_a_marker_with_the_same_tag_that_beats_it() {
+    fn an_expired_value_is_a_tombstone_with_the_same_tag_that_beats_it() {
         let value = live(tag(3, 1), 2, Some(100), "v");
         assert_eq!(value.clone().as_of(UnixMillis(99)), value);
-        let marker = value.clone().as_of(UnixMillis(100));
-        assert_eq!(marker, Entry::marker(tag(3, 1), 2, Some(UnixMillis(100))));
-        assert!(marker > value);
+        let tombstone = value.clone().as_of(UnixMillis(100));
+        assert_eq!(tombstone, Entry::marker(tag(3, 1), 2, Some(UnixMillis(100))));
+        assert!(tombstone > value);
         assert_eq!(value.version().as_of(UnixMillis(99)), value.version());
-        assert_eq!(value.version().as_of(UnixMillis(100)), marker.version());
+        assert_eq!(value.version().as_of(UnixMillis(100)), tombstone.version());
     }
 
     #[test]
-    fn a_marker_with_an_expiry_is_that_of_an_expired_value() {
+    fn a_tombstone_with_an_expiry_is_that_of_an_expired_value() {
         let value = live(tag(3, 1), 2, Some(100), "v");
         assert_eq!(value.version().state(), CopyState::Value);
         assert_eq!(value.as_of(UnixMillis(100)).version().state(), CopyState::Expired);

@@ -112,8 +112,8 @@ fn requests() {
     assert_eq!(why_not(Op::List(replica::List::default())), DecodeError::Missing("tag"));
     let fetch = replica::Fetch { vnode: 70_000, ..Default::default() };
     assert_eq!(why_not(Op::Fetch(fetch)), out_of_range("vnode", 70_000));
-    let ghosts = replica::Ghosts { vnode: 1, ghosts: vec![replica::Ghost::default()] };
-    assert_eq!(why_not(Op::Ghosts(ghosts)), DecodeError::Missing("version"));
+    let eviction_records = replica::Ghosts { vnode: 1, ghosts: vec![replica::Ghost::default()] };
+    assert_eq!(why_not(Op::Ghosts(eviction_records)), DecodeError::Missing("version"));
     let nowhere = replica::ListKeys { slot: Some(1 << 16), ..Default::default() };
     assert_eq!(why_not(Op::ListKeys(nowhere)), DecodeError::OutOfRange { field: "slot", value: 1 << 16 });
     let cut_off = replica::CompareDigests { keys: "ab".into(), lengths: vec![1, 2], digests: vec![1, 2] };

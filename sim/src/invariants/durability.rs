@@ -29,7 +29,7 @@ fn check_key(evidence: &Evidence, key: KeyId) -> Vec<Violation> {
 
     let held_once = evidence.at_heal.largest(&stored_as).max(converged.largest(&stored_as));
     let flushed = held_once.is_some_and(|held| history.may_be_flushed(held.version().tag, converged.at));
-    // Markers are forgotten once all owners have agreed on them.
+    // Tombstones are forgotten once all owners have agreed on them.
     let forgotten = final_entry.is_none()
         && held_once
             .map(Entry::version)
@@ -57,7 +57,7 @@ fn check_key(evidence: &Evidence, key: KeyId) -> Vec<Violation> {
     violations
 }
 
-/// Nothing at all is right only if what was promised may be dead and its marker forgotten.
+/// Nothing at all is right only if what was promised may be dead and its tombstone forgotten.
 fn keeps(evidence: &Evidence, promised: &Operation, rank: Rank, final_entry: Option<&Entry>) -> bool {
     match final_entry.map(Entry::version) {
         Some(version) => {

@@ -43,7 +43,7 @@ pub(super) fn check(
     violations
 }
 
-/// A miss that names no marker is right only if what it should have found may be dead.
+/// A miss that names no tombstone is right only if what it should have found may be dead.
 fn satisfies(history: &History, read: &Operation, floor: Rank) -> bool {
     match read.seen() {
         Some(seen) if seen.tag == floor.tag && seen < floor => {

@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn a_miss_without_a_marker_after_a_hit_must_be_explained() {
+    fn a_miss_without_a_tombstone_after_a_hit_must_be_explained() {
         assert_eq!(backward(vec![hit(1, 0..1, 5), miss(1, 2..3)]), 1);
         assert_eq!(backward(vec![hit(1, 0..1, 5), delete(1, 2..3, 6), miss(1, 4..5)]), 0);
     }

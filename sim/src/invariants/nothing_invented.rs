@@ -24,8 +24,8 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
     for snapshot in [&evidence.at_heal, &evidence.converged] {
         judge.stores(snapshot);
     }
-    judge.markers(&evidence.at_heal);
-    judge.markers(&evidence.converged);
+    judge.tombstones(&evidence.at_heal);
+    judge.tombstones(&evidence.converged);
     judge.violations
 }
 
@@ -78,8 +78,8 @@ impl<'a> Judge<'a> {
         }
     }
 
-    /// A marker keeps the expiry of what it stands for. Clients may make equal tags, so any of them will do.
-    fn markers(&mut self, snapshot: &Snapshot) {
+    /// A tombstone keeps the expiry of what it stands for. Clients may make equal tags, so any of them will do.
+    fn tombstones(&mut self, snapshot: &Snapshot) {
         for (node, store) in &snapshot.stores {
             for (key, stamped) in store {
                 let version = stamped.version();
@@ -233,12 +233,12 @@ mod tests {
     }
 
     #[test]
-    fn a_marker_keeps_the_expiry_of_its_value() {
-        let marker = |expiry| {
+    fn a_tombstone_keeps_the_expiry_of_its_value() {
+        let tombstone = |expiry| {
             let mut evidence = evidence(vec![written(5).expiring(700)]);
             evidence.converged = snapshot(1, [Some(stamped(5, Some(expiry), None)), None, None]);
             check(&evidence).len()
         };
-        assert_eq!((marker(700), marker(900)), (0, 1));
+        assert_eq!((tombstone(700), tombstone(900)), (0, 1));
     }
 }

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 const NAME: &str = "sessions";
 
-/// Reads that returned less than their session had seen. A miss that names no marker is no older version: values are
+/// Reads that returned less than their session had seen. A miss that names no tombstone is no older version: values are
 /// evicted, and lost with their holders at ONE.
 #[must_use]
 pub fn check(evidence: &Evidence) -> Vec<Violation> {

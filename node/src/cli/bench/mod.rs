@@ -1,15 +1,15 @@
 //! `shoal bench`: makes load and measures the answers.
 //!
 //! ```text
-//! options -> plan -> schedule -> feed -> workers -> doors
+//! options -> plan -> schedule -> feed -> workers -> frontends
 //!                    workload ----------^   `-> recorders -> report, timeline, plot
 //! ```
 //!
 //! When a request is due and what it asks for are pure functions of the seed and its number; workers only carry them
-//! to a door and note when the answer came.
+//! to a frontend and note when the answer came.
 
-mod doors;
 mod feed;
+mod frontends;
 mod keys;
 mod marks;
 mod options;

@@ -1,7 +1,7 @@
 //! What `shoal bench` can be told, and what follows from it.
 
 use super::{
-    doors::Protocol,
+    frontends::Protocol,
     keys::{Keys, Popularity},
     marks::Mark,
     payload::Sizes,
@@ -39,7 +39,7 @@ pub(crate) struct Bench {
     /// What to speak
     #[arg(long, value_enum, default_value_t = Protocol::Resp)]
     door: Protocol,
-    /// Addresses of nodes, over which workers are spread [default: that door of a local node]
+    /// Addresses of nodes, over which workers are spread [default: that frontend of a local node]
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', value_parser = address)]
     node: Vec<HostPort>,
     #[command(flatten)]
@@ -315,7 +315,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn each_door_has_its_port() {
+    fn each_frontend_has_its_port() {
         for (door, node) in
             [("resp", "127.0.0.1:7379"), ("rest", "127.0.0.1:7380"), ("grpc", "127.0.0.1:7381")]
         {

@@ -1,8 +1,8 @@
 //! One run: keys written first, a warm-up, the measurement.
 
 use super::{
-    doors::Doors,
     feed::Feed,
+    frontends::Frontends,
     marks::{MAX_MARKS, Mark, Tail},
     options::Plan,
     recorder::Recorder,
@@ -52,23 +52,23 @@ impl Run {
         let tail = marks_file.map(Tail::open).transpose().with_context(|| {
             format!("cannot read marks from {}", marks_file.unwrap_or(Path::new("")).display())
         })?;
-        let doors = Doors::open(plan).await?;
+        let frontends = Frontends::open(plan).await?;
         if let Some(load) = &plan.preload {
-            preload(plan, &doors, load).await?;
+            preload(plan, &frontends, load).await?;
         }
         let schedule = match plan.rate {
             None => Schedule::closed(plan.extent),
             Some(rate) => Schedule::open(plan.extent, plan.arrivals, rate as f64, plan.seed),
         };
-        phase("measuring", plan, &doors, &plan.workload, schedule, Watch { marks, tail }).await
+        phase("measuring", plan, &frontends, &plan.workload, schedule, Watch { marks, tail }).await
     }
 }
 
 /// Writes every key once.
-async fn preload(plan: &Arc<Plan>, doors: &Doors, load: &Arc<Workload>) -> anyhow::Result<()> {
+async fn preload(plan: &Arc<Plan>, frontends: &Frontends, load: &Arc<Workload>) -> anyhow::Result<()> {
     let schedule = Schedule::closed(Extent { available: load.len(), ..Extent::default() });
     let watch = Watch { marks: Vec::new(), tail: None };
-    let run = phase("preloading", plan, doors, load, schedule, watch).await?;
+    let run = phase("preloading", plan, frontends, load, schedule, watch).await?;
     let written = run.met.sets.latency.count();
     if let Some((kind, errors)) = run.met.errors.iter().max_by_key(|(_, errors)| errors.count) {
         anyhow::bail!(
@@ -84,14 +84,14 @@ async fn preload(plan: &Arc<Plan>, doors: &Doors, load: &Arc<Workload>) -> anyho
 async fn phase(
     name: &'static str,
     plan: &Arc<Plan>,
-    doors: &Doors,
+    frontends: &Frontends,
     workload: &Arc<Workload>,
     schedule: Schedule,
     mut watch: Watch,
 ) -> anyhow::Result<Run> {
     let extent = schedule.extent();
     let most = extent.available.map_or(usize::MAX, |count| usize::try_from(count).unwrap_or(usize::MAX));
-    let connecting = (0..plan.concurrency.min(most)).map(|index| Worker::connect(plan, doors, index));
+    let connecting = (0..plan.concurrency.min(most)).map(|index| Worker::connect(plan, frontends, index));
     let workers: Vec<Worker> = stream::iter(connecting).buffered(CONNECTING).try_collect().await?;
 
     // Requests that wait at the end are sent for as long as an answer may take, and counted after that.
@@ -100,7 +100,7 @@ async fn phase(
     let (feed, pacer) = Feed::start(schedule, workers.len());
     let work = Arc::new(Work {
         plan: plan.clone(),
-        doors: doors.clone(),
+        frontends: frontends.clone(),
         workload: workload.clone(),
         feed,
         recorders: Recorders::default(),

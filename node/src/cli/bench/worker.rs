@@ -1,6 +1,6 @@
 use super::{
-    doors::{Connection, Doors, Failure},
     feed::{Feed, Next},
+    frontends::{Connection, Failure, Frontends},
     options::Plan,
     payload,
     recorder::{Kind, Recorder, Times},
@@ -27,7 +27,7 @@ const RECORDERS: usize = 4;
 /// The work all workers share.
 pub(crate) struct Work {
     pub(crate) plan: Arc<Plan>,
-    pub(crate) doors: Doors,
+    pub(crate) frontends: Frontends,
     pub(crate) workload: Arc<Workload>,
     pub(crate) feed: Arc<Feed>,
     pub(crate) recorders: Recorders,
@@ -72,9 +72,9 @@ impl Worker {
     ///
     /// # Errors
     /// When the node cannot be reached or does not know the consistency level.
-    pub(crate) async fn connect(plan: &Plan, doors: &Doors, index: usize) -> anyhow::Result<Self> {
+    pub(crate) async fn connect(plan: &Plan, frontends: &Frontends, index: usize) -> anyhow::Result<Self> {
         let node = index % plan.nodes.len();
-        let connection = Arc::new(doors.connect(node).await?);
+        let connection = Arc::new(frontends.connect(node).await?);
         Ok(Self { index, node, connection, connections: 0 })
     }
 
@@ -137,7 +137,7 @@ impl Worker {
         let mut outcome = Err(anyhow::anyhow!("no attempt was made"));
         for attempt in 1..=RECONNECT_ATTEMPTS {
             self.node = (self.node + 1) % work.plan.nodes.len();
-            outcome = work.doors.connect(self.node).await;
+            outcome = work.frontends.connect(self.node).await;
             if outcome.is_ok() {
                 break;
             }

@@ -33,7 +33,7 @@ pub(crate) fn check(settings: &Settings, given: Given) -> Vec<Complaint> {
     check_ranges(settings, &mut complaints);
     check_levels(settings, &mut complaints);
     check_times(settings, &mut complaints);
-    check_doors(settings, &mut complaints);
+    check_frontends(settings, &mut complaints);
     check_reach(settings, &mut complaints);
     check_protection(settings, given, &mut complaints);
     check_seeds(settings, &mut complaints);
@@ -106,20 +106,20 @@ fn check_times(settings: &Settings, complaints: &mut Vec<Complaint>) {
     }
 }
 
-fn doors(settings: &Settings) -> Vec<(&'static str, SocketAddr)> {
-    let doors = [
+fn frontends(settings: &Settings) -> Vec<(&'static str, SocketAddr)> {
+    let frontends = [
         ("resp", Some(settings.resp.0)),
         ("http", Some(settings.http.0)),
         ("grpc", Some(settings.grpc.0)),
         ("gossip", Some(settings.gossip.0)),
         ("memcached", settings.memcached.0),
     ];
-    doors.into_iter().filter_map(|(name, address)| Some((name, address?))).collect()
+    frontends.into_iter().filter_map(|(name, address)| Some((name, address?))).collect()
 }
 
-/// Whoever reaches a door from another machine must have to prove something, unless that is meant.
+/// Whoever reaches a frontend from another machine must have to prove something, unless that is meant.
 fn check_protection(settings: &Settings, given: Given, complaints: &mut Vec<Complaint>) {
-    for (name, address) in doors(settings) {
+    for (name, address) in frontends(settings) {
         if address.ip().is_loopback() {
             continue;
         }
@@ -137,9 +137,9 @@ fn check_protection(settings: &Settings, given: Given, complaints: &mut Vec<Comp
     }
 }
 
-fn check_doors(settings: &Settings, complaints: &mut Vec<Complaint>) {
-    let doors = doors(settings);
-    for (name, address) in &doors {
+fn check_frontends(settings: &Settings, complaints: &mut Vec<Complaint>) {
+    let frontends = frontends(settings);
+    for (name, address) in &frontends {
         if address.port() == 0 {
             complaints.push((name, "expected a port other than 0, which others could not know".into()));
         }
@@ -159,7 +159,7 @@ fn check_doors(settings: &Settings, complaints: &mut Vec<Complaint>) {
         }
     }
     // Gossip is UDP, whose ports are others.
-    let tcp: Vec<_> = doors.iter().filter(|(name, _)| *name != "gossip").collect();
+    let tcp: Vec<_> = frontends.iter().filter(|(name, _)| *name != "gossip").collect();
     for (i, (name, address)) in tcp.iter().enumerate() {
         if let Some((other, _)) = tcp[..i].iter().find(|(_, earlier)| collide(*earlier, *address)) {
             complaints.push((name, format!("{other} listens there already")));

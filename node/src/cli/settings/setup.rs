@@ -144,7 +144,7 @@ impl Setup {
     /// Whether clients from other machines are let in without proving anything.
     pub(crate) fn is_open_to_strangers(&self) -> bool {
         let ListenAddresses { resp, http, grpc, memcached, .. } = self.node.listen;
-        let is_reachable = |door: SocketAddr| !door.ip().is_loopback();
+        let is_reachable = |frontend: SocketAddr| !frontend.ip().is_loopback();
         self.node.credentials.is_empty() && [resp, http, grpc].into_iter().chain(memcached).any(is_reachable)
     }
 
@@ -178,12 +178,12 @@ fn told(layers: &Layers) -> Vec<(&'static str, String)> {
     SETTINGS.iter().map(|setting| (setting.name, layers.value(setting.name))).collect()
 }
 
-/// What the node tells others to dial. A door that listens on every interface takes the host under which others reach gossip.
+/// What the node tells others to dial. A frontend that listens on every interface takes the host under which others reach gossip.
 fn advertise(settings: &Settings, complaints: &mut Vec<Complaint>) -> Addresses {
     let told_gossip = settings.advertise_gossip.0;
     let is_reached = |ip: IpAddr| !is_unspecified(ip) && !ip.is_loopback();
     let gossip = told_gossip.or(Some(settings.gossip.0).filter(|listen| is_reached(listen.ip())));
-    let mut door = |name, told: Option<String>, listen: SocketAddr| match (told, gossip) {
+    let mut frontend = |name, told: Option<String>, listen: SocketAddr| match (told, gossip) {
         (Some(told), _) => told,
         (None, _) if !is_unspecified(listen.ip()) => listen.to_string(),
         (None, Some(gossip)) => SocketAddr::new(gossip.ip(), listen.port()).to_string(),
@@ -194,10 +194,10 @@ fn advertise(settings: &Settings, complaints: &mut Vec<Complaint>) -> Addresses 
     };
     let text = |told: &Option<HostPort>| told.as_ref().map(HostPort::to_string);
     Addresses {
-        gossip: door("advertise_gossip", told_gossip.map(|told| told.to_string()), settings.gossip.0),
-        grpc: door("advertise_grpc", text(&settings.advertise_grpc.0), settings.grpc.0),
-        resp: door("advertise_resp", text(&settings.advertise_resp.0), settings.resp.0),
-        http: door("advertise_http", text(&settings.advertise_http.0), settings.http.0),
+        gossip: frontend("advertise_gossip", told_gossip.map(|told| told.to_string()), settings.gossip.0),
+        grpc: frontend("advertise_grpc", text(&settings.advertise_grpc.0), settings.grpc.0),
+        resp: frontend("advertise_resp", text(&settings.advertise_resp.0), settings.resp.0),
+        http: frontend("advertise_http", text(&settings.advertise_http.0), settings.http.0),
     }
 }
 

@@ -30,7 +30,7 @@ settings! {
     tokens_file: Option<PathBuf> = "", "FILE";
     /// Listen for clients beyond loopback though they need neither password nor token
     insecure_bind: bool = "false", "BOOL";
-    /// PEM file with the node's certificate and those that lead to its CA: the TCP doors speak TLS alone
+    /// PEM file with the node's certificate and those that lead to its CA: the TCP frontends speak TLS alone
     tls_cert_file: Option<PathBuf> = "", "FILE";
     /// PEM file with the private key of the certificate
     tls_key_file: Option<PathBuf> = "", "FILE";
@@ -88,7 +88,7 @@ settings! {
     read_patience: Duration = "50ms", "TIME" => node.read_patience;
     /// One read in N that one owner answered is compared with the others afterwards; 0 compares none
     sampled_reads: u32 = "251", "N" => node.sampled_reads;
-    /// Memory for entries, index and markers; beyond it entries are evicted
+    /// Memory for entries, index and tombstones; beyond it entries are evicted
     max_memory: ByteSize = "1GiB", "SIZE" => node.max_memory;
     /// What is evicted when memory is full: wtinylfu, s3fifo, lru, lfu, or noeviction, which refuses writes
     eviction_policy: EvictionPolicy = "wtinylfu", "POLICY" => node.eviction_policy;

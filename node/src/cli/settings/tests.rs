@@ -104,7 +104,7 @@ fn seeds_are_a_list_in_a_file_and_separated_by_commas_elsewhere() {
 }
 
 #[test]
-fn doors_on_every_interface_are_advertised_under_the_host_of_gossip() {
+fn frontends_on_every_interface_are_advertised_under_the_host_of_gossip() {
     let everywhere = [
         ("bootstrap", "true"),
         ("resp", "0.0.0.0:7379"),
@@ -127,7 +127,7 @@ fn doors_on_every_interface_are_advertised_under_the_host_of_gossip() {
 }
 
 #[test]
-fn doors_on_every_interface_follow_gossip_where_that_listens_for_others() {
+fn frontends_on_every_interface_follow_gossip_where_that_listens_for_others() {
     let mut flags = flags(&[("bootstrap", "true"), ("resp", "0.0.0.0:7379"), ("gossip", "10.0.0.9:7382")]);
     assert_eq!(load(&flags, &secrets()).unwrap().node.advertise.resp, "10.0.0.9:7379");
     flags.values.remove("gossip");
@@ -270,11 +270,11 @@ fn all_broken_rules_are_told_at_once() {
 }
 
 #[test]
-fn a_door_leaves_loopback_only_if_something_must_be_proven_there_or_that_is_meant() {
+fn a_frontend_leaves_loopback_only_if_something_must_be_proven_there_or_that_is_meant() {
     let insecure = ("insecure_bind", "true");
     let tokens = file("app read a-secret-of-the-app\n");
     let tokens = ("tokens_file", tokens.path().to_str().unwrap());
-    // A door, what is set, which variables are, and what is missing.
+    // A frontend, what is set, which variables are, and what is missing.
     let cases: [(&str, Pairs<'_>, Pairs<'_>, &[&str]); 13] = [
         ("resp", &[], &[], &["SHOAL_PASSWORD"]),
         ("resp", &[], &[SECRET], &["SHOAL_PASSWORD"]),
@@ -290,8 +290,8 @@ fn a_door_leaves_loopback_only_if_something_must_be_proven_there_or_that_is_mean
         ("gossip", &[insecure], &[PASSWORD], &["SHOAL_SECRET"]),
         ("gossip", &[], &[SECRET], &[]),
     ];
-    for (door, settings, environment, missing) in cases {
-        let values = [&[("bootstrap", "true"), (door, "10.0.0.1:9999")], settings].concat();
+    for (frontend, settings, environment, missing) in cases {
+        let values = [&[("bootstrap", "true"), (frontend, "10.0.0.1:9999")], settings].concat();
         let loaded = load(&flags(&values), &variables(environment));
         let strangers = loaded.as_ref().is_ok_and(Setup::is_open_to_strangers);
         assert_eq!(
@@ -306,7 +306,7 @@ fn a_door_leaves_loopback_only_if_something_must_be_proven_there_or_that_is_mean
         for name in ["SHOAL_SECRET", "SHOAL_PASSWORD"] {
             assert_eq!(told.contains(name), missing.contains(&name), "{case}");
         }
-        let expected = format!("invalid value '10.0.0.1:9999' for {door}: any");
+        let expected = format!("invalid value '10.0.0.1:9999' for {frontend}: any");
         assert_eq!(told.matches(&expected).count(), missing.len(), "{case}");
     }
 }

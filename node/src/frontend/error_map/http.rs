@@ -8,7 +8,7 @@ const COME_BACK: u16 = 1;
 pub struct Kind {
     /// The status code.
     pub status: u16,
-    /// Its name, which other doors know, too.
+    /// Its name, which other frontends know, too.
     pub name: &'static str,
     /// The same for people.
     pub title: &'static str,

@@ -1,7 +1,7 @@
 //! The service `Atomic`.
 
 use super::{
-    GrpcDoor, deadline, mismatch,
+    GrpcFrontend, deadline, mismatch,
     translate::{self, Fault},
 };
 use crate::{
@@ -32,7 +32,7 @@ use tonic::{Request, Response, Status};
 const EARLIER_ATTEMPTS: &str = "grpc-previous-rpc-attempts";
 
 #[tonic::async_trait]
-impl Atomic for GrpcDoor {
+impl Atomic for GrpcFrontend {
     async fn perform(
         &self,
         request: Request<wire::PerformRequest>,
@@ -45,13 +45,13 @@ impl Atomic for GrpcDoor {
         let request = request.into_inner();
         let operation = request.operation.ok_or_else(|| Fault::from(DecodeError::Missing("operation")))?;
         let answer = Some(call.answer(translate::key(request.key)?, operation).await?);
-        Ok(Response::new(wire::PerformResponse { clock_ms: self.door.told_time().0, answer }))
+        Ok(Response::new(wire::PerformResponse { clock_ms: self.dispatcher.told_time().0, answer }))
     }
 }
 
 /// What all operations have in common.
 pub(super) struct Call<'a> {
-    service: &'a GrpcDoor,
+    service: &'a GrpcFrontend,
     number: Option<OperationNumber>,
     options: RequestOptions,
     /// The key expires this long after the operation; 0 leaves that to the operation.
@@ -60,7 +60,7 @@ pub(super) struct Call<'a> {
 
 impl<'a> Call<'a> {
     pub(super) fn new<T>(
-        service: &'a GrpcDoor,
+        service: &'a GrpcFrontend,
         request: &Request<T>,
         options: RequestOptions,
         sent: Option<&wire::OperationNumber>,

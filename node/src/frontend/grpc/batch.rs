@@ -7,7 +7,7 @@ use crate::limits;
 use shoal_proto::types::{Tag, UnixMillis, Value};
 use shoal_proto::wire::kv::v1 as kv;
 
-type Answer = Result<Reply, CoordinatorError>;
+type ItemResult = Result<Reply, CoordinatorError>;
 
 // ---- requests ----
 
@@ -46,7 +46,7 @@ fn common(
 
 // ---- answers ----
 
-pub(super) fn got(answer: Answer) -> kv::batch_get_response::Item {
+pub(super) fn got(answer: ItemResult) -> kv::batch_get_response::Item {
     use kv::batch_get_response::{Item, item::Result};
     let result = match answer {
         Ok(Reply::Value(reply)) => {
@@ -58,7 +58,7 @@ pub(super) fn got(answer: Answer) -> kv::batch_get_response::Item {
     Item { result: Some(result) }
 }
 
-pub(super) fn stored(answer: Answer) -> kv::batch_set_response::Item {
+pub(super) fn stored(answer: ItemResult) -> kv::batch_set_response::Item {
     use kv::batch_set_response::{Item, item::Result};
     let result = match answer {
         Ok(Reply::Stored(reply)) => Result::Answer(reply.into()),
@@ -68,7 +68,7 @@ pub(super) fn stored(answer: Answer) -> kv::batch_set_response::Item {
     Item { result: Some(result) }
 }
 
-pub(super) fn deleted(answer: Answer) -> kv::batch_delete_response::Item {
+pub(super) fn deleted(answer: ItemResult) -> kv::batch_delete_response::Item {
     use kv::batch_delete_response::{Item, item::Result};
     let result = match answer {
         Ok(Reply::Deleted(reply)) => Result::Answer(reply.into()),

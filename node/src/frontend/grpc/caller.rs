@@ -8,7 +8,7 @@ use super::{
 use crate::{
     auth::{Identity, Scope},
     coordinator::RequestOptions,
-    frontend::{Authorizer, Backend as _, Command, Door, error_map},
+    frontend::{Authorizer, Backend as _, Command, Dispatcher, error_map},
     metrics::Tally,
 };
 use futures::{StreamExt, stream::BoxStream};
@@ -16,7 +16,7 @@ use shoal_proto::wire::kv::v1::{self as kv, operation::Op, operation_result::Res
 use shoal_proto::{results::EncodedResults, types::UnixMillis};
 
 pub(super) struct Caller {
-    door: Door,
+    dispatcher: Dispatcher,
     gate: Authorizer,
     identity: Identity,
     /// What was answered since the last rest, and the time that it was all answered at.
@@ -33,8 +33,8 @@ pub(super) struct Waiting {
 }
 
 impl Caller {
-    pub(super) fn new(door: Door, gate: Authorizer, identity: Identity) -> Self {
-        Self { tally: door.tally(), door, gate, identity, now: None }
+    pub(super) fn new(dispatcher: Dispatcher, gate: Authorizer, identity: Identity) -> Self {
+        Self { tally: dispatcher.tally(), dispatcher, gate, identity, now: None }
     }
 }
 
@@ -43,11 +43,11 @@ impl Worker for Caller {
     type Results = BoxStream<'static, kv::OperationResult>;
 
     fn clock(&self) -> UnixMillis {
-        self.door.told_time()
+        self.dispatcher.told_time()
     }
 
     fn expect(&self, operations: &[kv::Operation]) {
-        self.door.prefetch(&mut operations.iter().filter_map(translate::key_of));
+        self.dispatcher.prefetch(&mut operations.iter().filter_map(translate::key_of));
     }
 
     fn show(&mut self, operation: &kv::Operation, results: &mut EncodedResults) -> bool {
@@ -56,15 +56,15 @@ impl Worker for Caller {
         if get.session.is_some() || !self.gate.allows(&self.identity, Scope::Read) {
             return false;
         }
-        let now = *self.now.get_or_insert_with(|| self.door.now());
-        let level = level.unwrap_or_else(|| self.door.read_level(&get.key));
-        self.door.show(&get.key, Some(level), now, &mut self.tally, &mut |shown, pieces| {
+        let now = *self.now.get_or_insert_with(|| self.dispatcher.now());
+        let level = level.unwrap_or_else(|| self.dispatcher.read_level(&get.key));
+        self.dispatcher.show(&get.key, Some(level), now, &mut self.tally, &mut |shown, pieces| {
             results.push_value(operation.id, shown.len, pieces, &translate::shown(shown, level, now));
         })
     }
 
     fn begin(&mut self, mut operation: kv::Operation) -> Begun<Waiting> {
-        let now = *self.now.get_or_insert_with(|| self.door.now());
+        let now = *self.now.get_or_insert_with(|| self.dispatcher.now());
         let (id, token) = (operation.id, session::take(&mut operation));
         let mut request = translate::operation(operation, now);
         let joined = session::join(token, &mut request);
@@ -76,14 +76,14 @@ impl Worker for Caller {
             let failure = Answer::Failure(error_map::refusal_failure(&refusal));
             return Begun::Done(kv::OperationResult { id, result: Some(failure) });
         }
-        match self.door.try_execute(command, &options, now, &mut self.tally) {
+        match self.dispatcher.try_execute(command, &options, now, &mut self.tally) {
             Ok(answer) => Begun::Done(session::tell(visit, translate::result(id, answer))),
             Err(command) => Begun::Waiting(Waiting { id, visit, command, options }),
         }
     }
 
     fn rest(&mut self) {
-        self.door.conclude(&mut self.tally);
+        self.dispatcher.conclude(&mut self.tally);
         self.now = None;
     }
 
@@ -93,7 +93,7 @@ impl Worker for Caller {
             asked.push((id, visit));
             commands.push((place, command, options));
         }
-        let told = self.door.execute_each(commands).map(move |(place, answer)| {
+        let told = self.dispatcher.execute_each(commands).map(move |(place, answer)| {
             let (id, visit) = &mut asked[place];
             session::tell(visit.take(), translate::result(*id, answer))
         });

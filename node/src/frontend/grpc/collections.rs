@@ -1,7 +1,7 @@
 //! The service `Collections`.
 
 use super::{
-    GrpcDoor,
+    GrpcFrontend,
     atomic::Call,
     translate::{self, Fault},
 };
@@ -25,7 +25,7 @@ use shoal_proto::{
 use tonic::{Request, Response, Status};
 
 #[tonic::async_trait]
-impl Collections for GrpcDoor {
+impl Collections for GrpcFrontend {
     async fn read(&self, request: Request<wire::ReadRequest>) -> Result<Response<wire::Reply>, Status> {
         self.caller(&request, Scope::Read)?;
         let sent = request.get_ref();
@@ -53,12 +53,12 @@ impl Collections for GrpcDoor {
     }
 }
 
-impl GrpcDoor {
+impl GrpcFrontend {
     async fn query(&self, call: &Call<'_>, key: Key, query: Query) -> Result<wire::Reply, Status> {
         let answer = match query {
             Query::Whole(_) => {
                 let GetReply { value, outcome } = call.get(key, None).await?;
-                let answer = value.map(|value| whole(&value, self.door.now()));
+                let answer = value.map(|value| whole(&value, self.dispatcher.now()));
                 return Ok(wire::Reply { outcome: Some(outcome.into()), ..self.reply(answer) });
             }
             Query::Length(length) => {
@@ -90,7 +90,7 @@ impl GrpcDoor {
     }
 
     fn reply(&self, answer: Option<Answer>) -> wire::Reply {
-        wire::Reply { clock_ms: self.door.told_time().0, outcome: None, answer }
+        wire::Reply { clock_ms: self.dispatcher.told_time().0, outcome: None, answer }
     }
 }
 

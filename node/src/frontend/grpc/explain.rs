@@ -1,8 +1,9 @@
 //! An explanation, for operators.
 
 use super::translate;
-use crate::coordinator::{Explanation, OwnerCopy, RequestOptions};
+use crate::coordinator::RequestOptions;
 use crate::frontend::Command;
+use crate::operations::{Explanation, OwnerCopy};
 use shoal_proto::types::{CopyState, NodeId, Tag, Trust, ValueType};
 use shoal_proto::wire::admin::v1::{
     self as admin,

@@ -1,10 +1,9 @@
 //! What is about many keys, or about the members, for operators.
 
 use super::translate::{self, Fault};
-use crate::coordinator::{
-    FlushReply, KeyFilter, MembersReply, NamespaceReply, RequestOptions, ScanReply, ScanRequest,
-};
+use crate::coordinator::RequestOptions;
 use crate::frontend::Command;
+use crate::operations::{FlushReply, KeyFilter, MembersReply, NamespaceReply, ScanReply, ScanRequest};
 use shoal_proto::types::{Consistency, Key, Namespace, NamespaceLevels, NodeId, UnknownConsistency};
 use shoal_proto::wire::admin::v1 as admin;
 use std::time::Duration;

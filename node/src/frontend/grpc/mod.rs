@@ -1,4 +1,4 @@
-//! The gRPC door: the typed client API and the operator's API.
+//! The gRPC frontend: the typed client API and the operator's API.
 //!
 //! A request that has begun runs to its end even if its caller hangs up, so that owners it could not reach get hints.
 
@@ -18,7 +18,7 @@ mod translate;
 
 pub use access::interceptor;
 
-use super::{Authorizer, Backend as _, Command, Door, Reply, Translated, error_map, execute_all};
+use super::{Authorizer, Backend as _, Command, Dispatcher, Reply, Translated, error_map, execute_all};
 use crate::admin::ClusterInfo;
 use crate::auth::{Identity, Scope};
 use crate::coordinator::{CoordinatorError, RequestOptions};
@@ -41,22 +41,27 @@ use tonic::{Request, Response, Status, Streaming};
 
 /// Serves clients over gRPC.
 #[derive(Clone)]
-pub struct GrpcDoor {
-    door: Door,
+pub struct GrpcFrontend {
+    dispatcher: Dispatcher,
     gate: Authorizer,
     info: Arc<dyn ClusterInfo>,
     closing: CancellationToken,
 }
 
-impl GrpcDoor {
-    /// Serves clients whom `gate` lets in by `door`. Once `closing` is cancelled, open pipelines read nothing more, answer what they have
+impl GrpcFrontend {
+    /// Serves clients whom `gate` lets in by `dispatcher`. Once `closing` is cancelled, open pipelines read nothing more, answer what they have
     /// read, and end.
     #[must_use]
-    pub fn new(door: Door, gate: Authorizer, info: Arc<dyn ClusterInfo>, closing: CancellationToken) -> Self {
-        Self { door, gate, info, closing }
+    pub fn new(
+        dispatcher: Dispatcher,
+        gate: Authorizer,
+        info: Arc<dyn ClusterInfo>,
+        closing: CancellationToken,
+    ) -> Self {
+        Self { dispatcher, gate, info, closing }
     }
 
-    /// Whom the door lets in.
+    /// Whom the frontend lets in.
     #[must_use]
     pub fn gate(&self) -> &Authorizer {
         &self.gate
@@ -80,11 +85,11 @@ impl GrpcDoor {
         command: Command,
         options: RequestOptions,
     ) -> Result<Result<Reply, CoordinatorError>, Status> {
-        match self.door.try_execute_one(command, &options) {
+        match self.dispatcher.try_execute_one(command, &options) {
             Ok(answer) => Ok(answer),
             Err(command) => {
-                let door = self.door.clone();
-                let running = tokio::spawn(async move { door.execute(command, &options).await });
+                let dispatcher = self.dispatcher.clone();
+                let running = tokio::spawn(async move { dispatcher.execute(command, &options).await });
                 running.await.map_err(|_| Status::internal("the request was aborted"))
             }
         }
@@ -98,16 +103,16 @@ impl GrpcDoor {
     ) -> Result<Vec<Result<Reply, CoordinatorError>>, Status> {
         let within = |(command, options)| (command, deadline::within(options, patience));
         let operations = operations.into_iter().map(|operation| operation.map(within)).collect();
-        let door = self.door.clone();
+        let dispatcher = self.dispatcher.clone();
         let running = tokio::spawn(async move {
-            execute_all(&door, operations, limits::BATCH_VALUE_BYTES, &mut door.tally()).await
+            execute_all(&dispatcher, operations, limits::BATCH_VALUE_BYTES, &mut dispatcher.tally()).await
         });
         running.await.map_err(|_| Status::internal("the request was aborted"))
     }
 }
 
 #[tonic::async_trait]
-impl Kv for GrpcDoor {
+impl Kv for GrpcFrontend {
     type PipelineStream = ReceiverStream<Result<kv::PipelineResponse, Status>>;
     type TopologyStream = BoxStream<'static, Result<kv::TopologyResponse, Status>>;
 
@@ -134,7 +139,7 @@ impl Kv for GrpcDoor {
         let patience = deadline::of(&request)?;
         let mut request = request.into_inner();
         let token = request.session.take();
-        let mut request = translate::set(request, self.door.now());
+        let mut request = translate::set(request, self.dispatcher.now());
         let visit = session::join(token, &mut request)?;
         match self.answer(request, patience).await? {
             Reply::Stored(reply) => {
@@ -174,7 +179,7 @@ impl Kv for GrpcDoor {
         let patience = deadline::of(&request)?;
         let mut request = request.into_inner();
         let token = request.session.take();
-        let mut request = translate::expire(request, self.door.now());
+        let mut request = translate::expire(request, self.dispatcher.now());
         let visit = session::join(token, &mut request)?;
         match self.answer(request, patience).await? {
             Reply::Touched(reply) => {
@@ -210,7 +215,7 @@ impl Kv for GrpcDoor {
         let patience = deadline::of(&request)?;
         let mut request = request.into_inner();
         let token = request.session.take();
-        let mut operations = batch::set(request, self.door.now())?;
+        let mut operations = batch::set(request, self.dispatcher.now())?;
         let visit = session::join_all(token, &mut operations)?;
         let answers = self.answer_all(operations, patience).await?;
         let session = session::after_all(visit, &answers);
@@ -241,7 +246,7 @@ impl Kv for GrpcDoor {
         let caller = self.caller(&request, Scope::Read)?;
         // One message on its way is enough: what is done meanwhile travels together in the next.
         let (replies, stream) = mpsc::channel(1);
-        let worker = Caller::new(self.door.clone(), self.gate.clone(), caller);
+        let worker = Caller::new(self.dispatcher.clone(), self.gate.clone(), caller);
         tokio::spawn(pipeline::run(request.into_inner(), replies, self.closing.clone(), worker));
         Ok(Response::new(ReceiverStream::new(stream)))
     }
@@ -251,12 +256,12 @@ impl Kv for GrpcDoor {
         request: Request<kv::TopologyRequest>,
     ) -> Result<Response<Self::TopologyStream>, Status> {
         let mut caller = self.caller(&request, Scope::Read)?;
-        let (door, me) = (self.door.clone(), self.info.me().node_id);
+        let (dispatcher, me) = (self.dispatcher.clone(), self.info.me().node_id);
         let topologies = self.info.topologies().take_until(self.closing.clone().cancelled_owned());
         let gate = self.gate.clone();
         // An error ends the stream.
         let answers = topologies.map(move |topology| match gate.allow(&mut caller, Scope::Read) {
-            Ok(()) => Ok(translate::topology(topology, &me, door.told_time())),
+            Ok(()) => Ok(translate::topology(topology, &me, dispatcher.told_time())),
             Err(refusal) => Err(error_map::refusal_status(&refusal)),
         });
         Ok(Response::new(answers.boxed()))
@@ -270,7 +275,7 @@ fn mismatch() -> Status {
 }
 
 #[tonic::async_trait]
-impl Admin for GrpcDoor {
+impl Admin for GrpcFrontend {
     async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
         self.caller(&request, Scope::Read)?;
         let reports = self.info.survey().await;
@@ -358,3 +363,7 @@ impl Admin for GrpcDoor {
         }
     }
 }
+
+/// The first name of [`GrpcFrontend`].
+#[deprecated(note = "it is called `GrpcFrontend`")]
+pub type GrpcDoor = GrpcFrontend;

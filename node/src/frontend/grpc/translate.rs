@@ -1,4 +1,4 @@
-//! Between the wire and the front ends' vocabulary. What cannot be translated is an invalid request that says why.
+//! Between the wire and the frontends' vocabulary. What cannot be translated is an invalid request that says why.
 
 use crate::admin::{
     ClusterStatus, HotKey, NodeReport, NodeStats, NodeStatus, Topology, TopologyNode, WorkerStatus,

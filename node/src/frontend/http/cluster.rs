@@ -2,7 +2,7 @@
 
 use super::{
     percent,
-    route::{Answer, Form, Route, Served},
+    route::{Form, ResponseSpec, Route, Served},
 };
 use crate::{
     admin::{ClusterInfo, ClusterStatus, HotKey, NodeReport, NodeStatus},
@@ -27,7 +27,7 @@ static CLUSTER: Route = Route {
     scope: Some(Scope::Read),
     parameters: &[],
     body: &[],
-    answers: &[Answer {
+    answers: &[ResponseSpec {
         status: 200,
         about: "All nodes, and what those say that answer.",
         forms: &[Form::json::<Document>()],

@@ -43,7 +43,7 @@ mod tests {
     use super::{super::testing::*, *};
     use crate::{
         auth::{Auth, Credential, Credentials, Digest},
-        metrics::{DoorName, Metrics},
+        metrics::{FrontendName, Metrics},
     };
     use axum::{
         Router,
@@ -55,7 +55,8 @@ mod tests {
     fn router(secrets: &[(&str, Scope)]) -> Router {
         let each = |(name, scope): &(&str, Scope)| Credential::new(name, *scope, Digest::of(name.as_bytes()));
         let auth = Auth::new(Credentials::new(secrets.iter().map(each).collect()).unwrap());
-        let gate = Authorizer::new(Arc::new(auth), Metrics::default().auth_refused.door(DoorName::Rest));
+        let gate =
+            Authorizer::new(Arc::new(auth), Metrics::default().auth_refused.frontend(FrontendName::Rest));
         let read = guarded(get(async || "read"), gate.clone(), Scope::Read);
         let write = post(async |body: String| body).delete(async || "gone");
         Router::new().route("/", read.merge(guarded(write, gate, Scope::Write)))

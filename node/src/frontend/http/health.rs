@@ -1,4 +1,4 @@
-use super::route::{Answer, Form, Route, Served};
+use super::route::{Form, ResponseSpec, Route, Served};
 use crate::admin::ClusterInfo;
 use axum::{
     Json,
@@ -19,7 +19,12 @@ static LIVE: Route = Route {
     scope: None,
     parameters: &[],
     body: &[],
-    answers: &[Answer { status: 200, about: "It does.", forms: &[Form::plain("text/plain")], headers: &[] }],
+    answers: &[ResponseSpec {
+        status: 200,
+        about: "It does.",
+        forms: &[Form::plain("text/plain")],
+        headers: &[],
+    }],
     problems: &[],
 };
 
@@ -44,16 +49,26 @@ static SAFE_TO_STOP: Route = Route {
     parameters: &[],
     body: &[],
     answers: &[
-        Answer { status: 200, about: "Nothing would.", forms: &[Form::json::<Stopping>()], headers: &[] },
-        Answer { status: 503, about: "Something might.", forms: &[Form::json::<Stopping>()], headers: &[] },
+        ResponseSpec {
+            status: 200,
+            about: "Nothing would.",
+            forms: &[Form::json::<Stopping>()],
+            headers: &[],
+        },
+        ResponseSpec {
+            status: 503,
+            about: "Something might.",
+            forms: &[Form::json::<Stopping>()],
+            headers: &[],
+        },
     ],
     problems: &[],
 };
 
 const READINESS: &[Form] = &[Form::json::<Readiness>()];
 
-const fn readiness(status: u16, about: &'static str) -> Answer {
-    Answer { status, about, forms: READINESS, headers: &[] }
+const fn readiness(status: u16, about: &'static str) -> ResponseSpec {
+    ResponseSpec { status, about, forms: READINESS, headers: &[] }
 }
 
 pub(super) fn routes(info: Info) -> Vec<Served> {

@@ -1,4 +1,4 @@
-use super::route::{Answer, Form, Route, Served};
+use super::route::{Form, ResponseSpec, Route, Served};
 use crate::{admin::ClusterInfo, auth::Scope};
 use axum::{
     extract::State,
@@ -23,7 +23,7 @@ static METRICS: Route = Route {
     scope: Some(Scope::Read),
     parameters: &[],
     body: &[],
-    answers: &[Answer {
+    answers: &[ResponseSpec {
         status: 200,
         about: "OpenMetrics text; the older text format of Prometheus for who accepts that alone.",
         forms: &[Form::plain("application/openmetrics-text"), Form::plain("text/plain")],

@@ -1,4 +1,4 @@
-//! The HTTP door: REST, health, metrics, and the page that shows the cluster.
+//! The HTTP frontend: REST, health, metrics, and the page that shows the cluster.
 //!
 //! ```text
 //! connection -> server -> router -> guard -> cache -> coordinator
@@ -31,7 +31,7 @@ pub use server::serve;
 #[cfg(any(test, fuzzing))]
 pub(crate) use cache::fuzzing;
 
-use super::{Authorizer, Door};
+use super::{Authorizer, Dispatcher};
 use crate::admin::ClusterInfo;
 use axum::{
     Router,
@@ -49,9 +49,9 @@ use std::sync::Arc;
 /// - `/openapi.json`: all routes, for programs.
 ///
 /// Health is for everybody: those who ask have no secret, and learn nothing of the data. All else is for whom `gate` lets in.
-pub fn router(door: Door, gate: Authorizer, info: Arc<dyn ClusterInfo>) -> Router {
+pub fn router(dispatcher: Dispatcher, gate: Authorizer, info: Arc<dyn ClusterInfo>) -> Router {
     let routes = [
-        cache::routes(door),
+        cache::routes(dispatcher),
         page::routes(),
         cluster::routes(info.clone()),
         health::routes(info.clone()),

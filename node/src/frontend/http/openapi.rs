@@ -2,7 +2,7 @@
 
 use super::{
     problem::{Document, UNAUTHENTICATED},
-    route::{Answer, Form, Header, Parameter, Place, Route, Served},
+    route::{Form, Header, Parameter, Place, ResponseSpec, Route, Served},
 };
 use crate::{auth::Scope, frontend::error_map::Kind};
 use axum::{
@@ -21,7 +21,7 @@ static DOCUMENT: Route = Route {
     scope: Some(Scope::Read),
     parameters: &[],
     body: &[],
-    answers: &[Answer {
+    answers: &[ResponseSpec {
         status: 200,
         about: "All routes, their parameters and their answers.",
         forms: &[Form::json::<Map<String, Value>>()],
@@ -146,7 +146,7 @@ fn parameter(parameter: &Parameter) -> Value {
     described
 }
 
-fn response(answer: &Answer, schemas: &mut SchemaGenerator) -> Value {
+fn response(answer: &ResponseSpec, schemas: &mut SchemaGenerator) -> Value {
     let headers = answer.headers.iter().copied().flatten().map(|header| (header.name, described(header)));
     let mut response = json!({
         "description": answer.about,

@@ -1,4 +1,4 @@
-use super::route::{Answer, Form, Route, Served};
+use super::route::{Form, ResponseSpec, Route, Served};
 use crate::auth::Scope;
 use axum::{
     http::{HeaderMap, HeaderValue, Method, header},
@@ -17,7 +17,12 @@ static SHOW: Route = Route {
     scope: Some(Scope::Read),
     parameters: &[],
     body: &[],
-    answers: &[Answer { status: 200, about: "A page.", forms: &[Form::plain("text/html")], headers: &[] }],
+    answers: &[ResponseSpec {
+        status: 200,
+        about: "A page.",
+        forms: &[Form::plain("text/html")],
+        headers: &[],
+    }],
     problems: &[],
 };
 

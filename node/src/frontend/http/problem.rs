@@ -16,7 +16,7 @@ use serde::Serialize;
 /// The media type of problems.
 pub(super) const PROBLEM: &str = "application/problem+json";
 
-/// What goes wrong at this door alone.
+/// What goes wrong at this frontend alone.
 pub(super) const UNAUTHENTICATED: Kind = Kind::new(401, "unauthenticated", "Authentication is required");
 pub(super) const PERMISSION_DENIED: Kind = Kind::new(403, "permission_denied", "Permission denied");
 pub(super) const MISS: Kind = Kind::new(404, "miss", "No such key");
@@ -130,7 +130,7 @@ impl Problem {
         problem
     }
 
-    /// Something HTTP knows and this door does not do.
+    /// Something HTTP knows and this frontend does not do.
     pub(super) fn unsupported(detail: impl Into<String>) -> Self {
         Self::new(UNSUPPORTED, detail)
     }

@@ -1,4 +1,4 @@
-//! What the door serves. The router and the document at `/openapi.json` are both made of [`Route`]s, so that neither knows
+//! What the frontend serves. The router and the document at `/openapi.json` are both made of [`Route`]s, so that neither knows
 //! a path, a parameter or a status that the other does not.
 
 use super::{
@@ -32,7 +32,7 @@ pub(super) struct Route {
     pub(super) parameters: &'static [&'static [Parameter]],
     /// The forms its body may have; without any it has none.
     pub(super) body: &'static [Form],
-    pub(super) answers: &'static [Answer],
+    pub(super) answers: &'static [ResponseSpec],
     /// What may go wrong.
     pub(super) problems: &'static [&'static [Kind]],
 }
@@ -61,7 +61,7 @@ pub(super) struct Form {
 }
 
 /// An answer that is no problem, or more than one.
-pub(super) struct Answer {
+pub(super) struct ResponseSpec {
     pub(super) status: u16,
     pub(super) about: &'static str,
     pub(super) forms: &'static [Form],
@@ -153,7 +153,7 @@ pub(super) fn router(served: Vec<Served>) -> Router {
     })
 }
 
-/// Answers that the document does not know are a mistake of ours, which every test of the door looks for.
+/// Answers that the document does not know are a mistake of ours, which every test of the frontend looks for.
 fn checked(route: &'static Route, handler: MethodRouter) -> MethodRouter {
     handler.route_layer(map_response(async move |response: Response| {
         let status = response.status().as_u16();
@@ -175,7 +175,7 @@ mod tests {
         scope: None,
         parameters: &[],
         body: &[],
-        answers: &[Answer { status: 200, about: "", forms: &[], headers: &[] }],
+        answers: &[ResponseSpec { status: 200, about: "", forms: &[], headers: &[] }],
         problems: &[&[Kind::INVALID]],
     };
 

@@ -185,13 +185,13 @@ mod tests {
     const SHORT: Duration = Duration::from_millis(20);
     const GRANTS: Grants = Grants { clients: 8, head_patience: LONG, stall: LONG };
 
-    struct Door {
+    struct TestServer {
         address: SocketAddr,
         closing: CancellationToken,
         serving: JoinHandle<()>,
     }
 
-    impl Door {
+    impl TestServer {
         async fn open(grants: Grants, router: Router) -> Self {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let address = listener.local_addr().unwrap();
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn requests_under_way_are_answered_before_the_door_closes() {
+    async fn requests_under_way_are_answered_before_the_frontend_closes() {
         // A request says that it has begun, and is told to go on.
         let turns = Arc::new((Notify::new(), Notify::new()));
         let slow = async |State(turns): State<Arc<(Notify, Notify)>>| {
@@ -228,55 +228,56 @@ mod tests {
             turns.1.notified().await;
             "done"
         };
-        let door = Door::open(GRANTS, Router::new().route("/", get(slow)).with_state(turns.clone())).await;
-        let idle = door.client(b"").await;
-        let client = door.client(ASK).await;
+        let frontend =
+            TestServer::open(GRANTS, Router::new().route("/", get(slow)).with_state(turns.clone())).await;
+        let idle = frontend.client(b"").await;
+        let client = frontend.client(ASK).await;
         turns.0.notified().await;
-        door.closing.cancel();
+        frontend.closing.cancel();
         assert_eq!(rest(idle).await, "", "an idle connection is closed at once");
         turns.1.notify_one();
         let reply = rest(client).await;
         assert!(reply.starts_with("HTTP/1.1 200 OK") && reply.ends_with("done"), "{reply}");
-        door.close().await;
+        frontend.close().await;
     }
 
     #[tokio::test]
     async fn a_client_that_sends_no_head_in_time_loses_its_connection() {
         let router = Router::new().route("/", get(async || "here"));
-        let door = Door::open(Grants { head_patience: SHORT, ..GRANTS }, router).await;
+        let frontend = TestServer::open(Grants { head_patience: SHORT, ..GRANTS }, router).await;
         for says in [b"".as_slice(), b"GET / HTTP/1.1\r\nHost: "] {
-            let reply = rest(door.client(says).await).await;
+            let reply = rest(frontend.client(says).await).await;
             assert!(reply.is_empty() || reply.starts_with("HTTP/1.1 408"), "{reply}");
         }
-        door.close().await;
+        frontend.close().await;
     }
 
     #[tokio::test]
     async fn a_client_that_does_not_read_its_answer_loses_its_connection() {
         let router = Router::new().route("/", get(async || vec![0; 64 << 20]));
-        let door = Door::open(Grants { clients: 1, stall: SHORT, ..GRANTS }, router).await;
-        let lazy = door.client(ASK).await;
+        let frontend = TestServer::open(Grants { clients: 1, stall: SHORT, ..GRANTS }, router).await;
+        let lazy = frontend.client(ASK).await;
         // Its place is free again once it is gone. Until then others may not even get to read that they are refused.
         let ask = b"GET /none HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n";
         let mut reply = String::new();
         while !reply.starts_with("HTTP/1.1 404") {
             reply.clear();
-            let _ = door.client(ask).await.read_to_string(&mut reply).await;
+            let _ = frontend.client(ask).await.read_to_string(&mut reply).await;
         }
         drop(lazy);
-        door.close().await;
+        frontend.close().await;
     }
 
     #[tokio::test]
     async fn a_client_without_a_place_is_told_so() {
         let router = Router::new().route("/", get(async || "here"));
-        let door = Door::open(Grants { clients: 1, ..GRANTS }, router).await;
-        let mut first = door.client(ASK).await;
+        let frontend = TestServer::open(Grants { clients: 1, ..GRANTS }, router).await;
+        let mut first = frontend.client(ASK).await;
         let mut status = [0; 15];
         first.read_exact(&mut status).await.unwrap();
         assert_eq!(&status, b"HTTP/1.1 200 OK");
-        assert!(rest(door.client(b"").await).await.starts_with("HTTP/1.1 503 Service Unavailable"));
+        assert!(rest(frontend.client(b"").await).await.starts_with("HTTP/1.1 503 Service Unavailable"));
         drop(first);
-        door.close().await;
+        frontend.close().await;
     }
 }

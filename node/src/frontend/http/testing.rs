@@ -126,26 +126,26 @@ fn id(name: &str) -> NodeId {
     NodeId::new(name).unwrap()
 }
 
-pub(super) struct Answer {
+pub(super) struct TestResponse {
     pub(super) status: u16,
     pub(super) headers: HeaderMap,
     pub(super) body: String,
 }
 
-impl Answer {
+impl TestResponse {
     /// A header's text, empty without it.
     pub(super) fn header(&self, name: &str) -> &str {
         self.headers.get(name).map_or("", |value| value.to_str().unwrap())
     }
 }
 
-pub(super) async fn ask(router: Router, method: &str, path: &str) -> Answer {
+pub(super) async fn ask(router: Router, method: &str, path: &str) -> TestResponse {
     send(router, Request::builder().method(method).uri(path).body(Body::empty()).unwrap()).await
 }
 
-pub(super) async fn send(router: Router, request: Request<Body>) -> Answer {
+pub(super) async fn send(router: Router, request: Request<Body>) -> TestResponse {
     let (head, body) = router.oneshot(request).await.unwrap().into_parts();
     let bytes = axum::body::to_bytes(body, 1024 * 1024).await.unwrap();
     let body = String::from_utf8(bytes.to_vec()).unwrap();
-    Answer { status: head.status.as_u16(), headers: head.headers, body }
+    TestResponse { status: head.status.as_u16(), headers: head.headers, body }
 }

@@ -2,12 +2,12 @@
 //! `binary`.
 
 use super::{
-    MemcachedDoor,
+    MemcachedFrontend,
     binary::{self, Head},
     parser::Parser,
     quick::gets,
     reads::{Pace, Reads},
-    request::{Answer, Fault, line},
+    request::{CommandResult, Fault, line},
 };
 use crate::{
     auth::{Identity, Scope},
@@ -31,17 +31,17 @@ use tokio::{
 /// When the socket fails.
 pub async fn serve<S>(
     mut stream: S,
-    door: Arc<MemcachedDoor>,
+    frontend: Arc<MemcachedFrontend>,
     shutdown: impl Future<Output = ()>,
 ) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
-    let Some(mut place) = door.connections.admit(door.live.max_clients()) else {
+    let Some(mut place) = frontend.connections.admit(frontend.live.max_clients()) else {
         stream.write_all(b"SERVER_ERROR too many connections\r\n").await?;
         return stream.shutdown().await;
     };
-    let mut connection = Connection::new(&door);
+    let mut connection = Connection::new(&frontend);
     let ended = connection.run(&mut stream, shutdown).await;
     place.ending = *ended.as_ref().unwrap_or(&Ending::Failed);
     ended?;
@@ -54,7 +54,7 @@ async fn write(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Resu
 }
 
 pub(super) struct Connection<'a> {
-    pub(super) door: &'a MemcachedDoor,
+    pub(super) frontend: &'a MemcachedFrontend,
     /// What its first byte said; `None` before that.
     is_binary: Option<bool>,
     pub(super) lines: Parser,
@@ -76,9 +76,9 @@ pub(super) struct Connection<'a> {
 }
 
 impl<'a> Connection<'a> {
-    fn new(door: &'a MemcachedDoor) -> Self {
+    fn new(frontend: &'a MemcachedFrontend) -> Self {
         Self {
-            door,
+            frontend,
             is_binary: None,
             lines: Parser::default(),
             packets: binary::Parser::default(),
@@ -87,9 +87,9 @@ impl<'a> Connection<'a> {
             reads: None,
             pace: Pace::default(),
             is_given_up: false,
-            identity: door.gate.anonymous(),
+            identity: frontend.gate.anonymous(),
             room: None,
-            tally: door.door.tally(),
+            tally: frontend.dispatcher.tally(),
         }
     }
 
@@ -138,7 +138,7 @@ impl<'a> Connection<'a> {
         } else if self.identity.is_none() {
             (limits::UNPROVEN_PATIENCE, Ending::Unproven)
         } else {
-            (self.door.live.idle_timeout().unwrap_or(Duration::MAX), Ending::Idle)
+            (self.frontend.live.idle_timeout().unwrap_or(Duration::MAX), Ending::Idle)
         }
     }
 
@@ -146,10 +146,10 @@ impl<'a> Connection<'a> {
     async fn answer_all(&mut self) -> Next {
         self.is_binary = self.is_binary.or(self.input.first().map(|first| *first == binary::MAGIC));
         let is_binary = self.is_binary == Some(true);
-        self.door.door.prefetch(&mut gets(&self.input).map(|get| &self.input[get.key]));
+        self.frontend.dispatcher.prefetch(&mut gets(&self.input).map(|get| &self.input[get.key]));
         while self.output.len() < limits::RESP_CHUNK_BYTES {
             if self.identity.is_none() && self.input.len() > limits::UNPROVEN_ARGUMENT_BYTES {
-                self.door.gate.count(Refused::Missing);
+                self.frontend.gate.count(Refused::Missing);
                 return self.turn_away(&Fault::Unproven("unauthenticated"), Ending::Unproven);
             }
             if let Err(error) = self.keep_count() {
@@ -176,13 +176,13 @@ impl<'a> Connection<'a> {
     }
 
     /// Runs a command at the level that keys like this one have.
-    pub(super) async fn execute(&mut self, command: Command) -> Answer {
-        let (door, options) = (&self.door.door, RequestOptions::default());
-        let answer = door.try_execute(command, &options, door.now(), &mut self.tally);
-        door.conclude(&mut self.tally);
+    pub(super) async fn execute(&mut self, command: Command) -> CommandResult {
+        let (dispatcher, options) = (&self.frontend.dispatcher, RequestOptions::default());
+        let answer = dispatcher.try_execute(command, &options, dispatcher.now(), &mut self.tally);
+        dispatcher.conclude(&mut self.tally);
         match answer {
             Ok(answer) => answer,
-            Err(command) => door.execute(command, &options).await,
+            Err(command) => dispatcher.execute(command, &options).await,
         }
     }
 
@@ -199,14 +199,16 @@ impl<'a> Connection<'a> {
         self.allow(Scope::Write)?;
         let delay = match when {
             Expiry::After(delay) => delay,
-            Expiry::At(instant) => Duration::from_millis(instant.0.saturating_sub(self.door.door.now().0)),
+            Expiry::At(instant) => {
+                Duration::from_millis(instant.0.saturating_sub(self.frontend.dispatcher.now().0))
+            }
             Expiry::Never | Expiry::Keep => Duration::ZERO,
         };
         if !delay.is_zero() {
-            self.door.later.flush(self.door.door.clone(), delay);
+            self.frontend.later.flush(self.frontend.dispatcher.clone(), delay);
             return Ok(());
         }
-        self.door.later.forget();
+        self.frontend.later.forget();
         let flush = Command::FlushKeyspace { keyspace: Keyspace::FIRST, swept: false };
         self.execute(flush).await.map(drop).map_err(Fault::Failed)
     }
@@ -214,17 +216,17 @@ impl<'a> Connection<'a> {
     /// Whether the client may do this.
     pub(super) fn allow(&mut self, scope: Scope) -> Result<(), Fault> {
         let Some(identity) = &mut self.identity else { return Err(Fault::Unproven("unauthenticated")) };
-        self.door.gate.allow(identity, scope).map_err(Fault::Refused)
+        self.frontend.gate.allow(identity, scope).map_err(Fault::Refused)
     }
 
     /// Looks again who the client is: credentials may have been replaced.
     pub(super) fn renew(&mut self) {
-        self.identity = self.door.gate.renewed(self.identity.take());
+        self.identity = self.frontend.gate.renewed(self.identity.take());
     }
 
     /// Lets a user in by its secret.
     pub(super) async fn prove(&mut self, name: &[u8], secret: &[u8]) -> Result<(), Fault> {
-        match self.door.gate.prove(name, secret) {
+        match self.frontend.gate.prove(name, secret) {
             Ok(identity) => {
                 self.identity = Some(identity);
                 Ok(())
@@ -243,7 +245,7 @@ impl<'a> Connection<'a> {
             self.room = None;
         } else if self.room.as_ref().is_none_or(|room| room.num_permits() < held) {
             let more = held - self.room.as_ref().map_or(0, Room::num_permits);
-            let more = self.door.buffers.room(more)?;
+            let more = self.frontend.buffers.room(more)?;
             match &mut self.room {
                 Some(room) => room.merge(more),
                 None => self.room = Some(more),

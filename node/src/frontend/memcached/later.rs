@@ -2,20 +2,20 @@
 
 use crate::{
     coordinator::RequestOptions,
-    frontend::{Command, Door},
+    frontend::{Command, Dispatcher},
 };
 use parking_lot::Mutex;
 use shoal_proto::types::Keyspace;
 use std::{convert::Infallible, time::Duration};
 use tokio::{sync::oneshot, time::timeout};
 
-/// The one flush that is still to come, if any. It is forgotten with the door.
+/// The one flush that is still to come, if any. It is forgotten with the frontend.
 #[derive(Debug, Default)]
 pub(super) struct Later(Mutex<Option<oneshot::Sender<Infallible>>>);
 
 impl Later {
     /// Drops all keys after `delay`, in place of the flush that was to come before.
-    pub(super) fn flush(&self, door: Door, delay: Duration) {
+    pub(super) fn flush(&self, dispatcher: Dispatcher, delay: Duration) {
         let (kept, forgotten) = oneshot::channel();
         *self.0.lock() = Some(kept);
         tokio::spawn(async move {
@@ -23,7 +23,7 @@ impl Later {
                 return;
             }
             let flush = Command::FlushKeyspace { keyspace: Keyspace::FIRST, swept: false };
-            if let Err(error) = door.execute(flush, &RequestOptions::default()).await {
+            if let Err(error) = dispatcher.execute(flush, &RequestOptions::default()).await {
                 tracing::warn!(%error, "a flush that a memcached client had put off has failed");
             }
         });

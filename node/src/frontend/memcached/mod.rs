@@ -1,4 +1,4 @@
-//! The door for memcached clients: the text protocol with its classic and its meta commands, and the binary one. The first byte
+//! The frontend for memcached clients: the text protocol with its classic and its meta commands, and the binary one. The first byte
 //! of a connection says which.
 //!
 //! ```text
@@ -24,7 +24,7 @@ mod writes;
 
 pub use connection::serve;
 
-use super::{Authorizer, Door, buffers::Buffers};
+use super::{Authorizer, Dispatcher, buffers::Buffers};
 use crate::{admin::ClusterInfo, limits, metrics::Connections, runtime_config::RuntimeConfig};
 use later::Later;
 use std::sync::Arc;
@@ -32,9 +32,9 @@ use std::sync::Arc;
 /// Told wherever a client asks: one that speaks memcached 1.6, and which it is.
 const VERSION: &str = concat!("1.6.0-shoal-", env!("CARGO_PKG_VERSION"));
 
-/// What all connections of the door share.
-pub struct MemcachedDoor {
-    door: Door,
+/// What all connections of the frontend share.
+pub struct MemcachedFrontend {
+    dispatcher: Dispatcher,
     gate: Authorizer,
     info: Arc<dyn ClusterInfo>,
     live: Arc<RuntimeConfig>,
@@ -45,17 +45,21 @@ pub struct MemcachedDoor {
     later: Later,
 }
 
-impl MemcachedDoor {
-    /// A door before `door` for whom `gate` lets in, with as many places as `live` has for clients.
+impl MemcachedFrontend {
+    /// A frontend before `dispatcher` for whom `gate` lets in, with as many places as `live` has for clients.
     #[must_use]
     pub fn new(
-        door: Door,
+        dispatcher: Dispatcher,
         gate: Authorizer,
         info: Arc<dyn ClusterInfo>,
         live: Arc<RuntimeConfig>,
         connections: Arc<Connections>,
     ) -> Self {
         let buffers = Buffers::new(limits::MEMCACHED_BUFFER_BYTES);
-        Self { door, gate, info, live, connections, buffers, later: Later::default() }
+        Self { dispatcher, gate, info, live, connections, buffers, later: Later::default() }
     }
 }
+
+/// The first name of [`MemcachedFrontend`].
+#[deprecated(note = "it is called `MemcachedFrontend`")]
+pub type MemcachedDoor = MemcachedFrontend;

@@ -2,12 +2,12 @@
 
 use super::{
     classic::{END, write_value},
-    request::{Answer, Fault},
+    request::{CommandResult, Fault},
 };
 use crate::{
     auth::Scope,
     coordinator::{Expiry, GetReply, RequestOptions},
-    frontend::{Backend as _, Command, Door, Reply},
+    frontend::{Backend as _, Command, Dispatcher, Reply},
     limits,
     metrics::Tally,
 };
@@ -74,7 +74,11 @@ impl Reads {
     ///
     /// # Errors
     /// The first that is among the answers. It ends them: what is missing would look like a miss.
-    pub(super) fn write(&mut self, answers: Vec<Answer>, output: &mut BytesMut) -> Result<bool, Fault> {
+    pub(super) fn write(
+        &mut self,
+        answers: Vec<CommandResult>,
+        output: &mut BytesMut,
+    ) -> Result<bool, Fault> {
         let replies: Vec<Reply> = answers.into_iter().collect::<Result<_, _>>().map_err(Fault::Failed)?;
         for (key, reply) in self.keys.drain(..replies.len()).zip(replies) {
             let Reply::Value(GetReply { value: Some(value), outcome }) = reply else { continue };
@@ -95,12 +99,12 @@ impl Reads {
 /// Runs reads side by side, and hands on the answers to the first of them: to as many as `room` has bytes for. That is at least
 /// one if there is but one, and it fits.
 pub(super) async fn read_first(
-    door: &Door,
+    dispatcher: &Dispatcher,
     commands: Vec<Command>,
     mut room: usize,
     tally: &mut Tally,
-) -> Vec<Answer> {
-    let mut admit = |answer: Answer| {
+) -> Vec<CommandResult> {
+    let mut admit = |answer: CommandResult| {
         let bytes = match &answer {
             Ok(Reply::Value(reply)) => reply.value.as_ref().map_or(0, Value::size),
             _ => 0,
@@ -109,10 +113,10 @@ pub(super) async fn read_first(
         Some(answer)
     };
     let (mut answers, mut waiting) = (Vec::with_capacity(commands.len()), Vec::new());
-    let (now, options) = (door.now(), RequestOptions::default());
-    door.prefetch(&mut commands.iter().filter_map(Command::key).map(Key::as_bytes));
+    let (now, options) = (dispatcher.now(), RequestOptions::default());
+    dispatcher.prefetch(&mut commands.iter().filter_map(Command::key).map(Key::as_bytes));
     for (place, command) in commands.into_iter().enumerate() {
-        let answer = match door.try_execute(command, &options, now, tally) {
+        let answer = match dispatcher.try_execute(command, &options, now, tally) {
             Ok(answer) => admit(answer),
             Err(command) => {
                 answers.push(None);
@@ -126,8 +130,8 @@ pub(super) async fn read_first(
             break;
         }
     }
-    door.conclude(tally);
-    let mut running = pin!(door.execute_each(waiting));
+    dispatcher.conclude(tally);
+    let mut running = pin!(dispatcher.execute_each(waiting));
     while let Some((place, answer)) = running.next().await {
         answers[place] = admit(answer);
     }
@@ -139,7 +143,7 @@ mod tests {
     use super::*;
     use crate::{coordinator::CoordinatorError, test_support::outcome};
 
-    fn value(bytes: &'static str) -> Answer {
+    fn value(bytes: &'static str) -> CommandResult {
         Ok(Reply::Value(GetReply { value: Some(Value::new(bytes).unwrap()), outcome: outcome() }))
     }
 

@@ -18,13 +18,13 @@ use bytes::{Bytes, BytesMut};
 use shoal_proto::types::{Key, UnixMillis};
 use std::time::Duration;
 
-/// The longest key of memcached. Other doors take longer ones.
+/// The longest key of memcached. Other frontends take longer ones.
 pub(super) const MAX_KEY_BYTES: usize = 250;
 /// Beyond it an expiry is an instant and no longer a time from now.
 const MONTH: u64 = 60 * 60 * 24 * 30;
 
 /// What came of a command.
-pub(super) type Answer = Result<Reply, CoordinatorError>;
+pub(super) type CommandResult = Result<Reply, CoordinatorError>;
 
 /// What to do about a frame.
 pub(super) enum Prepared {

@@ -1,22 +1,22 @@
 //! `stats`, with the names that tools look for.
 
-use super::{MemcachedDoor, VERSION};
+use super::{MemcachedFrontend, VERSION};
 use crate::{frontend::Backend as _, metrics::Operation};
 
 /// The node's counters and settings, by their names; of a kind that memcached alone has, none.
-pub(super) fn facts(door: &MemcachedDoor, kind: Option<&[u8]>) -> Vec<(&'static str, String)> {
-    let (stats, max_clients) = (door.info.stats(), door.live.max_clients() as u64);
+pub(super) fn facts(frontend: &MemcachedFrontend, kind: Option<&[u8]>) -> Vec<(&'static str, String)> {
+    let (stats, max_clients) = (frontend.info.stats(), frontend.live.max_clients() as u64);
     let numbers = match kind {
         None => vec![
             ("uptime", stats.uptime_ms / 1_000),
-            ("time", door.door.now().0 / 1_000),
+            ("time", frontend.dispatcher.now().0 / 1_000),
             ("max_connections", max_clients),
-            ("curr_connections", door.connections.open()),
-            ("total_connections", door.connections.accepted()),
-            ("rejected_connections", door.connections.refused()),
+            ("curr_connections", frontend.connections.open()),
+            ("total_connections", frontend.connections.accepted()),
+            ("rejected_connections", frontend.connections.refused()),
             ("cmd_get", stats.hits + stats.misses),
-            ("cmd_set", door.door.answered(Operation::Set)),
-            ("cmd_touch", door.door.answered(Operation::Expire)),
+            ("cmd_set", frontend.dispatcher.answered(Operation::Set)),
+            ("cmd_touch", frontend.dispatcher.answered(Operation::Expire)),
             ("get_hits", stats.hits),
             ("get_misses", stats.misses),
             // Exporters take them off the sets. Those count plain writes only.

@@ -51,11 +51,11 @@ impl Connection<'_> {
         if self.identity.is_none() || !self.lines.is_between() {
             return;
         }
-        let (door, now, mut answered) = (&self.door.door, self.door.door.now(), 0);
+        let (dispatcher, now, mut answered) = (&self.frontend.dispatcher, self.frontend.dispatcher.now(), 0);
         for Get { key, end } in gets(&self.input) {
             let (key, output) = (&self.input[key], &mut self.output);
             let is_shown = output.len() < limits::RESP_CHUNK_BYTES
-                && door.show(key, None, now, &mut self.tally, &mut |shown, pieces| {
+                && dispatcher.show(key, None, now, &mut self.tally, &mut |shown, pieces| {
                     match pieces.next() {
                         Some(whole) if whole.len() == shown.len => write_value(key, whole, None, output),
                         first => {
@@ -72,7 +72,7 @@ impl Connection<'_> {
         }
         if answered > 0 {
             self.input.advance(answered);
-            door.conclude(&mut self.tally);
+            dispatcher.conclude(&mut self.tally);
         }
     }
 
@@ -89,7 +89,7 @@ impl Connection<'_> {
         match prepare(frame)? {
             Prepared::Say(words) => self.output.extend_from_slice(&words),
             Prepared::Statistics(kind) => {
-                for (name, value) in statistics::facts(self.door, kind.as_deref()) {
+                for (name, value) in statistics::facts(self.frontend, kind.as_deref()) {
                     self.say(&format!("STAT {name} {value}"));
                 }
                 self.output.extend_from_slice(END);
@@ -118,7 +118,8 @@ impl Connection<'_> {
         self.allow(reads.scope())?;
         let commands = reads.next(self.pace.next());
         let asked = commands.len();
-        let answers = read_first(&self.door.door, commands, limits::BATCH_VALUE_BYTES, &mut self.tally).await;
+        let answers =
+            read_first(&self.frontend.dispatcher, commands, limits::BATCH_VALUE_BYTES, &mut self.tally).await;
         self.pace.went(asked, answers.len());
         let is_done = reads.write(answers, &mut self.output)?;
         self.reads = (!is_done).then_some(reads);
@@ -129,7 +130,7 @@ impl Connection<'_> {
     async fn let_in(&mut self, frame: &Frame) -> Result<(), Fault> {
         let is_set = frame.words().next().is_some_and(|word| word == "set");
         let (true, Data::Whole(shown)) = (is_set, &frame.data) else {
-            self.door.gate.count(Refused::Missing);
+            self.frontend.gate.count(Refused::Missing);
             return Err(Fault::Unproven("unauthenticated: begin with a set of 'USER SECRET'"));
         };
         let blank = shown.iter().position(|byte| *byte == b' ').unwrap_or(shown.len());

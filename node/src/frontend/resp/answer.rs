@@ -38,12 +38,12 @@ pub(super) enum Answer {
     /// Those to several requests.
     Each(Vec<Answer>),
     /// With what it was worth, because the client wants to know.
-    WithOutcomes(Box<Told>),
+    WithOutcomes(Box<AnswerWithOutcomes>),
 }
 
 /// An answer and the outcome of each of its commands.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Told {
+pub(super) struct AnswerWithOutcomes {
     answer: Answer,
     outcomes: Vec<Outcome>,
 }
@@ -113,7 +113,7 @@ impl Reply {
 impl Answer {
     /// This answer with what it was worth.
     pub(super) fn with_outcomes(self, outcomes: Vec<Outcome>) -> Self {
-        Self::WithOutcomes(Box::new(Told { answer: self, outcomes }))
+        Self::WithOutcomes(Box::new(AnswerWithOutcomes { answer: self, outcomes }))
     }
 
     /// The bytes of the value it carries.

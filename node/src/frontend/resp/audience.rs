@@ -1,6 +1,6 @@
 //! Joins the frontend to the message bus.
 
-use super::{RespDoor, subscriptions::Subscriptions, waiters::Waiters};
+use super::{RespFrontend, subscriptions::Subscriptions, waiters::Waiters};
 use crate::pubsub::{Audience, Bus};
 use shoal_proto::types::{Message, MessageKind};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ impl Audience for Listeners {
     }
 }
 
-impl RespDoor {
+impl RespFrontend {
     /// The same frontend, whose clients exchange messages with those of other nodes.
     pub(crate) fn with_bus(self, bus: Arc<Bus>) -> Self {
         bus.serve(Arc::new(Listeners(self.subscriptions.clone(), self.waiters.clone())));

@@ -1,7 +1,7 @@
 //! Runs a blocking command: it tries, waits to be woken, and tries again. Each attempt is an atomic operation.
 
 use super::{
-    RespDoor,
+    RespFrontend,
     answer::Answer,
     plan::{ReplyContext, Terms},
     waiters::{Unblocked, Waiter},
@@ -32,11 +32,15 @@ pub(super) struct Blocking {
 
 impl Blocking {
     /// Queues the client at once. The future gives its answer.
-    pub(super) fn begin(mut self, door: &RespDoor, client: u64) -> impl Future<Output = Answer> + Send {
-        let mut waiter = door.waiters.enter(client, self.wanted, std::mem::take(&mut self.sources));
+    pub(super) fn begin(
+        mut self,
+        frontend: &RespFrontend,
+        client: u64,
+    ) -> impl Future<Output = Answer> + Send {
+        let mut waiter = frontend.waiters.enter(client, self.wanted, std::mem::take(&mut self.sources));
         async move {
-            let context = || ReplyContext { now: door.backend.now(), protocol: self.terms.protocol };
-            match self.serve(door, &mut waiter).await {
+            let context = || ReplyContext { now: frontend.backend.now(), protocol: self.terms.protocol };
+            match self.serve(frontend, &mut waiter).await {
                 Ok(answer) => answer,
                 Err(_) if self.terms.mute => Answer::Nothing,
                 Err(Unblocked::Closed) => Answer::Nothing,
@@ -47,17 +51,20 @@ impl Blocking {
     }
 
     /// Never abandons an attempt, which may have taken an element.
-    async fn serve(&self, door: &RespDoor, waiter: &mut Waiter<'_>) -> Result<Answer, Unblocked> {
+    async fn serve(&self, frontend: &RespFrontend, waiter: &mut Waiter<'_>) -> Result<Answer, Unblocked> {
         let deadline = self.timeout.and_then(|timeout| Instant::now().checked_add(timeout));
         loop {
             for program in &self.attempts {
-                if waiter.has_waited() && (waiter.unblocked().is_some() || door.pause.holds(true)) {
+                if waiter.has_waited() && (waiter.unblocked().is_some() || frontend.pause.holds(true)) {
                     break;
                 }
-                match door.backend.execute(Command::Perform(program.clone(), None), self.terms.options).await
+                match frontend
+                    .backend
+                    .execute(Command::Perform(program.clone(), None), self.terms.options)
+                    .await
                 {
                     Ok(Reply::Performed(output)) if self.keeps_waiting(&output, waiter) => {}
-                    result => return Ok(self.terms.answer(result, door.backend.now())),
+                    result => return Ok(self.terms.answer(result, frontend.backend.now())),
                 }
             }
             if let Some(why) = waiter.unblocked() {

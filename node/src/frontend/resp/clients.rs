@@ -1,4 +1,4 @@
-//! The clients of the door: what each is, what it holds, and how it is let go.
+//! The clients of the frontend: what each is, what it holds, and how it is let go.
 
 use super::session::Session;
 use crate::metrics::Ending;
@@ -33,14 +33,14 @@ pub(super) struct Client {
     /// Units it holds.
     held: AtomicUsize,
     // Both held for an instant.
-    seen: Mutex<Seen>,
+    seen: Mutex<ClientState>,
     ending: Mutex<Option<Ending>>,
     ended: Notify,
 }
 
 /// What is known of a client.
 #[derive(Debug, Clone)]
-pub(super) struct Seen {
+pub(super) struct ClientState {
     pub(super) session: Session,
     pub(super) holding: Holding,
     /// When it last sent a command.
@@ -91,7 +91,8 @@ impl Drop for Present<'_> {
 impl Clients {
     /// Takes a client in.
     pub(super) fn enter(&self, session: &Session) -> Present<'_> {
-        let seen = Seen { session: session.clone(), holding: Holding::default(), active: session.since };
+        let seen =
+            ClientState { session: session.clone(), holding: Holding::default(), active: session.since };
         let client = Arc::new(Client {
             number: session.id,
             held: AtomicUsize::new(0),
@@ -104,13 +105,13 @@ impl Clients {
     }
 
     /// Everyone, in the order they came.
-    pub(super) fn list(&self) -> Vec<Seen> {
+    pub(super) fn list(&self) -> Vec<ClientState> {
         let all: Vec<Arc<Client>> = self.all.lock().values().cloned().collect();
         all.iter().map(|client| client.seen.lock().clone()).collect()
     }
 
     /// What is known of the client that has this number, if there is one.
-    pub(super) fn seen(&self, number: u64) -> Option<Seen> {
+    pub(super) fn seen(&self, number: u64) -> Option<ClientState> {
         let client = self.all.lock().get(&number).cloned()?;
         let seen = client.seen.lock().clone();
         Some(seen)

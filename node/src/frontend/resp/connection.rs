@@ -1,7 +1,7 @@
 //! One client: bytes from the socket to the pipeline and back.
 
 use super::{
-    RespDoor,
+    RespFrontend,
     answer::Answer,
     clients::{Holding, Present},
     command::{self, CommandError, Context, Prepared},
@@ -61,23 +61,23 @@ pub struct Ends {
 pub async fn serve<S>(
     stream: S,
     ends: Ends,
-    door: Arc<RespDoor>,
+    frontend: Arc<RespFrontend>,
     shutdown: impl Future<Output = ()>,
 ) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite,
 {
     let (mut reader, mut writer) = tokio::io::split(stream);
-    let Some(mut place) = door.admit() else {
+    let Some(mut place) = frontend.admit() else {
         writer.write_all(b"-ERR max number of clients reached\r\n").await?;
         writer.flush().await?;
         return writer.shutdown().await;
     };
     let Ends { peer, local } = ends;
-    let identity = door.gate.anonymous();
-    let session = Session::new(place.number, peer.into(), local.into(), door.backend.now(), identity);
-    let present = door.clients.enter(&session);
-    let mut connection = Connection::new(&door, &present, session);
+    let identity = frontend.gate.anonymous();
+    let session = Session::new(place.number, peer.into(), local.into(), frontend.backend.now(), identity);
+    let present = frontend.clients.enter(&session);
+    let mut connection = Connection::new(&frontend, &present, session);
     let ended = connection.run(&mut reader, &mut writer, shutdown).await;
     place.ending = *ended.as_ref().unwrap_or(&Ending::Failed);
     let (peer, ending) = (&connection.session.peer, place.ending.name());
@@ -132,7 +132,7 @@ enum Turn {
 
 /// A connection without its socket.
 struct Connection<'a> {
-    door: &'a RespDoor,
+    frontend: &'a RespFrontend,
     present: &'a Present<'a>,
     session: Session,
     parser: Parser,
@@ -166,18 +166,18 @@ struct Connection<'a> {
 impl Drop for Connection<'_> {
     fn drop(&mut self) {
         if self.session.subscriptions.is_some() {
-            self.door.subscriptions.remove_all(self.session.id);
+            self.frontend.subscriptions.remove_all(self.session.id);
         }
     }
 }
 
 impl<'a> Connection<'a> {
-    fn new(door: &'a RespDoor, present: &'a Present<'a>, session: Session) -> Self {
+    fn new(frontend: &'a RespFrontend, present: &'a Present<'a>, session: Session) -> Self {
         Self {
-            door,
+            frontend,
             present,
             parser: Parser::new(),
-            pipeline: Pipeline::new(door, session.id),
+            pipeline: Pipeline::new(frontend, session.id),
             session,
             waiting: None,
             paused: false,
@@ -213,29 +213,38 @@ impl<'a> Connection<'a> {
             }
             let turn = match self.turn() {
                 Turn::Rest => {
-                    tokio::time::sleep(self.door.wrong_password_pause).await;
+                    tokio::time::sleep(self.frontend.wrong_password_pause).await;
                     Turn::More
                 }
                 turn => turn,
             };
-            if self.holding().unsent > self.door.live.output_limit() {
+            if self.holding().unsent > self.frontend.live.output_limit() {
                 return Ok(Ending::OutputLimit);
             }
             if turn == Turn::Over && self.output.is_empty() {
-                timeout(self.door.stall, writer.shutdown()).await??;
+                timeout(self.frontend.stall, writer.shutdown()).await??;
                 return Ok(self.stopping.unwrap_or_default());
             }
             let full = self.is_full();
             let Self {
-                door, session, input, output, unflushed, pipeline, paused, stopping, patience, ..
+                frontend,
+                session,
+                input,
+                output,
+                unflushed,
+                pipeline,
+                paused,
+                stopping,
+                patience,
+                ..
             } = &mut *self;
             let (stopping, unflushed, idle) = (stopping.is_some(), *unflushed, pipeline.is_empty());
             let (room, stall) = if session.identity.is_some() {
                 prove_by = None;
-                (limits::RESP_REQUEST_BYTES + limits::RESP_READ_BYTES, door.stall)
+                (limits::RESP_REQUEST_BYTES + limits::RESP_READ_BYTES, frontend.stall)
             } else {
-                prove_by = prove_by.or_else(|| Instant::now().checked_add(door.unproven_patience));
-                (limits::UNPROVEN_INPUT_BYTES, door.unproven_patience)
+                prove_by = prove_by.or_else(|| Instant::now().checked_add(frontend.unproven_patience));
+                (limits::UNPROVEN_INPUT_BYTES, frontend.unproven_patience)
             };
             // What cannot be run yet need not be read as a whole.
             let room = if full { limits::RESP_AHEAD_BYTES.min(room) } else { room };
@@ -256,7 +265,7 @@ impl<'a> Connection<'a> {
                         self.unflushed = writer.flush().now_or_never().transpose()?.is_none();
                     }
                 }
-                () = door.pause.over(), if *paused => {}
+                () = frontend.pause.over(), if *paused => {}
                 () = std::future::ready(()), if turn == Turn::More => tokio::task::yield_now().await,
                 () = &mut shutdown, if !stopping => self.stopping = Some(Ending::Shutdown),
                 count = receive(reader, input), if reading => match count? {
@@ -288,21 +297,21 @@ impl<'a> Connection<'a> {
             if let Some(first) = keys.next()
                 && let Some(second) = keys.next()
             {
-                self.door.backend.prefetch(&mut [first, second].into_iter().chain(keys));
+                self.frontend.backend.prefetch(&mut [first, second].into_iter().chain(keys));
             }
         }
     }
 
     /// Runs what has been read until something must be waited for.
     fn turn(&mut self) -> Turn {
-        self.session.identity = self.door.gate.renewed(self.session.identity.take());
+        self.session.identity = self.frontend.gate.renewed(self.session.identity.take());
         if self.has_nothing_to_run() {
             self.tell_news();
             self.settle(None);
             return Turn::Wait;
         }
-        let now = self.door.backend.now();
-        self.session.select(self.session.database, self.door.backend.databases());
+        let now = self.frontend.backend.now();
+        self.session.select(self.session.database, self.frontend.backend.databases());
         let wrong_passwords = self.wrong_passwords;
         let mut received = usize::from(self.redirect(now));
         self.paused = false;
@@ -327,8 +336,8 @@ impl<'a> Connection<'a> {
             // What follows `SWAPDB` must find its keyspace in a later turn.
             if self.is_full() || self.pipeline.is_about_all() {
                 // A blocked client that has left takes no element, and its further commands do not run.
-                self.session.closing |=
-                    self.stopping.is_some() && self.door.waiters.unblock(self.session.id, Unblocked::Closed);
+                self.session.closing |= self.stopping.is_some()
+                    && self.frontend.waiters.unblock(self.session.id, Unblocked::Closed);
                 break Turn::Wait;
             }
             let prepared = match self.waiting.take() {
@@ -365,7 +374,7 @@ impl<'a> Connection<'a> {
         };
         self.pipeline.conclude();
         self.tell_news();
-        self.door.counters.commands.fetch_add(received as u64, Relaxed);
+        self.frontend.counters.commands.fetch_add(received as u64, Relaxed);
         self.settle((received > 0).then_some((self.session.command, now)));
         turn
     }
@@ -381,18 +390,18 @@ impl<'a> Connection<'a> {
 
     /// Redirects the read at the front of what was received, if its client should ask again who owns which slots.
     fn redirect(&mut self, now: UnixMillis) -> bool {
-        if !self.watch.is_on(&self.door.redirects) || self.parser.is_within() || self.waiting.is_some() {
+        if !self.watch.is_on(&self.frontend.redirects) || self.parser.is_within() || self.waiting.is_some() {
             return false;
         }
-        let (door, session) = (self.door, &mut self.session);
+        let (frontend, session) = (self.frontend, &mut self.session);
         let Some(Get { key, end }) = quick::get(&self.input).filter(|_| session.reads_plainly()) else {
             return false;
         };
         let is_answered = self.pipeline.is_empty() && self.output.is_empty() && self.kept.is_none();
         // A client that follows the redirect would leave its `WATCH` behind.
         let is_alone = is_answered && !self.transaction.is_watching() && end == self.input.len();
-        let slot = door.info.key_slot(&self.input[key]);
-        let elsewhere = self.watch.redirect(&door.redirects, session, slot, is_alone, now);
+        let slot = frontend.info.key_slot(&self.input[key]);
+        let elsewhere = self.watch.redirect(&frontend.redirects, session, slot, is_alone, now);
         if let Some(address) = &elsewhere {
             self.input.advance(end);
             session.command = "GET";
@@ -405,8 +414,9 @@ impl<'a> Connection<'a> {
     /// many. Where it can answer alone, and nothing is ahead, it does so at once.
     fn answer_reads(&mut self, most: usize, now: UnixMillis) -> usize {
         let mut begun = 0;
-        let is_watched =
-            self.door.monitors.watch() || self.door.pause.may_hold() || self.transaction.is_watching();
+        let is_watched = self.frontend.monitors.watch()
+            || self.frontend.pause.may_hold()
+            || self.transaction.is_watching();
         let is_prefixed = self.session.keyspace != Keyspace::FIRST;
         if self.parser.is_within() || is_watched || is_prefixed || !self.session.reads_plainly() {
             return begun;
@@ -449,7 +459,7 @@ impl<'a> Connection<'a> {
     fn may_pile_up(&mut self) -> bool {
         let is_running = self.session.transaction == Phase::Running;
         self.is_ahead |= is_running || self.input.len() >= limits::RESP_AHEAD_BYTES;
-        let live = &self.door.live;
+        let live = &self.frontend.live;
         self.is_ahead && self.output.grown_bytes() < live.output_limit().min(live.client_memory() / 2)
     }
 
@@ -461,7 +471,7 @@ impl<'a> Connection<'a> {
         }
         if self.is_ahead && !self.output.is_empty() {
             let bytes = answer.len();
-            if self.output.unsent() + bytes > self.door.live.output_limit() {
+            if self.output.unsent() + bytes > self.frontend.live.output_limit() {
                 self.kept = Some((answer, bytes));
                 return;
             }
@@ -477,11 +487,11 @@ impl<'a> Connection<'a> {
             Prepared::Blocking(_) => true,
             Prepared::Local(..) | Prepared::Refused(_) => false,
         };
-        self.door.pause.may_hold()
+        self.frontend.pause.may_hold()
             && self.session.command != "CLIENT"
             && self.session.identity.is_some()
             && self.stopping != Some(Ending::Shutdown)
-            && self.door.pause.holds(is_write())
+            && self.frontend.pause.holds(is_write())
     }
 
     /// Notes what the client is about to read: of what changes from now on it is told.
@@ -495,7 +505,7 @@ impl<'a> Connection<'a> {
         let atomic =
             plan.any_program().into_iter().filter(|it| program::may_read(it)).flat_map(|it| &it.keys);
         for key in plain.chain(atomic.map(|named| &named.key)) {
-            self.door.tracker.reads(tracking, self.door.backend.hears_of(key), key.as_bytes());
+            self.frontend.tracker.reads(tracking, self.frontend.backend.hears_of(key), key.as_bytes());
         }
     }
 
@@ -505,7 +515,7 @@ impl<'a> Connection<'a> {
         self.mail = 0;
         let session = &self.session;
         let Some(news) = &session.news else { return };
-        if (self.pipeline.is_empty() || self.door.waiters.is_blocked(session.id))
+        if (self.pipeline.is_empty() || self.frontend.waiters.is_blocked(session.id))
             && self.kept.is_none()
             && !matches!(session.transaction, Phase::Asking | Phase::Running)
             && self.output.len() < limits::RESP_CHUNK_BYTES
@@ -541,7 +551,7 @@ impl<'a> Connection<'a> {
             self.patience.renew();
         }
         self.patience.awaits(awaited);
-        self.present.note(self.holding(), sent, self.door.live.client_memory());
+        self.present.note(self.holding(), sent, self.frontend.live.client_memory());
     }
 
     fn holding(&self) -> Holding {
@@ -585,8 +595,8 @@ impl<'a> Connection<'a> {
             };
             self.session.begin_within();
             if let Some(Some(_)) = self.transaction.outputs.front() {
-                if self.door.monitors.watch() {
-                    self.door.monitors.show(&monitor::line(now, &self.session, &request));
+                if self.frontend.monitors.watch() {
+                    self.frontend.monitors.show(&monitor::line(now, &self.session, &request));
                 }
                 return Some(Prepared::Local(command::tell_output, request));
             }
@@ -596,7 +606,7 @@ impl<'a> Connection<'a> {
         let parsed = self.parse()?;
         self.session.begin_within();
         let prepared = match parsed {
-            Ok(request) => command::prepare_within(self.door, &mut self.session, request, now),
+            Ok(request) => command::prepare_within(self.frontend, &mut self.session, request, now),
             Err(error) => Prepared::Refused(error),
         };
         if matches!(prepared, Prepared::Refused(_)) {
@@ -616,16 +626,16 @@ impl<'a> Connection<'a> {
     }
 
     fn prepare(&mut self, request: Request, now: UnixMillis) -> Prepared {
-        let monitors = &self.door.monitors;
+        let monitors = &self.frontend.monitors;
         let line = monitors.watch().then(|| monitor::line(now, &self.session, &request));
-        let prepared = command::prepare(self.door, &mut self.session, request, now);
+        let prepared = command::prepare(self.frontend, &mut self.session, request, now);
         if let Some(line) = line.filter(|_| command::may_be_shown(&prepared, &self.session)) {
             monitors.show(&line);
         }
         match prepared {
             Prepared::Plan(mut plan) => {
                 if self.transaction.is_watching() {
-                    command::read_at_quorum(self.door, &mut plan);
+                    command::read_at_quorum(self.frontend, &mut plan);
                 }
                 plan.tracked = self.session.keeps_copies();
                 (plan.terms.mute, plan.terms.protocol) = (self.session.is_mute(), self.session.protocol);
@@ -640,7 +650,7 @@ impl<'a> Connection<'a> {
         let (mut mute, place) = (self.session.is_mute(), self.output.place());
         let writer = Writer::new(&mut self.output, self.session.protocol);
         let (session, transaction) = (&mut self.session, &mut self.transaction);
-        let mut context = Context { door: self.door, session, transaction, writer };
+        let mut context = Context { frontend: self.frontend, session, transaction, writer };
         let result = match prepared {
             Prepared::Local(handler, request) => {
                 let result = handler(&mut context, &request);
@@ -675,7 +685,7 @@ impl<'a> Connection<'a> {
 
     /// The client has not authenticated in time.
     fn is_late(&mut self) {
-        self.door.gate.count(Refused::Late);
+        self.frontend.gate.count(Refused::Late);
         self.answer(Prepared::Refused(CommandError::Late));
     }
 

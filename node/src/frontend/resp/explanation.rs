@@ -1,7 +1,7 @@
 //! An explanation as a RESP reply.
 
 use super::writer::Writer;
-use crate::coordinator::{Explanation, Held, OwnerCopy};
+use crate::operations::{Explanation, Held, OwnerCopy};
 use shoal_proto::types::{CopyState, Keyspace, NodeId, Trust, UnixMillis, ValueType};
 
 /// Writes a map of maps; numbers that may not fit 63 bits, as tags, are text.

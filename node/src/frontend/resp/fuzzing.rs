@@ -5,7 +5,7 @@ use super::{
     command::{Context, Prepared, prepare},
     parser::{Parsed, Parser, ProtocolError},
     session::{Replies, Session},
-    testing::{MapBackend, door},
+    testing::{MapBackend, frontend},
     transaction::Transaction,
 };
 use bytes::BytesMut;
@@ -38,16 +38,16 @@ pub fn parser(data: &[u8]) {
 /// # Panics
 /// When an answer is malformed.
 pub fn commands(data: &[u8]) {
-    let door = door(Arc::<MapBackend>::default());
-    let mut session = Session::new(1, "127.0.0.1:1".into(), "".into(), NOW, door.gate.anonymous());
+    let frontend = frontend(Arc::<MapBackend>::default());
+    let mut session = Session::new(1, "127.0.0.1:1".into(), "".into(), NOW, frontend.gate.anonymous());
     for parsed in requests([data]).0 {
         let Parsed::Request(request) = parsed else { continue };
         let mut output = Output::default();
-        let prepared = prepare(&door, &mut session, request, NOW);
+        let prepared = prepare(&frontend, &mut session, request, NOW);
         let writer = Writer::new(&mut output, session.protocol);
         let mut transaction = Transaction::default();
         let mut context =
-            Context { door: &door, session: &mut session, transaction: &mut transaction, writer };
+            Context { frontend: &frontend, session: &mut session, transaction: &mut transaction, writer };
         let answered = match prepared {
             Prepared::Plan(plan) => {
                 assert!(!plan.commands().is_empty());

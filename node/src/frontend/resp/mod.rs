@@ -1,4 +1,4 @@
-//! The door for Redis clients: RESP2 and RESP3.
+//! The frontend for Redis clients: RESP2 and RESP3.
 //!
 //! ```text
 //! bytes -> parser -> request -> command table -> plan -> pipeline -> answer -> writer -> bytes
@@ -93,8 +93,8 @@ use std::{
 use subscriptions::Subscriptions;
 use waiters::Waiters;
 
-/// What all connections of the RESP door share.
-pub struct RespDoor {
+/// What all connections of the RESP frontend share.
+pub struct RespFrontend {
     backend: Arc<dyn Backend>,
     gate: Authorizer,
     info: Arc<dyn ClusterInfo>,
@@ -121,7 +121,7 @@ pub struct RespDoor {
     wrong_password_pause: Duration,
 }
 
-/// What the RESP door counts.
+/// What the RESP frontend counts.
 #[derive(Debug, Default)]
 pub struct RespCounters {
     /// Its connections.
@@ -151,8 +151,8 @@ impl RespCounters {
     }
 }
 
-impl RespDoor {
-    /// A door before `backend` for whom `gate` lets in. `counters` are shared with whoever reports them, `live` with
+impl RespFrontend {
+    /// A frontend before `backend` for whom `gate` lets in. `counters` are shared with whoever reports them, `live` with
     /// whoever changes it.
     #[must_use]
     pub fn new(
@@ -191,7 +191,7 @@ impl RespDoor {
         &self.live
     }
 
-    /// What the door has counted.
+    /// What the frontend has counted.
     #[must_use]
     pub fn counters(&self) -> &Arc<RespCounters> {
         &self.counters
@@ -236,6 +236,10 @@ impl RespDoor {
         self.counters.connections.admit(self.live.max_clients())
     }
 }
+
+/// The first name of [`RespFrontend`].
+#[deprecated(note = "it is called `RespFrontend`")]
+pub type RespDoor = RespFrontend;
 
 #[cfg(any(test, fuzzing))]
 mod testing;

@@ -12,25 +12,25 @@ const LONGEST: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// Which commands wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Held {
+pub(super) enum PauseScope {
     /// Those that may change something.
     Writes,
     /// All.
     All,
 }
 
-/// Whether clients of the door are paused.
+/// Whether clients of the frontend are paused.
 #[derive(Debug, Default)]
 pub(super) struct Pause {
     /// Whether there may be a pause: connections look at this before every command.
     may_hold: AtomicBool,
-    held: Mutex<Option<(Held, Instant)>>,
+    held: Mutex<Option<(PauseScope, Instant)>>,
     ended: Notify,
 }
 
 impl Pause {
     /// Lets these commands wait for so long. Of two pauses at once the longer one counts, and the stricter.
-    pub(super) fn begin(&self, what: Held, lasts: Duration) {
+    pub(super) fn begin(&self, what: PauseScope, lasts: Duration) {
         let (mut held, now) = (self.held.lock(), Instant::now());
         let end = now + lasts.min(LONGEST);
         let before = held.filter(|(_, end)| *end > now);
@@ -52,7 +52,7 @@ impl Pause {
 
     /// Whether a command has to wait that changes something, or does not.
     pub(super) fn holds(&self, is_write: bool) -> bool {
-        self.may_hold() && self.until().is_some_and(|(held, _)| is_write || held == Held::All)
+        self.may_hold() && self.until().is_some_and(|(held, _)| is_write || held == PauseScope::All)
     }
 
     /// Waits until commands may go on.
@@ -68,7 +68,7 @@ impl Pause {
         }
     }
 
-    fn until(&self) -> Option<(Held, Instant)> {
+    fn until(&self) -> Option<(PauseScope, Instant)> {
         let mut held = self.held.lock();
         if held.is_some_and(|(_, end)| end <= Instant::now()) {
             *held = None;
@@ -90,9 +90,9 @@ mod tests {
     async fn the_longer_and_stricter_of_two_pauses_counts() {
         let pause = Pause::default();
         assert!(!pause.holds(true));
-        pause.begin(Held::Writes, HOUR);
+        pause.begin(PauseScope::Writes, HOUR);
         assert!(pause.holds(true) && !pause.holds(false));
-        pause.begin(Held::All, Duration::ZERO);
+        pause.begin(PauseScope::All, Duration::ZERO);
         assert!(pause.holds(false));
         assert!(pause.over().now_or_never().is_none());
     }
@@ -101,18 +101,18 @@ mod tests {
     async fn one_that_is_over_is_forgotten() {
         let pause = Pause::default();
         let began = Instant::now();
-        pause.begin(Held::All, Duration::from_millis(5));
+        pause.begin(PauseScope::All, Duration::from_millis(5));
         pause.over().await;
         assert!(began.elapsed() >= Duration::from_millis(5));
         assert!(!pause.holds(true) && !pause.may_hold());
-        pause.begin(Held::Writes, HOUR);
+        pause.begin(PauseScope::Writes, HOUR);
         assert!(!pause.holds(false));
     }
 
     #[tokio::test]
     async fn who_waits_goes_on_once_it_is_ended() {
         let pause = Pause::default();
-        pause.begin(Held::All, Duration::MAX);
+        pause.begin(PauseScope::All, Duration::MAX);
         let mut over = pin!(pause.over());
         assert!(over.as_mut().now_or_never().is_none());
         pause.end();

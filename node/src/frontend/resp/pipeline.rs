@@ -1,7 +1,7 @@
 //! Commands of one connection under way at the same time.
 
 use super::{
-    Backend, RespDoor,
+    Backend, RespFrontend,
     answer::{Answer, Gathering},
     blocking::Blocking,
     budget::{Budget, Share},
@@ -29,7 +29,7 @@ use xxhash_rust::xxh3::xxh3_64;
 /// Runs plans side by side when that cannot be told from running them one after another, and gives their answers back
 /// in the order they came. Dropping it abandons what is under way.
 pub(super) struct Pipeline<'a> {
-    door: &'a RespDoor,
+    frontend: &'a RespFrontend,
     backend: &'a dyn Backend,
     /// The number of the connection.
     client: u64,
@@ -64,12 +64,12 @@ pub(super) enum Done {
 }
 
 impl<'a> Pipeline<'a> {
-    pub(super) fn new(door: &'a RespDoor, client: u64) -> Self {
+    pub(super) fn new(frontend: &'a RespFrontend, client: u64) -> Self {
         Self {
-            door,
+            frontend,
             client,
-            backend: &*door.backend,
-            tally: door.backend.tally(),
+            backend: &*frontend.backend,
+            tally: frontend.backend.tally(),
             running: FuturesOrdered::new(),
             run: None,
             sets: Vec::new(),
@@ -158,9 +158,9 @@ impl<'a> Pipeline<'a> {
     /// Has the reads confirmed that were taken.
     fn end_run(&mut self) {
         let Some(run) = self.run.take() else { return };
-        let (door, client, mut share) = (self.door, self.client, Share::of(&self.budget));
+        let (frontend, client, mut share) = (self.frontend, self.client, Share::of(&self.budget));
         share.hold(run.bytes());
-        self.running.push_back(run.finish(door, client, share).boxed());
+        self.running.push_back(run.finish(frontend, client, share).boxed());
     }
 
     /// Starts a plan that was admitted. The answer comes back at once if neither it nor anything ahead of it is to be
@@ -186,7 +186,7 @@ impl<'a> Pipeline<'a> {
         self.about_all = true;
         self.bytes += blocking.attempts.iter().map(|program| program.bytes()).sum::<usize>();
         let share = Share::of(&self.budget);
-        let answer = blocking.begin(self.door, self.client);
+        let answer = blocking.begin(self.frontend, self.client);
         self.running.push_back(answer.map(|answer| Done::Answer(answer, share)).boxed());
     }
 
@@ -347,8 +347,8 @@ impl<'a> Pipeline<'a> {
     }
 
     fn wait_for(&self, command: &Command, terms: &Terms) -> Waited<'a> {
-        let (door, client, key) = (self.door, self.client, command.key().cloned());
-        Waited { door, client, name: terms.name, key, began: Instant::now() }
+        let (frontend, client, key) = (self.frontend, self.client, command.key().cloned());
+        Waited { frontend, client, name: terms.name, key, began: Instant::now() }
     }
 
     /// Remembers what a command under way is about.

@@ -7,7 +7,7 @@
 //! Nobody says that it is a cluster client, and any other would take `MOVED` for a failure. One that routes by slots is known by
 //! what it asks a node for: keys from everywhere but from the parts of some other nodes.
 
-use super::{RespDoor, command::told_ranges, session::Session};
+use super::{RespFrontend, command::told_ranges, session::Session};
 use crate::{admin::ClusterInfo, limits};
 use futures::StreamExt as _;
 use parking_lot::Mutex;
@@ -65,13 +65,13 @@ struct Map {
 #[derive(Debug)]
 struct First {
     node: NodeId,
-    /// Where its RESP door is.
+    /// Where its RESP frontend is.
     address: String,
     /// For how many slots.
     slots: usize,
 }
 
-impl RespDoor {
+impl RespFrontend {
     /// Follows who owns which slots, until `shutdown` completes.
     pub async fn follow_owners(self: Arc<Self>, shutdown: impl Future<Output = ()>) {
         let (mut shutdown, mut topologies) = (pin!(shutdown), self.info.topologies());

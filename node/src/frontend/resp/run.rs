@@ -1,7 +1,7 @@
 //! Plain reads that follow each other, where this node has the values and others must confirm them.
 
 use super::{
-    Backend, RespDoor,
+    Backend, RespFrontend,
     answer::Answer,
     budget::Share,
     output::Output,
@@ -79,8 +79,8 @@ impl Run {
 
     /// Has the reads confirmed, and answers those that do not stand one by one. Values of these take their share, too; those that
     /// there is no room for are postponed.
-    pub(super) async fn finish(mut self, door: &RespDoor, client: u64, mut share: Share) -> Done {
-        let backend = &*door.backend;
+    pub(super) async fn finish(mut self, frontend: &RespFrontend, client: u64, mut share: Share) -> Done {
+        let backend = &*frontend.backend;
         let options = RequestOptions { consistency: self.level, ..RequestOptions::default() };
         let left = backend.confirm(&mut self.reads, options).await;
         let replies = std::mem::take(&mut self.replies.encoded).freeze();
@@ -111,7 +111,7 @@ impl Run {
         };
         if self.began.elapsed() >= limits::SLOW_COMMAND {
             for key in (0..self.len()).map(|number| self.key(number)) {
-                Waited { door, client, name: "GET", key: Some(key), began: self.began }.end();
+                Waited { frontend, client, name: "GET", key: Some(key), began: self.began }.end();
             }
         }
         match answer {

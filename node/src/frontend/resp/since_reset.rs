@@ -1,4 +1,4 @@
-use super::RespDoor;
+use super::RespFrontend;
 use crate::admin::NodeStats;
 
 /// The counters that `INFO` shows and `CONFIG RESETSTAT` lets begin anew. Metrics never do: whoever scrapes them takes
@@ -14,7 +14,7 @@ pub(super) struct SinceReset {
     pub(super) evictions: u64,
 }
 
-impl RespDoor {
+impl RespFrontend {
     /// What has been counted since the counters were last reset.
     pub(super) fn stats_since_reset(&self, stats: &NodeStats) -> SinceReset {
         let (all, reset) = (self.counts(stats), *self.reset.lock());

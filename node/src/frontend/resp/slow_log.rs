@@ -1,6 +1,6 @@
 //! Commands that had to be waited for longer than is usual.
 
-use super::{RespDoor, clients::Seen};
+use super::{RespFrontend, clients::ClientState};
 use crate::limits;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -102,7 +102,7 @@ impl SlowLog {
 
 /// A command that is waited for.
 pub(super) struct Waited<'a> {
-    pub(super) door: &'a RespDoor,
+    pub(super) frontend: &'a RespFrontend,
     /// The number of the connection.
     pub(super) client: u64,
     pub(super) name: &'static str,
@@ -117,14 +117,15 @@ impl Waited<'_> {
         if took < limits::SLOW_COMMAND {
             return;
         }
-        let client = self.door.clients.seen(self.client);
-        let (peer, client) = client
-            .map_or_else(Default::default, |Seen { session, .. }| (session.peer.to_string(), session.name));
+        let client = self.frontend.clients.seen(self.client);
+        let (peer, client) = client.map_or_else(Default::default, |ClientState { session, .. }| {
+            (session.peer.to_string(), session.name)
+        });
         let key = Keyspace::name_of(self.key.as_ref().map_or(&[][..], Key::as_bytes));
         // A copy: a key keeps alive the buffer it was read into.
         let key = Bytes::copy_from_slice(&key[..key.len().min(limits::SHOWN_BYTES)]);
-        let (at, name) = (self.door.backend.now(), self.name);
-        self.door.slow.note(SlowCommand { number: 0, at, took, name, key, peer, client });
+        let (at, name) = (self.frontend.backend.now(), self.name);
+        self.frontend.slow.note(SlowCommand { number: 0, at, took, name, key, peer, client });
     }
 }
 

@@ -1,7 +1,7 @@
-//! Doubles that the tests of this door share.
+//! Doubles that the tests of this frontend share.
 
 use super::{
-    Backend, RespCounters, RespDoor,
+    Backend, RespCounters, RespFrontend,
     plan::{ReplyContext, TranslateReply},
     writer::Protocol,
 };
@@ -12,12 +12,13 @@ use crate::{
     },
     auth::Auth,
     coordinator::{
-        BatchedReads, CoordinatorError, ExistedReply, FlushReply, GetReply, Outcome, RequestOptions,
-        ScanReply, SetReply, SlotReply, ValueInfo, ValueReader,
+        BatchedReads, CoordinatorError, ExistedReply, GetReply, Outcome, RequestOptions, SetReply, ValueInfo,
+        ValueReader,
     },
     frontend::{Answered, Authorizer, Command, Reply, Waiting},
     limits,
-    metrics::{DoorName, DoorRequests, Metrics, Tally},
+    metrics::{FrontendName, FrontendRequests, Metrics, Tally},
+    operations::{FlushReply, ScanReply, SlotReply},
     program::{Item, testing::Keyspace},
 };
 use futures::{
@@ -68,7 +69,7 @@ fn name(command: &Command) -> &[u8] {
 /// A map that answers at once what is local, and the rest when told to.
 pub(super) struct MapBackend {
     map: Mutex<BTreeMap<Key, Value>>,
-    requests: DoorRequests,
+    requests: FrontendRequests,
     /// Keys that begin with `r` are remote.
     remote: bool,
     pub(super) has_old_member: bool,
@@ -78,7 +79,7 @@ pub(super) struct MapBackend {
 
 impl Default for MapBackend {
     fn default() -> Self {
-        let requests = Metrics::default().requests.door(DoorName::Resp);
+        let requests = Metrics::default().requests.frontend(FrontendName::Resp);
         Self { map: Mutex::default(), requests, remote: false, has_old_member: false, held: Mutex::default() }
     }
 }
@@ -369,17 +370,23 @@ impl ClusterInfo for ThreeNodes {
     }
 }
 
-pub(super) fn door(backend: Arc<MapBackend>) -> Arc<RespDoor> {
-    Arc::new(open_door(backend))
+pub(super) fn frontend(backend: Arc<MapBackend>) -> Arc<RespFrontend> {
+    Arc::new(open_frontend(backend))
 }
 
-/// A door that asks nobody for anything.
-pub(super) fn open_door(backend: Arc<MapBackend>) -> RespDoor {
-    guarded_door(backend, Arc::default())
+/// A frontend that asks nobody for anything.
+pub(super) fn open_frontend(backend: Arc<MapBackend>) -> RespFrontend {
+    guarded_frontend(backend, Arc::default())
 }
 
-/// A door that asks for the credentials of `auth`.
-pub(super) fn guarded_door(backend: Arc<MapBackend>, auth: Arc<Auth>) -> RespDoor {
-    let gate = Authorizer::new(auth, Metrics::default().auth_refused.door(DoorName::Resp));
-    RespDoor::new(backend, gate, Arc::new(ThreeNodes), Arc::new(RespCounters::default()), Arc::new(live()))
+/// A frontend that asks for the credentials of `auth`.
+pub(super) fn guarded_frontend(backend: Arc<MapBackend>, auth: Arc<Auth>) -> RespFrontend {
+    let gate = Authorizer::new(auth, Metrics::default().auth_refused.frontend(FrontendName::Resp));
+    RespFrontend::new(
+        backend,
+        gate,
+        Arc::new(ThreeNodes),
+        Arc::new(RespCounters::default()),
+        Arc::new(live()),
+    )
 }

@@ -1,5 +1,5 @@
 //! Where the 32 bits are kept that a memcached client stores with a value: in front of it, unless they are all zero, so that
-//! plain values are the same at every door.
+//! plain values are the same at every frontend.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use shoal_proto::types::{Value, ValueTooLong};
@@ -41,7 +41,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_without_flags_is_what_other_doors_store() {
+    fn a_value_without_flags_is_what_other_frontends_store() {
         assert_eq!(attach(0, "v".into()).unwrap().as_bytes(), b"v");
         assert_eq!(detach(b"v"), (0, b"v".as_slice()));
     }

@@ -53,12 +53,12 @@ impl Entries {
         assert_eq!(due, BTreeSet::new(), "values that expire, but not by the wheel");
     }
 
-    /// How much of a list is ghosts.
-    pub(in crate::store) fn count_ghosts(&self, list: usize) -> Sum {
+    /// How much of a list is eviction records.
+    pub(in crate::store) fn count_eviction_records(&self, list: usize) -> Sum {
         let mut sum = Sum::default();
         let mut next = self.last(list);
         while let Some(at) = next {
-            if record::is_ghost(self.head(at)) {
+            if record::is_eviction_record(self.head(at)) {
                 sum.count += 1;
                 sum.bytes += self.weight(at);
             }
@@ -70,8 +70,11 @@ impl Entries {
     /// Takes the entry's slots out of `slots`; returns what they are charged.
     fn check_entry(&self, at: Loc, slots: &mut BTreeSet<Loc>) -> u64 {
         let (vnode, hash) = (self.fields(at).vnode, self.hash(at));
-        if record::is_ghost(self.head(at)) {
-            assert_eq!((self.find_ghost(vnode, hash), self.find_by_hash(vnode, hash)), (Some(at), None));
+        if record::is_eviction_record(self.head(at)) {
+            assert_eq!(
+                (self.find_eviction_record(vnode, hash), self.find_by_hash(vnode, hash)),
+                (Some(at), None)
+            );
         } else {
             assert_eq!(self.find(vnode, hash, &self.key(at)), Some(at));
         }

@@ -32,13 +32,13 @@ pub(in crate::store) struct Sample {
 pub(in crate::store) struct Steering {
     shards: u64,
     share: f64,
-    seen: Seen,
+    seen: Observations,
     density: f64,
 }
 
 /// Sums of samples; bytes are weighted with the requests during which they were there.
 #[derive(Debug, Default)]
-struct Seen {
+struct Observations {
     requests: u64,
     window_hits: f64,
     main_hits: f64,
@@ -48,7 +48,7 @@ struct Seen {
 
 impl Steering {
     pub(in crate::store) fn new(shards: u64) -> Self {
-        Self { shards, share: START, seen: Seen::default(), density: 1.0 }
+        Self { shards, share: START, seen: Observations::default(), density: 1.0 }
     }
 
     /// The window's part of the capacity.

@@ -1,10 +1,10 @@
 //! What is held of a vnode by the hashes of its keys: how owners find out in what they differ.
 
 use super::*;
-use crate::store::list::{Held as Listed, List};
+use crate::store::list::{List, ListItem};
 
 impl Shard {
-    /// Adds what is held of `vnode`, ghosts too, to a list until that is full; says whether all fitted.
+    /// Adds what is held of `vnode`, eviction records too, to a list until that is full; says whether all fitted.
     pub(in crate::store) fn list(&self, vnode: Vnode, after: u64, list: &mut List) -> bool {
         let from = list.last();
         self.in_order(vnode, after, from, |hash, at| {
@@ -35,10 +35,10 @@ impl Shard {
         Some((key, self.held(at)))
     }
 
-    fn listed(&self, at: Loc) -> Listed {
-        match record::is_ghost(self.entries.head(at)) {
-            true => Listed::Ghost(self.entries.fields(at).rank()),
-            false => Listed::Entry(self.held(at)),
+    fn listed(&self, at: Loc) -> ListItem {
+        match record::is_eviction_record(self.entries.head(at)) {
+            true => ListItem::EvictionRecord(self.entries.fields(at).rank()),
+            false => ListItem::Entry(self.held(at)),
         }
     }
 }

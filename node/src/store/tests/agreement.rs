@@ -61,7 +61,7 @@ fn nothing_installs_where_this_owner_has_confirmed_but_what_a_rebuild_pulls() {
     for cause in [Cause::Round, Cause::Repair] {
         assert_eq!(outcome(&store, "a", small(7), cause), PutOutcome::Unchanged { was_live: false });
     }
-    store.put_ghost(HERE, store.hash(&key("a")), small(7).version(), NOW);
+    store.put_eviction_record(HERE, store.hash(&key("a")), small(7).version(), NOW);
     assert_eq!(look(&store, "a"), Found::Nothing);
     assert_eq!(outcome(&store, "a", small(7), Cause::Hint), PutOutcome::Sealed { through: tag(10) });
     assert_eq!(outcome(&store, "a", small(7), Cause::Rebuild), PutOutcome::Stored { was_live: false });
@@ -81,7 +81,7 @@ fn a_change_of_expiry_counts_at_its_own_stamp_however_old_the_value_is() {
 }
 
 #[test]
-fn what_is_evicted_before_it_settles_leaves_a_ghost_that_keeps_older_versions_out() {
+fn what_is_evicted_before_it_settles_leaves_an_eviction_record_that_keeps_older_versions_out() {
     let store = store(100_000, 0.2);
     store.seal(HERE, tag(1));
     let large = |seconds| value(seconds, None, vec![0; 1_000]);
@@ -118,7 +118,7 @@ fn what_is_settled_or_was_never_to_be_agreed_on_is_evicted_without_a_trace() {
 }
 
 #[test]
-fn ghosts_and_tombstones_go_once_they_are_settled_and_markers_once_their_expiry_is_past_too() {
+fn eviction_records_and_tombstones_go_once_they_are_settled_and_expired_ones_once_their_expiry_is_past_too() {
     let store = store(100_000, 0.2);
     store.seal(HERE, tag(1));
     let expires_at = UnixMillis(NOW.0 + 30_000);
@@ -145,7 +145,7 @@ fn ghosts_and_tombstones_go_once_they_are_settled_and_markers_once_their_expiry_
 }
 
 #[test]
-fn a_pass_over_markers_that_are_not_settled_leaves_them_in_their_order() {
+fn a_pass_over_tombstones_that_are_not_settled_leaves_them_in_their_order() {
     let store = store(1 << 20, 3.5 * CHARGE as f64 / f64::from(1 << 20));
     store.seal(HERE, tag(1));
     for name in ["a", "b", "c"] {
@@ -190,28 +190,28 @@ fn owners_of_which_one_has_evicted_what_the_other_holds_agree() {
 }
 
 #[test]
-fn a_ghost_of_another_owner_removes_what_is_older_and_stands_where_nothing_is_held() {
+fn an_eviction_record_of_another_owner_removes_what_is_older_and_stands_where_nothing_is_held() {
     let store = store(AMPLE, 0.1);
     store.seal(HERE, tag(1));
     put(&store, "older", small(5), Cause::User);
     put(&store, "same", small(6), Cause::User);
     put(&store, "newer", small(7), Cause::User);
-    let ghost = rank(&small(6));
+    let eviction_record = rank(&small(6));
     for name in ["older", "same", "newer", "absent"] {
-        store.put_ghost(HERE, store.hash(&key(name)), ghost, NOW);
+        store.put_eviction_record(HERE, store.hash(&key(name)), eviction_record, NOW);
     }
     store.check();
-    assert_eq!(look(&store, "older"), Found::Ghost(ghost));
+    assert_eq!(look(&store, "older"), Found::Ghost(eviction_record));
     assert_eq!(look(&store, "same"), Found::Held(small(6)));
     assert_eq!(look(&store, "newer"), Found::Held(small(7)));
-    assert_eq!(look(&store, "absent"), Found::Ghost(ghost));
+    assert_eq!(look(&store, "absent"), Found::Ghost(eviction_record));
     assert!(store.forget(HERE, &key("same"), tag(9)) && !store.forget(HERE, &key("absent"), tag(9)));
     assert_eq!(look(&store, "absent"), Found::Nothing);
 }
 
 /// An owner that never had a value takes a change of its expiry for one of a value that it has evicted.
 #[test]
-fn a_ghost_of_a_change_of_expiry_takes_no_value_away_whatever_comes_first() {
+fn an_eviction_record_of_a_change_of_expiry_takes_no_value_away_whatever_comes_first() {
     let changed = small(5).touched_at(tag(8));
     let changed = model::touched(&changed, Version { touch: 1, ..rank(&changed) });
     for entry in [small(5), changed.clone()] {
@@ -219,12 +219,12 @@ fn a_ghost_of_a_change_of_expiry_takes_no_value_away_whatever_comes_first() {
         for store in [&before, &after] {
             store.seal(HERE, tag(1));
         }
-        before.put_ghost(HERE, before.hash(&key("k")), rank(&changed), NOW);
+        before.put_eviction_record(HERE, before.hash(&key("k")), rank(&changed), NOW);
         put(&before, "k", entry.clone(), Cause::Round);
         assert_eq!(look(&before, "k"), Found::Ghost(rank(&changed)), "what was evicted is not brought back");
         put(&before, "k", entry.clone(), Cause::Rebuild);
         put(&after, "k", entry, Cause::Rebuild);
-        after.put_ghost(HERE, after.hash(&key("k")), rank(&changed), NOW);
+        after.put_eviction_record(HERE, after.hash(&key("k")), rank(&changed), NOW);
         for store in [before, after] {
             store.check();
             assert_eq!(look(&store, "k"), Found::Held(changed.clone()));
@@ -240,7 +240,12 @@ fn a_value_that_comes_late_because_its_expiry_was_changed_takes_the_place_of_an_
         put(&store, name, entry, Cause::User);
     }
     store.seal(HERE, tag(10));
-    store.put_ghost(HERE, store.hash(&key("evicted")), Version { touch: 1, ..rank(&small(5)) }, NOW);
+    store.put_eviction_record(
+        HERE,
+        store.hash(&key("evicted")),
+        Version { touch: 1, ..rank(&small(5)) },
+        NOW,
+    );
     store.confirm(HERE, tag(10));
     let changed = small(7).touched_at(tag(12));
     for name in ["older", "deleted"] {

@@ -38,7 +38,7 @@ enum Op {
     Confirm(u16, u64),
     Settle(u16, u64),
     Adopt(u16, [Option<u64>; 3]),
-    PutGhost {
+    PutEvictionRecord {
         key: u16,
         version: Draft,
     },
@@ -129,7 +129,7 @@ fn agreement(keys: u16, max_len: usize) -> impl Strategy<Value = Op> {
         3 => mark().prop_map(|(vnode, through)| Op::Confirm(vnode, through)),
         3 => mark().prop_map(|(vnode, through)| Op::Settle(vnode, through)),
         1 => (0..VNODES, marks).prop_map(|(vnode, marks)| Op::Adopt(vnode, marks)),
-        4 => (0..keys, draft(max_len)).prop_map(|(key, version)| Op::PutGhost { key, version }),
+        4 => (0..keys, draft(max_len)).prop_map(|(key, version)| Op::PutEvictionRecord { key, version }),
         1 => (proptest::option::of(0..50u64), 0..50u64, 1..20usize)
             .prop_map(|(above, through, max)| Op::List { above, through, max }),
         1 => (proptest::collection::vec(0..keys, 1..20), 1..3_000usize)
@@ -277,11 +277,11 @@ fn compare(store: &Store, ops: Vec<Op>) {
                 confirmed.into_iter().for_each(|through| model.confirm(Vnode(vnode), through));
                 settled.into_iter().for_each(|through| model.settle(Vnode(vnode), through));
             }
-            Op::PutGhost { key: n, version } => {
+            Op::PutEvictionRecord { key: n, version } => {
                 let ((vnode, key), entry) = (place(n), version.stamped(now, number));
                 let version = Version { dead: false, value_hash: 0, ..entry.version() };
-                store.put_ghost(vnode, store.hash(&key), version, now);
-                model.put_ghost(vnode, &key, version, now);
+                store.put_eviction_record(vnode, store.hash(&key), version, now);
+                model.put_eviction_record(vnode, &key, version, now);
             }
             Op::List { above, through, max } => {
                 let above = above.map(|ticks| tag(ticks + 1));
@@ -310,8 +310,14 @@ fn compare(store: &Store, ops: Vec<Op>) {
         let evicted = counted(|stats| stats.evictions);
         let fits = |count: u64, least: u64, most: u64| (least..=most + gone.unsure).contains(&count);
         assert!(fits(evicted, gone.values, gone.values), "{evicted} of {gone:?}");
-        assert!(fits(counted(|stats| stats.markers_dropped), gone.markers_early, gone.markers), "{gone:?}");
-        assert!(fits(counted(|stats| stats.ghosts_dropped), gone.ghosts_early, gone.ghosts), "{gone:?}");
+        assert!(
+            fits(counted(|stats| stats.markers_dropped), gone.tombstones_early, gone.markers),
+            "{gone:?}"
+        );
+        assert!(
+            fits(counted(|stats| stats.ghosts_dropped), gone.eviction_records_early, gone.ghosts),
+            "{gone:?}"
+        );
         assert_eq!(evicted, counted(|stats| stats.evictions_by_list.iter().sum()));
         let EvictedFor { values, markers, limit } = after.evictions_for;
         assert_eq!(after.evictions, values + markers + limit);

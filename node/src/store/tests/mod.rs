@@ -14,7 +14,7 @@ const HERE: Vnode = Vnode(0);
 const LIFE: Duration = Duration::from_secs(60);
 const BUCKET: Duration = Duration::from_secs(3);
 const BUCKET_OF: Bucket = Bucket::new(BUCKET);
-/// What a slot for a key and a value of one byte each is charged, and one for their marker.
+/// What a slot for a key and a value of one byte each is charged, and one for their tombstone.
 const CHARGE: u64 = 32;
 /// Makes many shards.
 const AMPLE: u64 = 64 * STORE_SHARD_BYTES;
@@ -29,19 +29,19 @@ fn store_by(policy: EvictionPolicy, max_bytes: u64, marker_share: f64) -> Store 
 }
 
 /// A store of one shard with room for this many values of [`small`] and no more, and for so many tombstones.
-fn store_of(values: u64, markers: u64) -> Store {
+fn store_of(values: u64, tombstones: u64) -> Store {
     let fits = |max_bytes: u64| {
         let store = store(max_bytes, 0.9);
-        for n in 0..=markers + values {
-            let entry = if n < markers { Entry::tombstone(tag(1)) } else { small(1) };
+        for n in 0..=tombstones + values {
+            let entry = if n < tombstones { Entry::tombstone(tag(1)) } else { small(1) };
             store.put(HERE, &key(&n.to_string()), entry, Cause::User, NOW);
         }
-        (store.stats().entries, store.stats().markers) == (values, markers)
+        (store.stats().entries, store.stats().markers) == (values, tombstones)
     };
     let empty = store(0, 0.0).stats().overhead_bytes;
     let max_bytes = (empty..).find(|max_bytes| fits(*max_bytes)).unwrap();
-    let marker = CHARGE * markers + CHARGE / 2;
-    store(max_bytes, marker as f64 / max_bytes as f64)
+    let tombstone = CHARGE * tombstones + CHARGE / 2;
+    store(max_bytes, tombstone as f64 / max_bytes as f64)
 }
 
 fn key(text: &str) -> Key {
@@ -178,7 +178,7 @@ fn a_value_that_can_never_fit_is_refused_and_nothing_changes() {
 }
 
 #[test]
-fn a_full_marker_budget_drops_the_oldest_marker_and_no_value() {
+fn a_full_tombstone_budget_drops_the_oldest_tombstone_and_no_value() {
     let store = store(1 << 20, 2.5 * CHARGE as f64 / f64::from(1 << 20));
     put(&store, "y", small(1), Cause::User);
     put(&store, "z", small(1), Cause::User);
@@ -195,7 +195,7 @@ fn a_full_marker_budget_drops_the_oldest_marker_and_no_value() {
 }
 
 #[test]
-fn a_deletion_without_room_for_its_marker_still_deletes() {
+fn a_deletion_without_room_for_its_tombstone_still_deletes() {
     let store = store_of(2, 0);
     put(&store, "a", small(1), Cause::User);
     assert_eq!(
@@ -207,7 +207,7 @@ fn a_deletion_without_room_for_its_marker_still_deletes() {
 }
 
 #[test]
-fn markers_stand_for_their_life_from_when_they_are_stored() {
+fn tombstones_stand_for_their_life_from_when_they_are_stored() {
     let store = store(AMPLE, 0.1);
     let (deleted, expired) = (key("deleted"), key("expired"));
     store.put(HERE, &deleted, Entry::tombstone(tag(1)), Cause::User, NOW);
@@ -230,20 +230,20 @@ fn markers_stand_for_their_life_from_when_they_are_stored() {
 }
 
 #[test]
-fn an_expired_value_becomes_its_marker_when_it_is_touched() {
+fn an_expired_value_becomes_its_tombstone_when_it_is_touched() {
     let store = store(AMPLE, 0.1);
-    let marker = Entry::marker(tag(1), 0, Some(NOW));
+    let tombstone = Entry::marker(tag(1), 0, Some(NOW));
     let before = UnixMillis(NOW.0 - 1);
     for name in ["got", "peeked", "overwritten", "scanned"] {
         store.put(HERE, &key(name), value(1, Some(NOW), "v"), Cause::User, before);
     }
-    assert_eq!(store.get(HERE, &key("got"), NOW), Some(marker.clone()));
-    assert_eq!(store.peek(HERE, &key("peeked"), NOW), Some(marker.clone()));
+    assert_eq!(store.get(HERE, &key("got"), NOW), Some(tombstone.clone()));
+    assert_eq!(store.peek(HERE, &key("peeked"), NOW), Some(tombstone.clone()));
     let same = store.put(HERE, &key("overwritten"), value(1, Some(NOW), "v"), Cause::User, NOW);
     assert_eq!(same, PutOutcome::Unchanged { was_live: false });
     assert_eq!((store.stats().entries, store.stats().markers, store.stats().misses), (1, 3, 1));
     let (all, _) = store.scan(HERE, None, usize::MAX, NOW);
-    assert_eq!(all.into_iter().map(|(_, entry)| entry).collect::<Vec<_>>(), vec![marker; 4]);
+    assert_eq!(all.into_iter().map(|(_, entry)| entry).collect::<Vec<_>>(), vec![tombstone; 4]);
     store.check();
 }
 

@@ -21,8 +21,8 @@ pub(super) struct Model {
 enum State {
     Value(Entry),
     /// And since when.
-    Marker(Entry, UnixMillis),
-    Ghost(Version),
+    Tombstone(Entry, UnixMillis),
+    EvictionRecord(Version),
 }
 
 /// What is known of a vnode: its watermarks, and which buckets are kept apart.
@@ -39,26 +39,26 @@ pub(super) struct Gone {
     pub(super) values: u64,
     pub(super) markers: u64,
     /// Of them, those whose time had not come.
-    pub(super) markers_early: u64,
-    /// Ghosts, and values that would have left one.
+    pub(super) tombstones_early: u64,
+    /// Eviction records, and values that would have left one.
     pub(super) ghosts: u64,
-    pub(super) ghosts_early: u64,
-    /// What had expired unnoticed: values or markers, who knows.
+    pub(super) eviction_records_early: u64,
+    /// What had expired unnoticed: values or tombstones, who knows.
     pub(super) unsure: u64,
 }
 
 impl State {
     fn rank(&self) -> Version {
         match self {
-            Self::Value(entry) | Self::Marker(entry, _) => rank(entry),
-            Self::Ghost(version) => *version,
+            Self::Value(entry) | Self::Tombstone(entry, _) => rank(entry),
+            Self::EvictionRecord(version) => *version,
         }
     }
 
     fn entry(&self) -> Option<&Entry> {
         match self {
-            Self::Value(entry) | Self::Marker(entry, _) => Some(entry),
-            Self::Ghost(_) => None,
+            Self::Value(entry) | Self::Tombstone(entry, _) => Some(entry),
+            Self::EvictionRecord(_) => None,
         }
     }
 }
@@ -87,12 +87,12 @@ impl Model {
         if let State::Value(entry) = state
             && entry.version().is_past(now)
         {
-            *state = State::Marker(entry.clone().as_of(now), now);
+            *state = State::Tombstone(entry.clone().as_of(now), now);
             self.expirations += 1;
         }
         match state {
-            State::Value(entry) | State::Marker(entry, _) => Found::Held(entry.clone()),
-            State::Ghost(version) => Found::Ghost(*version),
+            State::Value(entry) | State::Tombstone(entry, _) => Found::Held(entry.clone()),
+            State::EvictionRecord(version) => Found::Ghost(*version),
         }
     }
 
@@ -111,10 +111,10 @@ impl Model {
         let same_value = matches!(&found, Found::Held(held) if held.version().tag == version.tag);
         let never_was = match &found {
             Found::Held(held) => held.version().tag < version.tag,
-            Found::Ghost(ghost) => ghost.tag < version.tag,
+            Found::Ghost(eviction_record) => eviction_record.tag < version.tag,
             Found::Nothing => false,
         };
-        let is_marker = matches!(&found, Found::Held(held) if held.value().is_some()
+        let is_tombstone = matches!(&found, Found::Held(held) if held.value().is_some()
             && held.version().touch == version.touch && version.dead && version.expires_at.is_some());
         if let Found::Ghost(by) = &found
             && cause == Cause::Rebuild
@@ -136,7 +136,7 @@ impl Model {
         }
         let (stamp, marks) = (Some(entry.version().stamp()), self.marked(vnode).watermarks);
         let by_owners = matches!(cause, Cause::Round | Cause::Repair);
-        let may_pass = cause == Cause::Rebuild || same_value && is_marker;
+        let may_pass = cause == Cause::Rebuild || same_value && is_tombstone;
         if !may_pass && by_owners && stamp <= marks.confirmed {
             return PutOutcome::Unchanged { was_live };
         }
@@ -147,7 +147,7 @@ impl Model {
         let is_touch = version.touched_at.is_some() && !version.dead;
         let is_missed = is_touch && Some(version.tag) <= marks.confirmed && !same_value && !never_was;
         if cause != Cause::Rebuild && is_missed {
-            self.put_ghost(vnode, key, rank(&entry), now);
+            self.put_eviction_record(vnode, key, rank(&entry), now);
             return PutOutcome::Unchanged { was_live };
         }
         self.hold(vnode, key, entry, now);
@@ -155,11 +155,11 @@ impl Model {
     }
 
     fn hold(&mut self, vnode: Vnode, key: &Key, entry: Entry, now: UnixMillis) {
-        let state = if entry.value().is_some() { State::Value(entry) } else { State::Marker(entry, now) };
+        let state = if entry.value().is_some() { State::Value(entry) } else { State::Tombstone(entry, now) };
         self.insert(vnode, key, state);
     }
 
-    pub(super) fn put_ghost(&mut self, vnode: Vnode, key: &Key, version: Version, now: UnixMillis) {
+    pub(super) fn put_eviction_record(&mut self, vnode: Vnode, key: &Key, version: Version, now: UnixMillis) {
         if Some(version.stamp()) <= self.marked(vnode).watermarks.confirmed {
             return;
         }
@@ -173,7 +173,7 @@ impl Model {
             return;
         }
         if self.held.get(&(vnode, key.clone())).is_none_or(|held| held.rank() < version) {
-            self.insert(vnode, key, State::Ghost(version));
+            self.insert(vnode, key, State::EvictionRecord(version));
         }
     }
 
@@ -289,7 +289,7 @@ impl Model {
         let unnoticed: Vec<_> =
             all.iter().filter(|place| is_unnoticed(&self.held[*place])).cloned().collect();
         for (vnode, key) in &all {
-            // Both notice now what has expired: markers take room, for which others may have to go.
+            // Both notice now what has expired: tombstones take room, for which others may have to go.
             let _ = (self.look(*vnode, key, now), store.look(*vnode, key, now));
         }
         let mut gone = Gone::default();
@@ -297,44 +297,45 @@ impl Model {
             let (state, found) = (self.held[&place].clone(), store.look(place.0, &place.1, now));
             let marks = self.marked(place.0).watermarks;
             let stamp = Some(state.rank().stamp());
-            let leaves_ghost = marks.sealed.is_some() && stamp > marks.settled;
+            let leaves_eviction_record = marks.sealed.is_some() && stamp > marks.settled;
             let is_over = |since: UnixMillis| now.saturating_since(since) >= LIFE;
             match (&state, found) {
                 (State::Value(_), Found::Ghost(version)) => {
-                    assert!(leaves_ghost && version == state.rank());
+                    assert!(leaves_eviction_record && version == state.rank());
                     gone.values += 1;
-                    self.held.insert(place, State::Ghost(version));
+                    self.held.insert(place, State::EvictionRecord(version));
                     continue;
                 }
-                (State::Marker(entry, _), Found::Ghost(version)) if unnoticed.contains(&place) => {
-                    assert!(leaves_ghost && version == Version { dead: false, ..rank(entry) });
+                (State::Tombstone(entry, _), Found::Ghost(version)) if unnoticed.contains(&place) => {
+                    assert!(leaves_eviction_record && version == Version { dead: false, ..rank(entry) });
                     gone.values += 1;
-                    self.held.insert(place, State::Ghost(version));
+                    self.held.insert(place, State::EvictionRecord(version));
                     continue;
                 }
-                (State::Marker(..), Found::Nothing) if unnoticed.contains(&place) => gone.unsure += 1,
+                (State::Tombstone(..), Found::Nothing) if unnoticed.contains(&place) => gone.unsure += 1,
                 (State::Value(_), Found::Nothing) => {
                     gone.values += 1;
-                    gone.ghosts += u64::from(leaves_ghost);
-                    let is_early = leaves_ghost && !is_over(state.rank().stamp().millis());
-                    gone.ghosts_early += u64::from(is_early);
+                    gone.ghosts += u64::from(leaves_eviction_record);
+                    let is_early = leaves_eviction_record && !is_over(state.rank().stamp().millis());
+                    gone.eviction_records_early += u64::from(is_early);
                 }
-                (State::Marker(entry, since), Found::Nothing) => {
+                (State::Tombstone(entry, since), Found::Nothing) => {
                     let expiry_seen = entry.version().expires_at <= marks.settled.map(Tag::millis);
                     let is_settled = stamp <= marks.settled && expiry_seen;
                     gone.markers += 1;
-                    gone.markers_early += u64::from(!is_settled && !is_over(*since));
+                    gone.tombstones_early += u64::from(!is_settled && !is_over(*since));
                 }
-                (State::Ghost(version), Found::Nothing) => {
+                (State::EvictionRecord(version), Found::Nothing) => {
                     let is_settled = stamp <= marks.settled;
                     gone.ghosts += 1;
-                    gone.ghosts_early += u64::from(!is_settled && !is_over(version.stamp().millis()));
+                    gone.eviction_records_early +=
+                        u64::from(!is_settled && !is_over(version.stamp().millis()));
                 }
-                (State::Ghost(version), Found::Ghost(found)) => {
+                (State::EvictionRecord(version), Found::Ghost(found)) => {
                     assert_eq!(*version, found);
                     continue;
                 }
-                (State::Value(entry) | State::Marker(entry, _), Found::Held(held)) => {
+                (State::Value(entry) | State::Tombstone(entry, _), Found::Held(held)) => {
                     assert_eq!(*entry, held);
                     continue;
                 }
@@ -345,14 +346,14 @@ impl Model {
         gone
     }
 
-    /// Values, markers and ghosts.
+    /// Values, tombstones and eviction records.
     pub(super) fn counts(&self) -> (u64, u64, u64) {
         let count =
             |which: fn(&State) -> bool| self.held.values().filter(|state| which(state)).count() as u64;
         (
             count(|state| matches!(state, State::Value(_))),
-            count(|state| matches!(state, State::Marker(..))),
-            count(|state| matches!(state, State::Ghost(_))),
+            count(|state| matches!(state, State::Tombstone(..))),
+            count(|state| matches!(state, State::EvictionRecord(_))),
         )
     }
 

@@ -32,7 +32,7 @@ fn tag_of(millis: u64, thread: u64) -> Tag {
     Tag::from_ticks(ticks, WriterId::member(thread as u16 + 1).unwrap()).unwrap()
 }
 
-fn ghost_of(tag: Tag) -> Version {
+fn eviction_record_of(tag: Tag) -> Version {
     Version { tag, dead: false, touch: 0, expires_at: None, touched_at: None, value_hash: 0 }
 }
 
@@ -79,7 +79,7 @@ fn work(store: &Store, clock: &AtomicU64, thread: u64) {
             95 => store.seal(vnode, past(3_000)),
             96 => store.confirm(vnode, past(5_000)),
             97 => store.settle(vnode, past(7_000)),
-            98 => store.put_ghost(vnode, store.hash(&key), ghost_of(tag), now),
+            98 => store.put_eviction_record(vnode, store.hash(&key), eviction_record_of(tag), now),
             _ => store.set_max_bytes(LIMIT + draws.below(LIMIT / 2)),
         }
     }
@@ -99,7 +99,7 @@ fn eight_threads_leave_a_store_in_which_everything_fits_together() {
         store.check();
         let stats = store.stats();
         assert!(stats.evictions > 0 && stats.expirations > 0 && stats.settled > 0, "{stats:?}");
-        // What is held, ghosts too, comes to what the digests say, whoever put it there.
+        // What is held, eviction records too, comes to what the digests say, whoever put it there.
         let now = UnixMillis(NOW.0 + clock.load(Ordering::Relaxed));
         for vnode in (0..4).map(Vnode) {
             let digests = store.digests(vnode);

@@ -22,7 +22,7 @@ pub enum Trust {
 pub enum Found {
     /// Nothing at all.
     Nothing,
-    /// A value or a marker.
+    /// A value or a tombstone.
     Held(Rank),
     /// The trace of a value it has evicted.
     Ghost(Rank),
@@ -78,7 +78,7 @@ pub enum Cause {
 pub enum Put {
     /// It, or something larger, is held or counts as held.
     Held,
-    /// Its value was evicted here before it came: a ghost was left.
+    /// Its value was evicted here before it came: an eviction record was left.
     Evicted,
     /// Refused at P.
     Sealed,
@@ -164,7 +164,7 @@ impl Owner {
         Put::Held
     }
 
-    /// Takes in a ghost of `rank`.
+    /// Takes in an eviction record of `rank`.
     pub fn put_ghost(&mut self, world: &World<'_>, rank: Rank, cause: Cause) {
         if self.found.rank() >= rank
             || (cause == Cause::Carried
@@ -209,7 +209,7 @@ impl Owner {
         self.found = if leaves_ghost { Found::Ghost(rank) } else { Found::Nothing };
     }
 
-    /// Drops its marker or ghost, if it may.
+    /// Drops its tombstone or eviction record, if it may.
     pub fn collect(&mut self, world: &World<'_>) {
         let through = if world.has(Sentence::MarkersUntilSettled) { self.settled } else { self.confirmed };
         let droppable = match self.found {

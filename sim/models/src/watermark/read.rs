@@ -30,7 +30,7 @@ pub struct Answer {
 pub struct Result {
     /// The largest version, 0 for none.
     pub winner: Rank,
-    /// A ghost is larger than it: a miss.
+    /// An eviction record is larger than it: a miss.
     pub evicted: bool,
     /// Both owners hold it, or count as holding it.
     pub on_quorum: bool,
@@ -123,7 +123,7 @@ impl State {
         if voting().any(|owner| owner.confirmed < settled) {
             return Some(Broken::SettledBeforeConfirmed);
         }
-        // A value that has expired by then is its marker to everyone.
+        // A value that has expired by then is its tombstone to everyone.
         let held = voting().map(|owner| world.scenario.as_of(owner.found.held(), settled));
         let held = held.filter(|held| *held != 0);
         let mut settled_versions = held.filter(|held| world.position(*held) <= settled);

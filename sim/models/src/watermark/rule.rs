@@ -10,13 +10,13 @@ pub enum Sentence {
     RefuseSealed,
     /// So they are for keys of which an older version is held.
     RefuseSealedForKnownKeys,
-    /// An eviction above S leaves a ghost.
+    /// An eviction above S leaves an eviction record.
     EvictionLeavesGhost,
-    /// A ghost blocks older writes.
+    /// An eviction record blocks older writes.
     GhostBlocksOlder,
-    /// Ghosts are listed, as what is held is.
+    /// Eviction records are listed, as what is held is.
     GhostsAreListed,
-    /// A ghost that is pulled removes an older value.
+    /// An eviction record that is pulled removes an older value.
     GhostRemovesOlder,
     /// At or under K nothing is installed any more, late answers to pulls and write-backs included.
     NothingInstalledAtConfirmed,
@@ -28,7 +28,7 @@ pub enum Sentence {
     OlderRoundsSendNothing,
     /// An owner that has adopted a new generation since does not settle any more what others confirmed before.
     SettleUnderPresentVector,
-    /// Tombstones and ghosts are kept until S has passed them; until then K is not enough.
+    /// Tombstones and eviction records are kept until S has passed them; until then K is not enough.
     MarkersUntilSettled,
     /// An answer at or under the S of another, from an owner whose K is below that, is discarded.
     DiscardUnconfirmedAnswers,
@@ -36,18 +36,18 @@ pub enum Sentence {
     RebuilderTakesSealed,
     /// It takes over the largest S, too, for its own K and S.
     RebuilderTakesSettled,
-    /// It pulls ghosts, too.
+    /// It pulls eviction records, too.
     RebuilderPullsGhosts,
     /// It neither lists nor confirms until it is rebuilt.
     RebuiltBeforeRounds,
     /// A new generation is adopted before its rebuild is answered.
     AdoptBeforeAnswer,
     /// A change of a TTL whose value was confirmed is installed only over that value; where nothing is known of the key it leaves
-    /// a ghost.
+    /// an eviction record.
     TouchNeedsItsValue,
     /// Where something older is known the value was never there: it comes with the change.
     OlderGivesWayToTouch,
-    /// An expired marker stands where its expiry is, not where its value was written.
+    /// An expiry's tombstone stands where its expiry is, not where its value was written.
     MarkerStandsAtExpiry,
     /// A write counts as refused for good only when every owner has refused it.
     EveryOwnerRefuses,

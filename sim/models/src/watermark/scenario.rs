@@ -91,7 +91,7 @@ impl Scenario {
         }
     }
 
-    /// The marker of `rank`, once it has expired by `clock`; otherwise itself.
+    /// The tombstone of `rank`, once it has expired by `clock`; otherwise itself.
     #[must_use]
     pub fn as_of(&self, rank: Rank, clock: u8) -> Rank {
         if rank == 0 || self.version(rank).expires == 0 || self.version(rank).expires > clock {

@@ -52,7 +52,7 @@ pub enum Step {
     Settle(u8, u8, usize),
     /// An owner evicts.
     Evict(usize),
-    /// An owner drops a marker or a ghost.
+    /// An owner drops a tombstone or an eviction record.
     Collect(usize),
     /// A value expires where it is held.
     Expire(usize),

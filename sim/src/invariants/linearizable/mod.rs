@@ -3,7 +3,7 @@
 //!
 //! What is ordered are versions: a read that finds a version deleted or expired has seen that version, and so has a
 //! change of expiry, which makes no other. Writes at lower levels may take effect at any time after they began, or
-//! never. A miss that names no marker says nothing where a
+//! never. A miss that names no tombstone says nothing where a
 //! deletion, an expiry or an eviction may explain it, and else that nothing was ever written.
 
 #[cfg(test)]
@@ -121,7 +121,7 @@ impl Names {
         ordered.then_some(Call { kind: seen, start, end })
     }
 
-    /// Deletions that failed, and may have happened all the same, are known by nothing but the tags of their markers.
+    /// Deletions that failed, and may have happened all the same, are known by nothing but the tags of their tombstones.
     fn unnamed(&self, calls: &[Call<Version>]) -> Vec<Call<Version>> {
         let mut tags: Vec<Tag> = calls
             .iter()
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_marker_is_the_version_it_stands_for() {
+    fn a_tombstone_is_the_version_it_stands_for() {
         let deleted = || delete(1, 30..40, 6).by(2);
         assert_eq!(broken(vec![first(), deleted(), miss_of(1, 50..60, 6)]), 0);
         assert_eq!(broken(vec![first(), deleted(), miss_of(1, 50..60, 6), read_of(&first(), 61..62)]), 1);
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deletion_of_unknown_fate_may_have_left_any_marker() {
+    fn a_deletion_of_unknown_fate_may_have_left_any_tombstone() {
         let maybe = || delete(1, 30..40, 6).by(2).maybe();
         assert_eq!(broken(vec![first(), maybe(), miss_of(1, 50..60, 6)]), 0);
         assert_eq!(broken(vec![first(), maybe(), miss_of(1, 50..60, 6), read_of(&first(), 61..62)]), 1);

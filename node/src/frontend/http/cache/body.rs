@@ -4,7 +4,7 @@ use super::super::problem::Problem;
 use super::accept::{BYTES, JSON};
 use super::list::List;
 use super::request::{MOST_TTL_SECONDS, TTL_SECONDS};
-use crate::frontend::buffers::{Buffers, Held, Room};
+use crate::frontend::buffers::{Buffers, ChargedBytes, Room};
 use crate::limits;
 use axum::{
     body::{Body, HttpBody as _},
@@ -202,7 +202,7 @@ pub(super) fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     Ok(document)
 }
 
-async fn read(body: Body, limit: usize, what: &str, buffers: &Buffers) -> Result<Held, Problem> {
+async fn read(body: Body, limit: usize, what: &str, buffers: &Buffers) -> Result<ChargedBytes, Problem> {
     in_time(limits::HTTP_BODY_PATIENCE, read_all(body, limit, what, buffers)).await
 }
 
@@ -215,7 +215,7 @@ async fn in_time<T>(
 }
 
 /// Reads a body of at most `limit` bytes.
-async fn read_all(body: Body, limit: usize, what: &str, buffers: &Buffers) -> Result<Held, Problem> {
+async fn read_all(body: Body, limit: usize, what: &str, buffers: &Buffers) -> Result<ChargedBytes, Problem> {
     let too_large = |len: &dyn std::fmt::Display| {
         Problem::too_large(format!("{what} of {len} bytes exceeds the limit of {limit} bytes"))
     };

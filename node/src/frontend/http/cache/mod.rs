@@ -23,7 +23,7 @@ use super::{
     route::Served,
 };
 use crate::coordinator::{CoordinatorError, QueryReply, RequestOptions};
-use crate::frontend::{Backend as _, Command, Door, Reply, buffers::Buffers};
+use crate::frontend::{Backend as _, Command, Dispatcher, Reply, buffers::Buffers};
 use crate::limits;
 use crate::program::{
     Typed,
@@ -40,8 +40,8 @@ use request::{Query, no_conditions};
 use session::Visit;
 use shoal_proto::types::Key;
 
-pub(super) fn routes(door: Door) -> Vec<Served> {
-    let cache = Cache { door, buffers: Buffers::new(limits::HTTP_BUFFER_BYTES) };
+pub(super) fn routes(dispatcher: Dispatcher) -> Vec<Served> {
+    let cache = Cache { dispatcher, buffers: Buffers::new(limits::HTTP_BUFFER_BYTES) };
     let plain = [
         routes::READ.by(read, cache.clone()),
         routes::CREATE.by(create, cache.clone()),
@@ -57,7 +57,7 @@ pub(super) fn routes(door: Door) -> Vec<Served> {
 
 #[derive(Clone)]
 struct Cache {
-    door: Door,
+    dispatcher: Dispatcher,
     buffers: Buffers,
 }
 
@@ -71,11 +71,11 @@ impl Cache {
         let key = command.key().cloned();
         let options = key.as_ref().map_or(options, |key| session.hold(key, options));
         let problem = if command.is_read() { |error| Problem::from(&error) } else { of_write };
-        let answer = match self.door.try_execute_one(command, &options) {
+        let answer = match self.dispatcher.try_execute_one(command, &options) {
             Ok(answer) => answer,
             Err(command) => {
-                let door = self.door.clone();
-                let running = tokio::spawn(async move { door.execute(command, &options).await });
+                let dispatcher = self.dispatcher.clone();
+                let running = tokio::spawn(async move { dispatcher.execute(command, &options).await });
                 running.await.map_err(|_| aborted())?
             }
         };
@@ -103,7 +103,7 @@ impl Cache {
         options: RequestOptions,
         session: &mut Visit,
     ) -> Result<Vec<(Key, Result<Reply, CoordinatorError>)>, Problem> {
-        let door = self.door.clone();
+        let dispatcher = self.dispatcher.clone();
         let commands = commands
             .into_iter()
             .map(|(key, command)| {
@@ -111,7 +111,7 @@ impl Cache {
                 (key, command, options)
             })
             .collect();
-        let running = tokio::spawn(async move { many::run(&door, commands).await });
+        let running = tokio::spawn(async move { many::run(&dispatcher, commands).await });
         let answers = running.await.map_err(|_| aborted())?;
         answers.iter().for_each(|(key, answer)| session.note(key, answer));
         Ok(answers)
@@ -152,7 +152,8 @@ async fn read(State(cache): State<Cache>, request: Request) -> Result<Response, 
     let mut session = Visit::begin(&head.headers)?;
     match cache.run(command, options, &mut session).await? {
         Reply::Value(reply) => {
-            session.tell(answer::value(reply, format, &head.headers, &cache.buffers, || cache.door.now()))
+            session
+                .tell(answer::value(reply, format, &head.headers, &cache.buffers, || cache.dispatcher.now()))
         }
         _ => Err(mismatch()),
     }

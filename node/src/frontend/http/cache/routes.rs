@@ -5,7 +5,7 @@ use super::super::{
         BODY_TOO_SLOW, Document, INAPPLICABLE, INTERNAL, MISS, NOT_ACCEPTABLE, PRECONDITION_FAILED,
         UNSUPPORTED, UNSUPPORTED_MEDIA_TYPE,
     },
-    route::{Answer, Form, Header, Parameter, Place, Route},
+    route::{Form, Header, Parameter, Place, ResponseSpec, Route},
 };
 use super::{
     accept::BYTES,
@@ -28,13 +28,13 @@ pub(super) static READ: Route = Route {
     parameters: &[&[KEY], &CHOICES, &[IF_NONE_MATCH]],
     body: &[],
     answers: &[
-        Answer {
+        ResponseSpec {
             status: 200,
             about: "The value, as JSON if it is text or a collection, or as it is.",
             forms: &[Form::json::<AnyValue<'_>>(), Form::plain(BYTES)],
             headers: &[&[CACHE_CONTROL, ETAG, VARY], &OUTCOME],
         },
-        Answer {
+        ResponseSpec {
             status: 304,
             about: "The value that the client has already.",
             forms: &[],
@@ -65,7 +65,7 @@ pub(super) static REPLACE: Route = Route {
     scope: Some(Scope::Write),
     parameters: &[&[KEY], &CHOICES, &[TTL_SECONDS, TTL_HEADER], &CONDITIONS],
     body: &[Form::json::<StoredDocument>(), Form::plain(BYTES)],
-    answers: &[Answer { status: 204, about: "The value is stored.", forms: &[], headers: OF_ONE }],
+    answers: &[ResponseSpec { status: 204, about: "The value is stored.", forms: &[], headers: OF_ONE }],
     problems: &[&COORDINATING, &CHANGING, &CARRYING, &[PRECONDITION_FAILED]],
 };
 
@@ -101,7 +101,7 @@ pub(super) static READ_MANY: Route = Route {
     scope: Some(Scope::Read),
     parameters: &[&[KEYS], &CHOICES],
     body: &[],
-    answers: &[Answer {
+    answers: &[ResponseSpec {
         status: 200,
         about: "Every key, with `null` for one without a value.",
         forms: &[Form::json::<Found>()],
@@ -156,7 +156,7 @@ const CHANGING: [Kind; 3] = [UNSUPPORTED, Kind::FLUSHED, Kind::TOO_LATE];
 pub(super) const CARRYING: [Kind; 4] =
     [BODY_TOO_SLOW, Kind::TOO_LARGE, UNSUPPORTED_MEDIA_TYPE, Kind::OUT_OF_MEMORY];
 
-const NO_VALUE: Answer = Answer {
+const NO_VALUE: ResponseSpec = ResponseSpec {
     status: MISS.status,
     about: "The key has no value.",
     forms: &[Form::problem::<Document>()],
@@ -168,12 +168,12 @@ const OF_ONE: &[&[Header]] = &[&[LOCATION, NEW_ETAG], &OUTCOME_IF_ANY];
 const WRITTEN: &[Form] = &[Form::json::<Written>()];
 const RESULTS: &[Form] = &[Form::json::<Results>()];
 
-const fn written(status: u16, about: &'static str) -> Answer {
-    Answer { status, about, forms: WRITTEN, headers: OF_ONE }
+const fn written(status: u16, about: &'static str) -> ResponseSpec {
+    ResponseSpec { status, about, forms: WRITTEN, headers: OF_ONE }
 }
 
-const fn many(status: u16, about: &'static str, headers: &'static [&'static [Header]]) -> Answer {
-    Answer { status, about, forms: RESULTS, headers }
+const fn many(status: u16, about: &'static str, headers: &'static [&'static [Header]]) -> ResponseSpec {
+    ResponseSpec { status, about, forms: RESULTS, headers }
 }
 
 pub(super) const KEY: Parameter = Parameter {

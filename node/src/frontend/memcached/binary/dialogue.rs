@@ -50,7 +50,8 @@ impl Connection<'_> {
         }
         let command = |get: &Get| Key::new(get.key.clone()).ok().map(Command::Get);
         let commands = gets.iter().map_while(command).collect();
-        let answers = read_first(&self.door.door, commands, limits::BATCH_VALUE_BYTES, &mut self.tally).await;
+        let answers =
+            read_first(&self.frontend.dispatcher, commands, limits::BATCH_VALUE_BYTES, &mut self.tally).await;
         self.pace.went(gets.len(), answers.len());
         let mut answered = 0;
         for (Get { head, key, end }, answer) in gets.into_iter().zip(answers) {
@@ -67,7 +68,7 @@ impl Connection<'_> {
         let asked = prepare(packet);
         if self.identity.is_none() && !matches!(asked, Ok(Asked::Mechanisms | Asked::Prove(_) | Asked::Quit))
         {
-            self.door.gate.count(Refused::Missing);
+            self.frontend.gate.count(Refused::Missing);
             return Err(Fault::Unproven("unauthenticated: begin with SASL PLAIN"));
         }
         match asked? {
@@ -86,13 +87,13 @@ impl Connection<'_> {
             }
             Asked::Say(words) => head.done(words, &mut self.output),
             Asked::Statistics(kind) => {
-                for (name, value) in statistics::facts(self.door, kind.as_deref()) {
+                for (name, value) in statistics::facts(self.frontend, kind.as_deref()) {
                     head.fact(name, &value, &mut self.output);
                 }
                 head.fact("", "", &mut self.output);
             }
             // Where nobody has to prove anything it is as with a memcached that was built without.
-            Asked::Mechanisms | Asked::Prove(_) if self.door.gate.anonymous().is_some() => {
+            Asked::Mechanisms | Asked::Prove(_) if self.frontend.gate.anonymous().is_some() => {
                 return Err(Fault::Unknown);
             }
             Asked::Mechanisms => head.done("PLAIN", &mut self.output),

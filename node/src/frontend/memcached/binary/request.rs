@@ -3,7 +3,7 @@
 use super::{
     super::{
         parser::Data,
-        request::{Answer, Fault, MAX_KEY_BYTES, expiry_of},
+        request::{CommandResult, Fault, MAX_KEY_BYTES, expiry_of},
         writes::{Store, Target, edited},
     },
     packet::{Head, Packet},
@@ -199,7 +199,12 @@ fn count(is_down: bool, mut extras: Bytes) -> Change {
 
 impl Head {
     /// Tells what came of a command for `key`.
-    pub(in crate::frontend::memcached) fn tell(self, key: &[u8], answer: Answer, output: &mut BytesMut) {
+    pub(in crate::frontend::memcached) fn tell(
+        self,
+        key: &[u8],
+        answer: CommandResult,
+        output: &mut BytesMut,
+    ) {
         let key = if self.is_keyed() { key } else { &[] };
         match answer {
             Ok(Reply::Value(GetReply { value: Some(value), outcome })) if value.collection().is_none() => {

@@ -15,7 +15,7 @@ const HELP: &[&str] = &[
 pub(super) fn auth(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
     match request.len() {
         // Without a password there is nothing that the client can have meant.
-        2 if context.door.gate.anonymous().is_some() => return Err(CommandError::NoPassword),
+        2 if context.frontend.gate.anonymous().is_some() => return Err(CommandError::NoPassword),
         2 => prove(context, DEFAULT_USER.as_bytes(), request.argument(1))?,
         3 => prove(context, request.argument(1), request.argument(2))?,
         _ => return Err(CommandError::Syntax),
@@ -26,7 +26,7 @@ pub(super) fn auth(context: &mut Context<'_>, request: &Request) -> Result<(), C
 
 /// Makes the connection that of a user. Where nobody has to prove anything, any password is the default user's.
 pub(super) fn prove(context: &mut Context<'_>, name: &[u8], secret: &[u8]) -> Result<(), CommandError> {
-    let gate = &context.door.gate;
+    let gate = &context.frontend.gate;
     let anybody = gate.anonymous().filter(|anybody| anybody.name().as_bytes() == name);
     let identity = match anybody {
         Some(anybody) => anybody,

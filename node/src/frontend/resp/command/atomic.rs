@@ -3,7 +3,7 @@
 use super::{error::CommandError, find};
 use crate::frontend::{
     Command,
-    resp::{RespDoor, answer::Answer, plan::Plan, request::Request},
+    resp::{RespFrontend, answer::Answer, plan::Plan, request::Request},
 };
 use bytes::Bytes;
 use shoal_proto::types::{Key, NamedKey, Program, UnixMillis};
@@ -37,7 +37,7 @@ pub(super) fn program(
 }
 
 /// Whether one atomic operation can take all `keys`.
-pub(super) fn share_slot(door: &RespDoor, keys: &[NamedKey]) -> bool {
-    let slot = |named: &NamedKey| door.info.key_slot(named.key.as_bytes());
+pub(super) fn share_slot(frontend: &RespFrontend, keys: &[NamedKey]) -> bool {
+    let slot = |named: &NamedKey| frontend.info.key_slot(named.key.as_bytes());
     keys.windows(2).all(|pair| slot(&pair[0]) == slot(&pair[1]))
 }

@@ -3,7 +3,7 @@
 use super::{Prepared, atomic::share_slot, error::CommandError};
 use crate::{
     frontend::resp::{
-        RespDoor,
+        RespFrontend,
         blocking::Blocking,
         plan::{Plan, Terms},
         session::Session,
@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 /// `None` unless `program`, which is that of `plan`, is a blocking command outside a transaction.
 pub(super) fn prepare(
-    door: &RespDoor,
+    frontend: &RespFrontend,
     session: &Session,
     plan: &Plan,
     program: &Arc<Program>,
@@ -28,7 +28,7 @@ pub(super) fn prepare(
     if program.keys.len() > limits::ATOMIC_KEYS {
         return Err(CommandError::NotOffered("a blocking command takes at most 256 keys"));
     }
-    let attempts = match share_slot(door, &program.keys) {
+    let attempts = match share_slot(frontend, &program.keys) {
         true => vec![program.clone()],
         false => form.split(program).ok_or(CommandError::CrossSlot)?.into_iter().map(Arc::new).collect(),
     };

@@ -6,7 +6,7 @@ mod tracking;
 
 use super::{Context, error::CommandError, is, number::integer};
 use crate::frontend::resp::{
-    pause::Held,
+    pause::PauseScope,
     request::Request,
     session::{Replies, Session},
     waiters::Unblocked,
@@ -70,7 +70,7 @@ const SUBCOMMANDS: [&str; 18] = [
 
 /// `CLIENT subcommand`
 pub(super) fn client(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
-    let Context { door, session, writer, .. } = context;
+    let Context { frontend, session, writer, .. } = context;
     match (request.argument(1), request.len()) {
         (sub, 2) if is(sub, "ID") => writer.integer(session.id as i64),
         (sub, 2) if is(sub, "GETNAME") => {
@@ -94,10 +94,10 @@ pub(super) fn client(context: &mut Context<'_>, request: &Request) -> Result<(),
             }
             writer.ok();
         }
-        (sub, 2) if is(sub, "INFO") => writer.text(&line::of_this(door, session)),
+        (sub, 2) if is(sub, "INFO") => writer.text(&line::of_this(frontend, session)),
         (sub, _) if is(sub, "LIST") => {
             let chosen = Chosen::read(request)?;
-            writer.text(&line::of_all(door, session, |other| chosen.has(other)));
+            writer.text(&line::of_all(frontend, session, |other| chosen.has(other)));
         }
         (sub, 3..) if is(sub, "KILL") => kill::kill(context, request)?,
         (sub, 3) if is(sub, "REPLY") => match request.argument(2) {
@@ -132,22 +132,23 @@ pub(super) fn client(context: &mut Context<'_>, request: &Request) -> Result<(),
                 }
                 _ => Unblocked::Timeout,
             };
-            writer.integer(door.waiters.unblock(integer(request.argument(2))?.cast_unsigned(), why).into());
+            writer
+                .integer(frontend.waiters.unblock(integer(request.argument(2))?.cast_unsigned(), why).into());
         }
         (sub, 3 | 4) if is(sub, "PAUSE") => {
             let held = match request.arguments().nth(3) {
-                Some(mode) if is(mode, "WRITE") => Held::Writes,
+                Some(mode) if is(mode, "WRITE") => PauseScope::Writes,
                 Some(mode) if !is(mode, "ALL") => return Err(CommandError::Syntax),
-                _ => Held::All,
+                _ => PauseScope::All,
             };
             let millis = integer(request.argument(2)).ok().and_then(|millis| u64::try_from(millis).ok());
             let millis =
                 millis.ok_or(CommandError::NotOffered("timeout is not an integer or out of range"))?;
-            door.pause.begin(held, Duration::from_millis(millis));
+            frontend.pause.begin(held, Duration::from_millis(millis));
             writer.ok();
         }
         (sub, 2) if is(sub, "UNPAUSE") => {
-            door.pause.end();
+            frontend.pause.end();
             writer.ok();
         }
         (sub, 2) if is(sub, "HELP") => writer.lines(HELP),

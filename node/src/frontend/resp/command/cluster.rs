@@ -81,9 +81,9 @@ pub(super) fn plan(request: &Request) -> Result<Option<Plan>, CommandError> {
 
 /// `CLUSTER subcommand`
 pub(super) fn cluster(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
-    let (info, writer) = (&*context.door.info, &mut context.writer);
+    let (info, writer) = (&*context.frontend.info, &mut context.writer);
     if ["SLOTS", "SHARDS", "NODES"].iter().any(|map| is(request.argument(1), map)) {
-        context.door.redirects.asks(&context.session.peer);
+        context.frontend.redirects.asks(&context.session.peer);
     }
     match (request.argument(1), request.len()) {
         (sub, 2) if is(sub, "SLOTS") => slots(info, writer),
@@ -92,7 +92,7 @@ pub(super) fn cluster(context: &mut Context<'_>, request: &Request) -> Result<()
         (sub, 2) if is(sub, "INFO") => writer.text(&summary(info)),
         (sub, 2) if is(sub, "MYID") => writer.bulk(info.me().redis_id.as_bytes()),
         (sub, 2) if is(sub, "HELP") => writer.lines(HELP),
-        (sub, 2) if is(sub, "LINKS") => links(info, context.door.backend.now(), writer),
+        (sub, 2) if is(sub, "LINKS") => links(info, context.frontend.backend.now(), writer),
         (sub, 3) if is(sub, "KEYSLOT") => writer.integer(i64::from(info.key_slot(request.argument(2)))),
         (sub, _) if SUBCOMMANDS.iter().any(|known| is(sub, known)) => {
             return Err(CommandError::Arity("CLUSTER"));

@@ -1,7 +1,7 @@
 //! `CONFIG`: what the node was told, and what of it can be told anew.
 
 use super::{Context, error::CommandError, is};
-use crate::{coordinator::Glob, frontend::resp::request::Request};
+use crate::{frontend::resp::request::Request, operations::Glob};
 
 const HELP: &[&str] = &[
     "CONFIG <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
@@ -23,7 +23,7 @@ pub(super) fn config(context: &mut Context<'_>, request: &Request) -> Result<(),
             let patterns =
                 request.arguments().skip(2).map(|pattern| Glob::new(&pattern.to_ascii_lowercase()));
             let patterns: Vec<Glob> = patterns.collect();
-            let mut settings = context.door.live.all();
+            let mut settings = context.frontend.live.all();
             settings.retain(|(name, _)| patterns.iter().any(|pattern| pattern.is_match(name.as_bytes())));
             writer.map(settings.len());
             for (name, value) in settings {
@@ -34,13 +34,13 @@ pub(super) fn config(context: &mut Context<'_>, request: &Request) -> Result<(),
         (sub, 4..) if is(sub, "SET") && request.len().is_multiple_of(2) => {
             let words: Vec<_> = request.arguments().skip(2).map(String::from_utf8_lossy).collect();
             let pairs: Vec<(&str, &str)> = words.chunks_exact(2).map(|pair| (&*pair[0], &*pair[1])).collect();
-            context.door.live.set(&pairs)?;
-            context.door.bus.iter().for_each(|bus| bus.refresh_events());
+            context.frontend.live.set(&pairs)?;
+            context.frontend.bus.iter().for_each(|bus| bus.refresh_events());
             tracing::info!(?pairs, client = %context.session.peer, "settings changed");
             writer.ok();
         }
         (sub, 2) if is(sub, "RESETSTAT") => {
-            context.door.reset_stats();
+            context.frontend.reset_stats();
             writer.ok();
         }
         (sub, 2) if is(sub, "REWRITE") => {

@@ -34,11 +34,11 @@ pub(super) fn quit(context: &mut Context<'_>, _: &Request) -> Result<(), Command
 
 /// `RESET`: the connection is as it began.
 pub(super) fn reset(context: &mut Context<'_>, _: &Request) -> Result<(), CommandError> {
-    context.door.subscriptions.remove_all(context.session.id);
+    context.frontend.subscriptions.remove_all(context.session.id);
     context.session.reset();
-    context.session.select(Database::default(), context.door.backend.databases());
+    context.session.select(Database::default(), context.frontend.backend.databases());
     context.transaction.clear();
-    context.session.identity = context.door.gate.anonymous();
+    context.session.identity = context.frontend.gate.anonymous();
     context.writer.set_protocol(context.session.protocol);
     context.writer.simple("RESET");
     Ok(())

@@ -3,7 +3,7 @@
 use super::{Context, error::CommandError, is, number::integer};
 use crate::frontend::{
     Command,
-    resp::{RespDoor, answer::Answer, plan::Plan, request::Request, session::Session},
+    resp::{RespFrontend, answer::Answer, plan::Plan, request::Request, session::Session},
 };
 use bytes::Bytes;
 use shoal_proto::types::{Database, Key, Program, UnixMillis};
@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 /// `SELECT index`
 pub(super) fn select(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
-    let (database, backend) = (numbered(integer(request.argument(1))?)?, &context.door.backend);
+    let (database, backend) = (numbered(integer(request.argument(1))?)?, &context.frontend.backend);
     if database != Database::default() && !backend.has_atomic_operations() {
         // A member of an older release would flush this database together with database 0.
         return Err(CommandError::Database);
@@ -29,13 +29,21 @@ pub(super) fn swap(request: &Request, _: UnixMillis) -> Result<Plan, CommandErro
 }
 
 /// `MOVE key db`
-pub(super) fn move_key(door: &RespDoor, session: &Session, request: &Request) -> Result<Plan, CommandError> {
+pub(super) fn move_key(
+    frontend: &RespFrontend,
+    session: &Session,
+    request: &Request,
+) -> Result<Plan, CommandError> {
     let (name, to) = (request.argument(1), numbered(integer(request.argument(2))?)?);
-    transfer(door, "SHOAL.MOVE", [(session.database, name), (to, name)], None)
+    transfer(frontend, "SHOAL.MOVE", [(session.database, name), (to, name)], None)
 }
 
 /// `COPY source destination [DB index] [REPLACE]`
-pub(super) fn copy(door: &RespDoor, session: &Session, request: &Request) -> Result<Plan, CommandError> {
+pub(super) fn copy(
+    frontend: &RespFrontend,
+    session: &Session,
+    request: &Request,
+) -> Result<Plan, CommandError> {
     let (mut options, mut to, mut replace) = (request.arguments().skip(3), session.database, None);
     while let Some(option) = options.next() {
         if is(option, "REPLACE") {
@@ -45,17 +53,17 @@ pub(super) fn copy(door: &RespDoor, session: &Session, request: &Request) -> Res
                 numbered(integer(options.next().filter(|_| is(option, "DB")).ok_or(CommandError::Syntax)?)?)?;
         }
     }
-    transfer(door, "COPY", [(session.database, request.argument(1)), (to, request.argument(2))], replace)
+    transfer(frontend, "COPY", [(session.database, request.argument(1)), (to, request.argument(2))], replace)
 }
 
 /// Runs `command source destination [option]`. The program calls both keys as owners do, because their names may be equal.
 fn transfer(
-    door: &RespDoor,
+    frontend: &RespFrontend,
     command: &'static str,
     keys: [(Database, &[u8]); 2],
     option: Option<Bytes>,
 ) -> Result<Plan, CommandError> {
-    let databases = door.backend.databases();
+    let databases = frontend.backend.databases();
     let [from, to] = keys.map(|(database, name)| databases.keyspace(database).key(name));
     let (from, to): (Key, Key) = (from?, to?);
     let mut program = Program::on(from, command, [to.to_bytes()].into_iter().chain(option));

@@ -1,7 +1,7 @@
 //! Commands that tell what the node has to do, and what took long.
 
 use super::{Context, error::CommandError, is, number::integer};
-use crate::frontend::resp::{RespDoor, pause::Held, request::Request, slow_log::SlowSecond};
+use crate::frontend::resp::{RespFrontend, pause::PauseScope, request::Request, slow_log::SlowSecond};
 use std::time::Duration;
 
 const SLOWLOG_HELP: [&str; 10] = [
@@ -44,14 +44,14 @@ pub(super) fn monitor(context: &mut Context<'_>, _: &Request) -> Result<(), Comm
     let session = &mut context.session;
     if !std::mem::replace(&mut session.monitors, true) {
         let news = session.news.get_or_insert_default();
-        context.door.monitors.begin(news);
+        context.frontend.monitors.begin(news);
     }
     context.writer.ok();
     Ok(())
 }
 
 /// `DEBUG SLEEP seconds`: a pause for all, and this command waits for its end like any other.
-pub(super) fn debug(door: &RespDoor, request: &Request) -> Result<(), CommandError> {
+pub(super) fn debug(frontend: &RespFrontend, request: &Request) -> Result<(), CommandError> {
     if !is(request.argument(1), "SLEEP") {
         let reason = "has SLEEP alone: all else of it reaches into what is Redis's own";
         return Err(CommandError::Refused { name: "DEBUG", reason });
@@ -59,25 +59,25 @@ pub(super) fn debug(door: &RespDoor, request: &Request) -> Result<(), CommandErr
     if request.len() != 3 {
         return Err(CommandError::SubcommandArity("DEBUG", "SLEEP"));
     }
-    if !door.live.debug_sleep() {
+    if !frontend.live.debug_sleep() {
         return Err(CommandError::NotOffered("DEBUG SLEEP is not allowed: the setting debug_sleep is false"));
     }
     let seconds = std::str::from_utf8(request.argument(2)).ok().and_then(|text| text.parse().ok());
     let lasts = seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
     let lasts = lasts.ok_or(CommandError::NotOffered("value is not a valid float"))?;
-    door.pause.begin(Held::All, lasts);
+    frontend.pause.begin(PauseScope::All, lasts);
     Ok(())
 }
 
 /// `SLOWLOG GET [count] | LEN | RESET | HELP`
 pub(super) fn slow_log(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
-    let Context { door, writer, .. } = context;
+    let Context { frontend, writer, .. } = context;
     match (request.argument(1), request.len()) {
         (sub, 2 | 3) if is(sub, "GET") => {
             let count = if request.len() == 2 { SLOW_TOLD as i64 } else { integer(request.argument(2))? };
             // -1 means all.
             let count = if count == -1 { Ok(usize::MAX) } else { usize::try_from(count) };
-            let commands = door.slow.last(
+            let commands = frontend.slow.last(
                 count.map_err(|_| CommandError::NotOffered("count should be greater than or equal to -1"))?,
             );
             writer.array(commands.len());
@@ -93,9 +93,9 @@ pub(super) fn slow_log(context: &mut Context<'_>, request: &Request) -> Result<(
                 writer.bulk(&command.client);
             }
         }
-        (sub, 2) if is(sub, "LEN") => writer.integer(door.slow.len() as i64),
+        (sub, 2) if is(sub, "LEN") => writer.integer(frontend.slow.len() as i64),
         (sub, 2) if is(sub, "RESET") => {
-            door.slow.reset_commands();
+            frontend.slow.reset_commands();
             writer.ok();
         }
         (sub, 2) if is(sub, "HELP") => writer.lines(&SLOWLOG_HELP),
@@ -106,10 +106,10 @@ pub(super) fn slow_log(context: &mut Context<'_>, request: &Request) -> Result<(
 
 /// `LATENCY LATEST | HISTORY event | RESET [event...] | HELP`
 pub(super) fn latency(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
-    let Context { door, writer, .. } = context;
+    let Context { frontend, writer, .. } = context;
     let millis = |time: Duration| time.as_millis() as i64;
     match (request.argument(1), request.len()) {
-        (sub, 2) if is(sub, "LATEST") => match door.slow.slowness() {
+        (sub, 2) if is(sub, "LATEST") => match frontend.slow.slowness() {
             Some(slowness) => {
                 writer.array(1);
                 writer.array(4);
@@ -121,7 +121,7 @@ pub(super) fn latency(context: &mut Context<'_>, request: &Request) -> Result<()
             None => writer.array(0),
         },
         (sub, 3) if is(sub, "HISTORY") => {
-            let seconds = if is(request.argument(2), EVENT) { door.slow.seconds() } else { Vec::new() };
+            let seconds = if is(request.argument(2), EVENT) { frontend.slow.seconds() } else { Vec::new() };
             writer.array(seconds.len());
             for SlowSecond { second, longest } in seconds {
                 writer.array(2);
@@ -131,7 +131,7 @@ pub(super) fn latency(context: &mut Context<'_>, request: &Request) -> Result<()
         }
         (sub, _) if is(sub, "RESET") => {
             let asked = request.len() == 2 || request.arguments().skip(2).any(|event| is(event, EVENT));
-            writer.integer(i64::from(asked && door.slow.reset_seconds()));
+            writer.integer(i64::from(asked && frontend.slow.reset_seconds()));
         }
         (sub, 2) if is(sub, "HELP") => writer.lines(&LATENCY_HELP),
         (sub, _) if ["DOCTOR", "GRAPH", "HISTOGRAM"].iter().any(|known| is(sub, known)) => {
@@ -161,7 +161,7 @@ pub(super) fn hot_keys(context: &mut Context<'_>, request: &Request) -> Result<(
         }
         _ => return Err(misled("HOTKEYS", &["GET", "HELP"], request)),
     };
-    let mut keys = context.door.info.hot_keys();
+    let mut keys = context.frontend.info.hot_keys();
     keys.truncate(count);
     writer.array(keys.len());
     for hot in keys {

@@ -2,10 +2,10 @@
 
 use super::{Context, error::CommandError, is, script, transaction::ask};
 use crate::{
-    coordinator::Glob,
     frontend::resp::{
-        RespDoor, answer::Answer, plan::Plan, request::Request, scripts::Library, writer::Writer,
+        RespFrontend, answer::Answer, plan::Plan, request::Request, scripts::Library, writer::Writer,
     },
+    operations::Glob,
 };
 use bytes::Bytes;
 use shoal_proto::types::Program;
@@ -26,16 +26,16 @@ const HELP: &[&str] = &[
 ];
 
 /// `FCALL function numkeys key... argument...`, and `FCALL_RO`
-pub(super) fn call(door: &RespDoor, request: &Request) -> Result<Plan, CommandError> {
+pub(super) fn call(frontend: &RespFrontend, request: &Request) -> Result<Plan, CommandError> {
     let name = request.argument(1).to_ascii_lowercase();
-    let source = door.scripts.libraries.lock().owner(&name).map(|library| library.source.clone());
+    let source = frontend.scripts.libraries.lock().owner(&name).map(|library| library.source.clone());
     let source = source.ok_or(CommandError::NotOffered("Function not found"))?;
     script::plan(request, [request.shared(0), source, request.shared(1)])
 }
 
 /// `FUNCTION LOAD | LIST | DELETE | FLUSH | KILL`
 pub(super) fn function(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
-    let libraries = &context.door.scripts.libraries;
+    let libraries = &context.frontend.scripts.libraries;
     let known = ["LOAD", "LIST", "DELETE", "FLUSH", "KILL", "HELP"];
     match (known.into_iter().find(|known| is(request.argument(1), known)), request.len()) {
         (Some("LOAD"), 3) => load(context, script::source(request, 2)?, false),
@@ -70,11 +70,11 @@ pub(super) fn function(context: &mut Context<'_>, request: &Request) -> Result<(
 fn load(context: &mut Context<'_>, source: Bytes, may_replace: bool) {
     let check = Program { keys: Vec::new(), arguments: vec!["SHOAL.LIBRARY".into(), source.clone()] };
     ask(context, "FUNCTION", check, move |context, answer| {
-        let Context { door, writer, .. } = context;
+        let Context { frontend, writer, .. } = context;
         let library = if let Answer::Output(output) = &answer { Library::of(&source, output) } else { None };
         let Some(library) = library else { return answer.write(writer) };
         let name = library.name.clone();
-        match door.scripts.libraries.lock().insert(library, may_replace) {
+        match frontend.scripts.libraries.lock().insert(library, may_replace) {
             Ok(()) => writer.bulk(&name),
             Err(conflict) => writer.error(&conflict.to_string()),
         }
@@ -93,7 +93,7 @@ fn list(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError
             return Err(CommandError::unrecognized(option));
         }
     }
-    let (pattern, libraries) = (Glob::new(pattern), context.door.scripts.libraries.lock());
+    let (pattern, libraries) = (Glob::new(pattern), context.frontend.scripts.libraries.lock());
     let chosen: Vec<_> = libraries.0.values().filter(|library| pattern.is_match(&library.name)).collect();
     context.writer.array(chosen.len());
     chosen.iter().for_each(|library| describe(library, with_code, &mut context.writer));

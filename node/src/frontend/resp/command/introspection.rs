@@ -2,8 +2,8 @@
 
 use super::{Context, DIRECTORY, Handler, Keys, Spec, error::CommandError, is, lookup, script};
 use crate::{
-    coordinator::Glob,
     frontend::resp::{request::Request, writer::Writer},
+    operations::Glob,
 };
 use bytes::Bytes;
 

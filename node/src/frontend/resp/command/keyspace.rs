@@ -6,11 +6,11 @@ use super::{
     number::{cursor, scan_count},
 };
 use crate::{
-    coordinator::{KeyFilter, ScanRequest},
     frontend::{
         Command, Reply,
         resp::{answer::Answer, plan::Plan, request::Request},
     },
+    operations::{KeyFilter, ScanRequest},
 };
 use bytes::Bytes;
 use shoal_proto::types::{Keyspace, UnixMillis, Value, ValueType};

@@ -1,4 +1,4 @@
-//! Every command the door knows, and what becomes of a request.
+//! Every command the frontend knows, and what becomes of a request.
 
 mod acl;
 mod atomic;
@@ -30,7 +30,7 @@ pub(super) use pubsub::{check_subscribed, is_subscription};
 pub(super) use transaction::{prepare_asking, prepare_within, read_at_quorum, tell_output};
 
 use super::{
-    RespDoor,
+    RespFrontend,
     blocking::Blocking,
     plan::{Plan, ToAnswer},
     request::Request,
@@ -69,44 +69,49 @@ pub(super) enum Prepared {
 
 /// What commands answered by the connection itself work with.
 pub(super) struct Context<'a> {
-    pub(super) door: &'a RespDoor,
+    pub(super) frontend: &'a RespFrontend,
     pub(super) session: &'a mut Session,
     pub(super) transaction: &'a mut Transaction,
     pub(super) writer: Writer<'a>,
 }
 
 /// Finds the command of `request` and checks its arguments.
-pub(super) fn prepare(door: &RespDoor, session: &mut Session, request: Request, now: UnixMillis) -> Prepared {
-    try_prepare(door, session, request, now).unwrap_or_else(Prepared::Refused)
+pub(super) fn prepare(
+    frontend: &RespFrontend,
+    session: &mut Session,
+    request: Request,
+    now: UnixMillis,
+) -> Prepared {
+    try_prepare(frontend, session, request, now).unwrap_or_else(Prepared::Refused)
 }
 
 fn try_prepare(
-    door: &RespDoor,
+    frontend: &RespFrontend,
     session: &mut Session,
     mut request: Request,
     now: UnixMillis,
 ) -> Result<Prepared, CommandError> {
     let mut options = RequestOptions { consistency: session.consistency, ..RequestOptions::default() };
-    let mut spec = permitted(door, session, &request)?;
+    let mut spec = permitted(frontend, session, &request)?;
     session.command = spec.name;
     let mut plan = match spec.handler {
         Handler::Data(translate) | Handler::Levelless(translate) => translate(&request, now)?,
-        Handler::Across(translate) => translate(door, session, &request)?,
-        Handler::Script(translate) => translate(door, &request)?,
+        Handler::Across(translate) => translate(frontend, session, &request)?,
+        Handler::Script(translate) => translate(frontend, &request)?,
         Handler::Local(answer) => return Ok(Prepared::Local(answer, request)),
         Handler::Either(translate, answer) => match translate(&request)? {
             Some(plan) => plan,
             None => return Ok(Prepared::Local(answer, request)),
         },
         Handler::Early(begin) => {
-            begin(door, &request)?;
+            begin(frontend, &request)?;
             return Ok(Prepared::Local(cluster::accepted, request));
         }
         Handler::Level if request.len() <= 2 => return Ok(Prepared::Local(consistency::cl, request)),
         Handler::Level => {
             options.consistency = consistency::level(&request)?;
             request.skip(2);
-            spec = permitted(door, session, &request)?;
+            spec = permitted(frontend, session, &request)?;
             let Handler::Data(translate) = spec.handler else { return Err(CommandError::NoLevel(spec.name)) };
             translate(&request, now)?
         }
@@ -115,10 +120,10 @@ fn try_prepare(
         plan.relocate(session.keyspace)?;
     }
     if let Some(program) = plan.program() {
-        if let Some(blocking) = blocking::prepare(door, session, &plan, program)? {
+        if let Some(blocking) = blocking::prepare(frontend, session, &plan, program)? {
             return Ok(blocking);
         }
-        if !atomic::share_slot(door, &program.keys) && !program::crosses_slots(program) {
+        if !atomic::share_slot(frontend, &program.keys) && !program::crosses_slots(program) {
             return Err(CommandError::CrossSlot);
         }
     }
@@ -155,15 +160,15 @@ enum Handler {
     /// Becomes a plan that no level changes.
     Levelless(fn(&Request, UnixMillis) -> Result<Plan, CommandError>),
     /// Becomes a plan that may span databases, so it chooses the keyspaces itself.
-    Across(fn(&RespDoor, &Session, &Request) -> Result<Plan, CommandError>),
+    Across(fn(&RespFrontend, &Session, &Request) -> Result<Plan, CommandError>),
     /// Runs code that this node may have kept. The argument after its name counts the keys.
-    Script(fn(&RespDoor, &Request) -> Result<Plan, CommandError>),
+    Script(fn(&RespFrontend, &Request) -> Result<Plan, CommandError>),
     /// Answered by the connection.
     Local(fn(&mut Context<'_>, &Request) -> Result<(), CommandError>),
     /// One or the other, depending on the subcommand.
-    Either(fn(&Request) -> Result<Option<Plan>, CommandError>, Answer),
+    Either(fn(&Request) -> Result<Option<Plan>, CommandError>, LocalHandler),
     /// Begins something before its turn, and is answered OK at its turn.
-    Early(fn(&RespDoor, &Request) -> Result<(), CommandError>),
+    Early(fn(&RespFrontend, &Request) -> Result<(), CommandError>),
     /// `CL`: answered by the connection, or a level before another command.
     Level,
 }
@@ -211,7 +216,7 @@ const ADMIN: &[(&str, &str)] = &[
 ];
 
 type Translate = fn(&Request, UnixMillis) -> Result<Plan, CommandError>;
-type Answer = fn(&mut Context<'_>, &Request) -> Result<(), CommandError>;
+type LocalHandler = fn(&mut Context<'_>, &Request) -> Result<(), CommandError>;
 
 const fn read(
     name: &'static str,
@@ -256,7 +261,7 @@ const fn local(
     arguments: &'static str,
     summary: &'static str,
     arity: i64,
-    answer: Answer,
+    answer: LocalHandler,
 ) -> Spec {
     Spec { name, arguments, summary, arity, flags: PLAIN, keys: NONE, handler: Handler::Local(answer) }
 }
@@ -267,7 +272,7 @@ const fn unproven(
     arguments: &'static str,
     summary: &'static str,
     arity: i64,
-    answer: Answer,
+    answer: LocalHandler,
 ) -> Spec {
     Spec { flags: UNPROVEN, ..local(name, arguments, summary, arity, answer) }
 }
@@ -281,7 +286,7 @@ const fn scripted(
     name: &'static str,
     summary: &'static str,
     flags: &'static [&'static str],
-    plan: fn(&RespDoor, &Request) -> Result<Plan, CommandError>,
+    plan: fn(&RespFrontend, &Request) -> Result<Plan, CommandError>,
 ) -> Spec {
     let arguments = "script numkeys [key [key ...]] [arg [arg ...]]";
     Spec { name, arguments, summary, arity: -3, flags, keys: NONE, handler: Handler::Script(plan) }
@@ -292,7 +297,7 @@ const fn either(
     summary: &'static str,
     keys: Keys,
     plan: fn(&Request) -> Result<Option<Plan>, CommandError>,
-    answer: Answer,
+    answer: LocalHandler,
 ) -> Spec {
     let (arguments, handler) = ("subcommand [argument ...]", Handler::Either(plan, answer));
     Spec { name, arguments, summary, arity: -2, flags: &["readonly"], keys, handler }
@@ -649,10 +654,14 @@ fn find(request: &Request) -> Result<&'static Spec, CommandError> {
 }
 
 /// The same, if the client may give it. Every request passes here, the one after `CL` as well.
-fn permitted(door: &RespDoor, session: &Session, request: &Request) -> Result<&'static Spec, CommandError> {
+fn permitted(
+    frontend: &RespFrontend,
+    session: &Session,
+    request: &Request,
+) -> Result<&'static Spec, CommandError> {
     let spec = match find(request) {
         Err(CommandError::Refused { .. }) if session.identity.is_none() => {
-            door.gate.count(Refused::Missing);
+            frontend.gate.count(Refused::Missing);
             return Err(CommandError::Unproven);
         }
         found => found?,
@@ -673,7 +682,7 @@ fn permitted(door: &RespDoor, session: &Session, request: &Request) -> Result<&'
         }
         (None, _) => (Refused::Missing, CommandError::Unproven),
     };
-    door.gate.count(why);
+    frontend.gate.count(why);
     Err(error)
 }
 

@@ -2,11 +2,11 @@
 
 use super::{Context, error::CommandError, is, number::integer};
 use crate::{
-    coordinator::Explanation,
     frontend::{
         Command, Reply,
         resp::{answer::Answer, plan::Plan, request::Request},
     },
+    operations::Explanation,
 };
 use shoal_proto::types::{Collection, CopyState, Key, Value, ValueType};
 
@@ -148,9 +148,10 @@ pub(super) fn memory(context: &mut Context<'_>, request: &Request) -> Result<(),
 
 /// The fields of Redis that mean something here, in bytes but for the count of keys and the share in percent.
 fn memory_stats(context: &mut Context<'_>) {
-    let stats = context.door.info.stats();
-    let clients = context.door.clients.list().iter().map(|seen| seen.holding.bytes()).sum::<usize>() as u64;
-    let total = context.door.info.resident_bytes().unwrap_or(stats.bytes);
+    let stats = context.frontend.info.stats();
+    let clients =
+        context.frontend.clients.list().iter().map(|seen| seen.holding.bytes()).sum::<usize>() as u64;
+    let total = context.frontend.info.resident_bytes().unwrap_or(stats.bytes);
     let fields = [
         ("total.allocated", total),
         ("clients.normal", clients),

@@ -1,6 +1,6 @@
 //! Publish and subscribe. As in Redis Cluster, messages reach every node, and counts cover this node only.
 
-use super::{ALL, Answer, Context, FIRST, Keys, NONE, Spec, error::CommandError, find, is, local};
+use super::{ALL, Context, FIRST, Keys, LocalHandler, NONE, Spec, error::CommandError, find, is, local};
 use crate::{
     frontend::resp::{
         request::Request,
@@ -68,7 +68,7 @@ const fn row(
     summary: &'static str,
     arity: i64,
     keys: Keys,
-    answer: Answer,
+    answer: LocalHandler,
 ) -> Spec {
     Spec { flags: &["pubsub", "loading", "stale"], keys, ..local(name, arguments, summary, arity, answer) }
 }
@@ -90,7 +90,7 @@ pub(in crate::frontend::resp) fn is_subscription(request: &Request) -> bool {
 
 fn publish(context: &mut Context<'_>, request: &Request, kind: MessageKind) -> Result<(), CommandError> {
     let message = program::publish::message(kind, request.argument(1), request.argument(2))?;
-    context.writer.integer(context.door.publish(&message) as i64);
+    context.writer.integer(context.frontend.publish(&message) as i64);
     Ok(())
 }
 
@@ -98,7 +98,7 @@ fn subscribe(context: &mut Context<'_>, request: &Request, kind: Kind) -> Result
     for name in request.arguments().skip(1) {
         let session = &mut *context.session;
         let added =
-            context.door.subscriptions.add(session.id, kind, name, session.news.get_or_insert_default());
+            context.frontend.subscriptions.add(session.id, kind, name, session.news.get_or_insert_default());
         session.count_subscriptions(kind, added.map_err(CommandError::NotOffered)?.into());
         confirm(context, request, kind, Some(name));
     }
@@ -106,7 +106,7 @@ fn subscribe(context: &mut Context<'_>, request: &Request, kind: Kind) -> Result
 }
 
 fn unsubscribe(context: &mut Context<'_>, request: &Request, kind: Kind) -> Result<(), CommandError> {
-    let (subscriptions, client) = (&context.door.subscriptions, context.session.id);
+    let (subscriptions, client) = (&context.frontend.subscriptions, context.session.id);
     let names =
         if request.len() > 1 { request.to_vec().split_off(1) } else { subscriptions.of_client(client, kind) };
     if names.is_empty() {
@@ -140,7 +140,7 @@ fn confirm(
     writer.integer(if kind == ShardChannel { shard_channels } else { channels + patterns } as i64);
 }
 
-fn pubsub(Context { door, writer, .. }: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
+fn pubsub(Context { frontend, writer, .. }: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
     let known = ["CHANNELS", "HELP", "NUMPAT", "NUMSUB", "SHARDCHANNELS", "SHARDNUMSUB"];
     let sub = known.into_iter().find(|known| is(request.argument(1), known));
     let sub = sub.ok_or_else(|| CommandError::subcommand("PUBSUB", request))?;
@@ -151,7 +151,7 @@ fn pubsub(Context { door, writer, .. }: &mut Context<'_>, request: &Request) -> 
         }
         ("CHANNELS", 2 | 3) => {
             let (mut names, pattern) =
-                (door.subscriptions.names(kind), request.arguments().nth(2).map(Glob::new));
+                (frontend.subscriptions.names(kind), request.arguments().nth(2).map(Glob::new));
             names.retain(|name| pattern.as_ref().is_none_or(|pattern| pattern.is_match(name)));
             writer.array(names.len());
             names.iter().for_each(|name| writer.bulk(name));
@@ -160,10 +160,10 @@ fn pubsub(Context { door, writer, .. }: &mut Context<'_>, request: &Request) -> 
             writer.array(2 * (len - 2));
             for name in request.arguments().skip(2) {
                 writer.bulk(name);
-                writer.integer(door.subscriptions.subscribers(kind, name) as i64);
+                writer.integer(frontend.subscriptions.subscribers(kind, name) as i64);
             }
         }
-        ("NUMPAT", 2) => writer.integer(door.subscriptions.count(Pattern) as i64),
+        ("NUMPAT", 2) => writer.integer(frontend.subscriptions.count(Pattern) as i64),
         ("HELP", 2) => writer.lines(HELP),
         _ => return Err(CommandError::SubcommandArity("PUBSUB", sub)),
     }

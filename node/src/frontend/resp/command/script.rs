@@ -4,7 +4,7 @@ use super::{Context, atomic, error::CommandError, is, number::integer, transacti
 use crate::{
     frontend::{
         Command,
-        resp::{RespDoor, answer::Answer, plan::Plan, request::Request},
+        resp::{RespFrontend, answer::Answer, plan::Plan, request::Request},
     },
     limits,
 };
@@ -27,16 +27,16 @@ const HELP: &[&str] = &[
 ];
 
 /// `EVAL script numkeys key... argument...`, and `EVAL_RO`
-pub(super) fn eval(door: &RespDoor, request: &Request) -> Result<Plan, CommandError> {
+pub(super) fn eval(frontend: &RespFrontend, request: &Request) -> Result<Plan, CommandError> {
     let source = source(request, 1)?;
-    door.scripts.evaluated.insert(&source);
+    frontend.scripts.evaluated.insert(&source);
     plan(request, [request.shared(0), source])
 }
 
 /// `EVALSHA sha1 numkeys key... argument...`, and `EVALSHA_RO`
-pub(super) fn eval_sha(door: &RespDoor, request: &Request) -> Result<Plan, CommandError> {
+pub(super) fn eval_sha(frontend: &RespFrontend, request: &Request) -> Result<Plan, CommandError> {
     key_places(request)?;
-    let source = door.scripts.source(request.argument(1)).ok_or(CommandError::NoScript)?;
+    let source = frontend.scripts.source(request.argument(1)).ok_or(CommandError::NoScript)?;
     let name = if is(request.argument(0), "EVALSHA") { "EVAL" } else { "EVAL_RO" };
     plan(request, [name.into(), source])
 }
@@ -65,19 +65,19 @@ pub(super) fn source(request: &Request, place: usize) -> Result<Bytes, CommandEr
 
 /// `SCRIPT LOAD | EXISTS | FLUSH | KILL`
 pub(super) fn script(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
-    let Context { door, writer, .. } = context;
+    let Context { frontend, writer, .. } = context;
     let known = ["LOAD", "EXISTS", "FLUSH", "KILL", "HELP"];
     match (known.into_iter().find(|known| is(request.argument(1), known)), request.len()) {
         (Some("LOAD"), 3) => load(context, source(request, 2)?),
         (Some("EXISTS"), 3..) => {
             writer.array(request.len() - 2);
             for digest in request.arguments().skip(2) {
-                writer.integer(door.scripts.source(digest).is_some().into());
+                writer.integer(frontend.scripts.source(digest).is_some().into());
             }
         }
         (Some("FLUSH"), _) if is_flush(request) => {
-            door.scripts.loaded.clear();
-            door.scripts.evaluated.clear();
+            frontend.scripts.loaded.clear();
+            frontend.scripts.evaluated.clear();
             writer.ok();
         }
         (Some("FLUSH"), _) => {
@@ -101,7 +101,7 @@ fn load(context: &mut Context<'_>, source: Bytes) {
     let check = Program { keys: Vec::new(), arguments: vec!["SHOAL.COMPILE".into(), source.clone()] };
     ask(context, "SCRIPT", check, move |context, answer| {
         if matches!(answer, Answer::Output(Output::Bulk(_))) {
-            context.door.scripts.loaded.insert(&source);
+            context.frontend.scripts.loaded.insert(&source);
         }
         answer.write(&mut context.writer);
     });

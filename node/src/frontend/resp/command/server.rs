@@ -3,7 +3,7 @@
 use super::{Context, error::CommandError, is};
 use crate::{
     admin::{ClusterStatus, NodeStats},
-    frontend::resp::{RespDoor, request::Request, subscriptions::Kind},
+    frontend::resp::{RespFrontend, request::Request, subscriptions::Kind},
 };
 use shoal_proto::types::{DATABASES, Database, KeyspaceSize};
 use std::fmt::Write as _;
@@ -13,14 +13,14 @@ pub(super) const REDIS_VERSION: &str = "7.4.0";
 
 /// `DBSIZE`
 pub(super) fn dbsize(context: &mut Context<'_>, _: &Request) -> Result<(), CommandError> {
-    let size = context.door.info.keyspace_sizes()[context.session.keyspace.index()];
+    let size = context.frontend.info.keyspace_sizes()[context.session.keyspace.index()];
     context.writer.integer(as_integer(size.entries));
     Ok(())
 }
 
 /// `TIME`
 pub(super) fn time(context: &mut Context<'_>, _: &Request) -> Result<(), CommandError> {
-    let now = context.door.backend.now().0;
+    let now = context.frontend.backend.now().0;
     context.writer.array(2);
     context.writer.bulk((now / 1000).to_string().as_bytes());
     context.writer.bulk((now % 1000 * 1000).to_string().as_bytes());
@@ -35,7 +35,7 @@ pub(super) fn info(context: &mut Context<'_>, request: &Request) -> Result<(), C
                 is(name, section) || ["all", "default", "everything"].iter().any(|every| is(name, every))
             })
     };
-    let (stats, status) = (context.door.info.stats(), context.door.info.status());
+    let (stats, status) = (context.frontend.info.stats(), context.frontend.info.status());
     let mut text = String::new();
     for (name, lines) in SECTIONS {
         if asked(name) {
@@ -43,7 +43,8 @@ pub(super) fn info(context: &mut Context<'_>, request: &Request) -> Result<(), C
                 text.push_str("\r\n");
             }
             let _ = write!(text, "# {}{}\r\n", name[..1].to_ascii_uppercase(), &name[1..]);
-            for (field, value) in lines(&Facts { door: context.door, stats: &stats, status: &status }) {
+            for (field, value) in lines(&Facts { frontend: context.frontend, stats: &stats, status: &status })
+            {
                 let _ = write!(text, "{field}:{value}\r\n");
             }
         }
@@ -53,7 +54,7 @@ pub(super) fn info(context: &mut Context<'_>, request: &Request) -> Result<(), C
 }
 
 struct Facts<'a> {
-    door: &'a RespDoor,
+    frontend: &'a RespFrontend,
     stats: &'a NodeStats,
     status: &'a ClusterStatus,
 }
@@ -71,34 +72,34 @@ const SECTIONS: [Section; 7] = [
     ("keyspace", keyspace_lines),
 ];
 
-fn server_lines(Facts { door, stats, status }: &Facts<'_>) -> Lines {
+fn server_lines(Facts { frontend, stats, status }: &Facts<'_>) -> Lines {
     vec![
         ("redis_version", REDIS_VERSION.into()),
         ("redis_mode", "cluster".into()),
         ("shoal_version", env!("CARGO_PKG_VERSION").into()),
         ("node_id", status.me.to_string()),
-        ("tcp_port", door.info.me().port.to_string()),
+        ("tcp_port", frontend.info.me().port.to_string()),
         ("uptime_in_seconds", (stats.uptime_ms / 1000).to_string()),
         ("uptime_in_days", (stats.uptime_ms / 86_400_000).to_string()),
     ]
 }
 
-fn client_lines(Facts { door, .. }: &Facts<'_>) -> Lines {
+fn client_lines(Facts { frontend, .. }: &Facts<'_>) -> Lines {
     vec![
-        ("connected_clients", door.counters.connections.open().to_string()),
-        ("maxclients", door.live.max_clients().to_string()),
-        ("blocked_clients", door.counters.blocked().to_string()),
-        ("pubsub_clients", door.subscriptions.clients().to_string()),
+        ("connected_clients", frontend.counters.connections.open().to_string()),
+        ("maxclients", frontend.live.max_clients().to_string()),
+        ("blocked_clients", frontend.counters.blocked().to_string()),
+        ("pubsub_clients", frontend.subscriptions.clients().to_string()),
     ]
 }
 
-fn memory_lines(Facts { door, stats, .. }: &Facts<'_>) -> Lines {
+fn memory_lines(Facts { frontend, stats, .. }: &Facts<'_>) -> Lines {
     let mut lines = vec![
         ("used_memory", stats.bytes.to_string()),
         ("maxmemory", stats.max_bytes.to_string()),
-        ("maxmemory_policy", door.live.redis_policy().into()),
+        ("maxmemory_policy", frontend.live.redis_policy().into()),
     ];
-    if let Some(resident) = door.info.resident_bytes() {
+    if let Some(resident) = frontend.info.resident_bytes() {
         let ratio = resident as f64 / stats.bytes.max(1) as f64;
         lines.push(("used_memory_rss", resident.to_string()));
         lines.push(("mem_fragmentation_ratio", format!("{ratio:.2}")));
@@ -106,8 +107,8 @@ fn memory_lines(Facts { door, stats, .. }: &Facts<'_>) -> Lines {
     lines
 }
 
-fn stats_lines(Facts { door, stats, .. }: &Facts<'_>) -> Lines {
-    let since = door.stats_since_reset(stats);
+fn stats_lines(Facts { frontend, stats, .. }: &Facts<'_>) -> Lines {
+    let since = frontend.stats_since_reset(stats);
     vec![
         ("total_connections_received", since.accepted.to_string()),
         ("rejected_connections", since.refused.to_string()),
@@ -116,9 +117,9 @@ fn stats_lines(Facts { door, stats, .. }: &Facts<'_>) -> Lines {
         ("keyspace_misses", since.misses.to_string()),
         ("expired_keys", since.expirations.to_string()),
         ("evicted_keys", since.evictions.to_string()),
-        ("pubsub_channels", door.subscriptions.count(Kind::Channel).to_string()),
-        ("pubsub_patterns", door.subscriptions.count(Kind::Pattern).to_string()),
-        ("pubsubshard_channels", door.subscriptions.count(Kind::ShardChannel).to_string()),
+        ("pubsub_channels", frontend.subscriptions.count(Kind::Channel).to_string()),
+        ("pubsub_patterns", frontend.subscriptions.count(Kind::Pattern).to_string()),
+        ("pubsubshard_channels", frontend.subscriptions.count(Kind::ShardChannel).to_string()),
         ("markers", stats.markers.to_string()),
         ("hints", stats.hints.to_string()),
         ("hint_bytes", stats.hint_bytes.to_string()),
@@ -140,12 +141,12 @@ fn cluster_lines(Facts { stats, status, .. }: &Facts<'_>) -> Lines {
     ]
 }
 
-fn keyspace_lines(Facts { door, .. }: &Facts<'_>) -> Lines {
+fn keyspace_lines(Facts { frontend, .. }: &Facts<'_>) -> Lines {
     const FIELDS: [&str; DATABASES] = [
         "db0", "db1", "db2", "db3", "db4", "db5", "db6", "db7", "db8", "db9", "db10", "db11", "db12", "db13",
         "db14", "db15",
     ];
-    let (sizes, databases) = (door.info.keyspace_sizes(), door.backend.databases());
+    let (sizes, databases) = (frontend.info.keyspace_sizes(), frontend.backend.databases());
     let line = |(database, field)| {
         let KeyspaceSize { entries, expiring } = sizes[databases.keyspace(database).index()];
         (entries > 0).then(|| (field, format!("keys={entries},expires={expiring},avg_ttl=0")))

@@ -1,7 +1,7 @@
 use super::*;
 use crate::{
     auth::{Auth, Credential, Credentials, Digest, Identity, Scope},
-    coordinator::{ExistedReply, Expiry, KeyFilter, ScanReply, ScanRequest, SetReply},
+    coordinator::{ExistedReply, Expiry, SetReply},
     frontend::{
         Command, Reply,
         resp::{
@@ -9,9 +9,10 @@ use crate::{
             inline,
             parser::{Parsed, Parser},
             plan::{Commands, TranslateReply},
-            testing::{MapBackend, door, hit, miss, outcome, value},
+            testing::{MapBackend, frontend, hit, miss, outcome, value},
         },
     },
+    operations::{KeyFilter, ScanReply, ScanRequest},
 };
 use bytes::BytesMut;
 use shoal_proto::types::{Consistency, Key, MAX_KEY_BYTES, MAX_VALUE_BYTES, ValueType};
@@ -33,7 +34,7 @@ fn request(line: &str) -> Request {
 
 fn prepared(line: &str) -> Prepared {
     let mut session = Session::new(1, "".into(), "".into(), NOW, anybody());
-    prepare(&door(Arc::<MapBackend>::default()), &mut session, request(line), NOW)
+    prepare(&frontend(Arc::<MapBackend>::default()), &mut session, request(line), NOW)
 }
 
 fn plan(line: &str) -> Plan {
@@ -91,14 +92,14 @@ fn every_name_is_found_in_any_case_and_nothing_else_is() {
 
 #[test]
 fn no_command_is_reached_without_the_scope_its_flags_say() {
-    let door = door(Arc::<MapBackend>::default());
+    let frontend = frontend(Arc::<MapBackend>::default());
     let auth =
         Auth::new(Credentials::new(vec![known("probe", Scope::Read), known("app", Scope::Write)]).unwrap());
     let (probe, app) = (auth.prove(None, b"probe"), auth.prove(None, b"app"));
     assert!(probe.is_some() && app.is_some());
     let refusal = |identity: &Option<Identity>, line: &str| {
         let mut session = Session::new(1, "".into(), "".into(), NOW, identity.clone());
-        match prepare(&door, &mut session, request(line), NOW) {
+        match prepare(&frontend, &mut session, request(line), NOW) {
             Prepared::Refused(error) => {
                 Some(error.text()).filter(|text| text.starts_with("NOAUTH") || text.starts_with("NOPERM"))
             }
@@ -539,9 +540,9 @@ fn keys_and_values_over_their_limits_are_told_by_size() {
 
 #[test]
 fn a_level_is_taken_from_the_command_before_the_connection_before_the_node() {
-    let door = door(Arc::<MapBackend>::default());
+    let frontend = frontend(Arc::<MapBackend>::default());
     let mut session = Session::new(1, "".into(), "".into(), NOW, anybody());
-    let level = |session: &mut Session, line| match prepare(&door, session, request(line), NOW) {
+    let level = |session: &mut Session, line| match prepare(&frontend, session, request(line), NOW) {
         Prepared::Plan(plan) => plan.terms.options.consistency,
         other => panic!("{line}: {other:?}"),
     };

@@ -14,7 +14,7 @@ use crate::{
     frontend::{
         Command,
         resp::{
-            RespDoor,
+            RespFrontend,
             answer::Answer,
             plan::Plan,
             request::Request,
@@ -33,20 +33,20 @@ const AT_ONCE: [&str; 6] = ["DISCARD", "EXEC", "MULTI", "QUIT", "RESET", "WATCH"
 /// What becomes of a request that comes after `MULTI`. Whatever can be said against it before it is run is said now, so that nothing of
 /// the transaction takes effect.
 pub(in crate::frontend::resp) fn prepare_within(
-    door: &RespDoor,
+    frontend: &RespFrontend,
     session: &mut Session,
     request: Request,
     now: UnixMillis,
 ) -> Prepared {
     let name = request.argument(0);
     if AT_ONCE.iter().any(|known| is(name, known)) {
-        return prepare(door, session, request, now);
+        return prepare(frontend, session, request, now);
     }
     // One would begin before its turn, the other leave out answers that the array is to have.
     if is(name, "DEBUG") || is(name, "CLIENT") && is(request.argument(1), "REPLY") {
         return Prepared::Refused(CommandError::NotOffered("Command not allowed inside a transaction"));
     }
-    match prepare(door, session, request.clone(), now) {
+    match prepare(frontend, session, request.clone(), now) {
         Prepared::Refused(error) => Prepared::Refused(error),
         _ => Prepared::Local(queue, request),
     }
@@ -71,7 +71,7 @@ pub(super) fn multi(context: &mut Context<'_>, _: &Request) -> Result<(), Comman
 
 /// `EXEC`
 pub(super) fn exec(context: &mut Context<'_>, _: &Request) -> Result<(), CommandError> {
-    let Context { door, session, transaction, .. } = context;
+    let Context { frontend, session, transaction, .. } = context;
     if session.transaction == Phase::None {
         return Err(CommandError::NotOffered("EXEC without MULTI"));
     }
@@ -79,13 +79,13 @@ pub(super) fn exec(context: &mut Context<'_>, _: &Request) -> Result<(), Command
     let chosen = match () {
         () if transaction.is_refused() => Err(CommandError::Aborted),
         () if guard.has_failed => Err(CommandError::Discarded("WATCH has failed")),
-        () if guard.is_swapped(door.backend.databases()) => {
+        () if guard.is_swapped(frontend.backend.databases()) => {
             transaction.clear();
             session.transaction = Phase::None;
             context.writer.null_array();
             return Ok(());
         }
-        () => step::choose(door, session, transaction, &guard.watched),
+        () => step::choose(frontend, session, transaction, &guard.watched),
     };
     (session.command, session.transaction) = ("EXEC", Phase::None);
     match chosen.inspect_err(|_| transaction.clear())? {

@@ -1,7 +1,7 @@
 //! Clients that write more than is read of them before they read themselves.
 
 use super::tests::{Client, within};
-use crate::{frontend::resp::testing::door, limits};
+use crate::{frontend::resp::testing::frontend, limits};
 use shoal_proto::types::MAX_VALUE_BYTES;
 use std::sync::Arc;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -15,7 +15,7 @@ fn set(key: &str, value: &str) -> String {
 
 #[tokio::test]
 async fn a_client_may_write_more_than_fits_before_it_reads() {
-    let mut client = Client::connect_by(&door(Arc::default()), SOCKET_BYTES);
+    let mut client = Client::connect_by(&frontend(Arc::default()), SOCKET_BYTES);
     let value = "x".repeat(MAX_VALUE_BYTES);
     client.send(set("k", &value).as_bytes()).await;
     client.expect("+OK\r\n").await;
@@ -31,8 +31,8 @@ async fn a_client_may_write_more_than_fits_before_it_reads() {
 
 #[tokio::test]
 async fn who_reads_late_is_not_let_go_for_replies_that_piled_up() {
-    let door = door(Arc::default());
-    let mut client = Client::connect_by(&door, SOCKET_BYTES);
+    let frontend = frontend(Arc::default());
+    let mut client = Client::connect_by(&frontend, SOCKET_BYTES);
     client.ask("CONFIG SET client-output-buffer-limit 'normal 1000000 0 0'", "+OK\r\n").await;
     let value = "y".repeat(2 * limits::RESP_SHARED_BYTES);
     client.send(set("k", &value).as_bytes()).await;
@@ -49,7 +49,7 @@ async fn who_reads_late_is_not_let_go_for_replies_that_piled_up() {
     };
     let read = async {
         // Nothing more is read of the client, and replies have piled up beyond what is usual.
-        while door.clients.list().iter().all(|seen| {
+        while frontend.clients.list().iter().all(|seen| {
             seen.holding.unread < limits::RESP_AHEAD_BYTES
                 || seen.holding.unsent < 2 * limits::RESP_CHUNK_BYTES
         }) {

@@ -3,7 +3,7 @@
 use super::tests::{Client, WRONGPASS};
 use super::*;
 use crate::auth::{Auth, Credential, Credentials, Digest, Scope};
-use crate::frontend::resp::testing::guarded_door;
+use crate::frontend::resp::testing::guarded_frontend;
 use std::time::Duration;
 
 const NOAUTH: &str = "-NOAUTH Authentication required.\r\n";
@@ -20,12 +20,12 @@ fn auth() -> Arc<Auth> {
     Arc::new(Auth::new(credentials(&all)))
 }
 
-fn guarded(auth: &Arc<Auth>) -> RespDoor {
-    let mut door = guarded_door(Arc::default(), auth.clone());
-    door.wrong_password_pause = Duration::ZERO;
+fn guarded(auth: &Arc<Auth>) -> RespFrontend {
+    let mut frontend = guarded_frontend(Arc::default(), auth.clone());
+    frontend.wrong_password_pause = Duration::ZERO;
     // Tests that take long on a busy machine are not about it.
-    door.unproven_patience = LONG;
-    door
+    frontend.unproven_patience = LONG;
+    frontend
 }
 
 fn client(auth: &Arc<Auth>) -> Client {
@@ -86,8 +86,8 @@ async fn who_may_read_may_not_write() {
 #[tokio::test]
 async fn who_is_no_longer_known_loses_access_at_the_next_command() {
     let auth = auth();
-    let door = Arc::new(guarded(&auth));
-    let (mut app, mut probe) = (Client::connect(&door), Client::connect(&door));
+    let frontend = Arc::new(guarded(&auth));
+    let (mut app, mut probe) = (Client::connect(&frontend), Client::connect(&frontend));
     app.ask("AUTH app 'the secret of app'", "+OK\r\n").await;
     probe.ask("AUTH probe 'the secret of probe'", "+OK\r\n").await;
     app.ask("SET k v", "+OK\r\n").await;
@@ -127,25 +127,25 @@ async fn a_client_that_has_proven_nothing_is_granted_less() {
 
 #[tokio::test]
 async fn a_client_that_does_not_authenticate_in_time_is_told_so_and_loses_its_connection() {
-    let mut door = guarded(&auth());
-    door.unproven_patience = Duration::from_millis(20);
-    let door = Arc::new(door);
-    let (silent, mut chatty) = (Client::connect(&door), Client::connect(&door));
+    let mut frontend = guarded(&auth());
+    frontend.unproven_patience = Duration::from_millis(20);
+    let frontend = Arc::new(frontend);
+    let (silent, mut chatty) = (Client::connect(&frontend), Client::connect(&frontend));
     chatty.send(b"PING\r\n").await;
     let late = "-NOAUTH Authentication required, and the time for it is up.\r\n";
     assert_eq!(silent.rest().await.0, late);
     assert_eq!(chatty.rest().await.0, format!("{NOAUTH}{late}"));
-    let mut open = crate::frontend::resp::testing::open_door(Arc::default());
+    let mut open = crate::frontend::resp::testing::open_frontend(Arc::default());
     open.unproven_patience = Duration::ZERO;
     Client::connect(&Arc::new(open)).ask("PING", "+PONG\r\n").await;
 }
 
 #[tokio::test]
 async fn a_client_that_guesses_is_made_to_wait_and_thrown_out() {
-    let mut door = guarded(&auth());
-    door.wrong_password_pause = Duration::from_millis(5);
+    let mut frontend = guarded(&auth());
+    frontend.wrong_password_pause = Duration::from_millis(5);
     let began = tokio::time::Instant::now();
-    let mut client = Client::connect(&Arc::new(door));
+    let mut client = Client::connect(&Arc::new(frontend));
     let guesses = "AUTH guess\r\n".repeat(limits::WRONG_PASSWORDS as usize + 5);
     client.send(guesses.as_bytes()).await;
     assert_eq!(client.rest().await.0, WRONGPASS.repeat(limits::WRONG_PASSWORDS as usize));

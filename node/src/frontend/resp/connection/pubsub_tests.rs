@@ -1,5 +1,5 @@
 use super::tests::Client;
-use crate::{frontend::resp::testing::door, limits, metrics::Ending};
+use crate::{frontend::resp::testing::frontend, limits, metrics::Ending};
 use shoal_proto::types::{Message, MessageKind};
 use std::sync::Arc;
 
@@ -17,8 +17,8 @@ fn frames(sign: char, lines: &[&str]) -> String {
 
 #[tokio::test]
 async fn a_subscriber_in_resp2_gets_the_answers_of_redis() {
-    let door = door(Arc::default());
-    let [mut client, mut other] = [(); 2].map(|()| Client::connect(&door));
+    let frontend = frontend(Arc::default());
+    let [mut client, mut other] = [(); 2].map(|()| Client::connect(&frontend));
     let arrays = |lines: &[&str]| frames('*', lines);
     client.ask("SET k v", "+OK\r\n").await;
     client.ask("CLIENT REPLY SKIP\r\nUNSUBSCRIBE", &arrays(&["unsubscribe $-1 :0"])).await;
@@ -41,7 +41,7 @@ async fn a_subscriber_in_resp2_gets_the_answers_of_redis() {
 
 #[tokio::test]
 async fn messages_in_resp3_follow_whole_answers_and_precede_the_end_of_their_subscription() {
-    let mut client = Client::connect(&door(Arc::default()));
+    let mut client = Client::connect(&frontend(Arc::default()));
     client.send(b"HELLO 3\r\nSUBSCRIBE c\r\n").await;
     client.until(&frames('>', &["subscribe c :1"])).await;
     client.ask("MULTI\r\nPUBLISH c x\r\nINCR n", "+OK\r\n+QUEUED\r\n+QUEUED\r\n").await;
@@ -51,14 +51,14 @@ async fn messages_in_resp3_follow_whole_answers_and_precede_the_end_of_their_sub
 
 #[tokio::test]
 async fn a_subscriber_that_does_not_read_is_disconnected() {
-    let door = door(Arc::default());
-    let mut client = Client::connect(&door);
+    let frontend = frontend(Arc::default());
+    let mut client = Client::connect(&frontend);
     client.ask("SUBSCRIBE c", &frames('*', &["subscribe c :1"])).await;
     let message = Message::new(MessageKind::Plain, b"c", &vec![0; limits::PUBSUB_QUEUE_BYTES / 32]);
     for _ in 0..64 {
-        door.publish(&message);
+        frontend.publish(&message);
         tokio::task::yield_now().await;
     }
-    assert_eq!(door.counters.connections.ended(Ending::OutputLimit), 1);
-    assert_eq!((door.publish(&message), door.counters.subscriptions()), (0, 0));
+    assert_eq!(frontend.counters.connections.ended(Ending::OutputLimit), 1);
+    assert_eq!((frontend.publish(&message), frontend.counters.subscriptions()), (0, 0));
 }

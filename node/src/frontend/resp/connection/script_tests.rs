@@ -1,5 +1,5 @@
 use super::tests::Client;
-use crate::{frontend::resp::testing::door, limits};
+use crate::{frontend::resp::testing::frontend, limits};
 use std::sync::Arc;
 
 /// The digest of `return 1`.
@@ -9,7 +9,9 @@ const NO_SCRIPT: &str = "-NOSCRIPT No matching script. Please use EVAL.";
 /// Sends all lines at once, so that each must wait for what those before it load.
 async fn pipelined(lines: &[(&str, &str)]) {
     let (lines, answers): (Vec<_>, Vec<_>) = lines.iter().copied().unzip();
-    Client::connect(&door(Arc::default())).ask(&lines.join("\r\n"), &(answers.join("\r\n") + "\r\n")).await;
+    Client::connect(&frontend(Arc::default()))
+        .ask(&lines.join("\r\n"), &(answers.join("\r\n") + "\r\n"))
+        .await;
 }
 
 #[tokio::test]

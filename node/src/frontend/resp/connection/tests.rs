@@ -1,7 +1,7 @@
 use super::*;
 use crate::{
     config::ClientGrants,
-    frontend::resp::testing::{MapBackend, door, open_door},
+    frontend::resp::testing::{MapBackend, frontend, open_frontend},
     test_support::live_with,
 };
 use std::{future::pending, time::Duration};
@@ -20,27 +20,30 @@ pub(super) struct Client {
 }
 
 impl Client {
-    pub(super) fn connect(door: &Arc<RespDoor>) -> Self {
-        Self::connect_until(door, pending())
+    pub(super) fn connect(frontend: &Arc<RespFrontend>) -> Self {
+        Self::connect_until(frontend, pending())
     }
 
     /// One whose socket takes so many bytes at once.
-    pub(super) fn connect_by(door: &Arc<RespDoor>, socket_bytes: usize) -> Self {
-        Self::serve(door, socket_bytes, pending())
+    pub(super) fn connect_by(frontend: &Arc<RespFrontend>, socket_bytes: usize) -> Self {
+        Self::serve(frontend, socket_bytes, pending())
     }
 
-    fn connect_until(door: &Arc<RespDoor>, shutdown: impl Future<Output = ()> + Send + 'static) -> Self {
-        Self::serve(door, 4096, shutdown)
+    fn connect_until(
+        frontend: &Arc<RespFrontend>,
+        shutdown: impl Future<Output = ()> + Send + 'static,
+    ) -> Self {
+        Self::serve(frontend, 4096, shutdown)
     }
 
     fn serve(
-        door: &Arc<RespDoor>,
+        frontend: &Arc<RespFrontend>,
         socket_bytes: usize,
         shutdown: impl Future<Output = ()> + Send + 'static,
     ) -> Self {
         let (stream, served) = tokio::io::duplex(socket_bytes);
         let ends = Ends { peer: "client:1".into(), local: "node:1".into() };
-        let server = tokio::spawn(serve(served, ends, Arc::clone(door), shutdown));
+        let server = tokio::spawn(serve(served, ends, Arc::clone(frontend), shutdown));
         Self { stream, server }
     }
 
@@ -86,7 +89,7 @@ pub(super) async fn within<T>(future: impl Future<Output = T>) -> T {
 }
 
 fn client() -> Client {
-    Client::connect(&door(Arc::default()))
+    Client::connect(&frontend(Arc::default()))
 }
 
 /// Waits until these remote commands are held, in any order of beginning.
@@ -176,7 +179,7 @@ async fn the_level_of_a_connection_is_told_set_and_forgotten() {
 #[tokio::test]
 async fn the_level_reaches_the_backend() {
     let backend = MapBackend::remote();
-    let mut client = Client::connect(&door(backend.clone()));
+    let mut client = Client::connect(&frontend(backend.clone()));
     client.ask("CL ALL", "+OK\r\n").await;
     client.send(b"GET r1\r\nCL TWO GET r2\r\n").await;
     held(&backend, &["r1", "r2"]).await;
@@ -241,7 +244,7 @@ async fn a_connection_says_what_it_knows_of_itself() {
 #[tokio::test]
 async fn a_client_chooses_which_commands_are_answered() {
     let backend = MapBackend::remote();
-    let mut client = Client::connect(&door(backend.clone()));
+    let mut client = Client::connect(&frontend(backend.clone()));
     client.send(b"CLIENT REPLY SKIP\r\nSET a 1\r\nGET a\r\n").await;
     client.expect("$1\r\n1\r\n").await;
     client.send(b"CLIENT REPLY OFF\r\nSET a 2\r\nNOPE\r\nMGET a r1\r\nCLIENT REPLY SKIP\r\nPING\r\n").await;
@@ -255,14 +258,14 @@ async fn a_client_chooses_which_commands_are_answered() {
 }
 
 #[tokio::test]
-async fn clients_of_a_door_see_each_other_and_can_be_let_go() {
-    let door = door(Arc::default());
+async fn clients_of_a_frontend_see_each_other_and_can_be_let_go() {
+    let frontend = frontend(Arc::default());
     let (mut first, mut second, mut third) =
-        (Client::connect(&door), Client::connect(&door), Client::connect(&door));
+        (Client::connect(&frontend), Client::connect(&frontend), Client::connect(&frontend));
     for client in [&mut first, &mut second, &mut third] {
         client.ask("PING", "+PONG\r\n").await;
     }
-    assert_eq!(door.clients.list().len(), 3);
+    assert_eq!(frontend.clients.list().len(), 3);
     first.ask("CLIENT KILL ID 2", ":1\r\n").await;
     assert_eq!(second.rest().await.0, "");
     first.ask("CLIENT KILL ID 2", ":0\r\n").await;
@@ -274,47 +277,47 @@ async fn clients_of_a_door_see_each_other_and_can_be_let_go() {
     first.ask("CLIENT KILL ADDR client:1 SKIPME no", ":1\r\n").await;
     assert_eq!(first.rest().await.0, "");
     within(async {
-        while !door.clients.list().is_empty() {
+        while !frontend.clients.list().is_empty() {
             tokio::task::yield_now().await;
         }
     })
     .await;
-    assert_eq!(door.counters.connections.ended(Ending::Killed), 2);
+    assert_eq!(frontend.counters.connections.ended(Ending::Killed), 2);
 }
 
 #[tokio::test]
 async fn a_client_that_asks_for_more_than_it_may_leave_unread_is_let_go() {
-    let door = door(Arc::default());
-    let mut client = Client::connect(&door);
+    let frontend = frontend(Arc::default());
+    let mut client = Client::connect(&frontend);
     client.ask("CONFIG SET client-output-buffer-limit 'normal 50000 0 0'", "+OK\r\n").await;
     client.ask(&format!("SET k {}", "x".repeat(60_000)), "+OK\r\n").await;
     client.send(b"GET k\r\n").await;
     assert_eq!(client.rest().await.0, "");
-    assert_eq!(door.counters.connections.ended(Ending::OutputLimit), 1);
+    assert_eq!(frontend.counters.connections.ended(Ending::OutputLimit), 1);
 }
 
 #[tokio::test]
 async fn of_clients_that_hold_too_much_the_largest_is_let_go() {
-    let door = door(Arc::default());
-    let (mut small, mut large) = (Client::connect(&door), Client::connect(&door));
+    let frontend = frontend(Arc::default());
+    let (mut small, mut large) = (Client::connect(&frontend), Client::connect(&frontend));
     small.ask("CONFIG SET maxmemory-clients 100kb", "+OK\r\n").await;
     // A request that has not ended is held.
     let part = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$200000\r\n{}", "x".repeat(150_000));
     let _ = large.stream.write_all(part.as_bytes()).await;
     assert_eq!(large.rest().await.0, "");
     small.ask("PING", "+PONG\r\n").await;
-    assert_eq!(door.counters.connections.ended(Ending::ClientMemory), 1);
+    assert_eq!(frontend.counters.connections.ended(Ending::ClientMemory), 1);
 }
 
 #[tokio::test]
 async fn an_idle_client_holds_nothing() {
-    let door = door(Arc::default());
-    let mut client = Client::connect(&door);
+    let frontend = frontend(Arc::default());
+    let mut client = Client::connect(&frontend);
     client.ask(&format!("SET k {}", "x".repeat(60_000)), "+OK\r\n").await;
     client.send(b"GET k\r\n").await;
     client.expect(&format!("$60000\r\n{}\r\n", "x".repeat(60_000))).await;
     within(async {
-        while door.clients.list()[0].holding.bytes() > 0 {
+        while frontend.clients.list()[0].holding.bytes() > 0 {
             tokio::task::yield_now().await;
         }
     })
@@ -323,8 +326,8 @@ async fn an_idle_client_holds_nothing() {
 
 #[tokio::test]
 async fn large_values_arrive_whole_and_in_their_places() {
-    let door = door(Arc::default());
-    let mut client = Client::connect(&door);
+    let frontend = frontend(Arc::default());
+    let mut client = Client::connect(&frontend);
     let bulk = |byte: &str, len: usize| format!("${len}\r\n{}\r\n", byte.repeat(len));
     let large = bulk("x", 2 * limits::RESP_TURN_BYTES + 1);
     let shared = bulk("y", limits::RESP_SHARED_BYTES);
@@ -341,19 +344,19 @@ async fn large_values_arrive_whole_and_in_their_places() {
 
 #[tokio::test]
 async fn a_client_that_does_not_end_its_request_is_let_go() {
-    let mut door = open_door(Arc::default());
-    door.stall = Duration::from_millis(20);
-    let door = Arc::new(door);
+    let mut frontend = open_frontend(Arc::default());
+    frontend.stall = Duration::from_millis(20);
+    let frontend = Arc::new(frontend);
     for begun in ["*2\r\n$3\r\nGET\r\n", "GET", "*2\r\n$3\r\nGET\r\n$5\r\nke"] {
-        let mut client = Client::connect(&door);
+        let mut client = Client::connect(&frontend);
         client.send(begun.as_bytes()).await;
         assert_eq!(client.rest().await.0, "");
     }
-    assert_eq!(door.counters.connections.ended(Ending::SlowRequest), 3);
+    assert_eq!(frontend.counters.connections.ended(Ending::SlowRequest), 3);
     // Between requests there is time: that nothing happens takes a while to see.
-    let mut client = Client::connect(&door);
+    let mut client = Client::connect(&frontend);
     client.ask("PING", "+PONG\r\n").await;
-    tokio::time::sleep(3 * door.stall).await;
+    tokio::time::sleep(3 * frontend.stall).await;
     client.ask("PING", "+PONG\r\n").await;
 }
 
@@ -517,7 +520,7 @@ async fn how_values_are_kept_is_told_or_refused_with_a_reason() {
 #[tokio::test]
 async fn what_is_about_all_keys_waits_for_what_is_before_it_and_holds_up_what_is_behind() {
     let backend = MapBackend::remote();
-    let mut client = Client::connect(&door(backend.clone()));
+    let mut client = Client::connect(&frontend(backend.clone()));
     client.send(b"SET r1 one\r\nSET a 1\r\nSCAN 0\r\nFLUSHALL\r\nGET a\r\n").await;
     held(&backend, &["r1"]).await;
     backend.release(0);
@@ -549,7 +552,7 @@ async fn data_commands_are_answered_in_both_protocols() {
 #[tokio::test]
 async fn remote_commands_run_together_and_are_answered_in_order() {
     let backend = MapBackend::remote();
-    let mut client = Client::connect(&door(backend.clone()));
+    let mut client = Client::connect(&frontend(backend.clone()));
     client.send(b"SET local 1\r\nSET r1 one\r\nGET r2\r\nGET local\r\nGET r1\r\nPING\r\n").await;
     // The read of r1 waits for its write, and PING for everything.
     held(&backend, &["r1", "r2"]).await;
@@ -578,21 +581,21 @@ async fn a_client_may_send_all_its_commands_before_it_reads_any_answer() {
 
 #[tokio::test]
 async fn a_client_that_leaves_its_answers_unread_is_let_go() {
-    let mut door = open_door(Arc::default());
-    door.stall = Duration::from_millis(20);
-    let door = Arc::new(door);
-    let mut client = Client::connect(&door);
+    let mut frontend = open_frontend(Arc::default());
+    frontend.stall = Duration::from_millis(20);
+    let frontend = Arc::new(frontend);
+    let mut client = Client::connect(&frontend);
     client.ask(&format!("SET k {}", "x".repeat(60_000)), "+OK\r\n").await;
     client.send(b"GET k\r\n").await;
     let Client { stream: _unread, server } = client;
     within(server).await.unwrap().unwrap();
-    assert_eq!(door.counters.connections.ended(Ending::SlowReader), 1);
+    assert_eq!(frontend.counters.connections.ended(Ending::SlowReader), 1);
 }
 
 #[tokio::test]
 async fn bytes_that_are_not_resp_end_the_connection_after_what_came_before() {
     let backend = MapBackend::remote();
-    let mut client = Client::connect(&door(backend.clone()));
+    let mut client = Client::connect(&frontend(backend.clone()));
     client.send(b"GET r1\r\n*x\r\nPING\r\n").await;
     held(&backend, &["r1"]).await;
     backend.release(0);
@@ -618,7 +621,7 @@ async fn a_value_over_the_limit_is_refused_and_the_connection_goes_on() {
 async fn shutdown_answers_what_was_received_and_closes() {
     let backend = MapBackend::remote();
     let (stop, stopped) = oneshot::channel::<()>();
-    let mut client = Client::connect_until(&door(backend.clone()), async { drop(stopped.await) });
+    let mut client = Client::connect_until(&frontend(backend.clone()), async { drop(stopped.await) });
     client.send(b"GET r1\r\nPING\r\n").await;
     held(&backend, &["r1"]).await;
     stop.send(()).unwrap();
@@ -638,13 +641,13 @@ async fn a_client_that_stops_sending_is_still_answered() {
 
 #[tokio::test]
 async fn one_client_too_many_is_told_so() {
-    let door = door(Arc::default());
-    let counters = door.counters();
-    let full: Vec<_> = (0..limits::RESP_CLIENTS).map(|_| door.admit().unwrap()).collect();
-    let (rest, _) = Client::connect(&door).rest().await;
+    let frontend = frontend(Arc::default());
+    let counters = frontend.counters();
+    let full: Vec<_> = (0..limits::RESP_CLIENTS).map(|_| frontend.admit().unwrap()).collect();
+    let (rest, _) = Client::connect(&frontend).rest().await;
     assert_eq!(rest, "-ERR max number of clients reached\r\n");
     drop(full);
-    let mut client = Client::connect(&door);
+    let mut client = Client::connect(&frontend);
     client.ask("PING", "+PONG\r\n").await;
     let connections = &counters.connections;
     assert_eq!((connections.open(), connections.refused(), counters.commands()), (1, 1, 1));
@@ -654,9 +657,9 @@ async fn one_client_too_many_is_told_so() {
 }
 
 /// Waits until a command has come that has to wait.
-async fn paused(door: &RespDoor) {
+async fn paused(frontend: &RespFrontend) {
     within(async {
-        while !door.clients.list().iter().any(|seen| seen.holding.running == 1) {
+        while !frontend.clients.list().iter().any(|seen| seen.holding.running == 1) {
             tokio::task::yield_now().await;
         }
     })
@@ -665,9 +668,9 @@ async fn paused(door: &RespDoor) {
 
 #[tokio::test]
 async fn commands_wait_for_the_end_of_a_pause() {
-    let door = door(Arc::default());
+    let frontend = frontend(Arc::default());
     let (mut operator, mut reader, mut writer) =
-        (Client::connect(&door), Client::connect(&door), Client::connect(&door));
+        (Client::connect(&frontend), Client::connect(&frontend), Client::connect(&frontend));
     writer.ask("SET k 1", "+OK\r\n").await;
     for (ask, error) in [
         ("CLIENT PAUSE soon", "timeout is not an integer or out of range"),
@@ -678,7 +681,7 @@ async fn commands_wait_for_the_end_of_a_pause() {
     }
     operator.ask("CLIENT PAUSE 3600000 WRITE", "+OK\r\n").await;
     writer.send(b"SET k 2\r\nGET k\r\n").await;
-    paused(&door).await;
+    paused(&frontend).await;
     reader.ask("GET k", "$1\r\n1\r\n").await;
     operator.ask("CLIENT PAUSE 1 ALL", "+OK\r\n").await;
     reader.send(b"*2\r\n$3\r\nGET\r\n$1\r\nk\r\nPING\r\n").await;
@@ -688,15 +691,15 @@ async fn commands_wait_for_the_end_of_a_pause() {
 }
 
 #[tokio::test]
-async fn who_has_the_door_sleep_waits_with_all_others() {
-    let mut sleepy = open_door(Arc::default());
-    let mut client = Client::connect(&door(Arc::default()));
+async fn who_has_the_frontend_sleep_waits_with_all_others() {
+    let mut sleepy = open_frontend(Arc::default());
+    let mut client = Client::connect(&frontend(Arc::default()));
     client
         .ask("DEBUG SLEEP 0", "-ERR DEBUG SLEEP is not allowed: the setting debug_sleep is false\r\n")
         .await;
     sleepy.live = Arc::new(live_with(ClientGrants { debug_sleep: true, ..ClientGrants::default() }));
-    let door = Arc::new(sleepy);
-    let (mut sleeper, mut other) = (Client::connect(&door), Client::connect(&door));
+    let frontend = Arc::new(sleepy);
+    let (mut sleeper, mut other) = (Client::connect(&frontend), Client::connect(&frontend));
     for (ask, error) in [
         ("DEBUG SLEEP -1", "value is not a valid float"),
         ("DEBUG SLEEP", "wrong number of arguments for 'debug|sleep' command"),
@@ -706,19 +709,19 @@ async fn who_has_the_door_sleep_waits_with_all_others() {
     }
     sleeper.ask("DEBUG SLEEP 0", "+OK\r\n").await;
     sleeper.send(b"DEBUG SLEEP 3600.5\r\nPING\r\n").await;
-    paused(&door).await;
+    paused(&frontend).await;
     other.ask("CLIENT UNPAUSE", "+OK\r\n").await;
     sleeper.expect("+OK\r\n+PONG\r\n").await;
 }
 
 #[tokio::test]
 async fn a_node_that_stops_answers_what_a_pause_has_held() {
-    let door = door(Arc::default());
+    let frontend = frontend(Arc::default());
     let (stop, stopped) = oneshot::channel::<()>();
-    let mut client = Client::connect_until(&door, async { _ = stopped.await });
+    let mut client = Client::connect_until(&frontend, async { _ = stopped.await });
     client.ask("CLIENT PAUSE 3600000", "+OK\r\n").await;
     client.send(b"PING\r\n").await;
-    paused(&door).await;
+    paused(&frontend).await;
     drop(stop);
     assert_eq!(client.rest().await.0, "+PONG\r\n");
 }

@@ -1,7 +1,7 @@
 use super::tests::Client;
 use crate::frontend::{
     Command,
-    resp::testing::{MapBackend, door},
+    resp::testing::{MapBackend, frontend},
 };
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ async fn conversation(client: &mut Client, lines: &[(&str, &str)]) {
 
 #[tokio::test]
 async fn commands_after_multi_are_run_by_exec_and_answered_in_one_array() {
-    let mut client = Client::connect(&door(Arc::default()));
+    let mut client = Client::connect(&frontend(Arc::default()));
     conversation(
         &mut client,
         &[
@@ -53,7 +53,7 @@ async fn commands_after_multi_are_run_by_exec_and_answered_in_one_array() {
 
 #[tokio::test]
 async fn nothing_takes_effect_of_a_transaction_with_a_command_that_is_refused() {
-    let mut client = Client::connect(&door(Arc::default()));
+    let mut client = Client::connect(&frontend(Arc::default()));
     client.ask("SET a 1", "+OK\r\n").await;
     for (line, error) in [
         ("NOPE x", "unknown command 'NOPE', with args beginning with: 'x' "),
@@ -93,7 +93,7 @@ async fn transact(client: &mut Client, commands: &[&str], answer: &str) {
 
 #[tokio::test]
 async fn a_command_that_fails_leaves_the_others_of_its_transaction() {
-    let mut client = Client::connect(&door(Arc::default()));
+    let mut client = Client::connect(&frontend(Arc::default()));
     let answer = "*4\r\n+OK\r\n-ERR value is not an integer or out of range\r\n+OK\r\n:1\r\n";
     for last in ["INCR b", "INCR elsewhere"] {
         transact(&mut client, &["SET a x", "INCR a", "UNWATCH", last], answer).await;
@@ -113,7 +113,7 @@ async fn commands_on_one_slot_are_one_operation_unless_they_need_more_than_a_quo
         ("ONE", ["GET r1", "PING"], false),
     ] {
         let backend = MapBackend::remote();
-        let mut client = Client::connect(&door(backend.clone()));
+        let mut client = Client::connect(&frontend(backend.clone()));
         client.ask(&format!("CL {level}"), "+OK\r\n").await;
         transact(&mut client, &commands, "").await;
         while backend.held_keys().is_empty() {
@@ -127,7 +127,7 @@ async fn commands_on_one_slot_are_one_operation_unless_they_need_more_than_a_quo
 
 #[tokio::test]
 async fn a_change_of_a_watched_key_stops_the_commands_on_all_slots() {
-    let mut client = Client::connect(&door(Arc::default()));
+    let mut client = Client::connect(&frontend(Arc::default()));
     let commands = ["INCRBY elsewhere 10", "INCR b"];
     client.ask("WATCH a b\r\nSET a 1\r\nWATCH a", &"+OK\r\n".repeat(3)).await;
     transact(&mut client, &commands, "*-1\r\n").await;
@@ -148,7 +148,7 @@ async fn a_change_of_a_watched_key_stops_the_commands_on_all_slots() {
 
 #[tokio::test]
 async fn a_transaction_that_cannot_be_guarded_is_not_run() {
-    let mut client = Client::connect(&door(Arc::default()));
+    let mut client = Client::connect(&frontend(Arc::default()));
     let many = format!("WATCH{}", " a".repeat(257));
     for (watch, answer, command, why) in [
         ("WATCH a bb", "-CROSSSLOT", "PING", "WATCH has failed"),
@@ -171,7 +171,7 @@ async fn a_transaction_that_cannot_be_guarded_is_not_run() {
 async fn beside_an_old_member_only_plain_transactions_run() {
     let mut backend = MapBackend::default();
     backend.has_old_member = true;
-    let mut client = Client::connect(&door(Arc::new(backend)));
+    let mut client = Client::connect(&frontend(Arc::new(backend)));
     let aborted = "-EXECABORT Transaction discarded because of: atomic operations begin when every member is upgraded\r\n";
     transact(&mut client, &["SET a 1", "INCR bb"], aborted).await;
     transact(&mut client, &["GET a", "SET a 1"], "*2\r\n$-1\r\n+OK\r\n").await;
@@ -179,7 +179,7 @@ async fn beside_an_old_member_only_plain_transactions_run() {
 
 #[tokio::test]
 async fn who_wants_no_answers_gets_no_part_of_the_array() {
-    let mut client = Client::connect(&door(Arc::default()));
+    let mut client = Client::connect(&frontend(Arc::default()));
     client
         .send(b"CLIENT REPLY OFF\r\nMULTI\r\nSET a 1\r\nPING\r\nEXEC\r\nCLIENT REPLY ON\r\nGET a\r\n")
         .await;
@@ -190,8 +190,8 @@ async fn who_wants_no_answers_gets_no_part_of_the_array() {
 
 #[tokio::test]
 async fn what_was_chosen_before_multi_counts_for_all_that_is_read_and_changes_are_told_behind_the_array() {
-    let door = door(MapBackend::remote());
-    let mut client = Client::connect(&door);
+    let frontend = frontend(MapBackend::remote());
+    let mut client = Client::connect(&frontend);
     client.send(b"HELLO 3\r\nCLIENT TRACKING ON OPTIN\r\nPING start\r\n").await;
     client.until("$5\r\nstart\r\n").await;
     client
@@ -199,7 +199,7 @@ async fn what_was_chosen_before_multi_counts_for_all_that_is_read_and_changes_ar
         .await;
     client.ask("EXEC", "*2\r\n:-2\r\n_\r\n").await;
     client.ask("GET c", "_\r\n").await;
-    let tracker = door.tracker();
+    let tracker = frontend.tracker();
     for key in ["a", "b", "c"] {
         tracker.changed(xxhash_rust::xxh3::xxh3_64(key.as_bytes()), key.as_bytes());
     }

@@ -1,7 +1,7 @@
 use super::*;
 use crate::{
     coordinator::{CoordinatorError, Expiry},
-    frontend::resp::testing::{MapBackend, door, value},
+    frontend::resp::testing::{MapBackend, frontend, value},
 };
 use shoal_proto::types::Key;
 
@@ -21,8 +21,8 @@ fn poll(pipeline: &mut Pipeline<'_>) -> Option<Answer> {
 
 #[test]
 fn a_local_command_is_answered_at_once_when_nothing_is_ahead() {
-    let door = door(MapBackend::remote());
-    let mut pipeline = Pipeline::new(&door, 1);
+    let frontend = frontend(MapBackend::remote());
+    let mut pipeline = Pipeline::new(&frontend, 1);
     assert_eq!(pipeline.start(Plan::one(set("a", "1"), Answer::ok), NOW), Some(Answer::Ok));
     let both = Plan::many(vec![get("a"), get("b")], Answer::value);
     assert_eq!(pipeline.start(both, NOW), Some(Answer::Values(vec![Some(value("1")), None])));
@@ -32,8 +32,8 @@ fn a_local_command_is_answered_at_once_when_nothing_is_ahead() {
 #[test]
 fn answers_come_in_order_whatever_order_they_are_ready_in() {
     let (backend, mut answers) = (MapBackend::remote(), Vec::new());
-    let door = door(backend.clone());
-    let mut pipeline = Pipeline::new(&door, 1);
+    let frontend = frontend(backend.clone());
+    let mut pipeline = Pipeline::new(&frontend, 1);
     for plan in [
         Plan::one(set("r1", "one"), Answer::ok),
         Plan::one(get("r2"), Answer::value),
@@ -60,8 +60,8 @@ fn answers_come_in_order_whatever_order_they_are_ready_in() {
 #[test]
 fn values_written_one_after_another_are_stored_together() {
     let backend = MapBackend::remote();
-    let door = door(backend.clone());
-    let mut pipeline = Pipeline::new(&door, 1);
+    let frontend = frontend(backend.clone());
+    let mut pipeline = Pipeline::new(&frontend, 1);
     for plan in [
         Plan::one(set("r1", "one"), Answer::ok),
         Plan::one(set("r2", "two"), Answer::ok),
@@ -85,8 +85,8 @@ fn values_written_one_after_another_are_stored_together() {
 #[test]
 fn a_key_being_written_admits_nothing_and_a_key_being_read_only_reads() {
     let backend = MapBackend::remote();
-    let door = door(backend.clone());
-    let mut pipeline = Pipeline::new(&door, 1);
+    let frontend = frontend(backend.clone());
+    let mut pipeline = Pipeline::new(&frontend, 1);
     let read = Plan::one(get("r1"), Answer::value);
     pipeline.start(read.clone(), NOW);
     pipeline.start(Plan::one(set("r2", ""), Answer::ok), NOW);
@@ -104,8 +104,8 @@ fn a_key_being_written_admits_nothing_and_a_key_being_read_only_reads() {
 
 #[test]
 fn no_more_than_a_batch_runs_at_once() {
-    let door = door(MapBackend::remote());
-    let mut pipeline = Pipeline::new(&door, 1);
+    let frontend = frontend(MapBackend::remote());
+    let mut pipeline = Pipeline::new(&frontend, 1);
     for _ in 0..limits::RESP_BATCH {
         assert!(pipeline.admits(&Plan::one(get("r"), Answer::value)));
         pipeline.start(Plan::one(get("r"), Answer::value), NOW);
@@ -120,8 +120,8 @@ fn large() -> String {
 
 #[test]
 fn the_values_of_one_answer_are_bounded() {
-    let door = door(MapBackend::remote());
-    let mut pipeline = Pipeline::new(&door, 1);
+    let frontend = frontend(MapBackend::remote());
+    let mut pipeline = Pipeline::new(&frontend, 1);
     let large = large();
     assert_eq!(pipeline.start(Plan::one(set("k", &large), Answer::ok), NOW), Some(Answer::Ok));
     let fit = limits::RESP_ANSWER_BYTES / (large.len() + 32);
@@ -135,8 +135,8 @@ fn the_values_of_one_answer_are_bounded() {
 #[test]
 fn reads_behind_a_slow_command_wait_until_there_is_room_for_their_values() {
     let backend = MapBackend::remote();
-    let door = door(backend.clone());
-    let mut pipeline = Pipeline::new(&door, 1);
+    let frontend = frontend(backend.clone());
+    let mut pipeline = Pipeline::new(&frontend, 1);
     let large = large();
     pipeline.start(Plan::one(set("k", &large), Answer::ok), NOW);
     let read = Plan::one(get("k"), Answer::value);
@@ -162,8 +162,8 @@ fn reads_behind_a_slow_command_wait_until_there_is_room_for_their_values() {
 #[test]
 fn values_that_come_when_there_is_no_room_are_read_again_at_their_turn() {
     let backend = MapBackend::remote();
-    let door = door(backend.clone());
-    let mut pipeline = Pipeline::new(&door, 1);
+    let frontend = frontend(backend.clone());
+    let mut pipeline = Pipeline::new(&frontend, 1);
     let large = large();
     pipeline.start(Plan::one(set("r", &large), Answer::ok), NOW);
     pipeline.conclude();
@@ -203,8 +203,8 @@ fn values_that_come_when_there_is_no_room_are_read_again_at_their_turn() {
 
 #[test]
 fn a_key_that_may_be_read_again_is_not_written_before() {
-    let door = door(MapBackend::remote());
-    let mut pipeline = Pipeline::new(&door, 1);
+    let frontend = frontend(MapBackend::remote());
+    let mut pipeline = Pipeline::new(&frontend, 1);
     pipeline.start(Plan::one(get("r first"), Answer::value), NOW);
     pipeline.start(Plan::many(vec![get("local"), get("r")], Answer::value), NOW);
     let write = |key| Plan::one(set(key, ""), Answer::ok);
@@ -221,8 +221,8 @@ fn atomic(name: &'static str, keys: &[&'static str]) -> Plan {
 
 #[test]
 fn an_atomic_operation_is_ordered_on_all_its_keys() {
-    let door = door(MapBackend::remote());
-    let mut pipeline = Pipeline::new(&door, 1);
+    let frontend = frontend(MapBackend::remote());
+    let mut pipeline = Pipeline::new(&frontend, 1);
     pipeline.start(Plan::one(get("r0"), Answer::value), NOW);
     assert!(!pipeline.admits(&atomic("RENAME", &["r1", "r0"])));
     pipeline.start(atomic("RENAME", &["r1", "r2"]), NOW);
@@ -234,8 +234,8 @@ fn an_atomic_operation_is_ordered_on_all_its_keys() {
 #[test]
 fn changes_of_one_counter_in_a_row_are_one_operation() {
     let backend = MapBackend::remote();
-    let door = door(backend.clone());
-    let mut pipeline = Pipeline::new(&door, 1);
+    let frontend = frontend(backend.clone());
+    let mut pipeline = Pipeline::new(&frontend, 1);
     for plan in [("INCR", "r1"), ("INCR", "r1"), ("DECR", "r1"), ("DECR", "r2")]
         .map(|(name, key)| atomic(name, &[key]))
     {

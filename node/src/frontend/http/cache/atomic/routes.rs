@@ -11,7 +11,7 @@ use crate::{
         error_map::Kind,
         http::{
             problem::{INAPPLICABLE, LOCK_LOST, LOCKED, UNSUPPORTED},
-            route::{Answer, Form, Parameter, Place, Route},
+            route::{Form, Parameter, Place, ResponseSpec, Route},
         },
     },
 };
@@ -26,7 +26,12 @@ pub(super) static INCREMENT: Route = Route {
     scope: Some(Scope::Write),
     parameters: &[&COMMON],
     body: &[Form::json::<Increment>()],
-    answers: &[Answer { status: 200, about: "The sum.", forms: &[Form::json::<Count>()], headers: &[] }],
+    answers: &[ResponseSpec {
+        status: 200,
+        about: "The sum.",
+        forms: &[Form::json::<Count>()],
+        headers: &[],
+    }],
     problems: &[&COORDINATING, &CARRYING, &PERFORMING],
 };
 
@@ -38,7 +43,7 @@ pub(super) static LOCK: Route = Route {
     scope: Some(Scope::Write),
     parameters: &[&COMMON],
     body: &[Form::json::<Lease>()],
-    answers: &[Answer {
+    answers: &[ResponseSpec {
         status: 200,
         about: "The caller holds the lock.",
         forms: &[Form::json::<Lock>()],
@@ -55,7 +60,12 @@ pub(super) static RENEW: Route = Route {
     scope: Some(Scope::Write),
     parameters: &[&COMMON, &[TOKEN]],
     body: &[Form::json::<Lease>()],
-    answers: &[Answer { status: 204, about: "The caller still holds the lock.", forms: &[], headers: &[] }],
+    answers: &[ResponseSpec {
+        status: 204,
+        about: "The caller still holds the lock.",
+        forms: &[],
+        headers: &[],
+    }],
     problems: &[&COORDINATING, &CARRYING, &PERFORMING, &[LOCK_LOST]],
 };
 
@@ -67,7 +77,7 @@ pub(super) static UNLOCK: Route = Route {
     scope: Some(Scope::Write),
     parameters: &[&COMMON, &[TOKEN]],
     body: &[],
-    answers: &[Answer { status: 204, about: "The lock is free.", forms: &[], headers: &[] }],
+    answers: &[ResponseSpec { status: 204, about: "The lock is free.", forms: &[], headers: &[] }],
     problems: &[&COORDINATING, &PERFORMING, &[LOCK_LOST, Kind::OUT_OF_MEMORY]],
 };
 
@@ -80,13 +90,13 @@ pub(super) static LIMIT: Route = Route {
     parameters: &[&COMMON],
     body: &[Form::json::<Limit>()],
     answers: &[
-        Answer {
+        ResponseSpec {
             status: 200,
             about: "The units are taken.",
             forms: &[Form::json::<Allowance>()],
             headers: &[],
         },
-        Answer {
+        ResponseSpec {
             status: 429,
             about: "Too few units are available; none are taken.",
             forms: &[Form::json::<Allowance>()],

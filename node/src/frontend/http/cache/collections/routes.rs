@@ -15,7 +15,7 @@ use crate::{
         error_map::Kind,
         http::{
             problem::{INAPPLICABLE, UNSUPPORTED},
-            route::{Answer, Form, Parameter, Place, Route},
+            route::{Form, Parameter, Place, ResponseSpec, Route},
         },
     },
 };
@@ -97,7 +97,7 @@ const ORDER: Parameter =
 const fn read(
     [path, name, summary]: [&'static str; 3],
     parameters: &'static [&'static [Parameter]],
-    answers: &'static [Answer],
+    answers: &'static [ResponseSpec],
 ) -> Route {
     let problems: &[&[Kind]] = &[&COORDINATING, &[INAPPLICABLE, Kind::TOO_LARGE]];
     Route {
@@ -116,7 +116,7 @@ const fn read(
 const fn edit([path, name, summary]: [&'static str; 3], body: &'static [Form]) -> Route {
     const TTL: Parameter =
         optional("ttlSeconds", "When the key expires; without it the expiry stays.", seconds);
-    const DONE: Answer = Answer {
+    const DONE: ResponseSpec = ResponseSpec {
         status: 200,
         about: "A quorum has the edit.",
         forms: &[Form::json::<Edited>()],
@@ -135,8 +135,8 @@ const fn edit([path, name, summary]: [&'static str; 3], body: &'static [Form]) -
     }
 }
 
-const fn found(forms: &'static [Form]) -> Answer {
-    Answer { status: 200, about: "A missing key is an empty collection.", forms, headers: &[] }
+const fn found(forms: &'static [Form]) -> ResponseSpec {
+    ResponseSpec { status: 200, about: "A missing key is an empty collection.", forms, headers: &[] }
 }
 
 const fn optional(name: &'static str, about: &'static str, schema: fn() -> Value) -> Parameter {

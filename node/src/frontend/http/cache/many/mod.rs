@@ -7,7 +7,7 @@ pub(super) use read::{Found, found, keys};
 pub(super) use write::{Results, deletes, stores, written};
 
 use crate::coordinator::{CoordinatorError, Outcome, RequestOptions};
-use crate::frontend::{Backend as _, Command, Door, Reply, Translated, execute_all};
+use crate::frontend::{Backend as _, Command, Dispatcher, Reply, Translated, execute_all};
 use crate::limits;
 use shoal_proto::types::Key;
 
@@ -16,10 +16,10 @@ pub(super) type Keyed = (Key, Command);
 type Answers = Vec<(Key, Result<Reply, CoordinatorError>)>;
 
 /// Runs commands on keys that are not the same.
-pub(super) async fn run(door: &Door, commands: Vec<(Key, Command, RequestOptions)>) -> Answers {
+pub(super) async fn run(dispatcher: &Dispatcher, commands: Vec<(Key, Command, RequestOptions)>) -> Answers {
     let (keys, commands): (Vec<Key>, Vec<Translated>) =
         commands.into_iter().map(|(key, command, options)| (key, Ok((command, options)))).unzip();
-    let answers = execute_all(door, commands, limits::BATCH_VALUE_BYTES, &mut door.tally()).await;
+    let answers = execute_all(dispatcher, commands, limits::BATCH_VALUE_BYTES, &mut dispatcher.tally()).await;
     keys.into_iter().zip(answers).collect()
 }
 

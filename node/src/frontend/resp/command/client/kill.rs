@@ -4,7 +4,7 @@ use super::{super::Context, IsOfType, client_type, number};
 use crate::{
     auth::{DEFAULT_USER, Identity},
     frontend::resp::{
-        clients::Seen,
+        clients::ClientState,
         command::{error::CommandError, is, number::integer},
         request::Request,
     },
@@ -30,8 +30,8 @@ pub(super) fn kill(context: &mut Context<'_>, request: &Request) -> Result<(), C
         true => Filter { peer: Some(request.argument(2)), with_me: true, ..Filter::default() },
         false => read(request)?,
     };
-    let now = context.door.backend.now();
-    let fits = |seen: &Seen| {
+    let now = context.frontend.backend.now();
+    let fits = |seen: &ClientState| {
         let session = &seen.session;
         filter.is_of_type.is_none_or(|is_of_type| is_of_type(session))
             && filter.id.is_none_or(|id| id == session.id)
@@ -43,14 +43,20 @@ pub(super) fn kill(context: &mut Context<'_>, request: &Request) -> Result<(), C
             && filter.age.is_none_or(|age| now.saturating_since(session.since) >= age)
             && (filter.with_me || session.id != context.session.id)
     };
-    let ids: Vec<u64> =
-        context.door.clients.list().iter().filter(|seen| fits(seen)).map(|seen| seen.session.id).collect();
+    let ids: Vec<u64> = context
+        .frontend
+        .clients
+        .list()
+        .iter()
+        .filter(|seen| fits(seen))
+        .map(|seen| seen.session.id)
+        .collect();
     for id in &ids {
         if *id == context.session.id {
             // It is answered before it goes.
             context.session.closing = true;
         } else {
-            context.door.clients.kill(*id);
+            context.frontend.clients.kill(*id);
         }
     }
     match (old, ids.is_empty()) {

@@ -2,7 +2,7 @@
 
 use crate::{
     auth::{DEFAULT_USER, Identity},
-    frontend::resp::{RespDoor, clients::Seen, session::Session, transaction::Phase},
+    frontend::resp::{RespFrontend, clients::ClientState, session::Session, transaction::Phase},
 };
 use shoal_proto::types::UnixMillis;
 use std::fmt::Write as _;
@@ -11,23 +11,27 @@ use std::fmt::Write as _;
 const CONNECTION_BYTES: usize = 4 * 1024;
 
 /// The line of the client that asks.
-pub(super) fn of_this(door: &RespDoor, session: &Session) -> String {
-    of_all(door, session, |other| other.id == session.id)
+pub(super) fn of_this(frontend: &RespFrontend, session: &Session) -> String {
+    of_all(frontend, session, |other| other.id == session.id)
 }
 
 /// The lines of the clients that are chosen; `session` is the one that asks, as of now.
-pub(super) fn of_all(door: &RespDoor, session: &Session, chosen: impl Fn(&Session) -> bool) -> String {
+pub(super) fn of_all(
+    frontend: &RespFrontend,
+    session: &Session,
+    chosen: impl Fn(&Session) -> bool,
+) -> String {
     let mut text = String::new();
-    for seen in door.clients.list().into_iter().filter(|seen| chosen(&seen.session)) {
+    for seen in frontend.clients.list().into_iter().filter(|seen| chosen(&seen.session)) {
         let is_this = seen.session.id == session.id;
-        let seen = if is_this { Seen { session: session.clone(), ..seen } } else { seen };
-        write(&mut text, &seen, door.waiters.is_blocked(seen.session.id), door.backend.now());
+        let seen = if is_this { ClientState { session: session.clone(), ..seen } } else { seen };
+        write(&mut text, &seen, frontend.waiters.is_blocked(seen.session.id), frontend.backend.now());
     }
     text
 }
 
-fn write(text: &mut String, seen: &Seen, is_blocked: bool, now: UnixMillis) {
-    let Seen { session, holding, active } = seen;
+fn write(text: &mut String, seen: &ClientState, is_blocked: bool, now: UnixMillis) {
+    let ClientState { session, holding, active } = seen;
     let name = |bytes| String::from_utf8_lossy(bytes).into_owned();
     let user = session.identity.as_ref().map_or(DEFAULT_USER, Identity::name);
     let queued = match session.transaction {

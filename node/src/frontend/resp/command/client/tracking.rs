@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 /// `CLIENT TRACKING ON [BCAST] [PREFIX prefix ...] [OPTIN | OPTOUT]`, or `OFF`
 pub(super) fn tracking(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
-    let Context { door, session, writer, .. } = context;
+    let Context { frontend, session, writer, .. } = context;
     let mode = mode(request)?;
     if !switch(request.argument(2))? {
         session.tracking = None;
@@ -30,7 +30,7 @@ pub(super) fn tracking(context: &mut Context<'_>, request: &Request) -> Result<(
     };
     let news = session.news.get_or_insert_default().clone();
     // What was told of so far is, without a gap.
-    session.tracking = Some(door.tracker.begin(session.id, mode, news));
+    session.tracking = Some(frontend.tracker.begin(session.id, mode, news));
     writer.ok();
     Ok(())
 }

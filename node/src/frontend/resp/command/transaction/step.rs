@@ -5,7 +5,7 @@ use crate::{
     frontend::{
         Command,
         resp::{
-            RespDoor,
+            RespFrontend,
             command::{CommandError, Prepared, is, prepare},
             plan::Plan,
             request::Request,
@@ -43,20 +43,20 @@ pub(super) struct Step {
 
 /// The atomic operation of a transaction; `None` if its commands run one after another.
 pub(super) fn choose(
-    door: &RespDoor,
+    frontend: &RespFrontend,
     session: &mut Session,
     transaction: &Transaction,
     watched: &[Watched],
 ) -> Result<Option<(Program, Step)>, CommandError> {
-    let (now, keyspace) = (door.backend.now(), session.keyspace);
+    let (now, keyspace) = (frontend.backend.now(), session.keyspace);
     let mut commands =
-        transaction.requests().map(|request| (request, prepare(door, session, request.clone(), now)));
-    if !door.backend.has_atomic_operations() {
+        transaction.requests().map(|request| (request, prepare(frontend, session, request.clone(), now)));
+    if !frontend.backend.has_atomic_operations() {
         let is_atomic = |(_, prepared)| matches!(prepared, Prepared::Plan(plan) if plan.program().is_some());
         let is_plain = watched.is_empty() && !commands.any(is_atomic);
         return if is_plain { Ok(None) } else { Err(CommandError::Discarded(OLD_MEMBER)) };
     }
-    match bundle(door, keyspace, commands, watched) {
+    match bundle(frontend, keyspace, commands, watched) {
         None if !watched.is_empty() => Err(CommandError::Discarded(UNGUARDED)),
         bundled => Ok(bundled.filter(|(program, step)| !program.keys.is_empty() && step.is_useful())),
     }
@@ -64,12 +64,12 @@ pub(super) fn choose(
 
 /// Joins the commands on one slot. Only a transaction with watched keys may have commands on other slots as well.
 fn bundle<'a>(
-    door: &RespDoor,
+    frontend: &RespFrontend,
     keyspace: Keyspace,
     commands: impl Iterator<Item = (&'a Request, Prepared)>,
     watched: &[Watched],
 ) -> Option<(Program, Step)> {
-    let slot_of = |named: &NamedKey| door.info.key_slot(named.key.as_bytes());
+    let slot_of = |named: &NamedKey| frontend.info.key_slot(named.key.as_bytes());
     let mut slot = watched.first().map(|first| slot_of(&first.named));
     let (mut bundle, mut step) = (Bundle::default(), Step { is_required: slot.is_some(), ..Step::default() });
     for (request, prepared) in commands {
@@ -84,7 +84,7 @@ fn bundle<'a>(
             || AFTERWARDS.iter().any(|name| is(request.argument(0), name));
         match () {
             () if is_later || is_elsewhere => step.covers.push(false),
-            () if is_covered => bundle.push(&program).map(|()| step.cover(door, plan))?,
+            () if is_covered => bundle.push(&program).map(|()| step.cover(frontend, plan))?,
             () => return None,
         }
     }
@@ -100,7 +100,7 @@ fn plain(request: &Request, plan: Option<&Plan>, keyspace: Keyspace) -> Program 
 }
 
 impl Step {
-    fn cover(&mut self, door: &RespDoor, plan: Option<&Plan>) {
+    fn cover(&mut self, frontend: &RespFrontend, plan: Option<&Plan>) {
         self.covers.push(true);
         let Some(plan) = plan else { return };
         for command in plan.commands() {
@@ -109,7 +109,7 @@ impl Step {
                 Command::Get(_) | Command::Query(_) => self.reads += 1,
                 _ => self.writes += 1,
             }
-            let level = door.backend.level(command, &plan.terms.options);
+            let level = frontend.backend.level(command, &plan.terms.options);
             self.is_unfit |=
                 plan.terms.with_outcome || matches!(level, Some(Consistency::Three | Consistency::All));
         }

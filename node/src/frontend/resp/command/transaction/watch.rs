@@ -5,7 +5,7 @@ use crate::{
     frontend::{
         Command,
         resp::{
-            RespDoor,
+            RespFrontend,
             answer::Answer,
             command::{CommandError, Context, atomic::share_slot},
             plan::Plan,
@@ -61,7 +61,7 @@ fn new_keys(context: &Context<'_>, request: &Request) -> Result<Vec<NamedKey>, C
             return Err(CommandError::NotOffered("a connection watches at most 256 keys"));
         }
     }
-    if share_slot(context.door, &keys) {
+    if share_slot(context.frontend, &keys) {
         Ok(keys.split_off(watched.len()))
     } else {
         Err(CommandError::CrossSlot)
@@ -79,9 +79,9 @@ pub(in crate::frontend::resp::command) fn unwatch(
 }
 
 /// Raises a read after `WATCH` to QUORUM. An older value than the watched one would let `EXEC` undo an update.
-pub(in crate::frontend::resp) fn read_at_quorum(door: &RespDoor, plan: &mut Plan) {
+pub(in crate::frontend::resp) fn read_at_quorum(frontend: &RespFrontend, plan: &mut Plan) {
     let is_weak = |command: &Command| {
-        let level = door.backend.level(command, &plan.terms.options);
+        let level = frontend.backend.level(command, &plan.terms.options);
         matches!(command, Command::Get(_) | Command::Query(_) | Command::GetAndExpire(..))
             && !matches!(level, Some(Consistency::All | Consistency::Linearizable))
     };

@@ -1,4 +1,4 @@
-//! One door's way to the coordinator: runs its commands and counts them.
+//! One frontend's way to the coordinator: runs its commands and counts them.
 
 use super::{Backend, Command, Reply, error_map::failure_label};
 use crate::{
@@ -6,7 +6,7 @@ use crate::{
         BatchedReads, Coordinator, CoordinatorError, RequestOptions, Set, UnfinishedSet, ValueReader,
     },
     limits,
-    metrics::{DoorRequests, Operation, Tally},
+    metrics::{FrontendRequests, Operation, Tally},
     operations::Operations,
 };
 use futures::{
@@ -24,17 +24,17 @@ pub type Waiting = (usize, Command, RequestOptions);
 /// What a command has come to, and its place.
 pub type Answered = (usize, Result<Reply, CoordinatorError>);
 
-/// What every door runs its commands by. Clones count together.
+/// What every frontend runs its commands by. Clones count together.
 #[derive(Clone)]
-pub struct Door {
+pub struct Dispatcher {
     coordinator: Arc<Coordinator>,
-    requests: DoorRequests,
+    requests: FrontendRequests,
 }
 
-impl Door {
+impl Dispatcher {
     /// A way to `coordinator` that counts in `requests`.
     #[must_use]
-    pub fn new(coordinator: Arc<Coordinator>, requests: DoorRequests) -> Self {
+    pub fn new(coordinator: Arc<Coordinator>, requests: FrontendRequests) -> Self {
         Self { coordinator, requests }
     }
 
@@ -44,10 +44,10 @@ impl Door {
         self.coordinator.known_time().unwrap_or_default()
     }
 
-    /// How many requests for an operation this node has answered, at all doors.
+    /// How many requests for an operation this node has answered, at all frontends.
     #[must_use]
     pub fn answered(&self, operation: Operation) -> u64 {
-        self.requests.at_all_doors(operation)
+        self.requests.at_all_frontends(operation)
     }
 
     /// See [`Coordinator::read_level`].
@@ -59,7 +59,7 @@ impl Door {
     /// [`Backend::try_execute`] of a command that comes alone.
     ///
     /// # Errors
-    /// The command itself, to be given to [`Door::execute`].
+    /// The command itself, to be given to [`Dispatcher::execute`].
     pub fn try_execute_one(
         &self,
         command: Command,
@@ -101,20 +101,20 @@ impl Door {
                 command => others.push((place, command, options)),
             }
         }
-        let door = self.clone();
+        let dispatcher = self.clone();
         let read = move |part| {
-            let door = door.clone();
+            let dispatcher = dispatcher.clone();
             async move {
-                let (answered, rest) = door.read_together(part).await;
-                stream::iter(answered).chain(door.execute_apart(rest))
+                let (answered, rest) = dispatcher.read_together(part).await;
+                stream::iter(answered).chain(dispatcher.execute_apart(rest))
             }
         };
-        let door = self.clone();
+        let dispatcher = self.clone();
         let write = move |part| {
-            let door = door.clone();
+            let dispatcher = dispatcher.clone();
             async move {
-                let (answered, rest) = door.write_together(part).await;
-                stream::iter(answered).chain(door.finish_apart(rest))
+                let (answered, rest) = dispatcher.write_together(part).await;
+                stream::iter(answered).chain(dispatcher.finish_apart(rest))
             }
         };
         let reads = stream::iter(reads).chunks(limits::DIGESTS).then(read).flatten();
@@ -124,10 +124,10 @@ impl Door {
 
     /// The same, each by itself.
     fn execute_apart(&self, commands: Vec<Waiting>) -> impl Stream<Item = Answered> + Send + use<> {
-        let door = self.clone();
+        let dispatcher = self.clone();
         let run = move |(place, command, options)| {
-            let door = door.clone();
-            async move { (place, door.execute(command, &options).await) }
+            let dispatcher = dispatcher.clone();
+            async move { (place, dispatcher.execute(command, &options).await) }
         };
         stream::iter(commands).map(run).buffer_unordered(limits::BATCH_IN_FLIGHT)
     }
@@ -178,14 +178,14 @@ impl Door {
         &self,
         sets: Vec<(usize, Box<UnfinishedSet>)>,
     ) -> impl Stream<Item = Answered> + Send + use<> {
-        let door = self.clone();
+        let dispatcher = self.clone();
         let finish = move |(place, set): (usize, Box<UnfinishedSet>)| {
-            let door = door.clone();
+            let dispatcher = dispatcher.clone();
             async move {
-                let (began, level) = (Instant::now(), door.coordinator.level_of(&set));
-                let answer = door.coordinator.finish_set(set).await.map(Reply::Stored);
-                door.note(Operation::Set, &answer);
-                door.requests.waited(Operation::Set, level, began.elapsed());
+                let (began, level) = (Instant::now(), dispatcher.coordinator.level_of(&set));
+                let answer = dispatcher.coordinator.finish_set(set).await.map(Reply::Stored);
+                dispatcher.note(Operation::Set, &answer);
+                dispatcher.requests.waited(Operation::Set, level, began.elapsed());
                 (place, answer)
             }
         };
@@ -280,7 +280,7 @@ impl Door {
     }
 }
 
-impl Backend for Door {
+impl Backend for Dispatcher {
     fn now(&self) -> UnixMillis {
         self.coordinator.now()
     }
@@ -417,7 +417,7 @@ impl Backend for Door {
         command: Command,
         options: RequestOptions,
     ) -> BoxFuture<'_, Result<Reply, CoordinatorError>> {
-        async move { Door::execute(self, command, &options).await }.boxed()
+        async move { Dispatcher::execute(self, command, &options).await }.boxed()
     }
 
     fn execute_each(&self, commands: Vec<Waiting>) -> BoxStream<'_, Answered> {

@@ -22,7 +22,7 @@ const MAX_BODY_BYTES: usize = MAX_VALUE_BYTES + 64 * 1024;
 
 /// The connections of all workers, which are reused.
 #[derive(Clone)]
-pub(crate) struct Doors {
+pub(crate) struct Frontends {
     plan: Arc<Plan>,
     client: Http,
 }
@@ -35,11 +35,11 @@ enum Http {
 
 /// One worker's node.
 pub(crate) struct Connection {
-    doors: Doors,
+    frontends: Frontends,
     node: String,
 }
 
-impl Doors {
+impl Frontends {
     /// # Errors
     /// When a file of TLS cannot be used.
     pub(crate) fn new(plan: &Arc<Plan>) -> anyhow::Result<Self> {
@@ -61,7 +61,7 @@ impl Doors {
     /// When it cannot be reached.
     pub(crate) async fn connect(&self, node: usize) -> anyhow::Result<Connection> {
         let node = self.plan.nodes[node].to_string();
-        let connection = Connection { doors: self.clone(), node };
+        let connection = Connection { frontends: self.clone(), node };
         let answer = async {
             let request = connection.request(Method::GET, "/health/live".into(), Bytes::new())?;
             connection.exchange(request).await
@@ -130,19 +130,19 @@ impl Connection {
     }
 
     fn query(&self, ttl: Option<Duration>) -> String {
-        let level = self.doors.plan.consistency.map(|level| format!("consistency={level}"));
+        let level = self.frontends.plan.consistency.map(|level| format!("consistency={level}"));
         let ttl = ttl.map(|ttl| format!("ttlSeconds={}", ttl.as_secs()));
         let parts: Vec<String> = level.into_iter().chain(ttl).collect();
         if parts.is_empty() { String::new() } else { format!("?{}", parts.join("&")) }
     }
 
     fn request(&self, method: Method, path: String, body: Bytes) -> Result<Request<Full<Bytes>>, Failure> {
-        let secret = self.doors.plan.secret.iter();
+        let secret = self.frontends.plan.secret.iter();
         let known = secret.map(|secret| format!("Bearer {}", secret.reveal()));
         known
             .fold(Request::builder(), |request, value| request.header(header::AUTHORIZATION, value))
             .method(method)
-            .uri(format!("{}://{}{path}", self.doors.client.scheme(), self.node))
+            .uri(format!("{}://{}{path}", self.frontends.client.scheme(), self.node))
             .header(header::ACCEPT, OCTETS)
             .header(header::CONTENT_TYPE, OCTETS)
             .body(Full::new(body))
@@ -150,10 +150,11 @@ impl Connection {
     }
 
     async fn exchange(&self, request: Request<Full<Bytes>>) -> Result<(StatusCode, Bytes), Failure> {
-        let answer = self.doors.client.request(request).await.map_err(|error| match tls::fault(&error) {
-            Some(fault) => Failure::lost(fault),
-            None => Failure::lost(if error.is_connect() { "cannot connect" } else { "connection lost" }),
-        })?;
+        let answer =
+            self.frontends.client.request(request).await.map_err(|error| match tls::fault(&error) {
+                Some(fault) => Failure::lost(fault),
+                None => Failure::lost(if error.is_connect() { "cannot connect" } else { "connection lost" }),
+            })?;
         let (head, body) = answer.into_parts();
         let body = Limited::new(body, MAX_BODY_BYTES).collect().await;
         Ok((head.status, body.map_err(|_| Failure::lost("connection lost"))?.to_bytes()))

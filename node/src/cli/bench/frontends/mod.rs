@@ -1,4 +1,4 @@
-//! The doors that load can be sent through: one connection of a worker, whatever it speaks.
+//! The frontends that load can be sent through: one connection of a worker, whatever it speaks.
 
 mod grpc;
 mod reply;
@@ -27,10 +27,10 @@ pub(crate) enum Protocol {
 
 /// How to reach the nodes.
 #[derive(Clone)]
-pub(crate) enum Doors {
+pub(crate) enum Frontends {
     Resp(Arc<Plan>, Option<Connector>),
     Grpc(grpc::Connection),
-    Rest(Box<rest::Doors>),
+    Rest(Box<rest::Frontends>),
 }
 
 /// One worker's connection.
@@ -71,14 +71,14 @@ impl fmt::Display for Protocol {
     }
 }
 
-impl Doors {
+impl Frontends {
     /// # Errors
     /// When no node can be reached by the one gRPC client, or a file of TLS cannot be used.
     pub(crate) async fn open(plan: &Arc<Plan>) -> anyhow::Result<Self> {
         Ok(match plan.protocol {
             Protocol::Resp => Self::Resp(plan.clone(), plan.tls.connector()?),
             Protocol::Grpc => Self::Grpc(grpc::Connection::open(plan).await?),
-            Protocol::Rest => Self::Rest(Box::new(rest::Doors::new(plan)?)),
+            Protocol::Rest => Self::Rest(Box::new(rest::Frontends::new(plan)?)),
         })
     }
 
@@ -93,7 +93,7 @@ impl Doors {
             }
             // It finds its node by itself.
             Self::Grpc(client) => Connection::Grpc(client.reach().await?),
-            Self::Rest(doors) => Connection::Rest(doors.connect(node).await?),
+            Self::Rest(frontends) => Connection::Rest(frontends.connect(node).await?),
         })
     }
 }

@@ -1,12 +1,12 @@
-//! What is given up before all owners have confirmed it leaves a ghost: the hash of its key, and its version. It stands for
+//! What is given up before all owners have confirmed it leaves an eviction record: the hash of its key, and its version. It stands for
 //! the value among owners, and keeps older ones from the place of a newer one.
 
 use super::*;
 
-/// The pause between two passes over markers and ghosts, as a part of the length of a bucket.
+/// The pause between two passes over tombstones and eviction records, as a part of the length of a bucket.
 const PASSES: u32 = 2;
 
-/// A pass over all markers and ghosts in search of what is settled.
+/// A pass over all tombstones and eviction records in search of what is settled.
 #[derive(Default)]
 pub(super) struct Pass {
     /// How many there are still to look at.
@@ -18,39 +18,45 @@ pub(super) struct Pass {
 
 impl Shard {
     /// The version that was given up under a key that is not held.
-    pub(super) fn ghost(&self, place: Place<'_>) -> Option<Version> {
-        let at = self.find_ghost(place.vnode, place.hash)?;
+    pub(super) fn eviction_record(&self, place: Place<'_>) -> Option<Version> {
+        let at = self.find_eviction_record(place.vnode, place.hash)?;
         Some(self.entries.fields(at).rank())
     }
 
-    pub(super) fn find_ghost(&self, vnode: Vnode, hash: u64) -> Option<Loc> {
-        if self.ghosts.count == 0 { None } else { self.entries.find_ghost(vnode, hash) }
+    pub(super) fn find_eviction_record(&self, vnode: Vnode, hash: u64) -> Option<Loc> {
+        if self.eviction_records.count == 0 { None } else { self.entries.find_eviction_record(vnode, hash) }
     }
 
-    /// Takes over another owner's ghost: it removes what is older, and stands where nothing is held. Of the very value that
+    /// Takes over another owner's eviction record: it removes what is older, and stands where nothing is held. Of the very value that
     /// is held, it changes the expiry: an owner may never have had that value, and take it for one that it has evicted.
-    pub(in crate::store) fn put_ghost(&mut self, vnode: Vnode, hash: u64, version: Version, now: UnixMillis) {
+    pub(in crate::store) fn put_eviction_record(
+        &mut self,
+        vnode: Vnode,
+        hash: u64,
+        version: Version,
+        now: UnixMillis,
+    ) {
         if self.agreement.marks.of(vnode).confirmed >= Some(version.stamp()) {
             return;
         }
-        let ghost = Fields {
+        let eviction_record = Fields {
             vnode,
             tag: version.tag,
             touch: version.touch,
             expires_at: version.expires_at,
             touched_at: version.touched_at,
-            kind: Kind::Ghost { hash },
+            kind: Kind::EvictionRecord { hash },
             key_len: 0,
             value_len: 0,
         };
-        let here = self.entries.find_by_hash(vnode, hash).or_else(|| self.find_ghost(vnode, hash));
+        let here = self.entries.find_by_hash(vnode, hash).or_else(|| self.find_eviction_record(vnode, hash));
         if let Some(at) = here {
             let held = self.entries.fields(at);
             if record::due(self.entries.head(at)).is_some_and(|due| due <= now) {
                 self.expire_value(at, now);
-                return self.put_ghost(vnode, hash, version, now);
+                return self.put_eviction_record(vnode, hash, version, now);
             }
-            if held.rank() >= ghost.rank() {
+            if held.rank() >= eviction_record.rank() {
                 return;
             }
             if held.kind == Kind::Value && held.rank().revision() == version.revision() {
@@ -60,28 +66,34 @@ impl Shard {
                     // There is no room to note when it expires, and it must not outlive the others.
                     self.counters.evicted(self.entries.list(at), Need::Value);
                     self.evict(at, hash);
-                    if self.find_ghost(vnode, hash).is_some() {
-                        self.put_ghost(vnode, hash, version, now);
+                    if self.find_eviction_record(vnode, hash).is_some() {
+                        self.put_eviction_record(vnode, hash, version, now);
                     }
                 }
                 return;
             }
             self.remove(at);
         }
-        self.add(&New { hash, fields: ghost, key: &[], body: Body::default() }, Cause::Round);
-        self.shed(EVICTIONS, Need::Marker);
+        self.add(&New { hash, fields: eviction_record, key: &[], body: Body::default() }, Cause::Round);
+        self.shed(EVICTIONS, Need::Tombstone);
     }
 
-    /// The value that a ghost is of, as the later of both says when it expires, if `entry` is that.
-    pub(super) fn revived(&self, ghost: Loc, entry: &Entry, now: UnixMillis) -> Option<Entry> {
-        let ghost = self.entries.fields(ghost).rank();
-        let is_same = entry.value().is_some() && entry.rank().revision() == ghost.revision();
-        is_same.then(|| if entry.rank() < ghost { touched(entry, ghost).as_of(now) } else { entry.clone() })
+    /// The value that an eviction record is of, as the later of both says when it expires, if `entry` is that.
+    pub(super) fn revived(&self, eviction_record: Loc, entry: &Entry, now: UnixMillis) -> Option<Entry> {
+        let eviction_record = self.entries.fields(eviction_record).rank();
+        let is_same = entry.value().is_some() && entry.rank().revision() == eviction_record.revision();
+        is_same.then(|| {
+            if entry.rank() < eviction_record {
+                touched(entry, eviction_record).as_of(now)
+            } else {
+                entry.clone()
+            }
+        })
     }
 
-    /// What becomes of a put under the key of a ghost, unless it is larger.
-    pub(super) fn haunted(&self, ghost: Loc, entry: &Entry) -> Option<PutOutcome> {
-        let by = self.entries.fields(ghost).rank();
+    /// What becomes of a put under the key of an eviction record, unless it is larger.
+    pub(super) fn haunted(&self, eviction_record: Loc, entry: &Entry) -> Option<PutOutcome> {
+        let by = self.entries.fields(eviction_record).rank();
         match entry.rank().cmp(&by) {
             Ordering::Less => Some(PutOutcome::Superseded { by, was_live: false }),
             Ordering::Equal => Some(PutOutcome::Unchanged { was_live: false }),
@@ -113,24 +125,25 @@ impl Shard {
         }
     }
 
-    /// Whether `entry` is the marker of the very value that is held: it may take its place at any time, as time alone would
+    /// Whether `entry` is the tombstone of the very value that is held: it may take its place at any time, as time alone would
     /// put it there.
-    pub(super) fn is_marker_of(&self, held: Option<Loc>, entry: &Entry) -> bool {
-        let marker = entry.rank();
-        marker.dead
-            && marker.expires_at.is_some()
+    pub(super) fn is_tombstone_of(&self, held: Option<Loc>, entry: &Entry) -> bool {
+        let tombstone = entry.rank();
+        tombstone.dead
+            && tombstone.expires_at.is_some()
             && held.map(|at| self.entries.fields(at).rank()).is_some_and(|value| {
-                !value.dead && (value.revision(), value.touch) == (marker.revision(), marker.touch)
+                !value.dead && (value.revision(), value.touch) == (tombstone.revision(), tombstone.touch)
             })
     }
 
     /// Whether `entry` changes the expiry of a value that is not held here although this owner has confirmed that it has
     /// all of that time: it was evicted or deleted since, and neither need have left a trace. Where something older is left,
-    /// held or as a ghost, the value cannot have been here.
+    /// held or as an eviction record, the value cannot have been here.
     pub(super) fn lacks_value_of(&self, vnode: Vnode, known: Option<Loc>, entry: &Entry) -> bool {
         let version = entry.rank();
-        let was_evicted =
-            |at| record::is_ghost(self.entries.head(at)) && self.entries.fields(at).tag == version.tag;
+        let was_evicted = |at| {
+            record::is_eviction_record(self.entries.head(at)) && self.entries.fields(at).tag == version.tag
+        };
         known.is_none_or(was_evicted)
             && version.touched_at.is_some()
             && !version.dead
@@ -144,17 +157,17 @@ impl Shard {
         if !is_open || self.agreement.marks.sealed(value.vnode).is_none() || fault::active("forget_ghost") {
             return self.remove_hashed(at, hash);
         }
-        let fields = Fields { kind: Kind::Ghost { hash }, key_len: 0, value_len: 0, ..value };
+        let fields = Fields { kind: Kind::EvictionRecord { hash }, key_len: 0, value_len: 0, ..value };
         self.unlink(at, hash);
         // It counts as held all the same.
         if !self.insert(&New { hash, fields, key: &[], body: Body::default() }, Cause::Repair) {
             self.agreement.digests.remove(hash, &fields);
             self.counters.ghosts_dropped += 1;
         }
-        self.shed_markers();
+        self.shed_tombstones();
     }
 
-    /// Whether a marker or a ghost has served its purpose.
+    /// Whether a tombstone or an eviction record has served its purpose.
     pub(super) fn is_settled(&self, held: &Fields) -> bool {
         let version = held.rank();
         let Some(settled) = self.agreement.marks.settled(held.vnode) else { return false };
@@ -163,13 +176,13 @@ impl Shard {
         version.stamp() <= settled && !may_show
     }
 
-    /// Looks at the marker or ghost that was not looked at for longest, if anything has been settled since, and drops it
+    /// Looks at the tombstone or eviction record that was not looked at for longest, if anything has been settled since, and drops it
     /// if it is. Returns whether there was anything to look at.
     pub(super) fn drop_settled(&mut self, now: UnixMillis) -> bool {
         if self.pass.left == 0 && !self.begin_pass(now) {
             return false;
         }
-        let Some(at) = self.entries.last(MARKERS) else {
+        let Some(at) = self.entries.last(TOMBSTONES) else {
             self.pass.left = 0;
             return false;
         };
@@ -179,7 +192,7 @@ impl Shard {
             self.counters.settled += 1;
         } else {
             // All of them go round once, which leaves them in their order.
-            self.entries.move_first(at, MARKERS);
+            self.entries.move_first(at, TOMBSTONES);
         }
         true
     }
@@ -192,7 +205,7 @@ impl Shard {
         if rests || settlings == self.pass.settlings {
             return false;
         }
-        self.pass = Pass { left: self.entries.sum(MARKERS).count, began: Some(now), settlings };
+        self.pass = Pass { left: self.entries.sum(TOMBSTONES).count, began: Some(now), settlings };
         self.pass.left > 0
     }
 }

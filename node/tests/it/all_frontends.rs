@@ -1,4 +1,4 @@
-//! One cache behind every door: what one takes, every other gives back, with the same said of it.
+//! One cache behind every frontend: what one takes, every other gives back, with the same said of it.
 
 use crate::{
     cluster::{TestCluster, at},
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use tonic::transport::Channel;
 
 const TTL_SECONDS: u64 = 60;
-/// Not UTF-8, so that no door may take it for text.
+/// Not UTF-8, so that no frontend may take it for text.
 const VALUE: &[u8] = b"\xff\0value\r\n";
 
 /// What an answer was worth, in no particular protocol.
@@ -40,16 +40,16 @@ impl Worth {
     }
 }
 
-/// One node's doors, each asked at ALL, so that every answer is worth the same.
-struct Doors {
+/// One node's frontends, each asked at ALL, so that every answer is worth the same.
+struct Frontends {
     resp: MultiplexedConnection,
     grpc: KvClient<Channel>,
     http: std::net::SocketAddr,
 }
 
-const DOORS: [&str; 3] = ["RESP", "gRPC", "REST"];
+const FRONTENDS: [&str; 3] = ["RESP", "gRPC", "REST"];
 
-impl Doors {
+impl Frontends {
     async fn open(cluster: &TestCluster, i: usize) -> Self {
         let listen = cluster.nodes[i].config.listen;
         let mut resp = cluster.connect(i).await;
@@ -58,8 +58,8 @@ impl Doors {
         Self { resp, grpc, http: listen.http }
     }
 
-    async fn set(&mut self, door: &str, key: &str) -> Worth {
-        match door {
+    async fn set(&mut self, frontend: &str, key: &str) -> Worth {
+        match frontend {
             "RESP" => {
                 let mut set = at(shoal_proto::types::Consistency::All, "SET");
                 let reply = set.arg(key).arg(VALUE).arg("EX").arg(TTL_SECONDS);
@@ -86,8 +86,8 @@ impl Doors {
         }
     }
 
-    async fn get(&mut self, door: &str, key: &str) -> (Vec<u8>, Worth) {
-        match door {
+    async fn get(&mut self, frontend: &str, key: &str) -> (Vec<u8>, Worth) {
+        match frontend {
             "RESP" => {
                 let mut get = at(shoal_proto::types::Consistency::All, "GET");
                 let (value, worth) = of_resp(get.arg(key).query_async(&mut self.resp).await.unwrap());
@@ -176,20 +176,21 @@ fn of_rest(reply: &rest_client::Reply) -> Worth {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_key_set_at_any_door_is_read_at_every_door_of_every_node_and_they_agree_what_that_is_worth() {
+async fn a_key_set_at_any_frontend_is_read_at_every_frontend_of_every_node_and_they_agree_what_that_is_worth()
+{
     let cluster = TestCluster::start(3).await;
     let mut nodes = Vec::new();
     for i in 0..3 {
-        nodes.push(Doors::open(&cluster, i).await);
+        nodes.push(Frontends::open(&cluster, i).await);
     }
     for writer in 0..3 {
-        for set_at in DOORS {
+        for set_at in FRONTENDS {
             let key = format!("{writer}-{set_at}");
             let written = nodes[writer].set(set_at, &key).await.timeless();
             assert_eq!((written.reached.as_str(), written.asked, written.answered), ("ALL", 3, 3));
             assert!(written.version != 0 && written.expires_at != 0);
             for (reader, node) in nodes.iter_mut().enumerate() {
-                for got_at in DOORS {
+                for got_at in FRONTENDS {
                     let (value, worth) = node.get(got_at, &key).await;
                     let case = format!("set at {set_at} of node {writer}, read at {got_at} of node {reader}");
                     assert_eq!(value, VALUE, "{case}");
@@ -202,9 +203,9 @@ async fn a_key_set_at_any_door_is_read_at_every_door_of_every_node_and_they_agre
 
 /// Writes through a node that has not seen a larger version, until it comes while that lies ahead of its clock. Returns
 /// what the writer was told, and the version in its way.
-async fn write_behind(cluster: &TestCluster, door: &str) -> (Worth, u64) {
+async fn write_behind(cluster: &TestCluster, frontend: &str) -> (Worth, u64) {
     for attempt in 0..100 {
-        let key = format!("{door}-{attempt}");
+        let key = format!("{frontend}-{attempt}");
         let slot = cluster.info(0).key_slot(key.as_bytes());
         let ranges = cluster.info(0).slot_ranges();
         let range = ranges.iter().find(|range| (range.start..=range.end).contains(&slot)).unwrap();
@@ -214,7 +215,7 @@ async fn write_behind(cluster: &TestCluster, door: &str) -> (Worth, u64) {
         };
         let (owner, outsider) = ((0..4).find(owns).unwrap(), (0..4).find(|i| !owns(i)).unwrap());
         let (mut ahead, mut behind) =
-            (Doors::open(cluster, owner).await, Doors::open(cluster, outsider).await);
+            (Frontends::open(cluster, owner).await, Frontends::open(cluster, outsider).await);
         let at = UnixMillis(cluster.node(owner).local().now().0 + 450);
         let tag = Tag::from_ticks(Tag::first_tick(at), WriterId::client(7)).unwrap().to_bits();
         let request = kv::SetRequest {
@@ -225,21 +226,21 @@ async fn write_behind(cluster: &TestCluster, door: &str) -> (Worth, u64) {
             ..Default::default()
         };
         ahead.grpc.set(request).await.unwrap();
-        let worth = behind.set(door, &key).await;
+        let worth = behind.set(frontend, &key).await;
         if worth.superseded_by != 0 {
             return (worth, tag);
         }
     }
-    panic!("100 writes at {door} all came too late");
+    panic!("100 writes at {frontend} all came too late");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_door_tells_a_writer_which_larger_version_stands() {
+async fn every_frontend_tells_a_writer_which_larger_version_stands() {
     let cluster = TestCluster::start(4).await;
-    for door in DOORS {
-        let (worth, larger) = write_behind(&cluster, door).await;
-        assert_eq!(worth.superseded_by, larger, "{door}");
-        assert!(worth.version < larger, "{door}: {worth:?}");
-        assert_eq!(worth.flags, ["superseded"], "{door}");
+    for frontend in FRONTENDS {
+        let (worth, larger) = write_behind(&cluster, frontend).await;
+        assert_eq!(worth.superseded_by, larger, "{frontend}");
+        assert!(worth.version < larger, "{frontend}: {worth:?}");
+        assert_eq!(worth.flags, ["superseded"], "{frontend}");
     }
 }
