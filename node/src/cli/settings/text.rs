@@ -83,7 +83,7 @@ from_str! {
     ByteSize: "expected a size such as 512MiB or 4GiB",
     LogFilter: "expected error, warn, info, debug, trace, or a filter such as warn,shoal_node=debug",
     Consistency: Consistency::EXPECTED,
-    EventClasses: EventClasses::EXPECTED,
+    EventClasses: "expected letters out of Ag$lshzxetdKE",
     PathBuf: "expected a path",
     HostName: "expected a host name or an IP address",
     bool: "expected true or false",
