@@ -133,7 +133,7 @@ async fn no_command_is_run_for_nobody() {
     // A few at a time: who has still to prove something has not for ever.
     for some in commands.chunks(8) {
         let tried = some.iter().map(async |command| {
-            let words: [&str; 4] = [command, "key 1", "PX", "1"];
+            let words: [&str; 8] = [command, "key 1", "PX", "1", "1", "1", "1", "1"];
             is_nothing(&plain(resp, &crate::raw::command(&words.map(str::as_bytes))).await, command);
             let anybody = dial(resp, trusting(&authority)).await.unwrap();
             let refused = refused_commands(command, &words, anybody).await;

@@ -36,8 +36,8 @@ async fn redis_cli_sets_gets_and_sees_errors() {
         let Some(said) = run("redis-cli", cluster.resp(node), &arguments).await else { return };
         assert_eq!(said, expected, "{arguments:?}");
     }
-    let said = run("redis-cli", cluster.resp(0), &["LPOP", "n"]).await.unwrap();
-    assert!(said.starts_with("ERR 'LPOP' works on lists"), "{said}");
+    let said = run("redis-cli", cluster.resp(0), &["XLEN", "n"]).await.unwrap();
+    assert!(said.starts_with("ERR 'XLEN' works on streams"), "{said}");
     let said = run("redis-cli", cluster.resp(0), &["CLUSTER", "INFO"]).await.unwrap();
     assert!(said.contains("cluster_state:ok") && said.contains("cluster_slots_assigned:16384"), "{said}");
 }
