@@ -67,7 +67,7 @@ level() {
 }
 
 refusal() {
-    expect_like "ERR 'LPOP' works on lists*" cli LPOP cli:n
+    expect_like "ERR 'XLEN' works on streams*" cli XLEN cli:n
     expect PONG cli PING
 }
 
