@@ -79,7 +79,7 @@ impl Fields {
     pub(super) fn read(bytes: &[u8]) -> Self {
         let plain = Self {
             vnode: vnode(bytes),
-            tag: Tag::from_bits(number::<8>(bytes, TAG_AT)).expect("was a tag when it was stored"),
+            tag: tag(bytes),
             touch: 0,
             expires_at: None,
             touched_at: None,
@@ -233,6 +233,10 @@ pub(super) fn due(bytes: &[u8]) -> Option<UnixMillis> {
 /// Where a value that expires has its links in the wheel.
 pub(super) fn wheel_at(bytes: &[u8]) -> usize {
     expiry_at(bytes) + MILLIS
+}
+
+pub(super) fn tag(bytes: &[u8]) -> Tag {
+    Tag::from_bits(number::<8>(bytes, TAG_AT)).expect("was a tag when it was stored")
 }
 
 pub(super) fn vnode(bytes: &[u8]) -> Vnode {

@@ -84,7 +84,7 @@ impl Seen<'_> {
     /// When and by whom it was written.
     #[must_use]
     pub fn tag(&self) -> Tag {
-        self.entries.fields(self.at).tag
+        record::tag(self.entries.head(self.at))
     }
 
     /// Its version without the hash of the value.

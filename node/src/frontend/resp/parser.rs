@@ -292,19 +292,23 @@ pub(super) struct Length {
 
 /// The number that stands at `position` up to a line end; `None` while it is incomplete. Numbers have one spelling: no
 /// plus, no leading zeros, no blanks. A number that overflows is refused at once, so headers are short.
+#[inline(always)]
 pub(super) fn length(buffer: &[u8], position: usize) -> Result<Option<Length>, NotALength> {
-    let mut rest = buffer.get(position..).unwrap_or_default();
     // Most are of one digit or two, and every request has several.
-    match rest {
+    match buffer.get(position..).unwrap_or_default() {
         [one @ b'0'..=b'9', b'\r', b'\n', ..] => {
-            return Ok(Some(Length { value: i64::from(one - b'0'), end: position + 3 }));
+            Ok(Some(Length { value: i64::from(one - b'0'), end: position + 3 }))
         }
         [ten @ b'1'..=b'9', one @ b'0'..=b'9', b'\r', b'\n', ..] => {
             let value = i64::from(ten - b'0') * 10 + i64::from(one - b'0');
-            return Ok(Some(Length { value, end: position + 4 }));
+            Ok(Some(Length { value, end: position + 4 }))
         }
-        _ => {}
+        rest => any_length(rest, position),
     }
+}
+
+/// The same for any number of digits. `rest` begins at `position`.
+fn any_length(mut rest: &[u8], position: usize) -> Result<Option<Length>, NotALength> {
     let negative = rest.first() == Some(&b'-');
     if negative {
         rest = &rest[1..];

@@ -17,6 +17,7 @@ pub(super) struct Get {
 }
 
 /// The `GET` at the front of `buffer`, if there is one as clients write it. What is anything else the parser can tell.
+#[inline]
 pub(super) fn get(buffer: &[u8]) -> Option<Get> {
     let (front, rest) = buffer.split_first_chunk::<8>()?;
     let (name, rest) = rest.split_first_chunk::<3>()?;
