@@ -130,14 +130,15 @@ impl Cluster {
         (0..self.size()).filter(|node| !is_ready(&self.members[*node])).collect()
     }
 
-    /// The nodes that have not opened all streams to all others.
+    /// The nodes that have not opened all streams to the other members. A node whose join was given up stays a gateway.
     pub(crate) fn apart(&self) -> Vec<usize> {
-        let streams = STREAMS_PER_PEER * (self.size() - 1);
-        let opened = |node: &Member| {
-            let links = node.running().map(|running| running.info().links()).unwrap_or_default();
-            links.iter().filter(|link| link.dialled).count()
+        let is_linked = |node: &Member| {
+            let Some(info) = node.running().map(|running| running.info()) else { return false };
+            let peers =
+                info.status().nodes.iter().filter(|it| it.member && it.info.node_id != node.name).count();
+            info.links().iter().filter(|link| link.dialled).count() >= STREAMS_PER_PEER * peers
         };
-        (0..self.size()).filter(|node| opened(&self.members[*node]) < streams).collect()
+        (0..self.size()).filter(|node| !is_linked(&self.members[*node])).collect()
     }
 
     /// How a node is.
