@@ -73,19 +73,24 @@ impl TestCluster {
         for i in 0..count {
             cluster.start_node(i).await;
         }
-        cluster.wait_ready().await;
-        // Gossip may need a moment more.
-        eventually("all nodes know each other's doors, and that they are ready", async || {
-            let replicas = cluster.nodes[0].config.replicas;
-            let knows = |i| cluster.info(i).slot_ranges().iter().all(|range| range.owners.len() == replicas);
+        cluster.wait_known().await;
+        cluster
+    }
+
+    /// Waits until all nodes are ready, and gossip has told each of them so.
+    pub(crate) async fn wait_known(&self) {
+        self.wait_ready().await;
+        let count = self.nodes.len();
+        eventually("all nodes know each other's frontends, and that they are ready", async || {
+            let replicas = self.nodes[0].config.replicas;
+            let knows = |i| self.info(i).slot_ranges().iter().all(|range| range.owners.len() == replicas);
             let ready = |i| {
-                let nodes = cluster.info(i).status().nodes;
+                let nodes = self.info(i).status().nodes;
                 nodes.len() == count && nodes.iter().all(|node| node.live && node.info.ready)
             };
             (0..count).all(|i| knows(i) && ready(i))
         })
         .await;
-        cluster
     }
 
     /// Nodes that are yet to be started.

@@ -4,6 +4,7 @@ use crate::cluster::{TestCluster, eventually};
 use futures::future::join_all;
 use redis::{FromRedisValue, RedisResult, aio::MultiplexedConnection};
 use shoal_proto::types::{Entry, Key, Vnode};
+use std::time::Duration;
 
 async fn ask<T: FromRedisValue>(client: &MultiplexedConnection, line: &str) -> RedisResult<T> {
     redis::Cmd::new().arg(line.split(' ').collect::<Vec<_>>()).query_async(&mut client.clone()).await
@@ -30,12 +31,12 @@ async fn three_equal_copies(cluster: &TestCluster) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_large_hash_keeps_every_edit_through_lost_copies_and_restarts() {
-    let mut cluster = TestCluster::prepare(4, |_| ());
+    let mut cluster = TestCluster::prepare(4, |config| config.request_timeout = Duration::from_secs(20));
     for node in 0..4 {
         cluster.nodes[node].snapshot = Some(Default::default());
         cluster.start_node(node).await;
     }
-    cluster.wait_ready().await;
+    cluster.wait_known().await;
     let clients = join_all((0..4).map(|node| cluster.connect(node))).await;
     let fields: String = (0..999).map(|n| format!(" field:{n} {n}")).collect();
     assert_eq!(number(&clients[0], &format!("HSET large{fields}")).await, 999);
@@ -50,7 +51,7 @@ async fn a_large_hash_keeps_every_edit_through_lost_copies_and_restarts() {
     }
     cluster.kill_node(owners[0]).await;
     cluster.start_node(owners[0]).await;
-    cluster.wait_ready().await;
+    cluster.wait_known().await;
     three_equal_copies(&cluster).await;
     for node in 0..4 {
         cluster.stop_node(node).await;
@@ -58,7 +59,7 @@ async fn a_large_hash_keeps_every_edit_through_lost_copies_and_restarts() {
     for node in 0..4 {
         cluster.start_node(node).await;
     }
-    cluster.wait_ready().await;
+    cluster.wait_known().await;
     for client in join_all((0..4).map(|node| cluster.connect(node))).await {
         for level in ["ONE", "QUORUM", "ALL", "LINEARIZABLE"] {
             assert_eq!(number(&client, &format!("CL {level} HGET large count")).await, 15);
