@@ -313,6 +313,14 @@ impl Client {
         self.session.as_ref().unwrap_or(&self.shared.session).remembered(key.as_bytes())
     }
 
+    /// Notes an answer about `key` that did not come through the pipeline.
+    pub(crate) fn note_outcome(&self, key: &Key, outcome: &crate::Outcome) {
+        if let Some(tag) = outcome.tag {
+            self.hear_tag(tag);
+            self.session.as_ref().unwrap_or(&self.shared.session).note_tag(key.as_bytes(), tag);
+        }
+    }
+
     pub(crate) fn patience(&self, options: &CallOptions) -> Duration {
         options.timeout.unwrap_or(self.shared.config.timeout).min(MAX_TIMEOUT)
     }

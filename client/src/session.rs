@@ -61,6 +61,11 @@ impl Session {
         self.0.lock().of(key).at_least
     }
 
+    /// Notes that this version of `key` was read or written.
+    pub(crate) fn note_tag(&self, key: &[u8], tag: Tag) {
+        self.0.lock().note(key, tag);
+    }
+
     /// Notes what was answered of `key`.
     pub(crate) fn note(&self, key: &[u8], answer: &Answer) {
         if let Some(tag) = outcome(answer).and_then(|outcome| Tag::from_bits(outcome.tag)) {

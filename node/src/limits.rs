@@ -35,6 +35,16 @@ pub const UNPROVEN_PEER_BYTES: usize = 16 * 1024;
 /// The largest gRPC message: one value of the largest size, its key, and room for the envelope.
 pub const MAX_MESSAGE_BYTES: usize = 12 * 1024 * 1024;
 
+/// Leases that one node has out, whatever `source_loads` says.
+pub const LEASES: usize = 100_000;
+/// The longest lease in milliseconds. Its holder may extend it.
+pub const LEASE_MS: u64 = 600_000;
+/// The milliseconds of a lease whose caller names none.
+pub const DEFAULT_LEASE_MS: u64 = 5_000;
+/// The longest wait for another caller's load in milliseconds.
+pub const LEASE_WAIT_MS: u64 = 60_000;
+/// Requests that wait for loads at one node.
+pub const LEASE_WAITERS: usize = 16_384;
 /// The longest TTL of a lock in milliseconds: 3,650 days.
 pub const LOCK_MS: u64 = 3_650 * 24 * 60 * 60 * 1_000;
 /// The longest period of a rate limit in milliseconds, and the longest time in which its burst becomes available.

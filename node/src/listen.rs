@@ -35,7 +35,7 @@ use handshakes::Handshakes;
 use shoal_proto::wire::{
     admin::v1::admin_server::AdminServer, atomic::v1::atomic_server::AtomicServer,
     collections::v1::collections_server::CollectionsServer, kv::v1::kv_server::KvServer,
-    replica::v1::replica_server::ReplicaServer,
+    leases::v1::leases_server::LeasesServer, replica::v1::replica_server::ReplicaServer,
 };
 #[cfg(not(madsim))]
 use std::os::fd::AsRawFd as _;
@@ -182,6 +182,9 @@ impl Sockets {
         let atomic = AtomicServer::new(grpc.clone())
             .max_decoding_message_size(limits::MAX_MESSAGE_BYTES)
             .max_encoding_message_size(limits::MAX_MESSAGE_BYTES);
+        let leases = LeasesServer::new(grpc.clone())
+            .max_decoding_message_size(limits::MAX_MESSAGE_BYTES)
+            .max_encoding_message_size(limits::MAX_MESSAGE_BYTES);
         let collections = CollectionsServer::new(grpc.clone())
             .max_decoding_message_size(limits::MAX_MESSAGE_BYTES)
             .max_encoding_message_size(limits::MAX_MESSAGE_BYTES);
@@ -196,6 +199,7 @@ impl Sockets {
             let router = server
                 .add_service(InterceptedService::new(kv, known.clone()))
                 .add_service(InterceptedService::new(atomic, known.clone()))
+                .add_service(InterceptedService::new(leases, known.clone()))
                 .add_service(InterceptedService::new(collections, known.clone()))
                 .add_service(InterceptedService::new(admin, known.clone()))
                 .add_service(Unproven(replica));
@@ -239,6 +243,7 @@ impl Sockets {
             let router = server
                 .add_service(kv)
                 .add_service(atomic)
+                .add_service(leases)
                 .add_service(collections)
                 .add_service(admin)
                 .add_service(replica);

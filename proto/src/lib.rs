@@ -89,6 +89,11 @@ pub mod wire {
             generated!("shoal.atomic.v1");
         }
     }
+    pub mod leases {
+        pub mod v1 {
+            generated!("shoal.leases.v1");
+        }
+    }
     pub mod collections {
         pub mod v1 {
             generated!("shoal.collections.v1");

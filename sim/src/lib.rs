@@ -107,7 +107,7 @@ mod watch;
 #[cfg(madsim)]
 mod workload;
 #[cfg(madsim)]
-pub use run::{Outcome, run_atomic, run_scenario};
+pub use run::{Outcome, run_atomic, run_loaders, run_scenario};
 
 #[cfg(not(madsim))]
 pub mod runner;

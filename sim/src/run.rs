@@ -21,7 +21,10 @@ use crate::{
     options::Options,
     report::Report,
     scenario::Scenario,
-    scripts::atomic::{self, Move},
+    scripts::{
+        atomic::{self, Move},
+        leases,
+    },
     snapshot::Snapshot,
     watch::Watch,
     workload::{self, Callers, World},
@@ -67,28 +70,34 @@ pub struct Outcome {
 /// which order a watch channel wakes its receivers): a hash map made earlier would take its seed from the machine.
 #[must_use]
 pub fn run_scenario(scenario: &Scenario, prepare: impl FnOnce()) -> Outcome {
-    simulate(scenario, None, prepare)
+    simulate(scenario, prepare, run(scenario.clone(), None, None))
 }
 
 /// The same with atomic operations in the place of plain calls. `moves` are made beside the scenario's faults.
 #[must_use]
 pub fn run_atomic(scenario: &Scenario, moves: Vec<Move>, prepare: impl FnOnce()) -> Outcome {
-    simulate(scenario, Some(moves), prepare)
+    simulate(scenario, prepare, run(scenario.clone(), Some(moves), None))
 }
 
-fn simulate(scenario: &Scenario, atomic: Option<Vec<Move>>, prepare: impl FnOnce()) -> Outcome {
+/// The same with processes that load rows from a source.
+#[must_use]
+pub fn run_loaders(scenario: &Scenario, moves: Vec<leases::Move>, prepare: impl FnOnce()) -> Outcome {
+    simulate(scenario, prepare, run(scenario.clone(), None, Some(moves)))
+}
+
+fn simulate(scenario: &Scenario, prepare: impl FnOnce(), run: impl Future<Output = Outcome>) -> Outcome {
     let seed = scenario.options.seed;
     let mut runtime = Runtime::with_seed_and_config(seed, madsim::Config::default());
     runtime.set_time_limit(RUN_LIMIT);
     prepare();
     hooks::seed(seed);
-    let outcome = runtime.block_on(run(scenario.clone(), atomic));
+    let outcome = runtime.block_on(run);
     // The process ends now; tearing down tasks outside of the simulation would only risk a panic.
     std::mem::forget(runtime);
     outcome
 }
 
-async fn run(scenario: Scenario, atomic: Option<Vec<Move>>) -> Outcome {
+async fn run(scenario: Scenario, atomic: Option<Vec<Move>>, loads: Option<Vec<leases::Move>>) -> Outcome {
     let options = Arc::new(scenario.options.clone());
     let journal = Arc::new(Journal::new());
     set_weather(options.weather);
@@ -102,6 +111,16 @@ async fn run(scenario: Scenario, atomic: Option<Vec<Move>>) -> Outcome {
     }
     // All nodes run the same tasks; the busiest has opened every stream.
     let tasks = phases.cluster.tasks().into_iter().max().unwrap_or_default();
+    if let Some(moves) = loads {
+        let events = workload::loaders::play(phases.world(), moves).await;
+        phases.violations.extend(invariants::leases::check(&events));
+        phases.check_tasks(tasks).await;
+        // The other judges do not know these values.
+        let mut outcome = phases.report(Snapshot::default(), Snapshot::default());
+        (outcome.report.checked, outcome.report.operations) =
+            (invariants::leases::COUNT, events.len() as u64);
+        return outcome;
+    }
     phases.under_faults().await;
     let at_heal = phases.heal().await;
     let converged = phases.converge(&at_heal).await;

@@ -7,6 +7,7 @@
 //! `shoal-sim scripts --only NAME` runs one with several seeds, without bugs and with each that it is to catch.
 
 pub mod atomic;
+pub mod leases;
 
 use crate::{
     content::KeyId,
@@ -319,7 +320,10 @@ pub const SCRIPTS: &[Script] = &[
 
 /// Those of plain calls, and those of atomic operations.
 pub fn all() -> impl Iterator<Item = &'static Script> {
-    SCRIPTS.iter().chain(atomic::SCRIPTS.iter().map(|(script, _)| script))
+    SCRIPTS
+        .iter()
+        .chain(atomic::SCRIPTS.iter().map(|(script, _)| script))
+        .chain(leases::SCRIPTS.iter().map(|(script, _)| script))
 }
 
 /// The script of this name.

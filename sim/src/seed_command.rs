@@ -6,7 +6,7 @@ use anyhow::{Context, bail};
 use shoal_sim::{
     ending,
     options::{Cut, FIRST_ATOMIC_SEED, Options, Profile},
-    run_atomic, run_scenario,
+    run_atomic, run_loaders, run_scenario,
     scenario::Scenario,
     scripts::{self, Script},
 };
@@ -48,6 +48,9 @@ fn run(words: impl Iterator<Item = String>) -> anyhow::Result<ExitCode> {
     let mut outcome = match script.map_or((seed >= FIRST_ATOMIC_SEED).then(Vec::new), scripts::atomic::moves)
     {
         Some(moves) => run_atomic(&scenario, moves, log_to_stderr),
+        None if let Some(moves) = script.and_then(|it| scripts::leases::moves(it, &scenario.options)) => {
+            run_loaders(&scenario, moves, log_to_stderr)
+        }
         None => run_scenario(&scenario, log_to_stderr),
     };
     outcome.report.mutant = active;

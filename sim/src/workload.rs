@@ -1,6 +1,7 @@
 //! What clients do: unrelated callers, each on a machine of its own, mostly after the same few keys.
 
 pub(crate) mod atomic;
+pub(crate) mod loaders;
 mod resp;
 
 use crate::{

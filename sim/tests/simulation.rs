@@ -3,7 +3,8 @@
 
 use shoal_sim::{
     options::{FIRST_ATOMIC_SEED, Profile},
-    runner::{Batch, Plan, build},
+    runner::{Batch, Plan, build, try_scripts},
+    scripts,
 };
 use std::{env, fs};
 
@@ -56,6 +57,14 @@ fn clusters_keep_their_promises_under_faults() {
         assert!(report.options.faults.len() >= FAULTS, "seed {seed}");
         let least = if seed < FIRST_ATOMIC_SEED { OPERATIONS } else { OPERATIONS / 4 };
         assert!(operations >= least, "seed {seed} made only {operations} operations");
+    }
+}
+
+#[test]
+fn no_load_brings_back_a_changed_row_under_faults() {
+    let script = scripts::find("loads-under-faults").unwrap();
+    for trial in try_scripts(&build().unwrap(), &[script], 1..=3, 2, |_| ()) {
+        assert!(trial.is_good(), "{trial:?}");
     }
 }
 

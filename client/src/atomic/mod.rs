@@ -2,7 +2,7 @@
 
 mod attempts;
 mod numbering;
-mod operation;
+pub(crate) mod operation;
 mod types;
 
 pub use types::{Admission, Expected, FencingToken, RateLimit, Revision, Versioned};

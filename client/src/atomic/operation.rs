@@ -10,13 +10,13 @@ use tonic::{Status, transport::Channel};
 
 /// The fields that an attempt adds to an operation.
 pub(crate) struct Head {
-    pub(super) key: Bytes,
-    pub(super) deadline_ms: u32,
+    pub(crate) key: Bytes,
+    pub(crate) deadline_ms: u32,
     pub(super) number: Option<atomic::OperationNumber>,
 }
 
 /// The cluster's time, and an answer.
-type Sent<T> = Result<(u64, T), Status>;
+pub(crate) type Sent<T> = Result<(u64, T), Status>;
 
 /// A unary call on one key that is safe to repeat under its number.
 pub(crate) trait Operation: Clone {

@@ -1,5 +1,5 @@
-//! Stores what was loaded as if it had been written when the load began: whatever has changed the key since is newer, and
-//! stays.
+//! Stores what was loaded without a lease as if it had been written when the load began: whatever has changed the key since is
+//! newer, and stays.
 
 use crate::heard::Heard;
 use crate::{CallOptions, Client, ClientError, Outcome};

@@ -88,6 +88,15 @@ impl Flight {
         self.state.lock().took.observe(took);
         self.landed.send_replace(Some(landed));
     }
+
+    /// Gives everybody who waits the value that another process has loaded.
+    pub(crate) fn share(self, value: Value) {
+        self.landed.send_replace(Some(Ok(value)));
+    }
+
+    pub(crate) fn key(&self) -> &Key {
+        &self.key
+    }
 }
 
 impl Drop for Flight {

@@ -2,6 +2,7 @@
 
 mod fill;
 mod flights;
+mod lease;
 mod refresh;
 
 pub(crate) use flights::Loads;
@@ -9,6 +10,7 @@ pub(crate) use flights::Loads;
 use crate::{CallOptions, Client, ClientError, Found, Outcome};
 use fill::Begun;
 use flights::{Boarding, Flight};
+use lease::{Lease, Turn};
 use shoal_proto::types::{Key, Tag, Value};
 use std::error::Error;
 use std::sync::Arc;
@@ -31,7 +33,7 @@ pub enum Source {
     Cache(Outcome),
     /// This call loaded it. What became of storing it; the error of the read, if that was what failed.
     Loader(Result<Outcome, ClientError>),
-    /// Another call of this client, at the same time, loaded it.
+    /// Another call of this client, at the same time, loaded it or waited for it.
     Shared,
 }
 
@@ -54,13 +56,15 @@ impl Client {
     /// background while callers get the present one: the sooner it expires, the longer loads have taken and the more
     /// callers there are, the likelier, so that the expiry of a key that many read costs about one load.
     ///
-    /// What is stored counts as written when the load began. A key that is deleted or written while it is loaded stays as
-    /// it is then, whoever changed it; the caller gets the loaded value all the same. Owners take nothing that is too old, which by
-    /// the cluster's defaults no load of up to 2 s is and any of 20 s: the value is then returned and not stored, and
-    /// [`Loaded::source`] holds [`ClientError::TagTooOld`]. Who knows that the source has not changed may
-    /// [`set`](Client::set) it.
+    /// Of all processes, the one with the key's lease loads. The others wait for its value, also while the cluster's
+    /// `source_loads` allows no further load, and fail with [`ClientError::Overloaded`] after 70 s. A load keeps its lease for up
+    /// to a minute; if it fails, the next process loads. A lease is no lock: loading twice must be harmless.
     ///
-    /// A cluster that cannot be asked does not prevent the load: [`Loaded::source`] says what was wrong.
+    /// A key that is deleted or written while it is loaded stays as it is then, whoever changed it; the caller gets the loaded
+    /// value all the same.
+    ///
+    /// A cluster that cannot be asked or grants no leases does not prevent the load: [`Loaded::source`] says what was wrong.
+    /// Without a lease, a load of more than 2 s may end as [`ClientError::TagTooOld`]: the value is returned and not stored.
     /// [`CallOptions::tag`] is ignored. At LINEARIZABLE, where writes are newer than anything before them, the value is
     /// stored at QUORUM.
     ///
@@ -94,7 +98,7 @@ impl Client {
         let mut read = match self.get(key.clone(), options).await {
             Ok(Found { value: Some(value), outcome }) => {
                 if outcome.ttl.is_some_and(|left| loads.is_due(left)) {
-                    self.load_early(key, ttl, *options, outcome.tag, loader);
+                    self.load_early(key, ttl, *options, &outcome, loader);
                 }
                 return Ok(Loaded { value, source: Source::Cache(outcome) });
             }
@@ -102,6 +106,7 @@ impl Client {
             Err(error @ ClientError::Invalid(_)) => return Err(error.into()),
             Err(error) => Err(error),
         };
+        let began = Instant::now();
         let flight = loop {
             match loads.board(&key) {
                 Boarding::Lead(flight) => break flight,
@@ -124,11 +129,23 @@ impl Client {
             && let Ok(Found { value, outcome }) = self.get(key.clone(), options).await
         {
             if let Some(value) = value {
+                flight.share(value.clone());
                 return Ok(Loaded { value, source: Source::Cache(outcome) });
             }
             read = Ok(outcome.tag);
         }
-        self.load(flight, key, ttl, options, read, loader).await
+        let turn = if read.is_ok() { self.await_turn(&key, options, began).await } else { Turn::Load(None) };
+        match turn {
+            Turn::Load(lease) => self.load(flight, lease, ttl, options, read, loader).await,
+            Turn::Found(value, outcome) => {
+                flight.share(value.clone());
+                Ok(Loaded { value, source: Source::Cache(outcome) })
+            }
+            Turn::Taken | Turn::Busy => {
+                let why = format!("other loads have held up this one for {} s", began.elapsed().as_secs());
+                Err(ClientError::Overloaded(why).into())
+            }
+        }
     }
 
     /// Loads a value anew in the background, unless somebody already does.
@@ -137,7 +154,7 @@ impl Client {
         key: Key,
         ttl: Option<Duration>,
         options: CallOptions,
-        present: Option<Tag>,
+        present: &Outcome,
         loader: F,
     ) where
         F: FnOnce() -> L + Send + 'static,
@@ -145,10 +162,11 @@ impl Client {
         E: Into<Box<dyn Error + Send + Sync>> + 'static,
     {
         let Boarding::Lead(flight) = self.shared.loads.board(&key) else { return };
-        self.shared.counters.early_loads.count();
-        let client = self.clone();
+        let (client, left, present) = (self.clone(), present.ttl.unwrap_or_default(), present.tag);
         tokio::spawn(async move {
-            match client.load(flight, key, ttl, &options, Ok(present), loader).await {
+            let Ok(Turn::Load(lease)) = client.ask_turn(&key, left, &options).await else { return };
+            client.shared.counters.early_loads.count();
+            match client.load(flight, lease, ttl, &options, Ok(present), loader).await {
                 Ok(Loaded { source: Source::Loader(Err(error)), .. }) => {
                     tracing::debug!(%error, "a value loaded early was not stored");
                 }
@@ -163,7 +181,7 @@ impl Client {
     async fn load<F, L, E>(
         &self,
         flight: Flight,
-        key: Key,
+        lease: Option<Lease>,
         ttl: Option<Duration>,
         options: &CallOptions,
         read: Result<Option<Tag>, ClientError>,
@@ -175,15 +193,22 @@ impl Client {
         E: Into<Box<dyn Error + Send + Sync>>,
     {
         self.shared.counters.loads.count();
+        let key = flight.key().clone();
         // Before the source is read: what changes the key from here on must be newer than what is loaded.
         let seen = read.as_ref().map_or(None, |read| *read).max(self.seen(&key));
         let (begun, clock) = (Begun::now(&self.shared.heard, seen), Instant::now());
         let landed = loader().await.map_err(|error| Arc::from(error.into()));
         flight.land(landed.clone(), clock.elapsed());
         let value = landed.map_err(LoadError::Loader)?;
-        let stored = match read {
-            Err(error) => Err(error),
-            Ok(_) => self.fill(key, value.clone(), ttl, options, begun).await,
+        let filled = match lease {
+            Some(lease) => self.fill_lease(&key, lease, value.clone(), ttl, options).await.ok(),
+            None => None,
+        };
+        let stored = match (read, filled) {
+            (Err(error), _) => Err(error),
+            (Ok(_), Some(outcome)) => Ok(outcome),
+            // A lease dies with the owner that granted it.
+            (Ok(_), None) => self.fill(key, value.clone(), ttl, options, begun).await,
         };
         // Until here whoever misses joins this load.
         drop(flight);

@@ -12,7 +12,7 @@ use crate::{
     limits,
     metrics::Metrics,
     rebuild::{Rebuild, RebuildConfig},
-    replica::{LocalReplica, Peers, PeersConfig, Replicas, VnodeStates, handshake::Identity},
+    replica::{Leases, LocalReplica, Peers, PeersConfig, Replicas, VnodeStates, handshake::Identity},
     ring::{AbsencePatience, Absences, Handovers, RingAgent, RingEditor, RingLedger, RingSettings},
     runtime_config::RuntimeConfig,
     timekeeper::Timekeeper,
@@ -57,7 +57,7 @@ impl Core {
             config.hint_window,
             metrics.clone(),
         ));
-        let (local, incarnation) = local_replica(config, env, hints.clone())?;
+        let (local, incarnation) = local_replica(config, env, hints.clone(), live.clone())?;
         let cluster = local.cluster.clone();
         let identity = Identity {
             cluster: config.cluster.clone(),
@@ -178,6 +178,7 @@ fn local_replica(
     config: &NodeConfig,
     env: &Env,
     hints: Arc<Hints>,
+    live: Arc<RuntimeConfig>,
 ) -> Result<(Arc<LocalReplica>, u64), NodeError> {
     let (state, store, resumed) = resume(config, env)?;
     let cluster = Arc::new(Cluster::new(describe(config, &state)));
@@ -208,6 +209,7 @@ fn local_replica(
         swept: watch::Sender::new(0),
         agreeing: Mutex::default(),
         promises: Mutex::default(),
+        leases: Leases::new(live),
         reporter: OnceLock::new(),
         hints,
     });

@@ -6,6 +6,7 @@
 //! - `read`, `write` and `expire` ask the owners of one key, in an `attempt` after the other; `search` looks for owners, `tags`
 //!   makes the tags of writes.
 //! - `atomic` has one owner lead the operations that read and change keys in one step.
+//! - `lease` lets one caller load a missing value.
 //! - `query` reads parts of values, and `cross_slot` combines keys of several slots.
 //! - `read_sampling` follows up a sample of requests once they are answered.
 
@@ -20,6 +21,7 @@ mod deprecated;
 mod expire;
 mod here;
 mod hints;
+mod lease;
 mod mutants;
 mod plan;
 mod query;
@@ -42,6 +44,7 @@ pub use api::{
 pub use batched_reads::BatchedReads;
 pub use batched_writes::{Set, UnfinishedSet};
 pub use hints::Hints;
+pub use lease::{LeaseCommand, LeaseReply, LeaseState, LeaseTerms};
 pub use plan::Plan;
 pub use query::QueryReply;
 pub use quorum::{Goal, GoalTracker, QuorumTracker, Verdict};
@@ -107,6 +110,7 @@ pub struct Coordinator {
     queries: AtomicU64,
     outbox: Outbox,
     leader: Arc<atomic::Leader>,
+    lease_queues: lease::Queues,
     pub(crate) bus: Arc<Bus>,
     /// What may be asked of other owners beyond what requests need. Held for an addition.
     budget: Mutex<Budget>,
@@ -146,6 +150,7 @@ impl Coordinator {
             queries: AtomicU64::new(0),
             outbox: Outbox::default(),
             leader: Arc::new(leader),
+            lease_queues: lease::Queues::default(),
             bus,
             budget,
             operations,

@@ -3,7 +3,8 @@
 use super::{Backend, Command, Reply, error_map::failure_label};
 use crate::{
     coordinator::{
-        BatchedReads, Coordinator, CoordinatorError, RequestOptions, Set, UnfinishedSet, ValueReader,
+        BatchedReads, Coordinator, CoordinatorError, LeaseReply, RequestOptions, Set, UnfinishedSet,
+        ValueReader,
     },
     limits,
     metrics::{FrontendRequests, Operation, Tally},
@@ -85,7 +86,12 @@ impl Dispatcher {
         let answer = self.run(command, options).await;
         if let Some((operation, level)) = operation.zip(level) {
             self.note(operation, &answer);
-            self.requests.waited(operation, level, began.elapsed());
+            // Another caller's load is no latency of this node.
+            let idle = match &answer {
+                Ok(Reply::Leased(reply)) if let LeaseReply::Read { waited, .. } = **reply => waited,
+                _ => Duration::ZERO,
+            };
+            self.requests.waited(operation, level, began.elapsed().saturating_sub(idle));
         }
         answer
     }
@@ -212,6 +218,9 @@ impl Dispatcher {
             Command::GetAndExpire(key, expiry) => {
                 Box::pin(coordinator.get_and_expire(key, expiry, options)).await.map(Reply::Value)
             }
+            Command::Lease(key, command) => {
+                Box::pin(coordinator.lease(&key, *command, options)).await.map(Box::new).map(Reply::Leased)
+            }
             Command::Perform(program, number) => {
                 Box::pin(coordinator.perform(program, number, options)).await.map(Reply::Performed)
             }
@@ -274,6 +283,9 @@ impl Dispatcher {
         match answer {
             Ok(Reply::Value(reply)) => self.requests.read(operation, reply.value.is_some()),
             Ok(Reply::Queried(reply)) => self.requests.read(operation, !reply.is_miss),
+            Ok(Reply::Leased(reply)) if let LeaseReply::Read { found, .. } = &**reply => {
+                self.requests.read(operation, found.value.is_some());
+            }
             Ok(_) => {}
             Err(error) => self.requests.failed(operation, failure_label(error)),
         }

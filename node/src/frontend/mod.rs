@@ -34,8 +34,8 @@ pub type Gate = Authorizer;
 
 use crate::auth::Scope;
 use crate::coordinator::{
-    CoordinatorError, ExistedReply, Expiry, ExpiryCondition, GetReply, Outcome, QueryReply, RequestOptions,
-    SetReply,
+    CoordinatorError, ExistedReply, Expiry, ExpiryCondition, GetReply, LeaseCommand, LeaseReply, Outcome,
+    QueryReply, RequestOptions, SetReply,
 };
 use crate::metrics::Operation;
 use crate::operations::{
@@ -62,6 +62,8 @@ pub enum Command {
     ExpireIf(Key, Expiry, ExpiryCondition),
     /// Read a key, and change when it expires.
     GetAndExpire(Key, Expiry),
+    /// Acquire, fill, extend or release the lease of a key.
+    Lease(Key, Box<LeaseCommand>),
     /// Read and change keys in one step; under this number, if the client repeats operations.
     Perform(Arc<Program>, Option<OperationNumber>),
     /// Run a program that only reads, at the level of a read.
@@ -135,6 +137,8 @@ pub enum Reply {
     Deleted(ExistedReply),
     /// To [`Command::Expire`] and [`Command::ExpireIf`].
     Touched(ExistedReply),
+    /// To [`Command::Lease`].
+    Leased(Box<LeaseReply>),
     /// To [`Command::Perform`].
     Performed(Output),
     /// To [`Command::Query`].
@@ -165,6 +169,7 @@ impl Reply {
             Self::Value(reply) => Some(&reply.outcome),
             Self::Stored(reply) => Some(&reply.outcome),
             Self::Deleted(reply) | Self::Touched(reply) => Some(&reply.outcome),
+            Self::Leased(reply) => reply.outcome(),
             Self::Queried(reply) => reply.outcome.as_ref(),
             Self::Performed(_)
             | Self::Explained(_)
@@ -202,6 +207,7 @@ impl Command {
             | Self::Expire(key, _)
             | Self::ExpireIf(key, ..)
             | Self::GetAndExpire(key, _)
+            | Self::Lease(key, _)
             | Self::Explain(key)
             | Self::Usage(key) => Some(key),
             Self::Perform(program, _) | Self::Query(program) => program.keys.first().map(|named| &named.key),
@@ -225,6 +231,7 @@ impl Command {
     pub fn payload_bytes(&self) -> usize {
         let value = match self {
             Self::Set(_, value, _) => value.as_bytes().len(),
+            Self::Lease(_, command) if let LeaseCommand::Fill(_, Some(value), _) = &**command => value.size(),
             Self::Perform(program, _) | Self::Query(program) => return program.bytes(),
             _ => 0,
         };
@@ -240,6 +247,11 @@ impl Command {
             Self::Delete(_) => Some(Operation::Delete),
             Self::Expire(..) | Self::ExpireIf(..) | Self::GetAndExpire(..) => Some(Operation::Expire),
             Self::Perform(..) => Some(Operation::Atomic),
+            Self::Lease(_, command) => match **command {
+                LeaseCommand::Acquire(_) => Some(Operation::Get),
+                LeaseCommand::Fill(..) => Some(Operation::Set),
+                LeaseCommand::Extend(..) | LeaseCommand::Release(_) => None,
+            },
             Self::Explain(_)
             | Self::Usage(_)
             | Self::Flush { .. }
@@ -278,6 +290,7 @@ impl Command {
             | Self::Slot { .. } => true,
             Self::Set(..)
             | Self::Perform(..)
+            | Self::Lease(..)
             | Self::Delete(_)
             | Self::Expire(..)
             | Self::ExpireIf(..)

@@ -6,6 +6,7 @@ use shoal_proto::wire::{
     DESCRIPTORS, admin::v1::admin_server::SERVICE_NAME as ADMIN,
     atomic::v1::atomic_server::SERVICE_NAME as ATOMIC,
     collections::v1::collections_server::SERVICE_NAME as COLLECTIONS, kv::v1::kv_server::SERVICE_NAME as KV,
+    leases::v1::leases_server::SERVICE_NAME as LEASES,
 };
 use std::{pin::pin, sync::Arc};
 use tokio_util::sync::CancellationToken;
@@ -39,6 +40,7 @@ pub fn mount(
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
             .with_service_name(KV)
             .with_service_name(ATOMIC)
+            .with_service_name(LEASES)
             .with_service_name(COLLECTIONS)
             .with_service_name(ADMIN)
             .with_service_name(tonic_health::pb::health_server::SERVICE_NAME)
@@ -56,7 +58,7 @@ pub fn mount(
 
 /// Follows whether the node is ready.
 async fn report(reporter: HealthReporter, info: Arc<dyn ClusterInfo>, closing: CancellationToken) {
-    let services = [WHOLE, KV, ATOMIC, COLLECTIONS, ADMIN];
+    let services = [WHOLE, KV, ATOMIC, LEASES, COLLECTIONS, ADMIN];
     let set = async |status| {
         for service in services {
             reporter.set_service_status(service, status).await;

@@ -18,6 +18,7 @@ pub(super) fn families(parts: &Parts, stats: &NodeStats) -> Vec<Family> {
         evictions(&parts.local.store),
         shards(&parts.local.store.shard_stats()),
         hints(stats),
+        leases(parts),
         membership(parts),
         clocks(parts),
         peers(parts),
@@ -86,6 +87,15 @@ fn connections(parts: &Parts, stats: &NodeStats) -> Vec<Family> {
             .value(parts.resp.subscriptions()),
         Family::gauge("resp_blocked_clients", "Clients that wait in a blocking command")
             .value(parts.resp.blocked()),
+    ]
+}
+
+fn leases(parts: &Parts) -> Vec<Family> {
+    let (held, expired) = parts.local.leases.counts(parts.local.now());
+    vec![
+        Family::gauge("leases_held", "Leases that this node has out").value(held),
+        Family::counter("leases_expired", "Leases of this node that were neither used nor released")
+            .value(expired),
     ]
 }
 

@@ -94,6 +94,8 @@ metrics! {
     hints_expired: Counter = "hints_expired";
     /// Entries taken over from co-owners after a restart.
     rebuild_entries: Counter = "rebuild_entries";
+    /// Much used entries that a rebuild has copied ahead of the rest.
+    rebuild_warm_entries: Counter = "rebuild_warm_entries";
     /// Vnodes rebuilt.
     rebuild_vnodes: Counter = "rebuild_vnodes";
     /// TLS handshakes that led to a connection.
@@ -128,6 +130,18 @@ metrics! {
     pubsub_delivered: Counter = "pubsub_delivered";
     /// Messages that a peer may have missed because it was unreachable or too slow, once per peer.
     pubsub_dropped: Counter = "pubsub_dropped";
+    /// Leases that this node's clients have got.
+    leases_granted: Counter = "leases_granted";
+    /// Answers that another caller holds the lease.
+    leases_taken: Counter = "leases_taken";
+    /// Answers that the key's owner has too many leases out.
+    leases_busy: Counter = "leases_busy";
+    /// Loaded values that lost to a change of their key.
+    leases_superseded: Counter = "leases_superseded";
+    /// Requests with a token that held no lease.
+    leases_lost: Counter = "leases_lost";
+    /// Requests that have waited at this node for another caller's load.
+    lease_waits: Counter = "lease_waits";
     /// Rounds of atomic operations that this node has led.
     atomic_rounds: Counter = "atomic_rounds";
     /// Attempts at atomic operations in the rounds that this node has led.

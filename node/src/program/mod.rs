@@ -50,7 +50,7 @@ pub use workspace::{Cell, Item, TimeLimit, Workspace};
 use bytes::Bytes;
 use directory::Directory;
 use keys::Keys;
-use shoal_proto::types::{Output, Program, Tag, UnixMillis, Value};
+use shoal_proto::types::{Key, Output, Program, Tag, UnixMillis, Value};
 use std::sync::LazyLock;
 
 /// Runs a command. The arguments begin with its name.
@@ -236,6 +236,16 @@ pub(crate) fn may_read(program: &Program) -> bool {
     commands(program).any(|command| {
         command.access == Access::Read || (command.access == Access::Internal && command.is_slow)
     })
+}
+
+/// The keys that commands of `program` delete by name. Scripts do not tell theirs.
+pub(crate) fn deleted_keys(program: &Program) -> impl Iterator<Item = &Key> {
+    let commands = [&program.arguments[..]].into_iter().chain(transaction::nested(&program.arguments));
+    commands
+        .filter_map(<[Bytes]>::split_first)
+        .filter(|(command, _)| ["DEL", "UNLINK", "GETDEL"].iter().any(|name| is(command, name)))
+        .flat_map(|(_, names)| program.keys.iter().filter(|named| names.contains(&named.name)))
+        .map(|named| &named.key)
 }
 
 /// Whether programs run this command of Redis.

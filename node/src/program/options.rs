@@ -125,7 +125,7 @@ impl<'a> ExpiryOption<'a> {
 }
 
 /// The timing that an option names.
-pub(super) fn timing(word: &[u8]) -> Result<Timing, ProgramError> {
+pub(crate) fn timing(word: &[u8]) -> Result<Timing, ProgramError> {
     keyword(word, &[("EX", Timing::EX), ("PX", Timing::PX), ("EXAT", Timing::EXAT), ("PXAT", Timing::PXAT)])
 }
 

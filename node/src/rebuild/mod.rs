@@ -2,6 +2,7 @@
 //! decides, this drives.
 
 mod decide;
+mod warm_up;
 
 pub use decide::{CoOwner, Decision, decide};
 
@@ -15,8 +16,8 @@ use crate::{
 use futures::future::join_all;
 use shoal_membership::{Cluster, ClusterView, hooks::sometimes};
 use shoal_proto::types::{
-    Entry, Fence, Key, Listed, Listing, NodeId, PullCursor, RebuildPage, RebuildState, RebuildStates,
-    ReplicaAnswer, ReplicaOp, Tag, Vnode,
+    Fence, Listed, Listing, NodeId, PullCursor, RebuildPage, RebuildState, RebuildStates, ReplicaAnswer,
+    ReplicaOp, Tag, Vnode,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -35,6 +36,8 @@ const ANSWER: Duration = Duration::from_secs(2);
 
 /// A vnode to be pulled, and up to where its source has confirmed it.
 type Confirmed = (Vnode, Option<Tag>);
+/// The vnodes to pull, by their source and its generation.
+type Pulls = BTreeMap<(NodeId, u64), Vec<Confirmed>>;
 
 /// What a rebuild needs to know.
 #[derive(Debug, Clone, Copy)]
@@ -129,7 +132,7 @@ impl Rebuild {
         let newcomer = is_first_incarnation(view, my_generation);
         let answers = if newcomer { BTreeMap::new() } else { self.ask_all(view, open).await };
         self.inherit_promises(answers.values());
-        let mut pulls: BTreeMap<(NodeId, u64), Vec<Confirmed>> = BTreeMap::new();
+        let mut pulls = Pulls::new();
         let mut advanced = false;
         for vnode in open.iter().copied() {
             if newcomer {
@@ -175,8 +178,9 @@ impl Rebuild {
                 Decision::Lost => {}
             }
         }
-        for ((source, generation), vnodes) in pulls {
-            advanced |= self.pull(&source, generation, vnodes).await;
+        let mut cold = Some(&pulls);
+        for ((source, generation), vnodes) in &pulls {
+            advanced |= self.pull(source, *generation, vnodes, &mut cold).await;
         }
         advanced
     }
@@ -274,22 +278,30 @@ impl Rebuild {
     }
 
     /// Takes over what `source` holds of vnodes. Returns whether at least one of them came to its end.
-    async fn pull(&mut self, source: &NodeId, generation: u64, told: Vec<Confirmed>) -> bool {
+    /// It warms up from `cold` as soon as there is more than one page.
+    async fn pull(
+        &mut self,
+        source: &NodeId,
+        generation: u64,
+        told: &[Confirmed],
+        cold: &mut Option<&Pulls>,
+    ) -> bool {
         let vnodes: Vec<Vnode> = told.iter().map(|(vnode, _)| *vnode).collect();
         let mut after = None;
         let mut failures = 0;
         let mut ended = 0;
         while ended < vnodes.len() {
             let began = Instant::now();
-            let Some(page) = self.pull_page(source, generation, &vnodes, after).await else {
+            let Some(page) = self.pull_page(source, generation, &vnodes, after, false).await else {
                 failures += 1;
                 if failures > PAGE_RETRIES {
                     break;
                 }
                 continue;
             };
-            self.take_over(page.entries);
             after = page.next;
+            self.metrics.rebuild_entries.inc_by(page.entries.len() as u64);
+            self.take_over(page);
             // What lies before the cursor has been sent in full: it need not be sent again if the rest fails.
             let reached = after.map_or(vnodes.len(), |cursor| vnodes.partition_point(|v| *v < cursor.vnode));
             // After the entries: what was evicted since is among them.
@@ -307,6 +319,9 @@ impl Rebuild {
             ended = reached.max(ended);
             // At least half of the time both nodes are there for others; the busier they are, the longer each page takes.
             tokio::time::sleep(began.elapsed()).await;
+            if let Some(pulls) = cold.take_if(|_| after.is_some()) {
+                self.warm_up(pulls).await;
+            }
         }
         ended > 0
     }
@@ -332,9 +347,10 @@ impl Rebuild {
         }
     }
 
-    fn take_over(&self, entries: Vec<(Key, Entry)>) {
-        self.metrics.rebuild_entries.inc_by(entries.len() as u64);
-        for (key, entry) in entries {
+    fn take_over(&self, page: RebuildPage) {
+        let mut uses = page.uses.into_iter();
+        for (key, entry) in page.entries {
+            self.replicas.local.take_over_uses(&key, uses.next().unwrap_or(0));
             self.replicas.local.take_over(&key, entry);
         }
     }
@@ -345,6 +361,7 @@ impl Rebuild {
         source_generation: u64,
         vnodes: &[Vnode],
         after: Option<PullCursor>,
+        popular: bool,
     ) -> Option<RebuildPage> {
         let me = self.cluster.me();
         let op = ReplicaOp::RebuildPull {
@@ -354,6 +371,7 @@ impl Rebuild {
             after,
             max_bytes: limits::REBUILD_PAGE_BYTES,
             source_generation,
+            popular,
         };
         match self.ask(source, None, op).await? {
             ReplicaAnswer::RebuildPage(page) => Some(page),

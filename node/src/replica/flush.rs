@@ -145,7 +145,7 @@ impl LocalReplica {
 }
 
 /// The last flush that was about `key`.
-fn flush_of(view: &ClusterView, key: &Key) -> Option<Tag> {
+pub(super) fn flush_of(view: &ClusterView, key: &Key) -> Option<Tag> {
     view.record()?.settings().flush_of(key.as_bytes())
 }
 

@@ -1,7 +1,7 @@
 //! This node's own copy, over the store.
 
 use super::{
-    Promises,
+    Leases, Promises,
     stamp::{StampVerdict, check},
     vnodes::VnodeStates,
 };
@@ -58,6 +58,8 @@ pub struct LocalReplica {
     pub agreeing: Mutex<()>,
     /// What it has promised to leaders of edits. No other lock is taken under it.
     pub promises: Mutex<Promises>,
+    /// The leases that it has granted.
+    pub leases: Leases,
     /// Asked by peers how the node is. It knows this replica, so it is not kept alive from here.
     pub reporter: OnceLock<Weak<dyn Reporter>>,
 }
@@ -93,11 +95,19 @@ impl LocalReplica {
             ReplicaOp::RebuildBegin { node, generation, vnodes } => {
                 self.rebuild_begin(&node, generation, &vnodes)
             }
-            ReplicaOp::RebuildPull { node, generation, vnodes, after, max_bytes, source_generation } => {
+            ReplicaOp::RebuildPull {
+                node,
+                generation,
+                vnodes,
+                after,
+                max_bytes,
+                source_generation,
+                popular,
+            } => {
                 if let Err(refusal) = self.may_be_pulled(&vnodes, source_generation) {
                     return refused(refusal);
                 }
-                match self.rebuild_pull(&node, generation, &vnodes, after, max_bytes) {
+                match self.rebuild_pull(&node, generation, &vnodes, after, max_bytes, popular) {
                     Ok(page) => ReplicaAnswer::RebuildPage(page),
                     Err(refusal) => refused(refusal),
                 }
@@ -160,6 +170,7 @@ impl LocalReplica {
             ReplicaOp::Accept(accept) => {
                 self.accept(stamp, &accept).map_or_else(refused, |()| ReplicaAnswer::Accepted)
             }
+            ReplicaOp::Lease(key, op) => self.lease(&key, op).map_or_else(refused, ReplicaAnswer::Lease),
             ReplicaOp::Query(program, seed) => {
                 self.query(stamp, &program, seed).map_or_else(refused, ReplicaAnswer::Decision)
             }
@@ -364,8 +375,9 @@ impl LocalReplica {
         now: UnixMillis,
     ) -> Result<WriteAnswer, Refusal> {
         self.share_seed(view);
-        let tag = entry.rank().tag;
+        let version @ Version { tag, .. } = entry.rank();
         let answer = self.put(view, vnode, key, entry, cause, now)?;
+        self.tell_leases(vnode, || self.store.hash(key), &version);
         let newest = self.cluster.view();
         if !Arc::ptr_eq(view, &newest) {
             self.reconsider(view, vnode, key, tag);
@@ -478,6 +490,7 @@ impl LocalReplica {
         vnodes: &[Vnode],
         after: Option<PullCursor>,
         max_bytes: u32,
+        popular: bool,
     ) -> Result<RebuildPage, Refusal> {
         self.cluster.observe_generation(node, generation);
         let budget = max_bytes.min(limits::REBUILD_PAGE_BYTES) as usize;
@@ -487,7 +500,7 @@ impl LocalReplica {
             let mut from = after.filter(|cursor| cursor.vnode == vnode).map(|cursor| cursor.hash);
             loop {
                 if used >= budget {
-                    return Ok(RebuildPage { entries, next: reached });
+                    return Ok(self.counted_page(entries, reached, popular));
                 }
                 let (page, next) = self.store.scan(vnode, from, budget - used, now);
                 used += page.iter().map(|(key, entry)| size_of_entry(key, entry)).sum::<usize>();
@@ -503,7 +516,7 @@ impl LocalReplica {
                 }
             }
         }
-        Ok(RebuildPage { entries, next: None })
+        Ok(self.counted_page(entries, None, popular))
     }
 }
 

@@ -107,6 +107,7 @@ impl LocalReplica {
         self.clock.observe(version.stamp());
         self.note_copy(vnode, &version);
         self.store.put_eviction_record(vnode, hash, version, self.now());
+        self.tell_leases(vnode, || hash, &version);
     }
 
     /// The first name of [`Self::take_eviction_record`].

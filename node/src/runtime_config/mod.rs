@@ -126,6 +126,15 @@ impl RuntimeConfig {
         bytes(&self.values.client_memory)
     }
 
+    /// How many leases this node may have out.
+    #[must_use]
+    pub fn source_loads(&self) -> usize {
+        match self.values.source_loads.load(Relaxed) {
+            0 => usize::MAX,
+            most => most as usize,
+        }
+    }
+
     /// Whether RESP clients may have the frontend sleep. No client can change that.
     #[must_use]
     pub fn debug_sleep(&self) -> bool {

@@ -53,6 +53,7 @@ live_settings! { |config|
     read_consistency, "", Level, 0..=LAST_LEVEL => config.read_consistency as u64;
     write_consistency, "", Level, 0..=LAST_LEVEL => config.write_consistency as u64;
     max_memory, "maxmemory", Bytes, limits::MIN_MEMORY_BYTES..=u64::MAX => config.max_memory;
+    source_loads, "", Count, 0..=u32::MAX as u64 => first_count(config, "source_loads");
     max_clients, "maxclients", Count, 1..=limits::MAX_CLIENTS => config.clients.max_clients as u64;
     idle_timeout, "timeout", Seconds, 0..=FOREVER => config.clients.idle_timeout.as_secs();
     tcp_keepalive, "tcp-keepalive", Seconds, 0..=limits::MAX_TCP_KEEPALIVE => config.clients.tcp_keepalive.as_secs();
@@ -66,6 +67,12 @@ live_settings! { |config|
 fn first_events(config: &NodeConfig) -> u64 {
     let told = config.told.iter().find(|(name, _)| *name == "notify_keyspace_events");
     told.and_then(|(_, text)| Notation::Events.parse(text).ok()).unwrap_or(0)
+}
+
+/// The same of a number.
+fn first_count(config: &NodeConfig, setting: &str) -> u64 {
+    let told = config.told.iter().find(|(name, _)| *name == setting);
+    told.and_then(|(_, text)| text.trim().parse().ok()).unwrap_or(0)
 }
 
 /// What tools of Redis look for, and what cannot be otherwise here.

@@ -325,6 +325,11 @@ impl Store {
         self.lock_shard(hash).uses(hash)
     }
 
+    /// Raises the use count of the key with this hash to that of another owner.
+    pub(crate) fn inherit_uses(&self, hash: u64, uses: u32) {
+        self.lock_shard(hash).inherit_uses(hash, uses);
+    }
+
     /// Keeps the larger of `entry` and what is held under `key`, in one step. The bytes are copied. A user's write
     /// counts as use of the key, any other only puts a new key among the recently used.
     ///

@@ -430,6 +430,13 @@ impl Shard {
         self.policy.uses(hash)
     }
 
+    /// Raises that count to `uses`.
+    pub(super) fn inherit_uses(&mut self, hash: u64, uses: u32) {
+        if let Some(sketch) = self.policy.sketch() {
+            (sketch.uses(hash)..uses).for_each(|_| sketch.count(hash));
+        }
+    }
+
     /// Adds this shard's numbers to `stats`.
     pub(super) fn add_to(&self, stats: &mut StoreStats) {
         let (values, tombstones) = (self.values(), self.entries.sum(TOMBSTONES));

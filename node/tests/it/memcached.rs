@@ -90,8 +90,8 @@ async fn meta_commands_tell_what_they_are_asked_for() {
     client.says("ms k 2\r\nv1\r\nmd k O1\r\nmd k\r\n", "HD\r\nHD O1\r\nNF\r\n").await;
     client
         .says(
-            "mg k N30\r\nmg k z\r\n",
-            "SERVER_ERROR only ma takes the flag N\r\nCLIENT_ERROR invalid flag\r\n",
+            "md k N30\r\nmg k z\r\n",
+            "SERVER_ERROR only mg and ma take the flag N\r\nCLIENT_ERROR invalid flag\r\n",
         )
         .await;
 }

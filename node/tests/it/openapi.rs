@@ -55,8 +55,8 @@ async fn every_path_has_the_methods_that_the_document_gives_it_and_no_other() {
     }
     assert_eq!(
         seen,
-        6 + 4 + 5 + 16 + 2 * 7,
-        "a key, many keys, atomic operations, collections, and all that can only be read"
+        6 + 4 + 5 + 4 + 16 + 2 * 7,
+        "a key, many keys, atomic operations, leases, collections, and all that can only be read"
     );
 }
 
@@ -83,7 +83,7 @@ async fn the_parameters_that_a_route_takes_are_those_of_the_document() {
             seen += 1;
         }
     }
-    assert_eq!(seen, 23);
+    assert_eq!(seen, 27);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

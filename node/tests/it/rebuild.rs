@@ -2,6 +2,7 @@
 
 use crate::{
     cluster::{TestCluster, at, eventually},
+    leases::ask,
     load::{Cell, Load},
 };
 use shoal_proto::types::Consistency;
@@ -103,4 +104,22 @@ async fn two_of_three_first_members_found_the_cluster_and_serve_before_the_third
     cluster.start_node(2).await;
     cluster.wait_ready().await;
     assert_eq!(cluster.held(2), written);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restarted_node_copies_much_used_entries_ahead_and_keeps_their_counts() {
+    let mut cluster = TestCluster::start(2).await;
+    let (client, value) = (cluster.connect(0).await, "v".repeat(1_024));
+    let pairs: String = (0..400).map(|n| [" k", &n.to_string(), " ", &value].concat()).collect();
+    ask::<()>(&client, &format!("CL ALL MSET{pairs}")).await.unwrap();
+    ask::<()>(&client, "MGET k1 k2 k3").await.unwrap();
+    let uses: u32 = ask(&client, "OBJECT FREQ k1").await.unwrap();
+    cluster.stop_node(1).await;
+    cluster.start_node(1).await;
+    cluster.wait_ready().await;
+    let ahead = cluster.metric(1, "shoal_rebuild_warm_entries_total");
+    assert!(uses > 1 && (1..100).contains(&ahead), "{uses} uses, {ahead} entries");
+    assert_eq!(cluster.held(1).len(), 400);
+    cluster.stop_node(0).await;
+    assert_eq!(ask(&cluster.connect(1).await, "OBJECT FREQ k1").await, Ok(uses));
 }

@@ -5,13 +5,14 @@
 
 use crate::{
     child::{Process, shoal},
-    cluster::{connect, eventually},
+    cluster::{connect, eventually, patient},
     databases::{self, connect_at_all},
     hosts::{in_own_network, run},
     load::{Cell, Load},
     processes::{Processes, serve},
     raw::http_get,
 };
+use shoal_client::{CallOptions, Client, Key, Source, Value};
 use shoal_node::config::ListenAddresses;
 use std::{
     env, fs,
@@ -68,6 +69,7 @@ async fn nodes_are_upgraded_one_after_another_and_back_again_under_load() {
     for command in [&new, &old] {
         for i in 0..3 {
             restart(&mut processes, i, command).await;
+            loads_whichever_release_owns_the_key(processes.listen[0].grpc, &format!("{command:?} {i}")).await;
             if command == &new {
                 locks_once_all_are_upgraded(processes.listen[i].resp, i == 2).await;
             }
@@ -83,6 +85,15 @@ async fn nodes_are_upgraded_one_after_another_and_back_again_under_load() {
         }
         let holder: String = redis::cmd("GET").arg("lock").query_async(&mut client).await.unwrap();
         assert_eq!(holder, "taken", "the release keeps what an atomic operation has stored");
+    }
+}
+
+async fn loads_whichever_release_owns_the_key(node: SocketAddr, prefix: &str) {
+    let client = Client::connect(&[node.to_string()], patient()).await.unwrap();
+    for key in (0..8).map(|n| Key::new(format!("{prefix} {n}")).unwrap()) {
+        let loaded =
+            client.get_or_load(key, None, &CallOptions::default(), || async { Value::new("row") }).await;
+        assert!(matches!(loaded.as_ref().unwrap().source, Source::Loader(Ok(_))), "{loaded:?}");
     }
 }
 

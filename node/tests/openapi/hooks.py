@@ -35,6 +35,9 @@ def map_case(context, case):
     for parameter, header in SAID_TWICE.items():
         if parameter in query and header in headers:
             del headers[header]
+    if "waitMs" in query:
+        # Nobody fills the leases that earlier cases have taken.
+        query["waitMs"] = 1
     if isinstance(case.body, dict) and case.body.get("ttlSeconds") is not None:
         query.pop("ttlSeconds", None)
         headers.pop(SAID_TWICE["ttlSeconds"], None)

@@ -7,12 +7,13 @@ use anyhow::Result;
 use prost::Message as _;
 use std::{collections::BTreeMap, fs, path::Path};
 
-const PROTOS: [&str; 7] = [
+const PROTOS: [&str; 8] = [
     "ring.proto",
     "replica.proto",
     "snapshot.proto",
     "kv.proto",
     "atomic.proto",
+    "leases.proto",
     "collections.proto",
     "admin.proto",
 ];

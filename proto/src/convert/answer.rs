@@ -42,6 +42,7 @@ impl From<ReplicaAnswer> for replica::reply::Answer {
             }
             ReplicaAnswer::RebuildPage(page) => Self::RebuildPage(replica::RebuildPage {
                 entries: entries_to_wire(page.entries),
+                uses: page.uses.into(),
                 next: page.next.map(Into::into),
             }),
             ReplicaAnswer::RingVote(vote) => Self::RingVote(vote.into()),
@@ -74,6 +75,7 @@ impl From<ReplicaAnswer> for replica::reply::Answer {
             ReplicaAnswer::HintKept => Self::HintKept(replica::HintKept {}),
             ReplicaAnswer::DigestsCompared(same) => Self::DigestsCompared(replica::DigestsCompared { same }),
             ReplicaAnswer::WrittenEach(taken) => Self::WrittenEach(replica::WrittenEach { taken }),
+            ReplicaAnswer::Lease(answer) => Self::Lease(answer.into()),
             ReplicaAnswer::Decision(decision) => Self::Decision(decision.into()),
             ReplicaAnswer::Promise(promise) => Self::Promise(promise.into()),
             ReplicaAnswer::Accepted => Self::Accepted(replica::Accepted {}),
@@ -108,6 +110,7 @@ impl TryFrom<replica::reply::Answer> for ReplicaAnswer {
             }),
             Answer::RebuildPage(page) => Self::RebuildPage(RebuildPage {
                 entries: entries(page.entries)?,
+                uses: page.uses.into(),
                 next: page.next.map(TryInto::try_into).transpose()?,
             }),
             Answer::RingVote(vote) => Self::RingVote(vote.try_into()?),
@@ -133,6 +136,7 @@ impl TryFrom<replica::reply::Answer> for ReplicaAnswer {
             Answer::HintKept(replica::HintKept {}) => Self::HintKept,
             Answer::DigestsCompared(replica::DigestsCompared { same }) => Self::DigestsCompared(same),
             Answer::WrittenEach(replica::WrittenEach { taken }) => Self::WrittenEach(taken),
+            Answer::Lease(answer) => Self::Lease(answer.try_into()?),
             Answer::Decision(decision) => Self::Decision(decision.try_into()?),
             Answer::Promise(promise) => Self::Promise(promise.try_into()?),
             Answer::Accepted(replica::Accepted {}) => Self::Accepted,

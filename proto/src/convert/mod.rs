@@ -3,6 +3,7 @@
 mod answer;
 mod atomic;
 mod entry;
+mod lease;
 mod level;
 mod message;
 mod request;

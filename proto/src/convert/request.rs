@@ -55,16 +55,23 @@ impl From<ReplicaOp> for replica::request::Op {
                     vnodes: vnodes_to_wire(vnodes),
                 })
             }
-            ReplicaOp::RebuildPull { node, generation, vnodes, after, max_bytes, source_generation } => {
-                Self::RebuildPull(replica::RebuildPull {
-                    node_id: node.to_string(),
-                    generation,
-                    vnodes: vnodes_to_wire(vnodes),
-                    after: after.map(Into::into),
-                    max_bytes,
-                    source_generation,
-                })
-            }
+            ReplicaOp::RebuildPull {
+                node,
+                generation,
+                vnodes,
+                after,
+                max_bytes,
+                source_generation,
+                popular,
+            } => Self::RebuildPull(replica::RebuildPull {
+                node_id: node.to_string(),
+                generation,
+                vnodes: vnodes_to_wire(vnodes),
+                after: after.map(Into::into),
+                max_bytes,
+                source_generation,
+                popular,
+            }),
             ReplicaOp::RingPrepare { epoch, ballot, voters } => {
                 Self::RingPrepare(replica::RingPrepare { epoch, ballot: Some(ballot.into()), voters })
             }
@@ -114,6 +121,9 @@ impl From<ReplicaOp> for replica::request::Op {
             }
             ReplicaOp::Publish(batch) => Self::Publish(batch.into()),
             ReplicaOp::Perform(program, number) => Self::Perform(atomic::perform_to_wire(&program, number)),
+            ReplicaOp::Lease(key, op) => {
+                Self::Lease(replica::Lease { key: key.into_bytes(), action: Some(op.into()) })
+            }
             ReplicaOp::Query(program, seed) => Self::Query(atomic::query_to_wire(&program, seed)),
             ReplicaOp::Prepare(prepare) => Self::Prepare((&*prepare).into()),
             ReplicaOp::Accept(accept) => Self::Accept((&*accept).into()),
@@ -165,6 +175,7 @@ impl TryFrom<replica::request::Op> for ReplicaOp {
                 after: pull.after.map(TryInto::try_into).transpose()?,
                 max_bytes: pull.max_bytes,
                 source_generation: pull.source_generation,
+                popular: pull.popular,
             },
             Op::RingPrepare(prepare) => Self::RingPrepare {
                 epoch: prepare.epoch,
@@ -224,6 +235,9 @@ impl TryFrom<replica::request::Op> for ReplicaOp {
             Op::WriteEach(writes) => Self::WriteEach(Arc::new(plain_writes(writes)?)),
             Op::Publish(batch) => Self::Publish(batch.try_into()?),
             Op::Perform(perform) => atomic::perform(perform)?,
+            Op::Lease(lease) => {
+                Self::Lease(Key::new(lease.key)?, lease.action.ok_or(DecodeError::Missing("action"))?.into())
+            }
             Op::Query(query) => Self::Query(atomic::program(query.keys, query.arguments)?, query.seed),
             Op::Prepare(prepare) => Self::Prepare(Arc::new(prepare.try_into()?)),
             Op::Accept(accept) => Self::Accept(Arc::new(accept.try_into()?)),

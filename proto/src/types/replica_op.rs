@@ -1,7 +1,7 @@
 use super::{
-    Accept, Ballot, Decision, EditBallot, Entry, Generations, Key, KeyDigests, Keyspace, MessageBatch,
-    NodeId, NodeReport, OperationNumber, Phase, PlainWrites, Prepare, Program, Promise, RingRecord, Tag,
-    Value, ValueType, Version, Vnode,
+    Accept, Ballot, Decision, EditBallot, Entry, Generations, Key, KeyDigests, Keyspace, LeaseAnswer,
+    LeaseOp, MessageBatch, NodeId, NodeReport, OperationNumber, Phase, PlainWrites, Prepare, Program,
+    Promise, RingRecord, Tag, Value, ValueType, Version, Vnode,
 };
 use std::sync::Arc;
 
@@ -162,6 +162,8 @@ pub enum ReplicaOp {
         max_bytes: u32,
         /// The incarnation that is asked: another one has other memory, and refuses.
         source_generation: u64,
+        /// Only the most used entries of each page.
+        popular: bool,
     },
     /// Paxos, first phase.
     RingPrepare {
@@ -230,6 +232,8 @@ pub enum ReplicaOp {
     CompareDigests(KeyDigests),
     /// Take these, as far as there is nothing else to say of them.
     WriteEach(Arc<PlainWrites>),
+    /// Grant, extend or redeem the lease of this key.
+    Lease(Key, LeaseOp),
     /// Lead this atomic operation.
     Perform(Arc<Program>, OperationNumber),
     /// Run this program, which only reads, on your own copy of its key. The number seeds what it draws by chance.
@@ -303,6 +307,8 @@ pub struct RebuildStates {
 pub struct RebuildPage {
     /// Keys and what stands under them.
     pub entries: Vec<(Key, Entry)>,
+    /// How often each was used lately; empty if the owner does not count.
+    pub uses: Vec<u8>,
     /// Where to go on; `None` at the end.
     pub next: Option<PullCursor>,
 }
@@ -472,6 +478,8 @@ pub enum ReplicaAnswer {
     DigestsCompared(Vec<bool>),
     /// To [`ReplicaOp::WriteEach`], parallel to its writes: whether it was taken. What was not is to be sent by itself.
     WrittenEach(Vec<bool>),
+    /// To [`ReplicaOp::Lease`].
+    Lease(LeaseAnswer),
     /// To [`ReplicaOp::Perform`] and [`ReplicaOp::Query`].
     Decision(Decision),
     /// To [`ReplicaOp::Prepare`].

@@ -234,7 +234,7 @@ fn answers() {
         replica::ReadAnswer { votes: true, version: None, value: Some(bytes(len)), ..Default::default() };
     assert_eq!(why_not(Answer::Read(read)), ValueTooLong { len }.into());
     let keyed = replica::KeyedEntry { key: "k".into(), entry: None };
-    let page = replica::RebuildPage { entries: vec![keyed], next: None };
+    let page = replica::RebuildPage { entries: vec![keyed], ..Default::default() };
     assert_eq!(why_not(Answer::RebuildPage(page)), DecodeError::Missing("entry"));
     let states = replica::RebuildStates { generation: 1, epoch: 1, phase: 9, states: vec![] };
     assert_eq!(why_not(Answer::RebuildStates(states)), InvalidRecord::Phase(9).into());

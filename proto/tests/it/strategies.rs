@@ -200,14 +200,17 @@ pub(crate) fn op() -> impl Strategy<Value = ReplicaOp> {
             generation,
             vnodes
         }),
-        (node_id(), any::<u64>(), vnodes(), of(cursor()), any::<u32>(), any::<u64>()).prop_map(
-            |(node, generation, vnodes, after, max_bytes, source_generation)| ReplicaOp::RebuildPull {
-                node,
-                generation,
-                vnodes,
-                after,
-                max_bytes,
-                source_generation
+        (node_id(), any::<u64>(), vnodes(), of(cursor()), any::<u32>(), any::<(u64, bool)>()).prop_map(
+            |(node, generation, vnodes, after, max_bytes, (source_generation, popular))| {
+                ReplicaOp::RebuildPull {
+                    node,
+                    generation,
+                    vnodes,
+                    after,
+                    max_bytes,
+                    source_generation,
+                    popular,
+                }
             }
         ),
         (any::<u64>(), ballot(), voters()).prop_map(|(epoch, ballot, voters)| ReplicaOp::RingPrepare {
@@ -305,8 +308,9 @@ pub(crate) fn answer() -> impl Strategy<Value = ReplicaAnswer> {
             WriteAnswer { superseded_by, was_live }
         )),
         rebuild_states().prop_map(ReplicaAnswer::RebuildStates),
-        (vec((key(), stamped()), 0..8), of(cursor()))
-            .prop_map(|(entries, next)| ReplicaAnswer::RebuildPage(RebuildPage { entries, next })),
+        (vec((key(), stamped()), 0..8), vec(any::<u8>(), 0..8), of(cursor())).prop_map(
+            |(entries, uses, next)| ReplicaAnswer::RebuildPage(RebuildPage { entries, uses, next })
+        ),
         ring_vote().prop_map(ReplicaAnswer::RingVote),
         of(boxed()).prop_map(ReplicaAnswer::RingState),
         report().prop_map(|report| ReplicaAnswer::Report(Box::new(report))),

@@ -104,7 +104,7 @@ pub struct Request {
     pub stamp: ::core::option::Option<Stamp>,
     #[prost(
         oneof = "request::Op",
-        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 30"
+        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 40, 26, 27, 28, 30"
     )]
     pub op: ::core::option::Option<request::Op>,
 }
@@ -155,6 +155,8 @@ pub mod request {
         /// From protocol 2 on.
         #[prost(message, tag = "25")]
         Perform(super::Perform),
+        #[prost(message, tag = "40")]
+        Lease(super::Lease),
         #[prost(message, tag = "26")]
         Prepare(super::Prepare),
         #[prost(message, tag = "27")]
@@ -261,6 +263,9 @@ pub struct RebuildPull {
     /// The incarnation that is asked: another one has other memory, and refuses.
     #[prost(uint64, tag = "6")]
     pub source_generation: u64,
+    /// Send only the most used entries of each page. Protocol 1 ignores this.
+    #[prost(bool, tag = "7")]
+    pub popular: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Cursor {
@@ -462,7 +467,7 @@ pub struct Reply {
     pub id: u64,
     #[prost(
         oneof = "reply::Answer",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 40, 21, 22"
     )]
     pub answer: ::core::option::Option<reply::Answer>,
 }
@@ -508,6 +513,8 @@ pub mod reply {
         WrittenEach(super::WrittenEach),
         #[prost(message, tag = "20")]
         Decision(super::Decision),
+        #[prost(message, tag = "40")]
+        Lease(super::LeaseAnswer),
         #[prost(message, tag = "21")]
         Promise(super::Promise),
         #[prost(message, tag = "22")]
@@ -586,6 +593,9 @@ pub struct RebuildPage {
     /// Absent when nothing is left.
     #[prost(message, optional, tag = "2")]
     pub next: ::core::option::Option<Cursor>,
+    /// How often each entry was used lately. Empty if the node does not count.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub uses: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeyedEntry {
@@ -958,6 +968,67 @@ pub mod output {
 pub struct Outputs {
     #[prost(message, repeated, tag = "1")]
     pub items: ::prost::alloc::vec::Vec<Output>,
+}
+/// A request about the lease of a key, without a stamp. proto/src/types/lease.rs explains the fields. Protocol 1 refuses it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Lease {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(oneof = "lease::Action", tags = "2, 3, 4")]
+    pub action: ::core::option::Option<lease::Action>,
+}
+/// Nested message and enum types in `Lease`.
+pub mod lease {
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Acquire {
+        #[prost(uint32, tag = "1")]
+        pub for_ms: u32,
+        #[prost(fixed64, tag = "2")]
+        pub seen: u64,
+        #[prost(bool, tag = "3")]
+        pub ends_on_write: bool,
+    }
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Extend {
+        #[prost(fixed64, tag = "1")]
+        pub token: u64,
+        #[prost(uint32, tag = "2")]
+        pub for_ms: u32,
+    }
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Action {
+        #[prost(message, tag = "2")]
+        Acquire(Acquire),
+        #[prost(message, tag = "3")]
+        Extend(Extend),
+        #[prost(fixed64, tag = "4")]
+        Redeem(u64),
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LeaseAnswer {
+    #[prost(oneof = "lease_answer::Answer", tags = "1, 2, 3, 4, 5, 6, 7")]
+    pub answer: ::core::option::Option<lease_answer::Answer>,
+}
+/// Nested message and enum types in `LeaseAnswer`.
+pub mod lease_answer {
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Answer {
+        #[prost(fixed64, tag = "1")]
+        Held(u64),
+        #[prost(bool, tag = "2")]
+        Taken(bool),
+        #[prost(bool, tag = "3")]
+        Busy(bool),
+        #[prost(message, tag = "4")]
+        Present(super::Version),
+        #[prost(fixed64, tag = "5")]
+        Store(u64),
+        #[prost(fixed64, tag = "6")]
+        Superseded(u64),
+        #[prost(bool, tag = "7")]
+        Unknown(bool),
+    }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EditBallot {

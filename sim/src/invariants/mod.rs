@@ -14,6 +14,7 @@ pub mod expiry;
 mod floor;
 pub mod flush;
 pub mod freshness;
+pub mod leases;
 pub mod lifetime;
 pub mod linearizable;
 pub mod memory;

@@ -32,7 +32,7 @@ impl Mutant {
 }
 
 /// All of them, by the rule that each breaks.
-pub const MUTANTS: [Mutant; 55] = [
+pub const MUTANTS: [Mutant; 60] = [
     // A quorum is more than half of the owners, asked under the same generations.
     mutant("write_to_one"),
     mutant("read_from_one"),
@@ -81,6 +81,12 @@ pub const MUTANTS: [Mutant; 55] = [
     mutant("unbounded_hints"),
     mutant("leak_a_task"),
     mutant("no_rounds"),
+    // One caller loads, and its value loses to every change since the grant.
+    mutant("lease_everyone"),
+    mutant("unbounded_loads"),
+    mutant("tag_after_load"),
+    mutant("renew_broken_lease"),
+    mutant("deaf_to_deletions"),
     // Both phases of a round need a quorum, and owners keep their promises.
     mutant("edit_own_copy"),
     mutant("decide_alone"),

@@ -41,12 +41,21 @@ pub(super) async fn request(
     }
 }
 
+/// Sends any command as one line.
+pub(super) async fn send(address: SocketAddr, line: &str) -> io::Result<Output> {
+    let mut stream = TcpStream::connect(address).await?;
+    stream.write_all(format!("{line}\r\n").as_bytes()).await?;
+    stream.flush().await?;
+    read(&mut BufReader::new(stream)).await
+}
+
 /// Reads one answer in RESP2.
 async fn read(stream: &mut BufReader<TcpStream>) -> io::Result<Output> {
     let (kind, mut line) = (stream.read_u8().await?, String::new());
     stream.read_line(&mut line).await?;
     let line = line.strip_suffix("\r\n").ok_or(io::ErrorKind::UnexpectedEof)?;
     Ok(match (kind, line.parse::<i64>()) {
+        (b'+', _) => Output::Status(line.to_owned()),
         (b'-', _) => Output::Error(line.to_owned()),
         (b':', Ok(number)) => Output::Integer(number),
         (b'$', Ok(-1)) => Output::Nil,

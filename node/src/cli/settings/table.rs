@@ -92,6 +92,8 @@ settings! {
     max_memory: ByteSize = "1GiB", "SIZE" => node.max_memory;
     /// What is evicted when memory is full: wtinylfu, s3fifo, lru, lfu, or noeviction, which refuses writes
     eviction_policy: EvictionPolicy = "wtinylfu", "POLICY" => node.eviction_policy;
+    /// Leases that this node has out at once, which bounds the loads on the source; 0 is no limit
+    source_loads: u32 = "0", "N";
     /// RESP connections served at once; further ones are told so and closed
     max_clients: usize = "10000", "N" => clients.max_clients;
     /// Close RESP connections without a command for so long; 0s is never

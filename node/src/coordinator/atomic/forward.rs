@@ -42,7 +42,7 @@ enum Next {
 }
 
 /// The owners of a vnode in the order in which they lead: the same on all nodes that agree on who lives.
-fn leaders(view: &ClusterView, vnode: Vnode) -> Owners {
+pub(in crate::coordinator) fn leaders(view: &ClusterView, vnode: Vnode) -> Owners {
     let mut owners = Owners::from_slice(view.owners(vnode));
     owners.sort_by_key(|owner| !view.member(*owner).live);
     owners

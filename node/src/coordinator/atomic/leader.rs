@@ -179,6 +179,7 @@ impl Leader {
             sometimes("operations share a round");
         }
         for (waiting, decision) in waiting.drain(..decisions.len()).zip(decisions) {
+            self.replicas.local.revoke_deleted(&waiting.request.program);
             self.bus.decided(&waiting.request.program, &decision);
             waiting.request.done.call(Ok(ReplicaAnswer::Decision(decision)));
         }

@@ -13,6 +13,7 @@ mod round;
 #[cfg(test)]
 mod tests;
 
+pub(super) use forward::leaders;
 pub(super) use leader::Leader;
 
 use super::{Coordinator, CoordinatorError, RequestOptions};

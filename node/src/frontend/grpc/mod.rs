@@ -12,6 +12,7 @@ mod explain;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzzing;
 mod keyspace;
+mod leases;
 mod pipeline;
 mod session;
 mod translate;

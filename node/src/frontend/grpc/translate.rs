@@ -134,6 +134,7 @@ pub(super) fn result(id: u64, answer: Result<Reply, CoordinatorError>) -> kv::Op
         Ok(
             Reply::Performed(_)
             | Reply::Queried(_)
+            | Reply::Leased(_)
             | Reply::Explained(_)
             | Reply::Usage(_)
             | Reply::Flushed(_)

@@ -26,6 +26,7 @@ pub(super) const NOT_ACCEPTABLE: Kind = Kind::new(406, "not_acceptable", "Not ac
 pub(super) const BODY_TOO_SLOW: Kind = Kind::new(408, "body_too_slow", "Body did not arrive in time");
 pub(super) const LOCKED: Kind = Kind::new(409, "locked", "Lock is held");
 pub(super) const LOCK_LOST: Kind = Kind::new(409, "lock_lost", "Lock has expired or was released");
+pub(super) const LEASE_LOST: Kind = Kind::new(409, "lease_lost", "Token holds no lease");
 pub(super) const PRECONDITION_FAILED: Kind = Kind::new(412, "precondition_failed", "Precondition failed");
 pub(super) const UNSUPPORTED_MEDIA_TYPE: Kind =
     Kind::new(415, "unsupported_media_type", "Unsupported media type");

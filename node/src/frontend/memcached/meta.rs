@@ -6,8 +6,9 @@ use super::{
     writes::{Store, Target, edited},
 };
 use crate::{
-    coordinator::{Expiry, GetReply},
+    coordinator::{Expiry, GetReply, LeaseCommand, LeaseReply, LeaseState, LeaseTerms},
     frontend::{Command, Reply},
+    limits,
     program::memcached::{After, Change, Edited, Mode, flags},
 };
 use base64::{Engine as _, prelude::BASE64_STANDARD};
@@ -45,6 +46,8 @@ struct Facts {
     seconds_left: Option<i64>,
     bits: Option<u32>,
     size: Option<u64>,
+    /// Told whatever the flags are.
+    lease: Option<LeaseState>,
 }
 
 /// Turns a command into what is to be done about it.
@@ -66,6 +69,9 @@ pub(super) fn prepare(name: &Bytes, arguments: &[Bytes], data: &Data) -> Result<
     flags.iter().try_for_each(|flag| tell.check(flag[0], compares))?;
     let (target, told) = (tell.target()?, tell.read(b'T', expiry)?);
     let command = match (verb, told) {
+        (Verb::Get, _) if tell.wants(b'N') || tell.wants(b'R') => {
+            Command::Lease(target.key, Box::new(LeaseCommand::Acquire(tell.terms(told)?)))
+        }
         (Verb::Get, Some(told)) => Command::GetAndExpire(target.key, told),
         (Verb::Get | Verb::Debug, _) => Command::Get(target.key),
         (Verb::Delete, _) => target.delete(),
@@ -86,11 +92,11 @@ impl Tell {
             (b'I', Verb::Set) if !compares => Ok(()),
             (b'C', Verb::Set | Verb::Delete | Verb::Count) | (b'N', Verb::Count) => Ok(()),
             (b'C', _) => Err(Fault::Unsupported("only ms, md and ma take the flag C")),
-            (b'N', _) => Err(Fault::Unsupported("only ma takes the flag N")),
+            (b'N' | b'R', Verb::Get) => Ok(()),
+            (b'N', _) => Err(Fault::Unsupported("only mg and ma take the flag N")),
+            (b'R', _) => Err(Fault::Unsupported("only mg takes the flag R")),
             (b'E', _) => Err(Fault::Unsupported("nodes choose the CAS token of a value")),
-            (b'I' | b'R', _) => {
-                Err(Fault::Unsupported("no node keeps whether a value is stale or who recaches it"))
-            }
+            (b'I', _) => Err(Fault::Unsupported("no node keeps whether a value is stale")),
             (b'h' | b'l', Verb::Get) => Err(Fault::Unsupported("no node keeps when a value was last read")),
             _ if LETTERS.contains(&letter) => Ok(()),
             _ => Err(Fault::Client("invalid flag")),
@@ -111,6 +117,19 @@ impl Tell {
             Some(letter) => Mode::of(letter).ok_or(Fault::Client("invalid mode for ms M token"))?,
         };
         target.store(mode, self.read(b'F', number)?.unwrap_or(0), data, expiry)
+    }
+
+    /// memcached's winner keeps its right until the item expires: `N` seconds after a miss, at most `R` after a hit.
+    fn terms(&self, touch: Option<Expiry>) -> Result<LeaseTerms, Fault> {
+        let (vivify, recache) = (self.read(b'N', millis)?, self.read(b'R', millis)?);
+        Ok(LeaseTerms {
+            for_ms: vivify.or(recache).filter(|ms| *ms > 0).unwrap_or(u64::MAX).min(limits::LEASE_MS),
+            early_ms: recache.unwrap_or(0),
+            wait_ms: 0,
+            on_miss: vivify.is_some(),
+            ends_on_write: true,
+            touch,
+        })
     }
 
     fn count(&self, afterwards: Expiry) -> Result<Change, Fault> {
@@ -141,7 +160,13 @@ impl Tell {
 impl Tell {
     pub(super) fn write(self, reply: &Reply, output: &mut BytesMut) -> Result<(), Fault> {
         if let Reply::Value(reply) = reply {
-            self.write_value(reply, output);
+            self.write_value(reply, LeaseState::Hit, output);
+            return Ok(());
+        }
+        if let Reply::Leased(reply) = reply
+            && let LeaseReply::Read { found, state, .. } = &**reply
+        {
+            self.write_value(found, *state, output);
             return Ok(());
         }
         let unchanged = Facts { token: (self.verb == Verb::Set).then_some(0), ..Facts::default() };
@@ -172,7 +197,10 @@ impl Tell {
         }
     }
 
-    fn write_value(&self, GetReply { value, outcome }: &GetReply, output: &mut BytesMut) {
+    fn write_value(&self, GetReply { value, outcome }: &GetReply, lease: LeaseState, output: &mut BytesMut) {
+        if value.is_none() && lease != LeaseState::Hit {
+            return self.write_placeholder(lease, output);
+        }
         let string = value.as_ref().filter(|value| value.collection().is_none());
         let Some((bits, data)) = string.map(|value| flags::detach(value.as_bytes())) else {
             if !self.wants(b'q') {
@@ -187,10 +215,26 @@ impl Tell {
             output.put_slice(&self.key);
             output.put_slice(format!(" exp={left} cas={token} size={size}\r\n").as_bytes());
         } else {
-            let facts =
-                Facts { token: Some(token), seconds_left: Some(left), bits: Some(bits), size: Some(size) };
+            let facts = Facts {
+                token: lease.token().or(Some(token)),
+                seconds_left: Some(left),
+                bits: Some(bits),
+                size: Some(size),
+                lease: Some(lease),
+            };
             self.write_hit(data, &facts, output);
         }
+    }
+
+    /// The empty item that memcached would have stored.
+    fn write_placeholder(&self, lease: LeaseState, output: &mut BytesMut) {
+        let seconds_left = self.terms(None).ok().map(|terms| (terms.for_ms / 1_000).cast_signed());
+        let token = lease.token().or(Some(0));
+        self.write_hit(
+            b"",
+            &Facts { token, seconds_left, bits: Some(0), size: Some(0), lease: Some(lease) },
+            output,
+        );
     }
 
     fn write_hit(&self, data: &[u8], facts: &Facts, output: &mut BytesMut) {
@@ -220,8 +264,18 @@ impl Tell {
             output.put_slice(&[b' ', flag[0]]);
             output.put_slice(told.as_bytes());
         }
+        match facts.lease {
+            Some(LeaseState::Granted(_)) => output.put_slice(b" W"),
+            Some(LeaseState::Taken | LeaseState::Busy) => output.put_slice(b" Z"),
+            Some(LeaseState::Hit) | None => {}
+        }
         output.put_slice(b"\r\n");
     }
+}
+
+fn millis(seconds: &[u8]) -> Result<u64, Fault> {
+    let seconds: u32 = number(seconds).or(Err(Fault::Client("N and R take a number of seconds from 0")))?;
+    Ok(1_000 * u64::from(seconds))
 }
 
 /// Until the value expires; -1 for never.

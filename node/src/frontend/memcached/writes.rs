@@ -2,11 +2,11 @@
 
 use super::{parser::Data, request::Fault};
 use crate::{
-    coordinator::Expiry,
+    coordinator::{Expiry, LeaseCommand, LeaseReply},
     frontend::{Command, Reply},
     program::memcached::{After, Change, Edit, Edited, Mode, flags},
 };
-use shoal_proto::types::{Key, Tag};
+use shoal_proto::types::{Key, LeaseToken, Tag};
 use std::sync::Arc;
 
 /// The key of a write. [`Edit`] explains the fields.
@@ -44,6 +44,17 @@ impl Target {
 
     pub(super) fn edit(self, change: Change) -> Command {
         let Self { key, token, tells_token } = self;
+        let lease = token.map(LeaseToken).filter(|token| token.is_well_formed());
+        let fill = |key, token, value, expiry| {
+            Command::Lease(key, Box::new(LeaseCommand::Fill(token, value, expiry)))
+        };
+        let change = match (lease, change) {
+            (Some(token), Change::Store(Mode::Set, value, expiry)) => {
+                return fill(key, token, Some(value), expiry);
+            }
+            (Some(token), Change::Delete) => return fill(key, token, None, Expiry::Never),
+            (_, change) => change,
+        };
         // memcached takes the token 0 for none in the changes that build on the old value.
         let builds = matches!(change, Change::Count { .. } | Change::Store(Mode::Append | Mode::Prepend, ..));
         let token = token.filter(|token| *token != 0 || !builds);
@@ -56,6 +67,10 @@ pub(super) fn edited(reply: &Reply) -> Result<Edited, Fault> {
     match reply {
         Reply::Performed(output) => {
             Edited::of(output).ok_or(Fault::Unsupported("the leader's answer has an unknown form"))
+        }
+        Reply::Leased(reply) if **reply == LeaseReply::Lost => Ok(Edited::NotFound),
+        Reply::Leased(reply) if reply.outcome().is_some_and(|it| it.superseded_by.is_some()) => {
+            Ok(Edited::Exists)
         }
         Reply::Deleted(reply) | Reply::Touched(reply) if !reply.existed => Ok(Edited::NotFound),
         _ => {

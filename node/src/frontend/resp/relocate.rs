@@ -25,6 +25,7 @@ fn relocate(command: &mut Command, to: Keyspace) -> Result<(), KeyTooLong> {
         | Command::Expire(key, _)
         | Command::ExpireIf(key, ..)
         | Command::GetAndExpire(key, _)
+        | Command::Lease(key, _)
         | Command::Explain(key)
         | Command::Usage(key) => *key = to.key(key.as_bytes())?,
         Command::Perform(program, _) | Command::Query(program) => {

@@ -141,6 +141,7 @@ impl MapBackend {
             }
             // A map has no owners.
             Command::Explain(_)
+            | Command::Lease(..)
             | Command::SwapDatabases(..)
             | Command::SetNamespace(..)
             | Command::AddMember { .. }

@@ -226,9 +226,10 @@ impl Link {
 /// Bytes of key and value an operation carries.
 pub(super) fn payload_bytes(op: &ReplicaOp) -> usize {
     match op {
-        ReplicaOp::Read { key, .. } | ReplicaOp::ReadVersion { key } | ReplicaOp::Inspect { key } => {
-            key.as_bytes().len()
-        }
+        ReplicaOp::Read { key, .. }
+        | ReplicaOp::ReadVersion { key }
+        | ReplicaOp::Inspect { key }
+        | ReplicaOp::Lease(key, _) => key.as_bytes().len(),
         ReplicaOp::Write { key, entry, .. } | ReplicaOp::KeepHint { key, entry, .. } => {
             entry_bytes(key, entry)
         }

@@ -66,6 +66,11 @@ pub(super) trait Policy: Send {
         None
     }
 
+    /// Where it counts uses, if it does.
+    fn sketch(&mut self) -> Option<&mut sketch::Sketch> {
+        None
+    }
+
     /// Bytes of what is known of keys beyond the entries.
     fn bytes(&self) -> u64 {
         0

@@ -223,6 +223,10 @@ impl Policy for WTinyLfu {
         Some(self.sketch.uses(hash))
     }
 
+    fn sketch(&mut self) -> Option<&mut Sketch> {
+        Some(&mut self.sketch)
+    }
+
     fn bytes(&self) -> u64 {
         self.sketch.bytes()
     }

@@ -11,6 +11,7 @@ mod condition;
 mod content;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzzing;
+mod leases;
 mod list;
 mod many;
 mod request;
@@ -52,7 +53,12 @@ pub(super) fn routes(dispatcher: Dispatcher) -> Vec<Served> {
         routes::STORE_MANY.by(store_many, cache.clone()),
         routes::DELETE_MANY.by(delete_many, cache.clone()),
     ];
-    plain.into_iter().chain(atomic::routes(&cache)).chain(collections::routes(&cache)).collect()
+    plain
+        .into_iter()
+        .chain(atomic::routes(&cache))
+        .chain(leases::routes(&cache))
+        .chain(collections::routes(&cache))
+        .collect()
 }
 
 #[derive(Clone)]

@@ -151,7 +151,7 @@ pub(super) const COORDINATING: [Kind; 7] = [
     Kind::TIMEOUT,
 ];
 /// What may, of more than that, with a write.
-const CHANGING: [Kind; 3] = [UNSUPPORTED, Kind::FLUSHED, Kind::TOO_LATE];
+pub(super) const CHANGING: [Kind; 3] = [UNSUPPORTED, Kind::FLUSHED, Kind::TOO_LATE];
 /// And what may with one that carries something.
 pub(super) const CARRYING: [Kind; 4] =
     [BODY_TOO_SLOW, Kind::TOO_LARGE, UNSUPPORTED_MEDIA_TYPE, Kind::OUT_OF_MEMORY];
@@ -192,7 +192,7 @@ const KEYS: Parameter = Parameter {
     required: true,
 };
 
-const TTL_SECONDS: Parameter = Parameter {
+pub(super) const TTL_SECONDS: Parameter = Parameter {
     place: Place::Query,
     name: "ttlSeconds",
     about: "When the value expires, unless the body says it; without either it stays.",
@@ -282,7 +282,7 @@ const CHOICES: [Parameter; 5] = [
 ];
 
 /// What an answer was worth.
-const OUTCOME: [Header; 9] = outcome(true);
+pub(super) const OUTCOME: [Header; 9] = outcome(true);
 /// The same where everything may have failed, or the write may have a condition.
 const OUTCOME_IF_ANY: [Header; 9] = outcome(false);
 

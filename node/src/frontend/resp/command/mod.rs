@@ -16,6 +16,7 @@ mod hello;
 mod introspection;
 mod key;
 mod keyspace;
+mod lease;
 mod object;
 mod pubsub;
 mod refused;
@@ -625,7 +626,7 @@ const SPECS: &[Spec] = &[
 ];
 
 /// The tables of all files. Their rows outrank those of `program`.
-const TABLES: &[&[Spec]] = &[SPECS, pubsub::SPECS];
+const TABLES: &[&[Spec]] = &[SPECS, lease::SPECS, pubsub::SPECS];
 
 static DIRECTORY: LazyLock<Directory<Spec>> = LazyLock::new(|| {
     let specs = TABLES.iter().copied().flatten().copied().chain(program::all().filter_map(offered));

@@ -1,0 +1,182 @@
+//! Asks the cluster who loads a key, and keeps the lease while this client does.
+
+use crate::atomic::operation::{Head, Operation, Sent};
+use crate::config::{LONGEST_LEASE, MAX_MESSAGE_BYTES};
+use crate::{CallOptions, Client, ClientError, Outcome, client::ttl_ms};
+use shoal_proto::types::{Key, Value};
+use shoal_proto::wire::leases::v1::{
+    AcquireRequest, AcquireResponse, ExtendRequest, FillRequest, ReleaseRequest, acquire_response::State,
+    leases_client::LeasesClient,
+};
+use std::time::Duration;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep, timeout};
+use tonic::{Code, transport::Channel};
+
+/// How often a holder extends its lease, which lasts five times as long.
+const EXTEND: Duration = Duration::from_secs(1);
+/// The shortest and the longest pause between two questions.
+const PAUSE: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(500));
+/// A wait outlasts the lease of a loader that hangs.
+const PATIENCE: Duration = LONGEST_LEASE.saturating_add(Duration::from_secs(10));
+/// Questions that an overloaded cluster may fail before the caller loads without a lease.
+const FAILURES: u32 = 3;
+
+/// What a caller does about a key.
+pub(super) enum Turn {
+    /// It loads; without a lease if the cluster cannot grant any.
+    Load(Option<Lease>),
+    /// Another process has stored the value.
+    Found(Value, Outcome),
+    /// Another process loads.
+    Taken,
+    /// The cluster allows no further load.
+    Busy,
+}
+
+/// The right to load a key. Dropping it lets the next caller load.
+pub(super) struct Lease {
+    token: u64,
+    used: oneshot::Sender<()>,
+}
+
+impl Client {
+    /// Asks until the caller that began at `began` may load or has the value, or has waited too long.
+    pub(super) async fn await_turn(&self, key: &Key, options: &CallOptions, began: Instant) -> Turn {
+        let mut failures = 0;
+        loop {
+            // Pauses grow with the wait: faster while the cluster is busy, since many keys wait then.
+            let share = match self.ask_turn(key, Duration::ZERO, options).await {
+                Ok(Turn::Taken) if began.elapsed() < PATIENCE => 16,
+                Ok(Turn::Busy) if began.elapsed() < PATIENCE => 2,
+                Ok(turn) => return turn,
+                Err(ClientError::Timeout { .. } | ClientError::Overloaded(_)) if failures < FAILURES => {
+                    failures += 1;
+                    2
+                }
+                Err(error) => {
+                    tracing::debug!(%error, "loading without a lease");
+                    return Turn::Load(None);
+                }
+            };
+            sleep((began.elapsed() / share).clamp(PAUSE.0, PAUSE.1)).await;
+        }
+    }
+
+    /// Asks once. A value that lives for at most `early` needs a load.
+    pub(super) async fn ask_turn(
+        &self,
+        key: &Key,
+        early: Duration,
+        options: &CallOptions,
+    ) -> Result<Turn, ClientError> {
+        let early_ms =
+            if early.is_zero() { 0 } else { (early.as_millis() + 1).try_into().unwrap_or(u32::MAX) };
+        let request =
+            AcquireRequest { consistency: self.level(options), early_ms, ..AcquireRequest::default() };
+        let Some(answer) = self.attempt(key.clone(), Call::Acquire(request), options).await? else {
+            return Ok(Turn::Load(None));
+        };
+        Ok(match answer.state() {
+            State::Granted => {
+                let (used, is_used) = oneshot::channel();
+                tokio::spawn(self.clone().keep_lease(key.clone(), answer.token, is_used));
+                Turn::Load(Some(Lease { token: answer.token, used }))
+            }
+            State::Taken => Turn::Taken,
+            State::Busy => Turn::Busy,
+            State::Hit => match (answer.value.map(Value::new), Outcome::try_from(answer.outcome)?) {
+                (Some(Ok(value)), outcome) if outcome.tag >= self.seen(key) => {
+                    self.note_outcome(key, &outcome);
+                    Turn::Found(value, outcome)
+                }
+                // The node lags behind the caller's session.
+                _ => Turn::Load(None),
+            },
+        })
+    }
+
+    /// Stores the value that was loaded under `lease`, unless the key has changed.
+    pub(super) async fn fill_lease(
+        &self,
+        key: &Key,
+        lease: Lease,
+        value: Value,
+        ttl: Option<Duration>,
+        options: &CallOptions,
+    ) -> Result<Outcome, ClientError> {
+        let request = FillRequest {
+            consistency: self.level(options),
+            token: lease.token,
+            value: value.into_bytes(),
+            ttl_ms: ttl.map_or(Ok(0), ttl_ms)?,
+            ..FillRequest::default()
+        };
+        let answer = self.attempt(key.clone(), Call::Fill(request), options).await?;
+        let outcome = Outcome::try_from(answer.and_then(|answer| answer.outcome))?;
+        self.note_outcome(key, &outcome);
+        // Nobody listens after `LONGEST_LEASE`.
+        let _ = lease.used.send(());
+        Ok(outcome)
+    }
+
+    /// Extends a lease until it is used, or releases it. Errors change nothing: the lease expires.
+    async fn keep_lease(self, key: Key, token: u64, mut is_used: oneshot::Receiver<()>) {
+        let (began, options) = (Instant::now(), CallOptions::default());
+        while began.elapsed() < LONGEST_LEASE {
+            match timeout(EXTEND, &mut is_used).await {
+                Ok(Ok(())) => return,
+                Ok(Err(_)) => break,
+                Err(_) => drop(self.attempt(key.clone(), Call::Extend(token), &options).await),
+            }
+        }
+        let _ = self.attempt(key, Call::Release(token), &options).await;
+    }
+}
+
+/// A call of the service `Leases`.
+#[derive(Clone)]
+enum Call {
+    Acquire(AcquireRequest),
+    Fill(FillRequest),
+    Extend(u64),
+    Release(u64),
+}
+
+impl Operation for Call {
+    /// It has the fields of all other answers. `None` from a release without leases, which is no failure of the node.
+    type Answer = Option<AcquireResponse>;
+    const FEATURE: &'static str = "leases";
+
+    fn writes(&self) -> bool {
+        matches!(self, Self::Fill(_))
+    }
+
+    async fn send(self, client: &Client, channel: Channel, head: Head) -> Sent<Self::Answer> {
+        let (Head { key, deadline_ms, .. }, empty) = (head, AcquireResponse::default());
+        let mut service = LeasesClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
+        let answer = match self {
+            Self::Acquire(request) => {
+                let request = client.request(AcquireRequest { key, deadline_ms, ..request });
+                service.acquire(request).await.map(tonic::Response::into_inner)
+            }
+            Self::Fill(request) => {
+                let filled = service.fill(client.request(FillRequest { key, deadline_ms, ..request })).await;
+                filled.map(|filled| AcquireResponse { outcome: filled.into_inner().outcome, ..empty })
+            }
+            Self::Extend(token) => {
+                let request = client.request(ExtendRequest { key, deadline_ms, token, for_ms: 0 });
+                service.extend(request).await.map(|_| empty)
+            }
+            Self::Release(token) => service
+                .release(client.request(ReleaseRequest { key, deadline_ms, token }))
+                .await
+                .map(|_| empty),
+        };
+        // These answers tell no time.
+        match answer {
+            Err(status) if status.code() == Code::Unimplemented => Ok((0, None)),
+            answer => Ok((0, Some(answer?))),
+        }
+    }
+}

@@ -1,0 +1,241 @@
+//! Leases: of all callers that miss a key, one loads its value.
+//!
+//! The first living owner grants them (`replica/leases/`), and answers at once. The coordinator reads, waits and writes.
+
+mod api;
+mod queues;
+
+pub use api::{LeaseCommand, LeaseReply, LeaseState, LeaseTerms};
+pub(super) use queues::Queues;
+
+use super::{Coordinator, CoordinatorError, Expiry, Outcome, Plan, RequestOptions, atomic::leaders};
+use crate::{limits, metrics::Operation, mutant};
+use shoal_proto::types::{
+    Consistency, Entry, Key, LeaseAnswer, LeaseOp, LeaseToken, ReplicaAnswer, ReplicaOp, Tag, Value,
+};
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout};
+
+/// The next owner is asked when one is silent for one part in so many of the request's time.
+const PATIENCE: u32 = 3;
+/// The pause between two questions about a load that is under way.
+const POLL: Duration = Duration::from_millis(10);
+/// The longest pause while the owner is busy. Then requests wait for many keys at once.
+const BUSY_POLL: Duration = Duration::from_millis(250);
+
+impl Coordinator {
+    /// Serves a request about the lease of `key`.
+    ///
+    /// # Errors
+    /// As [`Coordinator::get`] and [`Coordinator::set`], and when a time is out of range.
+    pub async fn lease(
+        &self,
+        key: &Key,
+        command: LeaseCommand,
+        options: &RequestOptions,
+    ) -> Result<LeaseReply, CoordinatorError> {
+        let reply = match command {
+            LeaseCommand::Acquire(terms) => self.acquire(key, terms, *options).await?,
+            LeaseCommand::Fill(token, value, expiry) => self.fill(key, token, value, expiry, options).await?,
+            LeaseCommand::Extend(token, for_ms) => {
+                self.extend(key, token, duration(for_ms)?, options).await?
+            }
+            LeaseCommand::Release(token) => self.extend(key, token, 0, options).await?,
+        };
+        let metrics = &self.metrics;
+        match &reply {
+            LeaseReply::Read { state: LeaseState::Granted(_), .. } => metrics.leases_granted.inc(),
+            LeaseReply::Read { state: LeaseState::Taken, .. } => metrics.leases_taken.inc(),
+            LeaseReply::Read { state: LeaseState::Busy, .. } => metrics.leases_busy.inc(),
+            LeaseReply::Filled(Outcome { superseded_by: Some(_), .. }) => metrics.leases_superseded.inc(),
+            LeaseReply::Lost => metrics.leases_lost.inc(),
+            _ => 0,
+        };
+        Ok(reply)
+    }
+
+    async fn acquire(
+        &self,
+        key: &Key,
+        terms: LeaseTerms,
+        mut options: RequestOptions,
+    ) -> Result<LeaseReply, CoordinatorError> {
+        let (for_ms, until) = (duration(terms.for_ms)?, Instant::now() + wait(terms.wait_ms)?);
+        let (mut seen, mut waited) = (None, Duration::ZERO);
+        loop {
+            let found = match terms.touch {
+                Some(expiry) => Box::pin(self.get_and_expire(key.clone(), expiry, &options)).await?,
+                None => self.get(key.clone(), &options).await?,
+            };
+            if !terms.is_due(&found) {
+                return Ok(LeaseReply::Read { found, state: LeaseState::Hit, waited });
+            }
+            seen = found.outcome.revision.max(seen);
+            let op = LeaseOp::Acquire { for_ms, seen, ends_on_write: terms.ends_on_write };
+            let mut answer = match self.ask_grantor(key, op, self.deadline(&options)).await {
+                Err(_) if found.value.is_some() => LeaseAnswer::Busy,
+                answer => answer?,
+            };
+            let began = Instant::now();
+            if found.value.is_none() && must_wait(answer) && began < until {
+                answer = self.await_load(key, op, seen, until, &options).await?.unwrap_or(answer);
+                waited += began.elapsed();
+            }
+            let state = match answer {
+                LeaseAnswer::Present(version) if Instant::now() < until + self.patience(&options) => {
+                    // This node's own copy may lag.
+                    (options.session.at_least, seen) = (Some(version.tag), Some(version.revision()));
+                    continue;
+                }
+                LeaseAnswer::Held(token) => LeaseState::Granted(token),
+                LeaseAnswer::Busy => LeaseState::Busy,
+                _ => LeaseState::Taken,
+            };
+            return Ok(LeaseReply::Read { found, state, waited });
+        }
+    }
+
+    /// Repeats `op` until it brings the lease, or a value newer than `seen`. `None` if its turn does not come in time.
+    async fn await_load(
+        &self,
+        key: &Key,
+        op: LeaseOp,
+        seen: Option<Tag>,
+        until: Instant,
+        options: &RequestOptions,
+    ) -> Result<Option<LeaseAnswer>, CoordinatorError> {
+        let waiter = self
+            .lease_queues
+            .join(key)
+            .ok_or(CoordinatorError::Overloaded("too many requests wait for loads"))?;
+        self.metrics.lease_waits.inc();
+        let left = || until.saturating_duration_since(Instant::now());
+        let Ok(mut arrived) = timeout(left(), waiter.queue.lock()).await else { return Ok(None) };
+        let mut pause = POLL;
+        loop {
+            if let Some(version) = arrived.filter(|version| Some(version.revision()) > seen) {
+                return Ok(Some(LeaseAnswer::Present(version)));
+            }
+            sleep(pause.min(left())).await;
+            match self.ask_grantor(key, op, self.deadline(options)).await? {
+                LeaseAnswer::Present(version) if Some(version.revision()) > seen => *arrived = Some(version),
+                answer if !must_wait(answer) || left().is_zero() => return Ok(Some(answer)),
+                LeaseAnswer::Busy => pause = BUSY_POLL.min(pause * 2),
+                _ => pause = POLL,
+            }
+        }
+    }
+
+    async fn fill(
+        &self,
+        key: &Key,
+        token: LeaseToken,
+        value: Option<Value>,
+        expiry: Expiry,
+        options: &RequestOptions,
+    ) -> Result<LeaseReply, CoordinatorError> {
+        // A write at LINEARIZABLE would outrank the changes since the grant.
+        let level = self.level(Operation::Set, key, options);
+        let level = if level.is_linearizable() { Consistency::Quorum } else { level };
+        let deadline = self.deadline(options);
+        self.know_time(deadline).await?;
+        let tag = loop {
+            match self.ask_grantor(key, LeaseOp::Redeem(token), deadline).await? {
+                LeaseAnswer::Store(_) if mutant::active("tag_after_load") => {
+                    break self.new_tag(&self.cluster.view(), None)?;
+                }
+                LeaseAnswer::Store(tag) => break tag,
+                LeaseAnswer::Busy if Instant::now() + 2 * POLL < deadline => sleep(POLL).await,
+                LeaseAnswer::Busy => return Err(CoordinatorError::TooLate { maybe: false }),
+                LeaseAnswer::Superseded(by) => return Ok(LeaseReply::Filled(superseded(by))),
+                _ => return Ok(LeaseReply::Lost),
+            }
+        };
+        let entry = match value {
+            Some(value) => Entry::live(tag, 0, self.expires_at(expiry, None), value),
+            None => Entry::tombstone(tag),
+        };
+        let written = self.write(key, &entry, level, deadline, false).await;
+        if written.is_err() {
+            // If this fails too, the lease expires.
+            let _ = self.extend(key, token, 0, &options.until(deadline)).await;
+        }
+        Ok(LeaseReply::Filled(self.written(key, &entry, self.counted(level, written)?, level, false)))
+    }
+
+    async fn extend(
+        &self,
+        key: &Key,
+        token: LeaseToken,
+        for_ms: u32,
+        options: &RequestOptions,
+    ) -> Result<LeaseReply, CoordinatorError> {
+        let answer = self.ask_grantor(key, LeaseOp::Extend(token, for_ms), self.deadline(options)).await?;
+        Ok(if answer == LeaseAnswer::Unknown { LeaseReply::Lost } else { LeaseReply::Done })
+    }
+
+    /// Asks the owners in turn. It passes over those that are silent, rebuild, run an older release, or do not know the token.
+    async fn ask_grantor(
+        &self,
+        key: &Key,
+        op: LeaseOp,
+        deadline: Instant,
+    ) -> Result<LeaseAnswer, CoordinatorError> {
+        let view = self.cluster.view();
+        let plan = Plan::new(&view, key, Consistency::One)?;
+        let owners = leaders(&view, plan.vnode);
+        let patience = deadline.saturating_duration_since(Instant::now()) / PATIENCE;
+        let mut result = Err(plan.unavailable(0, false));
+        for owner in owners.iter().filter(|owner| self.replicas.can_ask(&view, **owner)) {
+            let until =
+                if owners.last() == Some(owner) { deadline } else { deadline.min(Instant::now() + patience) };
+            let question = vec![(*owner, ReplicaOp::Lease(key.clone(), op))];
+            match self.replicas.ask_each(&view, None, question, until).await.pop().flatten() {
+                Some(Ok(ReplicaAnswer::Lease(LeaseAnswer::Unknown))) => result = Ok(LeaseAnswer::Unknown),
+                Some(Ok(ReplicaAnswer::Lease(answer))) => return Ok(answer),
+                _ => {}
+            }
+        }
+        self.counted(Consistency::One, result)
+    }
+}
+
+fn must_wait(answer: LeaseAnswer) -> bool {
+    matches!(answer, LeaseAnswer::Taken | LeaseAnswer::Busy)
+}
+
+fn duration(millis: u64) -> Result<u32, CoordinatorError> {
+    match millis {
+        1..=limits::LEASE_MS => Ok(millis as u32),
+        _ => Err(CoordinatorError::Invalid(format!("a lease lasts 1 to {} ms", limits::LEASE_MS))),
+    }
+}
+
+fn wait(millis: u64) -> Result<Duration, CoordinatorError> {
+    match millis {
+        0..=limits::LEASE_WAIT_MS => Ok(Duration::from_millis(millis)),
+        _ => Err(CoordinatorError::Invalid(format!(
+            "a request waits at most {} ms for a load",
+            limits::LEASE_WAIT_MS
+        ))),
+    }
+}
+
+/// The outcome of a fill that the granting owner has stopped.
+fn superseded(by: Tag) -> Outcome {
+    Outcome {
+        tag: None,
+        revision: None,
+        expires_at: None,
+        ttl: None,
+        reached: Consistency::One,
+        asked: 1,
+        answered: 1,
+        superseded_by: Some(by),
+        repaired: false,
+        hinted: false,
+        degraded: false,
+        unknown: false,
+        session_unknown: false,
+    }
+}

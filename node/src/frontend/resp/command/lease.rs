@@ -1,0 +1,99 @@
+//! Leases: one caller loads a missing value.
+
+use super::{FIRST, Spec, error::CommandError, is, number::integer, write};
+use crate::{
+    coordinator::{CoordinatorError, Expiry, GetReply, LeaseCommand, LeaseReply, LeaseState, LeaseTerms},
+    frontend::{
+        Command, Reply,
+        resp::{answer::Answer, plan::Plan, request::Request},
+    },
+    program::{ProgramError, WRONG_TYPE, options::timing},
+};
+use shoal_proto::types::{Key, LeaseToken, Output, UnixMillis, Value};
+
+pub(super) const SPECS: &[Spec] = &[
+    write(
+        "SHOAL.EXTEND",
+        "key token milliseconds",
+        "Changes when a lease expires",
+        4,
+        FIRST,
+        |request, _| plan(request, LeaseCommand::Extend(token(request)?, millis(request.argument(3))?)),
+    ),
+    write(
+        "SHOAL.FILL",
+        "key token value [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds]",
+        "Stores a loaded value, unless the key has changed since its lease began",
+        -4,
+        FIRST,
+        fill,
+    ),
+    write(
+        "SHOAL.LEASE",
+        "key [FOR milliseconds] [EARLY milliseconds] [WAIT milliseconds]",
+        "Reads a value, or lets one caller load it",
+        -2,
+        FIRST,
+        acquire,
+    ),
+    write("SHOAL.RELEASE", "key token", "Gives a lease back", 3, FIRST, |request, _| {
+        plan(request, LeaseCommand::Release(token(request)?))
+    }),
+];
+
+fn acquire(request: &Request, _: UnixMillis) -> Result<Plan, CommandError> {
+    let (mut terms, mut words) = (LeaseTerms::default(), request.arguments().skip(2));
+    while let Some(word) = words.next() {
+        let time = match word {
+            _ if is(word, "FOR") => &mut terms.for_ms,
+            _ if is(word, "EARLY") => &mut terms.early_ms,
+            _ if is(word, "WAIT") => &mut terms.wait_ms,
+            _ => return Err(CommandError::Syntax),
+        };
+        *time = millis(words.next().ok_or(CommandError::Syntax)?)?;
+    }
+    plan(request, LeaseCommand::Acquire(terms))
+}
+
+fn fill(request: &Request, now: UnixMillis) -> Result<Plan, CommandError> {
+    let expiry = match request.len() {
+        4 => Expiry::Never,
+        6 => timing(request.argument(4))?.positive(request.argument(5), now, "SHOAL.FILL")?,
+        _ => return Err(CommandError::Syntax),
+    };
+    plan(request, LeaseCommand::Fill(token(request)?, Some(Value::new(request.shared(3))?), expiry))
+}
+
+fn token(request: &Request) -> Result<LeaseToken, ProgramError> {
+    let token = integer(request.argument(2)).map(|number| LeaseToken(number.cast_unsigned()));
+    token.or(Err(ProgramError::Invalid("the token must be the number that SHOAL.LEASE returned")))
+}
+
+fn millis(text: &[u8]) -> Result<u64, ProgramError> {
+    integer(text)?.try_into().or(Err(ProgramError::Invalid("a time must not be negative")))
+}
+
+fn plan(request: &Request, command: LeaseCommand) -> Result<Plan, CommandError> {
+    Ok(Plan::one(Command::Lease(Key::new(request.shared(1))?, Box::new(command)), |reply, _| {
+        let Reply::Leased(reply) = reply else { return Answer::NULL };
+        match *reply {
+            LeaseReply::Read { found, state, .. } => read(found, state),
+            LeaseReply::Filled(outcome) => Answer::Integer(outcome.superseded_by.is_none().into()),
+            LeaseReply::Done => Answer::Ok,
+            LeaseReply::Lost => Answer::Error(CoordinatorError::Invalid(LeaseReply::LOST.into())),
+        }
+    }))
+}
+
+/// The value, the token, what `PTTL` would say, and the state.
+fn read(GetReply { value, outcome }: GetReply, state: LeaseState) -> Answer {
+    let (value, ttl) = match value {
+        Some(value) if value.collection().is_some() => return Answer::Untold(WRONG_TYPE),
+        Some(value) => {
+            (Output::Bulk(value.into_bytes()), outcome.ttl.map_or(-1, |ttl| ttl.as_millis() as i64))
+        }
+        None => (Output::Nil, -2),
+    };
+    let token = state.token().map_or(Output::Nil, |token| Output::Integer(token.cast_signed()));
+    Answer::Output(Output::Array(vec![value, token, Output::Integer(ttl), Output::Bulk(state.name().into())]))
+}

@@ -1,0 +1,28 @@
+//! Copies the most used entries ahead of the rest. A rebuilding owner answers reads at ONE with the values that it has.
+
+use super::{Pulls, Rebuild};
+use shoal_proto::types::Vnode;
+use tokio::time::Instant;
+
+impl Rebuild {
+    /// Asks every source, since each counts only the reads that it has served. The full copy makes up for any failure.
+    pub(super) async fn warm_up(&self, pulls: &Pulls) {
+        for ((source, generation), told) in pulls {
+            let vnodes: Vec<Vnode> = told.iter().map(|(vnode, _)| *vnode).collect();
+            let mut after = None;
+            loop {
+                let began = Instant::now();
+                let page = self.pull_page(source, *generation, &vnodes, after, true).await;
+                // An older release sends no counts, and would send everything twice.
+                let Some(page) = page.filter(|page| page.uses.len() == page.entries.len()) else { break };
+                self.metrics.rebuild_warm_entries.inc_by(page.entries.len() as u64);
+                after = page.next;
+                self.take_over(page);
+                if after.is_none() {
+                    break;
+                }
+                tokio::time::sleep(began.elapsed()).await;
+            }
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! Plays a script of `scripts::leases`: processes that load rows through the real client.
+
+use super::{World, machine, resp};
+use crate::{content::KeyId, history::FIRST_SCRIPTED, invariants::leases::Event, scripts::leases::Move};
+use futures::future::join_all;
+use parking_lot::Mutex;
+use shoal_client::{CallOptions, Client, ClientConfig, Loaded, Routing, Source};
+use shoal_proto::types::{Consistency, Output, Value};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use tokio::time::{sleep, timeout};
+
+const RECOVERY: Duration = Duration::from_secs(30);
+
+/// The source, and what has happened to it.
+#[derive(Default)]
+struct Rows {
+    versions: BTreeMap<u16, u32>,
+    /// The versions whose deletion from the cache is acknowledged.
+    floors: BTreeMap<u16, u32>,
+    events: Vec<Event>,
+}
+
+#[derive(Clone)]
+struct Loaders {
+    world: World,
+    rows: Arc<Mutex<Rows>>,
+}
+
+/// Makes the moves, and returns what has happened.
+pub(crate) async fn play(world: World, moves: Vec<Move>) -> Vec<Event> {
+    let loaders = Loaders { world, rows: Arc::default() };
+    machine(FIRST_SCRIPTED).spawn(loaders.play(moves)).await.expect("nothing ends a client's machine")
+}
+
+impl Loaders {
+    async fn play(self, moves: Vec<Move>) -> Vec<Event> {
+        let cluster = &self.world.cluster;
+        // Nodes agree on the grantor once gossip tells each that all others live.
+        sleep(self.world.options.gossip_interval * 8).await;
+        let (nodes, mut calls) = (cluster.owners().remove(&KeyId(0)).unwrap_or_default(), Vec::new());
+        for (seed, next) in (0..).zip(moves.into_iter().chain([Move::Await])) {
+            match next {
+                Move::Load(via, row, ms) => {
+                    calls.push(tokio::spawn(self.clone().call(nodes[via], row, ms, seed)))
+                }
+                Move::Abandon(via, row) => {
+                    drop(self.send(nodes[via], &format!("SHOAL.LEASE {}", KeyId(row))).await)
+                }
+                Move::Change(via, row) => self.change(nodes[via], row).await,
+                Move::Bound(most) => {
+                    for node in &nodes {
+                        self.send(*node, &format!("CONFIG SET source_loads {most}")).await;
+                    }
+                    self.note(Event::Bounded(most * nodes.len()));
+                }
+                Move::Wait(ms) => sleep(Duration::from_millis(ms)).await,
+                Move::Await => {
+                    join_all(calls.drain(..)).await;
+                    cluster.await_ready(RECOVERY).await;
+                }
+                Move::Apply(node, step) => {
+                    self.note(Event::Fault);
+                    cluster.apply(step(nodes[node]));
+                }
+            }
+        }
+        std::mem::take(&mut self.rows.lock().events)
+    }
+
+    async fn change(&self, node: usize, row: u16) {
+        let version = *self.rows.lock().versions.entry(row).and_modify(|version| *version += 1).or_insert(1);
+        if let Some(Output::Integer(_)) = self.send(node, &format!("CL QUORUM DEL {}", KeyId(row))).await {
+            self.rows.lock().floors.insert(row, version);
+        }
+    }
+
+    async fn call(self, node: usize, row: u16, load_ms: u64, seed: u64) {
+        let floor = self.rows.lock().floors.get(&row).copied().unwrap_or(0);
+        let config = ClientConfig { routing: Routing::Contact, seed: Some(seed), ..ClientConfig::default() };
+        let Ok(client) = Client::connect(&[self.world.cluster.client_address(node)], config).await else {
+            return self.note(Event::Failed(row));
+        };
+        let source = self.clone();
+        let load = move || async move {
+            let version = source.rows.lock().versions.get(&row).copied().unwrap_or(0);
+            source.note(Event::Began(row, version));
+            sleep(Duration::from_millis(load_ms)).await;
+            source.note(Event::Ended(row));
+            Value::new(version.to_be_bytes().to_vec())
+        };
+        let options = CallOptions { consistency: Some(Consistency::Quorum), ..CallOptions::default() };
+        match client.get_or_load(KeyId(row).to_key(), None, &options, load).await {
+            Ok(Loaded { value, source: Source::Cache(_) }) => {
+                let version = u32::from_be_bytes(value.as_bytes().try_into().expect("only loaders write"));
+                self.note(Event::Served { row, version, floor });
+            }
+            Ok(_) => {}
+            Err(_) => self.note(Event::Failed(row)),
+        }
+    }
+
+    async fn send(&self, node: usize, line: &str) -> Option<Output> {
+        let answer = resp::send(self.world.cluster.resp_address(node), line);
+        timeout(2 * self.world.options.request_timeout, answer).await.ok()?.ok()
+    }
+
+    fn note(&self, event: Event) {
+        self.world.journal.trace(&format!("{event:?}"));
+        self.rows.lock().events.push(event);
+    }
+}
