@@ -37,7 +37,8 @@ impl Client {
     async fn request_member(&self, node: &NodeId, replaces: String) -> Result<MembersChanged, ClientError> {
         let deadline_ms = shortly_before(self.shared.config.timeout);
         let request = AddMemberRequest { node_id: node.to_string(), deadline_ms, replaces };
-        let answer = self.over_channel(async |channel| AdminClient::new(channel).add_member(request).await);
+        let answer = self
+            .over_channel(async |channel| AdminClient::new(channel).add_member(self.request(request)).await);
         Ok(answer.await.map_err(undecided)?.into_inner().into())
     }
 
@@ -53,8 +54,9 @@ impl Client {
     ) -> Result<MembersChanged, ClientError> {
         let deadline_ms = shortly_before(self.shared.config.timeout);
         let request = RemoveMemberRequest { node_id: node.to_string(), accept_loss, deadline_ms };
-        let answer =
-            self.over_channel(async |channel| AdminClient::new(channel).remove_member(request).await);
+        let answer = self.over_channel(async |channel| {
+            AdminClient::new(channel).remove_member(self.request(request)).await
+        });
         Ok(answer.await.map_err(undecided)?.into_inner().into())
     }
 
@@ -66,7 +68,9 @@ impl Client {
     pub async fn set_replicas(&self, replicas: u32) -> Result<MembersChanged, ClientError> {
         let deadline_ms = shortly_before(self.shared.config.timeout);
         let request = SetReplicasRequest { replicas, deadline_ms };
-        let answer = self.over_channel(async |channel| AdminClient::new(channel).set_replicas(request).await);
+        let answer = self.over_channel(async |channel| {
+            AdminClient::new(channel).set_replicas(self.request(request)).await
+        });
         Ok(answer.await.map_err(undecided)?.into_inner().into())
     }
 }
