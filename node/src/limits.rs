@@ -162,6 +162,12 @@ pub const TCP_KEEPALIVE: u64 = 300;
 pub const MAX_TCP_KEEPALIVE: u64 = 32_767;
 /// The least memory a node can be given: less cannot hold a few of the largest values beside the index.
 pub const MIN_MEMORY_BYTES: u64 = 16 * 1024 * 1024;
+/// The size of an answer to `shoal health`, or of an object from the Kubernetes API.
+pub const HTTP_FETCH_BYTES: usize = 4 * 1024 * 1024;
+/// How long such an answer may take.
+pub const HTTP_FETCH_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a pod tries to reach the Kubernetes API.
+pub const KUBERNETES_API_PATIENCE: Duration = Duration::from_secs(30);
 /// Connections accepted and not yet taken over by their frontend.
 pub const ACCEPTED_AHEAD: usize = 16;
 /// TLS handshakes under way at one frontend; one more ends that which has been under way for longest.

@@ -51,7 +51,7 @@ struct Known {
 impl CheckConfig {
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
         let environment = settings::environment();
-        let layers = Layers::read(&self.flags, &environment)?;
+        let layers = Layers::read(&self.flags, &environment)?.within_cgroup();
         let setup = Setup::new(&layers, &environment)?;
         let unknown = settings::unknown_variables(&environment).into_iter().map(str::to_owned).collect();
         let checked = Checked::new(&layers, setup, unknown);

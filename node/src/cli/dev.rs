@@ -52,7 +52,7 @@ impl Dev {
             }
             Ok(())
         };
-        run::run(nodes, set_log_level, announce).await?;
+        run::run(nodes, set_log_level, announce, async |_| {}).await?;
         Ok(ExitCode::SUCCESS)
     }
 }

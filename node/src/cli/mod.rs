@@ -6,9 +6,13 @@ mod content;
 mod dev;
 mod explain;
 mod flush;
+mod health;
 mod hot_keys;
+mod http_client;
 mod key_argument;
 mod key_commands;
+mod kubernetes;
+mod manuals;
 mod members;
 mod mget;
 mod namespace;
@@ -81,6 +85,8 @@ enum Command {
     Replicas(members::Replicas),
     /// Show the nodes of a cluster
     Status(status::Status),
+    /// Ask a node whether it is live, ready or safe to stop; exit code 1 when it is not
+    Health(health::Health),
     /// Show which node owns how much of the keys
     Ring(ring::Ring),
     /// Show the keys with the most requests
@@ -90,6 +96,10 @@ enum Command {
     Bench(Box<bench::Bench>),
     /// Check the settings of a node and show what it would run with
     CheckConfig(check_config::CheckConfig),
+    /// Print the completion script for a shell
+    Completions(manuals::Completions),
+    /// Write the man pages into a directory
+    Man(manuals::Man),
 }
 
 impl Cli {
@@ -121,10 +131,13 @@ impl Cli {
             Command::Remove(command) => command.run().await,
             Command::Replicas(command) => command.run().await,
             Command::Status(command) => command.run().await,
+            Command::Health(command) => command.run().await,
             Command::Ring(command) => command.run().await,
             Command::HotKeys(command) => command.run().await,
             Command::Bench(command) => command.run().await,
             Command::CheckConfig(command) => command.run(),
+            Command::Completions(command) => command.run(),
+            Command::Man(command) => command.run(),
         }
     }
 }

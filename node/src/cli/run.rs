@@ -74,7 +74,7 @@ pub(crate) fn start_logs(filter: EnvFilter) -> SetLogLevel {
 }
 
 /// Runs nodes until a signal asks to stop or one of them cannot go on; calls `on_ready` once all are ready. Another signal
-/// makes them read their files again.
+/// makes them read their files again. After a signal to stop, the nodes serve until `before_stop` returns.
 ///
 /// # Errors
 /// When a node cannot start or cannot go on, and what `on_ready` returns.
@@ -82,6 +82,7 @@ pub(crate) async fn run(
     nodes: Vec<Bound>,
     set_log_level: SetLogLevel,
     on_ready: impl AsyncFnOnce(&[RunningNode]) -> anyhow::Result<()>,
+    before_stop: impl AsyncFnOnce(&[RunningNode]),
 ) -> anyhow::Result<()> {
     let mut signals = Signals::install()?;
     let mut hangup = signal(SignalKind::hangup())?;
@@ -100,10 +101,16 @@ pub(crate) async fn run(
         never = follow_log_levels(&nodes, set_log_level) => match never {},
     };
     info!("stopping");
+    let stopped = async {
+        if outcome.is_ok() {
+            before_stop(&nodes).await;
+        }
+        stop(nodes).await;
+    };
     tokio::select! {
         biased;
         () = signals.received() => warn!("stopping at once"),
-        () = stop(nodes) => {}
+        () = stopped => {}
     }
     outcome
 }

@@ -1,7 +1,8 @@
 use super::{
+    kubernetes::PodOptions,
     node_start::Bound,
     run,
-    settings::{self, Flags},
+    settings::{self, Flags, Layers, Setup},
 };
 use clap::Args;
 use futures::future::join_all;
@@ -29,13 +30,17 @@ pub(crate) struct Serve {
     #[arg(long, value_name = "NODE_ID")]
     replace: Option<NodeId>,
     #[command(flatten)]
+    pod: PodOptions,
+    #[command(flatten)]
     pub(crate) flags: Flags,
 }
 
 impl Serve {
-    pub(crate) async fn run(self) -> anyhow::Result<ExitCode> {
+    pub(crate) async fn run(mut self) -> anyhow::Result<ExitCode> {
         let environment = settings::environment();
-        let setup = settings::load(&self.flags, &environment)?;
+        let pod = self.pod.discover(&mut self.flags).await?;
+        let layers = Layers::read(&self.flags, &environment)?.within_cgroup();
+        let setup = Setup::new(&layers, &environment)?;
         let set_log_level = run::start_logs(setup.log.filter());
         run::allow_open_files(&setup.node);
         for variable in settings::unknown_variables(&environment) {
@@ -49,6 +54,7 @@ impl Serve {
             grpc = %listen.grpc,
             gossip = %listen.gossip,
             state_dir = %setup.state_dir.display(),
+            max_memory = %layers.value("max_memory"),
             "starting"
         );
         if setup.is_open_to_strangers() {
@@ -60,16 +66,35 @@ impl Serve {
         if !setup.is_member() && !setup.has_named_seeds() {
             info!(seeds = ?setup.node.seeds, "not among the seeds: this node is a gateway until it joins");
         }
+        let first_members = setup.node.seeds.len();
         let node = Bound::new(setup).await?;
         let announce = async |nodes: &[RunningNode]| {
             info!("ready");
-            if self.join || self.replace.is_some() {
+            if let (Some(pod), [node]) = (&pod, nodes) {
+                pod.before_join(node, first_members).await;
+                stay_member(node, self.replace.as_ref()).await;
+            } else if self.join || self.replace.is_some() {
                 join_all(nodes.iter().map(|node| join(node, self.replace.as_ref()))).await;
             }
             Ok(())
         };
-        run::run(vec![node], set_log_level, announce).await?;
+        let before_stop = async |nodes: &[RunningNode]| {
+            if let (Some(pod), [node]) = (&pod, nodes) {
+                pod.before_stop(node).await;
+            }
+        };
+        Box::pin(run::run(vec![node], set_log_level, announce, before_stop)).await?;
         Ok(ExitCode::SUCCESS)
+    }
+}
+
+/// Joins, and joins again if the change is undone or the others remove this node after a long partition.
+async fn stay_member(node: &RunningNode, replaces: Option<&NodeId>) {
+    let mut views = node.local().cluster.subscribe();
+    loop {
+        join(node, replaces).await;
+        let _ = views.wait_for(|view| view.my_index().is_none()).await;
+        tokio::time::sleep(JOIN_AGAIN).await;
     }
 }
 

@@ -1,5 +1,5 @@
 use super::{
-    Settings,
+    Settings, cgroup,
     declare::Setting,
     fault::{Fault, SettingsError},
     flags::Flags,
@@ -37,6 +37,20 @@ impl Layers {
             .merge(Layer::new(ENVIRONMENT, |setting| environment.get(&setting.variable()).cloned()))
             .merge(Layer::new(FLAGS, |setting| flags.values.get(setting.name).cloned()));
         Ok(Self { figment })
+    }
+
+    /// Fits the default of `max_memory` to the memory limit of this process, if it has one.
+    pub(crate) fn within_cgroup(self) -> Self {
+        self.within_cgroup_below(Path::new("/"))
+    }
+
+    pub(super) fn within_cgroup_below(self, root: &Path) -> Self {
+        let is_default = self.origin("max_memory") == DEFAULTS;
+        let Some(limit) = cgroup::memory_limit(root).filter(|_| is_default) else { return self };
+        let fitted = Layer::new(&format!("cgroup limit of {}MiB", limit >> 20), |setting| {
+            (setting.name == "max_memory").then(|| format!("{}MiB", cgroup::max_memory(limit) >> 20))
+        });
+        Self { figment: self.figment.merge(fitted) }
     }
 
     /// The settings, each in its type.

@@ -5,6 +5,7 @@
 //! table -> layers (defaults < file < environment < flags) -> Settings -> rules -> Setup
 //! ```
 
+mod cgroup;
 mod declare;
 mod fault;
 mod flags;

@@ -88,7 +88,7 @@ settings! {
     read_patience: Duration = "50ms", "TIME" => node.read_patience;
     /// One read in N that one owner answered is compared with the others afterwards; 0 compares none
     sampled_reads: u32 = "251", "N" => node.sampled_reads;
-    /// Memory for entries, index and tombstones; beyond it entries are evicted
+    /// Memory for entries, index and tombstones; beyond it entries are evicted. Under a cgroup limit, the default fits that
     max_memory: ByteSize = "1GiB", "SIZE" => node.max_memory;
     /// What is evicted when memory is full: wtinylfu, s3fifo, lru, lfu, or noeviction, which refuses writes
     eviction_policy: EvictionPolicy = "wtinylfu", "POLICY" => node.eviction_policy;

@@ -1,17 +1,12 @@
 //! REST with values as plain bytes.
 
 use super::{CONNECT_TIMEOUT, Failure};
-use crate::cli::{bench::options::Plan, token::HINT};
+use crate::cli::{bench::options::Plan, http_client::Http, token::HINT};
 use anyhow::Context as _;
 use bytes::Bytes;
 use http::{Method, Request, StatusCode, header};
 use http_body_util::{BodyExt as _, Full, Limited};
-use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::{
-    client::legacy::{Client, ResponseFuture, connect::HttpConnector},
-    rt::{TokioExecutor, TokioTimer},
-};
-use shoal_node::tls::{self, Connector};
+use shoal_node::tls;
 use shoal_proto::types::MAX_VALUE_BYTES;
 use std::{sync::Arc, time::Duration};
 use tokio::time::timeout;
@@ -27,12 +22,6 @@ pub(crate) struct Frontends {
     client: Http,
 }
 
-#[derive(Clone)]
-enum Http {
-    Plain(Client<HttpConnector, Full<Bytes>>),
-    Secured(Client<HttpsConnector<HttpConnector>, Full<Bytes>>),
-}
-
 /// One worker's node.
 pub(crate) struct Connection {
     frontends: Frontends,
@@ -43,15 +32,7 @@ impl Frontends {
     /// # Errors
     /// When a file of TLS cannot be used.
     pub(crate) fn new(plan: &Arc<Plan>) -> anyhow::Result<Self> {
-        let mut connector = HttpConnector::new();
-        connector.set_nodelay(true);
-        connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        let mut builder = Client::builder(TokioExecutor::new());
-        builder.pool_timer(TokioTimer::new()).pool_max_idle_per_host(plan.concurrency * plan.pipeline);
-        let client = match plan.tls.connector()? {
-            None => Http::Plain(builder.build(connector)),
-            Some(tls) => Http::Secured(builder.build(secured(connector, &tls)?)),
-        };
+        let client = Http::pooled(plan.tls.connector()?, plan.concurrency * plan.pipeline, CONNECT_TIMEOUT)?;
         Ok(Self { plan: plan.clone(), client })
     }
 
@@ -79,35 +60,6 @@ impl Frontends {
             connection.exchange(connection.request(Method::HEAD, "/".into(), Bytes::new())?).await?;
         anyhow::ensure!(status != StatusCode::UNAUTHORIZED, "cannot use {}: {HINT}", connection.node);
         Ok(connection)
-    }
-}
-
-fn secured(mut inner: HttpConnector, tls: &Connector) -> anyhow::Result<HttpsConnector<HttpConnector>> {
-    // It would refuse `https`.
-    inner.enforce_http(false);
-    let builder = HttpsConnectorBuilder::new().with_tls_config(tls.config()).https_only();
-    let builder = match tls.name() {
-        Some(name) => {
-            builder.with_server_name_resolver(FixedServerNameResolver::new(name.to_owned().try_into()?))
-        }
-        None => builder,
-    };
-    Ok(builder.enable_http1().wrap_connector(inner))
-}
-
-impl Http {
-    fn scheme(&self) -> &'static str {
-        match self {
-            Self::Plain(_) => "http",
-            Self::Secured(_) => "https",
-        }
-    }
-
-    fn request(&self, request: Request<Full<Bytes>>) -> ResponseFuture {
-        match self {
-            Self::Plain(client) => client.request(request),
-            Self::Secured(client) => client.request(request),
-        }
     }
 }
 

@@ -1,0 +1,53 @@
+//! `shoal health`: the health checks of a node, for places without curl.
+
+use super::{
+    http_client::Http,
+    output,
+    settings::{self, HostPort},
+    tls_options::TlsOptions,
+};
+use anyhow::ensure;
+use clap::Args;
+use http::StatusCode;
+use std::process::ExitCode;
+
+/// `shoal health`.
+#[derive(Debug, Args)]
+pub(crate) struct Health {
+    /// The check to ask for
+    #[arg(default_value = "ready", value_parser = ["live", "ready", "safe-to-stop"])]
+    check: String,
+    /// HTTP address of the node
+    #[arg(long, value_name = "HOST:PORT", env = "SHOAL_HTTP", default_value = "127.0.0.1:7380",
+        value_parser = settings::read::<HostPort>)]
+    http: HostPort,
+    #[command(flatten)]
+    tls: TlsOptions,
+}
+
+impl Health {
+    pub(crate) async fn run(self) -> anyhow::Result<ExitCode> {
+        let client = Http::new(self.tls.connector()?)?;
+        // A node that does not answer fails the check: Docker reserves exit code 2.
+        let is_healthy = match self.ask(&client).await {
+            Ok((is_healthy, answer)) => {
+                // The exit code is the result, also if nobody reads the output.
+                let _ = output::line(answer);
+                is_healthy
+            }
+            Err(error) => {
+                output::complain(&output::one_line(&error));
+                false
+            }
+        };
+        Ok(if is_healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    }
+
+    async fn ask(&self, client: &Http) -> anyhow::Result<(bool, String)> {
+        let path = format!("/health/{}", self.check);
+        let (status, body) = client.fetch(&self.http.to_string(), &path, None).await?;
+        let is_verdict = [StatusCode::OK, StatusCode::SERVICE_UNAVAILABLE].contains(&status);
+        ensure!(is_verdict, "{} answers {status} for {path}: is it the HTTP address of a node?", self.http);
+        Ok((status.is_success(), output::printable(body.trim_ascii()).into_owned()))
+    }
+}

@@ -1,0 +1,61 @@
+//! Pure: what a terminating pod does. SIGTERM is the same for a restart and for scaling down; the StatefulSet tells them apart.
+
+use serde_json::Value;
+use std::time::Duration;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Stop {
+    /// The pod will not return: it hands its keys over, for at most so long.
+    Leave(Duration),
+    /// The pod will return: it stays a member, and waits at most so long until other owners hold its keys.
+    WhenSafe(Duration),
+    /// No other pod can keep its keys. It stays a member.
+    Now,
+}
+
+impl Stop {
+    /// The decision for pod `ordinal` of `stateful_set`, where each key has `owners`.
+    pub(super) fn of(stateful_set: &Value, ordinal: u64, owners: u64) -> Self {
+        let spec = &stateful_set["spec"];
+        let replicas = spec["replicas"].as_u64().unwrap_or(0);
+        let grace = spec["template"]["spec"]["terminationGracePeriodSeconds"].as_u64().unwrap_or(0);
+        let is_deleted = !stateful_set["metadata"]["deletionTimestamp"].is_null();
+        if is_deleted || replicas < owners {
+            Self::Now
+        } else if ordinal >= replicas {
+            Self::Leave(Duration::from_secs(grace))
+        } else if owners > 1 {
+            // The other half is for the snapshot.
+            Self::WhenSafe(Duration::from_secs(grace / 2))
+        } else {
+            Self::Now
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn scaled_to(replicas: u64) -> Value {
+        json!({ "spec": { "replicas": replicas, "template": { "spec": { "terminationGracePeriodSeconds": 60 } } } })
+    }
+
+    #[test]
+    fn only_pods_beyond_the_replicas_leave() {
+        assert_eq!(Stop::of(&scaled_to(3), 3, 3), Stop::Leave(Duration::from_secs(60)));
+        assert_eq!(Stop::of(&scaled_to(3), 2, 3), Stop::WhenSafe(Duration::from_secs(30)));
+        assert_eq!(Stop::of(&scaled_to(1), 1, 1), Stop::Leave(Duration::from_secs(60)));
+    }
+
+    #[test]
+    fn no_pod_waits_for_owners_that_will_not_come() {
+        assert_eq!(Stop::of(&scaled_to(0), 4, 3), Stop::Now);
+        assert_eq!(Stop::of(&scaled_to(2), 2, 3), Stop::Now);
+        assert_eq!(Stop::of(&scaled_to(2), 0, 1), Stop::Now);
+        let mut deleted = scaled_to(3);
+        deleted["metadata"] = json!({ "deletionTimestamp": "2026-01-01T00:00:00Z" });
+        assert_eq!(Stop::of(&deleted, 0, 3), Stop::Now);
+    }
+}
