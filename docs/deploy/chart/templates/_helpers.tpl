@@ -1,0 +1,71 @@
+{{/* The name of a StatefulSet has at most 52 characters. */}}
+{{- define "shoal.name" -}}
+{{ ternary .Release.Name (print .Release.Name "-shoal") (contains "shoal" .Release.Name) | trunc 52 | trimSuffix "-" }}
+{{- end }}
+
+{{- define "shoal.host" -}}
+{{ include "shoal.name" . }}.{{ .Release.Namespace }}.svc
+{{- end }}
+
+{{- define "shoal.secret" -}}
+{{ .Values.existingSecret | default (include "shoal.name" .) | quote }}
+{{- end }}
+
+{{- define "shoal.selector" -}}
+app.kubernetes.io/name: shoal
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{- define "shoal.labels" -}}
+{{ include "shoal.selector" . }}
+app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+app.kubernetes.io/managed-by: {{ .Release.Service }}
+{{- end }}
+
+{{/* Ends with the labels, so that a template can add some. */}}
+{{- define "shoal.metadata" -}}
+metadata:
+  name: {{ include "shoal.name" . }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "shoal.labels" . | nindent 4 }}
+{{- end }}
+
+{{- define "shoal.monitoringMetadata" -}}
+{{ include "shoal.metadata" . }}
+{{- with .Values.monitoring.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+{{- end }}
+
+{{/* The settings as flags. None depends on `replicas`, so scaling restarts no pod. */}}
+{{- define "shoal.flags" -}}
+{{- $name := include "shoal.name" . }}
+{{- $seeds := list }}
+{{- range until (int .Values.owners) }}
+  {{- $seeds = append $seeds (printf "%s-%d.%s-peers.%s.svc.%s:7382" $name . $name $.Release.Namespace $.Values.clusterDomain) }}
+{{- end }}
+{{- $flags := dict "node-id" "$(POD_NAME)" "seed" $seeds "first-members" (len $seeds) "replicas" .Values.owners }}
+{{- range $flag, $port := dict "resp" 7379 "http" 7380 "grpc" 7381 "gossip" 7382 }}
+  {{- $_ := set $flags $flag (print (ternary "[::]:" "0.0.0.0:" $.Values.ipv6) $port) }}
+{{- end }}
+{{- $_ := set $flags "advertise-gossip" (ternary "[$(POD_IP)]:7382" "$(POD_IP):7382" .Values.ipv6) }}
+{{- range list "secret" "password" "tokens" }}
+  {{- $_ := set $flags (print . "-file") (print "/run/shoal/credentials/" .) }}
+{{- end }}
+{{- if .Values.tlsSecret }}
+  {{- range $flag, $file := dict "tls-cert-file" "tls.crt" "tls-key-file" "tls.key" "tls-ca-file" "ca.crt" }}
+    {{- $_ := set $flags $flag (print "/run/shoal/tls/" $file) }}
+  {{- end }}
+  {{- $_ := set $flags "tls-peer-name" (include "shoal.host" .) }}
+{{- end }}
+{{- if .Values.storage.snapshots }}
+  {{- $_ := set $flags "snapshot-dir" "/var/lib/shoal/snapshot" }}
+{{- end }}
+{{- range $setting, $value := .Values.settings }}
+  {{- if not (kindIs "invalid" $value) }}{{ $_ := set $flags (replace "_" "-" $setting) $value }}{{ end }}
+{{- end }}
+{{- range $flag, $value := $flags }}
+  {{- /* Helm would print a million as 1e+06. */}}
+  {{- $text := ternary (toJson $value) (join "," $value) (kindIs "float64" $value) }}
+- {{ printf "--%s=%s" $flag $text | quote }}
+{{- end }}
+{{- end }}

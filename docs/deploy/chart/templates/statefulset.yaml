@@ -1,0 +1,108 @@
+{{- if and .Values.replicas (lt (int .Values.replicas) (int .Values.owners)) }}
+{{- fail (printf "replicas must be 0 or at least owners, which is %d" (int .Values.owners)) }}
+{{- end }}
+{{- $scheme := ternary "HTTP" "HTTPS" (empty .Values.tlsSecret) -}}
+apiVersion: apps/v1
+kind: StatefulSet
+{{ include "shoal.metadata" . }}
+spec:
+  serviceName: {{ include "shoal.name" . }}-peers
+  replicas: {{ int .Values.replicas }}
+  # Pods wait for each other, so they start together. Updates still replace one at a time.
+  podManagementPolicy: Parallel
+  # A pod that returns needs its count of starts; a new installation must not find old members.
+  persistentVolumeClaimRetentionPolicy: { whenScaled: Retain, whenDeleted: Delete }
+  selector:
+    matchLabels:
+      {{- include "shoal.selector" . | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- include "shoal.labels" . | nindent 8 }}
+        {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
+      annotations: {{ toJson .Values.podAnnotations }}
+    spec:
+      serviceAccountName: {{ include "shoal.name" . }}
+      # Their variables would look like settings.
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: {{ int .Values.terminationGracePeriodSeconds }}
+      securityContext: {{ toJson .Values.podSecurityContext }}
+      {{- range $field, $value := pick .Values "affinity" "imagePullSecrets" "nodeSelector" "priorityClassName" "tolerations" }}
+      {{- if $value }}
+      {{ $field }}: {{ toJson $value }}
+      {{- end }}
+      {{- end }}
+      topologySpreadConstraints:
+        {{- range list .Values.zoneLabel "kubernetes.io/hostname" | compact | uniq }}
+        - topologyKey: {{ quote . }}
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              {{- include "shoal.selector" $ | nindent 14 }}
+        {{- end }}
+      containers:
+        - name: shoal
+          image: {{ print .Values.image.repository ":" (.Values.image.tag | default .Chart.AppVersion) | quote }}
+          imagePullPolicy: {{ .Values.image.pullPolicy | quote }}
+          args:
+            - serve
+            - --pod=$(POD_NAME)
+            {{- with .Values.zoneLabel }}
+            - {{ print "--zone-label=" . | quote }}
+            {{- end }}
+            {{- include "shoal.flags" . | trim | nindent 12 }}
+          env:
+            - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
+            - { name: POD_IP, valueFrom: { fieldRef: { fieldPath: status.podIP } } }
+            - { name: NODE_NAME, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
+            # For `kubectl exec POD -- shoal status`.
+            - { name: SHOAL_TOKEN, valueFrom: { secretKeyRef: { name: {{ include "shoal.secret" . }}, key: password } } }
+          ports:
+            - { name: resp, containerPort: 7379 }
+            - { name: http, containerPort: 7380 }
+            - { name: grpc, containerPort: 7381 }
+            - { name: gossip, containerPort: 7382, protocol: UDP }
+          resources: {{ toJson .Values.resources }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          # A snapshot may take minutes to load.
+          startupProbe:
+            httpGet: { path: /health/live, port: http, scheme: {{ $scheme }} }
+            periodSeconds: 2
+            failureThreshold: 900
+          livenessProbe:
+            httpGet: { path: /health/live, port: http, scheme: {{ $scheme }} }
+            timeoutSeconds: 5
+            failureThreshold: 6
+          # A restarted pod is ready once it holds its keys again.
+          readinessProbe:
+            httpGet: { path: /health/ready, port: http, scheme: {{ $scheme }} }
+            periodSeconds: 2
+            timeoutSeconds: 2
+          lifecycle:
+            preStop: { sleep: { seconds: {{ int .Values.preStopSeconds }} } }
+          terminationMessagePolicy: FallbackToLogsOnError
+          volumeMounts:
+            - { name: state, mountPath: /var/lib/shoal }
+            - { name: credentials, mountPath: /run/shoal/credentials, readOnly: true }
+            {{- if .Values.tlsSecret }}
+            - { name: tls, mountPath: /run/shoal/tls, readOnly: true }
+            {{- end }}
+      volumes:
+        - { name: credentials, secret: { secretName: {{ include "shoal.secret" . }} } }
+        {{- with .Values.tlsSecret }}
+        - { name: tls, secret: { secretName: {{ quote . }} } }
+        {{- end }}
+  volumeClaimTemplates:
+    - metadata:
+        name: state
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: { storage: {{ .Values.storage.size | quote }} }

@@ -1,0 +1,67 @@
+image:
+  repository: shoal
+  # By default the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# Pods: at least `owners`. New pods join, and surplus pods hand their keys over. 0 stops the cluster and removes no member:
+# start it again with as many pods as before.
+replicas: 3
+# Copies of each key. As many pods found the cluster, so keep this value: `shoal replicas` changes the copies later.
+owners: 3
+
+# Nodes fit max_memory to the memory limit: 1GiB for 2Gi.
+resources:
+  requests: { cpu: 500m }
+  limits: { memory: 2Gi }
+
+# Any settings of shoal.toml, such as `write_consistency: QUORUM`. A change restarts one pod at a time.
+settings: {}
+
+# A Secret with the keys `secret`, `password` and `tokens` (the files of SECURITY.md), and `metrics-token` for the
+# ServiceMonitor. By default the chart creates one at install. `helm template` and Argo CD need your own, because they would
+# create a new one each time.
+existingSecret: ""
+# A Secret with tls.crt, tls.key and ca.crt turns TLS on. The certificate must contain the name SERVICE.NAMESPACE.svc.
+tlsSecret: ""
+
+# The label of Kubernetes nodes that names their zone. Reading it takes a ClusterRole; "" needs none and ignores zones.
+zoneLabel: topology.kubernetes.io/zone
+clusterDomain: cluster.local
+# Whether the primary addresses of pods are IPv6.
+ipv6: false
+
+# Each pod keeps its identity on a volume. Uninstalling deletes the volumes.
+storage:
+  size: 1Gi
+  className: ""
+  # Keeps the data when all pods stop. Make `size` as large as the memory limit.
+  snapshots: false
+
+# How long a terminating pod waits for Services to stop sending it clients.
+preStopSeconds: 5
+# Surplus pods hand their keys over one after another, and all must finish within this time.
+terminationGracePeriodSeconds: 600
+
+monitoring:
+  # These two need the Prometheus operator.
+  serviceMonitor: false
+  alerts: false
+  # A ConfigMap for Grafana's sidecar.
+  dashboard: false
+  # Labels that Prometheus and Grafana select these by.
+  labels: {}
+
+podAnnotations: {}
+podLabels: {}
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  seccompProfile: { type: RuntimeDefault }
+affinity: {}
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
