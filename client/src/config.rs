@@ -38,6 +38,8 @@ pub(crate) const ROUND_PAUSE: (Duration, Duration) = (Duration::from_millis(10),
 pub(crate) const BATCH_IN_FLIGHT: usize = 1_024;
 /// Keys that are loaded at the same time.
 pub(crate) const LOADS: usize = 10_000;
+/// Of them, those that ask for their lease at the same time. More would slow down the fills that they wait for.
+pub(crate) const LEASE_QUESTIONS: usize = 32;
 /// How long a load keeps its lease, so that one that hangs does not hold up other processes for ever.
 pub(crate) const LONGEST_LEASE: Duration = Duration::from_secs(60);
 

@@ -1,7 +1,7 @@
 //! Loads under way: at most one per key.
 
 use super::refresh::{self, LoadTime};
-use crate::config::LOADS;
+use crate::config::{LEASE_QUESTIONS, LOADS};
 use parking_lot::Mutex;
 use rand::{RngExt as _, rngs::StdRng};
 use shoal_membership::Seed;
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
 /// What a load came to.
 pub(crate) type Landed = Result<Value, Arc<dyn Error + Send + Sync>>;
@@ -19,6 +19,8 @@ pub(crate) type Landed = Result<Value, Arc<dyn Error + Send + Sync>>;
 pub(crate) struct Loads {
     // Held for a few instructions; never across an await.
     state: Arc<Mutex<State>>,
+    /// Places of those who ask for a lease.
+    pub(super) questions: Semaphore,
 }
 
 struct State {
@@ -52,7 +54,10 @@ pub(crate) struct Passage(watch::Receiver<Option<Landed>>);
 impl Loads {
     pub(crate) fn new(seed: Seed) -> Self {
         let (flights, took, rng) = (BTreeMap::new(), LoadTime::default(), seed.stream("early loads"));
-        Self { state: Arc::new(Mutex::new(State { flights, ended: 0, took, rng })) }
+        Self {
+            state: Arc::new(Mutex::new(State { flights, ended: 0, took, rng })),
+            questions: Semaphore::new(LEASE_QUESTIONS),
+        }
     }
 
     /// Joins the load of a key, or begins it.

@@ -19,7 +19,7 @@ const EXTEND: Duration = Duration::from_secs(1);
 const PAUSE: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(500));
 /// A wait outlasts the lease of a loader that hangs.
 const PATIENCE: Duration = LONGEST_LEASE.saturating_add(Duration::from_secs(10));
-/// Questions that an overloaded cluster may fail before the caller loads without a lease.
+/// Questions that a cluster under load may fail in a row before the caller loads without a lease.
 const FAILURES: u32 = 3;
 
 /// What a caller does about a key.
@@ -43,22 +43,26 @@ pub(super) struct Lease {
 impl Client {
     /// Asks until the caller that began at `began` may load or has the value, or has waited too long.
     pub(super) async fn await_turn(&self, key: &Key, options: &CallOptions, began: Instant) -> Turn {
-        let mut failures = 0;
+        let (mut failures, mut was_held_back) = (0, false);
         loop {
+            let left = PATIENCE.saturating_sub(began.elapsed());
+            let Ok(place) = timeout(left, self.shared.loads.questions.acquire()).await else {
+                return Turn::Busy;
+            };
+            let turn = self.ask_turn(key, Duration::ZERO, options).await;
+            drop(place);
             // Pauses grow with the wait: faster while the cluster is busy, since many keys wait then.
-            let share = match self.ask_turn(key, Duration::ZERO, options).await {
-                Ok(Turn::Taken) if began.elapsed() < PATIENCE => 16,
-                Ok(Turn::Busy) if began.elapsed() < PATIENCE => 2,
+            let share = if matches!(turn, Ok(Turn::Taken)) { 16 } else { 2 };
+            let is_overloaded = matches!(turn, Err(ClientError::Timeout { .. } | ClientError::Overloaded(_)));
+            match turn {
+                Ok(Turn::Taken | Turn::Busy) if !left.is_zero() => (failures, was_held_back) = (0, true),
                 Ok(turn) => return turn,
-                Err(ClientError::Timeout { .. } | ClientError::Overloaded(_)) if failures < FAILURES => {
-                    failures += 1;
-                    2
-                }
+                Err(_) if (is_overloaded || was_held_back) && failures < FAILURES => failures += 1,
                 Err(error) => {
                     tracing::debug!(%error, "loading without a lease");
                     return Turn::Load(None);
                 }
-            };
+            }
             sleep((began.elapsed() / share).clamp(PAUSE.0, PAUSE.1)).await;
         }
     }

@@ -134,7 +134,7 @@ metrics! {
     leases_granted: Counter = "leases_granted";
     /// Answers that another caller holds the lease.
     leases_taken: Counter = "leases_taken";
-    /// Answers that the key's owner has too many leases out.
+    /// Answers that the key's owner has too many leases out, or is slow.
     leases_busy: Counter = "leases_busy";
     /// Loaded values that lost to a change of their key.
     leases_superseded: Counter = "leases_superseded";

@@ -14,9 +14,9 @@ use std::{
     net::SocketAddr,
     process::{Child, Command, Stdio},
     sync::atomic::{AtomicUsize, Ordering::SeqCst},
-    time::{Duration, Instant},
+    time::Duration,
 };
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 /// Processes, clients in each, and the RESP, gRPC and memcached address of every node. Without it the test starts its own nodes.
 const SETUP: &str = "SHOAL_STAMPEDE";

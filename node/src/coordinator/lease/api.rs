@@ -63,7 +63,7 @@ pub enum LeaseState {
     Granted(LeaseToken),
     /// Another caller.
     Taken,
-    /// Nobody yet: the key's owner has `source_loads` leases out.
+    /// Nobody yet: the key's owner has `source_loads` leases out, or is slow.
     Busy,
 }
 

@@ -8,16 +8,17 @@ mod queues;
 pub use api::{LeaseCommand, LeaseReply, LeaseState, LeaseTerms};
 pub(super) use queues::Queues;
 
-use super::{Coordinator, CoordinatorError, Expiry, Outcome, Plan, RequestOptions, atomic::leaders};
-use crate::{limits, metrics::Operation, mutant};
+use super::{
+    Coordinator, CoordinatorError, Expiry, Outcome, RequestOptions, atomic::leaders, attempt::Attempt,
+    read::too_late,
+};
+use crate::{limits, metrics::Operation, mutant, replica::ReplicaError};
 use shoal_proto::types::{
     Consistency, Entry, Key, LeaseAnswer, LeaseOp, LeaseToken, ReplicaAnswer, ReplicaOp, Tag, Value,
 };
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
-/// The next owner is asked when one is silent for one part in so many of the request's time.
-const PATIENCE: u32 = 3;
 /// The pause between two questions about a load that is under way.
 const POLL: Duration = Duration::from_millis(10);
 /// The longest pause while the owner is busy. Then requests wait for many keys at once.
@@ -174,26 +175,32 @@ impl Coordinator {
         Ok(if answer == LeaseAnswer::Unknown { LeaseReply::Lost } else { LeaseReply::Done })
     }
 
-    /// Asks the owners in turn. It passes over those that are silent, rebuild, run an older release, or do not know the token.
+    /// Asks the owners in turn. It passes over those that are down, rebuild, run an older release, or do not know the token.
+    ///
+    /// A slow owner counts as busy until it counts as dead: a stampede makes it slow, and the next owner would grant again.
     async fn ask_grantor(
         &self,
         key: &Key,
         op: LeaseOp,
         deadline: Instant,
     ) -> Result<LeaseAnswer, CoordinatorError> {
-        let view = self.cluster.view();
-        let plan = Plan::new(&view, key, Consistency::One)?;
-        let owners = leaders(&view, plan.vnode);
-        let patience = deadline.saturating_duration_since(Instant::now()) / PATIENCE;
+        let attempt = Attempt::new(self, key, Consistency::One, Instant::now(), deadline)?;
+        let Attempt { view, plan, .. } = &attempt;
         let mut result = Err(plan.unavailable(0, false));
-        for owner in owners.iter().filter(|owner| self.replicas.can_ask(&view, **owner)) {
-            let until =
-                if owners.last() == Some(owner) { deadline } else { deadline.min(Instant::now() + patience) };
-            let question = vec![(*owner, ReplicaOp::Lease(key.clone(), op))];
-            match self.replicas.ask_each(&view, None, question, until).await.pop().flatten() {
+        for owner in leaders(view, plan.vnode).into_iter().filter(|owner| self.replicas.can_ask(view, *owner))
+        {
+            let question = vec![(owner, ReplicaOp::Lease(key.clone(), op))];
+            let answer = self.replicas.ask_each(view, None, question, deadline).await.pop().flatten();
+            match answer.filter(|answer| !too_late(answer)) {
                 Some(Ok(ReplicaAnswer::Lease(LeaseAnswer::Unknown))) => result = Ok(LeaseAnswer::Unknown),
                 Some(Ok(ReplicaAnswer::Lease(answer))) => return Ok(answer),
-                _ => {}
+                None | Some(Err(ReplicaError::Overloaded)) => {
+                    return match op {
+                        LeaseOp::Acquire { .. } => Ok(LeaseAnswer::Busy),
+                        _ => self.counted(Consistency::One, Err(attempt.timed_out(1, 0, false))),
+                    };
+                }
+                Some(_) => {}
             }
         }
         self.counted(Consistency::One, result)
