@@ -89,7 +89,7 @@ pub use outcome::Outcome;
 pub use session::Session;
 pub use shoal_proto::types::{
     Consistency, CopyState, HotKey, InvalidSession, Key, Namespace, NamespaceLevels, NodeId, NodeReport,
-    NodeStats, OwnerTable, Phase, Tag, Trust, UnixMillis, Value, ValueType, WorkerStatus,
+    NodeStats, OwnerTable, Phase, RegionStatus, Tag, Trust, UnixMillis, Value, ValueType, WorkerStatus,
 };
 pub use stats::Stats;
 pub use status::{Activity, LocalStatus, NodeStatus, Status};

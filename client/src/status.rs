@@ -1,6 +1,8 @@
 use crate::ClientError;
 use crate::keyspace::namespace;
-use shoal_proto::types::{HotKey, Key, Namespace, NodeId, NodeReport, NodeStats, Phase, WorkerStatus};
+use shoal_proto::types::{
+    HotKey, Key, Namespace, NodeId, NodeReport, NodeStats, Phase, RegionStatus, WorkerStatus,
+};
 use shoal_proto::wire::admin::v1 as admin;
 use std::time::Duration;
 
@@ -37,6 +39,8 @@ pub struct Activity {
     pub notice: Option<String>,
     /// Its background workers. A node of the first release reports none.
     pub workers: Vec<WorkerStatus>,
+    /// Its links to other regions.
+    pub regions: Vec<RegionStatus>,
 }
 
 impl Activity {
@@ -49,6 +53,7 @@ impl Activity {
         Self {
             notice: Some(std::mem::take(&mut response.notice)).filter(|notice| !notice.is_empty()),
             workers: response.workers.drain(..).map(worker).collect(),
+            regions: response.regions.drain(..).map(Into::into).collect(),
         }
     }
 }

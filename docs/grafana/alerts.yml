@@ -64,6 +64,35 @@ groups:
             From then on no client and no peer trusts the node. Put a new certificate in the place of the old one: the node
             takes it over by itself.
 
+      - alert: ShoalRegionDown
+        expr: shoal_region_up == 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: no link to region {{ $labels.region }}"
+          description: >-
+            Writes do not cross, and deletions wait in memory. shoal status names the cause.
+
+      - alert: ShoalRegionBehind
+        expr: shoal_region_behind_seconds > 120
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: comparisons with region {{ $labels.region }} are behind"
+          description: >-
+            A link or an owner in either region is down, or region_rate is too low.
+
+      - alert: ShoalRegionGap
+        expr: increase(shoal_region_gaps_total[10m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: region {{ $labels.region }} dropped deletions before they arrived"
+          description: >-
+            Expect misses, or stale values if region_gap is keep. More memory there bridges a longer outage.
+
       - alert: ShoalSlowReads
         expr: histogram_quantile(0.99, sum by (job, le) (rate(shoal_request_duration_seconds_bucket{operation="get"}[5m]))) > 0.01
         for: 10m

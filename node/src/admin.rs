@@ -2,7 +2,7 @@
 //! themselves, and the health endpoints.
 
 pub use shoal_proto::types::{
-    DATABASES, HotKey, Keyspace, KeyspaceSize, NodeReport, NodeStats, PeerLink, WorkerStatus,
+    DATABASES, HotKey, Keyspace, KeyspaceSize, NodeReport, NodeStats, PeerLink, RegionStatus, WorkerStatus,
 };
 
 use futures::{future::BoxFuture, stream::BoxStream};
@@ -157,6 +157,10 @@ pub trait ClusterInfo: Send + Sync + 'static {
     }
     /// The state of this node's background workers.
     fn workers(&self) -> Vec<WorkerStatus> {
+        Vec::new()
+    }
+    /// The other regions as this node sees them.
+    fn regions(&self) -> Vec<RegionStatus> {
         Vec::new()
     }
     /// Why this node should not be stopped now; `None` if nothing would be lost.

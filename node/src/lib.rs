@@ -92,6 +92,7 @@ pub mod operations;
 pub mod program;
 mod pubsub;
 pub mod rebuild;
+pub mod region;
 pub mod replica;
 pub mod ring;
 pub mod runtime_config;

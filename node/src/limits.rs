@@ -420,6 +420,37 @@ pub const TOMBSTONE_SHARE: f64 = 0.05;
 /// How long the time is of whose stamps owners compare what they hold in one number.
 pub const TAG_BUCKET: Duration = Duration::from_secs(10);
 
+/// Regions, this one included.
+pub const REGIONS: usize = 8;
+/// Bytes of copies that one region has not acknowledged. Further ones are left to comparisons.
+pub const REGION_BACKLOG_BYTES: usize = 64 * 1024 * 1024;
+/// How long a copy may wait for its link. It would arrive after its time is sealed.
+pub const REGION_COPY_AGE: Duration = Duration::from_secs(2);
+/// Bytes of one message to a region, and one more value.
+pub const REGION_BATCH_BYTES: usize = 128 * 1024;
+/// Batches of copies on their way to one region.
+pub const REGION_BATCHES: usize = 64;
+/// Requests to one region that wait for an answer.
+pub const REGION_CALLS: usize = 4_096;
+/// Requests of one stream that a node serves at once.
+pub const REGION_REQUESTS: usize = 256;
+/// How long a node of another region may take to connect and prove itself.
+pub const REGION_CONNECT: Duration = Duration::from_secs(3);
+/// How long it may be silent before the next address is dialled.
+pub const REGION_SILENCE: Duration = Duration::from_secs(4);
+/// How long it may take to answer.
+pub const REGION_ANSWER: Duration = Duration::from_secs(30);
+/// Vnodes that a node compares with other regions at once.
+pub const REGION_COMPARISONS: usize = 24;
+/// Keys that one request of a comparison asks for.
+pub const REGION_FETCHED_KEYS: usize = 256;
+/// After so many settle steps without a comparison, a dropped eviction record counts as a gap.
+pub const REGION_OVERDUE_STEPS: u32 = 6;
+/// The uses that one sampled read counts for in other regions.
+pub const REGION_SAMPLE_USES: u32 = 4;
+/// How far the times of two regions may differ.
+pub const REGION_CLOCK_OFFSET: Duration = Duration::from_secs(5);
+
 /// Keys whose requests are counted to find the hottest.
 pub const HOT_KEYS: usize = 128;
 /// Bytes of a key beyond which it is not among them.

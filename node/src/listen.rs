@@ -26,6 +26,7 @@ use crate::{
     },
     limits,
     metrics::{Connections, Metrics, SecuredFrontend},
+    region::RegionService,
     replica::ReplicaService,
     tls::Tls,
 };
@@ -35,7 +36,8 @@ use handshakes::Handshakes;
 use shoal_proto::wire::{
     admin::v1::admin_server::AdminServer, atomic::v1::atomic_server::AtomicServer,
     collections::v1::collections_server::CollectionsServer, kv::v1::kv_server::KvServer,
-    leases::v1::leases_server::LeasesServer, replica::v1::replica_server::ReplicaServer,
+    leases::v1::leases_server::LeasesServer, region::v1::region_server::RegionServer,
+    replica::v1::replica_server::ReplicaServer,
 };
 #[cfg(not(madsim))]
 use std::os::fd::AsRawFd as _;
@@ -70,6 +72,7 @@ pub struct Sockets {
 /// What stands behind the sockets.
 pub(crate) struct Services {
     pub(crate) replica: ReplicaService,
+    pub(crate) region: RegionService,
     pub(crate) grpc: GrpcFrontend,
     pub(crate) grpc_connections: Arc<Connections>,
     pub(crate) resp: Arc<RespFrontend>,
@@ -146,7 +149,7 @@ impl Sockets {
         security: &Security,
         shutdown: &CancellationToken,
     ) -> Vec<JoinHandle<()>> {
-        let Services { replica, grpc, grpc_connections, resp, rest, memcached: for_memcached, info } =
+        let Services { replica, region, grpc, grpc_connections, resp, rest, memcached: for_memcached, info } =
             services;
         let enter = |frontend, listener, tasks: &mut Vec<_>| {
             let (accepting, incoming) =
@@ -192,6 +195,7 @@ impl Sockets {
         let replica = ReplicaServer::new(replica)
             .max_decoding_message_size(limits::MAX_MESSAGE_BYTES)
             .max_encoding_message_size(limits::MAX_MESSAGE_BYTES);
+        let region = RegionServer::new(region).max_decoding_message_size(limits::MAX_MESSAGE_BYTES);
         let closing = shutdown.clone().cancelled_owned();
         #[cfg(not(madsim))]
         {
@@ -202,6 +206,7 @@ impl Sockets {
                 .add_service(InterceptedService::new(leases, known.clone()))
                 .add_service(InterceptedService::new(collections, known.clone()))
                 .add_service(InterceptedService::new(admin, known.clone()))
+                .add_service(Unproven(region))
                 .add_service(Unproven(replica));
             let router = standard::mount(router, known, info.clone(), shutdown.clone());
             let incoming = enter(SecuredFrontend::Grpc, self.grpc, &mut tasks).map(|(stream, _)| Ok(stream));
@@ -246,6 +251,7 @@ impl Sockets {
                 .add_service(leases)
                 .add_service(collections)
                 .add_service(admin)
+                .add_service(region)
                 .add_service(replica);
             let serving = router.serve_with_shutdown(self.grpc, closing);
             tasks.push(tokio::spawn(async move {

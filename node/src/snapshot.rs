@@ -83,7 +83,7 @@ fn head(replica: &LocalReplica) -> SnapshotHead {
 
 fn save_vnode(replica: &LocalReplica, vnode: Vnode, out: &mut impl Write) -> io::Result<()> {
     let state = replica.rebuild_state(vnode);
-    let settled = state.settled;
+    let released = state.regions.as_ref().map_or(state.settled, |marks| marks.released.min(state.settled));
     let mut page = SnapshotPage { vnode, state: Some(state), entries: Vec::new(), ghosts: Vec::new() };
     let mut after = None;
     loop {
@@ -99,7 +99,7 @@ fn save_vnode(replica: &LocalReplica, vnode: Vnode, out: &mut impl Write) -> io:
     let Some(through) = Tag::from_bits(u64::MAX) else { return Ok(()) };
     loop {
         let (listed, next) =
-            replica.store.list(vnode, settled, through, after, limits::ROUND_PAGE, replica.now());
+            replica.store.list(vnode, released, through, after, limits::ROUND_PAGE, replica.now());
         let ghosts = listed.into_iter().filter(|listed| listed.ghost).collect::<Vec<_>>();
         if !ghosts.is_empty() {
             write(out, &wire::Page::from(SnapshotPage { ghosts, ..page.clone() }))?;
@@ -147,6 +147,7 @@ impl Resumed {
         let now = self.head.at;
         if let Some(state) = page.state {
             store.adopt(page.vnode, Watermarks { confirmed: None, ..watermarks(&state) });
+            store.adopt_region_marks(page.vnode, state.regions.as_ref(), state.settled);
             self.vnodes.push((page.vnode, state));
         }
         self.entries += page.entries.len() as u64;

@@ -19,7 +19,14 @@ use shoal_membership::{
     cluster_time::{Judgement, Sample, Standing, judge},
 };
 use shoal_proto::types::{NodeId, ReplicaAnswer, ReplicaOp};
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicI64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 use tokio::{sync::mpsc, time::Instant};
 use tokio_util::sync::CancellationToken;
 
@@ -43,6 +50,8 @@ pub struct Timekeeper {
     patience: Option<Duration>,
     // Held to put or copy a few numbers; never across an await.
     offsets: Mutex<BTreeMap<NodeId, i64>>,
+    /// Microseconds that each round adds, to approach the time of other regions.
+    drift_us: AtomicI64,
 }
 
 impl Timekeeper {
@@ -54,7 +63,11 @@ impl Timekeeper {
         metrics: Arc<Metrics>,
         patience: Option<Duration>,
     ) -> Self {
-        Self { cluster, replicas, metrics, patience, offsets: Mutex::default() }
+        Self { cluster, replicas, metrics, patience, offsets: Mutex::default(), drift_us: AtomicI64::new(0) }
+    }
+
+    pub(crate) fn set_drift(&self, micros: i64) {
+        self.drift_us.store(micros, Relaxed);
     }
 
     /// How far the cluster time of each member that answered last is ahead of this node's, in microseconds.
@@ -122,7 +135,10 @@ impl Timekeeper {
             waited,
             patience: self.patience,
         });
-        self.time().follow(judgement);
+        self.time().follow(match judgement {
+            Judgement::Slew(error_us) => Judgement::Slew(error_us + self.drift_us.load(Relaxed)),
+            other => other,
+        });
         self.tell(view, &samples, judgement, own_ahead_us);
     }
 

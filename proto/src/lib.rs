@@ -73,6 +73,11 @@ pub mod wire {
             generated!("shoal.replica.v1");
         }
     }
+    pub mod region {
+        pub mod v1 {
+            generated!("shoal.region.v1");
+        }
+    }
     pub mod snapshot {
         pub mod v1 {
             generated!("shoal.snapshot.v1");

@@ -18,10 +18,12 @@ use shoal_membership::{
     hooks,
 };
 use shoal_node::{
-    Node, NodeError, RunningNode, Sockets,
+    Node, NodeError, RunningNode, Sockets, StartOptions,
     config::{ClientGrants, ListenAddresses, NodeConfig, OnLoss},
     coordinator::RequestOptions,
     limits,
+    region::RegionConfig,
+    store::EvictionPolicy,
 };
 use shoal_proto::types::{Consistency, NodeId, Phase, Tag, Trust, UnixMillis};
 use std::{
@@ -89,9 +91,50 @@ type Slot = Arc<Mutex<Option<Arc<RunningNode>>>>;
 impl Cluster {
     /// Starts all nodes. They still have to find each other.
     pub(crate) fn boot(options: &Options, epoch: UnixMillis) -> Self {
-        let members = (0..options.nodes).map(|node| Member::create(node, options, epoch)).collect();
+        let member =
+            |node| Member::create(node, node_config(node, options), StartOptions::default(), options, epoch);
+        let members = (0..options.nodes).map(member).collect();
         let epoch = UnixMillis(epoch.0.saturating_add_signed(Skew::cluster_offset_ms(&options.skews)));
         Self { members, keys: options.keys, epoch, newest_record: AtomicU64::new(0) }
+    }
+
+    /// Starts one of several clusters of equal size. Its nodes evict the least recently used value, which scripts can foresee.
+    pub(crate) fn boot_region(options: &Options, epoch: UnixMillis, names: &[&str], region: usize) -> Self {
+        let addresses = |region: usize, port| -> Vec<String> {
+            (0..options.nodes).map(|node| address(region * options.nodes + node, port).to_string()).collect()
+        };
+        let others = names.iter().enumerate().filter(|(other, _)| *other != region);
+        let others = others.map(|(other, name)| ((*name).to_owned(), addresses(other, GRPC_PORT)));
+        let regions = RegionConfig::new(
+            names[region].into(),
+            others.collect(),
+            Secrets::new(["a secret of the regions"]),
+        );
+        let member = |node| {
+            let config = NodeConfig {
+                seeds: addresses(region, GOSSIP_PORT),
+                eviction_policy: EvictionPolicy::Lru,
+                ..node_config(region * options.nodes + node, options)
+            };
+            Member::create(
+                node,
+                config,
+                StartOptions::default().regions(Some(regions.clone())),
+                options,
+                epoch,
+            )
+        };
+        Self {
+            members: (0..options.nodes).map(member).collect(),
+            keys: options.keys,
+            epoch,
+            newest_record: AtomicU64::new(0),
+        }
+    }
+
+    /// A node's machine, and the node if it runs.
+    pub(crate) fn machine(&self, node: usize) -> (Machine, Option<Arc<RunningNode>>) {
+        (self.members[node].machine, self.members[node].running())
     }
 
     /// When the run began by the clocks that the cluster began with.
@@ -379,9 +422,14 @@ impl Cluster {
 
 impl Member {
     /// Makes a machine that starts the node now, and again whenever it is restarted.
-    fn create(node: usize, options: &Options, epoch: UnixMillis) -> Self {
-        let config = node_config(node, options);
-        let name = config.node_id.clone();
+    fn create(
+        node: usize,
+        config: NodeConfig,
+        start: StartOptions,
+        options: &Options,
+        epoch: UnixMillis,
+    ) -> Self {
+        let (name, ip) = (config.node_id.clone(), config.listen.grpc.ip());
         let (running, stopping) = (Slot::default(), Arc::<Stopping>::default());
         let clock = Arc::new(SkewedClock {
             epoch,
@@ -392,6 +440,7 @@ impl Member {
         });
         let boot = Arc::new(Boot {
             config,
+            start,
             clock: clock.clone(),
             seed: Seed(options.seed).derive(name.as_str()),
             state: Arc::new(MemoryState::default()),
@@ -401,7 +450,7 @@ impl Member {
             running: running.clone(),
         });
         let handle = Handle::current();
-        let machine = handle.create_node().name(name.as_str()).ip(ip(node));
+        let machine = handle.create_node().name(name.as_str()).ip(ip);
         let machine = machine.init(move || boot.clone().run()).build();
         Self { machine: machine.id(), name, clock, running, stopping }
     }
@@ -418,6 +467,7 @@ impl Member {
 /// What a machine needs to start its node, and what it keeps when the node dies.
 struct Boot {
     config: NodeConfig,
+    start: StartOptions,
     clock: Arc<SkewedClock>,
     seed: Seed,
     state: Arc<dyn StateFile>,
@@ -465,7 +515,7 @@ impl Boot {
 
     async fn start(&self, env: Env) -> Result<RunningNode, NodeError> {
         let sockets = Sockets::bind(&self.config.listen).await?;
-        Node::start(self.config.clone(), env, sockets).await
+        Node::start_with(self.start.clone(), self.config.clone(), env, sockets).await
     }
 }
 
@@ -531,7 +581,7 @@ fn node_config(node: usize, options: &Options) -> NodeConfig {
 }
 
 /// Whether a condition has come true within `limit`.
-async fn until(limit: Duration, holds: impl Fn() -> bool) -> bool {
+pub(crate) async fn until(limit: Duration, holds: impl Fn() -> bool) -> bool {
     let come = async {
         while !holds() {
             sleep(POLL).await;

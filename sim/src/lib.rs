@@ -15,6 +15,7 @@
 //! - [`scenario`] fixes by hand what seeds leave to chance; [`scripts`] do so for deliberate bugs.
 //! - `workload` and `nemesis` drive them; `run` strings the phases together.
 //! - [`history`] and [`snapshot`] are the evidence, [`invariants`] judge it, [`report`] and [`timeline`] tell.
+//! - [`regions`] runs several clusters, with steps and promises of its own.
 //! - [`watermark`] and [`handover`] are apart from all that: models of one rule each, in the package `shoal-models`.
 //! - `runner` (plain builds) compiles the simulation and runs one process per seed.
 //!
@@ -81,6 +82,7 @@ pub mod history;
 pub mod invariants;
 pub mod millis;
 pub mod options;
+pub mod regions;
 pub mod report;
 pub mod scenario;
 pub mod scripts;

@@ -18,6 +18,8 @@ pub(crate) const AMPLE_MEMORY: u64 = 256 << 20;
 
 /// Seeds from this one on draw short runs of counters, locks, compare-and-set and collections, in every profile.
 pub const FIRST_ATOMIC_SEED: u64 = 10_000_000;
+/// These seeds draw runs of [regions](crate::regions) instead.
+pub const REGION_SEEDS: std::ops::Range<u64> = 30_000_000..40_000_000;
 
 /// Which runs to draw.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

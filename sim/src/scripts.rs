@@ -8,6 +8,7 @@
 
 pub mod atomic;
 pub mod leases;
+pub mod regions;
 
 use crate::{
     content::KeyId,
@@ -324,6 +325,7 @@ pub fn all() -> impl Iterator<Item = &'static Script> {
         .iter()
         .chain(atomic::SCRIPTS.iter().map(|(script, _)| script))
         .chain(leases::SCRIPTS.iter().map(|(script, _)| script))
+        .chain(regions::SCRIPTS.iter().map(|(script, _)| script))
 }
 
 /// The script of this name.
@@ -353,7 +355,7 @@ impl Script {
 const REBUILD: Duration = Duration::from_secs(20);
 
 /// Three nodes that own every key, to which nothing happens but what a script says.
-fn calm(Options { seed, profile, mix, .. }: Options) -> Options {
+pub(crate) fn calm(Options { seed, profile, mix, .. }: Options) -> Options {
     Options {
         seed,
         profile,

@@ -2,7 +2,7 @@
 #![cfg(not(madsim))]
 
 use shoal_sim::{
-    options::{FIRST_ATOMIC_SEED, Profile},
+    options::{FIRST_ATOMIC_SEED, Profile, REGION_SEEDS},
     runner::{Batch, Plan, build, try_scripts},
     scripts,
 };
@@ -66,6 +66,18 @@ fn no_load_brings_back_a_changed_row_under_faults() {
     for trial in try_scripts(&build().unwrap(), &[script], 1..=3, 2, |_| ()) {
         assert!(trial.is_good(), "{trial:?}");
     }
+}
+
+#[test]
+fn regions_keep_their_promises_under_faults() {
+    let plan = Plan {
+        seeds: REGION_SEEDS.start..=REGION_SEEDS.start + 7,
+        profile: Profile::Ci,
+        mutant: None,
+        jobs: 2,
+    };
+    let batch = plan.run(&build().unwrap(), || {});
+    assert!(batch.is_good(), "{batch}");
 }
 
 #[test]

@@ -60,7 +60,7 @@ pub fn missing(pages: &[Page], through: u64) -> Vec<Missing> {
 }
 
 /// What of a version counts among owners: an eviction record knows no value, and a value becomes its tombstone by each owner's clock.
-fn rank(version: &Version) -> Version {
+pub(crate) fn rank(version: &Version) -> Version {
     let deleted = version.dead && version.expires_at.is_none();
     Version { dead: deleted, value_hash: 0, ..*version }
 }

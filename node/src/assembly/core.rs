@@ -12,6 +12,7 @@ use crate::{
     limits,
     metrics::Metrics,
     rebuild::{Rebuild, RebuildConfig},
+    region::{RegionConfig, Regions},
     replica::{Leases, LocalReplica, Peers, PeersConfig, Replicas, VnodeStates, handshake::Identity},
     ring::{AbsencePatience, Absences, Handovers, RingAgent, RingEditor, RingLedger, RingSettings},
     runtime_config::RuntimeConfig,
@@ -20,7 +21,7 @@ use crate::{
 };
 use parking_lot::Mutex;
 use shoal_membership::{Cluster, ClusterTime, Env, HybridClock, NodeInfo, gossip::Gossip};
-use shoal_proto::types::{NodeState, Trust, Vnode};
+use shoal_proto::types::{NodeState, RegionId, Trust, Vnode};
 use std::{
     sync::{Arc, OnceLock},
     time::Duration,
@@ -40,6 +41,7 @@ pub(super) struct Core {
     pub(super) hints: Arc<Hints>,
     pub(super) coordinator: Arc<Coordinator>,
     pub(super) timekeeper: Arc<Timekeeper>,
+    pub(super) regions: Option<Arc<Regions>>,
     pub(super) workers: Arc<Workers>,
     editor: Arc<RingEditor>,
     /// Ends all workers, and the frontends with them.
@@ -48,7 +50,11 @@ pub(super) struct Core {
 
 impl Core {
     /// Builds the parts. None of them runs yet.
-    pub(super) fn new(config: &NodeConfig, env: &Env) -> Result<Self, NodeError> {
+    pub(super) fn new(
+        config: &NodeConfig,
+        regions: Option<&RegionConfig>,
+        env: &Env,
+    ) -> Result<Self, NodeError> {
         let (shutdown, metrics) = (CancellationToken::new(), Arc::new(Metrics::default()));
         let live = Arc::new(RuntimeConfig::new(config));
         let hints = Arc::new(Hints::new(
@@ -57,7 +63,8 @@ impl Core {
             config.hint_window,
             metrics.clone(),
         ));
-        let (local, incarnation) = local_replica(config, env, hints.clone(), live.clone())?;
+        let others = regions.map(RegionConfig::ids).unwrap_or_default();
+        let (local, incarnation) = local_replica(config, &others, env, hints.clone(), live.clone())?;
         let cluster = local.cluster.clone();
         let identity = Identity {
             cluster: config.cluster.clone(),
@@ -91,6 +98,10 @@ impl Core {
         let timekeeper =
             Arc::new(Timekeeper::new(cluster.clone(), replicas.clone(), metrics.clone(), patience(config)));
 
+        let regions = regions.map(|regions| {
+            Arc::new(Regions::new(regions.clone(), config, replicas.clone(), editor.clone(), &metrics))
+        });
+        regions.iter().for_each(|regions| coordinator.link_regions(regions.clone()));
         Ok(Self {
             identity,
             incarnation,
@@ -101,6 +112,7 @@ impl Core {
             hints,
             coordinator,
             timekeeper,
+            regions,
             workers: Arc::default(),
             editor,
             shutdown,
@@ -122,7 +134,8 @@ impl Core {
         let settings = RingSettings { replicas: config.replicas, vnodes: config.vnodes };
         let agent =
             RingAgent::new(local.ring.clone(), cluster.clone(), peers.clone(), settings, env.rng("ring"))
-                .knowing(gossip.seeds(), options.first_members);
+                .knowing(gossip.seeds(), options.first_members)
+                .sharing(self.regions.as_ref().map(|regions| regions.founding_settings()));
         let patience =
             AbsencePatience { forget_after: config.forget_after, remove_after: config.dead_node_grace };
         let absences = Absences::new(editor.clone(), cluster.clone(), local.clone(), patience);
@@ -176,11 +189,12 @@ fn changing_vnodes(cluster: &Cluster) -> u64 {
 /// This node's own copy, with what its last start has left; and the number of this start.
 fn local_replica(
     config: &NodeConfig,
+    regions: &[RegionId],
     env: &Env,
     hints: Arc<Hints>,
     live: Arc<RuntimeConfig>,
 ) -> Result<(Arc<LocalReplica>, u64), NodeError> {
-    let (state, store, resumed) = resume(config, env)?;
+    let (state, store, resumed) = resume(config, regions, env)?;
     let cluster = Arc::new(Cluster::new(describe(config, &state)));
     let clock = Arc::<HybridClock>::default();
     let vnodes = Arc::new(VnodeStates::new(config.vnodes));

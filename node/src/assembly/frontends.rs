@@ -13,6 +13,7 @@ use crate::{
     listen::{FrontendParts, Services},
     metrics::{Connections, FrontendName},
     pubsub::Bus,
+    region::RegionService,
     replica::{InboundLinks, ReplicaService, Replicas, Reporter},
     store::Listener,
 };
@@ -43,6 +44,7 @@ pub(super) fn services(
         inbound: inbound.clone(),
         hints: hints.clone(),
         timekeeper: timekeeper.clone(),
+        regions: core.regions.clone(),
         metrics: metrics.clone(),
         resp: resp_counters.clone(),
         http: http_connections.clone(),
@@ -60,6 +62,12 @@ pub(super) fn services(
         ReplicaService::new(identity.clone(), local.clone(), inbound, peers.clone(), rng, closing.clone())
             .with_leader(coordinator.leader())
             .with_bus(coordinator.bus.clone());
+    let region = RegionService::new(
+        core.regions.clone(),
+        coordinator.clone(),
+        env.rng("region handshakes"),
+        closing.clone(),
+    );
     let dispatcher = |name| Dispatcher::new(coordinator.clone(), metrics.requests.frontend(name));
     let gate = |name| Authorizer::new(auth.clone(), metrics.auth_refused.frontend(name));
     let grpc = GrpcFrontend::new(
@@ -77,7 +85,7 @@ pub(super) fn services(
         (rest(FrontendName::Rest, http_connections), rest(FrontendName::Memcached, memcached_connections));
     let resp = Arc::new(resp.with_bus(coordinator.bus.clone()));
     local.store.listen(Arc::new(Changes(resp.tracker(), coordinator.bus.clone())));
-    (Services { replica, grpc, grpc_connections, resp, rest, memcached, info: info.clone() }, info)
+    (Services { replica, region, grpc, grpc_connections, resp, rest, memcached, info: info.clone() }, info)
 }
 
 /// Passes on what the store tells of changes to the clients of the RESP frontend.

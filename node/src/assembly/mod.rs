@@ -15,6 +15,7 @@ use crate::{
     auth::Auth,
     config::NodeConfig,
     listen::{Security, Sockets},
+    region::RegionConfig,
     workers::Worker,
 };
 use shoal_membership::{
@@ -33,6 +34,8 @@ pub struct StartOptions {
     /// How many first members the seeds stand for. Without it a name that is one seed of several stands for one, and a name alone
     /// for as many as DNS has told of for a while.
     pub first_members: Option<usize>,
+    /// The other regions, if there are any.
+    pub regions: Option<RegionConfig>,
 }
 
 impl StartOptions {
@@ -40,6 +43,12 @@ impl StartOptions {
     #[must_use]
     pub fn first_members(self, first_members: Option<usize>) -> Self {
         Self { first_members, ..self }
+    }
+
+    /// As one of several regions.
+    #[must_use]
+    pub fn regions(self, regions: Option<RegionConfig>) -> Self {
+        Self { regions, ..self }
     }
 }
 
@@ -63,13 +72,19 @@ impl Node {
         env: Env,
         sockets: Sockets,
     ) -> Result<RunningNode, NodeError> {
-        let core = Core::new(&config, &env)?;
+        let core = Core::new(&config, options.regions.as_ref(), &env)?;
         // Gossip first: if it cannot start, no frontend has been opened.
         let gossip =
             Gossip::start(gossip_settings(&config, core.incarnation)?, core.cluster.clone(), &env).await?;
         let (auth, closing) = (Arc::new(Auth::new(config.credentials.clone())), core.shutdown.child_token());
         let (services, info) = frontends::services(&core, &config, &env, &gossip, &auth, &closing);
         let mut workers = core.background_work(&options, &config, &env, &gossip);
+        if let Some(regions) = &core.regions {
+            let links =
+                regions.clone().keep_links(env.clone(), core.timekeeper.clone(), core.shutdown.clone());
+            workers.push(Worker::new("region-links", links));
+            workers.push(Worker::new("region-comparisons", regions.clone().compare(core.shutdown.clone())));
+        }
         let ended = || core.shutdown.clone().cancelled_owned();
         workers.extend([
             Worker::new("load", info.clone().watch(core.shutdown.clone())),

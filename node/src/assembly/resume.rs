@@ -9,11 +9,12 @@ use crate::{
 };
 use rand::Rng as _;
 use shoal_membership::{Env, hooks::sometimes};
-use shoal_proto::types::NodeState;
+use shoal_proto::types::{NodeState, RegionId};
 
 /// Counts this start, and returns its state and its memory.
 pub(super) fn resume(
     config: &NodeConfig,
+    regions: &[RegionId],
     env: &Env,
 ) -> Result<(NodeState, Store, Option<Resumed>), NodeError> {
     let store_config = StoreConfig {
@@ -24,7 +25,9 @@ pub(super) fn resume(
         marker_life: limits::TOMBSTONE_LIFE,
         marker_share: limits::TOMBSTONE_SHARE,
     };
-    take_back(next_start(config, env)?, env, || Store::with_bucket(store_config, config.settle_step))
+    take_back(next_start(config, env)?, env, || {
+        Store::with_bucket(store_config, config.settle_step).with_regions(regions)
+    })
 }
 
 /// A start that has been counted.

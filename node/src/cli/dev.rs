@@ -1,3 +1,5 @@
+mod line;
+
 use super::{
     node_start::Bound,
     output, run,
@@ -5,10 +7,13 @@ use super::{
 };
 use clap::Args;
 use rand::{TryRng as _, rngs::SysRng};
-use shoal_membership::config::GossipConfig;
-use shoal_node::RunningNode;
-use std::{collections::BTreeMap, path::Path, process::ExitCode};
-use tokio::time::Instant;
+use shoal_membership::{Secrets, config::GossipConfig};
+use shoal_node::{RunningNode, region::RegionConfig};
+use std::{collections::BTreeMap, path::Path, process::ExitCode, time::Duration};
+use tokio::{
+    net::TcpListener,
+    time::{Instant, sleep},
+};
 
 /// The frontends, as settings, with the ports of the first node.
 const FRONTENDS: [(&str, u16); 4] = [("resp", 7379), ("http", 7380), ("grpc", 7381), ("gossip", 7382)];
@@ -16,6 +21,9 @@ const FRONTENDS: [(&str, u16); 4] = [("resp", 7379), ("http", 7380), ("grpc", 73
 const PORT_STEP: u16 = 100;
 /// Copies of a key, if there are that many nodes.
 const REPLICAS: u16 = 3;
+const REGIONS: [&str; 4] = ["eu", "us", "ap", "sa"];
+/// How often it is asked whether the regions are linked.
+const LINK_POLL: Duration = Duration::from_millis(10);
 
 /// `shoal dev`.
 #[derive(Debug, Args)]
@@ -23,6 +31,12 @@ pub(crate) struct Dev {
     /// How many nodes to run; node i listens on the default ports + 100 i
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=32))]
     nodes: u16,
+    /// How many regions to run, each with so many nodes
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=REGIONS.len() as i64))]
+    regions: u16,
+    /// How long a message takes from one region to another, up to 400ms
+    #[arg(long, default_value = "40ms", value_name = "TIME", value_parser = distance)]
+    distance: Duration,
     /// What to log
     #[arg(long, default_value = "warn", value_name = "LEVEL", value_parser = settings::read::<LogFilter>)]
     log: LogFilter,
@@ -36,17 +50,34 @@ impl Dev {
         let _ = run::raise_open_files();
         // Removed when it goes out of scope, after the nodes have stopped.
         let directory = tempfile::tempdir()?;
-        let secret = secret()?;
+        let (lines, region_secret) = (self.open_lines().await?, secret()?);
         let mut nodes = Vec::new();
-        for index in 0..self.nodes {
-            nodes.push(Bound::new(setup(index, self.nodes, directory.path(), &secret)?).await?);
+        for (region, name) in (0..self.regions).zip(REGIONS) {
+            let (secret, mut others) = (secret()?, lines.clone());
+            others.remove(name);
+            let config = RegionConfig::new(name.into(), others, Secrets::new([&region_secret]));
+            for index in region * self.nodes..(region + 1) * self.nodes {
+                let mut setup = setup(index, self.nodes, directory.path(), &secret)?;
+                setup.options.regions = (self.regions > 1).then(|| config.clone());
+                nodes.push(Bound::new(setup).await?);
+            }
         }
-        print_nodes(self.nodes)?;
-        let announce = async |_: &[RunningNode]| {
+        print_nodes(self.nodes, self.regions)?;
+        let announce = async |nodes: &[RunningNode]| {
+            while nodes.iter().flat_map(|node| node.info().regions()).any(|region| region.problem.is_some()) {
+                sleep(LINK_POLL).await;
+            }
             output::line(format!("ready in {} ms", started.elapsed().as_millis()))?;
             output::line(
                 "try: redis-cli -p 7379 set greeting hello    (Ctrl-C stops and forgets everything)",
             )?;
+            if self.regions > 1 {
+                let port = FRONTENDS[0].1 + PORT_STEP * self.nodes;
+                output::line(format!(
+                    "and: redis-cli -p {port} get greeting          (in region {})",
+                    REGIONS[1]
+                ))?;
+            }
             if cfg!(debug_assertions) {
                 output::line("built without optimizations: to measure, use cargo run --release")?;
             }
@@ -55,11 +86,35 @@ impl Dev {
         run::run(nodes, set_log_level, announce, async |_| {}).await?;
         Ok(ExitCode::SUCCESS)
     }
+
+    /// Opens a slow line to the first node of each region. Returns their addresses.
+    async fn open_lines(&self) -> anyhow::Result<BTreeMap<String, Vec<String>>> {
+        let mut lines = BTreeMap::new();
+        for (region, name) in (0..self.regions).zip(REGIONS).filter(|_| self.regions > 1) {
+            let listener = TcpListener::bind("127.0.0.1:0").await?;
+            lines.insert(name.to_owned(), vec![listener.local_addr()?.to_string()]);
+            let (target, delay) = (address(FRONTENDS[2].1, region * self.nodes), self.distance);
+            tokio::spawn(async move {
+                while let Ok((stream, _)) = listener.accept().await {
+                    tokio::spawn(line::relay(stream, target.clone(), delay));
+                }
+            });
+        }
+        Ok(lines)
+    }
 }
 
-/// What node `index` of `nodes` runs with: the defaults, on ports of its own.
+/// Over a longer line no handshake would end in time.
+fn distance(text: &str) -> Result<Duration, String> {
+    Some(settings::read(text)?)
+        .filter(|time| *time <= Duration::from_millis(400))
+        .ok_or_else(|| "expected at most 400ms".into())
+}
+
+/// What node `index` runs with: the defaults, on ports of its own. Each cluster has `nodes` in a row.
 fn setup(index: u16, nodes: u16, directory: &Path, secret: &str) -> Result<Setup, settings::SettingsError> {
-    let seeds: Vec<String> = (0..nodes).map(|index| address(FRONTENDS[3].1, index)).collect();
+    let first = index - index % nodes;
+    let seeds: Vec<String> = (first..first + nodes).map(|index| address(FRONTENDS[3].1, index)).collect();
     let mut values = BTreeMap::from([
         ("seed", seeds.join(",")),
         ("replicas", nodes.min(REPLICAS).to_string()),
@@ -82,12 +137,14 @@ fn address(first_port: u16, index: u16) -> String {
     format!("127.0.0.1:{}", first_port + PORT_STEP * index)
 }
 
-fn print_nodes(nodes: u16) -> anyhow::Result<()> {
+fn print_nodes(nodes: u16, regions: u16) -> anyhow::Result<()> {
     let row = |index: u16| {
         let frontends = FRONTENDS.map(|(_, port)| address(port, index));
-        std::iter::once(index.to_string()).chain(frontends).collect()
+        let region = REGIONS[usize::from(index / nodes)];
+        let name = if regions > 1 { format!("{index} ({region})") } else { index.to_string() };
+        std::iter::once(name).chain(frontends).collect()
     };
-    let rows: Vec<Vec<String>> = (0..nodes).map(row).collect();
+    let rows: Vec<Vec<String>> = (0..nodes * regions).map(row).collect();
     output::table(&["node", "RESP", "HTTP", "gRPC", "gossip (UDP)"], &rows)
 }
 

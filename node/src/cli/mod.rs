@@ -18,6 +18,7 @@ mod mget;
 mod namespace;
 mod node_start;
 pub(crate) mod output;
+mod regions;
 mod reload;
 mod remote;
 mod ring;

@@ -47,9 +47,11 @@ impl Bound {
         };
         let Setup { node, options, files, .. } = self.setup;
         let (secrets, tls) = (node.secrets.clone(), node.tls.clone());
+        let region_secrets =
+            files.region_secrets.clone().zip(options.regions.as_ref().map(|it| it.secrets.clone()));
         let node = Node::start_with(options, node, env, self.sockets).await;
         let node = node.with_context(|| format!("node {node_id}"))?;
         let reload = Reload::new(files, settings::environment(), secrets, tls, node.auth());
-        Ok((node, reload))
+        Ok((node, reload.with_region_secrets(region_secrets)))
     }
 }

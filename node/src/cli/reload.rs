@@ -3,11 +3,11 @@
 
 use super::{
     output,
-    settings::{Files, SettingsError, tls_complaint},
+    settings::{Files, REGION_SECRET, SettingsError, tls_complaint},
 };
 use shoal_membership::{Clock as _, Secrets, env::SystemClock};
 use shoal_node::{auth::Auth, tls::Tls};
-use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, convert::Infallible, path::PathBuf, sync::Arc, time::Duration};
 use tokio::{
     signal::unix::Signal,
     time::{MissedTickBehavior, interval},
@@ -76,6 +76,16 @@ impl Reload {
         }
         let expiry = tls.map(|tls| Expiry { tls, told: None });
         Self { sources, expiry }
+    }
+
+    /// The same, and the file with the secrets of regions.
+    pub(crate) fn with_region_secrets(mut self, file: Option<(PathBuf, Secrets)>) -> Self {
+        self.sources.extend(file.map(|(path, secrets)| {
+            Source::new("region secret", move || {
+                Ok(secrets.replace(REGION_SECRET.read_all(Some(&path), &BTreeMap::new()).map_err(in_words)?))
+            })
+        }));
+        self
     }
 }
 

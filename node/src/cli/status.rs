@@ -1,6 +1,7 @@
 use super::{
     key_commands::Target,
     namespace, output,
+    regions::{self, Region},
     remote::Remote,
     settings::ByteSize,
     workers::{self, Worker},
@@ -38,6 +39,9 @@ struct Cluster<'a> {
     notice: Option<String>,
     /// Those of the answering node.
     workers: Vec<Worker>,
+    /// The other regions as it sees them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    regions: Vec<Region>,
 }
 
 #[derive(Serialize)]
@@ -100,7 +104,8 @@ impl Status {
     pub(crate) async fn run(self) -> anyhow::Result<ExitCode> {
         let (status, activity) = Remote::connect(&self.target, None).await?.status_and_activity().await?;
         let workers = activity.workers.into_iter().map(Worker::from).collect();
-        let cluster = Cluster { notice: activity.notice, workers, ..Cluster::from(&status) };
+        let regions = activity.regions.into_iter().map(Region::from).collect();
+        let cluster = Cluster { notice: activity.notice, workers, regions, ..Cluster::from(&status) };
         if self.target.json {
             output::json(&cluster)?
         } else if self.workers {
@@ -127,6 +132,7 @@ impl<'a> From<&'a shoal_client::Status> for Cluster<'a> {
             namespaces: status.namespaces.iter().map(Into::into).collect(),
             notice: None,
             workers: Vec::new(),
+            regions: Vec::new(),
         }
     }
 }
@@ -227,6 +233,7 @@ impl Cluster<'_> {
             "RESP",
         ];
         output::table(&headings, &self.nodes.iter().map(Node::row).collect::<Vec<_>>())?;
+        regions::print(&self.regions)?;
         namespace::print(&self.namespaces)
     }
 

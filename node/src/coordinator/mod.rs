@@ -28,6 +28,7 @@ mod query;
 mod quorum;
 mod read;
 mod read_sampling;
+mod regions;
 mod resolve;
 mod route;
 mod samples;
@@ -385,6 +386,11 @@ impl Coordinator {
             self.metrics.superseded.inc(reached);
         } else {
             self.samples.write(key, entry, reached);
+            if let Some(regions) = self.regions()
+                && reached != Consistency::EachQuorum
+            {
+                regions.copy(key, entry);
+            }
         }
         Outcome {
             tag: Some(tag),

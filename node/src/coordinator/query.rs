@@ -61,6 +61,7 @@ impl Coordinator {
         };
         let level = self.level(Operation::Get, &named.key, options);
         if self.has_atomic_operations()
+            && (level != Consistency::EachQuorum || self.regions().is_none())
             && options.session.at_least.is_none()
             && let Some(output) = self.delegate(&program, &named.key, level, deadline).await
         {

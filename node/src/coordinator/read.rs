@@ -63,6 +63,9 @@ impl Coordinator {
                 Err(error) => Ended::Settled(Err(error)),
             };
             match result {
+                Ended::Settled(Ok(outcome)) if level == Consistency::EachQuorum => {
+                    return Box::pin(self.read_regions(key, outcome, deadline)).await;
+                }
                 Ended::Settled(Ok(outcome)) => return Ok(outcome),
                 // Apart, since it is rare and would make every read larger.
                 ended => Box::pin(search.go_on(ended, "read restarted under newer generations")).await?,
@@ -343,7 +346,7 @@ impl<'a> ReadAttempt<'a> {
             sometimes("expiry hid older data");
         }
         let plan = &self.attempt.plan;
-        if winner.rank().ballot().is_some() && self.attempt.coordinator.has_atomic_operations() {
+        if winner.rank().local_ballot().is_some() && self.attempt.coordinator.has_atomic_operations() {
             return Ended::Settled(Box::pin(self.decided(winner.version(), outcome)).await);
         }
         let goal = plan.spread_goal(&holders, &lagging).filter(|_| plan.level.is_quorum(plan.replicas()));

@@ -48,6 +48,9 @@ impl Coordinator {
     async fn compare_each(&self, mut reads: mpsc::Receiver<ReadSample>) {
         let mut some = Vec::new();
         while reads.recv_many(&mut some, limits::SAMPLES_WAITING).await > 0 {
+            if let Some(regions) = self.regions() {
+                some.iter().for_each(|sample| regions.note_read(&sample.key));
+            }
             let allowed = some.drain(..).filter(|_| self.may_add());
             join_all(allowed.map(|ReadSample { key, held }| async move { self.compare(&key, held).await }))
                 .await;

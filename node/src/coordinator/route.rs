@@ -30,7 +30,11 @@ impl Route {
         let has_two_phases = access == Access::Write && level.is_linearizable();
         // While owners change, both sets learn of every write, and of what a read at QUORUM returns.
         let concerns_both_sets = access == Access::Write || level.is_quorum(owners.len());
-        if !owners.contains(&me) || has_two_phases || (concerns_both_sets && view.is_changing(vnode)) {
+        if !owners.contains(&me)
+            || has_two_phases
+            || level == Consistency::EachQuorum
+            || (concerns_both_sets && view.is_changing(vnode))
+        {
             Self::Ask
         } else if level.required(owners.len()) == 1 {
             Self::Here(vnode)

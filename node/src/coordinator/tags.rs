@@ -47,8 +47,8 @@ impl Coordinator {
     ) -> Result<Tag, CoordinatorError> {
         let local = &self.replicas.local;
         let Some(tag) = made_by_client else {
-            let writer =
-                view.my_writer().unwrap_or_else(|| WriterId::client(xxh3_64(view.me().as_str().as_bytes())));
+            let writer = super::regions::writer(view, self.regions())
+                .unwrap_or_else(|| WriterId::client(xxh3_64(view.me().as_str().as_bytes())));
             return local
                 .clock
                 .tick(local.now(), writer)

@@ -80,6 +80,9 @@ impl Coordinator {
                 Err(error) => Ended::Settled(Err(error)),
             };
             match ended {
+                Ended::Settled(Ok(outcome)) if level == Consistency::EachQuorum => {
+                    return Box::pin(self.write_regions(key, entry, deadline)).await.map(|()| outcome);
+                }
                 Ended::Settled(Ok(outcome)) => return Ok(outcome),
                 ended => Box::pin(search.go_on(ended, "write restarted under newer generations")).await?,
             }

@@ -7,12 +7,13 @@ mod survey;
 use crate::{
     admin::{
         ClusterInfo, ClusterStatus, HotKey, NodeAddress, NodeReport, NodeStats, NodeStatus, PeerLink,
-        SlotRange, StopRisk, Topology, TopologyNode, WorkerStatus,
+        RegionStatus, SlotRange, StopRisk, Topology, TopologyNode, WorkerStatus,
     },
     coordinator::Hints,
     frontend::resp::RespCounters,
     limits,
     metrics::{self, Connections, Metrics},
+    region::Regions,
     replica::{InboundLinks, LocalReplica, Peers, Reporter},
     timekeeper::Timekeeper,
     tls::Tls,
@@ -67,6 +68,7 @@ pub(crate) struct Parts {
     pub(crate) inbound: Arc<InboundLinks>,
     pub(crate) hints: Arc<Hints>,
     pub(crate) timekeeper: Arc<Timekeeper>,
+    pub(crate) regions: Option<Arc<Regions>>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) resp: Arc<RespCounters>,
     pub(crate) http: Arc<Connections>,
@@ -269,6 +271,10 @@ impl ClusterInfo for NodeFacts {
 
     fn notice(&self) -> Option<String> {
         self.parts.local.ring.notice()
+    }
+
+    fn regions(&self) -> Vec<RegionStatus> {
+        self.parts.regions.as_ref().map(|regions| regions.status()).unwrap_or_default()
     }
 
     fn workers(&self) -> Vec<WorkerStatus> {

@@ -22,6 +22,7 @@ pub(super) fn families(parts: &Parts, stats: &NodeStats) -> Vec<Family> {
         membership(parts),
         clocks(parts),
         peers(parts),
+        crate::region::families(parts.regions.as_deref()),
         gossip(parts),
         tls(parts),
     ]

@@ -9,6 +9,7 @@ mod handshakes;
 mod histogram;
 mod process;
 mod refusals;
+mod regions;
 pub mod requests;
 mod sample;
 mod table;
@@ -18,6 +19,7 @@ pub use handshakes::{HandshakeFailure, SecuredFrontend};
 pub use histogram::Histogram;
 pub use process::resident_bytes;
 pub use refusals::{FrontendRefusals, Refused};
+pub use regions::RegionDurations;
 #[expect(deprecated, reason = "programs of the first release use these names")]
 pub use requests::{DoorName, DoorRequests};
 pub use requests::{Failure, FrontendName, FrontendRequests, Operation, Requests, Tally};
@@ -124,6 +126,8 @@ metrics! {
     unconfirmed_reads: Counters<Consistency> = "coordinator_unconfirmed_reads";
     /// Reads of this node's own copies, many at once, of which other owners said that they hold the same.
     confirmed_reads: Counters<Consistency> = "reads_confirmed";
+    /// Time from a write here until another region has acknowledged its copy.
+    region_lag: RegionDurations = "region_lag" in Seconds;
     /// Messages, keyspace events and wake-ups of blocked clients that this node has published.
     pubsub_published: Counter = "pubsub_published";
     /// Messages queued for subscribers on this node, once per subscription.

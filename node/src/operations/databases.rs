@@ -41,6 +41,11 @@ impl Keyspaces {
         if a == b {
             return Ok(());
         }
+        if self.replicas.local.store.has_regions() {
+            return Err(CoordinatorError::Invalid(
+                "databases cannot be swapped in a cluster with regions".into(),
+            ));
+        }
         self.check_databases()?;
         let _place = self.flush_place()?;
         let deadline = Instant::now() + patience(options);

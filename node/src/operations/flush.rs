@@ -87,6 +87,9 @@ impl Keyspaces {
         let view = self.cluster.view();
         let record = view.record().ok_or(CoordinatorError::NotReady)?;
         let (ticks, heard) = self.read_clocks(&view, deadline).await;
+        // Writes of other regions may not have arrived.
+        let now = self.replicas.local.store.has_regions().then(|| Tag::first_tick(self.replicas.local.now()));
+        let ticks = ticks.max(now.filter(|_| self.replicas.local.time.is_trusted()).unwrap_or(0));
         let tag = above(ticks)?;
         let is_above_all = meets_every_quorum(record, &heard);
         let flushed = |settings: &Settings| match flush(settings, tag)? {

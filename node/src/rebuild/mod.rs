@@ -216,6 +216,9 @@ impl Rebuild {
     fn adopt_watermarks(&self, vnode: Vnode, co_owners: &[CoOwner]) {
         let (sealed, settled) = decide::agreed(co_owners);
         self.replicas.local.adopt_watermarks(vnode, sealed.or(Some(Tag::FIRST)), settled);
+        for (_, state) in co_owners.iter().filter_map(|co_owner| co_owner.answer.as_ref()) {
+            self.replicas.local.store.adopt_region_marks(vnode, state.regions.as_ref(), state.settled);
+        }
     }
 
     /// One question to each co-owner about all vnodes it shares with this node. Some may be silent, and clients do not wait for

@@ -31,7 +31,7 @@ impl LocalReplica {
         let view = self.admit_round(stamp, vnode, ballot, keys)?;
         let (patched, now) = (self.patched(accept)?, self.now());
         for (place, (key, entry)) in accept.entries.iter().chain(&patched).enumerate() {
-            let cause = if entry.rank().ballot().is_some() { Cause::User } else { Cause::Repair };
+            let cause = if entry.rank().local_ballot().is_some() { Cause::User } else { Cause::Repair };
             if let Err(refusal) = self.write(&view, vnode, key, entry.clone(), cause, now) {
                 if place > 0 || refusal != Refusal::Full {
                     // Some entries stand without the round.
@@ -102,10 +102,10 @@ impl LocalReplica {
 
     /// This owner's promise, raised to its watermarks: it takes no edit that is sealed, or ranks under a dropped tombstone.
     pub(crate) fn ballot_to_beat(&self, vnode: Vnode) -> Option<EditBallot> {
-        let marks = self.store.watermarks(vnode);
+        let (floor, marks) = (self.store.edit_floor(vnode), self.store.watermarks(vnode));
         let mut promises = self.promises.lock();
         match marks.sealed {
-            Some(tag) => Some(promises.raise(vnode, EditBallot { tag, floor: marks.settled })),
+            Some(tag) => Some(promises.raise(vnode, EditBallot { tag, floor })),
             None => promises.promised(vnode),
         }
     }
@@ -132,7 +132,7 @@ impl LocalReplica {
 
     /// Call before storing a version that comes by another way than an `Accept`.
     pub(crate) fn note_copy(&self, vnode: Vnode, version: &Version) {
-        if let Some(ballot) = version.ballot() {
+        if let Some(ballot) = version.local_ballot() {
             self.promises.lock().copy(vnode, ballot);
         }
     }

@@ -59,7 +59,7 @@ impl LocalReplica {
 
     /// Equal copies of an edit prove that it is decided only if their owners have accepted it.
     fn vouches_for(&self, vnode: Vnode, version: &Version) -> bool {
-        version.ballot().is_none() || self.has_accepted(vnode, version)
+        version.local_ballot().is_none() || self.has_accepted(vnode, version)
     }
 }
 

@@ -93,11 +93,16 @@ impl LocalReplica {
     /// Drops from memory what every adopted record says is gone, page by page, until shutdown.
     pub async fn sweep(self: Arc<Self>, shutdown: CancellationToken) {
         let mut views = self.cluster.subscribe();
+        let mut shared = None;
         loop {
             let view = views.borrow_and_update().clone();
             let flushed = last_flush(&view);
+            // The flush of another region may be older than the last one here.
+            let now_shared =
+                view.record().filter(|_| self.store.has_regions()).map(|it| it.settings().shared());
+            let has_news = std::mem::replace(&mut shared, now_shared) != shared && flushed > 0;
             let dropped = async {
-                if flushed > self.swept() {
+                if flushed > self.swept() || has_news {
                     self.drop_flushed(&view).await;
                     self.swept.send_replace(flushed);
                 }

@@ -156,6 +156,12 @@ impl LocalReplica {
                 Ok(()) => ReplicaAnswer::GhostsTaken,
                 Err(refusal) => refused(refusal),
             },
+            ReplicaOp::Import(changes, arrival) => {
+                self.import(stamp, &changes, arrival).map_or_else(refused, |()| ReplicaAnswer::Accepted)
+            }
+            ReplicaOp::Summarize(asked) => {
+                self.summarize(stamp, &asked).map(Box::new).map_or_else(refused, ReplicaAnswer::Summary)
+            }
             ReplicaOp::KeepHint { node, key, entry } => match self.hints.keep(&node, &key, &entry) {
                 true => ReplicaAnswer::HintKept,
                 false => refused(Refusal::Full),
@@ -315,11 +321,11 @@ impl LocalReplica {
         let entry = match self.get(view, vnode, key, now) {
             Found::Held(entry) => entry,
             // Its tag does not tell it from older versions. As an undecided tombstone it sends reads at QUORUM to the leader.
-            Found::Ghost(ghost) if ghost.ballot().is_some() => {
+            Found::Ghost(ghost) if ghost.local_ballot().is_some() => {
                 return ReadAnswer { votes, version: Some(ghost.expired()), ..ReadAnswer::default() };
             }
             Found::Ghost(ghost) => {
-                return ReadAnswer { votes, ghost: Some(ghost.tag), ..ReadAnswer::default() };
+                return ReadAnswer { votes, ghost: Some(ghost.revision()), ..ReadAnswer::default() };
             }
             Found::Nothing => return ReadAnswer { votes, ..ReadAnswer::default() },
         };

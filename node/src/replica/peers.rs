@@ -10,7 +10,7 @@ use super::{
 use crate::{limits, tls::Tls};
 use parking_lot::RwLock;
 use shoal_membership::{Cluster, ClusterView, Env, NodeInfo};
-use shoal_proto::types::{Cause, NodeId, PeerLink, ReplicaOp};
+use shoal_proto::types::{Arrival, Cause, NodeId, PeerLink, ReplicaOp};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -220,6 +220,7 @@ fn is_background(op: &ReplicaOp) -> bool {
             | ReplicaOp::List(_)
             | ReplicaOp::Fetch { .. }
             | ReplicaOp::Ghosts { .. }
+            | ReplicaOp::Import(_, Arrival::Comparison { .. })
             | ReplicaOp::KeepHint { .. }
             | ReplicaOp::Write { cause: Cause::Round, .. }
     )

@@ -132,7 +132,8 @@ impl LocalReplica {
         let _agreeing = self.agreeing.lock();
         let Watermarks { sealed, confirmed, settled } = self.store.watermarks(vnode);
         let promised = self.promises.lock().promised(vnode);
-        RebuildState { sealed, confirmed, settled, promised, ..self.vnodes.state(vnode) }
+        let regions = self.store.region_marks(vnode);
+        RebuildState { sealed, confirmed, settled, promised, regions, ..self.vnodes.state(vnode) }
     }
 
     /// An answer to a read, told with the watermarks between which it was found: nothing was confirmed before it was
@@ -153,7 +154,7 @@ impl LocalReplica {
         if is_whole && knows_time { Ok(()) } else { Err(Refusal::Starting) }
     }
 
-    fn take_part_or_refuse(&self, stamp: Option<&Fence>, vnode: Vnode) -> Result<(), Refusal> {
+    pub(super) fn take_part_or_refuse(&self, stamp: Option<&Fence>, vnode: Vnode) -> Result<(), Refusal> {
         let stamp = stamp.ok_or_else(|| Refusal::Invalid("request without a stamp".into()))?;
         self.share_seed(&self.cluster.view());
         self.take_part(stamp, vnode)

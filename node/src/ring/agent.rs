@@ -69,6 +69,8 @@ pub struct RingAgent {
     round: u64,
     seeds: watch::Receiver<Seeds>,
     first_members: Option<usize>,
+    /// What a new cluster takes from other regions, once they have been asked.
+    shared: Option<watch::Receiver<Option<Settings>>>,
     began: Instant,
     lull: Lull,
     /// Since when a seat has been free for this node.
@@ -104,6 +106,7 @@ impl RingAgent {
             round,
             seeds,
             first_members: None,
+            shared: None,
             began: Instant::now(),
             lull: Lull::default(),
             seat: None,
@@ -117,6 +120,11 @@ impl RingAgent {
     #[must_use]
     pub fn knowing(self, seeds: watch::Receiver<Seeds>, first_members: Option<usize>) -> Self {
         Self { seeds, first_members, ..self }
+    }
+
+    /// The same, for a cluster that shares settings with other regions.
+    pub(crate) fn sharing(self, shared: Option<watch::Receiver<Option<Settings>>>) -> Self {
+        Self { shared, ..self }
     }
 
     /// Runs until shutdown.
@@ -154,6 +162,9 @@ impl RingAgent {
             let sighted = founders.sight(view);
             let unchanged = self.lull.lasts(&founders, &sighted, self.began.elapsed());
             match founders.wait(view, &sighted, unchanged) {
+                None if self.shared.as_ref().is_some_and(|shared| shared.borrow().is_none()) => {
+                    self.tell(Some("asks the other regions before it founds its own".into()));
+                }
                 None => self.found(view, &founders, &sighted).await,
                 Some(Wait::Turn) => {}
                 Some(wait) => self.tell(Some(wait.to_string())),
@@ -346,7 +357,8 @@ impl RingAgent {
         let members = members.collect::<Result<Vec<_>, FoundError>>()?;
         let table = table::found(&members, self.settings.replicas, self.settings.vnodes)?;
         let cluster_id = self.rng.next_u64().max(1);
-        let settings = Settings::founding(self.rng.next_u64());
+        let shared = self.shared.as_ref().and_then(|shared| shared.borrow().clone());
+        let settings = shared.unwrap_or_else(|| Settings::founding(self.rng.next_u64()));
         Ok(RingRecord::new(cluster_id, 1, Phase::New, members, table, settings)?)
     }
 }

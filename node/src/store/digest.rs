@@ -13,7 +13,7 @@
 use super::record::Fields;
 use parking_lot::Mutex;
 use shoal_proto::types::{Tag, UnixMillis, Version, Vnode, WriterId};
-use std::time::Duration;
+use std::{sync::OnceLock, time::Duration};
 
 /// Buckets kept of each vnode.
 const BUCKETS: usize = 8;
@@ -75,6 +75,8 @@ pub(super) struct Digests {
     bucket: Bucket,
     /// Each lock is held for a few instructions, under that of a shard.
     vnodes: Box<[Mutex<Sums>]>,
+    /// The same sums for other regions, kept until these have received them.
+    pub(super) unreleased: OnceLock<Box<Self>>,
 }
 
 /// Sums of the buckets from `first` on, in their order. The first has everything older as well, from `floor` on: what is
@@ -94,7 +96,7 @@ struct Sum {
 
 impl Digests {
     pub(super) fn new(vnodes: u16, bucket: Bucket) -> Self {
-        Self { bucket, vnodes: (0..vnodes).map(|_| Mutex::default()).collect() }
+        Self { bucket, vnodes: (0..vnodes).map(|_| Mutex::default()).collect(), unreleased: OnceLock::new() }
     }
 
     pub(super) fn bucket(&self) -> &Bucket {
@@ -118,6 +120,10 @@ impl Digests {
 
     /// Counts what is held from now on in the place of what was held before, of the same vnode.
     pub(super) fn replace(&self, hash: u64, before: Option<&Fields>, after: Option<&Fields>) {
+        if let Some(unreleased) = self.unreleased.get() {
+            let exported = |held: &Fields| Fields { touched_at: held.rank().exported().touched_at, ..*held };
+            unreleased.replace(hash, before.map(exported).as_ref(), after.map(exported).as_ref());
+        }
         let Some(vnode) = before.or(after).map(|held| held.vnode) else { return };
         let Some(sums) = self.vnodes.get(usize::from(vnode.0)) else { return };
         let of = |held: &Fields| {
@@ -149,6 +155,7 @@ impl Digests {
 
     /// Forgets all that was counted.
     pub(super) fn reset(&self, vnode: Vnode) {
+        self.unreleased.get().into_iter().for_each(|unreleased| unreleased.reset(vnode));
         if let Some(sums) = self.vnodes.get(usize::from(vnode.0)) {
             *sums.lock() = Sums::default();
         }

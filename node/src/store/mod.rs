@@ -52,6 +52,7 @@ mod loan;
 mod order;
 mod policy;
 mod record;
+mod regions;
 mod scan;
 mod shard;
 mod slack;
@@ -190,6 +191,8 @@ pub struct Store {
 struct Agreement {
     marks: Marks,
     digests: Digests,
+    /// Set if there are other regions.
+    retention: OnceLock<regions::Retention>,
 }
 
 impl Store {
@@ -205,7 +208,8 @@ impl Store {
         let StoreConfig { max_bytes, policy, vnodes, seed, marker_life, marker_share } = config;
         let count = shard_count(max_bytes);
         let digests = Digests::new(vnodes, Bucket::new(bucket));
-        let agreement = Arc::new(Agreement { marks: Marks::new(vnodes), digests });
+        let agreement =
+            Arc::new(Agreement { marks: Marks::new(vnodes), digests, retention: OnceLock::new() });
         let common_bytes = (agreement.marks.bytes() + agreement.digests.bytes()) / count;
         let layout = Layout { vnodes, seed, common_bytes, shared_bits: count.ilog2(), policy };
         let limits = limits(max_bytes / count, marker_share, marker_life);
@@ -339,6 +343,7 @@ impl Store {
     /// of a value that was confirmed and is not held leaves an eviction record: the value was evicted or deleted since.
     pub fn put(&self, vnode: Vnode, key: &Key, entry: Entry, cause: Cause, now: UnixMillis) -> PutOutcome {
         let (place, entry) = (self.place(vnode, key), entry.as_of(now));
+        self.agreement.note_write(vnode, &entry, cause);
         let put = || {
             let mut shard = self.lock_shard(place.hash);
             let outcome = shard.put(place, &entry, cause, now);
@@ -408,6 +413,7 @@ impl Store {
         }
         self.agreement.marks.reset(vnode);
         self.agreement.digests.reset(vnode);
+        self.agreement.reset_regions(vnode);
     }
 
     /// Changes the limit. What is too much is given up step by step, by later writes and by [`Store::expire`].
@@ -546,7 +552,7 @@ impl Store {
     /// eviction records and tombstones are dropped in the course of [`Store::expire`]; tombstones of what has expired once the watermark
     /// is past that time too. No further than this owner has confirmed. Late is as good as at once.
     pub fn settle(&self, vnode: Vnode, through: Tag) {
-        let Agreement { marks, digests } = &*self.agreement;
+        let Agreement { marks, digests, .. } = &*self.agreement;
         if let Some(bucket) = marks.settle(vnode, through, digests.bucket()) {
             digests.settle(vnode, bucket);
         }

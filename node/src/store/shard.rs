@@ -1,4 +1,5 @@
 mod eviction_records;
+mod imports;
 mod listing;
 
 use super::{
@@ -668,8 +669,10 @@ impl Shard {
 
     fn shed_tombstones(&mut self) {
         while self.entries.sum(TOMBSTONES).bytes > self.limits.marker_bytes
-            && let Some(at) = self.entries.last(TOMBSTONES)
+            && !fault::active("keep_tombstones_for_ever")
+            && let Some(at) = self.least_needed_tombstone()
         {
+            self.agreement.note_drop(&self.entries.fields(at));
             match (
                 self.is_settled(&self.entries.fields(at)),
                 record::is_eviction_record(self.entries.head(at)),

@@ -59,6 +59,7 @@ mod read_sampling;
 mod rebuild;
 mod redirects;
 mod redis_tools;
+mod regions;
 mod rest;
 mod rest_bad_input;
 mod rest_client;

@@ -302,7 +302,8 @@ async fn no_method_is_called_by_nobody() {
         }
     }
     assert_eq!(state(&cluster), before);
-    let others = methods.len() as u64 - 1;
+    // The links of peers and regions ask for no token.
+    let others = methods.len() as u64 - 2;
     assert!(counted(&cluster, "shoal_auth_refused_total", r#"door="grpc",reason="missing""#) >= others);
     assert!(counted(&cluster, "shoal_auth_refused_total", r#"door="grpc",reason="wrong""#) >= others);
     assert_eq!(cluster.metric(0, "shoal_peer_streams_refused_total"), 2);

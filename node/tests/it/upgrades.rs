@@ -37,7 +37,7 @@ fn released(name: &str) -> Option<PathBuf> {
 }
 
 /// The released command, unpacked into `folder`.
-fn released_command(folder: &TempDir) -> Option<PathBuf> {
+pub(crate) fn released_command(folder: &TempDir) -> Option<PathBuf> {
     let packed = released(&format!("shoal-{RELEASE}-x86_64-linux.xz"))?;
     let command = folder.path().join("shoal");
     let unpacked = Command::new("xz").arg("-dc").arg(packed).stdout(File::create(&command).unwrap()).status();

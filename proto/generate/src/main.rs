@@ -7,9 +7,10 @@ use anyhow::Result;
 use prost::Message as _;
 use std::{collections::BTreeMap, fs, path::Path};
 
-const PROTOS: [&str; 8] = [
+const PROTOS: [&str; 9] = [
     "ring.proto",
     "replica.proto",
+    "region.proto",
     "snapshot.proto",
     "kv.proto",
     "atomic.proto",

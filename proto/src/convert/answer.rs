@@ -72,6 +72,7 @@ impl From<ReplicaAnswer> for replica::reply::Answer {
                 Self::Fetched(replica::Fetched { entries: entries_to_wire(entries), answered })
             }
             ReplicaAnswer::GhostsTaken => Self::GhostsTaken(replica::GhostsTaken {}),
+            ReplicaAnswer::Summary(summary) => Self::Summary((*summary).into()),
             ReplicaAnswer::HintKept => Self::HintKept(replica::HintKept {}),
             ReplicaAnswer::DigestsCompared(same) => Self::DigestsCompared(replica::DigestsCompared { same }),
             ReplicaAnswer::WrittenEach(taken) => Self::WrittenEach(replica::WrittenEach { taken }),
@@ -133,6 +134,7 @@ impl TryFrom<replica::reply::Answer> for ReplicaAnswer {
                 Self::Fetched { entries: entries(keyed)?, answered }
             }
             Answer::GhostsTaken(replica::GhostsTaken {}) => Self::GhostsTaken,
+            Answer::Summary(summary) => Self::Summary(Box::new(summary.into())),
             Answer::HintKept(replica::HintKept {}) => Self::HintKept,
             Answer::DigestsCompared(replica::DigestsCompared { same }) => Self::DigestsCompared(same),
             Answer::WrittenEach(replica::WrittenEach { taken }) => Self::WrittenEach(taken),
@@ -154,6 +156,7 @@ impl From<RebuildState> for replica::RebuildState {
             confirmed: tag_to_wire(state.confirmed),
             settled: tag_to_wire(state.settled),
             promised: state.promised.map(Into::into),
+            regions: state.regions.map(Into::into),
         }
     }
 }
@@ -167,6 +170,7 @@ impl From<replica::RebuildState> for RebuildState {
             confirmed: Tag::from_bits(state.confirmed),
             settled: Tag::from_bits(state.settled),
             promised: atomic::ballot(state.promised).ok(),
+            regions: state.regions.map(Into::into),
         }
     }
 }

@@ -6,6 +6,7 @@ mod entry;
 mod lease;
 mod level;
 mod message;
+mod region;
 mod request;
 mod ring;
 mod snapshot;

@@ -110,6 +110,10 @@ impl From<ReplicaOp> for replica::request::Op {
                 let each = ghosts.map(|(hash, v)| replica::Ghost { hash, version: Some(v.into()) });
                 Self::Ghosts(replica::Ghosts { vnode: vnode.0.into(), ghosts: each.collect() })
             }
+            ReplicaOp::Import(changes, arrival) => {
+                Self::Import(super::region::import_to_wire(&changes, arrival))
+            }
+            ReplicaOp::Summarize(asked) => Self::Summarize((*asked).into()),
             ReplicaOp::KeepHint { node, key, entry } => Self::KeepHint(replica::KeepHint {
                 node_id: node.to_string(),
                 key: key.into_bytes(),
@@ -224,6 +228,8 @@ impl TryFrom<replica::request::Op> for ReplicaOp {
                     ghosts: each.collect::<Result<_, DecodeError>>()?,
                 }
             }
+            Op::Import(import) => super::region::import(import)?,
+            Op::Summarize(asked) => Self::Summarize(Box::new(asked.try_into()?)),
             Op::KeepHint(hint) => Self::KeepHint {
                 node: NodeId::new(&hint.node_id)?,
                 key: Key::new(hint.key)?,

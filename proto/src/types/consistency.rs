@@ -47,8 +47,8 @@ impl Consistency {
     pub const EXPECTED: &str =
         "expected one of ONE, TWO, THREE, QUORUM, ALL, LINEARIZABLE, LOCAL_ONE, LOCAL_QUORUM, EACH_QUORUM";
 
-    /// How many of `replicas` owners must answer. May exceed `replicas`: the level is then out of reach. There is one
-    /// region, so that levels which name regions ask for as many as those which do not.
+    /// How many of `replicas` owners must answer. May exceed `replicas`: the level is then out of reach. It counts
+    /// the owners of one region.
     #[must_use]
     pub fn required(self, replicas: usize) -> usize {
         match self {

@@ -12,6 +12,7 @@ mod message;
 mod node_id;
 mod plain_writes;
 mod program;
+mod region;
 mod replica_op;
 mod report;
 mod ring;
@@ -35,6 +36,9 @@ pub use message::{Message, MessageBatch, MessageKind};
 pub use node_id::{InvalidNodeId, MAX_NODE_ID_BYTES, NodeId};
 pub use plain_writes::{InvalidPlainWrites, PlainWrite, PlainWrites, PlainWritesMut};
 pub use program::{Decision, NamedKey, OperationNumber, Output, Program, Setback};
+pub use region::{
+    Arrival, Change, RegionId, RegionMarks, RegionProgress, RegionStatus, Summarize, VnodeSummary,
+};
 pub use replica_op::{
     Cause, ClockReading, Inspection, KeyListing, KeysPage, Listed, Listing, PullCursor, ReadAnswer,
     RebuildPage, RebuildState, RebuildStates, Refusal, ReplicaAnswer, ReplicaOp, RingVote, Round,

@@ -1,3 +1,4 @@
+use super::region::{Arrival, Change, RegionMarks, Summarize, VnodeSummary};
 use super::{
     Accept, Ballot, Decision, EditBallot, Entry, Generations, Key, KeyDigests, Keyspace, LeaseAnswer,
     LeaseOp, MessageBatch, NodeId, NodeReport, OperationNumber, Phase, PlainWrites, Prepare, Program,
@@ -218,6 +219,10 @@ pub enum ReplicaOp {
         /// Hashes of keys, and what was evicted under them.
         ghosts: Vec<(u64, Version)>,
     },
+    /// Take these changes from another region. Their vnodes have the same owners.
+    Import(Arc<[Change]>, Arrival),
+    /// How does a vnode stand towards other regions?
+    Summarize(Box<Summarize>),
     /// Keep a hint that the asking node, which stops, has kept until now.
     KeepHint {
         /// For whom.
@@ -289,6 +294,8 @@ pub struct RebuildState {
     pub settled: Option<Tag>,
     /// The largest ballot of edits that it has promised.
     pub promised: Option<EditBallot>,
+    /// Its watermarks towards other regions, if it knows any.
+    pub regions: Option<RegionMarks>,
 }
 
 /// A co-owner's answer to the start of a rebuild.
@@ -472,6 +479,8 @@ pub enum ReplicaAnswer {
     },
     /// To [`ReplicaOp::Ghosts`].
     GhostsTaken,
+    /// To [`ReplicaOp::Summarize`].
+    Summary(Box<VnodeSummary>),
     /// To [`ReplicaOp::KeepHint`].
     HintKept,
     /// To [`ReplicaOp::CompareDigests`], parallel to its keys: whether the replica votes and holds the same.
@@ -484,7 +493,7 @@ pub enum ReplicaAnswer {
     Decision(Decision),
     /// To [`ReplicaOp::Prepare`].
     Promise(Promise),
-    /// To [`ReplicaOp::Accept`] and [`ReplicaOp::Publish`].
+    /// To [`ReplicaOp::Accept`], [`ReplicaOp::Import`] and [`ReplicaOp::Publish`].
     Accepted,
     /// To anything.
     Refused(Refusal),

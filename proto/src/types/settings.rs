@@ -202,6 +202,30 @@ impl Settings {
         self.with_partial_flush(&keyspace.prefix().into(), tag)
     }
 
+    /// What all regions have in common: the hash seed, the flushes and the databases.
+    #[must_use]
+    pub fn shared(&self) -> Self {
+        let unflushed = Self::founding(self.hash_seed).with_databases(self.databases, self.last_swap);
+        unflushed.with_flushes_of(self).expect("these flushes fit the settings that they come from")
+    }
+
+    /// These settings with the flushes of another region.
+    ///
+    /// # Errors
+    /// When both together have too many prefixes.
+    pub fn with_flushes_of(&self, other: &Self) -> Result<Self, InvalidNamespace> {
+        let mut merged = match Tag::from_bits(other.flush_tag).filter(|_| other.flush_tag > self.flush_tag) {
+            Some(tag) => self.with_flush(&Bytes::new(), tag)?,
+            None => self.clone(),
+        };
+        for Namespace { prefix, flush_tag, .. } in other.recorded_namespaces() {
+            if let Some(tag) = Tag::from_bits(flush_tag).filter(|tag| !merged.flushes(&prefix, *tag)) {
+                merged = merged.with_partial_flush(&prefix, tag)?;
+            }
+        }
+        Ok(merged)
+    }
+
     /// These settings after the swap that `tag` names. Only a tag above the last one swaps, so a repeat changes nothing.
     #[must_use]
     pub fn with_swap(&self, a: Database, b: Database, tag: Tag) -> Self {

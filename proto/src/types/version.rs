@@ -156,6 +156,20 @@ impl Version {
         self.touched_at.filter(|_| self.touch == Self::EDIT)
     }
 
+    /// The ballot, if a round of this region made the edit. Edits of other regions are decided, and spread like plain writes.
+    #[must_use]
+    #[inline]
+    pub fn local_ballot(&self) -> Option<Tag> {
+        self.ballot().filter(|ballot| !ballot.writer().is_client())
+    }
+
+    /// This version as other regions hold it. The ballot of an edit gets the bit of clients, who never make ballots.
+    #[must_use]
+    pub fn exported(self) -> Self {
+        let marked = self.ballot().map(|ballot| Tag(ballot.0 | u64::from(WriterId::CLIENT)));
+        Self { touched_at: marked.or(self.touched_at), ..self }
+    }
+
     /// Names the value among all that its key ever has: the tag of a plain write, or the ballot of an edit.
     #[must_use]
     #[inline]

@@ -339,6 +339,7 @@ fn rebuild_state() -> impl Strategy<Value = RebuildState> {
     let founding = of(generations().prop_filter("no owners", |generations| !generations.is_empty()));
     (any::<bool>(), founding, of(tag()), of(tag()), of(tag()), of(edit_ballot())).prop_map(
         |(ready, founding, sealed, confirmed, settled, promised)| RebuildState {
+            regions: None,
             promised,
             ready,
             founding,

@@ -32,6 +32,29 @@ pub struct StatusResponse {
     /// The background workers of the answering node.
     #[prost(message, repeated, tag = "12")]
     pub workers: ::prost::alloc::vec::Vec<Worker>,
+    /// The other regions, as the answering node sees them.
+    #[prost(message, repeated, tag = "20")]
+    pub regions: ::prost::alloc::vec::Vec<Region>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Region {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Why the link is down; absent while it is up.
+    #[prost(string, optional, tag = "2")]
+    pub problem: ::core::option::Option<::prost::alloc::string::String>,
+    /// From the last copy's write to its acknowledgement there.
+    #[prost(uint64, optional, tag = "3")]
+    pub lag_ms: ::core::option::Option<u64>,
+    /// The node has all of the region's changes that are older than this; absent before the first comparison.
+    #[prost(uint64, optional, tag = "4")]
+    pub behind_ms: ::core::option::Option<u64>,
+    /// Copies that the region has not acknowledged yet.
+    #[prost(uint64, tag = "5")]
+    pub backlog_bytes: u64,
+    /// Vnodes whose deletions the region dropped before this node received them.
+    #[prost(uint64, tag = "6")]
+    pub gaps: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Worker {

@@ -104,7 +104,7 @@ pub struct Request {
     pub stamp: ::core::option::Option<Stamp>,
     #[prost(
         oneof = "request::Op",
-        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 40, 26, 27, 28, 30"
+        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 60, 61, 22, 23, 24, 25, 40, 26, 27, 28, 30"
     )]
     pub op: ::core::option::Option<request::Op>,
 }
@@ -146,6 +146,10 @@ pub mod request {
         Fetch(super::Fetch),
         #[prost(message, tag = "21")]
         Ghosts(super::Ghosts),
+        #[prost(message, tag = "60")]
+        Import(super::Import),
+        #[prost(message, tag = "61")]
+        Summarize(super::Summarize),
         #[prost(message, tag = "22")]
         KeepHint(super::KeepHint),
         #[prost(message, tag = "23")]
@@ -467,7 +471,7 @@ pub struct Reply {
     pub id: u64,
     #[prost(
         oneof = "reply::Answer",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 40, 21, 22"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 60, 17, 18, 19, 20, 40, 21, 22"
     )]
     pub answer: ::core::option::Option<reply::Answer>,
 }
@@ -505,6 +509,8 @@ pub mod reply {
         Fetched(super::Fetched),
         #[prost(message, tag = "16")]
         GhostsTaken(super::GhostsTaken),
+        #[prost(message, tag = "60")]
+        Summary(super::VnodeSummary),
         #[prost(message, tag = "17")]
         HintKept(super::HintKept),
         #[prost(message, tag = "18")]
@@ -568,7 +574,7 @@ pub struct RebuildStates {
     #[prost(message, repeated, tag = "4")]
     pub states: ::prost::alloc::vec::Vec<RebuildState>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RebuildState {
     #[prost(bool, tag = "1")]
     pub ready: bool,
@@ -585,6 +591,9 @@ pub struct RebuildState {
     /// Absent if it has seen no atomic operation on the vnode.
     #[prost(message, optional, tag = "6")]
     pub promised: ::core::option::Option<EditBallot>,
+    /// Absent if the node knows no other region.
+    #[prost(message, optional, tag = "10")]
+    pub regions: ::core::option::Option<RegionMarks>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RebuildPage {
@@ -783,6 +792,89 @@ pub struct Fetched {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GhostsTaken {}
+/// Changes from another region, of vnodes that have the same owners. Answered with `Accepted`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Import {
+    #[prost(message, repeated, tag = "1")]
+    pub changes: ::prost::alloc::vec::Vec<Change>,
+    /// They come from a comparison, so they may be older than `sealed`.
+    #[prost(bool, tag = "2")]
+    pub compared: bool,
+    /// Up to where their region had received all others when it listed them.
+    #[prost(fixed64, tag = "3")]
+    pub seen: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Change {
+    /// Of `invalidate` and `forget`.
+    #[prost(uint32, tag = "5")]
+    pub vnode: u32,
+    #[prost(oneof = "change::Kind", tags = "1, 2, 3, 4")]
+    pub kind: ::core::option::Option<change::Kind>,
+}
+/// Nested message and enum types in `Change`.
+pub mod change {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Kind {
+        #[prost(message, tag = "1")]
+        Entry(super::KeyedEntry),
+        /// Removes older versions.
+        #[prost(message, tag = "2")]
+        Invalidate(super::Ghost),
+        /// Removes this version and older ones.
+        #[prost(message, tag = "3")]
+        Forget(super::Ghost),
+        /// A key that clients read often.
+        #[prost(bytes, tag = "4")]
+        Used(::prost::bytes::Bytes),
+    }
+}
+/// Raises the watermarks to `marks`, then asks for them and for a checksum of the changes between two change tags.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Summarize {
+    #[prost(uint32, tag = "1")]
+    pub vnode: u32,
+    #[prost(fixed64, tag = "2")]
+    pub above: u64,
+    #[prost(fixed64, tag = "3")]
+    pub through: u64,
+    #[prost(message, optional, tag = "4")]
+    pub marks: ::core::option::Option<RegionMarks>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct VnodeSummary {
+    #[prost(message, optional, tag = "1")]
+    pub marks: ::core::option::Option<RegionMarks>,
+    /// The bound that was asked for, or `settled` if that is smaller.
+    #[prost(fixed64, tag = "2")]
+    pub through: u64,
+    #[prost(fixed64, optional, tag = "3")]
+    pub checksum: ::core::option::Option<u64>,
+}
+/// The watermarks of a vnode towards other regions; see `RegionMarks` in `proto/src/types/region.rs`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RegionMarks {
+    #[prost(message, repeated, tag = "1")]
+    pub regions: ::prost::alloc::vec::Vec<RegionProgress>,
+    #[prost(fixed64, tag = "2")]
+    pub released: u64,
+    #[prost(fixed64, tag = "3")]
+    pub dropped: u64,
+    #[prost(fixed64, tag = "4")]
+    pub lost: u64,
+    #[prost(fixed64, tag = "5")]
+    pub written: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RegionProgress {
+    /// The hash of the region's name.
+    #[prost(fixed64, tag = "1")]
+    pub region: u64,
+    #[prost(fixed64, tag = "2")]
+    pub received: u64,
+    #[prost(fixed64, tag = "3")]
+    pub acknowledged: u64,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HintKept {}
 /// Parallel to CompareDigests.digests. What is not the same may be anything else: older, newer, gone, or unknown to an owner

@@ -32,7 +32,7 @@ impl Mutant {
 }
 
 /// All of them, by the rule that each breaks.
-pub const MUTANTS: [Mutant; 60] = [
+pub const MUTANTS: [Mutant; 73] = [
     // A quorum is more than half of the owners, asked under the same generations.
     mutant("write_to_one"),
     mutant("read_from_one"),
@@ -108,6 +108,22 @@ pub const MUTANTS: [Mutant; 60] = [
     mutant("inherit_no_promises"),
     // A patch applies only to the version that it was made from.
     mutant("patch_any_base"),
+    // No region goes back behind what it has shown.
+    mutant("late_copy_revives"),
+    mutant("unguarded_comparison"),
+    mutant("edit_above_unreceived"),
+    // Every change reaches every region, once and unchanged.
+    mutant("release_tombstones_early"),
+    mutant("release_eviction_records_early"),
+    mutant("receive_without_fetching"),
+    mutant("ignore_gap"),
+    mutant("flush_one_region"),
+    mutant("each_quorum_at_home"),
+    mutant("forward_copies"),
+    mutant("copy_with_new_tag"),
+    // Each region keeps to its own memory.
+    mutant("export_evictions"),
+    mutant("keep_tombstones_for_ever"),
 ];
 
 /// Within how many seeds each must be caught that gets away with its script.

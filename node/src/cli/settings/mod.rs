@@ -12,6 +12,7 @@ mod flags;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzzing;
 mod layers;
+mod regions;
 mod rules;
 mod secret;
 mod setup;
@@ -25,7 +26,7 @@ mod units;
 pub(crate) use fault::SettingsError;
 pub(crate) use flags::Flags;
 pub(crate) use layers::Layers;
-pub(crate) use secret::CLUSTER as CLUSTER_SECRET;
+pub(crate) use secret::{CLUSTER as CLUSTER_SECRET, REGION as REGION_SECRET};
 pub(crate) use setup::{Files, Setup};
 pub(crate) use table::SETTINGS;
 pub(crate) use text::read;
@@ -51,7 +52,14 @@ pub(crate) fn environment() -> BTreeMap<String, String> {
 /// service that is called shoal.
 pub(crate) fn unknown_variables(environment: &BTreeMap<String, String>) -> Vec<&str> {
     let is_known = |name: &str| {
-        ["SHOAL_CONFIG", TOKEN_VARIABLE, secret::CLUSTER.variable, secret::PASSWORD.variable].contains(&name)
+        [
+            "SHOAL_CONFIG",
+            TOKEN_VARIABLE,
+            secret::CLUSTER.variable,
+            secret::REGION.variable,
+            secret::PASSWORD.variable,
+        ]
+        .contains(&name)
             || SETTINGS.iter().any(|setting| setting.variable() == name)
     };
     environment.keys().map(String::as_str).filter(|name| !is_known(name)).collect()

@@ -22,6 +22,9 @@ pub(crate) struct Secret {
 /// What nodes prove to each other.
 pub(crate) const CLUSTER: Secret =
     Secret { what: "cluster secret", variable: "SHOAL_SECRET", setting: "secret_file" };
+/// What regions prove to each other.
+pub(crate) const REGION: Secret =
+    Secret { what: "region secret", variable: "SHOAL_REGION_SECRET", setting: "region_secret_file" };
 /// What clients prove that name no user.
 pub(crate) const PASSWORD: Secret =
     Secret { what: "password", variable: "SHOAL_PASSWORD", setting: "password_file" };

@@ -2,6 +2,7 @@ use super::{
     Layers, LogFilter, Settings,
     declare::Derived,
     fault::SettingsError,
+    regions,
     rules::{self, Complaint, Given},
     secret,
     table::SETTINGS,
@@ -43,6 +44,8 @@ pub(crate) struct Setup {
 pub(crate) struct Files {
     /// The cluster's secrets.
     pub(crate) secrets: Option<PathBuf>,
+    /// The secrets of its regions.
+    pub(crate) region_secrets: Option<PathBuf>,
     /// The password of clients.
     pub(crate) password: Option<PathBuf>,
     /// Their tokens.
@@ -55,6 +58,7 @@ impl Files {
     fn of(settings: &Settings, complaints: &mut Vec<Complaint>) -> Self {
         Self {
             secrets: settings.secret_file.0.clone(),
+            region_secrets: settings.region_secret_file.0.clone(),
             password: settings.password_file.0.clone(),
             tokens: settings.tokens_file.0.clone(),
             tls: TlsFiles::of(settings, complaints),
@@ -107,6 +111,8 @@ impl Setup {
             .tls
             .as_ref()
             .and_then(|files| files.load().map_err(|complaint| complaints.push(complaint)).ok());
+        let region_secrets = secret::REGION.read_all(files.region_secrets.as_deref(), environment)?;
+        let regions = regions::config(&settings, region_secrets, &secrets, &mut complaints);
         let advertise = advertise(&settings, &mut complaints);
         let node_id = node_id(&settings, &advertise, &mut complaints);
         match node_id {
@@ -114,7 +120,8 @@ impl Setup {
                 let (secrets, seeds) = (Secrets::new(secrets), seeds(&settings, &advertise));
                 let derived =
                     Derived { secrets, credentials, tls, node_id, seeds, advertise, told: told(layers) };
-                Ok(Self::from_parts(settings, files, derived))
+                let setup = Self::from_parts(settings, files, derived);
+                Ok(Self { options: setup.options.regions(regions), ..setup })
             }
             _ => {
                 let faults = complaints.into_iter().map(|(name, why)| layers.fault(name, why));

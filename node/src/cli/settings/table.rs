@@ -2,6 +2,7 @@
 
 use super::{
     declare::{Derived, Setting, settings},
+    regions::{Prefixes, RegionList},
     text::Text,
     units::{ByteSize, HostName, HostPort, LogFilter, Name},
 };
@@ -9,6 +10,7 @@ use shoal_membership::config::GossipConfig;
 use shoal_node::{
     config::{ClientGrants, ListenAddresses, NodeConfig, OnLoss},
     limits,
+    region::OnGap,
     store::EvictionPolicy,
 };
 use shoal_proto::types::{Consistency, EventClasses, NodeId};
@@ -120,6 +122,18 @@ settings! {
     leave_on_stop: Duration = "0s", "TIME" => node.leave_on_stop;
     /// Owners agree on what they hold in steps of so much time; the same for all nodes
     settle_step: Duration = "10s", "TIME" => node.settle_step;
+    /// Name of this cluster among its regions
+    region: Option<Name> = "", "NAME";
+    /// The other regions, with gRPC addresses of their nodes; repeat a name for more addresses
+    regions: RegionList = "", "NAME=HOST:PORT,...";
+    /// File with the secret that all regions share (or set SHOAL_REGION_SECRET)
+    region_secret_file: Option<PathBuf> = "", "FILE";
+    /// What this node fetches from other regions per second to catch up
+    region_rate: ByteSize = "10MiB", "SIZE";
+    /// When another region has dropped deletions: evict what it does not hold, or keep everything
+    region_gap: OnGap = "forget", "forget|keep";
+    /// Prefixes of keys whose writes only invalidate them in other regions
+    region_invalidate: Prefixes = "", "PREFIX,...";
     /// Time between rounds of gossip; a death is noticed after about six
     gossip_interval: Duration = "500ms", "TIME" => gossip.interval;
     /// Suspicion at which a silent node counts as dead

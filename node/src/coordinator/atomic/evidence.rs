@@ -65,7 +65,9 @@ impl Evidence {
                 self.copies(place).filter(is_newest).find_map(|copy| copy.value.clone()),
             ),
         };
-        let is_edit = newest.ballot().is_some();
+        let is_edit = newest.local_ballot().is_some();
+        // To store another region's edit anew would undo its later ones.
+        let is_imported = newest.ballot().is_some() && !is_edit;
         let is_on_quorum = self.goal.is_met(|owner| {
             let copy = self.promise(owner).and_then(|promise| promise.copies[place].as_ref());
             copy.filter(is_newest).is_some_and(|copy| copy.is_accepted || !is_edit)
@@ -76,8 +78,11 @@ impl Evidence {
         let is_settled = Some(newest.stamp()) <= self.ballot.floor;
         Ok(Base {
             entry: Some(entry.ok_or(ValueLeftOut)?),
-            needs_spreading: !is_edit && !is_on_quorum && !is_settled && !mutant::active("build_on_minority"),
-            needs_deciding: may_return
+            needs_spreading: !(is_edit || (is_imported && is_evicted))
+                && !is_on_quorum
+                && !is_settled
+                && !mutant::active("build_on_minority"),
+            needs_deciding: (may_return && !is_imported)
                 || (is_edit && !is_on_quorum && !mutant::active("trust_undecided_edit")),
         })
     }

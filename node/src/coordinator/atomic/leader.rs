@@ -7,6 +7,7 @@ use crate::{
     metrics::Metrics,
     program::TimeLimit,
     pubsub::Bus,
+    region::Regions,
     replica::{Done, Forwarded, Leads, Replicas},
 };
 use parking_lot::Mutex;
@@ -14,7 +15,7 @@ use shoal_membership::hooks::sometimes;
 use shoal_proto::types::{Decision, Key, Owners, Refusal, ReplicaAnswer, Setback, Vnode};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque, btree_map::Entry},
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 use tokio::{
@@ -28,6 +29,8 @@ pub(in crate::coordinator) struct Leader {
     pub(super) hints: Arc<Hints>,
     pub(super) metrics: Arc<Metrics>,
     pub(super) bus: Arc<Bus>,
+    /// Set if there are other regions.
+    pub(in crate::coordinator) regions: OnceLock<Arc<Regions>>,
     /// How long a round waits for an owner before it asks another.
     pub(super) patience: Duration,
     /// Owners that have refused a patch. The next round waits for them: while edits keep coming, a hint is always too old.
@@ -96,6 +99,7 @@ impl Leader {
             hints,
             metrics,
             bus,
+            regions: OnceLock::new(),
             patience,
             lagging: Mutex::default(),
             queues: Mutex::default(),

@@ -6,7 +6,7 @@ use super::{
     proposal::{Operation, Proposal, propose},
 };
 use crate::{
-    coordinator::{plan::Plan, quorum::Goal},
+    coordinator::{plan::Plan, quorum::Goal, regions},
     mutant, program,
     replica::{Done, Outcomes, ReplicaRequest, ReplicaResult},
 };
@@ -105,6 +105,9 @@ impl<'a> Round<'a> {
             };
             accepted.map_err(|refusal| self.learn(refusal))?;
             self.accept_elsewhere(&edits, patches).await?;
+            if let Some(regions) = self.leader.regions.get() {
+                edits.entries.iter().for_each(|(key, entry)| regions.copy(key, entry));
+            }
             crash_point("decided, not answered", self.view.me().as_str()).await;
         }
         self.leader.bus.publish_effects(&effects);
@@ -121,7 +124,7 @@ impl<'a> Round<'a> {
         let promised = local.ballot_to_beat(self.plan.vnode);
         promised.iter().for_each(|promised| local.clock.observe(promised.tag));
         let now = operations.iter().map(|operation| operation.number.issued).fold(local.now(), Ord::max);
-        let tag = local.clock.tick(now, self.view.my_writer()?)?;
+        let tag = local.clock.tick(now, regions::writer(&self.view, self.leader.regions.get())?)?;
         Some(EditBallot { tag, floor: promised.and_then(|promised| promised.floor) })
     }
 

@@ -285,6 +285,7 @@ impl Admin for GrpcFrontend {
             self.info.stats(),
             self.info.notice(),
             self.info.workers(),
+            self.info.regions(),
             reports,
         )))
     }

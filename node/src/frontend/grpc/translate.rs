@@ -1,7 +1,8 @@
 //! Between the wire and the frontends' vocabulary. What cannot be translated is an invalid request that says why.
 
 use crate::admin::{
-    ClusterStatus, HotKey, NodeReport, NodeStats, NodeStatus, Topology, TopologyNode, WorkerStatus,
+    ClusterStatus, HotKey, NodeReport, NodeStats, NodeStatus, RegionStatus, Topology, TopologyNode,
+    WorkerStatus,
 };
 use crate::coordinator::{
     CoordinatorError, ExistedReply, Expiry, GetReply, Outcome, RequestOptions, SetReply, ValueInfo,
@@ -218,6 +219,7 @@ pub(super) fn status(
     stats: NodeStats,
     notice: Option<String>,
     workers: Vec<WorkerStatus>,
+    regions: Vec<RegionStatus>,
     mut reports: BTreeMap<NodeId, NodeReport>,
 ) -> admin::StatusResponse {
     admin::StatusResponse {
@@ -240,6 +242,7 @@ pub(super) fn status(
         namespaces: status.namespaces.into_iter().map(super::keyspace::namespace).collect(),
         notice: notice.unwrap_or_default(),
         workers: workers.into_iter().map(worker).collect(),
+        regions: regions.into_iter().map(Into::into).collect(),
     }
 }
 

@@ -5,7 +5,7 @@ use super::{
     route::{Form, ResponseSpec, Route, Served},
 };
 use crate::{
-    admin::{ClusterInfo, ClusterStatus, HotKey, NodeReport, NodeStatus},
+    admin::{ClusterInfo, ClusterStatus, HotKey, NodeReport, NodeStatus, RegionStatus},
     auth::Scope,
     limits,
 };
@@ -43,7 +43,8 @@ pub(super) fn routes(info: Arc<dyn ClusterInfo>) -> Vec<Served> {
 /// Everybody who asks at about the same time shares one survey: see [`ClusterInfo::survey`].
 async fn cluster(State(info): State<Arc<dyn ClusterInfo>>) -> ([(HeaderName, HeaderValue); 2], Bytes) {
     let mut reports = info.survey().await;
-    let document = Document::new(info.status(), &mut reports);
+    let regions = info.regions().into_iter().map(Region::from).collect();
+    let document = Document { regions, ..Document::new(info.status(), &mut reports) };
     let headers = [
         (header::CONTENT_TYPE, HeaderValue::from_static("application/json")),
         (header::CACHE_CONTROL, HeaderValue::from_static("no-store")),
@@ -63,6 +64,22 @@ struct Document {
     replicas: u32,
     answered_by: String,
     nodes: Vec<Node>,
+    /// The other regions as the answering node sees them; absent without any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    regions: Vec<Region>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Region {
+    name: String,
+    /// Why the link is down; `None` while it is up.
+    problem: Option<String>,
+    /// From the last copy's write to its acknowledgement there.
+    lag_ms: Option<u64>,
+    /// The node has all of the region's changes that are older than this.
+    behind_ms: Option<u64>,
+    backlog_bytes: u64,
+    gaps: u64,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -132,6 +149,7 @@ impl Document {
         });
         Self {
             nodes: nodes.collect(),
+            regions: Vec::new(),
             cluster: status.cluster,
             cluster_id: format!("{:016x}", status.cluster_id),
             epoch: status.epoch,
@@ -165,6 +183,13 @@ impl Node {
             gossip: info.addresses.gossip.clone(),
             report,
         }
+    }
+}
+
+impl From<RegionStatus> for Region {
+    fn from(RegionStatus { name, problem, lag, behind, backlog_bytes, gaps }: RegionStatus) -> Self {
+        let [lag_ms, behind_ms] = [lag, behind].map(|time| Some(time?.as_millis() as u64));
+        Self { name, problem, lag_ms, behind_ms, backlog_bytes, gaps }
     }
 }
 

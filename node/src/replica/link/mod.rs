@@ -233,6 +233,7 @@ pub(super) fn payload_bytes(op: &ReplicaOp) -> usize {
         ReplicaOp::Write { key, entry, .. } | ReplicaOp::KeepHint { key, entry, .. } => {
             entry_bytes(key, entry)
         }
+        ReplicaOp::Import(changes, _) => changes.iter().map(|change| change.bytes()).sum(),
         ReplicaOp::Perform(program, _) | ReplicaOp::Query(program, _) => program.bytes(),
         ReplicaOp::Prepare(prepare) => prepare.keys.iter().map(|(key, _)| key.as_bytes().len()).sum(),
         ReplicaOp::Accept(accept) => {

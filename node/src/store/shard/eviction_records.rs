@@ -16,6 +16,15 @@ pub(super) struct Pass {
     settlings: u64,
 }
 
+impl Pass {
+    /// Counts one as looked at; false if no pass is under way.
+    pub(super) fn advance(&mut self) -> bool {
+        let is_under_way = self.left > 0;
+        self.left -= u64::from(is_under_way);
+        is_under_way
+    }
+}
+
 impl Shard {
     /// The version that was given up under a key that is not held.
     pub(super) fn eviction_record(&self, place: Place<'_>) -> Option<Version> {
@@ -36,9 +45,6 @@ impl Shard {
         version: Version,
         now: UnixMillis,
     ) {
-        if self.agreement.marks.of(vnode).confirmed >= Some(version.stamp()) {
-            return;
-        }
         let eviction_record = Fields {
             vnode,
             tag: version.tag,
@@ -49,6 +55,11 @@ impl Shard {
             key_len: 0,
             value_len: 0,
         };
+        if self.agreement.marks.of(vnode).confirmed >= Some(version.stamp())
+            && !self.agreement.retains(&eviction_record)
+        {
+            return;
+        }
         let here = self.entries.find_by_hash(vnode, hash).or_else(|| self.find_eviction_record(vnode, hash));
         if let Some(at) = here {
             let held = self.entries.fields(at);
@@ -114,6 +125,15 @@ impl Shard {
         let is_confirmed = self.agreement.marks.of(vnode).confirmed >= Some(stamp);
         match cause {
             Cause::Rebuild => None,
+            // A comparison with another region reaches the owners one by one, long after they have confirmed its time.
+            Cause::Round | Cause::Repair
+                if self
+                    .agreement
+                    .region_marks(vnode)
+                    .is_some_and(|it| was_live || it.forgotten() < Some(stamp)) =>
+            {
+                None
+            }
             // This owner has seen it pass.
             Cause::Round | Cause::Repair if is_confirmed => Some(PutOutcome::Unchanged { was_live }),
             // What another owner held when it was read or listed, it held before it was sealed.
@@ -148,12 +168,14 @@ impl Shard {
             && version.touched_at.is_some()
             && !version.dead
             && self.agreement.marks.of(vnode).confirmed >= Some(version.tag)
+            && !self.agreement.remembers(vnode, version.tag)
     }
 
     /// Gives up a value. What is settled goes without a trace, and so does what no round was ever to agree on.
     pub(super) fn evict(&mut self, at: Loc, hash: u64) {
         let value = self.entries.fields(at);
-        let is_open = self.agreement.marks.settled(value.vnode) < Some(value.rank().stamp());
+        let is_open = self.agreement.marks.settled(value.vnode) < Some(value.rank().stamp())
+            || self.agreement.retains(&value);
         if !is_open || self.agreement.marks.sealed(value.vnode).is_none() || fault::active("forget_ghost") {
             return self.remove_hashed(at, hash);
         }
@@ -162,6 +184,7 @@ impl Shard {
         // It counts as held all the same.
         if !self.insert(&New { hash, fields, key: &[], body: Body::default() }, Cause::Repair) {
             self.agreement.digests.remove(hash, &fields);
+            self.agreement.note_drop(&fields);
             self.counters.ghosts_dropped += 1;
         }
         self.shed_tombstones();
@@ -186,8 +209,9 @@ impl Shard {
             self.pass.left = 0;
             return false;
         };
-        self.pass.left -= 1;
-        if self.is_settled(&self.entries.fields(at)) {
+        self.pass.advance();
+        let held = self.entries.fields(at);
+        if self.is_settled(&held) && !self.agreement.retains(&held) {
             self.remove(at);
             self.counters.settled += 1;
         } else {

@@ -1,0 +1,73 @@
+//! What requests have to do with other regions.
+
+use super::{Coordinator, CoordinatorError, RequestOptions, read::ReadOutcome};
+use crate::region::{ReadsQuorum, Regions};
+use futures::future::BoxFuture;
+use shoal_membership::ClusterView;
+use shoal_proto::types::{Consistency, Entry, Key, WriterId};
+use std::sync::Arc;
+use tokio::time::Instant;
+
+impl Coordinator {
+    /// Copies writes to `regions` from now on.
+    pub(crate) fn link_regions(&self, regions: Arc<Regions>) {
+        self.leader.regions.get_or_init(|| regions);
+    }
+
+    #[inline]
+    pub(super) fn regions(&self) -> Option<&Arc<Regions>> {
+        self.leader.regions.get()
+    }
+
+    /// Waits until a quorum in every other region has `entry`.
+    pub(super) async fn write_regions(
+        &self,
+        key: &Key,
+        entry: &Entry,
+        deadline: Instant,
+    ) -> Result<(), CoordinatorError> {
+        let Some(regions) = self.regions() else { return Ok(()) };
+        regions.write(key, entry, deadline).await.map_err(|why| self.region_failed(&why, true))
+    }
+
+    /// The newest of what this region's quorum has `found` and what those of the others hold.
+    pub(super) async fn read_regions(
+        &self,
+        key: &Key,
+        found: ReadOutcome,
+        deadline: Instant,
+    ) -> Result<ReadOutcome, CoordinatorError> {
+        let Some(regions) = self.regions() else { return Ok(found) };
+        let remote = regions.read(key, deadline).await.map_err(|why| self.region_failed(&why, false))?;
+        let (view, now) = (self.cluster.view(), self.now());
+        let remote = remote.into_iter().filter(|entry| !view.flushes(key.as_bytes(), entry.rank().tag));
+        // Of equal versions the last one counts, which has this region's revision.
+        let all = remote.chain(found.entry).map(|entry| entry.as_of(now));
+        let entry = all.max_by_key(|entry| entry.version().exported());
+        entry.iter().for_each(|entry| self.replicas.local.clock.observe(entry.rank().stamp()));
+        Ok(ReadOutcome { entry, ..found })
+    }
+
+    fn region_failed(&self, why: &str, maybe: bool) -> CoordinatorError {
+        self.metrics.unavailable.inc(Consistency::EachQuorum);
+        let effect = if maybe { "; the write may still take effect" } else { "" };
+        CoordinatorError::Unfinished { why: format!("EACH_QUORUM needs {why}{effect}"), maybe }
+    }
+}
+
+/// The writer id of this member's tags and ballots.
+#[inline]
+pub(super) fn writer(view: &ClusterView, regions: Option<&Arc<Regions>>) -> Option<WriterId> {
+    let writer = view.my_writer()?;
+    Some(regions.map_or(writer, |regions| regions.writer(writer)))
+}
+
+impl ReadsQuorum for Coordinator {
+    fn read_quorum<'a>(&'a self, key: &'a Key) -> BoxFuture<'a, Result<Option<Entry>, String>> {
+        Box::pin(async move {
+            let options = RequestOptions::default();
+            let read = self.read(key, Consistency::Quorum, self.deadline(&options), &options).await;
+            read.map(|read| read.entry).map_err(|error| error.to_string())
+        })
+    }
+}

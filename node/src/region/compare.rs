@@ -1,0 +1,192 @@
+//! Fetches what copies have missed. The first owner of a vnode compares it with each region once both have settled further.
+//!
+//! ```text
+//! checksums -> if they differ: list, fetch, import on every owner -> raise `received` on every owner
+//! ```
+
+use super::{
+    OnGap, Regions,
+    difference::{self, Difference, Window},
+    frames,
+    link::Link,
+    owners::Owners,
+};
+use crate::{
+    anti_entropy::mend::{self, Page},
+    limits, mutant,
+};
+use futures::{StreamExt as _, stream};
+use parking_lot::Mutex;
+use shoal_proto::{
+    types::{
+        Arrival, Change, Listed, Listing, RegionId, RegionMarks, Summarize, Tag, Version, Vnode, VnodeSummary,
+    },
+    wire::{region::v1::envelope::Body, replica::v1 as wire},
+};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use tokio::time::{Instant, sleep, sleep_until};
+use tokio_util::sync::CancellationToken;
+
+/// How often per settle step a node looks for vnodes to compare.
+const LOOKS: u32 = 4;
+
+/// One vnode and one other region. Each step is `None` if it failed; the next look begins anew.
+struct Comparison<'a> {
+    regions: &'a Regions,
+    link: &'a Link,
+    owners: &'a Owners<'a>,
+    /// Until when the bytes of all comparisons have used up the rate.
+    busy_until: &'a Mutex<Instant>,
+}
+
+impl Regions {
+    /// Compares until shutdown.
+    pub(crate) async fn compare(self: Arc<Self>, shutdown: CancellationToken) {
+        let busy_until = Mutex::new(Instant::now());
+        let work = async {
+            loop {
+                sleep(self.settle_step / LOOKS).await;
+                let vnodes = stream::iter(self.replicas.local.cluster.view().my_vnodes());
+                vnodes
+                    .for_each_concurrent(limits::REGION_COMPARISONS, |vnode| {
+                        self.compare_vnode(vnode, &busy_until)
+                    })
+                    .await;
+            }
+        };
+        shutdown.run_until_cancelled(work).await;
+    }
+
+    async fn compare_vnode(&self, vnode: Vnode, busy_until: &Mutex<Instant>) {
+        let Some(owners) = Owners::of(&self.replicas, vnode.0.into()).filter(Owners::are_led_here) else {
+            return;
+        };
+        // One region after the other, so that two do not send the same values.
+        for link in &self.links {
+            Comparison { regions: self, link, owners: &owners, busy_until }.run().await;
+        }
+    }
+}
+
+impl Comparison<'_> {
+    async fn run(&self) -> Option<()> {
+        let (store, vnode) = (&self.regions.replicas.local.store, self.owners.vnode);
+        let above = store.region_marks(vnode)?.received(self.link.id);
+        let up_to =
+            |through: Option<Tag>| Some(Window { above, through: through.filter(|_| through > above)? });
+        let theirs = self.their_summary(up_to(store.watermarks(vnode).settled)?).await?;
+        let window = up_to(theirs.through)?;
+        let VnodeSummary { mut marks, through, checksum } =
+            self.our_summary(window, RegionMarks::default()).await?;
+        // Otherwise this owner has missed the end of the last comparison.
+        if marks.received(self.link.id) == above {
+            let gap = window.gap(&theirs.marks);
+            let is_same = checksum.is_some() && (through, checksum) == (theirs.through, theirs.checksum);
+            if (gap.is_some() || !is_same) && !mutant::active("receive_without_fetching") {
+                self.mend(window, gap, Arrival::Comparison { seen: theirs.marks.received_all() }).await?;
+                // The other region may have dropped deletions before they were listed.
+                (window.gap(&self.their_summary(window).await?.marks) <= gap).then_some(())?;
+            }
+            self.link.stats.lock().gaps += u64::from(gap.is_some() && above > Some(Tag::FIRST));
+            marks.regions.insert(
+                self.link.id,
+                window.progress(&theirs.marks, RegionId::of(&self.regions.config.name)),
+            );
+        }
+        self.our_summary(window, marks).await.map(drop)
+    }
+
+    fn question(&self, window: Window, marks: RegionMarks) -> Summarize {
+        Summarize { vnode: self.owners.vnode, above: window.above, through: Some(window.through), marks }
+    }
+
+    async fn their_summary(&self, window: Window) -> Option<VnodeSummary> {
+        match self.link.call(Body::Summarize(self.question(window, RegionMarks::default()).into())).await {
+            Ok(Body::Summary(summary)) => Some(summary.into()),
+            _ => None,
+        }
+    }
+
+    /// Raises the watermarks of all owners to `marks` first.
+    async fn our_summary(&self, window: Window, marks: RegionMarks) -> Option<VnodeSummary> {
+        difference::combine(self.owners.all(self.owners.summarize(self.question(window, marks)).await)?)
+    }
+
+    async fn mend(&self, window: Window, gap: Option<Tag>, arrival: Arrival) -> Option<()> {
+        let gap = gap.filter(|_| self.regions.config.on_gap == OnGap::Forget);
+        let (vnode, end) = (self.owners.vnode, Tag::from_bits(u64::MAX)?);
+        let (above, through) = if gap.is_some() { (None, end) } else { (window.above, window.through) };
+        let mut listing = Listing { vnode, above, through, after: None, limit: limits::ROUND_PAGE as u32 };
+        loop {
+            let theirs = self.their_list(listing).await?;
+            // Newer versions here make older ones from there needless.
+            let mut pages = self.owners.all(self.owners.list(Listing { through: end, ..listing }).await)?;
+            pages.push(theirs);
+            let (last, (theirs, ours)) = (mend::covered(&pages).unwrap_or(u64::MAX), pages.split_last()?);
+            let Difference { wanted, changes } = difference::between(ours, theirs, last, vnode, window, gap);
+            self.import(changes, arrival).await?;
+            self.fetch(&wanted, arrival).await?;
+            if last == u64::MAX {
+                return Some(());
+            }
+            listing.after = Some(last);
+        }
+    }
+
+    async fn their_list(&self, Listing { vnode, above, through, after, limit }: Listing) -> Option<Page> {
+        let (vnode, above, through) = (vnode.0.into(), above.map_or(0, Tag::to_bits), through.to_bits());
+        let Body::Listed(answer) =
+            self.paced(Body::List(wire::List { vnode, above, through, after, limit })).await?
+        else {
+            return None;
+        };
+        let listed = answer.page.into_iter().map(|listed| Listed::try_from(listed).ok());
+        Some(Page { listed: listed.collect::<Option<_>>()?, more: answer.more })
+    }
+
+    async fn fetch(&self, mut wanted: &[(u64, Version)], arrival: Arrival) -> Option<()> {
+        let (store, vnode) = (&self.regions.replicas.local.store, self.owners.vnode);
+        while !wanted.is_empty() {
+            let hashes = wanted.iter().take(limits::REGION_FETCHED_KEYS).map(|(hash, _)| *hash).collect();
+            let asked = wire::Fetch { vnode: vnode.0.into(), hashes, max_bytes: limits::REBUILD_PAGE_BYTES };
+            let Body::Changes(answer) = self.paced(Body::Fetch(asked)).await? else { return None };
+            let answered = wanted.split_off(..answer.answered.max(1) as usize)?;
+            let mut fetched = BTreeMap::new();
+            for change in frames::decode(answer).ok()? {
+                if let Change::Entry(key, entry) = &change {
+                    fetched.insert((store.hash(key), difference::rank(&entry.rank())), change);
+                }
+            }
+            // A version that was evicted or replaced since still removes older ones. Its successor may be an undecided edit.
+            let changes = answered
+                .iter()
+                .map(|it| fetched.remove(it).unwrap_or(Change::Invalidate(vnode, it.0, it.1)))
+                .collect();
+            self.import(changes, arrival).await?;
+        }
+        Some(())
+    }
+
+    async fn import(&self, changes: Vec<Change>, arrival: Arrival) -> Option<()> {
+        let count = changes.len() as u64;
+        if count > 0 {
+            self.owners.import(changes, arrival).await?;
+            self.link.stats.lock().repaired += count;
+        }
+        Some(())
+    }
+
+    /// Calls the other region, and waits as long as the answer's bytes are worth.
+    async fn paced(&self, request: Body) -> Option<Body> {
+        let answer = self.link.call(request).await.ok()?;
+        let worth =
+            Duration::from_secs_f64(answer.encoded_len() as f64 / self.regions.config.rate.max(1) as f64);
+        let until = {
+            let mut busy_until = self.busy_until.lock();
+            *busy_until = Instant::now().max(*busy_until) + worth;
+            *busy_until
+        };
+        sleep_until(until).await;
+        Some(answer)
+    }
+}

@@ -1,0 +1,104 @@
+//! Replicates between regions, each a cluster of its own. `docs/REGIONS.md` has the rules.
+//!
+//! ```text
+//! coordinator -> copies  -> link ══> server -> owners     each write once; nobody waits
+//! first owner -> compare -> link ══> server -> owners     after each settle step: what did the copies miss?
+//! ```
+//!
+//! `dial` keeps the links up, `heartbeat` carries flushes and clocks, and `difference` decides for `compare`.
+
+mod compare;
+mod config;
+mod copies;
+mod dial;
+mod difference;
+mod frames;
+mod heartbeat;
+mod link;
+mod outbox;
+mod owners;
+mod server;
+mod status;
+
+pub use config::{OnGap, RegionConfig};
+pub(crate) use server::{ReadsQuorum, RegionService};
+pub(crate) use status::families;
+
+use crate::{
+    config::NodeConfig, limits, metrics::Metrics, replica::Replicas, ring::RingEditor,
+    timekeeper::Timekeeper, tls::Tls,
+};
+use futures::future::{join, join_all};
+use link::Link;
+use shoal_membership::Env;
+use shoal_proto::types::{Settings, WriterId};
+use std::{sync::Arc, time::Duration};
+use tokio::{sync::watch, time::Instant};
+use tokio_util::sync::CancellationToken;
+
+/// The writer ids of members.
+const WRITERS: u16 = (1 << (WriterId::BITS - 1)) - 1;
+
+/// One node's links to the other regions.
+pub(crate) struct Regions {
+    config: RegionConfig,
+    links: Vec<Link>,
+    replicas: Replicas,
+    editor: Arc<RingEditor>,
+    tls: Option<Arc<Tls>>,
+    vnodes: u16,
+    settle_step: Duration,
+    /// What this region adds to writer ids.
+    writer_offset: u16,
+    /// What this region is founded with, if it is new.
+    founding: watch::Sender<Option<Settings>>,
+    started: Instant,
+}
+
+impl Regions {
+    pub(crate) fn new(
+        config: RegionConfig,
+        node: &NodeConfig,
+        replicas: Replicas,
+        editor: Arc<RingEditor>,
+        metrics: &Metrics,
+    ) -> Self {
+        let place = config.others.keys().filter(|name| **name < config.name).count() % limits::REGIONS;
+        Self {
+            links: config.others.keys().map(|name| Link::new(name, metrics.region_lag.of(name))).collect(),
+            config,
+            replicas,
+            editor,
+            tls: node.tls.clone(),
+            vnodes: node.vnodes,
+            settle_step: node.settle_step,
+            writer_offset: place as u16 * (WRITERS / limits::REGIONS as u16),
+            founding: watch::Sender::new(None),
+            started: Instant::now(),
+        }
+    }
+
+    /// A member's writer id in this region's range. Otherwise the first members of two regions would make equal tags.
+    pub(crate) fn writer(&self, member: WriterId) -> WriterId {
+        WriterId::member((member.get() + self.writer_offset) % WRITERS + 1).unwrap_or(member)
+    }
+
+    /// The settings of a new cluster, known once the other regions have been asked.
+    pub(crate) fn founding_settings(&self) -> watch::Receiver<Option<Settings>> {
+        self.founding.subscribe()
+    }
+
+    /// Dials the other regions and sends them copies, until shutdown.
+    pub(crate) async fn keep_links(
+        self: Arc<Self>,
+        env: Env,
+        timekeeper: Arc<Timekeeper>,
+        shutdown: CancellationToken,
+    ) {
+        let links = self.links.iter().map(|link| {
+            join(self.keep_link(link, env.rng(&format!("region {}", link.name))), self.send_copies(link))
+        });
+        let work = join(join_all(links), self.follow_clocks(&timekeeper));
+        shutdown.run_until_cancelled(work).await;
+    }
+}

@@ -1,0 +1,226 @@
+//! Regions of real processes.
+//!
+//! With `SHOAL=path/to/an/optimized/shoal` the test of outages runs at full size, with three regions and default settings, and
+//! checks its times, too.
+
+mod refusals;
+mod world;
+
+use crate::child::run;
+use redis::cmd;
+use std::{env, ops::Range, time::Duration};
+use tokio::{sync::watch, time::Instant};
+use world::{DISTANCE, Region, link, until};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+const SMALL: &str = "--vnodes 8 --settle-step 1s";
+const VALUE_BYTES: usize = 512;
+
+fn is_full_size() -> bool {
+    env::var_os("SHOAL").is_some()
+}
+
+fn within(what: &str, took: Duration, limit_ms: u64) {
+    eprintln!("{what}: {took:?}");
+    assert!(!is_full_size() || took < Duration::from_millis(limit_ms), "{what} took {took:?}");
+}
+
+/// Bytes that do not compress.
+fn value(key: &str, bytes: usize) -> Vec<u8> {
+    (0..bytes as u64 / 8).flat_map(|word| xxh3_64_with_seed(key.as_bytes(), word).to_le_bytes()).collect()
+}
+
+fn keys(prefix: &str, numbers: Range<usize>) -> Vec<String> {
+    numbers.map(|number| format!("{prefix}{number}")).collect()
+}
+
+async fn fill(region: &Region, keys: &[String], bytes: usize) {
+    region
+        .pipe::<()>(
+            keys.iter().map(|key| cmd("CL").arg(&["QUORUM", "SET", key]).arg(value(key, bytes)).clone()),
+        )
+        .await;
+}
+
+async fn delete(region: &Region, keys: &[String]) {
+    region.pipe::<()>(keys.iter().map(|key| cmd("DEL").arg(key).clone())).await;
+}
+
+/// How many of `keys` have a value. It must be the right one.
+async fn held(region: &Region, keys: &[String]) -> usize {
+    let found: Vec<Option<Vec<u8>>> = region.pipe(keys.iter().map(|key| cmd("GET").arg(key).clone())).await;
+    let found = keys.iter().zip(found).filter_map(|(key, found)| Some((key, found?)));
+    found.inspect(|(key, found)| assert!(*found == value(key, found.len().max(8)), "{key} differs")).count()
+}
+
+/// Waits until the watermark behind a gauge of seconds has passed the present.
+async fn passed(region: &Region, gauge: &str, present: Instant) {
+    until(gauge, async || {
+        let waited = present.elapsed().as_secs_f64() - 0.1;
+        region.samples(gauge).await.iter().all(|behind| *behind < waited)
+    })
+    .await;
+}
+
+/// Waits until every region has compared all that was written so far.
+async fn compared(regions: &[Region]) {
+    let present = Instant::now();
+    for region in regions {
+        passed(region, "shoal_region_behind_seconds", present).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn regions_come_through_outages() {
+    let (count, options, sets) = if is_full_size() { (3, "", 100_000) } else { (2, SMALL, 500) };
+    let mut regions: Vec<Region> = (0..count).map(|_| Region::new(3, options)).collect();
+    let cut = link(&mut regions).await;
+    writes_cross_at_once(&regions).await;
+    let written = a_cut_is_made_up_for(&regions, &cut, sets).await;
+    a_killed_region_is_refilled(&mut regions, &written).await;
+
+    cut.send_replace(true);
+    regions[0].run("FLUSHALL").await;
+    assert_eq!(held(&regions[1], &written[..10]).await, 10);
+    cut.send_replace(false);
+    let mended = Instant::now();
+    regions[1].shows(&format!("GET {}", written[0]), None).await;
+    within("a flush after a cut", mended.elapsed(), 5_000);
+    until("us has freed its memory", async || regions[1].sum("shoal_store_entries").await == 0.0).await;
+}
+
+async fn writes_cross_at_once(regions: &[Region]) {
+    let (eu, mut slowest) = (&regions[0], Duration::ZERO);
+    for key in keys("quick", 0..if is_full_size() { 100 } else { 5 }) {
+        let began = Instant::now();
+        eu.run(&format!("SET {key} 1")).await;
+        for other in &regions[1..] {
+            crate::cluster::eventually("the copy arrives", async || {
+                other.try_ask(&format!("GET {key}")).await.ok() == Some(1)
+            })
+            .await;
+        }
+        slowest = slowest.max(began.elapsed());
+    }
+    within("the slowest copy", slowest, 150);
+    until("a lag is recorded", async || {
+        eu.run("SET quick 1").await;
+        eu.sum("shoal_region_lag_seconds_count").await > 0.0
+    })
+    .await;
+    let lag = eu.sum("shoal_region_lag_seconds_sum").await / eu.sum("shoal_region_lag_seconds_count").await;
+    within("the mean of shoal_region_lag_seconds", Duration::from_secs_f64(lag), 150);
+
+    let began = Instant::now();
+    eu.run("CL EACH_QUORUM SET everywhere 1").await;
+    assert!(began.elapsed() >= 2 * DISTANCE);
+    within("a write at EACH_QUORUM", began.elapsed(), 120);
+    let read = cmd("CL").arg(&["QUORUM", "GET", "everywhere"]).clone();
+    assert_eq!(regions[1].pipe::<Option<u8>>([read].into_iter()).await, [Some(1)]);
+}
+
+async fn a_cut_is_made_up_for(regions: &[Region], cut: &watch::Sender<bool>, sets: usize) -> Vec<String> {
+    let (eu, us) = (&regions[0], &regions[1]);
+    let (deleted, from_eu, from_us) =
+        (keys("old", 0..sets / 10), keys("eu", 0..sets), keys("us", 0..sets / 100));
+    fill(eu, &deleted, VALUE_BYTES).await;
+    until("us has the old keys", async || held(us, &deleted).await == deleted.len()).await;
+    cut.send_replace(true);
+    until("EACH_QUORUM names the region", async || {
+        let error = eu.try_ask::<()>("CL EACH_QUORUM SET everywhere 2").await.unwrap_err().to_string();
+        error.contains("region us") && error.contains("may still take effect")
+    })
+    .await;
+    fill(eu, &from_eu, VALUE_BYTES).await;
+    delete(eu, &deleted).await;
+    fill(us, &from_us, VALUE_BYTES).await;
+    us.linked(0).await;
+    assert_eq!(held(us, &deleted).await, deleted.len());
+
+    let crossed = async || {
+        let mut bytes = us.sum("shoal_region_bytes_total").await;
+        for other in regions.iter().step_by(2) {
+            bytes += other.sum(r#"shoal_region_bytes_total{region="us"}"#).await;
+        }
+        bytes
+    };
+    let (before, mended) = (crossed().await, Instant::now());
+    cut.send_replace(false);
+    compared(regions).await;
+    within("catching up", mended.elapsed(), 60_000);
+    let written = [from_eu, from_us].concat();
+    let lacking: usize = written.iter().map(|key| key.len() + VALUE_BYTES).sum();
+    let ratio = (crossed().await - before) / lacking as f64;
+    eprintln!("{ratio:.2} times the lacking bytes have crossed");
+    assert!(ratio < 1.3 || !is_full_size());
+    for region in regions {
+        assert_eq!((held(region, &written).await, held(region, &deleted).await), (written.len(), 0));
+    }
+    written
+}
+
+async fn a_killed_region_is_refilled(regions: &mut [Region], written: &[String]) {
+    regions[1].start();
+    regions[1].ready().await;
+    passed(&regions[1], "shoal_region_behind_seconds", Instant::now()).await;
+    assert_eq!(held(&regions[1], written).await, written.len());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_small_region_evicts_alone_and_leaves_a_gap_when_it_cannot_keep_its_deletions() {
+    let (nodes, small, count, bytes) =
+        if is_full_size() { (3, 32, 100_000, 1_024) } else { (1, 16, 160, 128 << 10) };
+    let mut regions = [256, small].map(|mib| Region::new(nodes, &format!("{SMALL} --max-memory {mib}MiB")));
+    let cut = link(&mut regions).await;
+    let ([eu, us], written) = (&regions, keys("key", 0..count));
+    fill(eu, &written, bytes).await;
+    compared(&regions).await;
+    assert!(us.sum("shoal_store_evictions_total").await > 0.0);
+    assert_eq!(held(eu, &written).await, count);
+
+    cut.send_replace(true);
+    delete(us, &written[..10]).await;
+    delete(us, &keys(&"long".repeat(4_000), 0..200)).await;
+    assert!(us.sum("shoal_store_markers ").await < 200.0 * nodes as f64);
+    cut.send_replace(false);
+    compared(&regions).await;
+    assert!(eu.sum("shoal_region_gaps_total").await > 0.0);
+    assert_eq!((held(eu, &written[..10]).await, held(us, &written[..10]).await), (0, 0));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_kind_of_change_crosses() {
+    let mut regions = [0, 1].map(|_| Region::new(1, &format!("{SMALL} --region-invalidate page:")));
+    let _cut = link(&mut regions).await;
+    let [eu, us] = &regions;
+    let long = format!("HSET hash large {}", "x".repeat(100_000));
+    for command in
+        ["SET page:1 old", "SET text 1", "EXPIREAT text 4000000000", &long, "HSET hash field 1", "SET a:1 1"]
+    {
+        eu.run(command).await;
+    }
+    us.shows("EXPIRETIME text", Some("4000000000")).await;
+    us.shows("CL QUORUM HGET hash field", Some("1")).await;
+    us.run("HSET hash other 2").await;
+    eu.shows("HLEN hash", Some("3")).await;
+    eu.shows("CL EACH_QUORUM HGET hash other", Some("2")).await;
+    assert!(eu.sum("shoal_region_bytes_total").await < 100_000.0, "batches are compressed");
+
+    us.run("SET page:1 new").await;
+    eu.shows("GET page:1", None).await;
+    compared(&regions).await;
+    assert_eq!(eu.try_ask::<Option<String>>("GET page:1").await.unwrap(), None);
+    us.shows("GET page:1", Some("new")).await;
+
+    let node = eu.listen[0].grpc.to_string();
+    assert_eq!(run(&["flush", "--prefix", "a:", "--yes", "--node", &node], b"").await.code, Some(0));
+    us.shows("GET a:1", None).await;
+    us.run("MOVE text 1").await;
+    us.run("FLUSHDB").await;
+    until("only database 1 is left", async || {
+        let keyspaces: String = eu.try_ask("INFO keyspace").await.unwrap();
+        keyspaces.contains("db1:keys=1") && eu.sum("shoal_store_entries").await == 1.0
+    })
+    .await;
+    assert!(eu.try_ask::<()>("SWAPDB 0 1").await.unwrap_err().to_string().contains("with regions"));
+}

@@ -1,0 +1,85 @@
+//! Runs of two regions that provoke deliberate bugs. Only `US` is small.
+
+use super::{Script, calm};
+use crate::regions::{
+    Call, Plan, Region, SETTLED_MS,
+    Step::{self, *},
+};
+
+const EU: usize = 0;
+const US: usize = 1;
+const GET: Step = Step::Call(Call::Get, 0);
+const SET: Step = Step::Call(Call::Set, 0);
+const DELETE: Step = Step::Call(Call::Delete, 0);
+const COPIED: (usize, Step) = (EU, Wait(100));
+/// Long enough for a link to be given up, and for settled tombstones to be dropped.
+const SETTLED: (usize, Step) = (EU, Wait(SETTLED_MS + 2_000));
+const CUT: (usize, Step) = (US, Cut);
+
+pub(super) const SCRIPTS: &[(Script, &[(usize, Step)])] = &[
+    (
+        script("region-copies", &["forward_copies", "copy_with_new_tag"]),
+        &[(EU, SET), COPIED, (US, GET), (US, SET), COPIED],
+    ),
+    (
+        script("region-misses-a-deletion", &["release_tombstones_early", "receive_without_fetching"]),
+        &[(EU, SET), COPIED, CUT, (EU, DELETE), SETTLED],
+    ),
+    (
+        script("region-misses-an-evicted-write", &["release_eviction_records_early"]),
+        &[(US, SET), COPIED, CUT, (US, SET), (US, Flood), SETTLED],
+    ),
+    (
+        script("region-misses-a-flush", &["flush_one_region", "each_quorum_at_home"]),
+        &[(EU, SET), COPIED, CUT, (EU, Step::Call(Call::SetEverywhere, 0)), (US, GET), (EU, Flush), SETTLED],
+    ),
+    (
+        script("region-edits-a-deleted-value", &["edit_above_unreceived"]),
+        &[(EU, SET), COPIED, CUT, (EU, DELETE), SETTLED, (US, Step::Call(Call::Append, 0))],
+    ),
+    (
+        script("region-gets-a-late-copy", &["late_copy_revives"]),
+        &[
+            (US, DelayCopies(11_000)),
+            (EU, SET),
+            COPIED,
+            (US, Mend),
+            (US, DELETE),
+            SETTLED,
+            SETTLED,
+            (US, GET),
+        ],
+    ),
+    // The slow answers let `US` fetch the deleted value before `EU` has learned of the gap.
+    (
+        script("region-leaves-a-gap", &["unguarded_comparison", "ignore_gap", "keep_tombstones_for_ever"]),
+        &[
+            CUT,
+            (EU, SET),
+            COPIED,
+            (US, DELETE),
+            SETTLED,
+            (US, Purge),
+            (US, Mend),
+            (US, DelayAnswers(3_000)),
+            SETTLED,
+            (US, GET),
+        ],
+    ),
+    (script("region-evicts", &["export_evictions"]), &[(EU, SET), COPIED, CUT, (US, Flood), SETTLED]),
+];
+
+/// The run of `script`, if it is one of these.
+#[must_use]
+pub fn plan(script: &Script) -> Option<Plan> {
+    let (_, steps) = SCRIPTS.iter().find(|(other, _)| other.name == script.name)?;
+    Some(Plan {
+        regions: vec![Region::default(), Region { is_small: true, ahead_ms: 0 }],
+        nodes: 3,
+        steps: steps.to_vec(),
+    })
+}
+
+const fn script(name: &'static str, catches: &'static [&'static str]) -> Script {
+    Script { name, catches, cluster: calm, steps: Vec::new }
+}
