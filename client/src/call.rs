@@ -1,4 +1,5 @@
 use crate::ClientError;
+use crate::copies::Fetch;
 use shoal_proto::wire::kv::v1::{Outcome, operation::Op, operation_result};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -31,6 +32,7 @@ pub(crate) enum Job {
 pub(crate) struct Call {
     pub(crate) op: Op,
     pub(crate) deadline: Instant,
+    pub(crate) fetch: Option<Arc<Fetch>>,
     pub(crate) reply: oneshot::Sender<Result<Answer, ClientError>>,
     claim: Claim,
 }
@@ -77,10 +79,10 @@ impl Job {
 }
 
 impl Call {
-    pub(crate) fn new(op: Op, deadline: Instant) -> (Self, Ticket) {
+    pub(crate) fn new(op: Op, deadline: Instant, fetch: Option<Arc<Fetch>>) -> (Self, Ticket) {
         let (reply, answer) = oneshot::channel();
         let claim = Claim::default();
-        (Self { op, deadline, reply, claim: claim.clone() }, Ticket { answer, claim })
+        (Self { op, deadline, fetch, reply, claim: claim.clone() }, Ticket { answer, claim })
     }
 
     /// Claims the call for sending; false when its caller has given up.

@@ -2,6 +2,7 @@ use crate::call::{Answer, Job, outcome};
 use crate::cluster::Cluster;
 use crate::config::{CallOptions, ClientConfig, MAX_MESSAGE_BYTES, MAX_TIMEOUT, Routing};
 use crate::contact::Contact;
+use crate::copies::Fetch;
 use crate::course::Course;
 use crate::heard::Heard;
 use crate::link::Watch;
@@ -37,6 +38,7 @@ pub struct Client {
     consistency: Option<Consistency>,
     /// The caller's; without one the client's own holds reads, as far as it can be met.
     session: Option<Session>,
+    pub(crate) keeps_copies: bool,
 }
 
 /// What clones share.
@@ -78,7 +80,7 @@ impl Client {
         };
         let loads = Loads::new(seed);
         let shared = Shared { config, counters, heard, loads, session: Session::default(), way };
-        Ok(Self { shared: Arc::new(shared), consistency: None, session: None })
+        Ok(Self { shared: Arc::new(shared), consistency: None, session: None, keeps_copies: true })
     }
 
     /// A handle whose calls are at `level` unless they choose another.
@@ -95,19 +97,29 @@ impl Client {
         Self { session: Some(session), ..self.clone() }
     }
 
-    /// Reads a key. A miss is an answer.
+    /// Reads a key. A miss is an answer. At ONE the client keeps the value of a hot key for as long as the node allows, 100 ms by
+    /// default; see [`Client::without_copies`] and [`Client::enable_near_cache`].
     ///
     /// # Errors
     /// See [`ClientError`]; a collection is [`ClientError::Invalid`].
     pub async fn get(&self, key: Key, options: &CallOptions) -> Result<Found, ClientError> {
+        let mut options = *options;
+        let fetching = match self.read_copy(&key, &mut options).await {
+            Ok(found) => {
+                self.count_hit().await;
+                return Ok(found);
+            }
+            Err(fetching) => fetching,
+        };
+        let (options, fetch) = (&options, fetching.as_ref().map(|fetching| fetching.fetch.clone()));
         let (key, consistency) = (key.into_bytes(), self.level(options));
         let mut op = Op::Get(kv::GetRequest { key, consistency, deadline_ms: 0, session: None });
         if self.session.is_some() {
-            return self.call(op, options).await?.try_into();
+            return self.call_fetching(op, options, fetch).await?.try_into();
         }
         let (begun, plain) = (Instant::now(), op.clone());
         self.shared.session.hold_read(&mut op);
-        match self.call(op, options).await {
+        match self.call_fetching(op, options, fetch).await {
             Err(ClientError::SessionUnmet(_)) => {
                 let left = self.patience(options).saturating_sub(begun.elapsed());
                 let options = CallOptions { timeout: Some(left), ..*options };
@@ -284,28 +296,49 @@ impl Client {
         Err(ClientError::Connect { attempts })
     }
 
-    async fn call(&self, mut op: Op, options: &CallOptions) -> Result<Answer, ClientError> {
+    fn call(&self, op: Op, options: &CallOptions) -> impl Future<Output = Result<Answer, ClientError>> {
+        self.call_fetching(op, options, None)
+    }
+
+    async fn call_fetching(
+        &self,
+        mut op: Op,
+        options: &CallOptions,
+        fetch: Option<Arc<Fetch>>,
+    ) -> Result<Answer, ClientError> {
         let Shared { counters, way, .. } = &*self.shared;
         let (patience, about) = (self.patience(options), key(&op).clone());
         let seen = self.session.as_ref().and_then(|session| session.hold(&mut op));
+        let mut writing = (!matches!(op, Op::Get(_))).then(|| self.shared.heard.copies.writing(Some(&about)));
         counters.calls.count();
         let answer = match way {
-            Way::Contact(contact) => contact.call(op, patience).await,
+            Way::Contact(contact) => contact.call(op, patience, fetch).await,
             Way::Owners { cluster, .. } => {
                 let (op, kind) = tagged(op, cluster, seen);
                 let slot = ring::slot(key(&op));
-                let answer = Course::new(cluster, op, kind, slot, patience).run().await;
+                let answer = Course::new(cluster, op, kind, slot, patience).fetching(fetch).run().await;
                 if let Ok(answer) = &answer {
                     tags(answer).into_iter().flatten().for_each(|tag| cluster.heard.tag(tag));
                 }
                 answer
             }
         };
+        if let (Some(writing), Ok(answer @ (Answer::Set(_) | Answer::Delete(_)))) = (&mut writing, &answer) {
+            writing.tag = tags(answer)[0];
+        }
         match &answer {
             Ok(answer) => self.session.as_ref().unwrap_or(&self.shared.session).note(&about, answer),
             Err(_) => counters.failures.count(),
         }
         answer
+    }
+
+    /// Holds a copy to the caller's session, as a node holds a read.
+    pub(crate) fn admit_copy(&self, key: &[u8], mut found: Found) -> Option<Found> {
+        let seen = self.session.as_ref().unwrap_or(&self.shared.session).admit(key, found.outcome.tag?)?;
+        let is_held = self.session.is_some() || seen.at_least.is_some();
+        found.outcome.session_unknown = is_held && seen.is_in_doubt(found.outcome.tag);
+        Some(found)
     }
 
     /// The newest version of `key` that this caller is known to have seen.
@@ -343,7 +376,7 @@ impl Client {
 
 impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { shared, consistency, session } = self;
+        let Self { shared, consistency, session, .. } = self;
         f.debug_struct("Client")
             .field("config", &shared.config)
             .field("consistency", consistency)

@@ -13,6 +13,7 @@ use rand::{RngExt as _, rngs::StdRng};
 use shoal_membership::{Budget, Seed};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 /// Everything a call needs to find its way.
@@ -24,6 +25,7 @@ pub(crate) struct Cluster {
     /// The addresses it was given.
     pub(crate) seeds: Vec<String>,
     routes: ArcSwap<Routes>,
+    turn: AtomicUsize,
     // Each is held for a few instructions; never across an await.
     budget: Mutex<Budget>,
     jitter: Mutex<StdRng>,
@@ -49,6 +51,13 @@ impl Routes {
     /// The same for an atomic operation, which every node forwards to the first living owner.
     pub(crate) fn next_leader(&self, slot: u16, tried: &[u16]) -> Option<(u16, &Arc<Node>)> {
         self.choose(&self.leaders, slot, tried)
+    }
+
+    /// The node whose `turn` it is to answer a read of a hot key, unless its breaker is open.
+    pub(crate) fn any(&self, turn: usize) -> Option<(u16, &Arc<Node>)> {
+        let index = self.router.any(turn)?;
+        let node = self.nodes.get(usize::from(index))?.as_ref()?;
+        (node.experience() != Experience::Bad).then_some((index, node))
     }
 
     fn choose(&self, router: &Router, slot: u16, tried: &[u16]) -> Option<(u16, &Arc<Node>)> {
@@ -79,6 +88,7 @@ impl Cluster {
         };
         Self {
             routes: ArcSwap::from_pointee(routes),
+            turn: AtomicUsize::new(seed.derive("turn").0 as usize),
             budget: Mutex::new(Budget::new(config.in_flight())),
             jitter: Mutex::new(seed.stream("jitter")),
             operation_ids: Mutex::new(seed.stream("operation ids")),
@@ -93,6 +103,11 @@ impl Cluster {
     /// How calls go at present.
     pub(crate) fn routes(&self) -> Arc<Routes> {
         self.routes.load_full()
+    }
+
+    /// See [`Routes::any`].
+    pub(crate) fn next_turn(&self) -> usize {
+        self.turn.fetch_add(1, Relaxed)
     }
 
     /// A call was begun.

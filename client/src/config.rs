@@ -34,6 +34,8 @@ pub(crate) const FOLLOW_PAUSE: (Duration, Duration) = (Duration::from_millis(50)
 pub(crate) const FOLLOW_TURN: Duration = Duration::from_secs(30);
 /// How long a call waits once it has tried every node, for the first time and at most.
 pub(crate) const ROUND_PAUSE: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(200));
+/// Bytes of the copies of hot keys, without a near cache.
+pub(crate) const HOT_COPY_BYTES: usize = 16 * 1024 * 1024;
 /// Calls of one batch that are under way at the same time.
 pub(crate) const BATCH_IN_FLIGHT: usize = 1_024;
 /// Keys that are loaded at the same time.

@@ -3,6 +3,7 @@
 use crate::ClientError;
 use crate::call::{Answer, Call, Job};
 use crate::config::{ClientConfig, QUEUED_CALLS};
+use crate::copies::Fetch;
 use crate::driver;
 use crate::heard::Heard;
 use crate::link::Dialler;
@@ -32,9 +33,14 @@ impl Contact {
     }
 
     /// Sends an operation once and waits for its answer.
-    pub(crate) async fn call(&self, op: Op, patience: Duration) -> Result<Answer, ClientError> {
+    pub(crate) async fn call(
+        &self,
+        op: Op,
+        patience: Duration,
+        fetch: Option<Arc<Fetch>>,
+    ) -> Result<Answer, ClientError> {
         let is_write = !matches!(op, Op::Get(_));
-        let (call, mut ticket) = Call::new(op, Instant::now() + patience);
+        let (call, mut ticket) = Call::new(op, Instant::now() + patience, fetch);
         let exchange = async {
             self.submit(Job::Call(call)).await;
             (&mut ticket.answer).await

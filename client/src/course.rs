@@ -4,6 +4,7 @@ use crate::attempt::{Attempt, Reply, first_answer};
 use crate::call::{Answer, Call, Job};
 use crate::cluster::{Cluster, Routes};
 use crate::config::{ROUND_PAUSE, SEND_PATIENCE};
+use crate::copies::Fetch;
 use crate::node::{Node, Room};
 use crate::retry::{self, ATTEMPTS, Kind, Verdict};
 use crate::{ClientError, mutant};
@@ -27,6 +28,9 @@ pub(crate) struct Course<'a> {
     op: Op,
     kind: Kind,
     slot: u16,
+    fetch: Option<Arc<Fetch>>,
+    /// The first attempt goes to any node in turn.
+    turn: Option<usize>,
     begun: Instant,
     deadline: Instant,
     /// Nodes this round has been to.
@@ -73,6 +77,8 @@ impl<'a> Course<'a> {
         Self {
             cluster,
             routes: cluster.routes(),
+            fetch: None,
+            turn: cluster.heard.copies.spreads(&op).then(|| cluster.next_turn()),
             op,
             kind,
             slot,
@@ -87,6 +93,12 @@ impl<'a> Course<'a> {
             maybe: false,
             unreached: Vec::new(),
         }
+    }
+
+    /// The result may become a copy.
+    pub(crate) fn fetching(mut self, fetch: Option<Arc<Fetch>>) -> Self {
+        self.fetch = fetch;
+        self
     }
 
     /// Goes on until an attempt is answered, nothing more can be tried, or the time is up.
@@ -178,7 +190,8 @@ impl<'a> Course<'a> {
     fn launch(&mut self) -> Launch {
         let mut crowded = None;
         let routes = self.routes.clone();
-        while let Some((index, node)) = routes.next(self.slot, &self.tried) {
+        let mut any = self.turn.take().and_then(|turn| routes.any(turn));
+        while let Some((index, node)) = any.take().or_else(|| routes.next(self.slot, &self.tried)) {
             self.tried.push(index);
             let Some(room) = node.try_room() else {
                 self.cluster.counters.crowded.count();
@@ -205,7 +218,7 @@ impl<'a> Course<'a> {
             let tag = self.cluster.heard.next_tag();
             set_tag(&mut self.op, tag.map_or(0, Tag::to_bits));
         }
-        let (call, ticket) = Call::new(self.op.clone(), self.deadline);
+        let (call, ticket) = Call::new(self.op.clone(), self.deadline, self.fetch.clone());
         self.running.push(Attempt::new(index, node, ticket, room));
         Job::Call(call)
     }

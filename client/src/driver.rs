@@ -3,6 +3,7 @@
 use crate::ClientError;
 use crate::call::{Answer, Call, Job};
 use crate::config::{BATCH_BYTES, BATCH_CALLS, CALLS_IN_FLIGHT, PATIENCE};
+use crate::copies::{Pending, StreamCopies};
 use crate::heard::Heard;
 use crate::link::{Dialler, Link};
 use shoal_proto::wire::kv::v1::{Operation, PipelineRequest, PipelineResponse, operation::Op};
@@ -94,6 +95,7 @@ struct Conversation {
     /// When overdue calls were last looked for.
     checked_at: Instant,
     clock: NodeClock,
+    copies: StreamCopies,
     heard: Arc<Heard>,
 }
 
@@ -101,6 +103,7 @@ struct Conversation {
 struct Outstanding {
     reply: oneshot::Sender<Result<Answer, ClientError>>,
     sent_at: Instant,
+    fetch: Option<Box<Pending>>,
     deadline: Instant,
 }
 
@@ -108,7 +111,16 @@ impl Conversation {
     fn new(link: Link, heard: Arc<Heard>) -> Self {
         let now = Instant::now();
         let clock = NodeClock { began: now, then_ms: 0 };
-        Self { link, outstanding: BTreeMap::new(), next_id: 0, heard_at: now, checked_at: now, clock, heard }
+        Self {
+            link,
+            outstanding: BTreeMap::new(),
+            next_id: 0,
+            heard_at: now,
+            checked_at: now,
+            clock,
+            copies: StreamCopies::default(),
+            heard,
+        }
     }
 
     async fn hold(mut self, queue: &mut Queue) -> End {
@@ -181,9 +193,10 @@ impl Conversation {
         if self.outstanding.is_empty() {
             self.checked_at = now;
         }
-        let id = self.next_id;
+        let id = call.fetch.as_ref().map(|fetch| fetch.hints).unwrap_or_default().id(self.next_id);
         self.next_id += 1;
-        let Call { mut op, deadline, reply, .. } = call;
+        let Call { mut op, deadline, reply, fetch, .. } = call;
+        let fetch = fetch.map(|fetch| self.copies.send(fetch, now));
         let deadline_ms = node_deadline_ms(deadline.saturating_duration_since(now));
         match &mut op {
             Op::Get(get) => get.deadline_ms = deadline_ms,
@@ -191,18 +204,28 @@ impl Conversation {
             Op::Delete(delete) => delete.deadline_ms = deadline_ms,
             Op::Expire(expire) => expire.deadline_ms = deadline_ms,
         }
-        self.outstanding.insert(id, Outstanding { reply, sent_at: now, deadline });
+        self.outstanding.insert(id, Outstanding { reply, sent_at: now, fetch, deadline });
         Operation { id, op: Some(op) }
     }
 
-    fn settle(&mut self, message: PipelineResponse) {
+    fn settle(&mut self, mut message: PipelineResponse) {
         self.heard_at = Instant::now();
+        let notices = message.take_copies().unwrap_or_default();
+        self.copies.receive(&self.heard.copies, &notices, self.heard_at);
+        for grant in notices.grants {
+            if let Some(Outstanding { fetch: Some(fetch), .. }) = self.outstanding.get_mut(&grant.id) {
+                fetch.grant = grant;
+            }
+        }
         let mut age = Duration::MAX;
         let clock_ms = message.clock_ms;
         for result in message.into_results() {
             // An unknown id is an answer that came too late.
             if let Some(call) = self.outstanding.remove(&result.id) {
                 age = age.min(self.heard_at.duration_since(call.sent_at));
+                if let (Some(fetch), Some(answer)) = (call.fetch, &result.result) {
+                    fetch.finish(&self.heard.copies, answer);
+                }
                 let answer =
                     result.result.ok_or_else(|| ClientError::Protocol("answer without a kind".into()));
                 // Fails only when the caller has given up.

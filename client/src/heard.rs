@@ -1,6 +1,7 @@
-//! What nodes tell beside their answers: the time, and which cluster they belong to.
+//! What nodes tell beside their answers: the time, which cluster they belong to, and what the client may keep.
 
 use crate::clock::ClusterClock;
+use crate::copies::Copies;
 use parking_lot::Mutex;
 use shoal_proto::types::{Tag, UnixMillis, WriterId};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,11 +18,18 @@ pub(crate) struct Heard {
     cluster_id: AtomicU64,
     // Held for a few instructions; never across an await.
     clock: Mutex<ClusterClock>,
+    pub(crate) copies: Copies,
 }
 
 impl Heard {
     pub(crate) fn new(writer: WriterId) -> Self {
-        Self { began: Instant::now(), writer, cluster_id: AtomicU64::new(0), clock: Mutex::default() }
+        Self {
+            began: Instant::now(),
+            writer,
+            cluster_id: AtomicU64::new(0),
+            clock: Mutex::default(),
+            copies: Copies::default(),
+        }
     }
 
     /// Time since the client began: what all decisions count from.

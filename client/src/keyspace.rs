@@ -56,6 +56,7 @@ impl Client {
     pub async fn flush_prefix(&self, prefix: &[u8]) -> Result<Flushed, ClientError> {
         let deadline_ms = shortly_before(self.shared.config.timeout);
         let prefix = Bytes::copy_from_slice(prefix);
+        let _writing = self.shared.heard.copies.writing(None);
         let request = FlushRequest { deadline_ms, wait_for_memory: true, prefix };
         let answer = self.over_channel(async |channel| AdminClient::new(channel).flush(request).await);
         let flushed = answer.await.map_err(undecided)?.into_inner();
@@ -77,6 +78,7 @@ impl Client {
     ) -> Result<NamespaceSet, ClientError> {
         let deadline_ms = shortly_before(self.shared.config.timeout);
         let (prefix, levels) = (Bytes::copy_from_slice(prefix), Some(levels_to_wire(levels)));
+        let _writing = self.shared.heard.copies.writing(None);
         let request = SetNamespaceRequest { prefix, levels, deadline_ms };
         let answer =
             self.over_channel(async |channel| AdminClient::new(channel).set_namespace(request).await);

@@ -53,6 +53,7 @@ mod cluster;
 pub mod collections;
 mod config;
 mod contact;
+mod copies;
 mod course;
 mod driver;
 mod error;
@@ -88,8 +89,9 @@ pub use members::MembersChanged;
 pub use outcome::Outcome;
 pub use session::Session;
 pub use shoal_proto::types::{
-    Consistency, CopyState, HotKey, InvalidSession, Key, Namespace, NamespaceLevels, NodeId, NodeReport,
-    NodeStats, OwnerTable, Phase, RegionStatus, Tag, Trust, UnixMillis, Value, ValueType, WorkerStatus,
+    Consistency, CopyState, HotKey, HotSpot, InvalidSession, Key, Namespace, NamespaceLevels, NodeId,
+    NodeReport, NodeStats, OwnerTable, Phase, RegionStatus, Tag, Trust, UnixMillis, Value, ValueType,
+    WorkerStatus,
 };
 pub use stats::Stats;
 pub use status::{Activity, LocalStatus, NodeStatus, Status};

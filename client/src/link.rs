@@ -98,7 +98,8 @@ impl Manner {
             }
             // One message on its way is enough: calls that come meanwhile travel together in the next.
             let (requests, stream) = mpsc::channel(1);
-            let request = token::request(self.token.as_ref(), ReceiverStream::new(stream));
+            let mut request = token::request(self.token.as_ref(), ReceiverStream::new(stream));
+            request.metadata_mut().insert(shoal_proto::copies::HEADER, 1_u16.into());
             let replies = client(&channel).pipeline(request).await?.into_inner();
             Ok(Link { channel, requests, replies })
         })

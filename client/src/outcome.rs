@@ -10,7 +10,7 @@ pub struct Outcome {
     pub tag: Option<Tag>,
     /// The level that was met.
     pub reached: Consistency,
-    /// Owners that were asked.
+    /// Owners that were asked; 0 if a copy answered.
     pub asked: u32,
     /// Owners whose answers were counted.
     pub answered: u32,

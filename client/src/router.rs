@@ -75,6 +75,17 @@ impl Router {
         Self { topology: None, places: vec![place; count] }
     }
 
+    /// Goes round the ready members: those in the caller's zone, if there are any.
+    pub(crate) fn any(&self, turn: usize) -> Option<u16> {
+        let ready = (0..)
+            .zip(&self.places)
+            .filter(|(_, place)| place.live && place.ready && place.standing == Standing::Member);
+        let near = ready.clone().any(|(_, place)| place.near);
+        let mut nodes = ready.filter(|(_, place)| place.near == near).map(|(node, _)| node);
+        let turn = turn.checked_rem(nodes.clone().count())?;
+        nodes.nth(turn)
+    }
+
     /// The best node for `slot` that is not among `tried`.
     pub(crate) fn next(
         &self,

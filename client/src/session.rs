@@ -66,6 +66,14 @@ impl Session {
         self.0.lock().note(key, tag);
     }
 
+    /// Notes a read of the version `tag`, and returns what it knew before; `None` if it has seen a newer one.
+    pub(crate) fn admit(&self, key: &[u8], tag: Tag) -> Option<types::Seen> {
+        let mut session = self.0.lock();
+        let seen = session.of(key);
+        session.note(key, tag);
+        (seen.at_least <= Some(tag)).then_some(seen)
+    }
+
     /// Notes what was answered of `key`.
     pub(crate) fn note(&self, key: &[u8], answer: &Answer) {
         if let Some(tag) = outcome(answer).and_then(|outcome| Tag::from_bits(outcome.tag)) {

@@ -8,6 +8,8 @@ pub struct Stats {
     pub calls: u64,
     /// Calls that failed.
     pub failures: u64,
+    /// Reads that the client answered itself, from a copy of a hot key or from its near cache.
+    pub copy_hits: u64,
     /// Attempts beyond the first of a call, sent because an earlier one had failed or was slow.
     pub retries: u64,
     /// Reads sent to a second node after [`ClientConfig::hedge_after`](crate::ClientConfig::hedge_after).
@@ -45,6 +47,7 @@ pub struct Stats {
 pub(crate) struct Counters {
     pub(crate) calls: Counter,
     pub(crate) failures: Counter,
+    pub(crate) copy_hits: Counter,
     pub(crate) retries: Counter,
     pub(crate) hedges: Counter,
     pub(crate) moves: Counter,
@@ -69,7 +72,7 @@ impl Counter {
         self.0.fetch_add(1, Relaxed);
     }
 
-    fn read(&self) -> u64 {
+    pub(crate) fn read(&self) -> u64 {
         self.0.load(Relaxed)
     }
 }
@@ -79,6 +82,7 @@ impl Counters {
         Stats {
             calls: self.calls.read(),
             failures: self.failures.read(),
+            copy_hits: self.copy_hits.read(),
             retries: self.retries.read(),
             hedges: self.hedges.read(),
             moves: self.moves.read(),

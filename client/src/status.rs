@@ -1,7 +1,7 @@
 use crate::ClientError;
 use crate::keyspace::namespace;
 use shoal_proto::types::{
-    HotKey, Key, Namespace, NodeId, NodeReport, NodeStats, Phase, RegionStatus, WorkerStatus,
+    HotKey, HotSpot, Key, Namespace, NodeId, NodeReport, NodeStats, Phase, RegionStatus, WorkerStatus,
 };
 use shoal_proto::wire::admin::v1 as admin;
 use std::time::Duration;
@@ -41,6 +41,8 @@ pub struct Activity {
     pub workers: Vec<WorkerStatus>,
     /// Its links to other regions.
     pub regions: Vec<RegionStatus>,
+    /// The keys that it treats as hot.
+    pub hot_spots: Vec<HotSpot>,
 }
 
 impl Activity {
@@ -50,10 +52,19 @@ impl Activity {
             idle: idle_ms.map(Duration::from_millis),
             backlog,
         };
+        let hot_spot = |admin::HotSpot { key, age_ms, reads_per_second, saved_per_second }| {
+            Some(HotSpot {
+                key: Key::new(key).ok()?,
+                age: Duration::from_millis(age_ms),
+                reads_per_second,
+                saved_per_second,
+            })
+        };
         Self {
             notice: Some(std::mem::take(&mut response.notice)).filter(|notice| !notice.is_empty()),
             workers: response.workers.drain(..).map(worker).collect(),
             regions: response.regions.drain(..).map(Into::into).collect(),
+            hot_spots: response.hot_spots.drain(..).filter_map(hot_spot).collect(),
         }
     }
 }

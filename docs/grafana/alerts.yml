@@ -103,6 +103,16 @@ groups:
           description: >-
             The dashboard's rows Latency and Process tell whether one node or one level is slow, or all of them.
 
+      - alert: ShoalHotKeys
+        expr: max by (job) (shoal_hot_keys) > 0
+        for: 15m
+        labels:
+          severity: info
+        annotations:
+          summary: "{{ $labels.job }}: {{ $value }} keys are hot"
+          description: >-
+            Copies answer their reads at ONE. The command shoal hotkeys names the keys and shows what copies save.
+
       - alert: ShoalWrongPasswords
         expr: sum by (job) (increase(shoal_auth_refused_total{reason=~"wrong|revoked"}[10m])) > 100
         labels:

@@ -52,6 +52,7 @@ pub mod env;
 #[cfg(feature = "gossip")]
 pub mod gossip;
 pub mod hooks;
+pub mod key_rates;
 mod log_gate;
 pub mod node_info;
 pub mod ring;

@@ -1,5 +1,6 @@
 //! What one node knows of its cluster, published as immutable snapshots.
 
+use crate::key_rates::KeyRates;
 use crate::node_info::NodeInfo;
 use crate::ring;
 use arc_swap::{ArcSwap, Guard};
@@ -187,6 +188,7 @@ pub struct Cluster {
     /// The bits of the newest record's [`Databases`].
     databases: AtomicU64,
     views: watch::Sender<Arc<ClusterView>>,
+    key_rates: KeyRates,
 }
 
 #[derive(Debug)]
@@ -220,7 +222,13 @@ impl Cluster {
         };
         let view = Arc::new(facts.view());
         let (views, _) = watch::channel(view.clone());
-        Self { facts: Mutex::new(facts), newest: ArcSwap::new(view), databases: AtomicU64::default(), views }
+        Self {
+            facts: Mutex::new(facts),
+            newest: ArcSwap::new(view),
+            databases: AtomicU64::default(),
+            views,
+            key_rates: KeyRates::default(),
+        }
     }
 
     /// The newest view.
@@ -239,6 +247,12 @@ impl Cluster {
     #[must_use]
     pub fn databases(&self) -> Databases {
         Databases::from_bits(self.databases.load(Relaxed))
+    }
+
+    /// The most read keys of all nodes.
+    #[must_use]
+    pub fn key_rates(&self) -> &KeyRates {
+        &self.key_rates
     }
 
     /// Follows the views; a change is announced once per publication.

@@ -2,7 +2,8 @@
 //! themselves, and the health endpoints.
 
 pub use shoal_proto::types::{
-    DATABASES, HotKey, Keyspace, KeyspaceSize, NodeReport, NodeStats, PeerLink, RegionStatus, WorkerStatus,
+    DATABASES, HotKey, HotSpot, Keyspace, KeyspaceSize, NodeReport, NodeStats, PeerLink, RegionStatus,
+    WorkerStatus,
 };
 
 use futures::{future::BoxFuture, stream::BoxStream};
@@ -139,6 +140,10 @@ pub trait ClusterInfo: Send + Sync + 'static {
     }
     /// The keys that this node was asked for most in the last second, the hottest first.
     fn hot_keys(&self) -> Vec<HotKey>;
+    /// Those keys of `reports` that this node treats as hot.
+    fn hot_spots(&self, _reports: &BTreeMap<NodeId, NodeReport>) -> Vec<HotSpot> {
+        Vec::new()
+    }
     /// The cluster as this node sees it.
     fn status(&self) -> ClusterStatus;
     /// What every node that answers in time says of itself, this one included. However many ask, the other nodes are

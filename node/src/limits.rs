@@ -457,6 +457,12 @@ pub const HOT_KEYS: usize = 128;
 pub const HOT_KEY_BYTES: usize = 1_024;
 /// The hottest of them, as a node reports them.
 pub const HOT_KEYS_REPORTED: usize = 16;
+/// Keys that copies serve at once: the most read ones.
+pub const HOT_SPOTS: usize = 16;
+/// The largest string of which a node keeps a copy. For collections it is [`SMALL_COLLECTION_BYTES`].
+pub const HOT_COPY_BYTES: usize = 1024 * 1024;
+/// Reads that a gRPC pipeline tracks before its client drops them all, so that unused ones leave [`TRACKED_KEYS`].
+pub const PIPELINE_TRACKED_READS: usize = TRACKED_KEYS / 2;
 /// How long other nodes have to report.
 pub const REPORT_TIMEOUT: Duration = Duration::from_millis(300);
 /// How long their reports are good for: however many ask, nodes are not asked more often.

@@ -34,6 +34,7 @@
 #[cfg(not(madsim))]
 pub mod codec;
 pub mod convert;
+pub mod copies;
 pub mod results;
 pub mod types;
 

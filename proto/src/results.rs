@@ -1,7 +1,7 @@
 //! What a node answers on a stream. Most of it are values that it has found at once: those it encodes where the message will be, and
 //! makes nothing of them first.
 
-use crate::wire::kv::v1::{OperationResult, Outcome};
+use crate::wire::kv::v1::{CopyNotices, OperationResult, Outcome};
 use bytes::{Buf, BufMut, BytesMut};
 use prost::{
     DecodeError, Message,
@@ -26,10 +26,13 @@ pub struct PipelineResponse {
 pub struct EncodedResults {
     bytes: BytesMut,
     count: usize,
+    /// Here because programs of the first release name every field of [`PipelineResponse`].
+    copies: Option<Box<CopyNotices>>,
 }
 
 const RESULTS: u32 = 1;
 const CLOCK: u32 = 2;
+const COPIES: u32 = 3;
 // Of a result.
 const ID: u32 = 1;
 const GET: u32 = 2;
@@ -91,6 +94,18 @@ fn begin_part(number: u32, len: usize, bytes: &mut BytesMut) {
 }
 
 impl PipelineResponse {
+    /// Sets the field `copies`.
+    #[must_use]
+    pub fn with_copies(mut self, copies: Option<CopyNotices>) -> Self {
+        self.encoded.copies = copies.map(Box::new);
+        self
+    }
+
+    /// Takes the field `copies`.
+    pub fn take_copies(&mut self) -> Option<CopyNotices> {
+        self.encoded.copies.take().map(|copies| *copies)
+    }
+
     /// All results, in any order.
     ///
     /// # Panics
@@ -113,6 +128,9 @@ impl Message for PipelineResponse {
         if self.clock_ms != 0 {
             uint64::encode(CLOCK, &self.clock_ms, buffer);
         }
+        if let Some(copies) = &self.encoded.copies {
+            message::encode(COPIES, copies, buffer);
+        }
     }
 
     fn merge_field(
@@ -125,13 +143,15 @@ impl Message for PipelineResponse {
         match number {
             RESULTS => message::merge_repeated(kind, &mut self.results, buffer, context),
             CLOCK => uint64::merge(kind, &mut self.clock_ms, buffer, context),
+            COPIES => message::merge(kind, self.encoded.copies.get_or_insert_default(), buffer, context),
             _ => skip_field(kind, number, buffer, context),
         }
     }
 
     fn encoded_len(&self) -> usize {
         let clock = if self.clock_ms == 0 { 0 } else { uint64::encoded_len(CLOCK, &self.clock_ms) };
-        message::encoded_len_repeated(RESULTS, &self.results) + self.encoded.bytes() + clock
+        let copies = self.encoded.copies.as_ref().map_or(0, |copies| message::encoded_len(COPIES, copies));
+        message::encoded_len_repeated(RESULTS, &self.results) + self.encoded.bytes() + clock + copies
     }
 
     fn clear(&mut self) {

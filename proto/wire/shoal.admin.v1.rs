@@ -32,6 +32,9 @@ pub struct StatusResponse {
     /// The background workers of the answering node.
     #[prost(message, repeated, tag = "12")]
     pub workers: ::prost::alloc::vec::Vec<Worker>,
+    /// The keys that the answering node treats as hot.
+    #[prost(message, repeated, tag = "16")]
+    pub hot_spots: ::prost::alloc::vec::Vec<HotSpot>,
     /// The other regions, as the answering node sees them.
     #[prost(message, repeated, tag = "20")]
     pub regions: ::prost::alloc::vec::Vec<Region>,
@@ -55,6 +58,19 @@ pub struct Region {
     /// Vnodes whose deletions the region dropped before this node received them.
     #[prost(uint64, tag = "6")]
     pub gaps: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HotSpot {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub age_ms: u64,
+    /// Reads at ONE over the cluster, including those that clients answer themselves.
+    #[prost(uint64, tag = "3")]
+    pub reads_per_second: u64,
+    /// Those of them that a copy answers.
+    #[prost(uint64, tag = "4")]
+    pub saved_per_second: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Worker {

@@ -291,6 +291,35 @@ pub mod operation {
         Expire(super::ExpireRequest),
     }
 }
+/// Which values a client may keep, and which it must drop. On such a pipeline the id of a read has three parts: bits 0 to 39 tell
+/// reads apart, bits 40 to 62 count the reads that the client's last copy of the key answered, and bit 63 asks for tracking.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CopyNotices {
+    /// Each comes with the result of its read, or before it.
+    #[prost(message, repeated, tag = "1")]
+    pub grants: ::prost::alloc::vec::Vec<CopyGrant>,
+    /// Tracked keys that may have changed. This also voids the grants of their reads in flight.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub changed: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// The same for every key that this pipeline tracks.
+    #[prost(bool, tag = "3")]
+    pub all_changed: bool,
+}
+/// The client may keep the value that a read at ONE finds, never past its expiry.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CopyGrant {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// The key, if it is hot: any node answers reads of it cheaply.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub hot_key: ::core::option::Option<::prost::bytes::Bytes>,
+    /// For how long, counted from when the client sent the read. At most 1,000.
+    #[prost(uint32, tag = "3")]
+    pub keep_ms: u32,
+    /// Instead, until the key changes or the pipeline ends or falls silent. The node then sends a message at least twice a second.
+    #[prost(bool, tag = "4")]
+    pub tracked: bool,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OperationResult {
     #[prost(uint64, tag = "1")]

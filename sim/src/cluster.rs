@@ -230,6 +230,19 @@ impl Cluster {
         nodes
     }
 
+    /// Stands for a crowd that is too dear to simulate: each node samples some 600 reads a second of every key, so that the keys
+    /// are hot wherever gossip adds up two nodes.
+    pub(crate) async fn heat_keys(self: Arc<Self>) {
+        loop {
+            for node in self.members.iter().filter_map(Member::running) {
+                for key in 0..self.keys {
+                    node.coordinator().sample_read(&KeyId(key).to_key(), &RequestOptions::default());
+                }
+            }
+            sleep(POLL).await;
+        }
+    }
+
     /// Does one step of a fault to a node or the network.
     pub(crate) fn apply(&self, step: Step) {
         let handle = Handle::current();

@@ -200,6 +200,12 @@ pub fn keeps_session(client: u16) -> bool {
     client.is_multiple_of(2)
 }
 
+/// Whether this client has a near cache in runs with hot keys.
+#[must_use]
+pub fn has_near_cache(client: u16) -> bool {
+    matches!(client % 10, 2 | 9)
+}
+
 impl fmt::Display for Operation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { client, sequence, via, key, level, start, end, .. } = self;

@@ -16,6 +16,9 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 /// Nothing is evicted.
 pub(crate) const AMPLE_MEMORY: u64 = 256 << 20;
 
+/// These seeds draw short runs in which every key is hot and some clients have a near cache.
+pub const HOT_SEEDS: std::ops::Range<u64> = 7_000_000..8_000_000;
+
 /// Seeds from this one on draw short runs of counters, locks, compare-and-set and collections, in every profile.
 pub const FIRST_ATOMIC_SEED: u64 = 10_000_000;
 /// These seeds draw runs of [regions](crate::regions) instead.
@@ -217,6 +220,9 @@ impl Options {
         if seed >= FIRST_ATOMIC_SEED {
             options.contend();
         }
+        if options.is_hot() {
+            options.heat();
+        }
         match stream(seed, "edge").random_range(0..10) {
             0 => options.squeeze_memory(),
             1 => options.squeeze_lives(),
@@ -312,6 +318,28 @@ impl Options {
         if rng.random_ratio(1, 3) {
             self.faults.insert(FaultKind::DataCut);
         }
+    }
+
+    /// Few keys that are mostly read at ONE, several times within the life of a copy.
+    fn heat(&mut self) {
+        self.keys = self.stream("hot").random_range(1..=3);
+        (self.linearizable, self.think, self.fault_gap) = (0, self.think / 4, self.fault_gap / 2);
+        self.mix = Mix {
+            deletes: 1,
+            writes: 8,
+            touches: 1,
+            at_one: 65,
+            at_two: 0,
+            at_all: 20,
+            at_linearizable: 0,
+            ..self.mix
+        };
+    }
+
+    /// Whether the seed is among [`HOT_SEEDS`].
+    #[must_use]
+    pub fn is_hot(&self) -> bool {
+        HOT_SEEDS.contains(&self.seed)
     }
 
     /// So little memory that values are evicted and hints refused.

@@ -43,6 +43,8 @@ use tokio::{
 
 /// How long a new cluster may take to agree on its ring.
 const BOOT_LIMIT: Duration = Duration::from_secs(60);
+/// How long nodes take to find hot keys and begin to copy them.
+const HEATING: Duration = Duration::from_secs(8);
 /// How long after the last fault every node must be ready again.
 const HEAL_LIMIT: Duration = Duration::from_secs(60);
 /// How long after that all owners must hold the same.
@@ -108,6 +110,11 @@ async fn run(scenario: Scenario, atomic: Option<Vec<Move>>, loads: Option<Vec<le
     if !phases.cluster.await_ready(BOOT_LIMIT).await {
         phases.object("boot", format!("nodes {:?} never became ready", phases.cluster.unready()));
         return phases.report(Snapshot::default(), Snapshot::default());
+    }
+    if phases.options.is_hot() {
+        phases.scenario.judges.push(invariants::copies::check);
+        tokio::spawn(phases.cluster.clone().heat_keys());
+        sleep(HEATING).await;
     }
     // All nodes run the same tasks; the busiest has opened every stream.
     let tasks = phases.cluster.tasks().into_iter().max().unwrap_or_default();

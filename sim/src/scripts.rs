@@ -7,6 +7,7 @@
 //! `shoal-sim scripts --only NAME` runs one with several seeds, without bugs and with each that it is to catch.
 
 pub mod atomic;
+mod hot;
 pub mod leases;
 pub mod regions;
 
@@ -14,6 +15,7 @@ use crate::{
     content::KeyId,
     fault::{Fault, FaultKind, How, Quirk, Step, Weather},
     history::Action,
+    invariants::{Invariant, copies},
     options::{AMPLE_MEMORY, Access, Options, Profile},
     scenario::{Call, Scenario},
     skew::Skew,
@@ -326,6 +328,7 @@ pub fn all() -> impl Iterator<Item = &'static Script> {
         .chain(atomic::SCRIPTS.iter().map(|(script, _)| script))
         .chain(leases::SCRIPTS.iter().map(|(script, _)| script))
         .chain(regions::SCRIPTS.iter().map(|(script, _)| script))
+        .chain(hot::SCRIPTS)
 }
 
 /// The script of this name.
@@ -347,7 +350,8 @@ impl Script {
         let options = (self.cluster)(Options::draw(seed, Profile::Ci));
         let (nodes, steps) = ((0..options.nodes).collect(), (self.steps)().concat());
         let script = vec![Fault { kind: FaultKind::Restart, nodes, steps }];
-        Scenario { script: Some(script), ..Scenario::drawn(options) }
+        let judges = Vec::from_iter(options.is_hot().then_some(copies::check_script as Invariant));
+        Scenario { script: Some(script), judges, ..Scenario::drawn(options) }
     }
 }
 

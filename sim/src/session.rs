@@ -60,6 +60,11 @@ impl Session {
         Self { client: client.unwrap_or(self.client), ..self }
     }
 
+    /// Gives the client a near cache.
+    pub fn enable_near_cache(&self) -> Result<(), ClientError> {
+        self.client.enable_near_cache(1 << 20, Duration::from_secs(30))
+    }
+
     /// Makes a call.
     pub async fn call(&self, call: &Call) -> Answer {
         match timeout(self.call_timeout + GIVE_UP, self.answer(call)).await {

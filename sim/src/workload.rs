@@ -9,7 +9,9 @@ use crate::{
     calls::{self, SMALL_BYTES},
     cluster::Cluster,
     content::{KeyId, WriteId},
-    history::{Action, Answer, FIRST_PRESSING, FIRST_SCRIPTED, Operation, SimTime, keeps_session},
+    history::{
+        Action, Answer, FIRST_PRESSING, FIRST_SCRIPTED, Operation, SimTime, has_near_cache, keeps_session,
+    },
     journal::Journal,
     options::{Access, Options},
     scenario::{Call, Calls},
@@ -297,10 +299,7 @@ impl Client {
         for _ in 0..CONNECTIONS_PER_CALL {
             let address = self.world.cluster.client_address(target);
             match Session::open(target, address, self.world.options.request_timeout).await {
-                Ok(session) => {
-                    self.session = Some(session.seeing(self.seen.as_ref()));
-                    return Ok(());
-                }
+                Ok(session) => return self.adopt(session),
                 Err(error) => last_error = error.to_string(),
             }
             target = self.world.cluster.up().choose(&mut self.rng).copied().unwrap_or(node);
@@ -317,7 +316,13 @@ impl Client {
         addresses.shuffle(&mut self.rng);
         let hedge_after = (self.access == Access::Hedged).then_some(read_patience);
         let session = Session::route(&addresses, request_timeout, hedge_after, self.rng.random()).await;
-        let session = session.map_err(|error| error.to_string())?;
+        self.adopt(session.map_err(|error| error.to_string())?)
+    }
+
+    fn adopt(&mut self, session: Session) -> Result<(), String> {
+        if self.world.options.is_hot() && has_near_cache(self.number) {
+            session.enable_near_cache().map_err(|error| error.to_string())?;
+        }
         self.session = Some(session.seeing(self.seen.as_ref()));
         Ok(())
     }

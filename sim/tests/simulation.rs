@@ -2,7 +2,7 @@
 #![cfg(not(madsim))]
 
 use shoal_sim::{
-    options::{FIRST_ATOMIC_SEED, Profile, REGION_SEEDS},
+    options::{FIRST_ATOMIC_SEED, HOT_SEEDS, Profile, REGION_SEEDS},
     runner::{Batch, Plan, build, try_scripts},
     scripts,
 };
@@ -14,6 +14,8 @@ const SEEDS: u64 = 40;
 const RARE: &[u64] = &[48, 64, 68, 78];
 /// Runs with atomic operations, which are a quarter as long.
 const ATOMIC_SEEDS: u64 = 24;
+/// Runs with hot keys and near caches.
+const HOT_RUNS: usize = 4;
 /// A change to the code changes what seeds meet. What none of them met is looked for in those up to this one, so many at a time.
 const SEEDS_MAX: u64 = 500;
 const MORE: u64 = 20;
@@ -32,6 +34,7 @@ fn clusters_keep_their_promises_under_faults() {
     let plan = Plan { seeds: 1..=seeds, profile: Profile::Ci, mutant: None, jobs: 2 };
     let mut batch = plan.run(&simulation, || {});
     batch.merge(plan.run_these(FIRST_ATOMIC_SEED..FIRST_ATOMIC_SEED + ATOMIC_SEEDS, &simulation, || {}));
+    batch.merge(plan.run_these(HOT_SEEDS.take(HOT_RUNS), &simulation, || {}));
     if wanted.is_none() {
         batch.merge(plan.run_these(RARE.iter().copied(), &simulation, || {}));
         let mut next = seeds + 1;

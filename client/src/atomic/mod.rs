@@ -179,8 +179,9 @@ impl Client {
         options: &CallOptions,
     ) -> Result<O::Answer, ClientError> {
         self.shared.counters.calls.count();
+        let _writing = operation.writes().then(|| self.shared.heard.copies.writing(Some(key.as_bytes())));
         // Too large to lie in the future of every caller.
-        let answer = Box::pin(attempts::run(self, key, operation, self.patience(options))).await;
+        let answer = Box::pin(attempts::run(self, key.clone(), operation, self.patience(options))).await;
         answer.inspect_err(|_| self.shared.counters.failures.count())
     }
 }

@@ -5,7 +5,7 @@ use super::{
     schema::{self, Identity, Pair, SchemaError},
     sealed_socket::SealedSocket,
 };
-use crate::{config::GossipConfig, node_info::NodeInfo};
+use crate::{config::GossipConfig, key_rates::KeyRate, node_info::NodeInfo};
 use async_trait::async_trait;
 use chitchat::{
     Chitchat, ChitchatConfig, ChitchatHandle, ChitchatId, ChitchatMessage, Deserializable as _,
@@ -47,6 +47,8 @@ pub(super) struct Observation {
     pub(super) nodes: Vec<NodeInfo>,
     /// An incarnation of this very node that outranks us.
     pub(super) rival: Option<Rival>,
+    /// What the living ones are asked for most.
+    pub(super) key_rates: Vec<KeyRate>,
 }
 
 /// Another process that runs under our node id.
@@ -181,7 +183,12 @@ fn observe(chitchat: &Chitchat, me: &ChitchatId, heard: &mut BTreeMap<ChitchatId
         .keys()
         .filter(|id| id.node_id == me.node_id && outranks(id, me))
         .max_by_key(|id| id.generation_id);
+    let living = newest.values().filter(|(_, node)| node.live);
     Observation {
+        key_rates: living
+            .filter_map(|(id, _)| states.get(*id)?.get(schema::HOT))
+            .flat_map(schema::parse_hot)
+            .collect(),
         nodes: newest.into_values().map(|(_, node)| node).collect(),
         rival: rival.map(|id| Rival { incarnation: id.generation_id, gossip: id.gossip_advertise_addr }),
     }

@@ -73,6 +73,7 @@ impl Driver {
                     let view = views.borrow_and_update().clone();
                     self.publish(&view).await;
                 }
+                rates = cluster.key_rates().published() => self.agent.publish(vec![schema::hot(&rates)]).await,
                 () = self.agent.changed() => self.observe().await,
                 // Nodes that are known and not alive do not announce themselves.
                 _ = rounds.tick() => {
@@ -95,6 +96,7 @@ impl Driver {
     async fn observe(&mut self) {
         let observation = self.agent.observe().await;
         self.cluster.observe_nodes(observation.nodes);
+        self.cluster.key_rates().observe(observation.key_rates);
         if let Some(rival) = observation.rival {
             let event = GossipEvent::DuplicateNodeId { incarnation: rival.incarnation, gossip: rival.gossip };
             if self.report(event) {

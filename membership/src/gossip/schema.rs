@@ -9,15 +9,17 @@
 //! | `capacity` | relative share of the data, decimal |
 //! | `ready` | `1` when all vnodes are rebuilt, else `0` |
 //! | `ring` | `epoch:phase:digest`, the digest in hexadecimal; absent without a record |
+//! | `hot` | `hash:reads:saved:keep_ms` of its most read keys, hexadecimal, with commas; absent until it has any |
 //!
 //! The node's id and gossip address are part of its identity in gossip and have no keys; nor has the number of its start.
 
+use crate::key_rates::{KeyRate, MAX_KEY_RATES};
 use crate::node_info::{Addresses, NodeInfo, RingDigest};
 use shoal_proto::types::{NodeId, Phase};
 
 /// Version of the table: raised only when older nodes would misread it. Keys can be added without.
 pub(super) const VERSION: &str = "2";
-/// All keys of the table.
+/// The keys that describe a node.
 const KEYS: [&str; 9] = ["v", "generation", "grpc", "resp", "http", "zone", "capacity", "ready", "ring"];
 /// The longest value. Larger ones would slow every round, and from about 65 KB on gossip silently stops.
 pub(super) const MAX_VALUE_BYTES: usize = 900;
@@ -83,6 +85,27 @@ pub(super) fn ready(ready: bool) -> Pair {
 /// The pair that changes with the node's ring record.
 pub(super) fn ring(ring: RingDigest) -> Pair {
     ("ring", format!("{}:{}:{:016x}", ring.epoch, ring.phase.number(), ring.digest))
+}
+
+/// The key of a node's [`KeyRate`]s.
+pub(super) const HOT: &str = "hot";
+
+/// The pair that changes with the node's most read keys.
+pub(super) fn hot(rates: &[KeyRate]) -> Pair {
+    let text = |KeyRate { hash, reads, saved, keep_ms }: &KeyRate| {
+        format!("{hash:x}:{reads:x}:{saved:x}:{keep_ms:x}")
+    };
+    (HOT, rates.iter().map(text).collect::<Vec<_>>().join(","))
+}
+
+/// Skips what is malformed: the node stays in the view.
+pub(super) fn parse_hot(value: &str) -> impl Iterator<Item = KeyRate> {
+    value.split(',').take(MAX_KEY_RATES).filter_map(|rate| {
+        let mut parts = rate.split(':');
+        let mut next = || u64::from_str_radix(parts.next()?, 16).ok();
+        let (hash, reads, saved) = (next()?, next()?.try_into().ok()?, next()?.try_into().ok()?);
+        Some(KeyRate { hash, reads, saved, keep_ms: next()?.try_into().ok()? })
+    })
 }
 
 /// Who the keys and values belong to.
@@ -199,6 +222,18 @@ mod tests {
                 prop_assert_eq!(rewritten.len(), pairs.len());
             }
         }
+    }
+
+    #[test]
+    fn the_largest_key_rates_fit_and_malformed_ones_are_skipped() {
+        let rates = [KeyRate { hash: u64::MAX, reads: u32::MAX, saved: u32::MAX - 1, keep_ms: u16::MAX };
+            MAX_KEY_RATES];
+        let (_, text) = hot(&rates);
+        assert!(text.len() <= MAX_VALUE_BYTES);
+        assert!(parse_hot(&format!("{text},{text}")).eq(rates));
+        assert!(
+            parse_hot(",1:2,x:1:1:1,1:1:1:fffff,a:0:0:0").eq([KeyRate { hash: 10, ..KeyRate::default() }])
+        );
     }
 
     #[test]

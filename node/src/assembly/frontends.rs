@@ -43,6 +43,7 @@ pub(super) fn services(
         peers: peers.clone(),
         inbound: inbound.clone(),
         hints: hints.clone(),
+        hot: coordinator.hot.clone(),
         timekeeper: timekeeper.clone(),
         regions: core.regions.clone(),
         metrics: metrics.clone(),
@@ -79,6 +80,7 @@ pub(super) fn services(
     let backend = Arc::new(dispatcher(FrontendName::Resp));
     let resp =
         RespFrontend::new(backend, gate(FrontendName::Resp), info.clone(), resp_counters, live.clone());
+    let grpc = grpc.with_tracker(resp.tracker());
     let rest =
         |name, connections| FrontendParts { dispatcher: dispatcher(name), gate: gate(name), connections };
     let (rest, memcached) =

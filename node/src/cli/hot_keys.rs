@@ -3,8 +3,8 @@
 use super::{NOTHING, key_argument::Named, key_commands::Target, output, remote::Remote};
 use clap::Args;
 use serde::Serialize;
-use shoal_client::{Key, Status};
-use std::{collections::BTreeMap, process::ExitCode};
+use shoal_client::{HotSpot, Key, Status};
+use std::{collections::BTreeMap, process::ExitCode, time::Duration};
 
 /// `shoal hotkeys`.
 #[derive(Debug, Args)]
@@ -31,12 +31,22 @@ struct HotKey<'a> {
     requests_per_second: f64,
     /// Requests per second that each of them coordinates.
     nodes: BTreeMap<String, f64>,
+    /// Only of a key that copies serve.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    hot: Option<Heat>,
+}
+
+#[derive(Debug, Clone, Copy, Serialize, PartialEq)]
+struct Heat {
+    seconds: u64,
+    reads_per_second: u64,
+    saved_per_second: u64,
 }
 
 impl HotKeys {
     pub(crate) async fn run(self) -> anyhow::Result<ExitCode> {
-        let status = Remote::connect(&self.target, None).await?.status().await?;
-        let report = report(&status);
+        let (status, activity) = Remote::connect(&self.target, None).await?.status_and_activity().await?;
+        let report = report(&status, &activity.hot_spots);
         if self.target.json {
             output::json(&report)?;
         } else {
@@ -47,7 +57,7 @@ impl HotKeys {
 }
 
 /// Adds up what the nodes tell: each counts the requests it coordinates.
-fn report(status: &Status) -> Report<'_> {
+fn report<'a>(status: &'a Status, hot_spots: &[HotSpot]) -> Report<'a> {
     let (mut answered, mut silent) = (Vec::new(), Vec::new());
     let mut keys: BTreeMap<&Key, BTreeMap<String, f64>> = BTreeMap::new();
     for node in &status.nodes {
@@ -63,11 +73,21 @@ fn report(status: &Status) -> Report<'_> {
             None => {}
         }
     }
+    let heat = |key: &Key| {
+        let &HotSpot { age, reads_per_second, saved_per_second, .. } =
+            hot_spots.iter().find(|spot| spot.key == *key)?;
+        Some(Heat { seconds: age.as_secs(), reads_per_second, saved_per_second })
+    };
     let mut keys: Vec<HotKey<'_>> = keys
         .into_iter()
-        .map(|(key, nodes)| HotKey { key: key.into(), requests_per_second: nodes.values().sum(), nodes })
+        .map(|(key, nodes)| HotKey {
+            key: key.into(),
+            requests_per_second: nodes.values().sum(),
+            nodes,
+            hot: heat(key),
+        })
         .collect();
-    keys.sort_by(|a, b| b.requests_per_second.total_cmp(&a.requests_per_second));
+    keys.sort_by(|a, b| b.demand().total_cmp(&a.demand()));
     Report { answered, silent, keys }
 }
 
@@ -77,7 +97,7 @@ impl Report<'_> {
             output::line("no key stands out")?;
         } else {
             let rows: Vec<_> = self.keys.iter().map(HotKey::row).collect();
-            output::table(&["key", "requests/s", "nodes"], &rows)?;
+            output::table(&["key", "requests/s", "nodes", "hot for", "from copies/s"], &rows)?;
         }
         if !self.silent.is_empty() {
             output::line(format!("no answer from {}", self.silent.join(", ")))?;
@@ -87,10 +107,24 @@ impl Report<'_> {
 }
 
 impl HotKey<'_> {
+    /// Requests per second, including the reads that clients answer themselves.
+    fn demand(&self) -> f64 {
+        self.requests_per_second.max(self.hot.map_or(0.0, |hot| hot.reads_per_second as f64))
+    }
+
     fn row(&self) -> Vec<String> {
         let nodes: Vec<String> =
             self.nodes.iter().map(|(node, per_second)| format!("{node} {per_second:.0}")).collect();
-        vec![self.key.printable().into_owned(), format!("{:.0}", self.requests_per_second), nodes.join(", ")]
+        let age = |hot: Heat| humantime::format_duration(Duration::from_secs(hot.seconds)).to_string();
+        let (age, saved) =
+            self.hot.map_or(("-".into(), "-".into()), |hot| (age(hot), hot.saved_per_second.to_string()));
+        vec![
+            self.key.printable().into_owned(),
+            format!("{:.0}", self.requests_per_second),
+            nodes.join(", "),
+            age,
+            saved,
+        ]
     }
 }
 
@@ -140,10 +174,18 @@ mod tests {
             local: LocalStatus::default(),
             namespaces: Vec::new(),
         };
-        let report = report(&status);
+        let (key, age) = (Key::new("hot").unwrap(), Duration::from_secs(61));
+        let report = report(&status, &[HotSpot { key, age, reads_per_second: 970, saved_per_second: 900 }]);
         assert_eq!((report.answered.join(" "), report.silent.join(" ")), ("n1 n2".into(), "n3".into()));
         let rows: Vec<String> = report.keys.iter().map(|key| key.row().join(" | ")).collect();
-        assert_eq!(rows, ["hot | 70 | n1 30, n2 40", "warm | 50 | n1 50", r"\xff\x1b | 1 | n2 1"]);
+        assert_eq!(
+            rows,
+            [
+                "hot | 70 | n1 30, n2 40 | 1m 1s | 900",
+                "warm | 50 | n1 50 | - | -",
+                r"\xff\x1b | 1 | n2 1 | - | -"
+            ]
+        );
         let json = serde_json::to_string(&report.keys[1]).unwrap();
         assert_eq!(json, r#"{"key":"warm","requests_per_second":50.0,"nodes":{"n1":50.0}}"#);
     }

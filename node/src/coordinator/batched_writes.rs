@@ -278,6 +278,7 @@ impl Coordinator {
         let can_ask = |owner: &&u16| self.replicas.can_ask(view, **owner);
         if *expiry == Expiry::Keep
             || !self.replicas.local.takes_writes(vnode)
+            || self.copies_outlive(view, key, level).is_some()
             || 1 + owners.iter().filter(can_ask).count() < required
             || !owners.iter().all(|owner| outgoing.to(view, *owner).has_room(bytes))
         {

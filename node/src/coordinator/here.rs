@@ -28,7 +28,9 @@ impl Coordinator {
         let view = self.cluster.glance();
         let level =
             options.consistency.unwrap_or_else(|| self.level_by(&view, Operation::Get, key.as_bytes()));
-        let Route::Here(vnode) = Route::new(&view, Access::Read, key.as_bytes(), level) else { return None };
+        let Route::Here(vnode) = Route::new(&view, Access::Read, key.as_bytes(), level) else {
+            return self.read_copy(&*self.copy_slot(key, level)?, key, level, options).map(Ok);
+        };
         let has_others = view.owners(vnode).len() > 1;
         let entry = self.replicas.local.read_alone(&view, vnode, key, now)?;
         let held = entry.as_ref().map(Entry::rank);
@@ -108,7 +110,10 @@ impl Coordinator {
         let level =
             options.consistency.unwrap_or_else(|| self.level_by(&view, Operation::Set, key.as_bytes()));
         let Route::Here(vnode) = Route::new(&view, Access::Write, key.as_bytes(), level) else { return None };
-        if expiry == Expiry::Keep || !self.replicas.local.takes_writes(vnode) {
+        if expiry == Expiry::Keep
+            || !self.replicas.local.takes_writes(vnode)
+            || self.copies_outlive(&view, key, level).is_some()
+        {
             return None;
         }
         self.move_past(options);

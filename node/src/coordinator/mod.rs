@@ -8,6 +8,7 @@
 //! - `atomic` has one owner lead the operations that read and change keys in one step.
 //! - `lease` lets one caller load a missing value.
 //! - `query` reads parts of values, and `cross_slot` combines keys of several slots.
+//! - `hot` finds hot keys, and answers their reads from short-lived copies.
 //! - `read_sampling` follows up a sample of requests once they are answered.
 
 mod api;
@@ -21,6 +22,7 @@ mod deprecated;
 mod expire;
 mod here;
 mod hints;
+mod hot;
 mod lease;
 mod mutants;
 mod plan;
@@ -45,6 +47,7 @@ pub use api::{
 pub use batched_reads::BatchedReads;
 pub use batched_writes::{Set, UnfinishedSet};
 pub use hints::Hints;
+pub(crate) use hot::HotSpots;
 pub use lease::{LeaseCommand, LeaseReply, LeaseState, LeaseTerms};
 pub use plan::Plan;
 pub use query::QueryReply;
@@ -107,6 +110,7 @@ pub struct Coordinator {
     metrics: Arc<Metrics>,
     config: CoordinatorConfig,
     samples: Samples,
+    pub(crate) hot: Arc<HotSpots>,
     /// Counts queries, to seed what they draw.
     queries: AtomicU64,
     outbox: Outbox,
@@ -131,6 +135,7 @@ impl Coordinator {
     ) -> Self {
         let operations = Operations::new(&cluster, &replicas, ring, &config);
         let samples = Samples::new(config.sampled_reads);
+        let hot = Arc::new(HotSpots::new(cluster.clone(), config.live.clone()));
         let budget = Mutex::new(Budget::new(limits::EXTRA_BURST));
         let bus =
             Arc::new(Bus::new(cluster.clone(), replicas.peers.clone(), config.live.clone(), metrics.clone()));
@@ -148,6 +153,7 @@ impl Coordinator {
             metrics,
             config,
             samples,
+            hot,
             queries: AtomicU64::new(0),
             outbox: Outbox::default(),
             leader: Arc::new(leader),
@@ -245,6 +251,9 @@ impl Coordinator {
     /// When the level is out of reach or its owners do not answer in time. A miss is no error.
     pub async fn get(&self, key: Key, options: &RequestOptions) -> Result<GetReply, CoordinatorError> {
         let level = self.level(Operation::Get, &key, options);
+        if let Some(slot) = self.copy_slot(&key, level) {
+            return Box::pin(self.get_hot(&slot, &key, level, options)).await;
+        }
         let read = self.read(&key, level, self.deadline(options), options).await;
         let read = self.counted(level, read)?;
         if let (1, Some(entry)) = (read.answered, &read.entry) {

@@ -44,8 +44,20 @@ impl Floor {
 impl Coordinator {
     /// Reads `key` at `level`, beginning anew whenever a replica knows a newer ring or generation, so that answers that
     /// are counted together share one stamp.
-    pub(super) async fn read(
+    pub(super) fn read(
         &self,
+        key: &Key,
+        level: Consistency,
+        deadline: Instant,
+        options: &RequestOptions,
+    ) -> impl Future<Output = Result<ReadOutcome, CoordinatorError>> {
+        self.read_unless(None, key, level, deadline, options)
+    }
+
+    /// The same, but owners send their value only if it is newer than `known`.
+    pub(super) async fn read_unless(
+        &self,
+        known: Option<&Entry>,
         key: &Key,
         level: Consistency,
         deadline: Instant,
@@ -58,6 +70,7 @@ impl Coordinator {
             let result = match search.attempt().and_then(|attempt| ReadAttempt::new(attempt, Wanted::Value)) {
                 Ok(mut read) => {
                     read.floor = floor(&read.attempt.view, key, options);
+                    read.known = known.cloned();
                     read.run().await
                 }
                 Err(error) => Ended::Settled(Err(error)),

@@ -58,6 +58,7 @@ impl Coordinator {
         mut sent: bool,
     ) -> Result<WriteOutcome, CoordinatorError> {
         self.budget.lock().earn();
+        let _writing = self.hot.writing(std::slice::from_ref(key));
         let mut search = Search::new(self, key, level, deadline);
         loop {
             let attempt = search.attempt()?;
@@ -83,7 +84,13 @@ impl Coordinator {
                 Ended::Settled(Ok(outcome)) if level == Consistency::EachQuorum => {
                     return Box::pin(self.write_regions(key, entry, deadline)).await.map(|()| outcome);
                 }
-                Ended::Settled(Ok(outcome)) => return Ok(outcome),
+                Ended::Settled(Ok(outcome)) => {
+                    if let Some(keep) = self.copies_outlive(&attempt.view, key, level) {
+                        tokio::time::sleep(keep.min(deadline.saturating_duration_since(Instant::now()) / 2))
+                            .await;
+                    }
+                    return Ok(outcome);
+                }
                 ended => Box::pin(search.go_on(ended, "write restarted under newer generations")).await?,
             }
         }

@@ -22,6 +22,9 @@ pub trait Backend: Send + Sync + 'static {
     /// The hash by which the node's store tells that `key` has changed, if it would.
     fn hears_of(&self, key: &Key) -> Option<u64>;
 
+    /// Has the next read of `key` ask an owner, even if the key is hot.
+    fn drop_copy(&self, _key: &Key) {}
+
     /// Which keyspace each database names.
     fn databases(&self) -> Databases {
         Databases::default()

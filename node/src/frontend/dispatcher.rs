@@ -28,7 +28,7 @@ pub type Answered = (usize, Result<Reply, CoordinatorError>);
 /// What every frontend runs its commands by. Clones count together.
 #[derive(Clone)]
 pub struct Dispatcher {
-    coordinator: Arc<Coordinator>,
+    pub(super) coordinator: Arc<Coordinator>,
     requests: FrontendRequests,
 }
 
@@ -305,6 +305,10 @@ impl Backend for Dispatcher {
         self.coordinator.hears_of(key)
     }
 
+    fn drop_copy(&self, key: &Key) {
+        self.coordinator.hot.invalidate(key);
+    }
+
     fn databases(&self) -> Databases {
         self.coordinator.databases()
     }
@@ -398,6 +402,9 @@ impl Backend for Dispatcher {
         tally: &mut Tally,
     ) -> Result<Result<Reply, CoordinatorError>, Command> {
         let (Some(operation), Some(key)) = (command.operation(), command.key()) else { return Err(command) };
+        if tally.is_sample_due() && operation == Operation::Get {
+            self.coordinator.sample_read(key, options);
+        }
         self.requests.begin(tally, key.as_bytes());
         let coordinator = &self.coordinator;
         let done = match &command {

@@ -6,10 +6,10 @@ mod survey;
 
 use crate::{
     admin::{
-        ClusterInfo, ClusterStatus, HotKey, NodeAddress, NodeReport, NodeStats, NodeStatus, PeerLink,
-        RegionStatus, SlotRange, StopRisk, Topology, TopologyNode, WorkerStatus,
+        ClusterInfo, ClusterStatus, HotKey, HotSpot, NodeAddress, NodeReport, NodeStats, NodeStatus,
+        PeerLink, RegionStatus, SlotRange, StopRisk, Topology, TopologyNode, WorkerStatus,
     },
-    coordinator::Hints,
+    coordinator::{Hints, HotSpots},
     frontend::resp::RespCounters,
     limits,
     metrics::{self, Connections, Metrics},
@@ -67,6 +67,7 @@ pub(crate) struct Parts {
     pub(crate) peers: Arc<Peers>,
     pub(crate) inbound: Arc<InboundLinks>,
     pub(crate) hints: Arc<Hints>,
+    pub(crate) hot: Arc<HotSpots>,
     pub(crate) timekeeper: Arc<Timekeeper>,
     pub(crate) regions: Option<Arc<Regions>>,
     pub(crate) metrics: Arc<Metrics>,
@@ -102,7 +103,7 @@ impl NodeFacts {
         vnodes.iter().map(lag).max().unwrap_or_default()
     }
 
-    /// Feels the node's pulse every second, until shutdown.
+    /// Feels the node's pulse and updates its hot keys every second, until shutdown.
     pub(crate) async fn watch(self: Arc<Self>, shutdown: CancellationToken) {
         let mut before = Instant::now();
         loop {
@@ -112,7 +113,14 @@ impl NodeFacts {
                 () = tokio::time::sleep(PULSE) => {}
             }
             let (now, requests) = (Instant::now(), &self.parts.metrics.requests);
-            let hot_keys = requests.hottest(limits::HOT_KEYS_REPORTED, now.duration_since(before));
+            let mut hot_keys = requests.hottest(limits::HOT_KEYS_REPORTED, now.duration_since(before));
+            self.parts.hot.update(now.duration_since(before));
+            // Clients that keep a hot key ask for it too rarely to be sampled.
+            for key in self.parts.hot.keys() {
+                if hot_keys.iter().all(|hot| hot.key != key) {
+                    hot_keys.push(HotKey { key, per_second: 0.0 });
+                }
+            }
             let mut pulse = self.pulse.lock();
             pulse.load.note(now.duration_since(self.started), requests.total());
             pulse.hot_keys = hot_keys;
@@ -200,6 +208,12 @@ impl ClusterInfo for NodeFacts {
 
     fn hot_keys(&self) -> Vec<HotKey> {
         self.pulse.lock().hot_keys.clone()
+    }
+
+    fn hot_spots(&self, reports: &BTreeMap<NodeId, NodeReport>) -> Vec<HotSpot> {
+        let keys: BTreeSet<_> =
+            reports.values().flat_map(|report| &report.hot_keys).map(|hot| &hot.key).collect();
+        keys.into_iter().filter_map(|key| self.parts.hot.describe(key)).collect()
     }
 
     fn status(&self) -> ClusterStatus {

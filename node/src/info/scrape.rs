@@ -48,6 +48,7 @@ fn node(parts: &Parts, stats: &NodeStats) -> Vec<Family> {
             "How far the vnode that is settled least far lags behind the time",
         )
         .value(Value::Real(stats.settled_lag_ms as f64 / 1e3)),
+        Family::gauge("hot_keys", "Keys that the node treats as hot").value(parts.hot.count()),
         Family::counter("hot_keys_unkept", "Sampled requests whose keys are too long to be told as hot")
             .value(parts.metrics.requests.unkept_keys()),
     ]

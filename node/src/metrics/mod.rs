@@ -128,6 +128,12 @@ metrics! {
     confirmed_reads: Counters<Consistency> = "reads_confirmed";
     /// Time from a write here until another region has acknowledged its copy.
     region_lag: RegionDurations = "region_lag" in Seconds;
+    /// Reads of hot keys that this node answered from a copy, without an owner.
+    hot_copy_hits: Counter = "hot_copy_hits";
+    /// Reads that made or renewed such a copy.
+    hot_copy_fetches: Counter = "hot_copy_fetches";
+    /// Reads of hot keys that clients report to have answered from their own copies.
+    hot_client_hits: Counter = "hot_client_hits";
     /// Messages, keyspace events and wake-ups of blocked clients that this node has published.
     pubsub_published: Counter = "pubsub_published";
     /// Messages queued for subscribers on this node, once per subscription.

@@ -78,6 +78,18 @@ impl RuntimeConfig {
         Consistency::LEVELS[self.values.write_consistency.load(Relaxed) as usize]
     }
 
+    /// Reads at ONE per second, over the cluster, from which a key is hot; 0 is never.
+    #[must_use]
+    pub fn hot_key_rate(&self) -> u64 {
+        self.values.hot_key_rate.load(Relaxed)
+    }
+
+    /// How long a copy of a hot key lives.
+    #[must_use]
+    pub fn hot_copy(&self) -> Duration {
+        Duration::from_millis(self.values.hot_copy.load(Relaxed))
+    }
+
     /// Bytes of entries, index and tombstones.
     #[must_use]
     pub fn max_memory(&self) -> u64 {

@@ -2,7 +2,7 @@
 
 use super::{AS_STARTED, RuntimeConfig, notation::Notation};
 use crate::{config::NodeConfig, limits, store::EvictionPolicy};
-use shoal_proto::types::Consistency;
+use shoal_proto::{copies::MAX_KEEP, types::Consistency};
 use std::{
     ops::RangeInclusive,
     sync::atomic::{AtomicU64, Ordering::Relaxed},
@@ -52,6 +52,8 @@ live_settings! { |config|
     request_timeout, "", Span, 1..=limits::REQUEST_TIMEOUT.as_millis() as u64 => config.request_timeout.as_millis() as u64;
     read_consistency, "", Level, 0..=LAST_LEVEL => config.read_consistency as u64;
     write_consistency, "", Level, 0..=LAST_LEVEL => config.write_consistency as u64;
+    hot_key_rate, "", Count, 0..=u32::MAX as u64 => first(config, "hot_key_rate", Notation::Count).unwrap_or(1_000);
+    hot_copy, "", Span, 1..=MAX_KEEP.as_millis() as u64 => first(config, "hot_copy", Notation::Span).unwrap_or(100);
     max_memory, "maxmemory", Bytes, limits::MIN_MEMORY_BYTES..=u64::MAX => config.max_memory;
     source_loads, "", Count, 0..=u32::MAX as u64 => first_count(config, "source_loads");
     max_clients, "maxclients", Count, 1..=limits::MAX_CLIENTS => config.clients.max_clients as u64;
@@ -59,14 +61,14 @@ live_settings! { |config|
     tcp_keepalive, "tcp-keepalive", Seconds, 0..=limits::MAX_TCP_KEEPALIVE => config.clients.tcp_keepalive.as_secs();
     output_limit, "client-output-buffer-limit", OutputLimit, 0..=u64::MAX => config.clients.output_limit;
     client_memory, "maxmemory-clients", Bytes, 0..=u64::MAX => config.clients.client_memory;
-    notify_keyspace_events, "notify-keyspace-events", Events, 0..=u64::MAX => first_events(config);
+    notify_keyspace_events, "notify-keyspace-events", Events, 0..=u64::MAX => first(config, "notify_keyspace_events", Notation::Events).unwrap_or(0);
     log, "loglevel", Log, 0..=5 => AS_STARTED;
 }
 
-/// [`NodeConfig`] has no field for this setting, because programs of the first release name all its fields.
-fn first_events(config: &NodeConfig) -> u64 {
-    let told = config.told.iter().find(|(name, _)| *name == "notify_keyspace_events");
-    told.and_then(|(_, text)| Notation::Events.parse(text).ok()).unwrap_or(0)
+/// [`NodeConfig`] has no field for newer settings, because programs of the first release name all its fields.
+fn first(config: &NodeConfig, setting: &str, notation: Notation) -> Option<u64> {
+    let told = config.told.iter().find(|(name, _)| *name == setting);
+    told.and_then(|(_, text)| notation.parse(text.trim()).ok())
 }
 
 /// The same of a number.

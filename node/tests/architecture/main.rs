@@ -39,6 +39,7 @@ const NODE: &Edges = &[
     (
         "shoal_node::coordinator",
         &[
+            "hot_keys",
             "limits",
             "runtime_config",
             "metrics",
@@ -141,6 +142,7 @@ const PURE: &[&str] = &[
     "shoal_node::coordinator::api",
     "shoal_node::coordinator::atomic::evidence",
     "shoal_node::coordinator::atomic::proposal",
+    "shoal_node::coordinator::hot::detect",
     "shoal_node::coordinator::plan",
     "shoal_node::coordinator::quorum",
     "shoal_node::coordinator::resolve",

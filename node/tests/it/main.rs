@@ -34,6 +34,7 @@ mod grpc;
 mod grpc_bad_input;
 mod hints;
 mod hosts;
+mod hot_keys;
 mod http;
 mod interrupted_joins;
 mod keyspace;

@@ -44,7 +44,7 @@ pub use replica_op::{
     RebuildPage, RebuildState, RebuildStates, Refusal, ReplicaAnswer, ReplicaOp, RingVote, Round,
     RoundAction, RoundState, Trust, WriteAnswer,
 };
-pub use report::{HotKey, NodeReport, NodeStats, PeerLink, WorkerStatus};
+pub use report::{HotKey, HotSpot, NodeReport, NodeStats, PeerLink, WorkerStatus};
 pub use ring::{
     Ballot, Handover, InvalidRecord, MAX_MEMBERS, MAX_REPLICAS, MAX_VNODES, Member, NodeState, OwnerTable,
     Owners, Phase, RingRecord, Vnode,

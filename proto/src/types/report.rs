@@ -75,6 +75,19 @@ pub struct PeerLink {
     pub age: Duration,
 }
 
+/// A key that is read often enough for copies to serve it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HotSpot {
+    /// Which.
+    pub key: Key,
+    /// For how long it has been hot.
+    pub age: Duration,
+    /// Reads at ONE over the cluster, including those that clients answer themselves.
+    pub reads_per_second: u64,
+    /// Those of them that a copy answers.
+    pub saved_per_second: u64,
+}
+
 /// The state of one of a node's background workers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WorkerStatus {

@@ -8,6 +8,7 @@ pub mod atomic;
 pub mod availability;
 pub mod cluster_time;
 pub mod convergence;
+pub mod copies;
 pub mod deadlines;
 pub mod durability;
 pub mod expiry;

@@ -32,7 +32,7 @@ impl Mutant {
 }
 
 /// All of them, by the rule that each breaks.
-pub const MUTANTS: [Mutant; 73] = [
+pub const MUTANTS: [Mutant; 80] = [
     // A quorum is more than half of the owners, asked under the same generations.
     mutant("write_to_one"),
     mutant("read_from_one"),
@@ -76,6 +76,14 @@ pub const MUTANTS: [Mutant; 73] = [
     mutant("ignore_session"),
     mutant("forget_doubt"),
     mutant("wait_past_deadline"),
+    // Copies answer only at ONE, and end in time.
+    mutant("copy_at_quorum"),
+    mutant("copy_renews_itself"),
+    mutant("copy_outlives_all"),
+    mutant("ages_add_up"),
+    mutant("keep_overtaken_result"),
+    mutant("keep_in_silence"),
+    mutant("keep_after_break"),
     // Values arrive whole, hints are bounded, tasks end, owners come to agree.
     mutant("cut_values"),
     mutant("unbounded_hints"),

@@ -103,6 +103,9 @@ pub(crate) struct Bench {
     /// Consistency level of all requests [default: the node's setting]
     #[arg(long, value_name = "LEVEL")]
     consistency: Option<Consistency>,
+    /// Which reads the gRPC client answers from its own memory; they count as requests
+    #[arg(long, value_enum, default_value_t = ClientCache::Off)]
+    client_cache: ClientCache,
     /// How long an answer may take
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = bounded_time)]
     timeout: Duration,
@@ -126,6 +129,17 @@ pub(crate) struct Bench {
     pub(crate) marks: Option<PathBuf>,
 }
 
+/// Which reads the gRPC client answers itself.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum ClientCache {
+    /// None: the figures are those of the nodes
+    Off,
+    /// Those of hot keys, as applications do by default
+    Hot,
+    /// Any, from a near cache of 16 MiB
+    Near,
+}
+
 /// The same, checked and complete.
 #[derive(Debug)]
 pub(crate) struct Plan {
@@ -141,6 +155,7 @@ pub(crate) struct Plan {
     pub(crate) pipeline: usize,
     pub(crate) extent: Extent,
     pub(crate) consistency: Option<Consistency>,
+    pub(crate) client_cache: ClientCache,
     pub(crate) ttl: Option<Duration>,
     /// Whether a miss is followed by a write.
     pub(crate) fill: bool,
@@ -172,6 +187,10 @@ impl Bench {
             self.door != Protocol::Rest || self.ttl.is_none_or(whole_seconds),
             "--ttl must be whole seconds for REST"
         );
+        ensure!(
+            self.door == Protocol::Grpc || self.client_cache == ClientCache::Off,
+            "--client-cache needs --door grpc"
+        );
         let workload = self.workload()?;
         let nodes = match self.node.as_slice() {
             [] => vec![address(self.door.default_node()).map_err(anyhow::Error::msg)?],
@@ -196,6 +215,7 @@ impl Bench {
                 available: workload.len(),
             },
             consistency: self.consistency,
+            client_cache: self.client_cache,
             ttl: self.ttl,
             fill: self.fill.unwrap_or(self.trace.is_some() || self.load_delay.is_some()),
             load_delay: self.load_delay,
@@ -232,8 +252,10 @@ impl Bench {
         };
         let pace = self.rate.map_or_else(|| "closed loop".into(), |rate| format!("{rate} requests/s"));
         let level = self.consistency.map(|level| format!(" at {level}")).unwrap_or_default();
+        let cache =
+            if self.client_cache == ClientCache::Off { "" } else { ", partly from the client's memory" };
         format!(
-            "{}{level}: {what}, values of {} bytes, {pace}, {} workers of {}",
+            "{}{level}{cache}: {what}, values of {} bytes, {pace}, {} workers of {}",
             self.door, self.value_size, self.concurrency, self.pipeline
         )
     }

@@ -88,6 +88,7 @@ fn check_times(settings: &Settings, complaints: &mut Vec<Complaint>) {
     };
     within("request_timeout", settings.request_timeout.0, REQUEST_TIMEOUTS);
     within("gossip_interval", settings.gossip_interval.0, GOSSIP_INTERVALS);
+    within("hot_copy", settings.hot_copy.0, Duration::from_millis(1)..=shoal_proto::copies::MAX_KEEP);
     within(
         "tcp_keepalive",
         settings.tcp_keepalive.0,

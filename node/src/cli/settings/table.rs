@@ -90,6 +90,10 @@ settings! {
     read_patience: Duration = "50ms", "TIME" => node.read_patience;
     /// One read in N that one owner answered is compared with the others afterwards; 0 compares none
     sampled_reads: u32 = "251", "N" => node.sampled_reads;
+    /// Reads at ONE per second, over the cluster, from which short-lived copies serve a key; 0 is never
+    hot_key_rate: u32 = "1000", "N";
+    /// How long other nodes and clients may keep the value of a hot key
+    hot_copy: Duration = "100ms", "TIME";
     /// Memory for entries, index and tombstones; beyond it entries are evicted. Under a cgroup limit, the default fits that
     max_memory: ByteSize = "1GiB", "SIZE" => node.max_memory;
     /// What is evicted when memory is full: wtinylfu, s3fifo, lru, lfu, or noeviction, which refuses writes

@@ -82,6 +82,8 @@ impl Coordinator {
         if program.keys.is_empty() {
             return self.perform_here(program, deadline).await;
         }
+        let keys: smallvec::SmallVec<[Key; 1]> = program.keys.iter().map(|named| named.key.clone()).collect();
+        let _writing = self.hot.writing(&keys);
         match self.forward(program, number, deadline).await? {
             Decision::Done(output) => Ok(output),
             _ => Err(CoordinatorError::Invalid("a program needs a command".into())),

@@ -85,6 +85,7 @@ impl Coordinator {
             let state = match answer {
                 LeaseAnswer::Present(version) if Instant::now() < until + self.patience(&options) => {
                     // This node's own copy may lag.
+                    self.hot.invalidate(key);
                     (options.session.at_least, seen) = (Some(version.tag), Some(version.revision()));
                     continue;
                 }

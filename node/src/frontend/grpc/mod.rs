@@ -7,6 +7,7 @@ mod atomic;
 mod batch;
 mod caller;
 mod collections;
+mod copies;
 mod deadline;
 mod explain;
 #[cfg(any(test, fuzzing))]
@@ -23,8 +24,10 @@ use super::{Authorizer, Backend as _, Command, Dispatcher, Reply, Translated, er
 use crate::admin::ClusterInfo;
 use crate::auth::{Identity, Scope};
 use crate::coordinator::{CoordinatorError, RequestOptions};
+use crate::frontend::resp::Tracker;
 use crate::limits;
 use caller::Caller;
+use copies::Granting;
 use futures::{StreamExt as _, stream::BoxStream};
 use shoal_proto::wire::admin::v1::admin_server::Admin;
 use shoal_proto::wire::admin::v1::{
@@ -47,6 +50,7 @@ pub struct GrpcFrontend {
     gate: Authorizer,
     info: Arc<dyn ClusterInfo>,
     closing: CancellationToken,
+    tracker: Option<Arc<Tracker>>,
 }
 
 impl GrpcFrontend {
@@ -59,7 +63,12 @@ impl GrpcFrontend {
         info: Arc<dyn ClusterInfo>,
         closing: CancellationToken,
     ) -> Self {
-        Self { dispatcher, gate, info, closing }
+        Self { dispatcher, gate, info, closing, tracker: None }
+    }
+
+    /// Lets clients keep copies. `tracker` must hear of the store's changes.
+    pub(crate) fn with_tracker(self, tracker: Arc<Tracker>) -> Self {
+        Self { tracker: Some(tracker), ..self }
     }
 
     /// Whom the frontend lets in.
@@ -248,6 +257,9 @@ impl Kv for GrpcFrontend {
         // One message on its way is enough: what is done meanwhile travels together in the next.
         let (replies, stream) = mpsc::channel(1);
         let worker = Caller::new(self.dispatcher.clone(), self.gate.clone(), caller);
+        let tracker =
+            self.tracker.clone().filter(|_| request.metadata().contains_key(shoal_proto::copies::HEADER));
+        let worker = Granting::new(worker, self.dispatcher.coordinator.clone(), tracker);
         tokio::spawn(pipeline::run(request.into_inner(), replies, self.closing.clone(), worker));
         Ok(Response::new(ReceiverStream::new(stream)))
     }
@@ -286,6 +298,7 @@ impl Admin for GrpcFrontend {
             self.info.notice(),
             self.info.workers(),
             self.info.regions(),
+            self.info.hot_spots(&reports),
             reports,
         )))
     }

@@ -12,7 +12,7 @@ use futures::{
 };
 use shoal_proto::wire::kv::v1::operation_result::Result as Answer;
 use shoal_proto::wire::kv::v1::{
-    Operation, OperationResult, PipelineRequest, PipelineResponse, operation::Op,
+    CopyNotices, Operation, OperationResult, PipelineRequest, PipelineResponse, operation::Op,
 };
 use shoal_proto::{results::EncodedResults, types::UnixMillis};
 use std::collections::VecDeque;
@@ -52,6 +52,16 @@ pub(super) trait Worker {
 
     /// Does what others have to be asked for, as much of it together as can be.
     fn ask(&self, operations: Vec<Self::Waiting>) -> Self::Results;
+
+    /// What the next message tells the client about its copies.
+    fn take_notices(&mut self) -> Option<CopyNotices> {
+        None
+    }
+
+    /// Waits until a message is due even without results.
+    fn notices_due(&mut self) -> impl Future<Output = ()> + Send {
+        std::future::pending()
+    }
 }
 
 /// Has `worker` do the operations of `requests` and sends everything that is done in one message, until the client ends the
@@ -67,6 +77,7 @@ pub(super) async fn run<W: Worker>(
     let mut unsent = Unsent::default();
     let mut reading = true;
     let mut broken = None;
+    let mut notices_due = false;
     loop {
         let waited_ms = waited_ms(sent, worker.clock());
         let mut begun = Vec::new();
@@ -96,8 +107,11 @@ pub(super) async fn run<W: Worker>(
         let has_room = waiting.len() == 0 && running.count + unsent.len() < PIPELINE_IN_FLIGHT;
         tokio::select! {
             biased;
-            permit = replies.reserve(), if unsent.len() > 0 => match permit {
-                Ok(permit) => permit.send(Ok(unsent.take_message(worker.clock()))),
+            permit = replies.reserve(), if unsent.len() > 0 || notices_due => match permit {
+                Ok(permit) => {
+                    permit.send(Ok(unsent.take_message(worker.clock()).with_copies(worker.take_notices())));
+                    notices_due = false;
+                }
                 Err(_) => break,
             },
             Some(result) = running.next() => unsent.push(result),
@@ -110,6 +124,7 @@ pub(super) async fn run<W: Worker>(
                 Some(Err(status)) => (reading, broken) = (false, Some(status)),
                 None => reading = false,
             },
+            () = worker.notices_due(), if reading && !notices_due => notices_due = true,
             else => break,
         }
     }

@@ -1,7 +1,7 @@
 //! Between the wire and the frontends' vocabulary. What cannot be translated is an invalid request that says why.
 
 use crate::admin::{
-    ClusterStatus, HotKey, NodeReport, NodeStats, NodeStatus, RegionStatus, Topology, TopologyNode,
+    ClusterStatus, HotKey, HotSpot, NodeReport, NodeStats, NodeStatus, RegionStatus, Topology, TopologyNode,
     WorkerStatus,
 };
 use crate::coordinator::{
@@ -220,6 +220,7 @@ pub(super) fn status(
     notice: Option<String>,
     workers: Vec<WorkerStatus>,
     regions: Vec<RegionStatus>,
+    hot_spots: Vec<HotSpot>,
     mut reports: BTreeMap<NodeId, NodeReport>,
 ) -> admin::StatusResponse {
     admin::StatusResponse {
@@ -243,6 +244,7 @@ pub(super) fn status(
         notice: notice.unwrap_or_default(),
         workers: workers.into_iter().map(worker).collect(),
         regions: regions.into_iter().map(Into::into).collect(),
+        hot_spots: hot_spots.into_iter().map(hot_spot).collect(),
     }
 }
 
@@ -292,6 +294,15 @@ fn report(NodeReport { stats, requests_per_second, hot_keys }: NodeReport) -> ad
         expiring: stats.expiring,
         connections: stats.connections,
         commands: stats.commands,
+    }
+}
+
+fn hot_spot(HotSpot { key, age, reads_per_second, saved_per_second }: HotSpot) -> admin::HotSpot {
+    admin::HotSpot {
+        key: key.into_bytes(),
+        age_ms: age.as_millis() as u64,
+        reads_per_second,
+        saved_per_second,
     }
 }
 

@@ -5,7 +5,7 @@ use super::{
     route::{Form, ResponseSpec, Route, Served},
 };
 use crate::{
-    admin::{ClusterInfo, ClusterStatus, HotKey, NodeReport, NodeStatus, RegionStatus},
+    admin::{ClusterInfo, ClusterStatus, HotKey, HotSpot, NodeReport, NodeStatus, RegionStatus},
     auth::Scope,
     limits,
 };
@@ -44,7 +44,8 @@ pub(super) fn routes(info: Arc<dyn ClusterInfo>) -> Vec<Served> {
 async fn cluster(State(info): State<Arc<dyn ClusterInfo>>) -> ([(HeaderName, HeaderValue); 2], Bytes) {
     let mut reports = info.survey().await;
     let regions = info.regions().into_iter().map(Region::from).collect();
-    let document = Document { regions, ..Document::new(info.status(), &mut reports) };
+    let document =
+        Document { regions, ..Document::new(info.status(), info.hot_spots(&reports), &mut reports) };
     let headers = [
         (header::CONTENT_TYPE, HeaderValue::from_static("application/json")),
         (header::CACHE_CONTROL, HeaderValue::from_static("no-store")),
@@ -64,6 +65,8 @@ struct Document {
     replicas: u32,
     answered_by: String,
     nodes: Vec<Node>,
+    /// The keys that copies serve.
+    hot_spots: Vec<Spot>,
     /// The other regions as the answering node sees them; absent without any.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     regions: Vec<Region>,
@@ -133,8 +136,30 @@ struct Hot {
     per_second: f64,
 }
 
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "HotSpot")]
+struct Spot {
+    /// Its rate includes the reads that clients answer themselves.
+    #[serde(flatten)]
+    hot: Hot,
+    age_ms: u64,
+    /// Reads that a copy answers.
+    saved_per_second: u64,
+}
+
+impl From<HotSpot> for Spot {
+    fn from(HotSpot { key, age, reads_per_second, saved_per_second }: HotSpot) -> Self {
+        let hot = HotKey { key, per_second: reads_per_second as f64 }.into();
+        Self { hot, age_ms: age.as_millis() as u64, saved_per_second }
+    }
+}
+
 impl Document {
-    fn new(status: ClusterStatus, reports: &mut BTreeMap<NodeId, NodeReport>) -> Self {
+    fn new(
+        status: ClusterStatus,
+        hot_spots: Vec<HotSpot>,
+        reports: &mut BTreeMap<NodeId, NodeReport>,
+    ) -> Self {
         let members = status.nodes.iter().filter(|node| node.member);
         let capacities: f64 = members.map(|node| f64::from(node.info.capacity)).sum();
         let places = f64::from(status.vnodes) * f64::from(status.replicas);
@@ -150,6 +175,7 @@ impl Document {
         Self {
             nodes: nodes.collect(),
             regions: Vec::new(),
+            hot_spots: hot_spots.into_iter().map(Spot::from).collect(),
             cluster: status.cluster,
             cluster_id: format!("{:016x}", status.cluster_id),
             epoch: status.epoch,

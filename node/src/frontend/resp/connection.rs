@@ -16,6 +16,7 @@ use super::{
     redirects::Watch,
     request::Request,
     session::{Replies, Session},
+    tracking::Mode,
     transaction::{Phase, Transaction},
     waiters::Unblocked,
     writer::{Protocol, Writer},
@@ -360,6 +361,13 @@ impl<'a> Connection<'a> {
                 Prepared::Plan(plan) if self.pipeline.admits(&plan) => {
                     if plan.tracked {
                         self.track(&plan);
+                    } else if self
+                        .session
+                        .tracking
+                        .as_ref()
+                        .is_some_and(|it| matches!(it.mode, Mode::Prefixes(_)))
+                    {
+                        self.bypass_copies(&plan);
                     }
                     if let Some(answer) = self.pipeline.start(plan, now) {
                         self.write(answer);
@@ -492,6 +500,14 @@ impl<'a> Connection<'a> {
             && self.session.identity.is_some()
             && self.stopping != Some(Ending::Shutdown)
             && self.frontend.pause.holds(is_write())
+    }
+
+    /// A client that follows prefixes may have heard of a change from an owner, and would keep an older copy for ever.
+    fn bypass_copies(&self, plan: &Plan) {
+        let named = plan.any_program().into_iter().flat_map(|it| &it.keys).map(|named| &named.key);
+        for key in plan.commands().iter().filter_map(Command::key).chain(named) {
+            self.frontend.backend.drop_copy(key);
+        }
     }
 
     /// Notes what the client is about to read: of what changes from now on it is told.

@@ -61,6 +61,7 @@ pub use connection::{Ends, serve};
 pub use output::Output;
 pub use parser::{Parsed, Parser, ProtocolError, TooLarge};
 pub use request::Request;
+pub(super) use tracking::Invalidations;
 pub use tracking::Tracker;
 pub use writer::{Protocol, Writer};
 

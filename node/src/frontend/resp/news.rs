@@ -64,6 +64,12 @@ impl News {
         self.arrived.notify_one();
     }
 
+    /// For a client that only tracks: the keys that have changed; `None` if any may have.
+    pub(super) fn take_changed(&self) -> Option<Vec<Bytes>> {
+        let Waiting { changed, all_changed, .. } = std::mem::take(&mut *self.waiting.lock());
+        (!all_changed).then(|| changed.into_iter().map(Bytes::from).collect())
+    }
+
     /// Somebody has sent a command.
     pub(super) fn command(&self, line: &str) {
         let mut waiting = self.waiting.lock();

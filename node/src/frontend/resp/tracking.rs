@@ -12,7 +12,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
         Arc, Weak,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
 };
 
@@ -41,10 +41,46 @@ pub(super) struct Tracking {
     news: Arc<News>,
 }
 
+/// Tracks keys for a client of another frontend, until it is dropped.
+pub(in crate::frontend) struct Invalidations {
+    tracker: Arc<Tracker>,
+    tracking: Arc<Tracking>,
+}
+
+impl Invalidations {
+    pub(in crate::frontend) fn new(tracker: Arc<Tracker>) -> Self {
+        let client = tracker.next_pipeline.fetch_sub(1, Relaxed);
+        Self { tracking: tracker.begin(client, Mode::Reads, Arc::default()), tracker }
+    }
+
+    /// Call it before the read.
+    pub(in crate::frontend) fn track(&self, hash: u64, key: &[u8]) {
+        self.tracker.reads(&self.tracking, Some(hash), key);
+    }
+
+    /// Stops tracking a key, and reports it as changed.
+    pub(in crate::frontend) fn untrack(&self, hash: u64, key: &[u8]) {
+        self.tracker.part(hash).lock().remove(&(hash, self.tracking.client));
+        self.tracking.news.changed(key);
+    }
+
+    /// Waits until a key may have changed.
+    pub(in crate::frontend) async fn arrived(&self) {
+        self.tracking.news.arrived().await;
+    }
+
+    /// The keys that have changed; `None` if any may have.
+    pub(in crate::frontend) fn take(&self) -> Option<Vec<Bytes>> {
+        self.tracking.news.take_changed()
+    }
+}
+
 /// All clients that are told of changes, and of which.
 pub struct Tracker {
     /// There are such clients.
     listens: AtomicBool,
+    /// Numbers [`Invalidations`], downwards: RESP connections count upwards.
+    next_pipeline: AtomicU64,
     // Both held for an instant, at times under a lock of the store.
     readers: RwLock<BTreeMap<u64, Weak<Tracking>>>,
     followers: RwLock<Vec<Weak<Tracking>>>,
@@ -56,6 +92,7 @@ impl Default for Tracker {
     fn default() -> Self {
         Self {
             listens: AtomicBool::new(false),
+            next_pipeline: AtomicU64::new(u64::MAX),
             readers: RwLock::default(),
             followers: RwLock::default(),
             read: [const { Mutex::new(BTreeSet::new()) }; PARTS],
@@ -101,14 +138,14 @@ impl Tracker {
         let mut followers = self.followers.write();
         followers.retain(is_here);
         let mut readers = self.readers.write();
-        let before = readers.len();
-        readers.retain(|_, known| is_here(known));
+        let gone: BTreeSet<u64> =
+            readers.iter().filter(|(_, known)| !is_here(known)).map(|(client, _)| *client).collect();
+        readers.retain(|client, _| !gone.contains(client));
         self.listens.store(!readers.is_empty() || !followers.is_empty(), Relaxed);
         drop(followers);
-        let (gone, here) = (before > readers.len(), readers.keys().copied().collect::<BTreeSet<u64>>());
         drop(readers);
-        if gone {
-            self.read.iter().for_each(|read| read.lock().retain(|(_, client)| here.contains(client)));
+        if !gone.is_empty() {
+            self.read.iter().for_each(|read| read.lock().retain(|(_, client)| !gone.contains(client)));
         }
     }
 

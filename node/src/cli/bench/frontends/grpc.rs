@@ -2,7 +2,7 @@
 
 use super::{CONNECT_TIMEOUT, Failure};
 use crate::cli::{
-    bench::options::Plan,
+    bench::options::{ClientCache, Plan},
     token::{HINT, Secret},
 };
 use bytes::Bytes;
@@ -34,6 +34,13 @@ impl Connection {
             ClientError::Unauthenticated(_) => anyhow::Error::from(error).context(HINT),
             error => error.into(),
         })?;
+        let client = match plan.client_cache {
+            ClientCache::Off => client.without_copies(),
+            ClientCache::Hot => client,
+            ClientCache::Near => {
+                client.enable_near_cache(16 << 20, Duration::from_secs(30)).map(|()| client)?
+            }
+        };
         Ok(Self { client, options: CallOptions { consistency: plan.consistency, ..CallOptions::default() } })
     }
 

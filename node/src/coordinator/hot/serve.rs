@@ -1,0 +1,134 @@
+//! What hot keys change for requests.
+
+use super::slot::Slot;
+use crate::{
+    coordinator::{Coordinator, CoordinatorError, GetReply, RequestOptions, floor, read::ReadOutcome},
+    metrics::Operation,
+    mutant,
+};
+use shoal_membership::ClusterView;
+use shoal_proto::{
+    copies,
+    types::{Consistency, Key},
+};
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+use tokio::time::{Instant, timeout};
+
+impl Coordinator {
+    /// Counts a read towards `hot_key_rate`. Frontends call it for one request in 61.
+    pub fn sample_read(&self, key: &Key, options: &RequestOptions) {
+        if self.config.live.hot_key_rate() > 0 && copies::serve(self.level(Operation::Get, key, options)) {
+            self.hot.sample(key.as_bytes());
+        }
+    }
+
+    /// For how long a client may keep the result of a read at ONE that begins after this call; `None` unless the key is hot.
+    #[inline]
+    pub(crate) fn keep_for(&self, key: &[u8]) -> Option<Duration> {
+        let left = self.hot.slot(key)?.left(Instant::now()).filter(|_| !mutant::active("ages_add_up"));
+        Some(left.unwrap_or_else(|| self.config.live.hot_copy()))
+    }
+
+    /// A client has answered `hits` reads of a hot key from its copy.
+    pub(crate) fn count_client_hits(&self, key: &[u8], hits: u32) {
+        if let Some(slot) = self.hot.slot(key) {
+            slot.client_hits.fetch_add(hits.into(), Relaxed);
+            self.metrics.hot_client_hits.inc_by(hits.into());
+        }
+    }
+
+    /// Changes whenever tracked copies may become wrong without a change in the store: with owners, flushes and default levels.
+    pub(crate) fn tracking_epoch(&self) -> [u64; 4] {
+        let view = self.cluster.glance();
+        let phase = view.record().map_or(0, |record| record.phase().number());
+        let generation = view.my_index().map_or(0, |me| view.member(me).generation);
+        [epoch(&view), phase.into(), generation, self.config.live.read_consistency() as u64]
+    }
+
+    /// How long a write waits for copies to end, so that reads at ONE are fresh after it has reached all owners.
+    #[inline]
+    pub(in crate::coordinator) fn copies_outlive(
+        &self,
+        view: &ClusterView,
+        key: &Key,
+        level: Consistency,
+    ) -> Option<Duration> {
+        let is_all = |replicas| level.required(replicas) == replicas;
+        let reaches_all = matches!(level, Consistency::Two | Consistency::Three | Consistency::All)
+            && is_all(view.record()?.table().replicas());
+        let keep_ms = reaches_all.then(|| self.cluster.key_rates().keep_ms(self.hot.hash(key.as_bytes())))?;
+        (keep_ms > 0 && !mutant::active("copy_outlives_all")).then(|| Duration::from_millis(keep_ms.into()))
+    }
+
+    /// The slot that serves a read, if the key is hot and this node does not own it.
+    #[inline]
+    pub(in crate::coordinator) fn copy_slot(&self, key: &Key, level: Consistency) -> Option<Arc<Slot>> {
+        self.hot.slot(key.as_bytes()).filter(|slot| {
+            (copies::serve(level) || mutant::active("copy_at_quorum"))
+                && self.hears_of(key).is_none()
+                && !slot.is_too_large(Instant::now())
+        })
+    }
+
+    /// Answers a read from the copy, if that is valid and new enough for the caller's session.
+    pub(in crate::coordinator) fn read_copy(
+        &self,
+        slot: &Slot,
+        key: &Key,
+        level: Consistency,
+        options: &RequestOptions,
+    ) -> Option<GetReply> {
+        let view = self.cluster.glance();
+        let entry = slot.copy(epoch(&view), Instant::now())?;
+        if !entry.rank().is_live(self.now()) || !floor(&view, key, options).is_met_by(Some(entry.rank())) {
+            return None;
+        }
+        slot.hits.fetch_add(1, Relaxed);
+        self.metrics.hot_copy_hits.inc();
+        let read =
+            ReadOutcome { entry: Some(entry), asked: 0, answered: 0, repaired: false, forgotten: false };
+        Some(self.get_reply(read, level, options))
+    }
+
+    /// Reads a hot key. Concurrent reads wait for the one that renews the copy.
+    pub(in crate::coordinator) async fn get_hot(
+        &self,
+        slot: &Slot,
+        key: &Key,
+        level: Consistency,
+        options: &RequestOptions,
+    ) -> Result<GetReply, CoordinatorError> {
+        let (deadline, keep) = (self.deadline(options), self.config.live.hot_copy());
+        if let Some(mut fetching) = slot.fetching(Instant::now()) {
+            _ = timeout(keep.min(self.patience(options) / 4), fetching.changed()).await;
+        }
+        if let Some(reply) = self.read_copy(slot, key, level, options) {
+            return Ok(reply);
+        }
+        let fetch = slot.fetch(epoch(&self.cluster.view()), Instant::now(), keep);
+        let known = fetch.as_ref().and_then(|fetch| fetch.known.as_ref());
+        let read = match self.read_unless(known, key, level, deadline, options).await {
+            // An owner that is behind the copy has left out its value.
+            Err(CoordinatorError::Invalid(_)) if known.is_some() => {
+                self.read(key, level, deadline, options).await
+            }
+            read => read,
+        };
+        let read = self.counted(level, read)?;
+        if let (1, Some(entry)) = (read.answered, &read.entry) {
+            self.samples.read(key, entry);
+        }
+        if let Some(fetch) = fetch {
+            self.metrics.hot_copy_fetches.inc();
+            fetch.finish(read.entry.as_ref(), Instant::now());
+        }
+        Ok(self.get_reply(read, level, options))
+    }
+}
+
+fn epoch(view: &ClusterView) -> u64 {
+    view.record().map_or(0, |record| record.epoch())
+}

@@ -1,0 +1,81 @@
+//! Scripts that provoke the deliberate bugs of copies. The key is hot, and node 3 does not own it once it has left.
+
+use super::{REBUILD, Script, at, begin, calm, each_call, ms, read, with_a_gateway, write};
+use crate::{
+    fault::Step,
+    options::{HOT_SEEDS, Options},
+};
+use shoal_proto::types::Consistency;
+use std::time::Duration;
+
+const A: u16 = 11;
+const B: u16 = 13;
+/// It has a near cache.
+const NEAR: u16 = 9;
+
+pub(super) const SCRIPTS: &[Script] = &[
+    Script {
+        name: "hot-copy",
+        catches: &[
+            "copy_at_quorum",
+            "copy_renews_itself",
+            "copy_outlives_all",
+            "ages_add_up",
+            "keep_overtaken_result",
+        ],
+        cluster: |options| hot(with_a_gateway(options)),
+        steps: || {
+            let scenes = [
+                vec![vec![Step::Leave(3)], ms(1_000), write(0), read(3)],
+                vec![glance(A, 3), write(0), read(3)],
+                vec![glance(A, 3), glance(B, 3)],
+                vec![glance(A, 3), at(Consistency::All, write(0)), glance(A, 3)],
+                // B takes over a copy near the end of its life.
+                vec![glance(A, 3), write(0), ms(50), glance(B, 3), ms(70), glance(B, 3)],
+                (0..3).flat_map(overtaken_fetch).collect(),
+                vec![vec![Step::Join(3)]],
+            ];
+            scenes.join(&ms(150))
+        },
+    },
+    Script {
+        name: "near-cache",
+        catches: &["keep_in_silence", "keep_after_break"],
+        cluster: |options| hot(calm(options)),
+        steps: || {
+            let change = |fault: &[Step], wait| {
+                [glance(NEAR, 1), fault.to_vec(), write(0), ms(wait), glance(NEAR, 1)].concat()
+            };
+            vec![
+                at(Consistency::All, write(0)),
+                change(&[], 150),
+                change(&[Step::Pause(1)], 2_100),
+                vec![Step::Resume(1)],
+                ms(5_000),
+                change(&[Step::Kill(1)], 150),
+                vec![Step::Start(1), Step::AwaitReady(REBUILD)],
+            ]
+        },
+    },
+];
+
+fn hot(options: Options) -> Options {
+    let seed = HOT_SEEDS.start + options.seed % (HOT_SEEDS.end - HOT_SEEDS.start);
+    Options { seed, read_patience: Duration::from_millis(200), ..options }
+}
+
+/// A read at ONE.
+fn glance(client: u16, via: usize) -> Vec<Step> {
+    each_call(at(Consistency::One, read(via)), |_, via, call| Step::Call { client, via, call })
+}
+
+/// If node 3 fetches from this owner, the answer arrives after a later write through node 3.
+fn overtaken_fetch(from: usize) -> [Vec<Step>; 5] {
+    [
+        [vec![Step::Cut { from, to: 3 }], begin(glance(A, 3)), ms(5)].concat(),
+        write(3),
+        vec![Step::Mend { from, to: 3 }, Step::AwaitAnswer(A)],
+        glance(B, 3),
+        ms(150),
+    ]
+}
