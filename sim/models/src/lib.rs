@@ -13,6 +13,7 @@
 pub mod atomic;
 pub mod handover;
 pub mod model;
+pub mod regions;
 #[cfg(test)]
 mod testing;
 pub mod watermark;
