@@ -58,7 +58,8 @@ impl Client {
         let prefix = Bytes::copy_from_slice(prefix);
         let _writing = self.shared.heard.copies.writing(None);
         let request = FlushRequest { deadline_ms, wait_for_memory: true, prefix };
-        let answer = self.over_channel(async |channel| AdminClient::new(channel).flush(request).await);
+        let answer =
+            self.over_channel(async |channel| AdminClient::new(channel).flush(self.request(request)).await);
         let flushed = answer.await.map_err(undecided)?.into_inner();
         let tag = Tag::from_bits(flushed.tag);
         let tag = tag.ok_or_else(|| ClientError::Protocol("a flush without its tag".into()))?;
@@ -80,8 +81,9 @@ impl Client {
         let (prefix, levels) = (Bytes::copy_from_slice(prefix), Some(levels_to_wire(levels)));
         let _writing = self.shared.heard.copies.writing(None);
         let request = SetNamespaceRequest { prefix, levels, deadline_ms };
-        let answer =
-            self.over_channel(async |channel| AdminClient::new(channel).set_namespace(request).await);
+        let answer = self.over_channel(async |channel| {
+            AdminClient::new(channel).set_namespace(self.request(request)).await
+        });
         let set = answer.await.map_err(undecided)?.into_inner();
         Ok(NamespaceSet { epoch: set.epoch, adopted: set.adopted, members: set.members })
     }
@@ -99,7 +101,8 @@ impl Client {
         count: u32,
     ) -> Result<Scanned, ClientError> {
         let request = ScanRequest { cursor, pattern: pattern.map(|p| p.to_vec().into()), count };
-        let answer = self.over_channel(async |channel| AdminClient::new(channel).scan(request).await);
+        let answer =
+            self.over_channel(async |channel| AdminClient::new(channel).scan(self.request(request)).await);
         let page = answer.await?.into_inner();
         let keys = page.keys.into_iter().map(Key::new).collect::<Result<_, _>>();
         Ok(Scanned {

@@ -40,6 +40,9 @@ async fn commands_show_a_token_and_say_where_to_put_it() {
         &["status"],
         &["ring"],
         &["hotkeys"],
+        &["scan"],
+        &["namespace", "set", "n:", "--read", "ONE"],
+        &["flush", "--yes", "--prefix", "n:"],
         &["del", "k"],
     ] {
         let (code, said) = run(&mut command(arguments)).await;
@@ -53,7 +56,7 @@ async fn commands_show_a_token_and_say_where_to_put_it() {
         // There are no hot keys.
         assert!(code == Some(0) || arguments == ["hotkeys"], "{arguments:?}: {said}");
         let (code, said) = run(command(arguments).env("SHOAL_TOKEN", PROBE)).await;
-        let writes = ["set", "del"].contains(&arguments[0]);
+        let writes = ["set", "del", "namespace", "flush"].contains(&arguments[0]);
         assert_eq!(said.contains("user probe has the scope read"), writes, "{arguments:?}: {said}");
         assert_eq!(code == Some(2), writes, "{arguments:?}: {said}");
     }
