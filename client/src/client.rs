@@ -267,6 +267,12 @@ impl Client {
         self.shared.heard.tag(tag);
     }
 
+    /// Continues the session of another region's client. Later writes get larger tags than that one has made or seen.
+    pub(crate) fn take_over(&self, other: &Self) {
+        self.shared.session.copy_from(&other.shared.session);
+        other.shared.heard.next_tag().into_iter().for_each(|tag| self.hear_tag(tag));
+    }
+
     /// The nodes to choose among; `None` with [`Routing::Contact`].
     pub(crate) fn cluster(&self) -> Option<&Cluster> {
         match &self.shared.way {

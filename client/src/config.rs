@@ -1,6 +1,6 @@
 use crate::{TlsConfig, Token};
 use shoal_proto::types::{Consistency, Tag};
-use std::time::Duration;
+use std::{ops::RangeInclusive, time::Duration};
 
 /// The largest gRPC message either way: one value of the largest size, its key, and room for the envelope.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 12 * 1024 * 1024;
@@ -32,6 +32,32 @@ pub(crate) const OVERLAP: Duration = Duration::from_secs(10);
 pub(crate) const FOLLOW_PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
 /// How long one node's word on the topology is listened to before the next one is asked: it may be cut off.
 pub(crate) const FOLLOW_TURN: Duration = Duration::from_secs(30);
+/// Probes of a region within the time after which it counts as down.
+pub(crate) const PROBES: u32 = 6;
+/// What that time may be.
+pub(crate) const FAILOVER_RANGE: RangeInclusive<Duration> =
+    Duration::from_millis(100)..=Duration::from_secs(3_600);
+/// Cells in a map.
+pub(crate) const MAX_CELLS: usize = 256;
+/// Pinned users in a map.
+pub(crate) const MAX_PINS: usize = 10_000;
+/// Bytes of a name or address in a map.
+pub(crate) const MAX_CELL_NAME_BYTES: usize = 256;
+/// What the lease on a map may be.
+pub(crate) const CELL_LEASE_RANGE: RangeInclusive<Duration> =
+    Duration::from_secs(1)..=Duration::from_secs(3_600);
+/// Reading the map, and the pause after it, each take at most one part in so many of the lease.
+pub(crate) const CELL_READS_PER_LEASE: u32 = 4;
+/// Keys in one step of the scan of a cell.
+pub(crate) const CELL_SCAN_KEYS: u32 = 1_000;
+/// Keys that a change of cells copies at once.
+pub(crate) const CELL_COPIES: usize = 32;
+/// Shards of a list.
+pub(crate) const MAX_SHARDS: usize = 1_024;
+/// How often shards are read while their generations differ.
+pub(crate) const SHARD_READS: u32 = 4;
+/// The pause between those reads.
+pub(crate) const SHARD_PAUSE: Duration = Duration::from_millis(10);
 /// How long a call waits once it has tried every node, for the first time and at most.
 pub(crate) const ROUND_PAUSE: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(200));
 /// Bytes of the copies of hot keys, without a near cache.

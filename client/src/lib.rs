@@ -38,6 +38,8 @@
 //! # }
 //! ```
 //!
+//! [`Regions`] fails over between clusters, [`Cells`] divides users among them, and [`Sharded`] spreads a list over nodes.
+//!
 //! What decides is pure (`router`, `retry`, `breaker`, `budget`, `clock`, `topology`, `load::refresh`): time and
 //! randomness are its arguments.
 
@@ -47,6 +49,7 @@ mod attempt;
 mod batch;
 mod breaker;
 mod call;
+pub mod cells;
 mod client;
 mod clock;
 mod cluster;
@@ -67,10 +70,13 @@ mod members;
 mod mutant;
 mod node;
 mod outcome;
+mod regions;
 mod retry;
 mod router;
 mod seed;
 mod session;
+mod sharded;
+mod site;
 mod stats;
 mod status;
 mod tls;
@@ -79,6 +85,7 @@ mod topology;
 
 pub use answers::{Deleted, Found, Stored, Touched};
 pub use atomic::{Admission, Expected, FencingToken, RateLimit, Revision, Versioned};
+pub use cells::Cells;
 pub use client::Client;
 pub use config::{CallOptions, ClientConfig, Routing};
 pub use error::ClientError;
@@ -87,7 +94,9 @@ pub use keyspace::{Flushed, NamespaceSet, Scanned};
 pub use load::{LoadError, Loaded, Source};
 pub use members::MembersChanged;
 pub use outcome::Outcome;
+pub use regions::{Failover, Regions};
 pub use session::Session;
+pub use sharded::Sharded;
 pub use shoal_proto::types::{
     Consistency, CopyState, HotKey, HotSpot, InvalidSession, Key, Namespace, NamespaceLevels, NodeId,
     NodeReport, NodeStats, OwnerTable, Phase, RegionStatus, Tag, Trust, UnixMillis, Value, ValueType,

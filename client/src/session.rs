@@ -34,6 +34,12 @@ impl Session {
         self.0.lock().encode()
     }
 
+    /// Remembers what `other` does, and nothing else.
+    pub(crate) fn copy_from(&self, other: &Self) {
+        let seen = other.0.lock().clone();
+        *self.0.lock() = seen;
+    }
+
     /// Holds a read to what it has seen of its key.
     pub(crate) fn hold_read(&self, op: &mut Op) {
         if let Op::Get(get) = op {

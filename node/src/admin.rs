@@ -172,6 +172,14 @@ pub trait ClusterInfo: Send + Sync + 'static {
     fn stop_risk(&self) -> Option<StopRisk>;
     /// Resident memory of the process in bytes, where the operating system tells.
     fn resident_bytes(&self) -> Option<u64>;
+    /// Processor time of the process in user and in system mode, where the operating system tells.
+    fn cpu_seconds(&self) -> Option<(f64, f64)> {
+        None
+    }
+    /// The part of the used memory that keys and values take.
+    fn value_bytes(&self) -> Option<u64> {
+        None
+    }
     /// All counters in Prometheus text.
     fn metrics_text(&self) -> String;
 }

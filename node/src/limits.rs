@@ -269,7 +269,9 @@ pub const SHOWN_BYTES: usize = 128;
 pub const SHOWN_ARGUMENTS: usize = 32;
 /// A command that takes so long is noted.
 pub const SLOW_COMMAND: Duration = Duration::from_millis(10);
-/// Slow commands that are remembered.
+/// A larger request or reply is noted.
+pub const LARGE_COMMAND_BYTES: usize = 1024 * 1024;
+/// Commands that each log of slow or large ones remembers.
 pub const SLOW_COMMANDS: usize = 128;
 /// Seconds in which there were slow commands that are remembered.
 pub const SLOW_SECONDS: usize = 160;
@@ -373,6 +375,8 @@ pub const FLUSH_PATIENCE: Duration = Duration::from_secs(5);
 /// Flushes that one node coordinates at once.
 pub const FLUSHES: usize = 16;
 
+/// Values on a node up to which `DBSIZE` of a cluster client counts; beyond them it estimates.
+pub const DBSIZE_COUNTED: u64 = 100_000;
 /// Keys in one page of a scan, whatever was asked for.
 pub const SCAN_KEYS: u32 = 1_000;
 /// Bytes of keys after which a page of a scan ends.

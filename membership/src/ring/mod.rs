@@ -24,7 +24,8 @@ pub fn slot(key: &[u8]) -> u16 {
 const HASH: Crc<u16, Table<16>> = Crc::<u16, Table<16>>::new(&CRC_16_XMODEM);
 
 /// The part of a key between its first `{` and the next `}`, if that is not empty; otherwise the whole key.
-fn hash_tag(key: &[u8]) -> &[u8] {
+#[must_use]
+pub fn hash_tag(key: &[u8]) -> &[u8] {
     let Some(open) = memchr::memchr(b'{', key) else { return key };
     let rest = &key[open + 1..];
     match memchr::memchr(b'}', rest) {

@@ -180,7 +180,7 @@ fn read_input() -> io::Result<Vec<u8>> {
 }
 
 /// Checks that a text names a host and a port.
-fn address(text: &str) -> Result<String, String> {
+pub(crate) fn address(text: &str) -> Result<String, String> {
     match text.parse::<HostPort>() {
         Ok(_) => Ok(text.to_owned()),
         Err(_) => Err("expected the gRPC address of a node, such as 127.0.0.1:7381".into()),

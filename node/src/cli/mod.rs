@@ -1,6 +1,7 @@
 //! The commands, one file each.
 
 mod bench;
+mod cells;
 mod check_config;
 mod content;
 mod dev;
@@ -84,6 +85,8 @@ enum Command {
     Remove(members::Remove),
     /// Change how many owners keys have
     Replicas(members::Replicas),
+    /// Show or change how users are divided among several clusters
+    Cells(cells::CellsCommand),
     /// Show the nodes of a cluster
     Status(status::Status),
     /// Ask a node whether it is live, ready or safe to stop; exit code 1 when it is not
@@ -131,6 +134,7 @@ impl Cli {
             Command::Leave(command) => command.run().await,
             Command::Remove(command) => command.run().await,
             Command::Replicas(command) => command.run().await,
+            Command::Cells(command) => Box::pin(command.run()).await,
             Command::Status(command) => command.run().await,
             Command::Health(command) => command.run().await,
             Command::Ring(command) => command.run().await,

@@ -46,15 +46,7 @@ impl Remote {
     /// # Errors
     /// When none does; tells why of each. When the one that does asks for another token.
     pub(crate) async fn connect(target: &Target, consistency: Option<Consistency>) -> anyhow::Result<Self> {
-        // Whoever names a node wants that one to answer, and may not reach the others.
-        let config = ClientConfig {
-            timeout: PATIENCE,
-            connect_timeout: PATIENCE,
-            tls: target.tls.config()?,
-            token: target.token.token()?,
-            routing: Routing::Contact,
-            ..ClientConfig::default()
-        };
+        let config = config(target)?;
         let is_plain = config.tls.is_none();
         let client =
             Client::connect(&target.node, config).await.map_err(|error| unreached(error, is_plain))?;
@@ -227,6 +219,19 @@ impl From<shoal_client::Outcome> for Outcome {
             session_unknown: outcome.session_unknown,
         }
     }
+}
+
+/// How commands connect to `target`.
+pub(crate) fn config(target: &Target) -> anyhow::Result<ClientConfig> {
+    Ok(ClientConfig {
+        timeout: PATIENCE,
+        connect_timeout: PATIENCE,
+        tls: target.tls.config()?,
+        token: target.token.token()?,
+        // Whoever names a node wants that one to answer, and may not reach the others.
+        routing: Routing::Contact,
+        ..ClientConfig::default()
+    })
 }
 
 fn unreached(error: ClientError, is_plain: bool) -> anyhow::Error {

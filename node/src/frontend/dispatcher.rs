@@ -253,9 +253,12 @@ impl Dispatcher {
             Command::SetReplicas(replicas) => {
                 Box::pin(members.set_replicas(replicas as usize, options)).await.map(Reply::Members)
             }
-            Command::Scan(_) | Command::Keys(_) | Command::RandomKey | Command::Slot { .. } => {
-                Box::pin(self.list(Keyspace::FIRST, command, options)).await
-            }
+            Command::Scan(_)
+            | Command::ScanSlots(..)
+            | Command::CountSlots(_)
+            | Command::Keys(_)
+            | Command::RandomKey
+            | Command::Slot { .. } => Box::pin(self.list(Keyspace::FIRST, command, options)).await,
             Command::ListIn(keyspace, listing) => Box::pin(self.list(keyspace, *listing, options)).await,
         }
     }
@@ -269,6 +272,12 @@ impl Dispatcher {
         let scanner = &self.coordinator.operations().scanner;
         match listing {
             Command::Scan(request) => scanner.scan_in(keyspace, &request, options).await.map(Reply::Scanned),
+            Command::ScanSlots(request, slots) => {
+                scanner.scan_slots(keyspace, &request, &slots, options).await.map(Reply::Scanned)
+            }
+            Command::CountSlots(slots) => {
+                scanner.count_slots(keyspace, &slots, options).await.map(Reply::SlotCounts)
+            }
             Command::Keys(filter) => scanner.keys_in(keyspace, &filter, options).await.map(Reply::Scanned),
             Command::RandomKey => scanner.random_key_in(keyspace, options).await.map(Reply::Scanned),
             Command::Slot { slot, limit } => {

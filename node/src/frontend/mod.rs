@@ -40,6 +40,7 @@ use crate::coordinator::{
 use crate::metrics::Operation;
 use crate::operations::{
     Explanation, FlushReply, KeyFilter, MembersReply, NamespaceReply, ScanReply, ScanRequest, SlotReply,
+    Slots,
 };
 use bytes::Bytes;
 use shoal_proto::types::{
@@ -108,6 +109,10 @@ pub enum Command {
     SetReplicas(u32),
     /// Take a step of a walk over all keys.
     Scan(ScanRequest),
+    /// The same over the keys of some hash slots.
+    ScanSlots(ScanRequest, Slots),
+    /// Count the keys of each of these hash slots.
+    CountSlots(Slots),
     /// Tell all keys at once, if they are not too many.
     Keys(KeyFilter),
     /// Tell a key of chance.
@@ -119,7 +124,7 @@ pub enum Command {
         /// How many at most; all are counted.
         limit: u32,
     },
-    /// Run one of the four listings above in this keyspace instead of the first.
+    /// Run one of the listings above in this keyspace instead of the first.
     ListIn(Keyspace, Box<Command>),
 }
 
@@ -159,6 +164,8 @@ pub enum Reply {
     Scanned(ScanReply),
     /// To [`Command::Slot`].
     Slot(SlotReply),
+    /// To [`Command::CountSlots`]: each slot with its count.
+    SlotCounts(Vec<(u16, u64)>),
 }
 
 impl Reply {
@@ -179,6 +186,7 @@ impl Reply {
             | Self::Namespace(_)
             | Self::Members(_)
             | Self::Scanned(_)
+            | Self::SlotCounts(_)
             | Self::Slot(_) => None,
         }
     }
@@ -219,6 +227,8 @@ impl Command {
             | Self::RemoveMember { .. }
             | Self::SetReplicas(_)
             | Self::Scan(_)
+            | Self::ScanSlots(..)
+            | Self::CountSlots(_)
             | Self::Keys(_)
             | Self::RandomKey
             | Self::ListIn(..)
@@ -262,6 +272,8 @@ impl Command {
             | Self::RemoveMember { .. }
             | Self::SetReplicas(_)
             | Self::Scan(_)
+            | Self::ScanSlots(..)
+            | Self::CountSlots(_)
             | Self::Keys(_)
             | Self::RandomKey
             | Self::ListIn(..)
@@ -284,6 +296,8 @@ impl Command {
             | Self::Explain(_)
             | Self::Usage(_)
             | Self::Scan(_)
+            | Self::ScanSlots(..)
+            | Self::CountSlots(_)
             | Self::Keys(_)
             | Self::RandomKey
             | Self::ListIn(..)

@@ -1,6 +1,5 @@
 //! [`ClusterInfo`] over the parts of a running node.
 
-mod load;
 mod scrape;
 mod survey;
 
@@ -12,7 +11,7 @@ use crate::{
     coordinator::{Hints, HotSpots},
     frontend::resp::RespCounters,
     limits,
-    metrics::{self, Connections, Metrics},
+    metrics::{self, Connections, Load, Metrics},
     region::Regions,
     replica::{InboundLinks, LocalReplica, Peers, Reporter},
     timekeeper::Timekeeper,
@@ -24,7 +23,6 @@ use futures::{
     future::{BoxFuture, ready},
     stream::BoxStream,
 };
-use load::Load;
 use parking_lot::Mutex;
 use shoal_membership::{
     Addresses, Cluster, ClusterView, NodeInfo,
@@ -301,6 +299,14 @@ impl ClusterInfo for NodeFacts {
 
     fn resident_bytes(&self) -> Option<u64> {
         metrics::resident_bytes()
+    }
+
+    fn cpu_seconds(&self) -> Option<(f64, f64)> {
+        metrics::cpu_seconds()
+    }
+
+    fn value_bytes(&self) -> Option<u64> {
+        Some(self.parts.local.store.stats().bytes)
     }
 
     fn metrics_text(&self) -> String {

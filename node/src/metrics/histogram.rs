@@ -39,6 +39,20 @@ impl Histogram {
         self.sum.fetch_add(nanos.saturating_mul(times), Relaxed);
     }
 
+    /// The upper bound in microseconds and the count of each bucket but the last, which has no bound.
+    pub(crate) fn buckets(&self) -> impl Iterator<Item = (u64, u64)> {
+        BOUNDS.into_iter().zip(self.counts.iter().map(|count| count.load(Relaxed)))
+    }
+
+    /// How long all took together.
+    pub(crate) fn total(&self) -> Duration {
+        Duration::from_nanos(self.sum.load(Relaxed))
+    }
+
+    pub(crate) fn reset(&self) {
+        self.counts.iter().chain([&self.sum]).for_each(|number| number.store(0, Relaxed));
+    }
+
     /// How many were recorded.
     #[must_use]
     pub fn count(&self) -> u64 {

@@ -7,6 +7,7 @@
 mod connections;
 mod handshakes;
 mod histogram;
+mod load;
 mod process;
 mod refusals;
 mod regions;
@@ -17,6 +18,8 @@ mod table;
 pub use connections::{Connections, Ending, Place};
 pub use handshakes::{HandshakeFailure, SecuredFrontend};
 pub use histogram::Histogram;
+pub(crate) use load::Load;
+pub(crate) use process::cpu_seconds;
 pub use process::resident_bytes;
 pub use refusals::{FrontendRefusals, Refused};
 pub use regions::RegionDurations;

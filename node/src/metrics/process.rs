@@ -18,6 +18,13 @@ pub fn resident_bytes() -> Option<u64> {
     kibibytes(&status, "VmRSS:").ok()
 }
 
+/// Processor time of this process in user and in system mode.
+pub(crate) fn cpu_seconds() -> Option<(f64, f64)> {
+    let stat = fs::read_to_string("/proc/self/stat").ok()?;
+    let seconds = |place| Some(field(&stat, place).ok()? as f64 / TICKS_PER_SECOND);
+    seconds(14).zip(seconds(15))
+}
+
 fn read() -> io::Result<Vec<Family>> {
     let status = fs::read_to_string("/proc/self/status")?;
     let stat = fs::read_to_string("/proc/self/stat")?;

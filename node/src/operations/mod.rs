@@ -12,6 +12,7 @@ mod flush;
 mod members;
 mod namespace;
 mod scan;
+mod slots;
 
 pub use crate::glob::Glob;
 pub use explain::Explainer;
@@ -20,6 +21,7 @@ pub use flush::{FlushReply, Keyspaces};
 pub use members::{Members, MembersReply};
 pub use namespace::{NamespaceReply, Namespaces};
 pub use scan::{KeyFilter, ScanReply, ScanRequest, Scanner, SlotReply};
+pub use slots::Slots;
 
 use crate::{coordinator::CoordinatorConfig, replica::Replicas, ring::RingEditor};
 use agreement::Agreement;

@@ -1,7 +1,7 @@
 //! Walks over all keys of one keyspace, page by page, from whichever rebuilt owners can be asked.
 
 use super::{
-    Glob,
+    Glob, Slots,
     cursor::{Cursor, Within, starts},
 };
 use crate::{
@@ -16,7 +16,7 @@ use shoal_proto::types::{
     Consistency, Key, KeyListing, KeysPage, Keyspace, PullCursor, ReplicaAnswer, ReplicaOp, ValueType, Vnode,
 };
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -71,6 +71,13 @@ pub struct SlotReply {
     pub keys: Vec<Key>,
 }
 
+/// Which keys owners are asked for.
+struct Listed<'a> {
+    keyspace: Keyspace,
+    value_type: Option<ValueType>,
+    slots: &'a Slots,
+}
+
 /// Lists the keys of the cluster.
 pub struct Scanner {
     cluster: Arc<Cluster>,
@@ -100,6 +107,17 @@ impl Scanner {
         request: &ScanRequest,
         options: &RequestOptions,
     ) -> Result<ScanReply, CoordinatorError> {
+        self.scan_slots(keyspace, request, &Slots::all(), options).await
+    }
+
+    /// The same for the keys of some slots.
+    pub(crate) async fn scan_slots(
+        &self,
+        keyspace: Keyspace,
+        request: &ScanRequest,
+        slots: &Slots,
+        options: &RequestOptions,
+    ) -> Result<ScanReply, CoordinatorError> {
         let unknown = || CoordinatorError::Invalid("invalid cursor".into());
         let glob = match &request.filter {
             KeyFilter::Glob(pattern) | KeyFilter::Typed(_, Some(pattern)) => Some(pattern_of(pattern)?),
@@ -121,12 +139,19 @@ impl Scanner {
             if cursor.vnode.0 >= vnodes {
                 return Err(unknown());
             }
-            let (page, next) =
-                self.scan_page(&view, keyspace, value_type, cursor, count - looked_at, deadline).await?;
+            match slots.vnodes(cursor.vnode, vnodes).next() {
+                Some(vnode) if vnode == cursor.vnode => {}
+                Some(vnode) => cursor = Cursor::at(vnode),
+                None => return Ok(ScanReply { keys, cursor: 0 }),
+            }
+            let (page, next) = self
+                .scan_page(&view, Listed { keyspace, value_type, slots }, cursor, count - looked_at, deadline)
+                .await?;
             looked_at += page.len() as u32;
             bytes += page.iter().map(|key| key.as_bytes().len()).sum::<usize>();
             keys.extend(page.into_iter().filter(|key| match (&request.filter, &glob) {
                 (KeyFilter::Nothing, _) => false,
+                _ if !slots.contains(ring::slot(key.as_bytes())) => false,
                 (_, Some(glob)) => glob.is_match(key.as_bytes()),
                 (_, None) => true,
             }));
@@ -168,6 +193,28 @@ impl Scanner {
                 return Ok(ScanReply { keys: Vec::new(), cursor: cursor.max(1) });
             }
         }
+    }
+
+    /// Counts the keys of each of `slots`. The store keeps no such counts, so this walks over the keys.
+    pub(crate) async fn count_slots(
+        &self,
+        keyspace: Keyspace,
+        slots: &Slots,
+        options: &RequestOptions,
+    ) -> Result<Vec<(u16, u64)>, CoordinatorError> {
+        let _place = self.key_lists.acquire().await.map_err(|_| CoordinatorError::NotReady)?;
+        let until = Instant::now() + limits::KEYS_PATIENCE;
+        let mut counts: BTreeMap<u16, u64> = slots.iter().map(|slot| (slot, 0)).collect();
+        let mut step = ScanRequest { count: limits::SCAN_KEYS, ..ScanRequest::default() };
+        while Instant::now() < until {
+            let page = self.scan_slots(keyspace, &step, slots, options).await?;
+            page.keys.iter().for_each(|key| *counts.entry(ring::slot(key.as_bytes())).or_default() += 1);
+            step.cursor = page.cursor;
+            if step.cursor == 0 {
+                return Ok(counts.into_iter().collect());
+            }
+        }
+        Err(CoordinatorError::Invalid("there are too many keys to count: ask for fewer slots".into()))
     }
 
     /// Tells a key of chance; none if there are no keys. Vnodes are drawn alike, whether they have many keys or few.
@@ -264,8 +311,7 @@ impl Scanner {
     async fn scan_page(
         &self,
         view: &Arc<ClusterView>,
-        keyspace: Keyspace,
-        value_type: Option<ValueType>,
+        Listed { keyspace, value_type, slots }: Listed<'_>,
         cursor: Cursor,
         limit: u32,
         deadline: Instant,
@@ -274,7 +320,7 @@ impl Scanner {
         let resumed = followed.map(|(owner, hash)| (owner, Some(PullCursor { vnode: cursor.vnode, hash })));
         let anew = self.candidates(view, cursor.vnode).into_iter().map(|owner| (owner, None));
         for (owner, after) in resumed.into_iter().chain(anew) {
-            let vnodes = run_of(view, cursor.vnode, owner);
+            let vnodes = run_of(view, slots, cursor.vnode, owner);
             let last = vnodes.last().copied().unwrap_or(cursor.vnode);
             let source_generation = view.member(owner).generation;
             let listing =
@@ -344,10 +390,10 @@ fn pattern_of(pattern: &[u8]) -> Result<Glob, CoordinatorError> {
     Ok(Glob::new(pattern))
 }
 
-/// Neighbouring vnodes of `owner` from `first` on, as many as one page may be about.
-fn run_of(view: &ClusterView, first: Vnode, owner: u16) -> Vec<Vnode> {
-    let vnodes = (first.0..u16::MAX).map(Vnode).take(limits::SCAN_VNODES);
-    vnodes.take_while(|vnode| exists(view, *vnode) && view.owners(*vnode).contains(&owner)).collect()
+/// The next vnodes of `slots` from `first` on while `owner` has them, as many as one page may be about.
+fn run_of(view: &ClusterView, slots: &Slots, first: Vnode, owner: u16) -> Vec<Vnode> {
+    let vnodes = slots.vnodes(first, view.record().map_or(0, |record| record.table().vnodes()));
+    vnodes.take(limits::SCAN_VNODES).take_while(|vnode| view.owners(*vnode).contains(&owner)).collect()
 }
 
 fn exists(view: &ClusterView, vnode: Vnode) -> bool {

@@ -78,13 +78,25 @@ fn first_count(config: &NodeConfig, setting: &str) -> u64 {
 }
 
 /// What tools of Redis look for, and what cannot be otherwise here.
-const FIXED: [(&str, &str); 5] = [
+const FIXED: &[(&str, &str)] = &[
     ("appendonly", "no"),
     ("cluster-enabled", "yes"),
+    ("cluster-slot-stats-enabled", "no"),
+    ("commandlog-execution-slower-than", "10000"),
+    ("commandlog-reply-larger-than", "1048576"),
+    ("commandlog-request-larger-than", "1048576"),
     ("databases", "16"),
     ("proto-max-bulk-len", "8388608"),
     ("save", ""),
+    ("slowlog-log-slower-than", "10000"),
+    ("slowlog-max-len", "128"),
 ];
+const _: () = assert!(
+    limits::SLOW_COMMAND.as_micros() == 10_000
+        && limits::SLOW_COMMANDS == 128
+        && limits::LARGE_COMMAND_BYTES == 1_048_576,
+    "FIXED repeats these limits"
+);
 
 /// What Redis calls the eviction policy.
 const REDIS_POLICY: &str = "maxmemory-policy";

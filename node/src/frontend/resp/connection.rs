@@ -5,6 +5,7 @@ use super::{
     answer::Answer,
     clients::{Holding, Present},
     command::{self, CommandError, Context, Prepared},
+    command_stats::Meter,
     monitor,
     news::News,
     output::Output,
@@ -154,6 +155,8 @@ struct Connection<'a> {
     mail: usize,
     patience: Patience,
     watch: Watch,
+    /// Present once commands are measured.
+    meter: Option<Box<Meter<'a>>>,
     /// Bytes that came and went since others had their turn.
     moved: usize,
     /// The socket has taken all, and TLS still holds some of it.
@@ -191,6 +194,7 @@ impl<'a> Connection<'a> {
             unflushed: false,
             patience: Patience::new(),
             watch: Watch::default(),
+            meter: None,
             moved: 0,
             stopping: None,
             wrong_passwords: 0,
@@ -273,6 +277,7 @@ impl<'a> Connection<'a> {
                     0 => self.stopping = Some(Ending::Left),
                     count => {
                         self.moved(count);
+                        self.frontend.counters.bytes_read.fetch_add(count as u64, Relaxed);
                         self.prefetch();
                         // News that is older than a request precedes its answer.
                         self.tell_news();
@@ -306,6 +311,9 @@ impl<'a> Connection<'a> {
     /// Runs what has been read until something must be waited for.
     fn turn(&mut self) -> Turn {
         self.session.identity = self.frontend.gate.renewed(self.session.identity.take());
+        if self.frontend.stats.is_on() {
+            self.meter.get_or_insert_with(|| Box::new(Meter::new(self.frontend))).begin(self.pipeline.len());
+        }
         if self.has_nothing_to_run() {
             self.tell_news();
             self.settle(None);
@@ -381,6 +389,9 @@ impl<'a> Connection<'a> {
             }
         };
         self.pipeline.conclude();
+        if let Some(meter) = &mut self.meter {
+            meter.end(self.pipeline.len(), self.waiting.is_some());
+        }
         self.tell_news();
         self.frontend.counters.commands.fetch_add(received as u64, Relaxed);
         self.settle((received > 0).then_some((self.session.command, now)));
@@ -451,6 +462,9 @@ impl<'a> Connection<'a> {
             }
             self.input.advance(end);
             self.session.command = name;
+            if let Some(meter) = &mut self.meter {
+                meter.count(name);
+            }
             begun += 1;
         }
         begun
@@ -635,7 +649,12 @@ impl<'a> Connection<'a> {
     fn parse(&mut self) -> Option<Result<Request, CommandError>> {
         self.parser.grant(self.session.identity.is_some());
         Some(match self.parser.next(&mut self.input).transpose()? {
-            Ok(Parsed::Request(request)) => Ok(request),
+            Ok(Parsed::Request(request)) => {
+                if let Some(meter) = &mut self.meter {
+                    meter.request(self.session.id, &request);
+                }
+                Ok(request)
+            }
             Ok(Parsed::TooLarge(too_large)) => Err(too_large.into()),
             Err(error) => Err(error.into()),
         })
@@ -676,7 +695,13 @@ impl<'a> Connection<'a> {
                 result
             }
             Prepared::Refused(error) => Err(error),
-            Prepared::Blocking(blocking) => return self.pipeline.block(*blocking),
+            Prepared::Blocking(blocking) => {
+                // As in Redis, the wait for an element does not count.
+                if let Some(meter) = &mut self.meter {
+                    meter.end(0, false);
+                }
+                return self.pipeline.block(*blocking);
+            }
             Prepared::Plan(_) => Ok(()),
         };
         let mut ending = Ending::Left;
@@ -724,6 +749,7 @@ impl<'a> Connection<'a> {
             return Err(io::ErrorKind::WriteZero.into());
         }
         self.moved(count);
+        self.frontend.counters.bytes_written.fetch_add(count as u64, Relaxed);
         let all = self.output.took(count);
         if all {
             self.is_ahead = false;

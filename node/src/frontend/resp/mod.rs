@@ -17,6 +17,7 @@
 //! - `transaction` keeps the commands between `MULTI` and `EXEC`.
 //! - `subscriptions` puts published messages into each subscriber's `mailbox`.
 //! - `blocking` runs commands that wait for elements, and `waiters` wakes them.
+//! - `command_stats`, `command_log` and `slow_log` measure commands for monitoring tools.
 //! - `output` keeps replies until the socket takes them, large values as they are.
 //! - `connection` moves bytes between the socket and the above.
 
@@ -26,6 +27,8 @@ mod blocking;
 mod budget;
 mod clients;
 mod command;
+mod command_log;
+mod command_stats;
 mod connection;
 mod explanation;
 #[cfg(any(test, fuzzing))]
@@ -70,11 +73,13 @@ pub use super::Backend;
 use crate::{
     admin::ClusterInfo,
     limits,
-    metrics::{Connections, Place},
+    metrics::{Connections, Load, Place},
     pubsub::Bus,
     runtime_config::RuntimeConfig,
 };
 use clients::Clients;
+use command_log::CommandLog;
+use command_stats::CommandStats;
 use futures::StreamExt as _;
 use monitor::Monitors;
 use parking_lot::Mutex;
@@ -109,6 +114,11 @@ pub struct RespFrontend {
     /// Without it, messages stay within this frontend.
     bus: Option<Arc<Bus>>,
     slow: SlowLog,
+    large_requests: CommandLog,
+    large_replies: CommandLog,
+    stats: CommandStats,
+    /// Of commands, bytes read and bytes written.
+    rates: Mutex<[Load; 3]>,
     pause: Pause,
     redirects: Redirects,
     scripts: Scripts,
@@ -128,6 +138,8 @@ pub struct RespCounters {
     /// Its connections.
     pub connections: Arc<Connections>,
     commands: AtomicU64,
+    bytes_read: AtomicU64,
+    bytes_written: AtomicU64,
     subscriptions: AtomicU64,
     blocked: AtomicU64,
 }
@@ -176,6 +188,10 @@ impl RespFrontend {
             tracker: Arc::default(),
             monitors: Monitors::default(),
             slow: SlowLog::default(),
+            large_requests: CommandLog::default(),
+            large_replies: CommandLog::default(),
+            stats: CommandStats::default(),
+            rates: Mutex::default(),
             pause: Pause::default(),
             redirects: Redirects::default(),
             scripts: Scripts::default(),
@@ -206,18 +222,26 @@ impl RespFrontend {
 
     /// Lets idle clients go as the settings say, forgets those that are gone, and has blocked ones try again, until `shutdown` completes.
     pub async fn sweep(self: Arc<Self>, shutdown: impl Future<Output = ()>) {
-        let mut shutdown = pin!(shutdown);
+        let (mut shutdown, began) = (pin!(shutdown), tokio::time::Instant::now());
         loop {
             tokio::select! {
                 biased;
                 () = &mut shutdown => return,
                 () = tokio::time::sleep(limits::RESP_SWEEP) => {}
             }
+            self.note_rates(began.elapsed());
             self.tracker.sweep();
             self.waiters.poll();
             if let Some(idle) = self.live.idle_timeout() {
                 self.clients.end_idle(self.backend.now(), idle);
             }
+        }
+    }
+
+    fn note_rates(&self, at: Duration) {
+        let RespCounters { commands, bytes_read, bytes_written, .. } = &*self.counters;
+        for (rate, total) in self.rates.lock().iter_mut().zip([commands, bytes_read, bytes_written]) {
+            rate.note(at, total.load(Relaxed));
         }
     }
 

@@ -224,14 +224,18 @@ impl<'a> Pipeline<'a> {
     }
 
     fn start_one(&mut self, command: Command, terms: Terms, now: UnixMillis) -> Option<Answer> {
+        let key = self.logged_key(&command);
         match self.backend.try_execute(command, &terms.options, now, &mut self.tally) {
             Ok(result) if self.is_empty() => {
                 self.admitted = 0;
-                Some(terms.answer(result, now))
+                let answer = terms.answer(result, now);
+                self.log_reply(key, &terms, &answer);
+                Some(answer)
             }
             Ok(result) => {
                 self.end_sets();
                 let (answer, mut share) = (terms.answer(result, now), Share::of(&self.budget));
+                self.log_reply(key, &terms, &answer);
                 share.hold(answer.value_bytes());
                 self.running.push_back(ready(Done::Answer(answer, share)).boxed());
                 None
@@ -267,10 +271,11 @@ impl<'a> Pipeline<'a> {
         let done = reply.map(move |result| {
             let answer = terms.answer(result, backend.now());
             let fits = share.take(answer.value_bytes());
-            waited.end();
             if let Some(read) = again.filter(|_| !fits) {
+                waited.end();
                 return Done::Postponed(terms.again(Commands::One(read)));
             }
+            waited.end_with(&answer);
             if !fits {
                 share.hold(answer.value_bytes());
             }
@@ -346,6 +351,20 @@ impl<'a> Pipeline<'a> {
         self.running.push_back(done.boxed());
     }
 
+    /// The key of a command whose reply may have to be logged.
+    #[inline]
+    fn logged_key(&self, command: &Command) -> Option<Key> {
+        let may_be_logged = self.frontend.stats.is_on() && !matches!(command, Command::Set(..));
+        if may_be_logged { command.key().cloned() } else { None }
+    }
+
+    #[inline]
+    fn log_reply(&self, key: Option<Key>, terms: &Terms, answer: &Answer) {
+        if let Some(key) = key {
+            self.frontend.log_reply(self.client, terms.name, Some(&key), answer);
+        }
+    }
+
     fn wait_for(&self, command: &Command, terms: &Terms) -> Waited<'a> {
         let (frontend, client, key) = (self.frontend, self.client, command.key().cloned());
         Waited { frontend, client, name: terms.name, key, began: Instant::now() }
@@ -369,6 +388,7 @@ impl<'a> Pipeline<'a> {
     fn start_many(&mut self, commands: Vec<Command>, terms: Terms, now: UnixMillis) -> Option<Answer> {
         let backend = self.backend;
         backend.prefetch(&mut commands.iter().filter_map(Command::key).map(Key::as_bytes));
+        let key = commands.first().and_then(|first| self.logged_key(first));
         let may_wait = !self.is_empty() && matches!(commands[..], [Command::Get(_), ..]);
         let again = may_wait.then(|| terms.clone().again(Commands::Many(commands.clone())));
         let mut gathering = Gathering::new(commands.len(), &self.budget);
@@ -381,6 +401,7 @@ impl<'a> Pipeline<'a> {
         }
         if rest.is_empty() {
             let (answer, share) = gathering.finish();
+            self.log_reply(key, &terms, &answer);
             if self.is_empty() {
                 self.admitted = 0;
                 return Some(answer);
@@ -415,8 +436,8 @@ impl<'a> Pipeline<'a> {
                     return Done::Postponed(plan);
                 }
             }
-            waited.into_iter().for_each(Waited::end);
             let (answer, share) = gathering.finish();
+            waited.into_iter().for_each(|waited| waited.end_with(&answer));
             Done::Answer(answer, share)
         };
         done.boxed()

@@ -33,7 +33,12 @@ fn relocate(command: &mut Command, to: Keyspace) -> Result<(), KeyTooLong> {
                 named.key = to.key(named.key.as_bytes())?;
             }
         }
-        Command::Scan(_) | Command::Keys(_) | Command::RandomKey | Command::Slot { .. } => {
+        Command::Scan(_)
+        | Command::ScanSlots(..)
+        | Command::CountSlots(_)
+        | Command::Keys(_)
+        | Command::RandomKey
+        | Command::Slot { .. } => {
             *command = Command::ListIn(to, Box::new(command.clone()));
         }
         Command::FlushKeyspace { keyspace, .. } | Command::ListIn(keyspace, _) => *keyspace = to,

@@ -146,6 +146,8 @@ impl MapBackend {
             | Command::SetNamespace(..)
             | Command::AddMember { .. }
             | Command::RemoveMember { .. }
+            | Command::ScanSlots(..)
+            | Command::CountSlots(_)
             | Command::SetReplicas(_) => return Err(CoordinatorError::NotReady),
             Command::Usage(key) => Reply::Usage(map.get(&key).map(|value| value.as_bytes().len() as u64)),
             Command::Flush { .. } | Command::FlushKeyspace { .. } => {

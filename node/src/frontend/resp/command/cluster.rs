@@ -7,9 +7,11 @@ use crate::{
     frontend::{
         Command, Reply,
         resp::{
+            RespFrontend,
             answer::Answer,
             plan::{Plan, ToAnswer},
             request::Request,
+            session::Session,
             writer::Writer,
         },
     },
@@ -23,7 +25,7 @@ use std::{
 };
 
 /// Hash slots there are, as in Redis Cluster.
-const SLOTS: u16 = 16_384;
+pub(super) const SLOTS: u16 = 16_384;
 const SUBCOMMANDS: [&str; 10] = [
     "COUNTKEYSINSLOT",
     "GETKEYSINSLOT",
@@ -52,12 +54,18 @@ const HELP: &[&str] = &[
     "    Return how many keys a slot has.",
     "GETKEYSINSLOT <slot> <count>",
     "    Return some of them.",
+    "SLOT-STATS SLOTSRANGE <start> <end> | ORDERBY KEY-COUNT [LIMIT <limit>] [ASC | DESC]",
+    "    Count the keys of the slots for which this node comes first.",
     "HELP",
     "    Print this help.",
 ];
 
 /// `CLUSTER COUNTKEYSINSLOT slot | GETKEYSINSLOT slot count`: of the whole cluster, whichever node is asked.
-pub(super) fn plan(request: &Request) -> Result<Option<Plan>, CommandError> {
+pub(super) fn plan(
+    frontend: &RespFrontend,
+    _: &Session,
+    request: &Request,
+) -> Result<Option<Plan>, CommandError> {
     let (limit, answer): (_, ToAnswer) = match (request.argument(1), request.len()) {
         (sub, 3) if is(sub, "COUNTKEYSINSLOT") => (0, |reply, _| match reply {
             Reply::Slot(slot) => Answer::number(Some(slot.count)),
@@ -72,11 +80,15 @@ pub(super) fn plan(request: &Request) -> Result<Option<Plan>, CommandError> {
                 _ => Answer::NULL,
             })
         }
+        (sub, _) if is(sub, "SLOT-STATS") => return super::slots::stats(&*frontend.info, request).map(Some),
         _ => return Ok(None),
     };
-    let slot = u16::try_from(integer(request.argument(2))?).ok().filter(|slot| *slot < SLOTS);
-    let slot = slot.ok_or(CommandError::NotOffered("Invalid slot"))?;
-    Ok(Some(Plan::one(Command::Slot { slot, limit }, answer)))
+    Ok(Some(Plan::one(Command::Slot { slot: slot(request.argument(2))?, limit }, answer)))
+}
+
+pub(super) fn slot(argument: &[u8]) -> Result<u16, CommandError> {
+    let slot = u16::try_from(integer(argument)?).ok().filter(|slot| *slot < SLOTS);
+    slot.ok_or(CommandError::NotOffered("Invalid slot"))
 }
 
 /// `CLUSTER subcommand`

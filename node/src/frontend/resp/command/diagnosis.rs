@@ -1,7 +1,10 @@
 //! Commands that tell what the node has to do, and what took long.
 
 use super::{Context, error::CommandError, is, number::integer};
-use crate::frontend::resp::{RespFrontend, pause::PauseScope, request::Request, slow_log::SlowSecond};
+use crate::frontend::resp::{
+    RespFrontend, command_log::CommandLog, pause::PauseScope, request::Request, slow_log::SlowSecond,
+    writer::Writer,
+};
 use std::time::Duration;
 
 const SLOWLOG_HELP: [&str; 10] = [
@@ -16,12 +19,25 @@ const SLOWLOG_HELP: [&str; 10] = [
     "HELP",
     "    Print this help.",
 ];
-const LATENCY_HELP: [&str; 9] = [
+const COMMANDLOG_HELP: [&str; 9] = [
+    "COMMANDLOG <subcommand> [<arg> [value] [opt] ...]. A type is SLOW, LARGE-REQUEST or LARGE-REPLY. Subcommands are:",
+    "GET <count> <type>",
+    "    Return the last commands of that type, as SLOWLOG does. Large ones have bytes instead of microseconds.",
+    "LEN <type>",
+    "    Return how many there are.",
+    "RESET <type>",
+    "    Forget them.",
+    "HELP",
+    "    Print this help.",
+];
+const LATENCY_HELP: [&str; 11] = [
     "LATENCY <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
     "LATEST",
     "    Return the last second in which a command was waited for 10 ms or longer.",
     "HISTORY command",
     "    Return all such seconds, with the longest time of each.",
+    "HISTOGRAM [<command> ...]",
+    "    Return how many calls took up to each number of microseconds.",
     "RESET [command]",
     "    Forget them.",
     "HELP",
@@ -75,27 +91,11 @@ pub(super) fn slow_log(context: &mut Context<'_>, request: &Request) -> Result<(
     match (request.argument(1), request.len()) {
         (sub, 2 | 3) if is(sub, "GET") => {
             let count = if request.len() == 2 { SLOW_TOLD as i64 } else { integer(request.argument(2))? };
-            // -1 means all.
-            let count = if count == -1 { Ok(usize::MAX) } else { usize::try_from(count) };
-            let commands = frontend.slow.last(
-                count.map_err(|_| CommandError::NotOffered("count should be greater than or equal to -1"))?,
-            );
-            writer.array(commands.len());
-            for command in commands {
-                writer.array(6);
-                writer.integer(command.number as i64);
-                writer.integer((command.at.0 / 1_000) as i64);
-                writer.integer(command.took.as_micros() as i64);
-                writer.array(2);
-                writer.bulk(command.name.as_bytes());
-                writer.bulk(&command.key);
-                writer.bulk(command.peer.as_bytes());
-                writer.bulk(&command.client);
-            }
+            write_log(&frontend.slow.commands, count, writer)?;
         }
-        (sub, 2) if is(sub, "LEN") => writer.integer(frontend.slow.len() as i64),
+        (sub, 2) if is(sub, "LEN") => writer.integer(frontend.slow.commands.len() as i64),
         (sub, 2) if is(sub, "RESET") => {
-            frontend.slow.reset_commands();
+            frontend.slow.commands.reset();
             writer.ok();
         }
         (sub, 2) if is(sub, "HELP") => writer.lines(&SLOWLOG_HELP),
@@ -104,7 +104,72 @@ pub(super) fn slow_log(context: &mut Context<'_>, request: &Request) -> Result<(
     Ok(())
 }
 
-/// `LATENCY LATEST | HISTORY event | RESET [event...] | HELP`
+/// `COMMANDLOG GET count type | LEN type | RESET type | HELP`
+pub(super) fn command_log(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
+    let Context { frontend, writer, .. } = context;
+    frontend.stats.turn_on();
+    let log = match request.argument(request.len() - 1) {
+        name if is(name, "SLOW") => Ok(&frontend.slow.commands),
+        name if is(name, "LARGE-REQUEST") => Ok(&frontend.large_requests),
+        name if is(name, "LARGE-REPLY") => Ok(&frontend.large_replies),
+        _ => Err(CommandError::NotOffered("the type must be slow, large-request or large-reply")),
+    };
+    match (request.argument(1), request.len()) {
+        (sub, 4) if is(sub, "GET") => write_log(log?, integer(request.argument(2))?, writer)?,
+        (sub, 3) if is(sub, "LEN") => writer.integer(log?.len() as i64),
+        (sub, 3) if is(sub, "RESET") => {
+            log?.reset();
+            writer.ok();
+        }
+        (sub, 2) if is(sub, "HELP") => writer.lines(&COMMANDLOG_HELP),
+        _ => return Err(misled("COMMANDLOG", &["GET", "LEN", "RESET", "HELP"], request)),
+    }
+    Ok(())
+}
+
+fn write_log(log: &CommandLog, count: i64, writer: &mut Writer<'_>) -> Result<(), CommandError> {
+    // -1 means all.
+    let count = if count == -1 { Ok(usize::MAX) } else { usize::try_from(count) };
+    let commands =
+        log.last(count.map_err(|_| CommandError::NotOffered("count should be greater than or equal to -1"))?);
+    writer.array(commands.len());
+    for command in commands {
+        writer.array(6);
+        writer.integer(command.number as i64);
+        writer.integer((command.at.0 / 1_000) as i64);
+        writer.integer(command.amount as i64);
+        writer.array(2);
+        writer.bulk(command.name.as_bytes());
+        writer.bulk(&command.key);
+        writer.bulk(command.peer.as_bytes());
+        writer.bulk(&command.client);
+    }
+    Ok(())
+}
+
+/// `LATENCY HISTOGRAM [command...]`
+fn histograms(frontend: &RespFrontend, request: &Request, writer: &mut Writer<'_>) {
+    let is_asked = |name| request.len() == 2 || request.arguments().skip(2).any(|asked| is(asked, name));
+    let commands: Vec<_> = frontend.stats.used().filter(|(name, _)| is_asked(*name)).collect();
+    writer.map(commands.len());
+    for (name, durations) in commands {
+        let buckets: Vec<_> = durations.buckets().filter(|(_, count)| *count > 0).collect();
+        writer.bulk(name.to_ascii_lowercase().as_bytes());
+        writer.map(2);
+        writer.bulk(b"calls");
+        writer.integer(durations.count() as i64);
+        writer.bulk(b"histogram_usec");
+        writer.map(buckets.len());
+        let mut calls = 0;
+        for (bound, count) in buckets {
+            calls += count;
+            writer.integer(bound as i64);
+            writer.integer(calls as i64);
+        }
+    }
+}
+
+/// `LATENCY LATEST | HISTORY event | HISTOGRAM [command...] | RESET [event...] | HELP`
 pub(super) fn latency(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
     let Context { frontend, writer, .. } = context;
     let millis = |time: Duration| time.as_millis() as i64;
@@ -134,7 +199,8 @@ pub(super) fn latency(context: &mut Context<'_>, request: &Request) -> Result<()
             writer.integer(i64::from(asked && frontend.slow.reset_seconds()));
         }
         (sub, 2) if is(sub, "HELP") => writer.lines(&LATENCY_HELP),
-        (sub, _) if ["DOCTOR", "GRAPH", "HISTOGRAM"].iter().any(|known| is(sub, known)) => {
+        (sub, _) if is(sub, "HISTOGRAM") => histograms(frontend, request, writer),
+        (sub, _) if ["DOCTOR", "GRAPH"].iter().any(|known| is(sub, known)) => {
             return Err(CommandError::NotOffered(
                 "the metrics of the HTTP door have histograms of all requests",
             ));

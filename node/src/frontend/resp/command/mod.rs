@@ -22,6 +22,7 @@ mod pubsub;
 mod refused;
 mod script;
 mod server;
+mod slots;
 mod string;
 mod transaction;
 
@@ -104,6 +105,10 @@ fn try_prepare(
             Some(plan) => plan,
             None => return Ok(Prepared::Local(answer, request)),
         },
+        Handler::EitherFor(translate, answer) => match translate(frontend, session, &request)? {
+            Some(plan) => plan,
+            None => return Ok(Prepared::Local(answer, request)),
+        },
         Handler::Early(begin) => {
             begin(frontend, &request)?;
             return Ok(Prepared::Local(cluster::accepted, request));
@@ -168,6 +173,8 @@ enum Handler {
     Local(fn(&mut Context<'_>, &Request) -> Result<(), CommandError>),
     /// One or the other, depending on the subcommand.
     Either(fn(&Request) -> Result<Option<Plan>, CommandError>, LocalHandler),
+    /// The same, depending also on the node and the client.
+    EitherFor(PlanFor, LocalHandler),
     /// Begins something before its turn, and is answered OK at its turn.
     Early(fn(&RespFrontend, &Request) -> Result<(), CommandError>),
     /// `CL`: answered by the connection, or a level before another command.
@@ -217,6 +224,7 @@ const ADMIN: &[(&str, &str)] = &[
 ];
 
 type Translate = fn(&Request, UnixMillis) -> Result<Plan, CommandError>;
+type PlanFor = fn(&RespFrontend, &Session, &Request) -> Result<Option<Plan>, CommandError>;
 type LocalHandler = fn(&mut Context<'_>, &Request) -> Result<(), CommandError>;
 
 const fn read(
@@ -342,7 +350,29 @@ const SPECS: &[Spec] = &[
         -2,
         client::client,
     ),
-    either("CLUSTER", "Tells who owns which hash slots", NONE, cluster::plan, cluster::cluster),
+    Spec {
+        flags: &["readonly"],
+        handler: Handler::EitherFor(cluster::plan, cluster::cluster),
+        ..local(
+            "CLUSTER",
+            "subcommand [argument ...]",
+            "Tells who owns which hash slots",
+            -2,
+            cluster::cluster,
+        )
+    },
+    Spec {
+        flags: &["readonly"],
+        handler: Handler::Levelless(keyspace::scan),
+        ..read(
+            "CLUSTERSCAN",
+            "cursor [MATCH pattern] [COUNT count] [TYPE type]",
+            "Walks over all keys of the whole cluster, for any client",
+            -2,
+            NONE,
+            keyspace::scan,
+        )
+    },
     local(
         "COMMAND",
         "[subcommand [argument ...]]",
@@ -350,6 +380,16 @@ const SPECS: &[Spec] = &[
         -1,
         introspection::command,
     ),
+    Spec {
+        flags: TELLING,
+        ..local(
+            "COMMANDLOG",
+            "subcommand [argument ...]",
+            "Tells which commands were slow or large",
+            -2,
+            diagnosis::command_log,
+        )
+    },
     local(
         "CONFIG",
         "subcommand [argument ...]",
@@ -361,7 +401,10 @@ const SPECS: &[Spec] = &[
         handler: Handler::Across(database::copy),
         ..atomic("COPY", "source destination [DB index] [REPLACE]", "Copies a value with its expiry", -3, TWO)
     },
-    local("DBSIZE", "", "Counts the values of the selected database on this node", 1, server::dbsize),
+    Spec {
+        handler: Handler::EitherFor(slots::dbsize, server::dbsize),
+        ..local("DBSIZE", "", "Counts the values of the selected database on this node", 1, server::dbsize)
+    },
     Spec {
         name: "DEBUG",
         arguments: "SLEEP seconds",
@@ -537,7 +580,7 @@ const SPECS: &[Spec] = &[
         arity: -2,
         flags: &["readonly"],
         keys: NONE,
-        handler: Handler::Levelless(keyspace::scan),
+        handler: Handler::Across(slots::scan),
     },
     local("SCRIPT", "subcommand [argument ...]", "Manages this node's scripts", -2, script::script),
     local("SELECT", "index", "Selects one of 16 databases", 2, database::select),
@@ -644,6 +687,20 @@ fn offered(command: &program::Command) -> Option<Spec> {
     };
     let plan = if command.is_read() { atomic::query } else { atomic::perform };
     Some(Spec { flags, ..write(command.name, arguments, summary, command.arity.into(), command.keys, plan) })
+}
+
+/// The names of all commands.
+pub(super) fn names() -> impl Iterator<Item = &'static str> {
+    DIRECTORY.sorted().into_iter().map(|spec| spec.name)
+}
+
+/// The command that `request` runs, behind a level too, and the key that follows its name. Each is empty if there is none.
+pub(super) fn name_and_key(request: &Request) -> (&'static str, &[u8]) {
+    let at = if request.len() > 2 && is(request.argument(0), "CL") { 2 } else { 0 };
+    match lookup(request.argument(at)) {
+        Some(spec) if spec.keys.first == 1 => (spec.name, request.argument(at + 1)),
+        spec => (spec.map_or("", |spec| spec.name), &[]),
+    }
 }
 
 /// The command `request` names.

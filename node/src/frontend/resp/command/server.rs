@@ -1,6 +1,6 @@
 //! Commands about the node.
 
-use super::{Context, error::CommandError, is};
+use super::{Context, error::CommandError, is, slots};
 use crate::{
     admin::{ClusterStatus, NodeStats},
     frontend::resp::{RespFrontend, request::Request, subscriptions::Kind},
@@ -14,7 +14,7 @@ pub(super) const REDIS_VERSION: &str = "7.4.0";
 /// `DBSIZE`
 pub(super) fn dbsize(context: &mut Context<'_>, _: &Request) -> Result<(), CommandError> {
     let size = context.frontend.info.keyspace_sizes()[context.session.keyspace.index()];
-    context.writer.integer(as_integer(size.entries));
+    context.writer.integer(as_integer(slots::share(&*context.frontend.info, context.session, size.entries)));
     Ok(())
 }
 
@@ -49,8 +49,24 @@ pub(super) fn info(context: &mut Context<'_>, request: &Request) -> Result<(), C
             }
         }
     }
+    if request.arguments().any(|name| ["commandstats", "all", "everything"].iter().any(|it| is(name, it))) {
+        write_command_stats(context.frontend, &mut text);
+    }
     context.writer.text(&text);
     Ok(())
+}
+
+fn write_command_stats(frontend: &RespFrontend, text: &mut String) {
+    if !text.is_empty() {
+        text.push_str("\r\n");
+    }
+    text.push_str("# Commandstats\r\n");
+    for (name, durations) in frontend.stats.used() {
+        let (name, calls, usec) =
+            (name.to_ascii_lowercase(), durations.count(), durations.total().as_micros());
+        let mean = usec as f64 / calls.max(1) as f64;
+        let _ = write!(text, "cmdstat_{name}:calls={calls},usec={usec},usec_per_call={mean:.2}\r\n");
+    }
 }
 
 struct Facts<'a> {
@@ -62,12 +78,14 @@ struct Facts<'a> {
 type Lines = Vec<(&'static str, String)>;
 type Section = (&'static str, fn(&Facts<'_>) -> Lines);
 
-const SECTIONS: [Section; 7] = [
+const SECTIONS: [Section; 9] = [
     ("server", server_lines),
     ("clients", client_lines),
     ("memory", memory_lines),
+    ("persistence", persistence_lines),
     ("stats", stats_lines),
     ("replication", replication_lines),
+    ("CPU", cpu_lines),
     ("cluster", cluster_lines),
     ("keyspace", keyspace_lines),
 ];
@@ -77,8 +95,10 @@ fn server_lines(Facts { frontend, stats, status }: &Facts<'_>) -> Lines {
         ("redis_version", REDIS_VERSION.into()),
         ("redis_mode", "cluster".into()),
         ("shoal_version", env!("CARGO_PKG_VERSION").into()),
+        ("arch_bits", usize::BITS.to_string()),
         ("node_id", status.me.to_string()),
         ("tcp_port", frontend.info.me().port.to_string()),
+        ("server_time_usec", (frontend.backend.now().0 * 1000).to_string()),
         ("uptime_in_seconds", (stats.uptime_ms / 1000).to_string()),
         ("uptime_in_days", (stats.uptime_ms / 86_400_000).to_string()),
     ]
@@ -96,23 +116,60 @@ fn client_lines(Facts { frontend, .. }: &Facts<'_>) -> Lines {
 fn memory_lines(Facts { frontend, stats, .. }: &Facts<'_>) -> Lines {
     let mut lines = vec![
         ("used_memory", stats.bytes.to_string()),
+        ("used_memory_human", human(stats.bytes)),
         ("maxmemory", stats.max_bytes.to_string()),
+        ("maxmemory_human", human(stats.max_bytes)),
         ("maxmemory_policy", frontend.live.redis_policy().into()),
     ];
+    if let Some(values) = frontend.info.value_bytes() {
+        lines.push(("used_memory_dataset", values.to_string()));
+        lines.push(("used_memory_overhead", stats.bytes.saturating_sub(values).to_string()));
+    }
     if let Some(resident) = frontend.info.resident_bytes() {
         let ratio = resident as f64 / stats.bytes.max(1) as f64;
         lines.push(("used_memory_rss", resident.to_string()));
+        lines.push(("used_memory_rss_human", human(resident)));
         lines.push(("mem_fragmentation_ratio", format!("{ratio:.2}")));
     }
     lines
 }
 
+/// Bytes as Redis abbreviates them.
+fn human(bytes: u64) -> String {
+    match bytes.max(1).ilog(1024) {
+        0 => format!("{bytes}B"),
+        power => format!(
+            "{:.2}{}",
+            bytes as f64 / 1024_u64.pow(power) as f64,
+            char::from(b"BKMGTPE"[power as usize])
+        ),
+    }
+}
+
+/// A running node neither reads nor writes data on disk.
+fn persistence_lines(_: &Facts<'_>) -> Lines {
+    ["loading", "rdb_bgsave_in_progress", "aof_enabled", "aof_rewrite_in_progress"]
+        .map(|field| (field, "0".into()))
+        .into()
+}
+
+fn cpu_lines(Facts { frontend, .. }: &Facts<'_>) -> Lines {
+    let Some((user, system)) = frontend.info.cpu_seconds() else { return Vec::new() };
+    vec![("used_cpu_sys", format!("{system:.6}")), ("used_cpu_user", format!("{user:.6}"))]
+}
+
 fn stats_lines(Facts { frontend, stats, .. }: &Facts<'_>) -> Lines {
     let since = frontend.stats_since_reset(stats);
+    let [commands, read, written] = frontend.rates.lock().each_ref().map(|rate| rate.per_second());
     vec![
         ("total_connections_received", since.accepted.to_string()),
         ("rejected_connections", since.refused.to_string()),
         ("total_commands_processed", since.commands.to_string()),
+        ("total_net_input_bytes", since.bytes_read.to_string()),
+        ("total_net_output_bytes", since.bytes_written.to_string()),
+        ("instantaneous_ops_per_sec", format!("{commands:.0}")),
+        ("instantaneous_input_kbps", format!("{:.2}", read / 1024.0)),
+        ("instantaneous_output_kbps", format!("{:.2}", written / 1024.0)),
         ("keyspace_hits", since.hits.to_string()),
         ("keyspace_misses", since.misses.to_string()),
         ("expired_keys", since.expirations.to_string()),

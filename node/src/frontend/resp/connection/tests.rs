@@ -383,11 +383,19 @@ async fn the_node_tells_of_itself() {
         assert!(info.contains(line), "{line} in {info}");
     }
     let some = transcript("INFO memory keyspace", 2).await;
-    assert_eq!(
-        some,
-        "$167\r\n# Memory\r\nused_memory:100\r\nmaxmemory:1000\r\nmaxmemory_policy:wtinylfu\r\nused_memory_rss:150\r\n\
-         mem_fragmentation_ratio:1.50\r\n\r\n# Keyspace\r\ndb0:keys=5,expires=0,avg_ttl=0\r\n\r\n"
-    );
+    let sections: Vec<&str> = some.lines().filter(|line| line.starts_with('#')).collect();
+    assert_eq!(sections, ["# Memory", "# Keyspace"]);
+    for line in [
+        "used_memory:100",
+        "used_memory_human:100B",
+        "maxmemory:1000",
+        "maxmemory_policy:wtinylfu",
+        "used_memory_rss:150",
+        "mem_fragmentation_ratio:1.50",
+        "db0:keys=5,expires=0,avg_ttl=0",
+    ] {
+        assert!(some.lines().any(|told| told == line), "{line} in {some}");
+    }
 }
 
 #[tokio::test]
@@ -408,7 +416,7 @@ async fn settings_that_are_live_change_and_counters_begin_anew() {
     client.ask("CONFIG REWRITE", "-ERR The server is running without a config file\r\n").await;
     client.ask("CONFIG RESETSTAT", "+OK\r\n").await;
     client.send(b"INFO stats\r\n").await;
-    client.expect("$255\r\n# Stats\r\ntotal_connections_received:0\r\nrejected_connections:0\r\n").await;
+    client.expect("$399\r\n# Stats\r\ntotal_connections_received:0\r\nrejected_connections:0\r\n").await;
 }
 
 #[tokio::test]

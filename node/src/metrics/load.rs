@@ -7,13 +7,13 @@ const READINGS: usize = 6;
 
 /// The rate of a total that grows.
 #[derive(Debug, Default)]
-pub(super) struct Load {
+pub(crate) struct Load {
     readings: VecDeque<(Duration, u64)>,
 }
 
 impl Load {
     /// Notes what the total was `at`, later than ever before.
-    pub(super) fn note(&mut self, at: Duration, total: u64) {
+    pub(crate) fn note(&mut self, at: Duration, total: u64) {
         if self.readings.len() == READINGS {
             self.readings.pop_front();
         }
@@ -21,7 +21,7 @@ impl Load {
     }
 
     /// How fast it grew lately.
-    pub(super) fn per_second(&self) -> f64 {
+    pub(crate) fn per_second(&self) -> f64 {
         let (Some((began, first)), Some((ended, last))) = (self.readings.front(), self.readings.back())
         else {
             return 0.0;

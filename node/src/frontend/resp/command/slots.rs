@@ -1,0 +1,156 @@
+//! Commands about the slots for which `CLUSTER SLOTS` names this node first.
+//!
+//! Cluster clients send `SCAN` and `DBSIZE` to every node and add the answers up; plain clients ask one node. Both send the
+//! same bytes, and a wrong guess would hide keys from a plain client. So only a client's name makes it a cluster client.
+
+use super::{
+    cluster::{self, SLOTS, told_ranges},
+    error::CommandError,
+    is, keyspace,
+    number::integer,
+};
+use crate::{
+    admin::ClusterInfo,
+    frontend::{
+        Command, Reply,
+        resp::{
+            RespFrontend,
+            answer::Answer,
+            plan::{Commands, Plan},
+            request::Request,
+            session::Session,
+        },
+    },
+    limits,
+    operations::Slots,
+};
+use shoal_proto::types::Keyspace;
+use std::{cmp::Reverse, ops::RangeInclusive};
+
+const EVERY_SLOT: RangeInclusive<u16> = 0..=SLOTS - 1;
+/// Slots that `ORDERBY` returns without a `LIMIT`, as in Valkey.
+const DEFAULT_LIMIT: usize = 16;
+
+/// These are the names that RedisInsight and Valkey Admin give themselves.
+fn is_cluster_client(session: &Session) -> bool {
+    session.name.starts_with(b"redisinsight") || session.name.ends_with(b"cluster_client")
+}
+
+fn own_slots(info: &dyn ClusterInfo, within: RangeInclusive<u16>) -> Slots {
+    let me = info.me().node_id;
+    let own = told_ranges(info)
+        .into_iter()
+        .filter(|range| range.owners.first().is_some_and(|first| first.node_id == me));
+    own.map(|range| range.start.max(*within.start())..=range.end.min(*within.end())).collect()
+}
+
+/// `SCAN`
+pub(super) fn scan(
+    frontend: &RespFrontend,
+    session: &Session,
+    request: &Request,
+) -> Result<Plan, CommandError> {
+    let mut plan = keyspace::scan(request, frontend.backend.now())?;
+    if is_cluster_client(session)
+        && let Commands::One(Command::Scan(step)) = plan.commands
+    {
+        plan.commands = Commands::One(Command::ScanSlots(step, own_slots(&*frontend.info, EVERY_SLOT)));
+    }
+    if session.keyspace != Keyspace::FIRST {
+        plan.relocate(session.keyspace)?;
+    }
+    Ok(plan)
+}
+
+/// `DBSIZE` of a cluster client, if the keys are few enough to count.
+pub(super) fn dbsize(
+    frontend: &RespFrontend,
+    session: &Session,
+    _: &Request,
+) -> Result<Option<Plan>, CommandError> {
+    let counts = is_cluster_client(session) && frontend.info.stats().entries <= limits::DBSIZE_COUNTED;
+    Ok(counts.then(|| {
+        Plan::one(Command::CountSlots(own_slots(&*frontend.info, EVERY_SLOT)), |reply, _| {
+            Answer::number(Some(counts_of(reply).iter().map(|(_, count)| count).sum()))
+        })
+    }))
+}
+
+/// The part of this node's `entries` that `DBSIZE` reports without counting.
+pub(super) fn share(info: &dyn ClusterInfo, session: &Session, entries: u64) -> u64 {
+    if !is_cluster_client(session) {
+        return entries;
+    }
+    let me = info.me().node_id;
+    let held =
+        info.slot_ranges().into_iter().filter(|range| range.owners.iter().any(|owner| owner.node_id == me));
+    let held: u64 = held.map(|range| u64::from(range.end - range.start) + 1).sum();
+    (entries * own_slots(info, EVERY_SLOT).iter().count() as u64).div_ceil(held.max(1))
+}
+
+/// `CLUSTER SLOT-STATS SLOTSRANGE start end | ORDERBY KEY-COUNT [LIMIT limit] [ASC | DESC]`
+pub(super) fn stats(info: &dyn ClusterInfo, request: &Request) -> Result<Plan, CommandError> {
+    let (within, (order, limit)) = match (request.argument(2), request.len()) {
+        (form, 5) if is(form, "SLOTSRANGE") => (
+            cluster::slot(request.argument(3))?..=cluster::slot(request.argument(4))?,
+            (Order::Slot, usize::MAX),
+        ),
+        (form, 4..) if is(form, "ORDERBY") => (EVERY_SLOT, ordering(request)?),
+        _ => return Err(CommandError::Syntax),
+    };
+    if within.is_empty() {
+        return Err(CommandError::NotOffered("the first slot is greater than the last"));
+    }
+    Ok(Plan::capturing(Command::CountSlots(own_slots(info, within)), move |reply, context| {
+        let mut counts = counts_of(reply);
+        match order {
+            Order::Slot => {}
+            Order::Ascending => counts.sort_by_key(|(_, count)| *count),
+            Order::Descending => counts.sort_by_key(|(_, count)| Reverse(*count)),
+        }
+        counts.truncate(limit);
+        Answer::written(context, |writer| {
+            writer.array(counts.len());
+            for (slot, count) in counts {
+                writer.array(2);
+                writer.integer(slot.into());
+                writer.map(1);
+                writer.bulk(b"key-count");
+                writer.integer(count as i64);
+            }
+        })
+    }))
+}
+
+#[derive(Clone, Copy)]
+enum Order {
+    Slot,
+    Ascending,
+    Descending,
+}
+
+fn ordering(request: &Request) -> Result<(Order, usize), CommandError> {
+    if !is(request.argument(3), "KEY-COUNT") {
+        return Err(CommandError::NotOffered(
+            "the only metric of slots is KEY-COUNT; HOTKEYS shows the load",
+        ));
+    }
+    let (mut order, mut limit, mut words) = (Order::Descending, DEFAULT_LIMIT, request.arguments().skip(4));
+    while let Some(word) = words.next() {
+        match word {
+            word if is(word, "ASC") => order = Order::Ascending,
+            word if is(word, "DESC") => order = Order::Descending,
+            word if is(word, "LIMIT") => {
+                let number = u16::try_from(integer(words.next().ok_or(CommandError::Syntax)?)?);
+                let valid = number.ok().filter(|limit| (1..=SLOTS).contains(limit));
+                limit = valid.ok_or(CommandError::NotOffered("LIMIT must be between 1 and 16384"))?.into();
+            }
+            _ => return Err(CommandError::Syntax),
+        }
+    }
+    Ok((order, limit))
+}
+
+fn counts_of(reply: Reply) -> Vec<(u16, u64)> {
+    if let Reply::SlotCounts(counts) = reply { counts } else { Vec::new() }
+}

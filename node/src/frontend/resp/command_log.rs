@@ -1,0 +1,70 @@
+//! The last commands that were slow or large.
+
+use super::{RespFrontend, answer::Answer};
+use crate::limits;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use shoal_proto::types::{Key, Keyspace, UnixMillis};
+use std::collections::VecDeque;
+
+/// How many commands were ever logged, and the last ones.
+#[derive(Debug, Default)]
+pub(super) struct CommandLog(Mutex<(u64, VecDeque<LogEntry>)>);
+
+/// A logged command.
+#[derive(Debug, Clone, Default)]
+pub(super) struct LogEntry {
+    pub(super) number: u64,
+    pub(super) at: UnixMillis,
+    /// Microseconds or bytes.
+    pub(super) amount: u64,
+    pub(super) name: &'static str,
+    pub(super) key: Bytes,
+    /// The client's address, and what it calls itself.
+    pub(super) peer: String,
+    pub(super) client: Bytes,
+}
+
+impl CommandLog {
+    pub(super) fn note(&self, entry: LogEntry) {
+        let (count, entries) = &mut *self.0.lock();
+        entries.push_front(LogEntry { number: *count, ..entry });
+        entries.truncate(limits::SLOW_COMMANDS);
+        *count += 1;
+    }
+
+    /// The last ones first, at most `count`.
+    pub(super) fn last(&self, count: usize) -> Vec<LogEntry> {
+        self.0.lock().1.iter().take(count).cloned().collect()
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.0.lock().1.len()
+    }
+
+    /// Forgets all commands. Their numbers go on.
+    pub(super) fn reset(&self) {
+        self.0.lock().1.clear();
+    }
+}
+
+impl RespFrontend {
+    /// Describes a command of the connection `client`.
+    pub(super) fn log_entry(&self, client: u64, name: &'static str, key: &[u8], amount: u64) -> LogEntry {
+        let session = self.clients.seen(client).map(|client| client.session);
+        let (peer, client) =
+            session.map(|session| (session.peer.to_string(), session.name)).unwrap_or_default();
+        let key = Keyspace::name_of(key);
+        // A copy: a key keeps alive the buffer it was read into.
+        let key = Bytes::copy_from_slice(&key[..key.len().min(limits::SHOWN_BYTES)]);
+        LogEntry { number: 0, at: self.backend.now(), amount, name, key, peer, client }
+    }
+
+    /// Logs an answer if it is large.
+    pub(super) fn log_reply(&self, client: u64, name: &'static str, key: Option<&Key>, answer: &Answer) {
+        if self.stats.is_on() && answer.len() > limits::LARGE_COMMAND_BYTES {
+            let key = key.map_or(&[][..], Key::as_bytes);
+            self.large_replies.note(self.log_entry(client, name, key, answer.len() as u64));
+        }
+    }
+}
