@@ -95,6 +95,8 @@ async fn nodes_divide_the_keys(cluster: &TestCluster) {
         assert_eq!(scan(client, "SCAN").await.len(), 60, "a client without the name sees all");
         ask::<()>(client, "CLIENT SETNAME shop_cluster_client").await;
         assert_eq!(scan(client, "CLUSTERSCAN").await.len(), 60);
+        let ranges: Vec<Vec<redis::Value>> = ask(client, "CLUSTER SLOTS").await;
+        assert!(ranges.iter().all(|range| range.len() == 3), "no node may look like a replica");
     }
     // A busy node may seem dead to another for a moment.
     eventually("each key and slot is on one node", async || {

@@ -1,12 +1,14 @@
 """A REPLAY of commands that Valkey Admin sends to a cluster. Valkey Admin itself does not run."""
 
-from harness import TYPES, Node, expect, fill, primaries
+from harness import TYPES, Node, expect, fill
 
 seed = fill()
-nodes = primaries("valkey_admin_cluster_client")
+# Its library, GLIDE, takes one of the three nodes for the primary of all slots.
+node = Node(name="valkey_admin_cluster_client")
+node("CLIENT SETINFO LIB-NAME GlideJS")
 
 # Without cpu-usec here it finds hot keys through MONITOR.
-[[_, metrics]] = nodes[0]("CLUSTER SLOT-STATS ORDERBY KEY-COUNT LIMIT 1")
+[[_, metrics]] = node("CLUSTER SLOT-STATS ORDERBY KEY-COUNT LIMIT 1")
 expect(metrics, ["key-count", 1])
 monitor = Node()
 monitor("MONITOR")
@@ -14,8 +16,8 @@ seed("GET user:1")
 assert monitor.reply().endswith('"GET" "user:1"')
 
 # The browser.
-expect(sum(node("DBSIZE") for node in nodes), len(TYPES))
-expect(sorted(key for node in nodes for key in node.scan("MATCH * COUNT 50")), sorted(TYPES))
+expect(node("DBSIZE"), len(TYPES))
+expect(sorted(node.scan("MATCH * COUNT 50")), sorted(TYPES))
 assert seed("MEMORY USAGE string SAMPLES 5") > 500
 assert isinstance(seed("OBJECT FREQ user:1"), int)
 

@@ -97,9 +97,11 @@ pub(super) fn cluster(context: &mut Context<'_>, request: &Request) -> Result<()
     if ["SLOTS", "SHARDS", "NODES"].iter().any(|map| is(request.argument(1), map)) {
         context.frontend.redirects.asks(&context.session.peer);
     }
+    // Libraries give each node one role, and scan only primaries.
+    let owners = if super::slots::is_cluster_client(context.session) { 1 } else { usize::MAX };
     match (request.argument(1), request.len()) {
-        (sub, 2) if is(sub, "SLOTS") => slots(info, writer),
-        (sub, 2) if is(sub, "SHARDS") => shards(info, writer),
+        (sub, 2) if is(sub, "SLOTS") => slots(info, owners, writer),
+        (sub, 2) if is(sub, "SHARDS") => shards(info, owners, writer),
         (sub, 2) if is(sub, "NODES") => writer.text(&nodes(info)),
         (sub, 2) if is(sub, "INFO") => writer.text(&summary(info)),
         (sub, 2) if is(sub, "MYID") => writer.bulk(info.me().redis_id.as_bytes()),
@@ -179,8 +181,9 @@ fn told(mut ranges: Vec<SlotRange>, live: &BTreeSet<NodeId>) -> Vec<SlotRange> {
 }
 
 /// Clients take the first owner of a range for its master, and expect to reach all of them.
-fn slots(info: &dyn ClusterInfo, writer: &mut Writer<'_>) {
-    let ranges = told_ranges(info);
+fn slots(info: &dyn ClusterInfo, most_owners: usize, writer: &mut Writer<'_>) {
+    let mut ranges = told_ranges(info);
+    ranges.iter_mut().for_each(|range| range.owners.truncate(most_owners));
     writer.array(ranges.len());
     for range in &ranges {
         writer.array(2 + range.owners.len());
@@ -196,9 +199,10 @@ fn slots(info: &dyn ClusterInfo, writer: &mut Writer<'_>) {
 }
 
 /// A shard is all ranges that have the same owners in the same order.
-fn shards(info: &dyn ClusterInfo, writer: &mut Writer<'_>) {
+fn shards(info: &dyn ClusterInfo, most_owners: usize, writer: &mut Writer<'_>) {
     let live = live_nodes(info);
-    let ranges = ranges(info, &live);
+    let mut ranges = ranges(info, &live);
+    ranges.iter_mut().for_each(|range| range.owners.truncate(most_owners));
     let is_ready = |node: &NodeStatus| node.info.ready;
     let ready: BTreeSet<NodeId> =
         info.status().nodes.into_iter().filter(is_ready).map(|node| node.info.node_id).collect();

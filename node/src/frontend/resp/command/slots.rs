@@ -31,9 +31,11 @@ const EVERY_SLOT: RangeInclusive<u16> = 0..=SLOTS - 1;
 /// Slots that `ORDERBY` returns without a `LIMIT`, as in Valkey.
 const DEFAULT_LIMIT: usize = 16;
 
-/// These are the names that RedisInsight and Valkey Admin give themselves.
-fn is_cluster_client(session: &Session) -> bool {
-    session.name.starts_with(b"redisinsight") || session.name.ends_with(b"cluster_client")
+/// Such a client must take every node for a primary, so `CLUSTER SLOTS` and `SHARDS` show it no replicas. GLIDE reads those
+/// over a connection with another name: it would scan only some nodes, and miss keys.
+pub(super) fn is_cluster_client(session: &Session) -> bool {
+    let is_named = session.name.starts_with(b"redisinsight") || session.name.ends_with(b"cluster_client");
+    is_named && !session.library.starts_with(b"Glide")
 }
 
 fn own_slots(info: &dyn ClusterInfo, within: RangeInclusive<u16>) -> Slots {
