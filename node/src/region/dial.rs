@@ -42,7 +42,9 @@ impl Regions {
             let mut nonce = [0; NONCE_BYTES];
             rng.fill_bytes(&mut nonce);
             let Err(why) = Box::pin(self.use_stream(link, address, nonce)).await;
-            if self.started.elapsed() > STARTING
+            // A stream that ends is no news as long as the next address answers.
+            if !link.is_up()
+                && self.started.elapsed() > STARTING
                 && let Some(held_back) = complaints.pass(Instant::now())
             {
                 tracing::warn!(region = link.name, address, why, held_back, "no link to a region");
