@@ -6,10 +6,14 @@
 mod refusals;
 mod world;
 
-use crate::child::run;
+use crate::{child::run, cluster::patient};
 use redis::cmd;
+use shoal_client::{CallOptions, Failover, Key, Regions, Value};
 use std::{env, ops::Range, time::Duration};
-use tokio::{sync::watch, time::Instant};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
 use world::{DISTANCE, Region, link, until};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -77,7 +81,7 @@ async fn regions_come_through_outages() {
     let cut = link(&mut regions).await;
     writes_cross_at_once(&regions).await;
     let written = a_cut_is_made_up_for(&regions, &cut, sets).await;
-    a_killed_region_is_refilled(&mut regions, &written).await;
+    a_killed_region_is_refilled_and_gets_its_clients_back(&mut regions, &written).await;
 
     cut.send_replace(true);
     regions[0].run("FLUSHALL").await;
@@ -159,11 +163,38 @@ async fn a_cut_is_made_up_for(regions: &[Region], cut: &watch::Sender<bool>, set
     written
 }
 
-async fn a_killed_region_is_refilled(regions: &mut [Region], written: &[String]) {
+async fn a_killed_region_is_refilled_and_gets_its_clients_back(regions: &mut [Region], written: &[String]) {
+    let addresses = |region: &Region| region.listen.iter().map(|listen| listen.grpc.to_string()).collect();
+    let list = [("us", addresses(&regions[1])), ("eu", addresses(&regions[0]))];
+    let failover = Failover { back_after: Duration::from_secs(2), ..Failover::default() };
+    let client = Regions::connect(&list, patient(), failover).await.unwrap();
+    let caller = client.clone();
+    let (errors, last_error) = watch::channel(Instant::now());
+    let load = tokio::spawn(async move {
+        loop {
+            let (key, value) = (Key::new("load").unwrap(), Value::new(caller.active().to_owned()).unwrap());
+            if caller.set(key, value, None, &CallOptions::default()).await.is_err() {
+                errors.send_replace(Instant::now());
+            }
+            sleep(Duration::from_millis(20)).await;
+        }
+    });
+    regions[0].shows("GET load", Some("us")).await;
+    regions[1].running.clear();
+    let killed = Instant::now();
+    crate::cluster::eventually("the client has left", async || client.active() == "eu").await;
+    within("the failover", killed.elapsed(), 2_000);
+    regions[0].shows("GET load", Some("eu")).await;
     regions[1].start();
     regions[1].ready().await;
     passed(&regions[1], "shoal_region_behind_seconds", Instant::now()).await;
     assert_eq!(held(&regions[1], written).await, written.len());
+    regions[0].shows("GET load", Some("us")).await;
+    load.abort();
+    within("errors after the kill", last_error.borrow().saturating_duration_since(killed), 2_000);
+    // No write may follow the flush.
+    regions[1].run("CL EACH_QUORUM DEL load").await;
+    sleep(Duration::from_millis(200)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
