@@ -91,6 +91,8 @@ mod mutant;
 pub mod operations;
 pub mod program;
 mod pubsub;
+#[doc(hidden)]
+pub mod rdb;
 pub mod rebuild;
 pub mod region;
 pub mod replica;

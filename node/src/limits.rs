@@ -80,6 +80,8 @@ pub const CROSS_SLOT_BYTES: usize = 64 * 1024 * 1024;
 pub const CROSS_SLOT_READS: usize = 4;
 /// A program with more arguments is slow.
 pub const QUICK_ARGUMENTS: usize = 256;
+/// So is one that restores more bytes.
+pub const QUICK_PAYLOAD_BYTES: usize = 16 * 1024;
 /// The longest number that `INCRBYFLOAT` reads.
 pub const FLOAT_BYTES: usize = 5 * 1024;
 /// Slow programs, such as scripts, that run at once, each on a thread.
@@ -402,6 +404,43 @@ pub const KEYS_TOLD_BYTES: usize = 16 * 1024 * 1024;
 pub const KEYS_PATIENCE: Duration = Duration::from_secs(10);
 /// Such answers that are put together at once; others wait.
 pub const KEYS_AT_ONCE: usize = 8;
+
+/// Bytes of the strings in one record of an RDB file, uncompressed. Redis may take more for a value than Shoal does.
+pub const RDB_RECORD_BYTES: u64 = 32 * 1024 * 1024;
+/// How long an import or an export waits for a connection.
+pub const MIGRATION_DIAL: Duration = Duration::from_secs(10);
+/// How long a server may be silent to them, and how long the cluster may fail all their requests.
+pub const MIGRATION_PATIENCE: Duration = Duration::from_secs(60);
+/// Their pause after a failure. It exceeds what the clocks of two coordinators differ by.
+pub const MIGRATION_RETRY_PAUSE: Duration = Duration::from_millis(600);
+/// Bytes of their requests in one pipeline.
+pub const MIGRATION_PIPELINE_BYTES: usize = 2 * 1024 * 1024;
+/// Bytes that they keep of one reply or replicated command.
+pub const MIGRATION_REPLY_BYTES: u64 = 1024 * 1024 * 1024;
+/// How deep its arrays may nest.
+pub const MIGRATION_REPLY_DEPTH: usize = 16;
+/// Kinds of skipped data that their report tells apart.
+pub const MIGRATION_REASONS: usize = 32;
+/// Keys that it names of each kind.
+pub const MIGRATION_EXAMPLES: usize = 20;
+/// Bytes of writes that an import sorts by slot. The more there are, the more share a round.
+pub const IMPORT_SORTED_BYTES: usize = 32 * 1024 * 1024;
+/// Bytes of one replication stream that wait in the importer. Further ones wait in the source.
+pub const IMPORT_STREAM_BYTES: usize = 256 * 1024 * 1024;
+/// Of them, how many one batch takes.
+pub const IMPORT_BATCH_BYTES: u64 = 4 * 1024 * 1024;
+/// The least time between two batches, so that a busy key is not copied for each change.
+pub const IMPORT_BATCH_PAUSE: Duration = Duration::from_millis(20);
+/// Words of the edits of one key in a batch. A key with more is copied.
+pub const IMPORT_REPLAYED_WORDS: usize = 16 * 1024;
+/// Copies that the source is asked for at once.
+pub const IMPORT_COPIES: usize = 64;
+/// Keys of which an import remembers that they are ahead of the stream, and as many that Shoal cannot hold.
+pub const IMPORT_TRACKED_KEYS: usize = 256 * 1024;
+/// How often an idle import acknowledges its offset and checks the source's slots.
+pub const IMPORT_HEARTBEAT: Duration = Duration::from_millis(500);
+/// How long an import tries to reach its source again.
+pub const IMPORT_RECONNECT_PATIENCE: Duration = Duration::from_secs(600);
 
 /// Bytes in one page of a rebuild. Whatever else the two nodes have to do waits for as long as it takes to read or write one.
 pub const REBUILD_PAGE_BYTES: u32 = 128 * 1024;

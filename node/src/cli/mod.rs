@@ -16,6 +16,7 @@ mod kubernetes;
 mod manuals;
 mod members;
 mod mget;
+mod migration;
 mod namespace;
 mod node_start;
 pub(crate) mod output;
@@ -77,6 +78,14 @@ enum Command {
     Flush(flush::Flush),
     /// Show or change the levels of requests that name none, by how keys begin
     Namespace(namespace::NamespaceCommand),
+    /// Copy the keys of a running Redis or Valkey, or of an RDB file; exit code 1 when some are left out
+    Import(migration::Import),
+    /// Write all keys to an RDB file that Redis and Valkey read
+    Export(migration::Export),
+    /// Write all keys and namespaces to a file
+    Backup(migration::Backup),
+    /// Load a backup into a cluster of any size
+    Restore(migration::Restore),
     /// Make a node a member: it takes over its share of the keys
     Join(members::Join),
     /// Have the node that is asked hand over its keys and be a member no longer
@@ -130,6 +139,10 @@ impl Cli {
             Command::Scan(command) => command.run().await,
             Command::Flush(command) => command.run().await,
             Command::Namespace(command) => command.run().await,
+            Command::Import(command) => command.run().await,
+            Command::Export(command) => command.run().await,
+            Command::Backup(command) => command.run().await,
+            Command::Restore(command) => command.run().await,
             Command::Join(command) => command.run().await,
             Command::Leave(command) => command.run().await,
             Command::Remove(command) => command.run().await,

@@ -167,17 +167,17 @@ async fn first_fatal(nodes: &[RunningNode]) -> anyhow::Error {
 }
 
 /// The signals that ask a process to stop.
-struct Signals {
+pub(super) struct Signals {
     interrupt: Signal,
     terminate: Signal,
 }
 
 impl Signals {
-    fn install() -> io::Result<Self> {
+    pub(super) fn install() -> io::Result<Self> {
         Ok(Self { interrupt: signal(SignalKind::interrupt())?, terminate: signal(SignalKind::terminate())? })
     }
 
-    async fn received(&mut self) {
+    pub(super) async fn received(&mut self) {
         tokio::select! {
             biased;
             _ = self.interrupt.recv() => {}

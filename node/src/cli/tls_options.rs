@@ -13,16 +13,16 @@ use std::{fs, path::PathBuf};
 pub(crate) struct TlsOptions {
     /// Speak TLS; the certificates of nodes must be signed by a CA in this PEM file
     #[arg(long, value_name = "FILE", env = "SHOAL_TLS_CA")]
-    tls_ca: Option<PathBuf>,
+    pub(super) tls_ca: Option<PathBuf>,
     /// PEM file with a certificate to show to nodes that ask for one
     #[arg(long, value_name = "FILE", env = "SHOAL_TLS_CERT", requires = "tls_key")]
-    tls_cert: Option<PathBuf>,
+    pub(super) tls_cert: Option<PathBuf>,
     /// PEM file with the private key of that certificate
     #[arg(long, value_name = "FILE", env = "SHOAL_TLS_KEY", requires = "tls_cert")]
-    tls_key: Option<PathBuf>,
+    pub(super) tls_key: Option<PathBuf>,
     /// Name that the certificates of nodes must hold [default: the host that is dialled]
     #[arg(long, value_name = "NAME", env = "SHOAL_TLS_NAME")]
-    tls_name: Option<String>,
+    pub(super) tls_name: Option<String>,
 }
 
 impl TlsOptions {

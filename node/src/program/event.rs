@@ -6,7 +6,7 @@ use shoal_proto::types::{EventClasses as Class, KeyEvent, NamedKey, UnixMillis};
 
 /// The events of each class: a command raises the one that has its name, or the one that [`event_name`] gives.
 const CLASSES: [(Class, &str); 6] = [
-    (Class::GENERIC, "copy_to expire move_from move_to persist rename_from rename_to"),
+    (Class::GENERIC, "copy_to expire move_from move_to persist rename_from rename_to restore"),
     (Class::STRING, "append incrby incrbyfloat pfadd set setbit setrange"),
     (Class::HASH, "hdel hexpire hincrby hincrbyfloat hpersist hset"),
     (Class::LIST, "linsert lpop lpush lrem lset ltrim rpop rpush sortstore"),
@@ -65,6 +65,7 @@ fn event_name(
     match command {
         "COPY" => "copy_to",
         "RENAME" | "RENAMENX" => either(is_source, "rename_from", "rename_to"),
+        "RESTORE-ASKING" | "SHOAL.RESTORE" => "restore",
         "SHOAL.MOVE" => either(is_source, "move_from", "move_to"),
         "EXPIREAT" | "GETEX" | "PEXPIRE" | "PEXPIREAT" | "SHOAL.RENEW" | "SHOAL.TOUCH" => {
             either(change.after == Some(None), "persist", "expire")

@@ -11,6 +11,7 @@ mod counter;
 pub(crate) mod derived;
 mod digest;
 pub(crate) mod directory;
+pub(crate) mod dump;
 pub(crate) mod effect;
 mod error;
 mod event;
@@ -42,6 +43,7 @@ mod workspace;
 
 pub(crate) use collection::typed as collections;
 pub use digest::digest;
+pub use dump::is_replayable;
 pub use error::ProgramError;
 pub(crate) use error::{CROSS_SLOT, WRONG_TYPE};
 pub use typed::Typed;
@@ -135,6 +137,7 @@ const FAMILIES: &[&[Command]] = &[
     counter::COMMANDS,
     string::COMMANDS,
     key::COMMANDS,
+    dump::COMMANDS,
     bitmap::COMMANDS,
     bitfield::COMMANDS,
     hyperloglog::COMMANDS,
@@ -228,7 +231,7 @@ pub(crate) fn crosses_slots(program: &Program) -> bool {
 #[must_use]
 pub fn is_slow(program: &Program) -> bool {
     program.arguments.len() > crate::limits::QUICK_ARGUMENTS
-        || commands(program).any(|command| command.is_slow)
+        || commands(program).any(|command| command.is_slow || dump::is_slow(command, program))
 }
 
 /// Whether a client may keep copies of what `program` answers: it runs a read or a script.

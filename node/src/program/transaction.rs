@@ -88,7 +88,7 @@ fn is_exec(arguments: &[Bytes]) -> bool {
 }
 
 /// Lists of arguments, each behind its length.
-fn groups(mut rest: &[Bytes]) -> impl Iterator<Item = &[Bytes]> {
+pub(super) fn groups(mut rest: &[Bytes]) -> impl Iterator<Item = &[Bytes]> {
     std::iter::from_fn(move || {
         let len = integer(rest.split_off_first()?).ok()?;
         rest.split_off(..usize::try_from(len).ok()?)

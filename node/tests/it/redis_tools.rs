@@ -6,12 +6,20 @@ use crate::{
 };
 use std::{collections::BTreeSet, env, net::SocketAddr, process::Command};
 
-/// Runs a tool against a node and returns what it printed; `None`, loudly, on a machine without it.
-async fn run(tool: &str, node: SocketAddr, arguments: &[&str]) -> Option<String> {
+/// Says so loudly if it is not.
+pub(crate) fn is_installed(tool: &str) -> bool {
     if Command::new(tool).arg("--version").output().is_err() {
         let required = env::var("SHOAL_REQUIRE_REDIS_TOOLS").is_ok_and(|value| value == "1");
         assert!(!required, "{tool} is required and not installed");
         eprintln!("SKIPPED: {tool} is not installed; SHOAL_REQUIRE_REDIS_TOOLS=1 makes this a failure");
+        return false;
+    }
+    true
+}
+
+/// Runs a tool against a node and returns what it printed; `None`, loudly, on a machine without it.
+async fn run(tool: &str, node: SocketAddr, arguments: &[&str]) -> Option<String> {
+    if !is_installed(tool) {
         return None;
     }
     let (host, port) = (node.ip().to_string(), node.port().to_string());

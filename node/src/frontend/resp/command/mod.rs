@@ -10,6 +10,7 @@ mod connection;
 mod consistency;
 mod database;
 mod diagnosis;
+mod dump;
 mod error;
 mod function;
 mod hello;
@@ -669,7 +670,7 @@ const SPECS: &[Spec] = &[
 ];
 
 /// The tables of all files. Their rows outrank those of `program`.
-const TABLES: &[&[Spec]] = &[SPECS, lease::SPECS, pubsub::SPECS];
+const TABLES: &[&[Spec]] = &[SPECS, dump::SPECS, lease::SPECS, pubsub::SPECS];
 
 static DIRECTORY: LazyLock<Directory<Spec>> = LazyLock::new(|| {
     let specs = TABLES.iter().copied().flatten().copied().chain(program::all().filter_map(offered));

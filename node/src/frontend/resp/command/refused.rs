@@ -51,9 +51,9 @@ pub(super) const FAMILIES: &[Family] = &[
         names: &["BGREWRITEAOF", "BGSAVE", "LASTSAVE", "SAVE"],
     },
     Family {
-        title: "Serialized values",
-        reason: "moves values in Redis's own format, which this store does not have",
-        names: &["DUMP", "MIGRATE", "RESTORE", "RESTORE-ASKING"],
+        title: "Migration",
+        reason: "would let any client make the node connect elsewhere; use DUMP and RESTORE, or shoal export",
+        names: &["MIGRATE"],
     },
     Family {
         title: "Operation",

@@ -1,0 +1,212 @@
+//! Sends pipelines to a Shoal cluster at QUORUM, through one node at a time.
+
+use super::connection::{Access, Connection, Interrupted, Reply, command};
+use crate::cli::{
+    key_commands::Target,
+    output,
+    remote::Remote,
+    settings::{self, HostPort},
+};
+use anyhow::{Context as _, Result, ensure};
+use bytes::Bytes;
+use clap::Args;
+use shoal_client::Status;
+use shoal_node::limits;
+use shoal_proto::types::UnixMillis;
+use std::collections::VecDeque;
+use tokio::time::{Instant, sleep};
+
+/// How to reach the cluster.
+#[derive(Debug, Args)]
+pub(super) struct ClusterOptions {
+    /// Where nodes serve Redis clients; the keys travel there [default: what the nodes advertise]
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', value_parser = settings::read::<HostPort>)]
+    resp: Vec<HostPort>,
+    /// The user to whom the token belongs
+    #[arg(long, value_name = "NAME", default_value = "default")]
+    user: String,
+    #[command(flatten)]
+    pub(super) target: Target,
+}
+
+impl ClusterOptions {
+    pub(super) async fn connect(&self) -> Result<(Remote, Status, Cluster)> {
+        let remote = Remote::connect(&self.target, None).await?;
+        let status = remote.status().await?;
+        ensure!(status.vnodes > 0, "the node has not joined a cluster yet");
+        let mut addresses: VecDeque<_> = self.resp.iter().map(HostPort::to_string).collect();
+        if addresses.is_empty() {
+            let (asked, others): (Vec<_>, Vec<_>) =
+                status.nodes.iter().partition(|node| node.node_id == status.node_id);
+            addresses.extend(asked.iter().chain(&others).map(|node| node.resp_address.clone()));
+        }
+        let password = self.target.token.read()?.map(|secret| secret.reveal().into());
+        let access = Access { tls: self.target.tls.connector()?, user: self.user.clone().into(), password };
+        let mut cluster = Cluster { addresses, access, connection: None, window: limits::RESP_BATCH };
+        cluster.connection = Some(cluster.dial().await?);
+        Ok((remote, status, cluster))
+    }
+}
+
+/// An encoded command.
+pub(super) struct Request {
+    pub(super) bytes: Vec<u8>,
+    /// To run it twice does no harm.
+    pub(super) is_idempotent: bool,
+}
+
+impl Request {
+    pub(super) fn idempotent(words: &[&[u8]]) -> Self {
+        Self { bytes: command(words), is_idempotent: true }
+    }
+}
+
+/// Takes the place of a request and its reply.
+type OnReply<'a> = &'a mut dyn FnMut(usize, Reply) -> Result<()>;
+
+pub(super) struct Cluster {
+    /// The node in use comes first.
+    addresses: VecDeque<String>,
+    access: Access,
+    connection: Option<Connection>,
+    /// Requests in one pipeline. It shrinks when the cluster does not keep up.
+    window: usize,
+}
+
+impl Cluster {
+    /// Another connection, which begins at the next node.
+    pub(super) fn fork(&self, number: usize) -> Self {
+        let mut addresses = self.addresses.clone();
+        addresses.rotate_left(number % addresses.len());
+        Self { addresses, access: self.access.clone(), connection: None, window: self.window }
+    }
+
+    /// Runs requests in any order. It repeats idempotent ones after a transient failure; the others get an error as their reply.
+    pub(super) async fn run(
+        &mut self,
+        database: u64,
+        requests: &[&Request],
+        on_reply: OnReply<'_>,
+    ) -> Result<()> {
+        let (mut waiting, mut progressed) = ((0..requests.len()).collect::<VecDeque<_>>(), Instant::now());
+        while !waiting.is_empty() {
+            let mut bytes = 0;
+            let fitting = waiting.iter().take(self.window).take_while(|place| {
+                bytes += requests[**place].bytes.len();
+                bytes <= limits::MIGRATION_PIPELINE_BYTES
+            });
+            let count = fitting.count().max(1);
+            let mut unanswered: VecDeque<_> = waiting.drain(..count).collect();
+            let result = self.pipeline(database, requests, &mut unanswered, on_reply).await;
+            if unanswered.len() < count {
+                progressed = Instant::now();
+            }
+            let Err(error) = result else {
+                self.window = limits::RESP_BATCH.min(self.window + self.window / 8 + 1);
+                continue;
+            };
+            let why = output::one_line(&error);
+            // A silent node may wake up, and overwrite what has gone through another one since.
+            let may_pass = error.downcast_ref::<Interrupted>().is_some_and(|it| !it.is_silent);
+            ensure!(may_pass && progressed.elapsed() < limits::MIGRATION_PATIENCE, "{why}");
+            self.window = count.div_ceil(2);
+            sleep(limits::MIGRATION_RETRY_PAUSE).await;
+            for place in unanswered {
+                match requests[place].is_idempotent {
+                    true => waiting.push_front(place),
+                    false => on_reply(place, Reply::Error(why.clone()))?,
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the requests at `places`, and leaves those without a final reply there.
+    async fn pipeline(
+        &mut self,
+        database: u64,
+        requests: &[&Request],
+        places: &mut VecDeque<usize>,
+        on_reply: OnReply<'_>,
+    ) -> Result<()> {
+        let mut connection = match self.connection.take() {
+            Some(connection) => connection,
+            None => self.dial().await?,
+        };
+        let node = || format!("node {}", self.addresses[0]);
+        // By itself, lest the requests reach another database if it fails.
+        connection.ask(&format!("SELECT {database}")).await.and_then(|it| it.text()).with_context(node)?;
+        let commands: Vec<_> = places.iter().map(|place| &requests[*place].bytes[..]).collect();
+        connection.output.send(&commands.concat()).await.with_context(node)?;
+        let mut failure = Reply::Nil;
+        for _ in 0..places.len() {
+            let reply = connection.input.reply().await.with_context(node)?;
+            if reply.is_transient() {
+                failure = reply;
+                places.rotate_left(1);
+            } else if let Some(place) = places.pop_front() {
+                on_reply(place, reply)?;
+            }
+        }
+        self.connection = Some(connection);
+        failure.checked().map(drop).with_context(node)
+    }
+
+    async fn dial(&mut self) -> Result<Connection> {
+        let mut untried = self.addresses.len();
+        loop {
+            let address = self.addresses.front().context("the cluster names no node")?;
+            let opened = async {
+                let mut connection = Connection::open(address, &self.access).await?;
+                connection.ask("CL QUORUM").await?.checked()?;
+                anyhow::Ok(connection)
+            };
+            let opened = opened.await.with_context(|| format!("node {address} (see --resp and --user)"));
+            untried -= 1;
+            if opened.is_ok() || untried == 0 {
+                return opened;
+            }
+            self.addresses.rotate_left(1);
+        }
+    }
+
+    /// Runs one idempotent command, which must succeed.
+    pub(super) async fn ask(&mut self, database: u64, words: &[&[u8]]) -> Result<Reply> {
+        let mut answer = Reply::Nil;
+        let mut keep = |_, reply| {
+            answer = reply;
+            answer.checked().map(drop)
+        };
+        self.run(database, &[&Request::idempotent(words)], &mut keep).await?;
+        Ok(answer)
+    }
+
+    pub(super) async fn now(&mut self) -> Result<UnixMillis> {
+        self.ask(0, &[b"TIME"]).await?.time()
+    }
+}
+
+/// A walk over the keys of one database.
+pub(super) struct Scan {
+    database: u64,
+    cursor: Option<Bytes>,
+}
+
+impl Scan {
+    pub(super) fn new(database: u64) -> Self {
+        Self { database, cursor: Some("0".into()) }
+    }
+
+    /// At least one key; `None` at the end.
+    pub(super) async fn page(&mut self, cluster: &mut Cluster) -> Result<Option<Vec<Bytes>>> {
+        while let Some(cursor) = &self.cursor {
+            let page = cluster.ask(self.database, &[b"SCAN", cursor, b"COUNT", b"1000"]).await?;
+            self.cursor = Some(page.at(0)?.text()?).filter(|cursor| cursor != "0");
+            let keys = page.at(1)?.items()?;
+            if !keys.is_empty() {
+                return keys.iter().map(Reply::text).collect::<Result<_>>().map(Some);
+            }
+        }
+        Ok(None)
+    }
+}

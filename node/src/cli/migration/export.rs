@@ -1,0 +1,150 @@
+//! `shoal export` and `shoal backup`.
+
+use super::{
+    Name,
+    cluster::{Cluster, ClusterOptions, Request, Scan},
+    connection::Reply,
+    namespace,
+    report::Progress,
+};
+use crate::cli::run::Signals;
+use anyhow::{Context as _, Result, bail, ensure};
+use bytes::Bytes;
+use clap::{Args, ValueEnum};
+use shoal_membership::ring;
+use shoal_node::rdb::{self, Format, Writer};
+use shoal_proto::types::{Collection, DATABASES, UnixMillis, Value};
+use std::{
+    collections::BTreeSet,
+    fs::File,
+    io::BufWriter,
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
+
+/// `shoal backup`.
+#[derive(Debug, Args)]
+pub(crate) struct Backup {
+    /// The file to write; it appears, or replaces an older one, only when it is complete
+    file: PathBuf,
+    #[command(flatten)]
+    cluster: ClusterOptions,
+}
+
+/// `shoal export`.
+#[derive(Debug, Args)]
+pub(crate) struct Export {
+    /// Who is to read the file
+    #[arg(long, value_enum, default_value = "portable")]
+    format: Audience,
+    #[command(flatten)]
+    backup: Backup,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum Audience {
+    /// Redis from 5 on, and Valkey; fields of hashes lose their expiry
+    Portable,
+    /// Redis from 7.4 on
+    Redis,
+    /// Valkey from 9 on
+    Valkey,
+}
+
+impl Export {
+    pub(crate) async fn run(self) -> Result<ExitCode> {
+        let format = match self.format {
+            Audience::Portable => Format::Portable,
+            Audience::Redis => Format::Redis74,
+            Audience::Valkey => Format::Valkey9,
+        };
+        self.backup.run_as(format).await
+    }
+}
+
+impl Backup {
+    pub(crate) async fn run(self) -> Result<ExitCode> {
+        self.run_as(Format::Valkey9).await
+    }
+
+    async fn run_as(&self, format: Format) -> Result<ExitCode> {
+        let (progress, mut signals) = (Progress::new(), Signals::install()?);
+        tokio::select! {
+            biased;
+            () = signals.received() => bail!("interrupted: {} is not written", self.file.display()),
+            never = progress.show() => match never {},
+            saved = Box::pin(self.save(format, &progress)) => saved.with_context(|| format!("cannot write {}", self.file.display()))?,
+        }
+        progress.finish("wrote", self.cluster.target.json)
+    }
+
+    async fn save(&self, format: Format, progress: &Progress) -> Result<()> {
+        // The rename must replace neither a link nor a device.
+        let path =
+            if self.file.exists() { self.file.canonicalize()? } else { std::path::absolute(&self.file)? };
+        ensure!(path.is_file() || !path.exists(), "it is no regular file");
+        let folder = path.parent().unwrap_or(Path::new("/"));
+        let mut partial =
+            BufWriter::new(tempfile::Builder::new().prefix(".shoal-partial-").tempfile_in(folder)?);
+        let (_, status, mut cluster) = self.cluster.connect().await?;
+        let mut writer = Writer::new(&mut partial, format);
+        status
+            .namespaces
+            .iter()
+            .filter_map(namespace::encode)
+            .for_each(|it| writer.auxiliary(namespace::FIELD, &it));
+        let mut exporter = Exporter { writer, format, progress };
+        for database in 0..DATABASES as u64 {
+            exporter.database(&mut cluster, database, status.vnodes.try_into()?).await?;
+        }
+        exporter.writer.finish()?;
+        let complete = partial.into_inner()?;
+        complete.as_file().sync_all()?;
+        complete.persist(&path)?;
+        Ok(File::open(folder)?.sync_all()?)
+    }
+}
+
+struct Exporter<'a> {
+    writer: Writer<'a>,
+    format: Format,
+    progress: &'a Progress,
+}
+
+impl Exporter<'_> {
+    async fn database(&mut self, cluster: &mut Cluster, database: u64, vnodes: u16) -> Result<()> {
+        let (mut scan, mut seen) = (Scan::new(database), BTreeSet::new());
+        while let Some(mut keys) = scan.page(cluster).await? {
+            // A scan takes vnodes in order, and begins one again if its owner fails.
+            keys.retain(|key| seen.insert((ring::vnode_of(key, vnodes), key.clone())));
+            if let Some(&(vnode, _)) = seen.last() {
+                seen = seen.split_off(&(vnode, Bytes::new()));
+            }
+            let reads: Vec<_> = keys.iter().map(|key| Request::idempotent(&[b"SHOAL.DUMP", key])).collect();
+            let now = cluster.now().await?;
+            let mut add =
+                |place: usize, reply| self.add(&Name { database, key: keys[place].clone() }, &reply, now);
+            cluster.run(database, &reads.iter().collect::<Vec<_>>(), &mut add).await?;
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, name: &Name, reply: &Reply, now: UnixMillis) -> Result<()> {
+        if *reply == Reply::Nil {
+            return Ok(());
+        }
+        let (value_type, bytes, expiry) =
+            (reply.at(0)?.text()?, reply.at(1)?.text()?, reply.at(2)?.number()?);
+        let value = match &value_type[..] {
+            b"string" => Value::new(bytes)?,
+            _ => Collection::decode(&bytes).context("the node sends an unknown type of value")?.try_into()?,
+        };
+        self.writer.key(name.database, &name.key, &value, (expiry > 0).then(|| rdb::instant(expiry)), now)?;
+        let mut report = self.progress.report();
+        report.keys += 1;
+        if self.format == Format::Portable && rdb::has_expiring_fields(&value, now) {
+            report.skip("expiries of fields (see --format)", Some(name));
+        }
+        Ok(())
+    }
+}

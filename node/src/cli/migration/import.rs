@@ -1,0 +1,172 @@
+//! `shoal import` and `shoal restore`.
+
+use super::{
+    cluster::{Cluster, ClusterOptions, Scan},
+    load::{Loaded, load},
+    namespace,
+    replica::{Job, Replica},
+    report::Progress,
+    source::{Source, SourceTls},
+};
+use crate::cli::{remote::Remote, run::Signals};
+use anyhow::{Context as _, Result, anyhow, ensure};
+use clap::Args;
+use futures::future::{LocalBoxFuture, try_join_all};
+use shoal_client::{NodeStatus, Status};
+use shoal_node::limits;
+use shoal_proto::types::DATABASES;
+use std::{
+    fs::File,
+    path::{Path, PathBuf},
+    process::ExitCode,
+    sync::Arc,
+};
+use tokio_util::sync::CancellationToken;
+
+/// `shoal import`.
+#[derive(Debug, Args)]
+pub(crate) struct Import {
+    #[arg(
+        help = "An RDB file, or redis[s]://[USER:PASSWORD@]HOST[:PORT][/DATABASE]; REDISCLI_AUTH may hold the password"
+    )]
+    source: PathBuf,
+    /// End after the server's snapshot, instead of following its changes until Ctrl-C
+    #[arg(long)]
+    once: bool,
+    /// Keep the cluster's other keys: fail where a replica would empty itself
+    #[arg(long)]
+    merge: bool,
+    #[command(flatten)]
+    tls: SourceTls,
+    #[command(flatten)]
+    cluster: ClusterOptions,
+}
+
+/// `shoal restore`.
+#[derive(Debug, Args)]
+pub(crate) struct Restore {
+    /// A file from shoal backup; its keys replace those of the same names
+    file: PathBuf,
+    #[command(flatten)]
+    cluster: ClusterOptions,
+}
+
+impl Import {
+    pub(crate) async fn run(self) -> Result<ExitCode> {
+        let url = self.source.to_string_lossy();
+        let source = url.contains("://").then(|| Source::new(&url, &self.tls)).transpose()?;
+        let (run, mut cluster) = Run::begin(&self.cluster).await?;
+        let work = async {
+            match source {
+                Some(source) => self.replicate(source, &mut cluster, &run).await,
+                None => run.load(&self.source, &mut cluster).await.map(drop),
+            }
+        };
+        run.supervise("imported", Box::pin(work)).await
+    }
+
+    async fn replicate(&self, source: Source, cluster: &mut Cluster, run: &Run) -> Result<()> {
+        let shards = source.shards(&source.address).await?;
+        for database in (0..DATABASES as u64).filter(|it| source.takes(*it) && !self.once && !self.merge) {
+            ensure!(
+                Scan::new(database).page(cluster).await?.is_none(),
+                "the cluster has keys in database {database}: keep them with --merge, or drop all with shoal flush"
+            );
+        }
+        let job = Job {
+            source,
+            shards,
+            once: self.once,
+            merge: self.merge,
+            progress: run.progress.clone(),
+            stop: run.stop.clone(),
+        };
+        let replicas =
+            (0..job.shards.len()).map(|shard| Replica::new(&job, shard, cluster.fork(shard)).run());
+        try_join_all(replicas).await.map(drop)
+    }
+}
+
+impl Restore {
+    pub(crate) async fn run(self) -> Result<ExitCode> {
+        let (run, mut cluster) = Run::begin(&self.cluster).await?;
+        let work = async {
+            for field in run.load(&self.file, &mut cluster).await?.namespaces {
+                let (prefix, levels) =
+                    namespace::decode(&field).context("a namespace in the file is damaged")?;
+                run.remote.set_namespace(prefix, levels).await.context("cannot restore a namespace")?;
+            }
+            Ok(())
+        };
+        run.supervise("restored", Box::pin(work)).await
+    }
+}
+
+/// What both commands do around their work.
+struct Run {
+    remote: Remote,
+    before: Status,
+    as_json: bool,
+    progress: Arc<Progress>,
+    stop: CancellationToken,
+}
+
+impl Run {
+    async fn begin(options: &ClusterOptions) -> Result<(Self, Cluster)> {
+        let (remote, before, cluster) = Box::pin(options.connect()).await?;
+        let (progress, stop) = (Arc::new(Progress::new()), CancellationToken::new());
+        Ok((Self { remote, before, as_json: options.target.json, progress, stop }, cluster))
+    }
+
+    async fn load(&self, path: &Path, cluster: &mut Cluster) -> Result<Loaded> {
+        let title = path.display().to_string();
+        let file = File::open(path).with_context(|| format!("cannot open the file {title}"))?;
+        load(file, &title, None, cluster, &self.progress).await
+    }
+
+    async fn supervise(&self, verb: &str, work: LocalBoxFuture<'_, Result<()>>) -> Result<ExitCode> {
+        let signals = Signals::install()?;
+        let outcome = tokio::select! {
+            biased;
+            () = self.aborted(signals) => Err(anyhow!("interrupted: the cluster has only a part of the data")),
+            never = self.progress.show() => match never {},
+            outcome = work => outcome,
+        };
+        if let Err(error) = outcome {
+            if self.progress.report().keys > 0 {
+                // The first error matters more than one of the output.
+                let _ = self.progress.finish(verb, self.as_json);
+            }
+            return Err(error);
+        }
+        match self.evictions().await {
+            Ok(evicted) => self.progress.report().evicted = evicted,
+            Err(error) => {
+                self.progress.say(&format!("cannot tell whether the cluster has evicted keys: {error}"))
+            }
+        }
+        self.progress.finish(verb, self.as_json)
+    }
+
+    /// The first signal lets replicas catch up, if any follows its source.
+    async fn aborted(&self, mut signals: Signals) {
+        signals.received().await;
+        if !self.progress.report().lag.is_empty() {
+            self.progress.say("applying the last changes; interrupt again to give them up");
+            self.stop.cancel();
+            signals.received().await;
+        }
+    }
+
+    async fn evictions(&self) -> Result<u64> {
+        // A node keeps the reports of its peers for a while.
+        if self.progress.began.elapsed() > limits::REPORT_LIFE {
+            tokio::time::sleep(limits::REPORT_LIFE).await;
+        }
+        let count = |node: &NodeStatus| Some(node.report.as_ref()?.stats.evictions);
+        let growth = |node: &NodeStatus| {
+            count(node)?.checked_sub(count(self.before.nodes.iter().find(|it| it.node_id == node.node_id)?)?)
+        };
+        Ok(self.remote.status().await?.nodes.iter().filter_map(growth).sum())
+    }
+}

@@ -1,0 +1,111 @@
+//! Loads an RDB file into the cluster. One thread decodes while the last keys are being written.
+
+use super::{
+    Name,
+    cluster::Cluster,
+    namespace, parse,
+    report::Progress,
+    write::{Write, Writes},
+};
+use anyhow::{Context as _, Result};
+use shoal_node::{
+    limits,
+    program::Item,
+    rdb::{self, Reader, Record},
+};
+use shoal_proto::types::{Database, MAX_NAMESPACES, UnixMillis};
+use std::{
+    collections::BTreeSet,
+    fs::File,
+    io::{BufReader, Seek as _},
+    mem,
+    sync::Arc,
+};
+use tokio::sync::mpsc;
+
+pub(super) const FAR_DATABASE: &str = "databases beyond 15";
+
+/// What a file has beside the keys that were written.
+#[derive(Default)]
+pub(super) struct Loaded {
+    /// Keys that Shoal cannot hold.
+    pub(super) unsupported: BTreeSet<Name>,
+    pub(super) namespaces: Vec<Vec<u8>>,
+    /// The database in which a replication stream goes on.
+    pub(super) selected: u64,
+}
+
+/// Writes nothing unless the checksum is right. `only` names the one database to take.
+pub(super) async fn load(
+    file: File,
+    title: &str,
+    only: Option<u64>,
+    cluster: &mut Cluster,
+    progress: &Arc<Progress>,
+) -> Result<Loaded> {
+    let (sender, mut batches) = mpsc::channel(1);
+    let decoder =
+        Decoder { only, now: cluster.now().await?, progress: progress.clone(), loaded: Loaded::default() };
+    let decoding = tokio::task::spawn_blocking(move || decoder.run(file, &sender));
+    while let Some(writes) = batches.recv().await {
+        let (count, failures) = (writes.len(), writes.send(cluster).await?);
+        let mut report = progress.report();
+        report.keys += count - failures.refused.len();
+        failures.refused.iter().for_each(|(name, why)| report.skip(why, Some(name)));
+    }
+    decoding.await?.with_context(|| format!("cannot read {title}"))
+}
+
+struct Decoder {
+    only: Option<u64>,
+    now: UnixMillis,
+    progress: Arc<Progress>,
+    loaded: Loaded,
+}
+
+impl Decoder {
+    fn run(mut self, file: File, batches: &mpsc::Sender<Writes>) -> Result<Loaded> {
+        let (len, mut file) = (file.metadata()?.len(), BufReader::new(file));
+        file.rewind().context("it must be a file, not a pipe")?;
+        rdb::verify(&mut file, len)?;
+        file.rewind()?;
+        let (mut reader, mut writes) = (Reader::new(&mut file)?, Writes::default());
+        while let Some(record) = reader.record()? {
+            self.take(record, &mut writes);
+            if writes.is_full() {
+                batches.blocking_send(mem::take(&mut writes))?;
+            }
+        }
+        batches.blocking_send(writes)?;
+        Ok(self.loaded)
+    }
+
+    fn take(&mut self, record: Record, writes: &mut Writes) {
+        match record {
+            Record::Library => self.progress.report().skip("libraries of functions", None),
+            Record::Auxiliary(name, value) => match &name[..] {
+                b"repl-stream-db" => self.loaded.selected = parse(&value).unwrap_or(0),
+                namespace::FIELD if self.loaded.namespaces.len() < MAX_NAMESPACES => {
+                    self.loaded.namespaces.push(value)
+                }
+                _ => {}
+            },
+            Record::Key { database, .. } if self.only.is_some_and(|only| only != database) => {}
+            Record::Key { expires_at: Some(at), .. } if at <= self.now => self.progress.report().expired += 1,
+            Record::Key { database, key, value, expires_at } => {
+                match (Name { database, key: key.into() }, value) {
+                    (name, _) if Database::new(database).is_none() => self.skip(FAR_DATABASE, name),
+                    (name, Err(what)) => self.skip(&what.to_string(), name),
+                    (name, Ok(value)) => writes.push(Write::put(name, Some(&Item { value, expires_at }))),
+                }
+            }
+        }
+    }
+
+    fn skip(&mut self, what: &str, name: Name) {
+        self.progress.report().skip(what, Some(&name));
+        if self.loaded.unsupported.len() < limits::IMPORT_TRACKED_KEYS {
+            self.loaded.unsupported.insert(name);
+        }
+    }
+}

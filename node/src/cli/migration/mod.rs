@@ -1,0 +1,34 @@
+//! `shoal import`, `export`, `backup` and `restore`.
+//!
+//! ```text
+//! Redis ──> replica ──> changes ──┐
+//!              └──> file ──> load ┴──> cluster ──> export ──> file
+//! ```
+
+mod cluster;
+mod connection;
+mod export;
+mod import;
+mod load;
+mod namespace;
+mod replica;
+mod report;
+mod source;
+mod write;
+
+pub(super) use export::{Backup, Export};
+pub(super) use import::{Import, Restore};
+
+use bytes::Bytes;
+use std::str::FromStr;
+
+/// A key in its database.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Name {
+    database: u64,
+    key: Bytes,
+}
+
+fn parse<T: FromStr>(text: &[u8]) -> Option<T> {
+    str::from_utf8(text).ok()?.parse().ok()
+}

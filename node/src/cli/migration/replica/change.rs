@@ -1,0 +1,92 @@
+//! Pure: what a command of a replication stream does to which keys.
+
+use crate::cli::migration::{Name, parse};
+use bytes::Bytes;
+use shoal_node::{
+    program::{Item, is_replayable},
+    rdb,
+};
+use shoal_proto::types::{UnixMillis, Value};
+
+/// What has happened to one key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Change {
+    /// It has this value, or none.
+    Put(Option<Item>),
+    /// This command has edited it, and does the same in Shoal.
+    Edit(Vec<Bytes>),
+    /// It has another value, which only the source knows.
+    Replaced,
+    /// A command that Shoal cannot replay may have edited it.
+    Touched,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Effect {
+    Keys(Vec<(Name, Change)>),
+    /// The source must name the keys of this command in this database.
+    Unknown(u64, Vec<Bytes>),
+    /// Empties one database, or all.
+    Flush(Option<u64>),
+    SwapDatabases,
+    /// The key has come from a node of a Redis Cluster.
+    Migrated(Name),
+}
+
+/// `is_whole` is false if an argument was too long to keep. `SELECT` changes `selected`.
+pub(super) fn effect(command: Vec<Bytes>, is_whole: bool, selected: &mut u64) -> Effect {
+    let Some((verb, arguments)) = command.split_first() else { return Effect::Keys(Vec::new()) };
+    let database = *selected;
+    let name = |key: &Bytes| Name { database, key: key.clone() };
+    let replaced = |key: &Bytes| (name(key), Change::Replaced);
+    let replaced_in = |key: &Bytes, number: &[u8]| {
+        (Name { database: parse(number).unwrap_or(database), ..name(key) }, Change::Replaced)
+    };
+    let set =
+        |key: &Bytes, value: &Bytes, options: &[Bytes]| match (Value::new(value.clone()), expiry(options)) {
+            (Ok(value), Some(expires_at)) if is_whole => {
+                (name(key), Change::Put(Some(Item { value, expires_at })))
+            }
+            _ => replaced(key),
+        };
+    Effect::Keys(match (&verb.to_ascii_uppercase()[..], arguments) {
+        (b"SELECT", [number]) => {
+            *selected = parse(number).unwrap_or(u64::MAX);
+            Vec::new()
+        }
+        (b"EXEC" | b"MULTI" | b"PING" | b"PUBLISH" | b"REPLCONF" | b"SCRIPT" | b"SPUBLISH", _) => Vec::new(),
+        (b"FLUSHALL", _) => return Effect::Flush(None),
+        (b"FLUSHDB", _) => return Effect::Flush(Some(database)),
+        (b"SWAPDB", _) => return Effect::SwapDatabases,
+        (b"RESTORE-ASKING", [key, ..]) => return Effect::Migrated(name(key)),
+        (b"DEL" | b"UNLINK", keys) if is_whole => {
+            keys.iter().map(|key| (name(key), Change::Put(None))).collect()
+        }
+        (b"GETSET" | b"SET" | b"SETNX", [key, value, options @ ..]) => vec![set(key, value, options)],
+        (b"MSET" | b"MSETNX", pairs) => {
+            pairs.as_chunks().0.iter().map(|[key, value]| set(key, value, &[])).collect()
+        }
+        (b"RENAME" | b"RENAMENX", keys) => keys.iter().map(replaced).collect(),
+        (b"MOVE", [key, to, ..]) => vec![replaced(key), replaced_in(key, to)],
+        (b"COPY", [_, key, options @ ..]) => {
+            let to = options.windows(2).rfind(|pair| pair[0].eq_ignore_ascii_case(b"DB"));
+            vec![to.map_or_else(|| replaced(key), |pair| replaced_in(key, &pair[1]))]
+        }
+        (b"BITOP", [_, key, ..])
+        | (b"GEOSEARCHSTORE" | b"PSETEX" | b"RESTORE" | b"SETEX" | b"ZRANGESTORE", [key, ..])
+        | (b"SDIFFSTORE" | b"SINTERSTORE" | b"SUNIONSTORE", [key, ..])
+        | (b"ZDIFFSTORE" | b"ZINTERSTORE" | b"ZUNIONSTORE", [key, ..]) => vec![replaced(key)],
+        (_, [key, ..]) if is_whole && is_replayable(&command) => vec![(name(key), Change::Edit(command))],
+        _ => return Effect::Unknown(database, command),
+    })
+}
+
+/// The expiry that these options of `SET` give, if they alone tell it. A stream has only commands whose conditions held.
+fn expiry(options: &[Bytes]) -> Option<Option<UnixMillis>> {
+    let Some((option, rest)) = options.split_first() else { return Some(None) };
+    match (&option.to_ascii_uppercase()[..], rest) {
+        (b"GET" | b"NX" | b"XX", _) if rest.len() <= 3 => expiry(rest),
+        (b"PXAT", [at]) => Some(Some(rdb::instant(parse(at)?))),
+        _ => None,
+    }
+}

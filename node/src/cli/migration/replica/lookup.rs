@@ -1,0 +1,105 @@
+//! Asks the source, as an ordinary client, what its stream does not tell.
+
+use super::change::{Change, Effect};
+use crate::cli::migration::{
+    Name,
+    connection::{Connection, Reply, command, interrupted},
+};
+use anyhow::{Context as _, Result};
+use shoal_node::{
+    program::Item,
+    rdb::{self, RdbError, Unsupported},
+};
+
+pub(super) struct Lookup {
+    pub(super) connection: Connection,
+    /// Redis has `PEXPIRETIME` from 7.0 on.
+    has_expire_time: bool,
+}
+
+/// A key as it was at one offset of the stream.
+pub(super) struct KeyCopy {
+    pub(super) offset: u64,
+    /// Its value, if it has one; or what it is, if Shoal cannot hold it.
+    pub(super) item: Result<Option<Item>, String>,
+}
+
+impl Lookup {
+    pub(super) async fn new(mut connection: Connection) -> Result<Self> {
+        let has_expire_time = *connection.ask("COMMAND INFO pexpiretime").await?.at(0)? != Reply::Nil;
+        Ok(Self { connection, has_expire_time })
+    }
+
+    /// Where the stream ends now.
+    pub(super) async fn offset(&mut self) -> Result<u64> {
+        offset(&self.connection.ask("ROLE").await?)
+    }
+
+    /// Finds the keys of unknown commands. Those without keys stay unknown.
+    pub(super) async fn resolve(&mut self, effects: &mut [(u64, Effect)]) -> Result<()> {
+        let mut questions = Vec::new();
+        for (_, effect) in &*effects {
+            if let Effect::Unknown(_, unknown) = effect {
+                let mut words: Vec<&[u8]> = vec![b"COMMAND", b"GETKEYS"];
+                words.extend(unknown.iter().map(|word| &word[..]));
+                questions.extend(command(&words));
+            }
+        }
+        self.connection.output.send(&questions).await?;
+        for (_, effect) in effects {
+            let Effect::Unknown(database, _) = *effect else { continue };
+            let keys = self.connection.input.reply().await?;
+            if !matches!(&keys, Reply::Error(why) if why.starts_with("ERR ")) {
+                let touched = |key: &Reply| Ok((Name { database, key: key.text()? }, Change::Touched));
+                *effect = Effect::Keys(keys.items()?.iter().map(touched).collect::<Result<_>>()?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Asks for copies of keys of one database. [`Lookup::receive`] returns them in order.
+    pub(super) async fn request(&mut self, names: &[Name]) -> Result<()> {
+        self.connection.ask(&format!("SELECT {}", names[0].database)).await?.checked()?;
+        let expiry: &[u8] = if self.has_expire_time { b"PEXPIRETIME" } else { b"PTTL" };
+        let mut questions = Vec::new();
+        for Name { key, .. } in names {
+            let transaction: [&[&[u8]]; _] =
+                [&[b"MULTI"], &[b"TIME"], &[expiry, key], &[b"DUMP", key], &[b"ROLE"], &[b"EXEC"]];
+            questions.extend(transaction.map(command).concat());
+        }
+        self.connection.output.send(&questions).await
+    }
+
+    pub(super) async fn receive(&mut self) -> Result<KeyCopy> {
+        let results = loop {
+            // The commands before `EXEC` answer a status.
+            let reply = self.connection.input.reply().await?;
+            if !matches!(reply, Reply::Text(_)) {
+                break reply;
+            }
+        };
+        let [time, expiry, payload, role] = results.items()?.first_chunk().context("a reply is too short")?;
+        let origin = if self.has_expire_time { 0 } else { time.time()?.0 };
+        let expires_at = Some(expiry.number()?)
+            .filter(|it| *it >= 0)
+            .map(|it| rdb::instant(it.saturating_add_unsigned(origin)));
+        let item = match payload {
+            Reply::Nil => Ok(None),
+            Reply::TooLong => Err(Unsupported::TooLarge.to_string()),
+            payload => match rdb::from_payload(&payload.text()?) {
+                Ok(Ok(value)) => Ok(Some(Item { value, expires_at })),
+                Ok(Err(Unsupported::Empty)) => Ok(None),
+                Ok(Err(what)) => Err(what.to_string()),
+                Err(RdbError::Unknown(kind)) => Err(format!("values of the unknown type {kind}")),
+                Err(error) => return Err(error).context("cannot read an answer to DUMP"),
+            },
+        };
+        Ok(KeyCopy { offset: offset(role)?, item })
+    }
+}
+
+/// The offset in an answer to `ROLE`. A replica tells none while it lacks its primary.
+fn offset(role: &Reply) -> Result<u64> {
+    let offset = role.at(if role.at(0)?.text()? == "master" { 1 } else { 4 })?.number()?;
+    offset.try_into().map_err(|_| interrupted("it has lost its primary"))
+}

@@ -1,0 +1,97 @@
+//! Writes many keys to the cluster with few rounds.
+
+use super::{
+    Name,
+    cluster::{Cluster, Request},
+    connection::{Reply, command},
+};
+use anyhow::{Context as _, Result};
+use bytes::Bytes;
+use shoal_membership::ring;
+use shoal_node::{limits, program::Item};
+
+/// What is to become of one key.
+pub(super) struct Write {
+    name: Name,
+    request: Request,
+    /// The slot, if it is an atomic operation.
+    slot: Option<u16>,
+}
+
+impl Write {
+    /// Stores a value, or deletes the key.
+    pub(super) fn put(name: Name, item: Option<&Item>) -> Self {
+        let Some(Item { value, expires_at }) = item else {
+            return Self { request: Request::idempotent(&[b"DEL", &name.key]), slot: None, name };
+        };
+        let (key, at) = (&name.key[..], expires_at.map_or(0, |at| at.0).to_string());
+        let request = match (value.collection(), expires_at) {
+            (Some(it), _) => Request::idempotent(&[b"SHOAL.RESTORE", key, at.as_bytes(), &it.encode()]),
+            (None, Some(_)) => Request::idempotent(&[b"SET", key, value.as_bytes(), b"PXAT", at.as_bytes()]),
+            (None, None) => Request::idempotent(&[b"SET", key, value.as_bytes()]),
+        };
+        Self { request, slot: value.collection().map(|_| ring::slot(key)), name }
+    }
+
+    /// Runs commands on the key, each of which stands behind the number of its words.
+    pub(super) fn replay(name: Name, edits: &[Bytes]) -> Self {
+        let mut words: Vec<&[u8]> = vec![b"SHOAL.REPLAY", &name.key];
+        words.extend(edits.iter().map(|word| &word[..]));
+        let request = Request { bytes: command(&words), is_idempotent: false };
+        Self { request, slot: Some(ring::slot(&name.key)), name }
+    }
+}
+
+/// Writes of different keys.
+#[derive(Default)]
+pub(super) struct Writes {
+    list: Vec<Write>,
+    bytes: usize,
+}
+
+/// The writes that did not succeed.
+#[derive(Default)]
+pub(super) struct Failures {
+    /// The cluster can never take these keys, for this reason.
+    pub(super) refused: Vec<(Name, String)>,
+    /// The edits of these keys may or may not have taken effect.
+    pub(super) doubtful: Vec<Name>,
+}
+
+impl Writes {
+    pub(super) fn push(&mut self, write: Write) {
+        self.bytes += size_of::<Write>() + write.name.key.len() + write.request.bytes.len();
+        self.list.push(write);
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.list.len()
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.bytes >= limits::IMPORT_SORTED_BYTES
+    }
+
+    pub(super) async fn send(mut self, cluster: &mut Cluster) -> Result<Failures> {
+        // Neighbours in a pipeline share messages if they are plain writes, and rounds if they are in one vnode.
+        self.list.sort_by_key(|write| (write.name.database, write.slot));
+        let mut failures = Failures::default();
+        for writes in self.list.chunk_by(|a, b| a.name.database == b.name.database) {
+            let requests: Vec<_> = writes.iter().map(|write| &write.request).collect();
+            let mut note = |place: usize, reply| failures.note(&writes[place], reply);
+            cluster.run(writes[0].name.database, &requests, &mut note).await?;
+        }
+        Ok(failures)
+    }
+}
+
+impl Failures {
+    fn note(&mut self, write: &Write, reply: Reply) -> Result<()> {
+        match reply {
+            Reply::Error(_) if !write.request.is_idempotent => self.doubtful.push(write.name.clone()),
+            Reply::Error(why) if why.starts_with("ERR ") => self.refused.push((write.name.clone(), why)),
+            reply => return reply.checked().map(drop).context("the cluster refuses a write"),
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,116 @@
+//! Pure: RDB, the format of Redis's snapshots and of the payloads of `DUMP`.
+//!
+//! It reads what Redis 5 to 8.8 and Valkey write. It writes only the plain encodings, which all of them read.
+
+mod decode;
+mod elements;
+mod encode;
+mod file;
+mod input;
+mod kind;
+mod packed;
+mod skip;
+
+pub(crate) use elements::validated;
+pub use encode::{Format, has_expiring_fields};
+pub use file::{Reader, Record, Writer, verify};
+
+use crc::{CRC_64_REDIS, Crc, Table};
+use input::Input;
+use shoal_proto::types::{UnixMillis, Value};
+use std::io;
+
+static CHECKSUM: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS);
+
+/// Why the rest of a file or a payload cannot be read.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum RdbError {
+    /// The file has another format.
+    #[error("it is no RDB file of Redis or Valkey; unpack it first if it is compressed")]
+    NotRdb,
+    /// The checksum does not match.
+    #[error("its checksum is wrong: it is damaged, cut short, or followed by an append-only log")]
+    Checksum,
+    /// The named part breaks the format.
+    #[error("it is damaged: bad {0}")]
+    Damaged(&'static str),
+    /// The length of an unknown record is unknown, too.
+    #[error("it has a record of type {0}, which Shoal does not know")]
+    Unknown(u8),
+    /// Reading has failed.
+    #[error(transparent)]
+    Io(io::Error),
+}
+
+impl From<io::Error> for RdbError {
+    fn from(error: io::Error) -> Self {
+        if error.kind() == io::ErrorKind::UnexpectedEof { Self::Damaged("end") } else { Self::Io(error) }
+    }
+}
+
+/// Well-formed data that Shoal cannot hold.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Unsupported {
+    /// A stream.
+    #[error("streams")]
+    Stream,
+    /// An array of Redis 8.8.
+    #[error("arrays")]
+    Array,
+    /// A value of a module.
+    #[error("values of modules")]
+    Module,
+    /// It exceeds the limits of a value.
+    #[error("values beyond 8 MiB or 1,048,576 elements")]
+    TooLarge,
+    /// Old releases of Redis could leave these behind.
+    #[error("empty collections")]
+    Empty,
+}
+
+/// A value, or why Shoal cannot hold it.
+pub type Decoded = Result<Value, Unsupported>;
+
+/// The payload of `DUMP`: a type, the value, a version and a checksum. Only expiring fields need a recent format.
+#[must_use]
+pub fn to_payload(value: &Value, now: UnixMillis) -> Vec<u8> {
+    let format = if has_expiring_fields(value, now) { Format::Valkey9 } else { Format::Portable };
+    let mut payload = Vec::with_capacity(value.size() + 16);
+    encode::record(&mut payload, None, value, format, now);
+    payload.extend(format.version().to_le_bytes());
+    let checksum = CHECKSUM.checksum(&payload);
+    payload.extend(checksum.to_le_bytes());
+    payload
+}
+
+/// The value in a payload of `DUMP`.
+///
+/// # Errors
+/// When the payload is damaged or has an unknown type.
+pub fn from_payload(payload: &[u8]) -> Result<Decoded, RdbError> {
+    let checked =
+        payload.split_last_chunk().filter(|(rest, sum)| CHECKSUM.checksum(rest).to_le_bytes() == **sum);
+    let (mut body, version) =
+        checked.and_then(|(rest, _)| rest.split_last_chunk()).ok_or(RdbError::Checksum)?;
+    let mut input = Input::new(&mut body, u16::from_le_bytes(*version));
+    let mut kind = input.byte()?;
+    if kind == kind::KEY_METADATA && !input.is_valkey {
+        skip::key_metadata(&mut input)?;
+        kind = input.byte()?;
+    }
+    let decoded = decode::value(&mut input, kind)?;
+    if body.is_empty() { Ok(decoded) } else { Err(RdbError::Damaged("end")) }
+}
+
+/// Whether a payload claims to hold a string.
+pub(crate) fn is_string(payload: &[u8]) -> bool {
+    payload.first() == Some(&kind::STRING)
+}
+
+/// An expiry as Shoal stores it. One that lies before 1970 has passed all the same.
+#[must_use]
+pub fn instant(unix_millis: i64) -> UnixMillis {
+    UnixMillis(unix_millis.max(1).unsigned_abs()).min(UnixMillis::MAX)
+}

@@ -1,0 +1,142 @@
+//! What Redis packs into one string: ziplists, listpacks, intsets, and LZF. `None` means damage.
+
+use std::borrow::Cow;
+
+const END: u8 = 0xff;
+
+/// How a string holds several entries.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Packing {
+    Ziplist,
+    Listpack,
+    Intset,
+}
+
+/// The entries of such a string. Integers appear in decimal.
+pub(super) struct Entries<'a> {
+    packing: Packing,
+    rest: &'a [u8],
+    /// Bytes of each integer of an intset.
+    width: usize,
+    /// How many entries are left, if the header can hold their number.
+    left: Option<usize>,
+}
+
+impl<'a> Entries<'a> {
+    pub(super) fn new(packing: Packing, bytes: &'a [u8]) -> Option<Self> {
+        let mut entries = Self { packing, rest: bytes, width: 0, left: None };
+        let first = entries.unsigned(4)?;
+        match packing {
+            Packing::Intset => {
+                (entries.width, entries.left) = (first, Some(entries.unsigned(4)?));
+                return matches!(first, 2 | 4 | 8).then_some(entries);
+            }
+            // The place of its last entry.
+            Packing::Ziplist => entries.rest = entries.rest.get(4..)?,
+            Packing::Listpack => {}
+        }
+        entries.left = Some(entries.unsigned(2)?).filter(|count| *count < 0xffff);
+        entries.rest = entries.rest.strip_suffix(&[END])?;
+        (first == bytes.len()).then_some(entries)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.rest.is_empty() && self.left.unwrap_or(0) == 0
+    }
+
+    pub(super) fn entry(&mut self) -> Option<Cow<'a, [u8]>> {
+        if let Some(left) = &mut self.left {
+            *left = left.checked_sub(1)?;
+        }
+        match self.packing {
+            Packing::Ziplist => self.ziplist_entry(),
+            Packing::Listpack => self.listpack_entry(),
+            Packing::Intset => self.integer(self.width),
+        }
+    }
+
+    /// It begins with the length of the entry before it.
+    fn ziplist_entry(&mut self) -> Option<Cow<'a, [u8]>> {
+        if self.unsigned(1)? == 0xfe {
+            self.take(4)?;
+        }
+        let len = match self.unsigned(1)? {
+            len @ ..0x40 => len,
+            high @ 0x40..0x80 => (high & 0x3f) << 8 | self.unsigned(1)?,
+            0x80 => (self.unsigned(4)? as u32).swap_bytes() as usize,
+            0xfe => return self.integer(1),
+            0xc0 => return self.integer(2),
+            0xf0 => return self.integer(3),
+            0xd0 => return self.integer(4),
+            0xe0 => return self.integer(8),
+            small @ 0xf1..=0xfd => return Some(decimal(small as i64 - 0xf1)),
+            _ => return None,
+        };
+        self.string(len)
+    }
+
+    /// It ends with its own length, seven bits to a byte.
+    fn listpack_entry(&mut self) -> Option<Cow<'a, [u8]>> {
+        let before = self.rest.len();
+        let entry = match self.unsigned(1)? {
+            small @ ..0x80 => decimal(small as i64),
+            len @ 0x80..0xc0 => self.string(len & 0x3f)?,
+            high @ 0xc0..0xe0 => decimal(signed((high << 8 | self.unsigned(1)?) as u64, 13)),
+            high @ 0xe0..0xf0 => self.unsigned(1).and_then(|low| self.string((high & 0xf) << 8 | low))?,
+            0xf0 => self.unsigned(4).and_then(|len| self.string(len))?,
+            code @ 0xf1..=0xf4 => self.integer([2, 3, 4, 8][code - 0xf1])?,
+            _ => return None,
+        };
+        // Some releases spend a leading zero on lengths such as 16,383.
+        let padding = usize::from(self.rest.first() == Some(&0));
+        self.take(padding + (before - self.rest.len()).ilog2() as usize / 7 + 1).map(|_| entry)
+    }
+
+    fn take(&mut self, len: usize) -> Option<&'a [u8]> {
+        self.rest.split_off(..len)
+    }
+
+    fn string(&mut self, len: usize) -> Option<Cow<'a, [u8]>> {
+        self.take(len).map(Cow::Borrowed)
+    }
+
+    fn unsigned(&mut self, width: usize) -> Option<usize> {
+        self.take(width).map(|bytes| little_endian(bytes) as usize)
+    }
+
+    fn integer(&mut self, width: usize) -> Option<Cow<'a, [u8]>> {
+        self.take(width).map(|bytes| decimal(signed(little_endian(bytes), 8 * width)))
+    }
+}
+
+fn little_endian(bytes: &[u8]) -> u64 {
+    bytes.iter().rfold(0, |number, byte| number << 8 | u64::from(*byte))
+}
+
+/// The lowest `bits` of a number in two's complement.
+fn signed(number: u64, bits: usize) -> i64 {
+    (number << (64 - bits)).cast_signed() >> (64 - bits)
+}
+
+fn decimal(number: i64) -> Cow<'static, [u8]> {
+    number.to_string().into_bytes().into()
+}
+
+/// LZF: runs of literal bytes, and references to earlier output. The result must have `len` bytes.
+pub(super) fn decompress(mut input: &[u8], len: usize) -> Option<Vec<u8>> {
+    let byte = |input: &mut &[u8]| input.split_off_first().map(|byte| usize::from(*byte));
+    let mut output = Vec::new();
+    while let Some(control) = byte(&mut input).filter(|_| output.len() <= len) {
+        if control < 0x20 {
+            output.extend_from_slice(input.split_off(..=control)?);
+            continue;
+        }
+        let end = output.len() + 2 + (control >> 5) + if control >= 0xe0 { byte(&mut input)? } else { 0 };
+        let start = output.len().checked_sub(((control & 0x1f) << 8 | byte(&mut input)?) + 1)?;
+        // A reference may overlap its own output.
+        while output.len() < end {
+            output.extend_from_within(start..output.len().min(start + end - output.len()));
+        }
+    }
+    (output.len() == len).then_some(output)
+}
