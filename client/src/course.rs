@@ -273,6 +273,7 @@ impl<'a> Course<'a> {
                 | ClientError::PermissionDenied(_)
                 | ClientError::OutOfMemory { .. },
             ) => attempt.node.on_success(),
+            Err(error) if error.is_over_quota() => attempt.node.on_success(),
             // A node that reaches no other is as good as gone to those who need several.
             Err(_) => attempt.node.on_failure(),
         }

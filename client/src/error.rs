@@ -151,6 +151,11 @@ impl ClientError {
         Self::Connect { attempts: tried }
     }
 
+    /// Whether a quota of requests has refused the call. The wire has no kind of failure for that.
+    pub(crate) fn is_over_quota(&self) -> bool {
+        matches!(self, Self::Overloaded(why) if why.starts_with("keys with the prefix"))
+    }
+
     /// What a failed unary call means: what its details say, if a node has written them.
     pub(crate) fn from_status(status: &tonic::Status) -> Self {
         let message = status.message().to_owned();

@@ -53,6 +53,7 @@ pub mod cells;
 mod client;
 mod clock;
 mod cluster;
+mod cluster_config;
 pub mod collections;
 mod config;
 mod contact;
@@ -87,6 +88,7 @@ pub use answers::{Deleted, Found, Stored, Touched};
 pub use atomic::{Admission, Expected, FencingToken, RateLimit, Revision, Versioned};
 pub use cells::Cells;
 pub use client::Client;
+pub use cluster_config::{Configuration, Configured, QuotaUsage, Setting};
 pub use config::{CallOptions, ClientConfig, Routing};
 pub use error::ClientError;
 pub use explain::{Explanation, Held, OwnerCopy};
@@ -99,7 +101,7 @@ pub use session::Session;
 pub use sharded::Sharded;
 pub use shoal_proto::types::{
     Consistency, CopyState, HotKey, HotSpot, InvalidSession, Key, Namespace, NamespaceLevels, NodeId,
-    NodeReport, NodeStats, OwnerTable, Phase, RegionStatus, Tag, Trust, UnixMillis, Value, ValueType,
+    NodeReport, NodeStats, OwnerTable, Phase, Quota, RegionStatus, Tag, Trust, UnixMillis, Value, ValueType,
     WorkerStatus,
 };
 pub use stats::Stats;

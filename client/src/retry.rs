@@ -43,6 +43,7 @@ pub(crate) fn decide(kind: Kind, error: &ClientError, maybe: bool) -> Verdict {
     let is_safe = !error.maybe() || matches!(kind, Kind::Read | Kind::Tagged(_));
     match (error, kind) {
         // No node would do it.
+        _ if error.is_over_quota() => Verdict::Fail,
         (ClientError::Invalid(_) | ClientError::PermissionDenied(_) | ClientError::OutOfMemory { .. }, _) => {
             Verdict::Fail
         }

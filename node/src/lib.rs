@@ -91,6 +91,7 @@ mod mutant;
 pub mod operations;
 pub mod program;
 mod pubsub;
+mod quota;
 #[doc(hidden)]
 pub mod rdb;
 pub mod rebuild;

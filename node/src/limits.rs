@@ -290,6 +290,22 @@ pub const UNPROVEN_PATIENCE: Duration = Duration::from_secs(10);
 pub const WRONG_PASSWORDS: u32 = 10;
 /// How long a client waits to be told that its password is wrong. Nobody else does.
 pub const WRONG_PASSWORD_PAUSE: Duration = Duration::from_millis(250);
+/// Bytes of the names and rules of all users together. Every copy of the ring record carries them.
+pub const ACL_BYTES: usize = 64 * 1024;
+/// Bytes of a user's name, and of a rule that is no password.
+pub const ACL_WORD_BYTES: usize = 256;
+/// Arguments of one `ACL` command.
+pub const ACL_ARGUMENTS: usize = 1024;
+/// Entries of `ACL LOG`.
+pub const ACL_LOG_ENTRIES: usize = 128;
+/// Quotas of a cluster.
+pub const QUOTAS: usize = 64;
+/// The largest limit of a quota. Metrics and JSON show it exactly.
+pub const QUOTA_LIMIT: u64 = 1 << 53;
+/// How often a node tells the others what it uses of each quota.
+pub const QUOTA_REPORT_EVERY: Duration = Duration::from_millis(500);
+/// How long the last report of a silent node counts.
+pub const QUOTA_REPORT_LIFE: Duration = Duration::from_secs(5);
 
 /// Longest line of a memcached client. A `get` of more keys is taken in parts that are no longer.
 pub const MEMCACHED_LINE_BYTES: usize = 64 * 1024;

@@ -80,6 +80,40 @@ pub struct Settings {
     /// Tag of the last swap of databases.
     #[prost(uint64, tag = "5")]
     pub swap_tag: u64,
+    /// Absent while it is empty. The first release drops it.
+    #[prost(message, optional, tag = "8")]
+    pub config: ::core::option::Option<ClusterConfig>,
+}
+/// What operators set for all nodes at once. Each list is sorted.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ClusterConfig {
+    #[prost(message, repeated, tag = "1")]
+    pub settings: ::prost::alloc::vec::Vec<cluster_config::Named>,
+    /// ACL rules, with the hashes of passwords.
+    #[prost(message, repeated, tag = "2")]
+    pub users: ::prost::alloc::vec::Vec<cluster_config::Named>,
+    #[prost(message, repeated, tag = "3")]
+    pub quotas: ::prost::alloc::vec::Vec<cluster_config::Quota>,
+}
+/// Nested message and enum types in `ClusterConfig`.
+pub mod cluster_config {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Named {
+        #[prost(string, tag = "1")]
+        pub name: ::prost::alloc::string::String,
+        #[prost(string, tag = "2")]
+        pub text: ::prost::alloc::string::String,
+    }
+    /// 0 sets no limit.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Quota {
+        #[prost(bytes = "bytes", tag = "1")]
+        pub prefix: ::prost::bytes::Bytes,
+        #[prost(uint64, tag = "2")]
+        pub bytes: u64,
+        #[prost(uint64, tag = "3")]
+        pub requests: u64,
+    }
 }
 /// What holds for all keys that begin alike.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

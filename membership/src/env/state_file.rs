@@ -68,7 +68,11 @@ impl DiskState {
 
     fn write_synced(&self, bytes: &[u8]) -> io::Result<()> {
         let draft = self.path.with_extension("draft");
-        let mut file = fs::File::create(&draft)?;
+        let mut options = fs::File::options();
+        // The ring record holds the hashes of passwords.
+        #[cfg(unix)]
+        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+        let mut file = options.write(true).create(true).truncate(true).open(&draft)?;
         file.write_all(bytes)?;
         file.sync_all()?;
         fs::rename(&draft, &self.path)?;

@@ -7,6 +7,7 @@ use super::{
 };
 use crate::{
     anti_entropy::AntiEntropy,
+    auth::Auth,
     config::{NodeConfig, OnLoss},
     coordinator::{Coordinator, CoordinatorConfig, Hints},
     limits,
@@ -35,6 +36,7 @@ pub(super) struct Core {
     /// Which start of the node this is.
     pub(super) incarnation: u64,
     pub(super) live: Arc<RuntimeConfig>,
+    pub(super) auth: Arc<Auth>,
     pub(super) metrics: Arc<Metrics>,
     pub(super) cluster: Arc<Cluster>,
     pub(super) replicas: Replicas,
@@ -105,6 +107,7 @@ impl Core {
         Ok(Self {
             identity,
             incarnation,
+            auth: Arc::new(Auth::new(config.credentials.clone())),
             live,
             metrics,
             cluster,
@@ -152,6 +155,7 @@ impl Core {
             env.rng("rounds"),
         );
         let writer = coordinator.clone();
+        let quotas = self.auth.quotas.clone().exchange(local.clone(), coordinator.bus.clone());
         vec![
             Worker::new("peer-links", peers.clone().follow()),
             Worker::new("ring", agent.run(shutdown.clone())),
@@ -169,7 +173,7 @@ impl Core {
                 coordinator.bus.clone().run(move || writer.send_gathered(), shutdown.clone()),
             ),
             Worker::new("expiry", expire(local.clone(), shutdown.clone())),
-            Worker::new("memory-limit", resize(local.clone(), live.clone(), shutdown.clone())),
+            Worker::new("memory-limit", resize(local.clone(), live.clone(), quotas, shutdown.clone())),
             Worker::new("flush", local.clone().sweep(shutdown.clone())),
         ]
     }
@@ -194,7 +198,7 @@ fn local_replica(
     hints: Arc<Hints>,
     live: Arc<RuntimeConfig>,
 ) -> Result<(Arc<LocalReplica>, u64), NodeError> {
-    let (state, store, resumed) = resume(config, regions, env)?;
+    let (state, store, resumed) = resume(config, regions, env, &live)?;
     let cluster = Arc::new(Cluster::new(describe(config, &state)));
     let clock = Arc::<HybridClock>::default();
     let vnodes = Arc::new(VnodeStates::new(config.vnodes));

@@ -52,6 +52,7 @@ pub(super) fn services(
         grpc: grpc_connections.clone(),
         memcached: memcached_connections.clone(),
         gossip: gossip.counters(),
+        quotas: auth.quotas.clone(),
         tls: config.tls.clone(),
         workers: core.workers.clone(),
     }));
@@ -85,6 +86,7 @@ pub(super) fn services(
         |name, connections| FrontendParts { dispatcher: dispatcher(name), gate: gate(name), connections };
     let (rest, memcached) =
         (rest(FrontendName::Rest, http_connections), rest(FrontendName::Memcached, memcached_connections));
+    let resp = resp.with_config_editor(coordinator.operations().config.clone());
     let resp = Arc::new(resp.with_bus(coordinator.bus.clone()));
     local.store.listen(Arc::new(Changes(resp.tracker(), coordinator.bus.clone())));
     (Services { replica, region, grpc, grpc_connections, resp, rest, memcached, info: info.clone() }, info)

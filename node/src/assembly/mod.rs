@@ -1,5 +1,6 @@
 //! Builds a node from its modules. It alone knows them all, and owns the order of starting and stopping.
 
+mod cluster_config;
 mod core;
 mod error;
 mod frontends;
@@ -12,7 +13,6 @@ pub use running::{RunningNode, StoppedNode};
 
 use self::core::Core;
 use crate::{
-    auth::Auth,
     config::NodeConfig,
     listen::{Security, Sockets},
     region::RegionConfig,
@@ -22,7 +22,6 @@ use shoal_membership::{
     Env,
     gossip::{Gossip, GossipSettings},
 };
-use std::sync::Arc;
 
 /// The server as a library call.
 pub struct Node;
@@ -76,8 +75,9 @@ impl Node {
         // Gossip first: if it cannot start, no frontend has been opened.
         let gossip =
             Gossip::start(gossip_settings(&config, core.incarnation)?, core.cluster.clone(), &env).await?;
-        let (auth, closing) = (Arc::new(Auth::new(config.credentials.clone())), core.shutdown.child_token());
+        let (auth, closing) = (core.auth.clone(), core.shutdown.child_token());
         let (services, info) = frontends::services(&core, &config, &env, &gossip, &auth, &closing);
+        cluster_config::follow(&core, &services.resp);
         let mut workers = core.background_work(&options, &config, &env, &gossip);
         if let Some(regions) = &core.regions {
             let links =

@@ -4,6 +4,7 @@ use super::NodeError;
 use crate::{
     config::NodeConfig,
     limits, mutant,
+    runtime_config::RuntimeConfig,
     snapshot::{self, Resumed},
     store::{Store, StoreConfig},
 };
@@ -16,18 +17,20 @@ pub(super) fn resume(
     config: &NodeConfig,
     regions: &[RegionId],
     env: &Env,
+    live: &RuntimeConfig,
 ) -> Result<(NodeState, Store, Option<Resumed>), NodeError> {
+    let start = next_start(config, env)?;
+    // The snapshot may need all the memory that the cluster has granted.
+    start.state.record.iter().for_each(|record| live.follow_cluster(&record.settings().config().settings));
     let store_config = StoreConfig {
-        max_bytes: config.max_memory,
+        max_bytes: live.max_memory(),
         policy: config.eviction_policy,
         vnodes: config.vnodes,
         seed: env.seed.derive("store index").0,
         marker_life: limits::TOMBSTONE_LIFE,
         marker_share: limits::TOMBSTONE_SHARE,
     };
-    take_back(next_start(config, env)?, env, || {
-        Store::with_bucket(store_config, config.settle_step).with_regions(regions)
-    })
+    take_back(start, env, || Store::with_bucket(store_config, config.settle_step).with_regions(regions))
 }
 
 /// A start that has been counted.

@@ -32,15 +32,25 @@ pub(super) async fn expire(local: Arc<LocalReplica>, shutdown: CancellationToken
     }
 }
 
-/// Lets the store follow its limit.
-pub(super) async fn resize(local: Arc<LocalReplica>, live: Arc<RuntimeConfig>, shutdown: CancellationToken) {
-    let mut changes = live.changes();
+/// Lets the store follow its limit, and measures it for `quotas`.
+pub(super) async fn resize(
+    local: Arc<LocalReplica>,
+    live: Arc<RuntimeConfig>,
+    quotas: impl Future<Output = ()>,
+    shutdown: CancellationToken,
+) {
+    let (mut changes, mut quotas) = (live.changes(), std::pin::pin!(quotas));
+    // A ring record may have arrived before this worker's first turn.
+    if local.store.stats().max_bytes != live.max_memory() {
+        changes.mark_changed();
+    }
     loop {
         tokio::select! {
             biased;
             () = shutdown.cancelled() => return,
             // The sender lives as long as `live`.
             _ = changes.changed() => local.store.set_max_bytes(live.max_memory()),
+            () = &mut quotas => return,
         }
     }
 }

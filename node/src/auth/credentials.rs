@@ -59,6 +59,15 @@ impl Digest {
     pub fn from_bytes(bytes: [u8; 32]) -> Self {
         Self(bytes)
     }
+
+    /// Compares in constant time.
+    pub(super) fn matches(&self, other: &Self) -> bool {
+        self.0.ct_eq(&other.0).into()
+    }
+
+    pub(super) fn hex(&self) -> String {
+        hex::encode(self.0)
+    }
 }
 
 /// Shows nothing: whoever has the digest of a weak secret can guess it.
@@ -73,7 +82,7 @@ impl fmt::Debug for Digest {
 pub struct Credential {
     name: Arc<str>,
     scope: Scope,
-    digest: Digest,
+    pub(super) digest: Digest,
 }
 
 impl Credential {

@@ -2,16 +2,38 @@
 //!
 //! A node knows a set of [`Credentials`]. A client proves one of them, once per connection or with every request, and has
 //! an [`Identity`] from then on. The set can be replaced while clients are connected: an identity notices, and is only
-//! good for as long as its credential is in the set. Without any credentials everybody may do everything.
+//! good for as long as its credential is in the set. Without any credentials everybody is the default user.
+//!
+//! The ring record adds the users of `ACL SETUSER`: a `user` has passwords and `permissions`, which `rule`s change. A node's own
+//! credentials outrank them, so its files always let an operator in.
 
+mod commands;
 mod credentials;
 mod header;
+mod log;
+mod permissions;
+mod rule;
+mod user;
 
+pub(crate) use commands::{Category, KeyAccess, key_access, may_grow};
 pub use credentials::{Credential, Credentials, Digest, Duplicate, Scope, UnknownScope};
 pub use header::{Presented, presented};
+pub(crate) use log::LogEntry;
+pub(crate) use permissions::{Permissions, Violation, printable};
+pub(crate) use rule::{Commands, Rule};
+pub(crate) use user::User;
 
+use crate::quota::Quotas;
 use arc_swap::ArcSwap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use log::AclLog;
+use shoal_proto::types::ClusterConfig;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
 
 /// The user that a client is who names none; the password is its secret, as in Redis.
 pub const DEFAULT_USER: &str = "default";
@@ -20,7 +42,11 @@ pub const DEFAULT_USER: &str = "default";
 #[derive(Debug, Default)]
 pub struct Auth {
     credentials: ArcSwap<Credentials>,
-    /// How often they were replaced, so that an identity costs one comparison while they were not.
+    /// The cluster's users, by name.
+    users: ArcSwap<BTreeMap<String, Arc<User>>>,
+    pub(crate) quotas: Arc<Quotas>,
+    pub(crate) log: AclLog,
+    /// How often credentials, users or quotas were replaced, so that an identity costs one comparison while they were not.
     replaced: AtomicU64,
 }
 
@@ -29,6 +55,10 @@ pub struct Auth {
 pub struct Identity {
     /// `None` where nobody has to prove anything.
     credential: Option<Credential>,
+    /// `None` unless the ring record defines the user.
+    user: Option<Arc<User>>,
+    is_restricted: bool,
+    is_unchecked: bool,
     /// What [`Auth::replaced`] was when that was found.
     as_of: u64,
 }
@@ -40,10 +70,26 @@ impl Identity {
         self.credential.as_ref().map_or(DEFAULT_USER, Credential::name)
     }
 
-    /// What it may do.
+    /// What it may do at most. ACL rules may restrict it further.
     #[must_use]
     pub fn scope(&self) -> Scope {
         self.credential.as_ref().map_or(Scope::Write, Credential::scope)
+    }
+
+    /// Its permissions, unless its scope says all.
+    #[inline]
+    pub(crate) fn restrictions(&self) -> Option<&Permissions> {
+        self.user.as_ref().filter(|_| self.is_restricted).map(|user| &user.permissions)
+    }
+
+    /// Whether neither ACL rules nor quotas can refuse its requests.
+    #[inline]
+    pub(crate) fn is_unchecked(&self) -> bool {
+        self.is_unchecked
+    }
+
+    pub(crate) fn may_read(&self, key: &[u8]) -> bool {
+        self.restrictions().is_none_or(|permissions| permissions.may_read(key))
     }
 }
 
@@ -51,7 +97,7 @@ impl Auth {
     /// Asks clients for one of `credentials`, if there are any.
     #[must_use]
     pub fn new(credentials: Credentials) -> Self {
-        Self { credentials: ArcSwap::from_pointee(credentials), replaced: AtomicU64::new(0) }
+        Self { credentials: ArcSwap::from_pointee(credentials), ..Self::default() }
     }
 
     /// Takes other credentials from now on. Clients whose own is no longer among them have no access from their next
@@ -68,7 +114,16 @@ impl Auth {
         true
     }
 
-    /// Whether clients have to prove anything.
+    /// Takes the users and quotas of a ring record.
+    pub(crate) fn follow_cluster(&self, config: &ClusterConfig) {
+        let users =
+            config.users.iter().map(|(name, rules)| (name.clone(), Arc::new(User::from_rules(rules))));
+        self.users.store(Arc::new(users.collect()));
+        self.quotas.replace(&config.quotas);
+        self.replaced.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// Whether this node's own credentials make clients prove anything.
     #[must_use]
     pub fn is_required(&self) -> bool {
         !self.credentials.load().is_empty()
@@ -78,15 +133,26 @@ impl Auth {
     #[must_use]
     pub fn anonymous(&self) -> Option<Identity> {
         let as_of = self.replaced.load(Ordering::Acquire);
-        (!self.is_required()).then_some(Identity { credential: None, as_of })
+        let user = self.users.load().get(DEFAULT_USER).cloned();
+        (!self.is_required() && user.as_deref().is_none_or(User::is_open))
+            .then(|| self.identity(None, user, as_of))
     }
 
     /// Who the owner of `secret` is, if it is anybody's; if a name comes with it, that one's.
     #[must_use]
     pub fn prove(&self, name: Option<&[u8]>, secret: &[u8]) -> Option<Identity> {
         let as_of = self.replaced.load(Ordering::Acquire);
-        let credential = self.credentials.load().find(name, secret)?.clone();
-        Some(Identity { credential: Some(credential), as_of })
+        if let Some(credential) = self.credentials.load().find(name, secret) {
+            return Some(self.identity(Some(credential.clone()), None, as_of));
+        }
+        let (users, digest) = (self.users.load(), Digest::of(secret));
+        let mut owners = users.iter().filter(|(_, user)| user.has_password(&digest));
+        let name = match name {
+            Some(name) => str::from_utf8(name).ok()?,
+            // A password that several users share names none of them.
+            None => owners.next().filter(|_| owners.next().is_none())?.0,
+        };
+        self.cluster_user(&Credential::new(name, Scope::Write, digest), as_of)
     }
 
     /// Whether nothing was replaced since `identity` was found. Cheap enough for every request.
@@ -102,8 +168,61 @@ impl Auth {
             return Some(identity.clone());
         }
         let as_of = self.replaced.load(Ordering::Acquire);
-        let known = identity.credential.as_ref().and_then(|held| self.credentials.load().same(held).cloned());
-        known.map(|credential| Identity { credential: Some(credential), as_of }).or_else(|| self.anonymous())
+        let Some(held) = &identity.credential else { return self.anonymous() };
+        if let Some(credential) = self.credentials.load().same(held) {
+            return Some(self.identity(Some(credential.clone()), None, as_of));
+        }
+        // A deleted user must not go on with the permissions of the default user.
+        self.cluster_user(held, as_of).or_else(|| self.anonymous().filter(|_| identity.user.is_none()))
+    }
+
+    fn cluster_user(&self, shown: &Credential, as_of: u64) -> Option<Identity> {
+        let name = shown.name();
+        let user = self.users.load().get(name).filter(|_| !self.is_in_files(name))?.clone();
+        // A default user from the time before this node had credentials must not keep it open.
+        let is_open = user.is_open() && !(name == DEFAULT_USER && self.is_required());
+        let credential = Credential::new(name, Scope::Write, shown.digest);
+        (is_open || user.has_password(&shown.digest))
+            .then(|| self.identity(Some(credential), Some(user), as_of))
+    }
+
+    fn identity(&self, credential: Option<Credential>, user: Option<Arc<User>>, as_of: u64) -> Identity {
+        let is_restricted = user.as_ref().is_some_and(|user| !user.permissions.is_unrestricted());
+        Identity {
+            credential,
+            user,
+            is_restricted,
+            is_unchecked: !is_restricted && self.quotas.is_empty(),
+            as_of,
+        }
+    }
+
+    /// Whether this node's own credentials define the user.
+    pub(crate) fn is_in_files(&self, name: &str) -> bool {
+        self.credentials.load().iter().any(|credential| credential.name() == name)
+    }
+
+    /// The user of this name that exists without a definition. Only the default user does.
+    pub(crate) fn implicit_user(&self, name: &str) -> Option<User> {
+        (name == DEFAULT_USER).then(|| if self.is_required() { User::default() } else { User::anybody() })
+    }
+
+    /// A user, wherever it is defined.
+    pub(crate) fn user(&self, name: &str) -> Option<User> {
+        let own = self.credentials.load().iter().find(|it| it.name() == name).map(User::describing);
+        own.or_else(|| self.users.load().get(name).map(|user| User::clone(user)))
+            .or_else(|| self.implicit_user(name))
+    }
+
+    pub(crate) fn user_names(&self) -> BTreeSet<String> {
+        let (credentials, users) = (self.credentials.load(), self.users.load());
+        credentials
+            .iter()
+            .map(Credential::name)
+            .chain([DEFAULT_USER])
+            .map(String::from)
+            .chain(users.keys().cloned())
+            .collect()
     }
 }
 

@@ -3,6 +3,7 @@
 mod bench;
 mod cells;
 mod check_config;
+mod config;
 mod content;
 mod dev;
 mod explain;
@@ -20,6 +21,7 @@ mod migration;
 mod namespace;
 mod node_start;
 pub(crate) mod output;
+mod quota;
 mod regions;
 mod reload;
 mod remote;
@@ -78,6 +80,12 @@ enum Command {
     Flush(flush::Flush),
     /// Show or change the levels of requests that name none, by how keys begin
     Namespace(namespace::NamespaceCommand),
+    /// Show or change settings on all nodes at once
+    #[command(subcommand)]
+    Config(config::ConfigCommand),
+    /// Show or change the limits of memory and requests, by how keys begin
+    #[command(subcommand)]
+    Quota(quota::QuotaCommand),
     /// Copy the keys of a running Redis or Valkey, or of an RDB file; exit code 1 when some are left out
     Import(migration::Import),
     /// Write all keys to an RDB file that Redis and Valkey read
@@ -139,6 +147,8 @@ impl Cli {
             Command::Scan(command) => command.run().await,
             Command::Flush(command) => command.run().await,
             Command::Namespace(command) => command.run().await,
+            Command::Config(command) => command.run().await,
+            Command::Quota(command) => command.run().await,
             Command::Import(command) => command.run().await,
             Command::Export(command) => command.run().await,
             Command::Backup(command) => command.run().await,

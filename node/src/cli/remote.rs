@@ -127,6 +127,11 @@ impl Remote {
         Ok(self.client.set_namespace(prefix, levels).await?)
     }
 
+    /// The client, for calls that need nothing added.
+    pub(crate) fn into_client(self) -> Client {
+        self.client
+    }
+
     /// Has a node become a member, in the place of another if it `replaces` one.
     ///
     /// # Errors

@@ -53,11 +53,12 @@ fn files_needed(node: &NodeConfig) -> u64 {
     (node.clients.max_clients as u64).saturating_mul(frontends).saturating_add(others)
 }
 
-/// Changes the level of the log.
-pub(crate) type SetLogLevel = Box<dyn Fn(&str)>;
+/// Changes the level of the log. `None` restores the filter that it started with.
+pub(crate) type SetLogLevel = Box<dyn Fn(Option<&str>)>;
 
 /// Writes logs to standard error.
 pub(crate) fn start_logs(filter: EnvFilter) -> SetLogLevel {
+    let first = filter.to_string();
     let colours = io::stderr().is_terminal();
     let logs = tracing_subscriber::fmt()
         .with_env_filter(filter)
@@ -67,7 +68,7 @@ pub(crate) fn start_logs(filter: EnvFilter) -> SetLogLevel {
     let handle = logs.reload_handle();
     logs.init();
     Box::new(move |level| {
-        if let Err(error) = handle.reload(EnvFilter::new(level)) {
+        if let Err(error) = handle.reload(EnvFilter::new(level.unwrap_or(&first))) {
             warn!(%error, "cannot change the level of the log");
         }
     })
@@ -143,12 +144,11 @@ async fn serve(
 async fn follow_log_levels(nodes: &[RunningNode], set: SetLogLevel) -> Infallible {
     let lives: Vec<_> = nodes.iter().map(RunningNode::live).collect();
     let mut changes =
-        select_all(lives.iter().map(|live| WatchStream::from_changes(live.changes()).map(move |()| live)));
+        select_all(lives.iter().map(|live| WatchStream::new(live.changes()).map(move |()| live)));
     let mut levels = BTreeMap::new();
     while let Some(live) = changes.next().await {
-        if let Some(level) = live.log()
-            && levels.insert(Arc::as_ptr(live), level) != Some(level)
-        {
+        let level = live.log();
+        if levels.insert(Arc::as_ptr(live), level).flatten() != level {
             set(level);
         }
     }

@@ -1,7 +1,8 @@
 //! One frontend's way to who its clients are: lets them in, asks what they may do, and counts whom it refuses.
 
+use super::Denial;
 use crate::{
-    auth::{Auth, Identity, Scope, presented},
+    auth::{Auth, Identity, Scope, presented, printable},
     metrics::{FrontendRefusals, Refused},
 };
 use std::sync::Arc;
@@ -9,7 +10,7 @@ use std::sync::Arc;
 /// What every frontend asks before it does anything for a client. Clones count together.
 #[derive(Clone)]
 pub struct Authorizer {
-    auth: Arc<Auth>,
+    pub(super) auth: Arc<Auth>,
     refusals: FrontendRefusals,
 }
 
@@ -51,28 +52,35 @@ impl Authorizer {
     /// # Errors
     /// When it is not that user's.
     pub fn prove(&self, name: &[u8], secret: &[u8]) -> Result<Identity, Refusal> {
-        self.auth.prove(Some(name), secret).ok_or_else(|| self.refuse(Refused::Wrong, Refusal::Wrong))
+        self.auth.prove(Some(name), secret).ok_or_else(|| self.wrong(name))
     }
 
-    /// Lets a client in by the header `Authorization`, which an open node does not look at.
+    /// Lets a client in by the header `Authorization`. An open node ignores one that is nobody's.
     ///
     /// # Errors
     /// When there is none, or it is nobody's.
     pub fn enter(&self, header: Option<&[u8]>) -> Result<Identity, Refusal> {
-        if let Some(anybody) = self.anonymous() {
-            return Ok(anybody);
-        }
-        let Some(header) = header else { return Err(self.refuse(Refused::Missing, Refusal::Missing)) };
-        presented(header)
-            .and_then(|shown| self.auth.prove(shown.name.as_deref(), &shown.secret))
-            .ok_or_else(|| self.refuse(Refused::Wrong, Refusal::Wrong))
+        let shown = header.and_then(presented);
+        let proven = shown.as_ref().and_then(|shown| self.auth.prove(shown.name.as_deref(), &shown.secret));
+        proven.or_else(|| self.anonymous()).ok_or_else(|| match header {
+            Some(_) => self.wrong(&shown.and_then(|shown| shown.name).unwrap_or_default()),
+            None => self.refuse(Refused::Missing, Refusal::Missing),
+        })
     }
 
-    /// Whether `identity` is still good for `scope`. Brings it up to date.
+    /// Whether `identity` is still good for `scope`, on all keys. Brings it up to date.
     ///
     /// # Errors
     /// When it is not.
     pub fn allow(&self, identity: &mut Identity, scope: Scope) -> Result<(), Refusal> {
+        self.allow_all_keys(identity, scope).map_err(|denial| match denial {
+            Denial::Refused(refusal) => refusal,
+            _ => Refusal::Forbidden { name: identity.name().to_owned() },
+        })
+    }
+
+    /// The same for a request whose commands go to [`Authorizer::admit`], or that every user may make.
+    pub(super) fn allow_some_keys(&self, identity: &mut Identity, scope: Scope) -> Result<(), Refusal> {
         if !self.auth.is_current(identity) {
             let renewed = self.auth.renewed(identity);
             *identity = renewed.ok_or_else(|| self.refuse(Refused::Revoked, Refusal::Revoked))?;
@@ -87,7 +95,7 @@ impl Authorizer {
     /// Whether `identity` is good for `scope` as it is. Otherwise [`Authorizer::allow`] says what there is to it.
     #[must_use]
     pub fn allows(&self, identity: &Identity, scope: Scope) -> bool {
-        self.auth.is_current(identity) && identity.scope() >= scope
+        self.auth.is_current(identity) && identity.scope() >= scope && identity.is_unchecked()
     }
 
     /// Who the client of a connection is by now: credentials may have been replaced.
@@ -107,6 +115,26 @@ impl Authorizer {
     /// Counts a refusal.
     pub fn count(&self, why: Refused) {
         self.refusals.count(why);
+    }
+
+    /// The context and the client of an entry of `ACL LOG`.
+    pub(super) fn origin(&self, user: &str) -> (&'static str, String) {
+        // Libraries fail to parse a client without these fields.
+        let fields = "id=0 age=0 idle=0 db=0 sub=0 psub=0 multi=-1 qbuf=0 qbuf-free=0 argv-mem=0 obl=0 oll=0 omem=0 tot-mem=0";
+        (self.refusals.frontend_name(), format!("{fields} user={}", user.replace([' ', '='], "?")))
+    }
+
+    /// Counts and logs a wrong password.
+    pub(super) fn refuse_password(&self, user: &str, (context, client): (&'static str, String)) {
+        self.count(Refused::Wrong);
+        self.auth.log.add(user, None, context, client);
+    }
+
+    /// Logs only a known name: a client that is set up wrongly may send its secret in that place.
+    fn wrong(&self, name: &[u8]) -> Refusal {
+        let name = Some(printable(name)).filter(|name| self.auth.user(name).is_some()).unwrap_or_default();
+        self.refuse_password(&name, self.origin(&name));
+        Refusal::Wrong
     }
 
     fn refuse(&self, why: Refused, refusal: Refusal) -> Refusal {

@@ -8,7 +8,7 @@ use crate::{
     },
     limits,
     metrics::{FrontendRequests, Operation, Tally},
-    operations::Operations,
+    operations::{ConfigEditor, Operations},
 };
 use futures::{
     FutureExt as _, Stream,
@@ -49,6 +49,10 @@ impl Dispatcher {
     #[must_use]
     pub fn answered(&self, operation: Operation) -> u64 {
         self.requests.at_all_frontends(operation)
+    }
+
+    pub(super) fn config_editor(&self) -> &ConfigEditor {
+        &self.coordinator.operations().config
     }
 
     /// See [`Coordinator::read_level`].

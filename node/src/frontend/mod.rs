@@ -1,6 +1,7 @@
 //! The frontends. Each translates its protocol to a [`Command`] and a [`Reply`] to its protocol; nothing else reaches the
 //! coordinator.
 
+mod admission;
 mod authorizer;
 mod backend;
 mod batch;
@@ -23,6 +24,7 @@ pub mod resp;
 #[cfg(not(madsim))]
 pub mod standard;
 
+use admission::Denial;
 pub use authorizer::{Authorizer, Refusal};
 pub use backend::Backend;
 pub(in crate::frontend) use batch::execute_all;

@@ -12,6 +12,7 @@ use crate::{
     frontend::resp::RespCounters,
     limits,
     metrics::{self, Connections, Load, Metrics},
+    quota::Quotas,
     region::Regions,
     replica::{InboundLinks, LocalReplica, Peers, Reporter},
     timekeeper::Timekeeper,
@@ -74,6 +75,7 @@ pub(crate) struct Parts {
     pub(crate) grpc: Arc<Connections>,
     pub(crate) memcached: Arc<Connections>,
     pub(crate) gossip: Arc<GossipCounters>,
+    pub(crate) quotas: Arc<Quotas>,
     pub(crate) tls: Option<Arc<Tls>>,
     pub(crate) workers: Arc<Workers>,
 }

@@ -71,6 +71,10 @@ pub struct FrontendRefusals {
 }
 
 impl FrontendRefusals {
+    pub(crate) fn frontend_name(&self) -> &'static str {
+        FRONTENDS[self.frontend as usize]
+    }
+
     /// Counts one more.
     pub fn count(&self, why: Refused) {
         self.all.inc((self.frontend, why));

@@ -2,6 +2,7 @@
 
 use super::{
     agreement::{Agreement, patience},
+    config::default_levels,
     namespace::within_reach,
 };
 use crate::coordinator::{CoordinatorError, RequestOptions};
@@ -50,6 +51,9 @@ impl Members {
         options: &RequestOptions,
     ) -> Result<MembersReply, CoordinatorError> {
         let info = self.sighted(node, options).await?;
+        if self.cluster.view().record().is_some_and(|record| !record.settings().config().is_empty()) {
+            self.agreement.check_release(node, options).await?;
+        }
         let newcomer = Member {
             node_id: info.node_id,
             generation_floor: info.generation,
@@ -127,6 +131,7 @@ impl Members {
     ) -> Result<MembersReply, CoordinatorError> {
         let view = self.cluster.view();
         let record = view.record().ok_or(CoordinatorError::NotReady)?;
+        within_reach(replicas, default_levels(record.settings().config()))?;
         for namespace in record.settings().namespaces() {
             within_reach(replicas, namespace.levels)?;
         }

@@ -1,9 +1,10 @@
 //! Requests about the cluster or about many keys. No consistency level applies to them.
 //!
-//! - `members`, `namespace`, `flush` and `databases` change the ring record through `agreement`.
+//! - `members`, `config`, `namespace`, `flush` and `databases` change the ring record through `agreement`.
 //! - `scan` and `explain` ask owners what they hold; `cursor` and `explanation` decide for them.
 
 mod agreement;
+mod config;
 mod cursor;
 mod databases;
 mod explain;
@@ -15,6 +16,7 @@ mod scan;
 mod slots;
 
 pub use crate::glob::Glob;
+pub(crate) use config::{ConfigChange, ConfigEditor};
 pub use explain::Explainer;
 pub use explanation::{Explanation, Held, OwnerCopy};
 pub use flush::{FlushReply, Keyspaces};
@@ -35,6 +37,8 @@ pub struct Operations {
     pub members: Members,
     /// Sets the default levels of prefixes.
     pub namespaces: Namespaces,
+    /// Changes settings, users and quotas.
+    pub(crate) config: ConfigEditor,
     /// Flushes keys and swaps databases.
     pub keyspaces: Keyspaces,
     /// Lists keys.
@@ -54,6 +58,7 @@ impl Operations {
         Self {
             members: Members::new(cluster.clone(), agreement.clone(), config.replicas),
             namespaces: Namespaces::new(cluster.clone(), agreement.clone()),
+            config: ConfigEditor { agreement: agreement.clone(), live: config.live.clone() },
             keyspaces: Keyspaces::new(cluster.clone(), replicas.clone(), agreement),
             scanner: Scanner::new(cluster.clone(), replicas.clone(), config.live.clone()),
             explainer: Explainer::new(cluster.clone(), replicas.clone()),

@@ -7,8 +7,8 @@ use super::{
 use bytes::Bytes;
 use shoal_proto::types::{Key, Output, Program, Tag, UnixMillis, Value};
 
-const SET: &str = "SHOAL.CAS";
-const DELETE: &str = "SHOAL.CAD";
+pub(super) const SET: &str = "SHOAL.CAS";
+pub(super) const DELETE: &str = "SHOAL.CAD";
 
 pub(super) const COMMANDS: &[Command] = &[
     // key expected value ttl

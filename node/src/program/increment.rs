@@ -8,7 +8,7 @@ use super::{
 use bytes::Bytes;
 use shoal_proto::types::{Key, Output, Program, Value};
 
-const NAME: &str = "SHOAL.INCR";
+pub(super) const NAME: &str = "SHOAL.INCR";
 
 pub(super) const COMMANDS: &[Command] = &[Command::new(NAME, 4, increment)];
 

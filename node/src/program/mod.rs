@@ -2,6 +2,7 @@
 //!
 //! Only the leader of a round runs them, and owners store the result. So a command knows nothing of replication.
 
+pub(crate) mod acl;
 mod bitfield;
 mod bitmap;
 pub(crate) mod blocking;
@@ -159,6 +160,7 @@ const FAMILIES: &[&[Command]] = &[
     collection::typed::COMMANDS,
     #[cfg(not(madsim))]
     script::COMMANDS,
+    acl::COMMANDS,
     compare::COMMANDS,
     increment::COMMANDS,
     lock::COMMANDS,
@@ -188,6 +190,9 @@ pub fn call(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output
     let command = find(arguments).ok_or(ProgramError::UnknownCommand)?;
     if !command.takes(arguments.len()) {
         return Err(ProgramError::Arity(command.name));
+    }
+    if let Some(restriction) = workspace.restriction.as_ref().filter(|_| command.access != Access::Internal) {
+        restriction.check_call(command.name, arguments)?;
     }
     let result = match command.access {
         // A snapshot would share the value, so that each `APPEND` of a transaction would copy it.

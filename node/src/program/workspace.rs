@@ -1,6 +1,6 @@
 //! The keys of one program, as it reads and changes them.
 
-use super::{ProgramError, effect::Effects, event::Change};
+use super::{ProgramError, acl::Restriction, effect::Effects, event::Change};
 use crate::limits;
 use bytes::Bytes;
 use shoal_proto::types::{MAX_VALUE_BYTES, NamedKey, Tag, UnixMillis, Value, ValueTooLong};
@@ -51,6 +51,8 @@ pub struct Workspace<'a> {
     pub script_steps: usize,
     /// Ends scripts whose steps are slow: one instruction may compare megabytes.
     pub time_limit: Option<Arc<dyn TimeLimit>>,
+    /// Set while a script of a restricted user runs.
+    pub(super) restriction: Option<Arc<Restriction>>,
     /// Bytes of values that the program has copied or scanned.
     work: usize,
     draws: u64,
@@ -77,6 +79,7 @@ impl<'a> Workspace<'a> {
             ends_round: false,
             script_steps: 0,
             time_limit: None,
+            restriction: None,
             work: 0,
             draws: 0,
             effects: Effects::default(),
@@ -240,6 +243,9 @@ impl<'a> Workspace<'a> {
 
     fn place(&self, name: &[u8]) -> Result<usize, ProgramError> {
         let named = self.keys.iter().find(|named| named.name == name);
+        if let Some((restriction, named)) = self.restriction.as_ref().zip(named) {
+            restriction.check_key(&named.key)?;
+        }
         named.and_then(|named| self.first_place(named)).ok_or(ProgramError::UndeclaredKey)
     }
 

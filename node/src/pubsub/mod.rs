@@ -15,7 +15,7 @@ use inbox::Inbox;
 use outbox::Outbox;
 use parking_lot::Mutex;
 use shoal_membership::Cluster;
-use shoal_proto::types::Message;
+use shoal_proto::types::{Message, MessageKind};
 use std::{
     collections::BTreeSet,
     sync::{Arc, OnceLock, atomic::AtomicU32},
@@ -35,6 +35,8 @@ pub(crate) struct Bus {
     live: Arc<RuntimeConfig>,
     metrics: Arc<Metrics>,
     audience: OnceLock<Arc<dyn Audience>>,
+    /// Takes the reports of usage.
+    quotas: OnceLock<Arc<dyn Audience>>,
     outbox: Mutex<Outbox>,
     /// Tells the relay that the outbox has grown.
     queued: Notify,
@@ -59,6 +61,7 @@ impl Bus {
             live,
             metrics,
             audience: OnceLock::new(),
+            quotas: OnceLock::new(),
             outbox: Mutex::default(),
             queued: Notify::new(),
             inbox: Mutex::default(),
@@ -69,6 +72,20 @@ impl Bus {
     /// Delivers to `audience` from now on. Only the first counts.
     pub(crate) fn serve(&self, audience: Arc<dyn Audience>) {
         self.audience.get_or_init(|| audience);
+    }
+
+    /// The same for reports of usage.
+    pub(crate) fn serve_quotas(&self, quotas: Arc<dyn Audience>) {
+        self.quotas.get_or_init(|| quotas);
+    }
+
+    /// Sends a report to the living peers. The next one replaces it, so it may get lost.
+    pub(crate) fn tell_peers(&self, report: &Message) {
+        let (view, mut outbox) = (self.cluster.glance(), self.outbox.lock());
+        for peer in view.nodes().values().filter(|node| node.live && node.node_id != *view.me()) {
+            outbox.push(&peer.node_id, Some(report));
+        }
+        self.queued.notify_one();
     }
 
     /// Publishes without waiting for any peer. Returns how many subscriptions on this node have received `message`.
@@ -101,7 +118,8 @@ impl Bus {
     }
 
     fn deliver(&self, message: &Message) -> usize {
-        let receivers = self.audience.get().map_or(0, |audience| audience.deliver(message));
+        let audience = if message.kind == MessageKind::QuotaUsage { &self.quotas } else { &self.audience };
+        let receivers = audience.get().map_or(0, |audience| audience.deliver(message));
         self.metrics.pubsub_delivered.inc_by(receivers as u64);
         receivers
     }

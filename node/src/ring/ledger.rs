@@ -5,8 +5,14 @@ use parking_lot::Mutex;
 use shoal_membership::{
     Cluster, HybridClock, StateError, StateFile, hooks::sometimes, ring::ballot::Acceptor,
 };
-use shoal_proto::types::{Ballot, NodeState, RingRecord, RingVote};
-use std::{collections::BTreeSet, sync::Arc};
+use shoal_proto::types::{Ballot, ClusterConfig, NodeState, RingRecord, RingVote};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, OnceLock},
+};
+
+/// Applies a changed configuration. It runs under the ledger's lock.
+type ConfigFollower = Box<dyn Fn(&ClusterConfig) + Send + Sync>;
 
 /// The node's voice and memory in elections of ring records.
 pub struct RingLedger {
@@ -26,6 +32,7 @@ pub struct RingLedger {
     vnodes: u16,
     /// How far that memory can be trusted: no longer where a record gives a vnode to others.
     trust: Arc<VnodeStates>,
+    follower: OnceLock<ConfigFollower>,
 }
 
 /// A record cannot be adopted.
@@ -75,7 +82,34 @@ impl RingLedger {
         }
         let (state, first_voters) = (Mutex::new(state), Mutex::new(founders.clone()));
         let notice = Mutex::default();
-        Ok(Self { state, file, cluster, clock, founders, first_voters, notice, vnodes, trust })
+        Ok(Self {
+            state,
+            file,
+            cluster,
+            clock,
+            founders,
+            first_voters,
+            notice,
+            vnodes,
+            trust,
+            follower: OnceLock::new(),
+        })
+    }
+
+    /// Gives `follower` the cluster's configuration, now and before any record with another one is published.
+    pub(crate) fn follow_config(&self, follower: ConfigFollower) {
+        let state = self.state.lock();
+        self.follower.get_or_init(|| follower);
+        state.record.iter().for_each(|record| self.tell_config(None, record));
+    }
+
+    fn tell_config(&self, before: Option<&RingRecord>, record: &RingRecord) {
+        let config = record.settings().config();
+        let is_known =
+            before.map_or_else(|| config.is_empty(), |before| before.settings().config() == config);
+        if let Some(follower) = self.follower.get().filter(|_| !is_known) {
+            follower(config);
+        }
     }
 
     /// The seeds, sorted. As long as nothing else is expected they vote on epoch 1.
@@ -161,6 +195,7 @@ impl RingLedger {
             ..state.clone()
         };
         self.file.save(&next)?;
+        self.tell_config(state.record.as_ref(), &record);
         self.trust.follow(state.record.as_ref(), &record, &state.node_id);
         if generation != state.generation {
             sometimes("memory begun anew after too long an absence");

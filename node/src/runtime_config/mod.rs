@@ -1,16 +1,19 @@
 //! Settings that may change while the node runs. They begin as configured; `CONFIG SET` changes them, frontends and the
 //! coordinator read them whenever they need them, and nothing is written back to where they came from.
 //!
-//! `table` knows their names and bounds, `notation` how they are written.
+//! `table` knows their names and bounds, `notation` how they are written. `cluster` applies those of the ring record.
 
+mod cluster;
 mod notation;
 mod table;
 
 pub use table::SetError;
 
 use crate::{config::NodeConfig, limits, store::EvictionPolicy};
+use parking_lot::Mutex;
 use shoal_proto::types::{Consistency, EventClasses};
 use std::{
+    collections::BTreeMap,
     sync::atomic::{AtomicU64, Ordering::Relaxed},
     time::Duration,
 };
@@ -29,6 +32,8 @@ pub struct RuntimeConfig {
     cluster_redirects: bool,
     /// Every setting as the node was told it at its start.
     told: Vec<(&'static str, String)>,
+    /// This node's own values of the settings that the cluster sets. Every change holds the lock.
+    overridden: Mutex<BTreeMap<&'static str, u64>>,
     changes: watch::Sender<()>,
 }
 
@@ -51,6 +56,7 @@ impl RuntimeConfig {
             debug_sleep: config.clients.debug_sleep,
             cluster_redirects: !config.told.contains(&("cluster_redirects", "false".to_owned())),
             told: config.told.clone(),
+            overridden: Mutex::default(),
             changes: watch::Sender::new(()),
         }
     }

@@ -9,14 +9,14 @@ use std::{
 };
 
 /// One live setting.
-struct Row {
+pub(super) struct Row {
     /// Its name among the node's settings.
-    name: &'static str,
+    pub(super) name: &'static str,
     /// Redis's name for it; empty where Redis has no such thing.
     redis: &'static str,
-    notation: Notation,
+    pub(super) notation: Notation,
     range: RangeInclusive<u64>,
-    field: fn(&RuntimeConfig) -> &AtomicU64,
+    pub(super) field: fn(&RuntimeConfig) -> &AtomicU64,
 }
 
 /// The last place in [`Consistency::LEVELS`].
@@ -38,7 +38,7 @@ macro_rules! live_settings {
             }
         }
 
-        const ROWS: &[Row] = &[$(Row {
+        pub(super) const ROWS: &[Row] = &[$(Row {
             name: stringify!($name),
             redis: $redis,
             notation: Notation::$notation,
@@ -123,6 +123,7 @@ impl RuntimeConfig {
     /// # Errors
     /// Names the setting that is unknown, is read at start alone, or has no such value.
     pub fn set(&self, pairs: &[(&str, &str)]) -> Result<(), SetError> {
+        let overridden = self.overridden.lock();
         let mut changes: Vec<(&Row, u64)> = Vec::with_capacity(pairs.len());
         for (name, text) in pairs {
             let refused = |why: &str| SetError::Refused { name: (*name).to_owned(), why: why.to_owned() };
@@ -138,26 +139,11 @@ impl RuntimeConfig {
             if changes.iter().any(|(earlier, _)| earlier.name == row.name) {
                 return Err(refused("duplicate parameter"));
             }
-            let value = row.notation.parse(text).map_err(refused)?;
-            if !row.range.contains(&value) {
-                let (least, most) =
-                    (row.notation.show(*row.range.start()), row.notation.show(*row.range.end()));
-                return Err(refused(&format!("argument must be between {least} and {most} inclusive")));
-            }
-            if row.name == "max_clients" && value > self.most_clients().max(self.max_clients() as u64) {
-                let most = self.most_clients();
-                return Err(refused(&format!(
-                    "The operating system is not able to handle the specified number of clients, try with {most}"
-                )));
-            }
-            if row.notation == Notation::Level {
-                let required = Consistency::LEVELS[value as usize].required(self.replicas);
-                if required > self.replicas {
-                    let replicas = self.replicas;
-                    return Err(refused(&format!(
-                        "it needs {required} owners and there are {replicas} replicas"
-                    )));
-                }
+            let value = self.parse(row, text).map_err(|why| refused(&why))?;
+            if overridden.contains_key(row.name) && value != (row.field)(self).load(Relaxed) {
+                return Err(refused(
+                    "the cluster sets it for all nodes: use 'shoal config set' or 'shoal config unset'",
+                ));
             }
             changes.push((row, value));
         }
@@ -168,15 +154,42 @@ impl RuntimeConfig {
         Ok(())
     }
 
+    /// Reads a value that this node can apply.
+    pub(super) fn parse(&self, row: &Row, text: &str) -> Result<u64, String> {
+        let value = row.notation.parse(text)?;
+        if !row.range.contains(&value) {
+            let (least, most) = (row.notation.show(*row.range.start()), row.notation.show(*row.range.end()));
+            return Err(format!("argument must be between {least} and {most} inclusive"));
+        }
+        if row.name == "max_clients" && value > self.most_clients().max(self.max_clients() as u64) {
+            let most = self.most_clients();
+            return Err(format!(
+                "The operating system is not able to handle the specified number of clients, try with {most}"
+            ));
+        }
+        if row.notation == Notation::Level {
+            let required = Consistency::LEVELS[value as usize].required(self.replicas);
+            if required > self.replicas {
+                let replicas = self.replicas;
+                return Err(format!("it needs {required} owners and there are {replicas} replicas"));
+            }
+        }
+        Ok(value)
+    }
+
+    pub(super) fn show(&self, row: &Row) -> String {
+        match (row.field)(self).load(Relaxed) {
+            AS_STARTED => self.told(row.name).unwrap_or_default().to_owned(),
+            value => row.notation.show(value),
+        }
+    }
+
     /// Every setting under each of its names, as it is now.
     #[must_use]
     pub fn all(&self) -> Vec<(&'static str, String)> {
         let mut all: Vec<(&'static str, String)> = Vec::new();
         for row in ROWS {
-            let value = match (row.field)(self).load(Relaxed) {
-                AS_STARTED => self.told(row.name).unwrap_or_default().to_owned(),
-                value => row.notation.show(value),
-            };
+            let value = self.show(row);
             all.extend(
                 [row.name, row.redis]
                     .into_iter()
@@ -222,7 +235,7 @@ impl RuntimeConfig {
 }
 
 impl Row {
-    fn is_called(&self, name: &str) -> bool {
+    pub(super) fn is_called(&self, name: &str) -> bool {
         self.name.eq_ignore_ascii_case(name)
             || (!self.redis.is_empty() && self.redis.eq_ignore_ascii_case(name))
     }

@@ -51,6 +51,7 @@ mod listener;
 mod loan;
 mod order;
 mod policy;
+mod prefixes;
 mod record;
 mod regions;
 mod scan;

@@ -16,6 +16,7 @@ use super::{
         self, Policy,
         steering::{Sample, Uses},
     },
+    prefixes::PrefixBytes,
     record::{self, Fields, Kind},
     scan::Page,
     slack::Slack,
@@ -151,6 +152,7 @@ pub(super) struct Shard {
     policy: Box<dyn Policy>,
     counters: Counters,
     census: Census,
+    pub(super) prefixes: PrefixBytes,
     /// Of the list of tombstones, what is eviction records.
     eviction_records: Sum,
     pass: Pass,
@@ -183,6 +185,7 @@ impl Shard {
             policy: layout.policy.for_shard(layout.seed),
             counters: Counters::default(),
             census: Census::default(),
+            prefixes: PrefixBytes::default(),
             eviction_records: Sum::default(),
             pass: Pass::default(),
             fixed: FIXED + layout.common_bytes,
@@ -458,6 +461,11 @@ impl Shard {
         self.counters.add_to(stats);
     }
 
+    /// See [`PrefixBytes::count`].
+    pub(super) fn count_prefixes(&mut self, vnodes: u16) -> bool {
+        self.prefixes.count(&self.entries, vnodes)
+    }
+
     /// Adds the size of each keyspace in this shard to `sizes`.
     pub(super) fn add_sizes_to(&self, sizes: &mut [KeyspaceSize; DATABASES]) {
         let all = KeyspaceSize { entries: self.values().count, expiring: self.entries.expiring() };
@@ -572,6 +580,7 @@ impl Shard {
         };
         let Some(at) = self.entries.insert(new, list) else { return false };
         self.census.add(new.key, &new.fields);
+        self.prefixes.add(&self.entries, at);
         self.wheel.add(&mut self.entries, at);
         self.tell_change(new);
         if list == TOMBSTONES && record::is_eviction_record(self.entries.head(at)) {
@@ -585,7 +594,10 @@ impl Shard {
     fn replace(&mut self, at: Loc, new: &New<'_>, cause: Cause) {
         self.forget_due(at);
         let before = self.entries.fields(at);
-        let Some((at, old)) = self.entries.replace(at, new) else { return };
+        self.prefixes.remove(&self.entries, at);
+        let replaced = self.entries.replace(at, new);
+        self.prefixes.add(&self.entries, replaced.map_or(at, |(at, _)| at));
+        let Some((at, old)) = replaced else { return };
         if self.census.is_used() {
             self.census.remove(new.key, &before);
             self.census.add(new.key, &new.fields);
@@ -724,6 +736,7 @@ impl Shard {
         if self.census.is_used() {
             self.census.remove(self.entries.key_start(at), &self.entries.fields(at));
         }
+        self.prefixes.remove(&self.entries, at);
         self.forget_due(at);
         self.entries.remove(at, hash);
     }

@@ -150,6 +150,12 @@ fn secure(
     Ok(config)
 }
 
+/// Bytes from the system's secure generator. A node's seed has only 64 bits, which is too few for a password.
+pub(crate) fn random_bytes(len: usize) -> Option<Vec<u8>> {
+    let mut bytes = vec![0; len];
+    provider().secure_random.fill(&mut bytes).ok().map(|()| bytes)
+}
+
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }

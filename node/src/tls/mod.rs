@@ -14,6 +14,7 @@ mod stream;
 
 pub use connect::Connector;
 pub use error::{Part, TlsError, fault, refusal, with_causes};
+pub(crate) use material::random_bytes;
 pub use material::{Client, Pem};
 pub use stream::Stream;
 

@@ -20,7 +20,7 @@ pub(crate) async fn check(client: &mut MultiplexedConnection, commands: &str, re
     assert_eq!(ask(client, commands).await, replies, "{commands}");
 }
 
-async fn ask(client: &mut MultiplexedConnection, commands: &str) -> String {
+pub(crate) async fn ask(client: &mut MultiplexedConnection, commands: &str) -> String {
     let mut pipeline = redis::pipe();
     for command in commands.split("; ") {
         pipeline.add_command(redis::Cmd::new()).arg(Vec::from_iter(command.split(' ')));

@@ -258,4 +258,11 @@ async fn a_user_proves_who_it_is_by_sasl_plain() {
     let requests = [set(SET_Q, "k", b"w"), ask(FLUSH, ""), ask(GET, "k")];
     let answers = [told(SET_Q, 0x20, "", refusal), told(FLUSH, 0x20, "", refusal), told(GET, 0, "", "v")];
     probe.says(&requests, &answers).await;
+
+    let mut admin = Raw::connect(cluster.resp(0)).await;
+    admin.ask(&[b"AUTH", b"app", APP.as_bytes()]).await;
+    assert_eq!(admin.ask(&[b"ACL", b"SETUSER", b"shop", b"on", b">p", b"~k", b"+get"]).await, "+OK");
+    probe.says(&[login("shop", "p")], &authenticated).await;
+    let refusal = told(GET, 0x20, "", "User shop has no permissions to access the 'j' key");
+    probe.says(&[ask(GET, "k"), ask(GET, "j")], &[told(GET, 0, "", "v"), refusal]).await;
 }

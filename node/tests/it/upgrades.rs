@@ -11,6 +11,7 @@ use crate::{
     load::{Cell, Load},
     processes::{Processes, serve},
     raw::http_get,
+    users::refused,
 };
 use shoal_client::{CallOptions, Client, Key, Source, Value};
 use shoal_node::config::ListenAddresses;
@@ -124,6 +125,25 @@ async fn the_release_follows_flushes_of_database_0_and_keeps_the_others_closed()
         .await;
     databases::check(old, "MGET kept late; FLUSHDB", "[nil 1]; OK").await;
     databases::check(new, "GET late", "nil").await;
+    refused(new, "ACL SETUSER shop", "runs an older release").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_release_cannot_join_a_cluster_that_has_users() {
+    let folder = tempfile::tempdir().unwrap();
+    let Some(release) = released_command(&folder) else { return };
+    let mut processes = Processes::start_with(1, 1, ["--replicas", "1"]);
+    processes.running[1].kill();
+    processes.running[1] = processes.serve_by(&release, 1);
+    processes.all_ready().await;
+    databases::check(&mut connect(processes.listen[0].resp).await, "ACL SETUSER shop", "OK").await;
+    let (old, member) = (processes.listen[1].gossip.to_string(), processes.listen[0].grpc.to_string());
+    eventually("the member names the reason", async || {
+        let said = crate::child::run(&["join", &old, "--node", &member], b"").await;
+        assert_eq!(said.code, Some(2));
+        said.stderr.contains("runs an older release")
+    })
+    .await;
 }
 
 #[test]

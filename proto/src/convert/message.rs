@@ -34,6 +34,7 @@ fn message(message: &replica::Publication) -> Result<Message, DecodeError> {
         0 => MessageKind::Plain,
         1 => MessageKind::Sharded,
         2 => MessageKind::WakeUp,
+        3 => MessageKind::QuotaUsage,
         other => return Err(DecodeError::OutOfRange { field: "kind of message", value: other.into() }),
     };
     Ok(Message::new(kind, &message.channel, &message.payload))

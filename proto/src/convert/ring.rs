@@ -2,8 +2,8 @@
 
 use super::{DecodeError, narrow, phase, tag_to_wire};
 use crate::types::{
-    Ballot, Consistency, Databases, Handover, InvalidRecord, Member, Namespace, NamespaceLevels, NodeId,
-    NodeState, OwnerTable, RingRecord, Settings, Tag, WriterId,
+    Ballot, ClusterConfig, Consistency, Databases, Handover, InvalidRecord, Member, Namespace,
+    NamespaceLevels, NodeId, NodeState, OwnerTable, Quota, RingRecord, Settings, Tag, WriterId,
 };
 use crate::wire::ring::v1 as ring;
 
@@ -16,6 +16,7 @@ impl From<Settings> for ring::Settings {
             namespaces,
             databases: settings.databases().to_bits(),
             swap_tag: tag_to_wire(settings.last_swap()),
+            config: Some(settings.config()).filter(|config| !config.is_empty()).map(Into::into),
         }
     }
 }
@@ -32,7 +33,36 @@ impl TryFrom<ring::Settings> for Settings {
         }
         let unswapped =
             Self::new(settings.flush_tag, settings.hash_seed, namespaces).map_err(InvalidRecord::from)?;
-        Ok(unswapped.with_databases(databases, Tag::from_bits(settings.swap_tag)))
+        let config = ClusterConfig::from(settings.config.unwrap_or_default());
+        Ok(unswapped.with_config(config).with_databases(databases, Tag::from_bits(settings.swap_tag)))
+    }
+}
+
+impl From<&ClusterConfig> for ring::ClusterConfig {
+    fn from(config: &ClusterConfig) -> Self {
+        let named = |(name, text): (&String, &String)| ring::cluster_config::Named {
+            name: name.clone(),
+            text: text.clone(),
+        };
+        let quotas = config.quotas.iter().map(|(prefix, quota)| {
+            let [bytes, requests] = quota.limits();
+            ring::cluster_config::Quota { prefix: prefix.clone(), bytes, requests }
+        });
+        Self {
+            settings: config.settings.iter().map(named).collect(),
+            users: config.users.iter().map(named).collect(),
+            quotas: quotas.collect(),
+        }
+    }
+}
+
+impl From<ring::ClusterConfig> for ClusterConfig {
+    fn from(config: ring::ClusterConfig) -> Self {
+        let [settings, users] =
+            [config.settings, config.users].map(|all| all.into_iter().map(|it| (it.name, it.text)).collect());
+        let quotas =
+            config.quotas.into_iter().map(|it| (it.prefix, Quota::new(it.bytes, it.requests))).collect();
+        Self { settings, users, quotas }
     }
 }
 

@@ -26,6 +26,9 @@ pub enum MessageKind {
     Sharded,
     /// Clients that are blocked on the key that the channel names.
     WakeUp,
+    /// No client. The channel names a node, and the payload has three big-endian `u64` for each quota: the XXH3 of its prefix,
+    /// the bytes on that node, and the requests per second there.
+    QuotaUsage,
 }
 
 impl Message {

@@ -1,5 +1,6 @@
 //! The words every crate uses.
 
+mod cluster_config;
 mod collection;
 mod consensus;
 mod consistency;
@@ -24,6 +25,7 @@ mod time;
 mod value;
 mod version;
 
+pub use cluster_config::{ClusterConfig, Quota};
 pub use collection::{Collection, Element, MAX_ELEMENTS, Sequence, Splice};
 pub use consensus::{Accept, EditBallot, KeyCopy, Patch, Prepare, Promise, Receipt};
 pub use consistency::{Consistency, UnknownConsistency};

@@ -1,5 +1,6 @@
-use super::{Consistency, DATABASES, Database, Databases, Keyspace, Tag};
+use super::{ClusterConfig, Consistency, DATABASES, Database, Databases, Keyspace, Tag};
 use bytes::Bytes;
+use std::sync::Arc;
 
 /// The most namespaces a cluster can have.
 pub const MAX_NAMESPACES: usize = 64;
@@ -21,6 +22,7 @@ pub struct Settings {
     last_partial_flush: u64,
     databases: Databases,
     last_swap: Option<Tag>,
+    config: Arc<ClusterConfig>,
 }
 
 /// What holds for all keys that begin alike.
@@ -126,6 +128,18 @@ impl Settings {
     #[must_use]
     pub fn databases(&self) -> Databases {
         self.databases
+    }
+
+    /// What operators have set for all nodes.
+    #[must_use]
+    pub fn config(&self) -> &ClusterConfig {
+        &self.config
+    }
+
+    /// These settings with another such configuration.
+    #[must_use]
+    pub fn with_config(self, config: impl Into<Arc<ClusterConfig>>) -> Self {
+        Self { config: config.into(), ..self }
     }
 
     /// The tag of the last swap of databases.
@@ -252,6 +266,7 @@ impl Settings {
         change(&mut namespaces);
         namespaces.retain(|namespace| namespace.flush_tag > 0 || namespace.has_levels());
         Ok(Self::new(self.flush_tag, self.hash_seed, namespaces)?
+            .with_config(self.config.clone())
             .with_databases(self.databases, self.last_swap))
     }
 

@@ -458,6 +458,7 @@ pub struct Publish {
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Publication {
     /// 0: on a channel. 1: on a shard channel. 2: for clients that are blocked on the key in `channel`.
+    /// 3: what the node in `channel` uses of each quota.
     #[prost(uint32, tag = "1")]
     pub kind: u32,
     #[prost(bytes = "bytes", tag = "2")]

@@ -1,6 +1,10 @@
 //! What gRPC says for what the coordinator could not do.
 
-use crate::{coordinator::CoordinatorError, frontend::Refusal};
+use crate::{
+    coordinator::CoordinatorError,
+    frontend::{Denial, Refusal},
+    quota::Exceeded,
+};
 use shoal_proto::wire::kv::v1::{Failure, failure::Kind};
 use shoal_proto::{ERROR_DOMAIN, NUMBER_TOO_OLD};
 use std::time::Duration;
@@ -81,20 +85,28 @@ fn code(kind: Kind) -> Code {
 
 /// The status of a call whose caller is refused.
 pub(in crate::frontend) fn refusal_status(refusal: &Refusal) -> Status {
-    let kind = refusal_kind(refusal);
-    let details = vec![info(kind, vec![said("maybe", false)])];
-    Status::with_error_details_vec(code(kind), refusal.to_string(), details)
+    denial_status(refusal.clone().into())
 }
 
-/// The failure of an operation of a pipeline whose caller is refused.
-pub(in crate::frontend) fn refusal_failure(refusal: &Refusal) -> Failure {
-    Failure { kind: refusal_kind(refusal).into(), message: refusal.to_string(), maybe: false }
+/// The status of a call that is not run.
+pub(in crate::frontend) fn denial_status(denial: Denial) -> Status {
+    let kind = denial_kind(&denial);
+    let mut details = vec![info(kind, vec![said("maybe", false)])];
+    details.extend((kind == Kind::Overloaded).then(|| RetryInfo::new(Some(COME_BACK)).into()));
+    Status::with_error_details_vec(code(kind), denial.to_string(), details)
 }
 
-fn refusal_kind(refusal: &Refusal) -> Kind {
-    match refusal {
-        Refusal::Missing | Refusal::Wrong | Refusal::Revoked => Kind::Unauthenticated,
-        Refusal::Forbidden { .. } => Kind::PermissionDenied,
+/// The failure of an operation of a pipeline that is not run.
+pub(in crate::frontend) fn denial_failure(denial: &Denial) -> Failure {
+    Failure { kind: denial_kind(denial).into(), message: denial.to_string(), maybe: false }
+}
+
+fn denial_kind(denial: &Denial) -> Kind {
+    match denial {
+        Denial::Refused(Refusal::Missing | Refusal::Wrong | Refusal::Revoked) => Kind::Unauthenticated,
+        Denial::Refused(Refusal::Forbidden { .. }) | Denial::Acl(..) => Kind::PermissionDenied,
+        Denial::Quota(Exceeded::Memory { .. }) => Kind::OutOfMemory,
+        Denial::Quota(Exceeded::Requests { .. }) => Kind::Overloaded,
     }
 }
 

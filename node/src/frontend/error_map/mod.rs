@@ -6,7 +6,9 @@ mod memcached;
 mod metrics;
 mod resp;
 
-pub(in crate::frontend) use grpc::{atomic_status, failure, fault, refusal_failure, refusal_status, status};
+pub(in crate::frontend) use grpc::{
+    atomic_status, denial_failure, denial_status, failure, fault, refusal_status, status,
+};
 pub use http::{HttpError, Kind, http_error};
 pub use memcached::{memcached_error, memcached_status};
 pub(in crate::frontend) use metrics::failure_label;

@@ -17,7 +17,7 @@ pub fn interceptor(gate: Authorizer) -> impl FnMut(Request<()>) -> Result<Reques
     }
 }
 
-/// Who makes a call that may do what `scope` includes.
+/// Who makes a call that may do what `scope` includes, on some keys at least.
 ///
 /// # Errors
 /// When the caller is unknown or may not do that.
@@ -27,7 +27,7 @@ pub(super) fn caller<T>(gate: &Authorizer, request: &Request<T>, scope: Scope) -
         // Simulated servers know no interceptor in front of a service.
         None => identify(gate, request)?,
     };
-    gate.allow(&mut identity, scope).map_err(|refusal| error_map::refusal_status(&refusal))?;
+    gate.allow_some_keys(&mut identity, scope).map_err(|refusal| error_map::refusal_status(&refusal))?;
     Ok(identity)
 }
 

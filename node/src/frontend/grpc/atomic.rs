@@ -38,10 +38,10 @@ impl Atomic for GrpcFrontend {
         request: Request<wire::PerformRequest>,
     ) -> Result<Response<wire::PerformResponse>, Status> {
         let is_read = matches!(request.get_ref().operation, Some(Operation::Read(_)));
-        self.caller(&request, if is_read { Scope::Read } else { Scope::Write })?;
+        let service = self.serving(&request, if is_read { Scope::Read } else { Scope::Write })?;
         let sent = request.get_ref();
         let call =
-            Call::new(self, &request, translate::options(0, sent.deadline_ms, 0)?, sent.number.as_ref())?;
+            Call::new(&service, &request, translate::options(0, sent.deadline_ms, 0)?, sent.number.as_ref())?;
         let request = request.into_inner();
         let operation = request.operation.ok_or_else(|| Fault::from(DecodeError::Missing("operation")))?;
         let answer = Some(call.answer(translate::key(request.key)?, operation).await?);

@@ -6,7 +6,7 @@ use super::{
     translate,
 };
 use crate::{
-    auth::{Identity, Scope},
+    auth::Identity,
     coordinator::RequestOptions,
     frontend::{Authorizer, Backend as _, Command, Dispatcher, error_map},
     metrics::Tally,
@@ -53,7 +53,9 @@ impl Worker for Caller {
     fn show(&mut self, operation: &kv::Operation, results: &mut EncodedResults) -> bool {
         let Some(Op::Get(get)) = &operation.op else { return false };
         let Ok(level) = kv::Consistency::level(get.consistency) else { return false };
-        if get.session.is_some() || !self.gate.allows(&self.identity, Scope::Read) {
+        let is_free = self.gate.auth.is_current(&self.identity)
+            && self.gate.reads_freely(&self.identity, "GET", &get.key);
+        if get.session.is_some() || !is_free {
             return false;
         }
         let now = *self.now.get_or_insert_with(|| self.dispatcher.now());
@@ -72,8 +74,8 @@ impl Worker for Caller {
             Ok(joined) => joined,
             Err(fault) => return Begun::Done(translate::result(id, Err(fault.into()))),
         };
-        if let Err(refusal) = self.gate.allow(&mut self.identity, command.scope()) {
-            let failure = Answer::Failure(error_map::refusal_failure(&refusal));
+        if let Err(denial) = self.gate.admit_one(&mut self.identity, &command) {
+            let failure = Answer::Failure(error_map::denial_failure(&denial));
             return Begun::Done(kv::OperationResult { id, result: Some(failure) });
         }
         match self.dispatcher.try_execute(command, &options, now, &mut self.tally) {

@@ -27,10 +27,10 @@ use tonic::{Request, Response, Status};
 #[tonic::async_trait]
 impl Collections for GrpcFrontend {
     async fn read(&self, request: Request<wire::ReadRequest>) -> Result<Response<wire::Reply>, Status> {
-        self.caller(&request, Scope::Read)?;
+        let service = self.serving(&request, Scope::Read)?;
         let sent = request.get_ref();
         let call =
-            Call::new(self, &request, translate::options(sent.consistency, sent.deadline_ms, 0)?, None)?;
+            Call::new(&service, &request, translate::options(sent.consistency, sent.deadline_ms, 0)?, None)?;
         let wire::ReadRequest { key, query, .. } = request.into_inner();
         let query = query.ok_or_else(|| Fault::from(DecodeError::Missing("query")))?;
         let reply = self.query(&call, translate::key(key)?, query).await?;
@@ -42,10 +42,10 @@ impl Collections for GrpcFrontend {
     }
 
     async fn edit(&self, request: Request<wire::EditRequest>) -> Result<Response<wire::Reply>, Status> {
-        self.caller(&request, Scope::Write)?;
+        let service = self.serving(&request, Scope::Write)?;
         let sent = request.get_ref();
         let mut call =
-            Call::new(self, &request, translate::options(0, sent.deadline_ms, 0)?, sent.number.as_ref())?;
+            Call::new(&service, &request, translate::options(0, sent.deadline_ms, 0)?, sent.number.as_ref())?;
         let wire::EditRequest { key, edit, ttl_ms, .. } = request.into_inner();
         call.key_ttl_ms = ttl_ms;
         let edit = edit.ok_or_else(|| Fault::from(DecodeError::Missing("edit")))?;

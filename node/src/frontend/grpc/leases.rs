@@ -18,7 +18,7 @@ use shoal_proto::{
         leases::v1::{self as wire, acquire_response::State, leases_server::Leases},
     },
 };
-use std::time::Duration;
+use std::{borrow::Cow, time::Duration};
 use tonic::{Request, Response, Status};
 
 #[tonic::async_trait]
@@ -27,7 +27,7 @@ impl Leases for GrpcFrontend {
         &self,
         request: Request<wire::AcquireRequest>,
     ) -> Result<Response<wire::AcquireResponse>, Status> {
-        let (sent, patience) = self.lease_request(request)?;
+        let (service, sent, patience) = self.lease_request(request)?;
         // A lease that is granted after the caller has left would hold up the others.
         let wait_ms =
             patience.map_or(u64::MAX, |patience| patience.as_millis() as u64).min(sent.wait_ms.into());
@@ -38,7 +38,7 @@ impl Leases for GrpcFrontend {
             ..LeaseTerms::default()
         };
         let options = options(sent.consistency, sent.deadline_ms, 0)?;
-        let reply = self.lease(sent.key, LeaseCommand::Acquire(terms), options, patience).await?;
+        let reply = service.lease(sent.key, LeaseCommand::Acquire(terms), options, patience).await?;
         let LeaseReply::Read { found, state, .. } = reply else { return Err(mismatch()) };
         let kv::GetResponse { value, outcome, .. } =
             kv::GetResponse::try_from(found).map_err(|error| error_map::status(&error))?;
@@ -55,12 +55,13 @@ impl Leases for GrpcFrontend {
         &self,
         request: Request<wire::FillRequest>,
     ) -> Result<Response<wire::FillResponse>, Status> {
-        let (sent, patience) = self.lease_request(request)?;
+        let (service, sent, patience) = self.lease_request(request)?;
         let value = Value::new(sent.value).map_err(Fault::from)?;
         let expiry = translate::expiry(sent.ttl_ms, self.dispatcher.now())?;
         let command = LeaseCommand::Fill(LeaseToken(sent.token), Some(value), expiry);
-        let reply =
-            self.lease(sent.key, command, options(sent.consistency, sent.deadline_ms, 0)?, patience).await?;
+        let reply = service
+            .lease(sent.key, command, options(sent.consistency, sent.deadline_ms, 0)?, patience)
+            .await?;
         Ok(Response::new(wire::FillResponse { outcome: reply.outcome().copied().map(Into::into) }))
     }
 
@@ -68,9 +69,9 @@ impl Leases for GrpcFrontend {
         &self,
         request: Request<wire::ExtendRequest>,
     ) -> Result<Response<wire::ExtendResponse>, Status> {
-        let (sent, patience) = self.lease_request(request)?;
+        let (service, sent, patience) = self.lease_request(request)?;
         let command = LeaseCommand::Extend(LeaseToken(sent.token), or_default(sent.for_ms));
-        self.lease(sent.key, command, options(0, sent.deadline_ms, 0)?, patience).await?;
+        service.lease(sent.key, command, options(0, sent.deadline_ms, 0)?, patience).await?;
         Ok(Response::new(wire::ExtendResponse {}))
     }
 
@@ -78,19 +79,19 @@ impl Leases for GrpcFrontend {
         &self,
         request: Request<wire::ReleaseRequest>,
     ) -> Result<Response<wire::ReleaseResponse>, Status> {
-        let (sent, patience) = self.lease_request(request)?;
+        let (service, sent, patience) = self.lease_request(request)?;
         let command = LeaseCommand::Release(LeaseToken(sent.token));
-        self.lease(sent.key, command, options(0, sent.deadline_ms, 0)?, patience).await?;
+        service.lease(sent.key, command, options(0, sent.deadline_ms, 0)?, patience).await?;
         Ok(Response::new(wire::ReleaseResponse {}))
     }
 }
 
 impl GrpcFrontend {
-    /// The message of a caller that may write, and how long that waits.
-    fn lease_request<T>(&self, request: Request<T>) -> Result<(T, Option<Duration>), Status> {
-        self.caller(&request, Scope::Write)?;
+    /// The frontend for a caller that may write, its message, and how long it waits.
+    fn lease_request<T>(&self, request: Request<T>) -> Result<(Cow<'_, Self>, T, Option<Duration>), Status> {
+        let service = self.serving(&request, Scope::Write)?;
         let patience = deadline::of(&request)?;
-        Ok((request.into_inner(), patience))
+        Ok((service, request.into_inner(), patience))
     }
 
     async fn lease(

@@ -7,6 +7,7 @@ mod atomic;
 mod batch;
 mod caller;
 mod collections;
+mod config;
 mod copies;
 mod deadline;
 mod explain;
@@ -37,7 +38,7 @@ use shoal_proto::wire::admin::v1::{
 };
 use shoal_proto::wire::kv::v1 as kv;
 use shoal_proto::wire::kv::v1::kv_server::Kv;
-use std::{sync::Arc, time::Duration};
+use std::{borrow::Cow, sync::Arc, time::Duration};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -50,6 +51,8 @@ pub struct GrpcFrontend {
     gate: Authorizer,
     info: Arc<dyn ClusterInfo>,
     closing: CancellationToken,
+    /// The caller of one call, if ACL rules or quotas may refuse its commands.
+    checked: Option<Identity>,
     tracker: Option<Arc<Tracker>>,
 }
 
@@ -63,7 +66,7 @@ impl GrpcFrontend {
         info: Arc<dyn ClusterInfo>,
         closing: CancellationToken,
     ) -> Self {
-        Self { dispatcher, gate, info, closing, tracker: None }
+        Self { dispatcher, gate, info, closing, checked: None, tracker: None }
     }
 
     /// Lets clients keep copies. `tracker` must hear of the store's changes.
@@ -77,16 +80,34 @@ impl GrpcFrontend {
         &self.gate
     }
 
-    /// Who makes a call, if that one may do what `scope` includes.
+    /// Who makes a call, if that one may do what `scope` includes on all keys.
     fn caller<T>(&self, request: &Request<T>, scope: Scope) -> Result<Identity, Status> {
-        access::caller(&self.gate, request, scope)
+        let mut identity = access::caller(&self.gate, request, scope)?;
+        self.gate.allow_all_keys(&mut identity, scope).map_err(error_map::denial_status)?;
+        Ok(identity)
+    }
+
+    /// The frontend for one call on keys. It holds each command to the caller's permissions and to quotas.
+    fn serving<T>(&self, request: &Request<T>, scope: Scope) -> Result<Cow<'_, Self>, Status> {
+        let identity = access::caller(&self.gate, request, scope)?;
+        Ok(if identity.is_unchecked() {
+            Cow::Borrowed(self)
+        } else {
+            Cow::Owned(Self { checked: Some(identity), ..self.clone() })
+        })
+    }
+
+    fn admit<'a>(&self, commands: impl IntoIterator<Item = &'a Command>) -> Result<(), Status> {
+        let Some(identity) = &self.checked else { return Ok(()) };
+        self.gate.admit(identity, commands).map_err(error_map::denial_status)
     }
 
     /// Answers a unary call whose client waits for `patience`, unless it does not say.
     async fn answer(&self, request: translate::Request, patience: Option<Duration>) -> Result<Reply, Status> {
         let (command, options) = request?;
         let answer = self.execute(command, deadline::within(options, patience)).await?;
-        answer.map_err(|error| error_map::status(&error))
+        let reply = answer.map_err(|error| error_map::status(&error))?;
+        Ok(self.checked.iter().fold(reply, Reply::visible_to))
     }
 
     /// Runs a command to its end, even if the call is dropped.
@@ -95,6 +116,7 @@ impl GrpcFrontend {
         command: Command,
         options: RequestOptions,
     ) -> Result<Result<Reply, CoordinatorError>, Status> {
+        self.admit([&command])?;
         match self.dispatcher.try_execute_one(command, &options) {
             Ok(answer) => Ok(answer),
             Err(command) => {
@@ -111,6 +133,7 @@ impl GrpcFrontend {
         operations: Vec<Translated>,
         patience: Option<Duration>,
     ) -> Result<Vec<Result<Reply, CoordinatorError>>, Status> {
+        self.admit(operations.iter().flatten().map(|(command, _)| command))?;
         let within = |(command, options)| (command, deadline::within(options, patience));
         let operations = operations.into_iter().map(|operation| operation.map(within)).collect();
         let dispatcher = self.dispatcher.clone();
@@ -127,13 +150,13 @@ impl Kv for GrpcFrontend {
     type TopologyStream = BoxStream<'static, Result<kv::TopologyResponse, Status>>;
 
     async fn get(&self, request: Request<kv::GetRequest>) -> Result<Response<kv::GetResponse>, Status> {
-        self.caller(&request, Scope::Read)?;
+        let service = self.serving(&request, Scope::Read)?;
         let patience = deadline::of(&request)?;
         let mut request = request.into_inner();
         let token = request.session.take();
         let mut request = translate::get(request);
         let visit = session::join(token, &mut request)?;
-        match self.answer(request, patience).await? {
+        match service.answer(request, patience).await? {
             Reply::Value(reply) => {
                 let mut response =
                     kv::GetResponse::try_from(reply).map_err(|error| error_map::status(&error))?;
@@ -145,13 +168,13 @@ impl Kv for GrpcFrontend {
     }
 
     async fn set(&self, request: Request<kv::SetRequest>) -> Result<Response<kv::SetResponse>, Status> {
-        self.caller(&request, Scope::Write)?;
+        let service = self.serving(&request, Scope::Write)?;
         let patience = deadline::of(&request)?;
         let mut request = request.into_inner();
         let token = request.session.take();
         let mut request = translate::set(request, self.dispatcher.now());
         let visit = session::join(token, &mut request)?;
-        match self.answer(request, patience).await? {
+        match service.answer(request, patience).await? {
             Reply::Stored(reply) => {
                 let mut response = kv::SetResponse::from(reply);
                 response.session = session::after(visit, response.outcome.as_ref());
@@ -165,13 +188,13 @@ impl Kv for GrpcFrontend {
         &self,
         request: Request<kv::DeleteRequest>,
     ) -> Result<Response<kv::DeleteResponse>, Status> {
-        self.caller(&request, Scope::Write)?;
+        let service = self.serving(&request, Scope::Write)?;
         let patience = deadline::of(&request)?;
         let mut request = request.into_inner();
         let token = request.session.take();
         let mut request = translate::delete(request);
         let visit = session::join(token, &mut request)?;
-        match self.answer(request, patience).await? {
+        match service.answer(request, patience).await? {
             Reply::Deleted(reply) => {
                 let mut response = kv::DeleteResponse::from(reply);
                 response.session = session::after(visit, response.outcome.as_ref());
@@ -185,13 +208,13 @@ impl Kv for GrpcFrontend {
         &self,
         request: Request<kv::ExpireRequest>,
     ) -> Result<Response<kv::ExpireResponse>, Status> {
-        self.caller(&request, Scope::Write)?;
+        let service = self.serving(&request, Scope::Write)?;
         let patience = deadline::of(&request)?;
         let mut request = request.into_inner();
         let token = request.session.take();
         let mut request = translate::expire(request, self.dispatcher.now());
         let visit = session::join(token, &mut request)?;
-        match self.answer(request, patience).await? {
+        match service.answer(request, patience).await? {
             Reply::Touched(reply) => {
                 let mut response = kv::ExpireResponse::from(reply);
                 response.session = session::after(visit, response.outcome.as_ref());
@@ -205,13 +228,13 @@ impl Kv for GrpcFrontend {
         &self,
         request: Request<kv::BatchGetRequest>,
     ) -> Result<Response<kv::BatchGetResponse>, Status> {
-        self.caller(&request, Scope::Read)?;
+        let service = self.serving(&request, Scope::Read)?;
         let patience = deadline::of(&request)?;
         let mut request = request.into_inner();
         let token = request.session.take();
         let mut operations = batch::get(request)?;
         let visit = session::join_all(token, &mut operations)?;
-        let answers = self.answer_all(operations, patience).await?;
+        let answers = service.answer_all(operations, patience).await?;
         let session = session::after_all(visit, &answers);
         let items = answers.into_iter().map(batch::got).collect();
         Ok(Response::new(kv::BatchGetResponse { items, session }))
@@ -221,13 +244,13 @@ impl Kv for GrpcFrontend {
         &self,
         request: Request<kv::BatchSetRequest>,
     ) -> Result<Response<kv::BatchSetResponse>, Status> {
-        self.caller(&request, Scope::Write)?;
+        let service = self.serving(&request, Scope::Write)?;
         let patience = deadline::of(&request)?;
         let mut request = request.into_inner();
         let token = request.session.take();
         let mut operations = batch::set(request, self.dispatcher.now())?;
         let visit = session::join_all(token, &mut operations)?;
-        let answers = self.answer_all(operations, patience).await?;
+        let answers = service.answer_all(operations, patience).await?;
         let session = session::after_all(visit, &answers);
         let items = answers.into_iter().map(batch::stored).collect();
         Ok(Response::new(kv::BatchSetResponse { items, session }))
@@ -237,13 +260,13 @@ impl Kv for GrpcFrontend {
         &self,
         request: Request<kv::BatchDeleteRequest>,
     ) -> Result<Response<kv::BatchDeleteResponse>, Status> {
-        self.caller(&request, Scope::Write)?;
+        let service = self.serving(&request, Scope::Write)?;
         let patience = deadline::of(&request)?;
         let mut request = request.into_inner();
         let token = request.session.take();
         let mut operations = batch::delete(request)?;
         let visit = session::join_all(token, &mut operations)?;
-        let answers = self.answer_all(operations, patience).await?;
+        let answers = service.answer_all(operations, patience).await?;
         let session = session::after_all(visit, &answers);
         let items = answers.into_iter().map(batch::deleted).collect();
         Ok(Response::new(kv::BatchDeleteResponse { items, session }))
@@ -253,7 +276,7 @@ impl Kv for GrpcFrontend {
         &self,
         request: Request<Streaming<kv::PipelineRequest>>,
     ) -> Result<Response<Self::PipelineStream>, Status> {
-        let caller = self.caller(&request, Scope::Read)?;
+        let caller = access::caller(&self.gate, &request, Scope::Read)?;
         // One message on its way is enough: what is done meanwhile travels together in the next.
         let (replies, stream) = mpsc::channel(1);
         let worker = Caller::new(self.dispatcher.clone(), self.gate.clone(), caller);
@@ -268,12 +291,12 @@ impl Kv for GrpcFrontend {
         &self,
         request: Request<kv::TopologyRequest>,
     ) -> Result<Response<Self::TopologyStream>, Status> {
-        let mut caller = self.caller(&request, Scope::Read)?;
+        let mut caller = access::caller(&self.gate, &request, Scope::Read)?;
         let (dispatcher, me) = (self.dispatcher.clone(), self.info.me().node_id);
         let topologies = self.info.topologies().take_until(self.closing.clone().cancelled_owned());
         let gate = self.gate.clone();
         // An error ends the stream.
-        let answers = topologies.map(move |topology| match gate.allow(&mut caller, Scope::Read) {
+        let answers = topologies.map(move |topology| match gate.allow_some_keys(&mut caller, Scope::Read) {
             Ok(()) => Ok(translate::topology(topology, &me, dispatcher.told_time())),
             Err(refusal) => Err(error_map::refusal_status(&refusal)),
         });
@@ -304,18 +327,18 @@ impl Admin for GrpcFrontend {
     }
 
     async fn explain(&self, request: Request<ExplainRequest>) -> Result<Response<ExplainResponse>, Status> {
-        self.caller(&request, Scope::Read)?;
+        let service = self.serving(&request, Scope::Read)?;
         let patience = deadline::of(&request)?;
-        match self.answer(explain::request(request.into_inner()), patience).await? {
+        match service.answer(explain::request(request.into_inner()), patience).await? {
             Reply::Explained(explanation) => Ok(Response::new((*explanation).into())),
             _ => Err(mismatch()),
         }
     }
 
     async fn flush(&self, request: Request<FlushRequest>) -> Result<Response<FlushResponse>, Status> {
-        self.caller(&request, Scope::Write)?;
+        let service = self.serving(&request, Scope::Write)?;
         let patience = deadline::of(&request)?;
-        match self.answer(keyspace::flush(request.into_inner()), patience).await? {
+        match service.answer(keyspace::flush(request.into_inner()), patience).await? {
             Reply::Flushed(flushed) => Ok(Response::new(flushed.into())),
             _ => Err(mismatch()),
         }
@@ -370,9 +393,9 @@ impl Admin for GrpcFrontend {
     }
 
     async fn scan(&self, request: Request<ScanRequest>) -> Result<Response<ScanResponse>, Status> {
-        self.caller(&request, Scope::Read)?;
+        let service = self.serving(&request, Scope::Read)?;
         let patience = deadline::of(&request)?;
-        match self.answer(keyspace::scan(request.into_inner()), patience).await? {
+        match service.answer(keyspace::scan(request.into_inner()), patience).await? {
             Reply::Scanned(page) => Ok(Response::new(page.into())),
             _ => Err(mismatch()),
         }

@@ -2,7 +2,7 @@
 
 use super::problem::Problem;
 use crate::{
-    auth::Scope,
+    auth::{Identity, Scope},
     frontend::{Authorizer, Refusal},
     limits,
 };
@@ -14,14 +14,23 @@ use axum::{
     routing::MethodRouter,
 };
 
-/// Puts a handler behind `gate`: it answers those whose scope includes `scope`.
-pub(super) fn guarded(handler: MethodRouter, gate: Authorizer, scope: Scope) -> MethodRouter {
-    handler.route_layer(middleware::from_fn_with_state((gate, scope), check))
+/// A caller whose commands ACL rules or quotas may refuse. The request carries it to the handler.
+#[derive(Clone)]
+pub(super) struct Checked(pub(super) Authorizer, pub(super) Identity);
+
+/// Puts a handler behind `gate`: it answers those whose scope includes `scope`. Unless it `checks_keys`, they need access to all.
+pub(super) fn guarded(
+    handler: MethodRouter,
+    gate: Authorizer,
+    scope: Scope,
+    checks_keys: bool,
+) -> MethodRouter {
+    handler.route_layer(middleware::from_fn_with_state((gate, scope, checks_keys), check))
 }
 
 async fn check(
-    State((gate, scope)): State<(Authorizer, Scope)>,
-    request: Request,
+    State((gate, scope, checks_keys)): State<(Authorizer, Scope, bool)>,
+    mut request: Request,
     next: Next,
 ) -> Result<Response, Problem> {
     let header = request.headers().get(AUTHORIZATION).map(HeaderValue::as_bytes);
@@ -34,7 +43,14 @@ async fn check(
             return Err(Problem::refused(&refusal));
         }
     };
-    gate.allow(&mut identity, scope).map_err(|refusal| Problem::refused(&refusal))?;
+    if checks_keys {
+        gate.allow_some_keys(&mut identity, scope).map_err(|refusal| Problem::refused(&refusal))?;
+    } else {
+        gate.allow_all_keys(&mut identity, scope)?;
+    }
+    if !identity.is_unchecked() {
+        request.extensions_mut().insert(Checked(gate, identity));
+    }
     Ok(next.run(request).await)
 }
 
@@ -57,9 +73,9 @@ mod tests {
         let auth = Auth::new(Credentials::new(secrets.iter().map(each).collect()).unwrap());
         let gate =
             Authorizer::new(Arc::new(auth), Metrics::default().auth_refused.frontend(FrontendName::Rest));
-        let read = guarded(get(async || "read"), gate.clone(), Scope::Read);
+        let read = guarded(get(async || "read"), gate.clone(), Scope::Read, false);
         let write = post(async |body: String| body).delete(async || "gone");
-        Router::new().route("/", read.merge(guarded(write, gate, Scope::Write)))
+        Router::new().route("/", read.merge(guarded(write, gate, Scope::Write, false)))
     }
 
     fn request(method: &str, authorization: Option<&str>) -> Request {

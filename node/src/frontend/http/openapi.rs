@@ -1,7 +1,7 @@
 //! The routes as a document for programs: OpenAPI 3.1.
 
 use super::{
-    problem::{Document, UNAUTHENTICATED},
+    problem::{Document, QUOTA_EXCEEDED, UNAUTHENTICATED},
     route::{Form, Header, Parameter, Place, ResponseSpec, Route, Served},
 };
 use crate::{auth::Scope, frontend::error_map::Kind};
@@ -188,7 +188,7 @@ fn problem(kinds: &[Kind], schemas: &mut SchemaGenerator) -> Value {
             "schema": { "type": "string" },
         } });
     }
-    if kinds.iter().any(|kind| [Kind::NOT_READY, Kind::OVERLOADED].contains(kind)) {
+    if kinds.iter().any(|kind| [Kind::NOT_READY, Kind::OVERLOADED, QUOTA_EXCEEDED].contains(kind)) {
         response["headers"] = json!({ "Retry-After": {
             "description": "Seconds after which the same request may succeed; missing where that does not help.",
             "required": false,

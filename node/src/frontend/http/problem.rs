@@ -2,9 +2,10 @@
 
 use crate::coordinator::CoordinatorError;
 use crate::frontend::{
-    Refusal,
+    Denial, Refusal,
     error_map::{self, Kind},
 };
+use crate::quota::Exceeded;
 use axum::{
     Json,
     http::{HeaderMap, HeaderValue, Method, StatusCode, header},
@@ -31,6 +32,7 @@ pub(super) const PRECONDITION_FAILED: Kind = Kind::new(412, "precondition_failed
 pub(super) const UNSUPPORTED_MEDIA_TYPE: Kind =
     Kind::new(415, "unsupported_media_type", "Unsupported media type");
 pub(super) const INAPPLICABLE: Kind = Kind::new(422, "inapplicable", "Operation cannot be applied");
+pub(super) const QUOTA_EXCEEDED: Kind = Kind::new(429, "quota_exceeded", "Too many requests for these keys");
 pub(super) const INTERNAL: Kind = Kind::new(500, "internal", "Internal error");
 pub(super) const UNSUPPORTED: Kind = Kind::new(501, "unsupported", "Not supported");
 
@@ -174,6 +176,18 @@ impl From<&CoordinatorError> for Problem {
             problem.0.headers.insert(header::RETRY_AFTER, seconds.into());
         }
         problem
+    }
+}
+
+impl From<Denial> for Problem {
+    fn from(denial: Denial) -> Self {
+        match &denial {
+            Denial::Refused(refusal) => Self::refused(refusal),
+            Denial::Acl(..) => Self::new(PERMISSION_DENIED, denial.to_string()),
+            Denial::Quota(Exceeded::Memory { .. }) => Self::new(Kind::OUT_OF_MEMORY, denial.to_string()),
+            Denial::Quota(Exceeded::Requests { .. }) => Self::new(QUOTA_EXCEEDED, denial.to_string())
+                .with_headers(HeaderMap::from_iter([(header::RETRY_AFTER, 1.into())])),
+        }
     }
 }
 

@@ -81,6 +81,8 @@ pub(super) struct Header {
 pub(super) struct Served {
     pub(super) route: &'static Route,
     handler: MethodRouter,
+    /// The handler admits each command itself, so it serves users who may access only some keys.
+    pub(super) checks_keys: bool,
 }
 
 impl Form {
@@ -110,15 +112,14 @@ impl Route {
     {
         // Fails for methods of one's own invention alone.
         let method = MethodFilter::try_from(self.method.clone()).unwrap_or(MethodFilter::GET);
-        Served { route: self, handler: on(method, handler).with_state(state) }
+        Served { route: self, handler: on(method, handler).with_state(state), checks_keys: false }
     }
 
     /// Every kind of problem it may answer.
     pub(super) fn kinds(&self) -> impl Iterator<Item = Kind> {
         let refusals: &[Kind] = match self.scope {
             None => &[],
-            Some(Scope::Read) => &[UNAUTHENTICATED],
-            Some(Scope::Write) => &[UNAUTHENTICATED, PERMISSION_DENIED],
+            Some(_) => &[UNAUTHENTICATED, PERMISSION_DENIED],
         };
         refusals.iter().chain(self.problems.iter().copied().flatten()).copied()
     }
@@ -134,7 +135,9 @@ impl Served {
     /// The same for those alone whom `gate` lets in.
     pub(super) fn behind(self, gate: &Authorizer) -> Self {
         match self.route.scope {
-            Some(scope) => Self { handler: guard::guarded(self.handler, gate.clone(), scope), ..self },
+            Some(scope) => {
+                Self { handler: guard::guarded(self.handler, gate.clone(), scope, self.checks_keys), ..self }
+            }
             None => self,
         }
     }
@@ -142,7 +145,7 @@ impl Served {
 
 /// Serves them all.
 pub(super) fn router(served: Vec<Served>) -> Router {
-    served.into_iter().fold(Router::new(), |router, Served { route, handler }| {
+    served.into_iter().fold(Router::new(), |router, Served { route, handler, .. }| {
         let handler = if cfg!(debug_assertions) { checked(route, handler) } else { handler };
         // A parameter at the end of a path may be empty, which is another path to the router.
         let router = match route.path.split_once('{') {

@@ -196,7 +196,8 @@ impl<'a> Connection<'a> {
 
     /// Drops all keys, at once or later. What was to be dropped later before is left to this.
     pub(super) async fn flush(&mut self, when: Expiry) -> Result<(), Fault> {
-        self.allow(Scope::Write)?;
+        let flush = Command::FlushKeyspace { keyspace: Keyspace::FIRST, swept: false };
+        self.admit(&flush)?;
         let delay = match when {
             Expiry::After(delay) => delay,
             Expiry::At(instant) => {
@@ -209,14 +210,28 @@ impl<'a> Connection<'a> {
             return Ok(());
         }
         self.frontend.later.forget();
-        let flush = Command::FlushKeyspace { keyspace: Keyspace::FIRST, swept: false };
         self.execute(flush).await.map(drop).map_err(Fault::Failed)
     }
 
-    /// Whether the client may do this.
+    /// Whether the client may run this command.
+    pub(super) fn admit(&mut self, command: &Command) -> Result<(), Fault> {
+        self.admit_all(command.scope(), std::slice::from_ref(command))
+    }
+
+    /// The same for several, all or none.
+    pub(super) fn admit_all(&mut self, scope: Scope, commands: &[Command]) -> Result<(), Fault> {
+        let Some(identity) = &mut self.identity else { return Err(Fault::Unproven("unauthenticated")) };
+        self.frontend
+            .gate
+            .allow_some_keys(identity, scope)
+            .map_err(|refusal| Fault::Refused(refusal.into()))?;
+        self.frontend.gate.admit(identity, commands).map_err(Fault::Refused)
+    }
+
+    /// Whether the client may do this on all keys.
     pub(super) fn allow(&mut self, scope: Scope) -> Result<(), Fault> {
         let Some(identity) = &mut self.identity else { return Err(Fault::Unproven("unauthenticated")) };
-        self.frontend.gate.allow(identity, scope).map_err(Fault::Refused)
+        self.frontend.gate.allow_all_keys(identity, scope).map_err(Fault::Refused)
     }
 
     /// Looks again who the client is: credentials may have been replaced.

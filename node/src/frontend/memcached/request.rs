@@ -9,10 +9,11 @@ use super::{
 use crate::{
     coordinator::{CoordinatorError, Expiry},
     frontend::{
-        Command, Refusal, Reply,
+        Command, Denial, Reply,
         error_map::{memcached_error, memcached_status},
     },
     metrics::Ending,
+    quota::Exceeded,
 };
 use bytes::{Bytes, BytesMut};
 use shoal_proto::types::{Key, UnixMillis};
@@ -76,7 +77,7 @@ pub(super) enum Fault {
     Unproven(&'static str),
     /// The client may not do this.
     #[error("{0}")]
-    Refused(Refusal),
+    Refused(Denial),
     /// The coordinator could not do it.
     #[error("{0}")]
     Failed(CoordinatorError),
@@ -87,6 +88,7 @@ impl Fault {
     pub(super) fn line(&self) -> String {
         match self {
             Self::Unknown => "ERROR".into(),
+            Self::Refused(Denial::Quota(_)) => format!("SERVER_ERROR {self}"),
             Self::Client(_) | Self::Broken(_) | Self::Unproven(_) | Self::Refused(_) | Self::NotNumeric => {
                 format!("CLIENT_ERROR {self}")
             }
@@ -101,6 +103,8 @@ impl Fault {
             Self::TooLarge => 0x03,
             Self::Client(_) | Self::Broken(_) => 0x04,
             Self::NotNumeric => 0x06,
+            Self::Refused(Denial::Quota(Exceeded::Memory { .. })) => 0x82,
+            Self::Refused(Denial::Quota(Exceeded::Requests { .. })) => 0x85,
             Self::Unproven(_) | Self::Refused(_) => 0x20,
             Self::Unknown => 0x81,
             Self::Unsupported(_) => 0x83,

@@ -10,6 +10,7 @@ use super::{
     statistics,
 };
 use crate::{
+    auth::Scope,
     frontend::Backend as _,
     limits,
     metrics::{Ending, Refused},
@@ -48,13 +49,12 @@ impl Connection<'_> {
     /// Answers plain reads at the front of what was received, as long as this node has their values and need ask nobody else.
     fn answer_reads(&mut self) {
         self.renew();
-        if self.identity.is_none() || !self.lines.is_between() {
-            return;
-        }
+        let Some(identity) = self.identity.as_ref().filter(|_| self.lines.is_between()) else { return };
         let (dispatcher, now, mut answered) = (&self.frontend.dispatcher, self.frontend.dispatcher.now(), 0);
         for Get { key, end } in gets(&self.input) {
             let (key, output) = (&self.input[key], &mut self.output);
             let is_shown = output.len() < limits::RESP_CHUNK_BYTES
+                && self.frontend.gate.reads_freely(identity, "GET", key)
                 && dispatcher.show(key, None, now, &mut self.tally, &mut |shown, pieces| {
                     match pieces.next() {
                         Some(whole) if whole.len() == shown.len => write_value(key, whole, None, output),
@@ -89,6 +89,7 @@ impl Connection<'_> {
         match prepare(frame)? {
             Prepared::Say(words) => self.output.extend_from_slice(&words),
             Prepared::Statistics(kind) => {
+                self.allow(Scope::Read)?;
                 for (name, value) in statistics::facts(self.frontend, kind.as_deref()) {
                     self.say(&format!("STAT {name} {value}"));
                 }
@@ -97,12 +98,12 @@ impl Connection<'_> {
             Prepared::Quit => return Ok(Some(Ending::Left)),
             Prepared::Read(reads) => self.reads = Some(reads),
             Prepared::Run(command, tell) => {
-                self.allow(command.scope())?;
+                self.admit(&command)?;
                 let answer = self.execute(command).await;
                 tell.write(&answer.map_err(Fault::Failed)?, &mut self.output)?;
             }
             Prepared::Drop(command) => {
-                self.allow(command.scope())?;
+                self.admit(&command)?;
                 return Err(self.drop_old(command).await);
             }
             Prepared::Flush(when) => {
@@ -115,8 +116,8 @@ impl Connection<'_> {
 
     /// Reads some of the keys, and keeps the others.
     async fn read(&mut self, mut reads: Reads) -> Result<Option<Ending>, Fault> {
-        self.allow(reads.scope())?;
         let commands = reads.next(self.pace.next());
+        self.admit_all(reads.scope(), &commands)?;
         let asked = commands.len();
         let answers =
             read_first(&self.frontend.dispatcher, commands, limits::BATCH_VALUE_BYTES, &mut self.tally).await;

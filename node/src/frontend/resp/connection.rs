@@ -449,6 +449,14 @@ impl<'a> Connection<'a> {
                 break;
             };
             let (key, level) = (&self.input[key], self.session.consistency);
+            if !self
+                .session
+                .identity
+                .as_ref()
+                .is_some_and(|it| self.frontend.gate.reads_freely(it, name, key))
+            {
+                break;
+            }
             let mut writer = Writer::new(&mut self.output, self.session.protocol);
             let write = &mut |shown: ValueInfo, pieces: &mut dyn Iterator<Item = &[u8]>| {
                 writer.pieces(shown.len, pieces)
@@ -507,7 +515,7 @@ impl<'a> Connection<'a> {
         let is_write = || match prepared {
             Prepared::Plan(plan) => !plan.commands().iter().all(Command::is_read),
             Prepared::Blocking(_) => true,
-            Prepared::Local(..) | Prepared::Refused(_) => false,
+            Prepared::ChangeUsers(_) | Prepared::Local(..) | Prepared::Refused(_) => false,
         };
         self.frontend.pause.may_hold()
             && self.session.command != "CLIENT"
@@ -543,6 +551,9 @@ impl<'a> Connection<'a> {
     /// have got before.
     fn tell_news(&mut self) {
         self.mail = 0;
+        if self.session.news.is_some() {
+            self.session.identity = self.frontend.gate.renewed(self.session.identity.take());
+        }
         let session = &self.session;
         let Some(news) = &session.news else { return };
         if (self.pipeline.is_empty() || self.frontend.waiters.is_blocked(session.id))
@@ -551,10 +562,11 @@ impl<'a> Connection<'a> {
             && self.output.len() < limits::RESP_CHUNK_BYTES
         {
             let mut writer = Writer::new(&mut self.output, session.protocol);
-            news.write(&mut writer);
+            let identity = session.identity.as_ref();
+            news.write(&mut writer, |key| identity.is_some_and(|it| it.may_read(key)));
             let listens = session.protocol == Protocol::Resp3 || session.only_listens();
             if listens && session.identity.is_some() {
-                news.take_messages(limits::RESP_CHUNK_BYTES).write(&mut writer);
+                news.take_messages(limits::RESP_CHUNK_BYTES).visible_to(identity).write(&mut writer);
             } else {
                 news.take_messages(usize::MAX);
             }
@@ -663,7 +675,8 @@ impl<'a> Connection<'a> {
     fn prepare(&mut self, request: Request, now: UnixMillis) -> Prepared {
         let monitors = &self.frontend.monitors;
         let line = monitors.watch().then(|| monitor::line(now, &self.session, &request));
-        let prepared = command::prepare(self.frontend, &mut self.session, request, now);
+        let mut prepared = command::prepare(self.frontend, &mut self.session, request, now);
+        command::charge(self.frontend, &self.session, &mut prepared);
         if let Some(line) = line.filter(|_| command::may_be_shown(&prepared, &self.session)) {
             monitors.show(&line);
         }
@@ -700,8 +713,11 @@ impl<'a> Connection<'a> {
                 if let Some(meter) = &mut self.meter {
                     meter.end(0, false);
                 }
+                // A change of users looks at the permissions under which the client has begun to wait.
+                self.present.agree(context.session);
                 return self.pipeline.block(*blocking);
             }
+            Prepared::ChangeUsers(change) => return self.pipeline.change_users(*change, mute),
             Prepared::Plan(_) => Ok(()),
         };
         let mut ending = Ending::Left;

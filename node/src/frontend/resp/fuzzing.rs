@@ -53,7 +53,7 @@ pub fn commands(data: &[u8]) {
                 assert!(!plan.commands().is_empty());
                 continue;
             }
-            Prepared::Blocking(_) => continue,
+            Prepared::Blocking(_) | Prepared::ChangeUsers(_) => continue,
             Prepared::Local(handler, request) => handler(&mut context, &request),
             Prepared::Refused(error) => Err(error),
         };

@@ -1,7 +1,7 @@
 //! Pure: the published messages that wait for one subscriber.
 
 use super::writer::Writer;
-use crate::limits;
+use crate::{auth::Identity, limits};
 use bytes::Bytes;
 use shoal_proto::types::{Message, MessageKind};
 use std::collections::VecDeque;
@@ -42,6 +42,14 @@ impl Mailbox {
         }
         self.bytes -= taken.bytes;
         taken
+    }
+
+    /// Drops the messages that the client may not receive.
+    pub(super) fn visible_to(mut self, identity: Option<&Identity>) -> Self {
+        if let Some(permissions) = identity.and_then(Identity::restrictions) {
+            self.messages.retain(|(message, _)| permissions.may_receive(&message.channel, &message.payload));
+        }
+        self
     }
 
     pub(super) fn write(&self, writer: &mut Writer<'_>) {

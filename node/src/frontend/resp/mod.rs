@@ -57,6 +57,7 @@ mod slow_log;
 mod subscriptions;
 mod tracking;
 mod transaction;
+mod users;
 mod waiters;
 mod writer;
 
@@ -74,6 +75,7 @@ use crate::{
     admin::ClusterInfo,
     limits,
     metrics::{Connections, Load, Place},
+    operations::ConfigEditor,
     pubsub::Bus,
     runtime_config::RuntimeConfig,
 };
@@ -113,6 +115,8 @@ pub struct RespFrontend {
     waiters: Arc<Waiters>,
     /// Without it, messages stay within this frontend.
     bus: Option<Arc<Bus>>,
+    /// Without it, users cannot change.
+    config_editor: Option<ConfigEditor>,
     slow: SlowLog,
     large_requests: CommandLog,
     large_replies: CommandLog,
@@ -182,6 +186,7 @@ impl RespFrontend {
             subscriptions: Arc::new(Subscriptions::new(counters.clone())),
             waiters: Arc::new(Waiters::new(counters.clone())),
             bus: None,
+            config_editor: None,
             counters,
             live,
             clients: Clients::default(),

@@ -105,10 +105,11 @@ impl News {
     }
 
     /// Tells all but messages. It must not come between the parts of an answer, nor before that of a read that has found what was
-    /// there before.
-    pub(super) fn write(&self, writer: &mut Writer<'_>) {
-        let Waiting { changed, all_changed, commands, missed, .. } =
+    /// there before. It names only keys that the client `may_read`.
+    pub(super) fn write(&self, writer: &mut Writer<'_>, may_read: impl Fn(&[u8]) -> bool) {
+        let Waiting { mut changed, all_changed, commands, missed, .. } =
             std::mem::take(&mut *self.waiting.lock());
+        changed.retain(|key| may_read(key));
         if all_changed || !changed.is_empty() {
             writer.push(2);
             writer.bulk(b"invalidate");
@@ -137,7 +138,7 @@ mod tests {
 
     fn told(news: &News) -> String {
         let mut output = Output::default();
-        news.write(&mut Writer::new(&mut output, Protocol::Resp3));
+        news.write(&mut Writer::new(&mut output, Protocol::Resp3), |_| true);
         String::from_utf8(output.to_vec()).unwrap()
     }
 

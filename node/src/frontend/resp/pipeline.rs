@@ -14,6 +14,7 @@ use crate::{
     frontend::{Command, Waiting},
     limits,
     metrics::Tally,
+    operations::ConfigChange,
     program,
 };
 use futures::{
@@ -188,6 +189,14 @@ impl<'a> Pipeline<'a> {
         let share = Share::of(&self.budget);
         let answer = blocking.begin(self.frontend, self.client);
         self.running.push_back(answer.map(|answer| Done::Answer(answer, share)).boxed());
+    }
+
+    /// Starts a change of users. Only while nothing is under way.
+    pub(super) fn change_users(&mut self, change: ConfigChange, is_mute: bool) {
+        self.about_all = true;
+        let share = Share::of(&self.budget);
+        let done = move |answer| Done::Answer(if is_mute { Answer::Nothing } else { answer }, share);
+        self.running.push_back(self.frontend.change_users(change).map(done).boxed());
     }
 
     /// What answers at once, and what counts it. Only while nothing is under way.

@@ -206,7 +206,7 @@ mod tests {
 
     fn told(news: &News) -> String {
         let mut output = Output::default();
-        news.write(&mut Writer::new(&mut output, Protocol::Resp3));
+        news.write(&mut Writer::new(&mut output, Protocol::Resp3), |_| true);
         let text = String::from_utf8(output.to_vec()).unwrap();
         text.lines().skip(4).filter(|line| !line.starts_with('$')).collect::<Vec<_>>().join(" ")
     }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use shoal_proto::types::{Key, Output, Program, ValueType};
 use std::sync::Arc;
 
-const EXPIRING: &str = "SHOAL.EXPIRING";
+pub(in crate::program) const EXPIRING: &str = "SHOAL.EXPIRING";
 
 pub(in crate::program) const COMMANDS: &[Command] = &[Command::new(EXPIRING, -5, expiring)];
 

@@ -1,7 +1,7 @@
 //! The commands of memcached that read and write in one step.
 
 pub(crate) mod flags;
-mod run;
+pub(super) mod run;
 
 pub(super) use run::COMMANDS;
 

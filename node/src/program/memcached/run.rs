@@ -8,10 +8,10 @@ use bytes::Bytes;
 use shoal_proto::types::{Output, Tag, UnixMillis, Value};
 use std::time::Duration;
 
-pub(super) const STORE: &str = "SHOAL.MC.STORE";
-pub(super) const DELETE: &str = "SHOAL.MC.DELETE";
-pub(super) const INCREMENT: &str = "SHOAL.MC.INCR";
-pub(super) const DECREMENT: &str = "SHOAL.MC.DECR";
+pub(in crate::program) const STORE: &str = "SHOAL.MC.STORE";
+pub(in crate::program) const DELETE: &str = "SHOAL.MC.DELETE";
+pub(in crate::program) const INCREMENT: &str = "SHOAL.MC.INCR";
+pub(in crate::program) const DECREMENT: &str = "SHOAL.MC.DECR";
 
 pub(in crate::program) const COMMANDS: &[Command] = &[
     Command::new(STORE, 7, store),

@@ -31,6 +31,16 @@ impl Peers {
         matches!(told.await, Ok(Ok(ReplicaAnswer::Accepted)))
     }
 
+    /// Whether a member or a gateway runs a later release than the first. `None` if no stream to it has stood by then.
+    pub(crate) async fn is_upgraded(&self, target: &NodeId, patience: Duration) -> Option<bool> {
+        let (link, deadline) = (self.link_for(target, 0), Instant::now() + patience);
+        while link.protocol().is_none() && Instant::now() < deadline {
+            link.call();
+            tokio::time::sleep(LOOK_AGAIN).await;
+        }
+        link.protocol().map(|protocol| protocol >= PROTOCOL_OF_EDITS)
+    }
+
     fn link_for(&self, target: &NodeId, bytes: usize) -> Arc<Link> {
         if let Some(lanes) = self.lanes.read().get(target) {
             return if bytes > limits::BULK_BYTES { lanes.bulk.clone() } else { lanes.operations.clone() };

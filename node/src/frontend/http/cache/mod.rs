@@ -20,8 +20,9 @@ mod session;
 mod whole;
 
 use super::{
+    guard::Checked,
     problem::{INAPPLICABLE, Problem},
-    route::Served,
+    route::{Route, Served},
 };
 use crate::coordinator::{CoordinatorError, QueryReply, RequestOptions};
 use crate::frontend::{Backend as _, Command, Dispatcher, Reply, buffers::Buffers};
@@ -34,6 +35,7 @@ use accept::Format;
 use axum::{
     body::Body,
     extract::{Request, State},
+    handler::Handler,
     http::{HeaderMap, HeaderValue, Uri, header},
     response::Response,
 };
@@ -42,16 +44,16 @@ use session::Visit;
 use shoal_proto::types::Key;
 
 pub(super) fn routes(dispatcher: Dispatcher) -> Vec<Served> {
-    let cache = Cache { dispatcher, buffers: Buffers::new(limits::HTTP_BUFFER_BYTES) };
+    let cache = Cache { dispatcher, buffers: Buffers::new(limits::HTTP_BUFFER_BYTES), checked: None };
     let plain = [
-        routes::READ.by(read, cache.clone()),
-        routes::CREATE.by(create, cache.clone()),
-        routes::REPLACE.by(replace, cache.clone()),
-        routes::TOUCH.by(touch, cache.clone()),
-        routes::DELETE.by(delete, cache.clone()),
-        routes::READ_MANY.by(read_many, cache.clone()),
-        routes::STORE_MANY.by(store_many, cache.clone()),
-        routes::DELETE_MANY.by(delete_many, cache.clone()),
+        cache.serve(&routes::READ, read),
+        cache.serve(&routes::CREATE, create),
+        cache.serve(&routes::REPLACE, replace),
+        cache.serve(&routes::TOUCH, touch),
+        cache.serve(&routes::DELETE, delete),
+        cache.serve(&routes::READ_MANY, read_many),
+        cache.serve(&routes::STORE_MANY, store_many),
+        cache.serve(&routes::DELETE_MANY, delete_many),
     ];
     plain
         .into_iter()
@@ -65,15 +67,34 @@ pub(super) fn routes(dispatcher: Dispatcher) -> Vec<Served> {
 struct Cache {
     dispatcher: Dispatcher,
     buffers: Buffers,
+    /// The caller of one request.
+    checked: Option<Checked>,
 }
 
 impl Cache {
+    /// Serves a route by a handler that gets the cache with its caller.
+    fn serve<H: Handler<T, Self>, T: 'static>(&self, route: &'static Route, handler: H) -> Served {
+        let with_caller = move |State(cache): State<Self>, mut request: Request| {
+            let checked = request.extensions_mut().remove();
+            handler.call(request, Self { checked, ..cache })
+        };
+        let mut served = route.by(with_caller, self.clone());
+        served.checks_keys = true;
+        served
+    }
+
+    fn admit<'a>(&self, commands: impl IntoIterator<Item = &'a Command>) -> Result<(), Problem> {
+        let Some(Checked(gate, identity)) = &self.checked else { return Ok(()) };
+        Ok(gate.admit(identity, commands)?)
+    }
+
     async fn run(
         &self,
         command: Command,
         options: RequestOptions,
         session: &mut Visit,
     ) -> Result<Reply, Problem> {
+        self.admit([&command])?;
         let key = command.key().cloned();
         let options = key.as_ref().map_or(options, |key| session.hold(key, options));
         let problem = if command.is_read() { |error| Problem::from(&error) } else { of_write };
@@ -109,6 +130,7 @@ impl Cache {
         options: RequestOptions,
         session: &mut Visit,
     ) -> Result<Vec<(Key, Result<Reply, CoordinatorError>)>, Problem> {
+        self.admit(commands.iter().map(|(_, command)| command))?;
         let dispatcher = self.dispatcher.clone();
         let commands = commands
             .into_iter()

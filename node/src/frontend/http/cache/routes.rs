@@ -3,7 +3,7 @@
 use super::super::{
     problem::{
         BODY_TOO_SLOW, Document, INAPPLICABLE, INTERNAL, MISS, NOT_ACCEPTABLE, PRECONDITION_FAILED,
-        UNSUPPORTED, UNSUPPORTED_MEDIA_TYPE,
+        QUOTA_EXCEEDED, UNSUPPORTED, UNSUPPORTED_MEDIA_TYPE,
     },
     route::{Form, Header, Parameter, Place, ResponseSpec, Route},
 };
@@ -141,7 +141,8 @@ pub(super) static DELETE_MANY: Route = Route {
 };
 
 /// What may go wrong with every request.
-pub(super) const COORDINATING: [Kind; 7] = [
+pub(super) const COORDINATING: [Kind; 8] = [
+    QUOTA_EXCEEDED,
     Kind::INVALID,
     INTERNAL,
     Kind::NOT_READY,

@@ -44,8 +44,10 @@ impl Connection<'_> {
     /// Runs plain reads together that were sent one after another, which is how clients ask for many keys. What there is no room
     /// for stays where it is.
     async fn answer_gets(&mut self) -> bool {
-        let gets: Vec<Get> = gets(&self.input).take(self.pace.next()).collect();
-        if gets.is_empty() || self.allow(Scope::Read).is_err() {
+        let Some(identity) = &self.identity else { return false };
+        let is_free = |get: &Get| self.frontend.gate.reads_freely(identity, "GET", &get.key);
+        let gets: Vec<Get> = gets(&self.input).take(self.pace.next()).take_while(is_free).collect();
+        if gets.is_empty() {
             return false;
         }
         let command = |get: &Get| Key::new(get.key.clone()).ok().map(Command::Get);
@@ -73,12 +75,12 @@ impl Connection<'_> {
         }
         match asked? {
             Asked::Run(command) => {
-                self.allow(command.scope())?;
+                self.admit(&command)?;
                 let answer = self.execute(command).await;
                 head.tell(&packet.key, answer, &mut self.output);
             }
             Asked::Drop(command) => {
-                self.allow(command.scope())?;
+                self.admit(&command)?;
                 return Err(self.drop_old(command).await);
             }
             Asked::Flush(when) => {
@@ -87,6 +89,7 @@ impl Connection<'_> {
             }
             Asked::Say(words) => head.done(words, &mut self.output),
             Asked::Statistics(kind) => {
+                self.allow(Scope::Read)?;
                 for (name, value) in statistics::facts(self.frontend, kind.as_deref()) {
                     head.fact(name, &value, &mut self.output);
                 }

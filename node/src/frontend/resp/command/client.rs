@@ -1,7 +1,7 @@
 //! `CLIENT`: what connections say of themselves, and of each other.
 
 mod kill;
-mod line;
+pub(super) mod line;
 mod tracking;
 
 use super::{Context, error::CommandError, is, number::integer};

@@ -1,10 +1,12 @@
 use crate::{
+    frontend::Denial,
     frontend::resp::{
         parser::{ProtocolError, TooLarge},
         request::Request,
         transaction::TooMuchQueued,
     },
     program::{CROSS_SLOT, ProgramError},
+    quota::Exceeded,
     runtime_config::SetError,
 };
 use shoal_proto::types::{KeyTooLong, UnknownConsistency, ValueTooLong};
@@ -61,6 +63,10 @@ pub(in crate::frontend::resp) enum CommandError {
     WrongPassword,
     #[error("User {user} has no permissions to run the '{}' command", command.to_ascii_lowercase())]
     Forbidden { user: String, command: String },
+    #[error(transparent)]
+    Denied(#[from] Denial),
+    #[error("{0}")]
+    Acl(String),
     #[error("No matching script. Please use EVAL.")]
     NoScript,
     #[error("No scripts in execution right now.")]
@@ -142,7 +148,9 @@ impl CommandError {
             Self::Protocol => format!("NOPROTO {self}"),
             Self::Unproven | Self::HelloUnproven | Self::Late => format!("NOAUTH {self}"),
             Self::WrongPassword => format!("WRONGPASS {self}"),
-            Self::Forbidden { .. } => format!("NOPERM {self}"),
+            Self::Denied(Denial::Quota(Exceeded::Memory { .. })) => format!("OOM {self}"),
+            Self::Denied(Denial::Quota(Exceeded::Requests { .. })) => format!("TRYAGAIN {self}"),
+            Self::Forbidden { .. } | Self::Denied(_) => format!("NOPERM {self}"),
             Self::Aborted | Self::Discarded(_) => format!("EXECABORT {self}"),
             _ => format!("ERR {self}"),
         }

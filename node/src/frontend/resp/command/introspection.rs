@@ -2,6 +2,7 @@
 
 use super::{Context, DIRECTORY, Handler, Keys, Spec, error::CommandError, is, lookup, script};
 use crate::{
+    auth::Category,
     frontend::resp::{request::Request, writer::Writer},
     operations::Glob,
 };
@@ -140,10 +141,11 @@ fn describe(spec: &Spec, writer: &mut Writer<'_>) {
 }
 
 /// The classes by which Redis gives access to commands.
-fn categories(spec: &Spec) -> Vec<&'static str> {
-    let has = |flag| spec.flags.contains(&flag);
-    let kind = [("readonly", "@read"), ("write", "@write")].into_iter().find(|(flag, _)| has(flag));
-    vec![kind.map_or("@connection", |(_, kind)| kind), if has("fast") { "@fast" } else { "@slow" }]
+fn categories(spec: &Spec) -> Vec<String> {
+    Category::all()
+        .filter(|it| it.contains(spec.name, b"") == Some(true))
+        .map(|it| format!("@{}", it.name()))
+        .collect()
 }
 
 /// Where the keys are, as a key specification of Redis: an index, and a range that starts there.

@@ -1,6 +1,7 @@
 //! Every command the frontend knows, and what becomes of a request.
 
 mod acl;
+mod admission;
 mod atomic;
 mod blocking;
 mod client;
@@ -27,6 +28,7 @@ mod slots;
 mod string;
 mod transaction;
 
+pub(super) use admission::charge;
 pub(super) use cluster::told_ranges;
 pub(super) use error::CommandError;
 pub(super) use pubsub::{check_subscribed, is_subscription};
@@ -46,6 +48,7 @@ use crate::{
     coordinator::RequestOptions,
     frontend::Command,
     metrics::Refused,
+    operations::ConfigChange,
     program::{
         self,
         directory::Directory,
@@ -64,6 +67,8 @@ pub(super) enum Prepared {
     Plan(Plan),
     /// Run this until it finds an element, once everything before it has been answered.
     Blocking(Box<Blocking>),
+    /// Have the cluster agree on this, once everything before it has been answered.
+    ChangeUsers(Box<ConfigChange>),
     /// Let the connection answer, once everything before it has been.
     Local(fn(&mut Context<'_>, &Request) -> Result<(), CommandError>, Request),
     /// Answer this error, once everything before it has been.
@@ -110,6 +115,7 @@ fn try_prepare(
             Some(plan) => plan,
             None => return Ok(Prepared::Local(answer, request)),
         },
+        Handler::Custom(prepare) => return prepare(frontend, request),
         Handler::Early(begin) => {
             begin(frontend, &request)?;
             return Ok(Prepared::Local(cluster::accepted, request));
@@ -123,6 +129,10 @@ fn try_prepare(
             translate(&request, now)?
         }
     };
+    if let Some(identity) = session.identity.as_ref().filter(|it| !it.is_unchecked()) {
+        admission::confine(identity, spec, &mut plan)
+            .map_err(|it| admission::deny(frontend, session, identity, it))?;
+    }
     if session.keyspace != Keyspace::FIRST && !matches!(spec.handler, Handler::Across(_)) {
         plan.relocate(session.keyspace)?;
     }
@@ -141,7 +151,7 @@ fn try_prepare(
 /// Whether who watches all commands may see the one that was just prepared: none that may carry a secret, and none of those who
 /// may not give it.
 pub(super) fn may_be_shown(prepared: &Prepared, session: &Session) -> bool {
-    !matches!(prepared, Prepared::Refused(_)) && !["AUTH", "HELLO"].contains(&session.command)
+    !matches!(prepared, Prepared::Refused(_)) && !["ACL", "AUTH", "HELLO"].contains(&session.command)
 }
 
 /// One command.
@@ -176,6 +186,8 @@ enum Handler {
     Either(fn(&Request) -> Result<Option<Plan>, CommandError>, LocalHandler),
     /// The same, depending also on the node and the client.
     EitherFor(PlanFor, LocalHandler),
+    /// Decides by itself what is to be done.
+    Custom(fn(&RespFrontend, Request) -> Result<Prepared, CommandError>),
     /// Begins something before its turn, and is answered OK at its turn.
     Early(fn(&RespFrontend, &Request) -> Result<(), CommandError>),
     /// `CL`: answered by the connection, or a level before another command.
@@ -212,6 +224,15 @@ const UNPROVEN: &[&str] = &["fast", "loading", "stale", "no_auth"];
 
 /// Subcommands that change more than the client's own connection: Redis flags them `admin`, their siblings not.
 const ADMIN: &[(&str, &str)] = &[
+    ("ACL", "DELUSER"),
+    ("ACL", "DRYRUN"),
+    ("ACL", "GETUSER"),
+    ("ACL", "LIST"),
+    ("ACL", "LOAD"),
+    ("ACL", "LOG"),
+    ("ACL", "SAVE"),
+    ("ACL", "SETUSER"),
+    ("ACL", "USERS"),
     ("CLIENT", "KILL"),
     ("CLIENT", "PAUSE"),
     ("CLIENT", "UNPAUSE"),
@@ -320,7 +341,15 @@ fn reading(request: &Request, answer: ToAnswer) -> Result<Plan, CommandError> {
 
 /// The commands that `program` does not offer itself. The function that a row names says what the coordinator is asked and what the client is answered.
 const SPECS: &[Spec] = &[
-    local("ACL", "WHOAMI", "Tells which user the connection is", -2, acl::acl),
+    Spec {
+        name: "ACL",
+        arguments: "subcommand [argument ...]",
+        summary: "Manages the users of the whole cluster",
+        arity: -2,
+        flags: PLAIN,
+        keys: NONE,
+        handler: Handler::Custom(acl::acl),
+    },
     atomic("APPEND", "key value", "Appends to a value", 3, FIRST),
     local("ASKING", "", "Accepted: every node serves every key", 1, cluster::accepted),
     unproven("AUTH", "[username] password", "Authenticates the connection", -2, acl::auth),
@@ -725,6 +754,12 @@ fn permitted(
         }
         found => found?,
     };
+    if let Some(identity) = &session.identity
+        && let Some(permissions) = identity.restrictions()
+    {
+        admission::check(permissions, spec, request)
+            .map_err(|it| admission::deny(frontend, session, identity, it))?;
+    }
     // Nothing is looked up for who may do everything.
     if session.identity.as_ref().is_some_and(|identity| identity.scope() == Scope::Write) {
         return Ok(spec);

@@ -116,7 +116,9 @@ fn unsubscribe(context: &mut Context<'_>, request: &Request, kind: Kind) -> Resu
         let is_removed = subscriptions.remove(client, kind, &name);
         // Clients expect no message behind the confirmation, and none within the answer to `EXEC`.
         if let (Some(news), Phase::None) = (&context.session.news, context.session.transaction) {
-            news.take_messages(usize::MAX).write(&mut context.writer);
+            news.take_messages(usize::MAX)
+                .visible_to(context.session.identity.as_ref())
+                .write(&mut context.writer);
         }
         context.session.count_subscriptions(kind, -isize::from(is_removed));
         confirm(context, request, kind, Some(&name));

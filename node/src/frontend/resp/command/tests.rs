@@ -1,6 +1,6 @@
 use super::*;
 use crate::{
-    auth::{Auth, Credential, Credentials, Digest, Identity, Scope},
+    auth::{Auth, Category, Credential, Credentials, Digest, Identity, Scope},
     coordinator::{ExistedReply, Expiry, SetReply},
     frontend::{
         Command, Reply,
@@ -88,6 +88,20 @@ fn every_name_is_found_in_any_case_and_nothing_else_is() {
     for name in ["", "G", "GETT", "GET\0", "\0", "ABCDEFGHIJKLMNOPQRS", "INCRBYFLOATINCRBYFLOAT"] {
         assert!(lookup(name.as_bytes()).is_none(), "{name:?}");
     }
+}
+
+#[test]
+fn every_command_has_the_acl_categories_that_its_flags_say() {
+    let disagrees = |spec: &&Spec| {
+        let is_in =
+            |name: &str| Category::named(name.as_bytes()).unwrap().contains(spec.name, b"") == Some(true);
+        let writes = spec.flags.contains(&"write") && !is_in("scripting") && !is_in("pubsub");
+        is_in("fast") == is_in("slow")
+            || is_in("write") != writes
+            || (spec.flags.contains(&"admin") && !is_in("admin"))
+    };
+    let names = Vec::from_iter(DIRECTORY.sorted().into_iter().filter(disagrees).map(|spec| spec.name));
+    assert!(names.is_empty(), "correct {names:?} in auth/commands.rs");
 }
 
 #[test]

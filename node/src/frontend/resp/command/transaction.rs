@@ -8,7 +8,7 @@ mod watch;
 pub(in crate::frontend::resp) use watch::read_at_quorum;
 pub(super) use watch::{unwatch, watch};
 
-use super::{Context, Prepared, error::CommandError, is, prepare};
+use super::{Context, Prepared, charge, error::CommandError, is, prepare};
 use crate::{
     coordinator::RequestOptions,
     frontend::{
@@ -46,7 +46,9 @@ pub(in crate::frontend::resp) fn prepare_within(
     if is(name, "DEBUG") || is(name, "CLIENT") && is(request.argument(1), "REPLY") {
         return Prepared::Refused(CommandError::NotOffered("Command not allowed inside a transaction"));
     }
-    match prepare(frontend, session, request.clone(), now) {
+    let mut prepared = prepare(frontend, session, request.clone(), now);
+    charge(frontend, session, &mut prepared);
+    match prepared {
         Prepared::Refused(error) => Prepared::Refused(error),
         _ => Prepared::Local(queue, request),
     }

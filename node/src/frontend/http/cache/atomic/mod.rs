@@ -34,11 +34,11 @@ use shoal_proto::types::Key;
 
 pub(super) fn routes(cache: &Cache) -> [Served; 5] {
     [
-        routes::INCREMENT.by(count, cache.clone()),
-        routes::LOCK.by(acquire, cache.clone()),
-        routes::RENEW.by(renew, cache.clone()),
-        routes::UNLOCK.by(release, cache.clone()),
-        routes::LIMIT.by(limit, cache.clone()),
+        cache.serve(&routes::INCREMENT, count),
+        cache.serve(&routes::LOCK, acquire),
+        cache.serve(&routes::RENEW, renew),
+        cache.serve(&routes::UNLOCK, release),
+        cache.serve(&routes::LIMIT, limit),
     ]
 }
 

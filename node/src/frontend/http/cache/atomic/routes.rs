@@ -10,7 +10,7 @@ use crate::{
     frontend::{
         error_map::Kind,
         http::{
-            problem::{INAPPLICABLE, LOCK_LOST, LOCKED, UNSUPPORTED},
+            problem::{Document, INAPPLICABLE, LOCK_LOST, LOCKED, UNSUPPORTED},
             route::{Form, Parameter, Place, ResponseSpec, Route},
         },
     },
@@ -98,8 +98,8 @@ pub(super) static LIMIT: Route = Route {
         },
         ResponseSpec {
             status: 429,
-            about: "Too few units are available; none are taken.",
-            forms: &[Form::json::<Allowance>()],
+            about: "Too few units are available; none are taken. A problem instead names a quota of the key.",
+            forms: &[Form::json::<Allowance>(), Form::problem::<Document>()],
             headers: &[&[header("Retry-After", "`retryAfterMs`, rounded up to seconds.", count, true)]],
         },
     ],

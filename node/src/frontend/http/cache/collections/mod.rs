@@ -40,16 +40,16 @@ type Answered = Result<Response, Problem>;
 
 pub(super) fn routes(cache: &Cache) -> [Served; 10] {
     [
-        routes::READ_HASH.by(read_hash, cache.clone()),
-        routes::READ_SET.by(read_set, cache.clone()),
-        routes::READ_SORTED_SET.by(read_sorted_set, cache.clone()),
-        routes::READ_RANK.by(read_rank, cache.clone()),
-        routes::READ_LIST.by(read_list, cache.clone()),
-        routes::READ_LENGTH.by(read_length, cache.clone()),
-        routes::EDIT_HASH.by(edit_hash, cache.clone()),
-        routes::EDIT_SET.by(edit_set, cache.clone()),
-        routes::EDIT_SORTED_SET.by(edit_sorted_set, cache.clone()),
-        routes::EDIT_LIST.by(edit_list, cache.clone()),
+        cache.serve(&routes::READ_HASH, read_hash),
+        cache.serve(&routes::READ_SET, read_set),
+        cache.serve(&routes::READ_SORTED_SET, read_sorted_set),
+        cache.serve(&routes::READ_RANK, read_rank),
+        cache.serve(&routes::READ_LIST, read_list),
+        cache.serve(&routes::READ_LENGTH, read_length),
+        cache.serve(&routes::EDIT_HASH, edit_hash),
+        cache.serve(&routes::EDIT_SET, edit_set),
+        cache.serve(&routes::EDIT_SORTED_SET, edit_sorted_set),
+        cache.serve(&routes::EDIT_LIST, edit_list),
     ]
 }
 

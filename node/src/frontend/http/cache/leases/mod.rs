@@ -30,10 +30,10 @@ use shoal_proto::types::LeaseToken;
 
 pub(super) fn routes(cache: &Cache) -> [Served; 4] {
     [
-        routes::ACQUIRE.by(acquire, cache.clone()),
-        routes::FILL.by(fill, cache.clone()),
-        routes::EXTEND.by(extend, cache.clone()),
-        routes::RELEASE.by(release, cache.clone()),
+        cache.serve(&routes::ACQUIRE, acquire),
+        cache.serve(&routes::FILL, fill),
+        cache.serve(&routes::EXTEND, extend),
+        cache.serve(&routes::RELEASE, release),
     ]
 }
 

@@ -15,6 +15,18 @@ pub(super) fn of_this(frontend: &RespFrontend, session: &Session) -> String {
     of_all(frontend, session, |other| other.id == session.id)
 }
 
+/// The same without the sizes of its buffers, which takes no look at other clients.
+pub(in crate::frontend::resp::command) fn of_session(frontend: &RespFrontend, session: &Session) -> String {
+    let (mut text, now) = (String::new(), frontend.backend.now());
+    write(
+        &mut text,
+        &ClientState { session: session.clone(), holding: Default::default(), active: now },
+        false,
+        now,
+    );
+    text.trim_end().to_owned()
+}
+
 /// The lines of the clients that are chosen; `session` is the one that asks, as of now.
 pub(super) fn of_all(
     frontend: &RespFrontend,

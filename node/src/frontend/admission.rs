@@ -1,0 +1,142 @@
+//! Holds commands to the permissions of their user and to the quotas of their keys.
+//!
+//! A request that does not pass here needs [`Authorizer::allow`], which refuses users who are restricted to some keys.
+
+use super::{Authorizer, Command, Refusal, Reply};
+use crate::{
+    auth::{Identity, Permissions, Scope, Violation, may_grow},
+    coordinator::LeaseCommand,
+    metrics::Refused,
+    program::acl::redis_names,
+    quota::Exceeded,
+};
+use shoal_proto::types::Key;
+use smallvec::SmallVec;
+
+/// Why a request was not run.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Denial {
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    #[error("User {0} {1}")]
+    Acl(String, Violation),
+    #[error(transparent)]
+    Quota(#[from] Exceeded),
+}
+
+impl Authorizer {
+    /// As [`Authorizer::allow`], and names the permission that a restricted user lacks.
+    pub(super) fn allow_all_keys(&self, identity: &mut Identity, scope: Scope) -> Result<(), Denial> {
+        self.allow_some_keys(identity, scope)?;
+        let checked = identity.restrictions().map_or(Ok(()), |permissions| permissions.check_scope(scope));
+        checked.map_err(|violation| self.deny(identity, violation, self.origin(identity.name())))
+    }
+
+    /// Admits all commands of a request, or none. Call it after [`Authorizer::allow_some_keys`].
+    #[inline]
+    pub(super) fn admit<'a>(
+        &self,
+        identity: &Identity,
+        commands: impl IntoIterator<Item = &'a Command>,
+    ) -> Result<(), Denial> {
+        if identity.is_unchecked() { Ok(()) } else { self.admit_checked(identity, &Vec::from_iter(commands)) }
+    }
+
+    /// Both steps for one command of a connection.
+    #[inline]
+    pub(super) fn admit_one(&self, identity: &mut Identity, command: &Command) -> Result<(), Denial> {
+        self.allow_some_keys(identity, command.scope())?;
+        self.admit(identity, [command])
+    }
+
+    fn admit_checked(&self, identity: &Identity, commands: &[&Command]) -> Result<(), Denial> {
+        if let Some(permissions) = identity.restrictions() {
+            let checked = commands.iter().try_for_each(|command| command.check(permissions));
+            checked.map_err(|violation| self.deny(identity, violation, self.origin(identity.name())))?;
+        }
+        self.charge(commands)
+    }
+
+    /// Counts the commands of a request against the quotas of their keys.
+    pub(super) fn charge(&self, commands: &[&Command]) -> Result<(), Denial> {
+        let keys: SmallVec<[_; 4]> = commands.iter().flat_map(|command| command.keys()).collect();
+        Ok(self.auth.quotas.admit(&keys, &|| commands.iter().any(|command| command.may_grow()))?)
+    }
+
+    /// Whether a quick path may answer the read `command`. Otherwise the ordinary path decides.
+    #[inline]
+    pub(super) fn reads_freely(&self, identity: &Identity, command: &str, key: &[u8]) -> bool {
+        let is_permitted =
+            |permissions: &Permissions| permissions.may_run(command, b"") && permissions.may_read(key);
+        identity.is_unchecked()
+            || (identity.restrictions().is_none_or(is_permitted) && !self.auth.quotas.covers(key))
+    }
+
+    /// Counts and logs a violation.
+    pub(super) fn deny(
+        &self,
+        identity: &Identity,
+        violation: Violation,
+        (context, client): (&'static str, String),
+    ) -> Denial {
+        self.count(Refused::Forbidden);
+        self.auth.log.add(identity.name(), Some(violation.clone()), context, client);
+        Denial::Acl(identity.name().to_owned(), violation)
+    }
+}
+
+impl Command {
+    pub(super) fn keys(&self) -> impl Iterator<Item = &[u8]> {
+        let named =
+            if let Self::Perform(program, _) | Self::Query(program) = self { &program.keys[..] } else { &[] };
+        self.key().into_iter().chain(named.iter().skip(1).map(|named| &named.key)).map(Key::as_bytes)
+    }
+
+    /// Checks it as the command of Redis that does the same.
+    fn check(&self, permissions: &Permissions) -> Result<(), Violation> {
+        let check = |name: &str| permissions.check(name, &[], &mut self.keys());
+        match self {
+            Self::Get(_) => check("GET"),
+            Self::Set(..) => check("SET"),
+            Self::Delete(_) => check("DEL"),
+            Self::Expire(..) | Self::ExpireIf(..) => check("EXPIRE"),
+            Self::GetAndExpire(..) => check("GETEX"),
+            Self::Perform(program, _) | Self::Query(program) => {
+                redis_names(&program.arguments).try_for_each(check)
+            }
+            Self::Lease(_, command) => check(match **command {
+                LeaseCommand::Acquire(_) => "SHOAL.LEASE",
+                LeaseCommand::Fill(..) => "SHOAL.FILL",
+                LeaseCommand::Extend(..) => "SHOAL.EXTEND",
+                LeaseCommand::Release(_) => "SHOAL.RELEASE",
+            }),
+            Self::Explain(_) => check("SHOAL.EXPLAIN"),
+            Self::Scan(_) => check("SCAN"),
+            Self::Flush { .. } => check("FLUSHALL"),
+            Self::FlushKeyspace { .. } => check("FLUSHDB"),
+            _ => permissions.check_scope(self.scope()),
+        }
+    }
+
+    fn may_grow(&self) -> bool {
+        match self {
+            Self::Perform(program, _) => redis_names(&program.arguments).any(may_grow),
+            Self::Delete(_) | Self::Expire(..) | Self::ExpireIf(..) | Self::GetAndExpire(..) => false,
+            Self::Lease(_, command) => matches!(**command, LeaseCommand::Fill(_, Some(_), _)),
+            _ => !self.is_read(),
+        }
+    }
+}
+
+impl Reply {
+    /// Removes from a listing the keys that the user may not read.
+    pub(super) fn visible_to(mut self, identity: &Identity) -> Self {
+        let keys = match &mut self {
+            Self::Scanned(page) => &mut page.keys,
+            Self::Slot(slot) => &mut slot.keys,
+            _ => return self,
+        };
+        keys.retain(|key| identity.may_read(key.as_bytes()));
+        self
+    }
+}

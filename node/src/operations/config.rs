@@ -1,0 +1,151 @@
+//! Changes the settings, users and quotas of the whole cluster.
+
+use super::{
+    agreement::{Agreement, patience},
+    namespace::within_reach,
+};
+use crate::{
+    auth::{Rule, User},
+    coordinator::{CoordinatorError, RequestOptions},
+    limits,
+    runtime_config::RuntimeConfig,
+};
+use bytes::Bytes;
+use shoal_proto::types::{ClusterConfig, MAX_PREFIX_BYTES, NamespaceLevels, NodeId, Quota, RingRecord};
+use std::sync::Arc;
+use tokio::time::Instant;
+
+/// One change. To apply it a second time changes nothing more.
+#[derive(Debug, Clone)]
+pub(crate) enum ConfigChange {
+    /// A setting as [`RuntimeConfig::normalize`] returns it.
+    Setting(&'static str, Option<String>),
+    /// Applies rules to a user. `implicit` is the user that exists without an entry in the record, if one does.
+    SetUser {
+        name: String,
+        implicit: Option<User>,
+        rules: Vec<Rule>,
+    },
+    DeleteUsers(Vec<String>),
+    Quota(Bytes, Quota),
+}
+
+/// Changes the [`ClusterConfig`] in the ring record.
+#[derive(Clone)]
+pub(crate) struct ConfigEditor {
+    pub(super) agreement: Agreement,
+    pub(crate) live: Arc<RuntimeConfig>,
+}
+
+impl ConfigEditor {
+    /// Returns once every living member applies the change: the record, and how many have adopted it.
+    pub(crate) async fn change(
+        &self,
+        change: &ConfigChange,
+        options: &RequestOptions,
+    ) -> Result<(Arc<RingRecord>, u32), CoordinatorError> {
+        let (agreement, deadline) = (&self.agreement, Instant::now() + patience(options));
+        let view = agreement.cluster.view();
+        let record = view.record().ok_or(CoordinatorError::NotReady)?;
+        if change.successor(record)?.is_some() {
+            if let Some(node) = agreement.replicas.peers.without_edits() {
+                return Err(older_release(&node));
+            }
+            // Only the first entry needs every member's release to be known. Later ones must work while a member is down.
+            if record.settings().config().is_empty() {
+                for member in record.members() {
+                    agreement.check_release(&member.node_id, options).await?;
+                }
+            }
+        }
+        let record = agreement.edit(|record| change.successor(record).ok().flatten(), deadline).await?;
+        // Another change may have taken the last room meanwhile.
+        change.successor(&record)?;
+        let adopted = agreement.adopted(&record, deadline).await?;
+        Ok((record, adopted))
+    }
+}
+
+impl Agreement {
+    /// Fails unless `node` is known to keep the [`ClusterConfig`] of a record.
+    pub(super) async fn check_release(
+        &self,
+        node: &NodeId,
+        options: &RequestOptions,
+    ) -> Result<(), CoordinatorError> {
+        if node == self.cluster.view().me() {
+            return Ok(());
+        }
+        match self.replicas.peers.is_upgraded(node, patience(options) / 2).await {
+            Some(true) => Ok(()),
+            Some(false) => Err(older_release(node)),
+            None => {
+                let why =
+                    format!("nothing was changed: {node} does not answer, and may run an older release");
+                Err(CoordinatorError::Unfinished { why, maybe: false })
+            }
+        }
+    }
+}
+
+fn older_release(node: &NodeId) -> CoordinatorError {
+    CoordinatorError::Invalid(format!(
+        "{node} runs an older release, which would drop the cluster's settings, users and quotas: upgrade it first"
+    ))
+}
+
+impl ConfigChange {
+    /// `None` if `record` has the change already.
+    fn successor(&self, record: &RingRecord) -> Result<Option<RingRecord>, CoordinatorError> {
+        let (settings, mut config) = (record.settings(), record.settings().config().clone());
+        self.apply(&mut config);
+        check_bounds(&config).map_err(CoordinatorError::Invalid)?;
+        if default_levels(&config) != default_levels(settings.config())
+            && matches!(self, Self::Setting(_, Some(_)))
+        {
+            within_reach(record.table().replicas(), default_levels(&config))?;
+        }
+        Ok((config != *settings.config()).then(|| record.with_settings(settings.clone().with_config(config))))
+    }
+
+    fn apply(&self, ClusterConfig { settings, users, quotas, .. }: &mut ClusterConfig) {
+        match self {
+            Self::Setting(name, Some(value)) => drop(settings.insert((*name).to_owned(), value.clone())),
+            Self::Setting(name, None) => drop(settings.remove(*name)),
+            Self::SetUser { name, implicit, rules } => {
+                let before =
+                    users.remove(name).map(|rules| User::from_rules(&rules)).or_else(|| implicit.clone());
+                let user = before.unwrap_or_default().with(rules);
+                if Some(&user) != implicit.as_ref() {
+                    users.insert(name.clone(), user.rules());
+                }
+            }
+            Self::DeleteUsers(names) => users.retain(|name, _| !names.contains(name)),
+            Self::Quota(prefix, quota) => {
+                quotas.insert(prefix.clone(), *quota);
+                quotas.retain(|_, quota| *quota != Quota::default());
+            }
+        }
+    }
+}
+
+/// The levels that the cluster sets for requests that name none.
+pub(super) fn default_levels(config: &ClusterConfig) -> NamespaceLevels {
+    let level = |name: &str| config.settings.get(name)?.parse().ok();
+    NamespaceLevels { read: level("read_consistency"), write: level("write_consistency"), delete: None }
+}
+
+fn check_bounds(ClusterConfig { users, quotas, .. }: &ClusterConfig) -> Result<(), String> {
+    let largest = quotas.values().flat_map(|quota| quota.limits()).max();
+    if users.iter().map(|(name, rules)| name.len() + rules.len()).sum::<usize>() > limits::ACL_BYTES {
+        Err(format!("the names and rules of all users take at most {} bytes", limits::ACL_BYTES))
+    } else if quotas.len() > limits::QUOTAS {
+        Err(format!("a cluster has at most {} quotas", limits::QUOTAS))
+    } else if quotas.keys().any(|prefix| prefix.len() > MAX_PREFIX_BYTES) {
+        Err(format!("the prefix of a quota takes at most {MAX_PREFIX_BYTES} bytes"))
+    } else if largest > Some(limits::QUOTA_LIMIT) {
+        Err(format!("the limits of a quota are at most {}", limits::QUOTA_LIMIT))
+    } else {
+        Ok(())
+    }
+}

@@ -1,0 +1,64 @@
+//! Settings of the whole cluster. They outrank a node's own, which return when the cluster unsets them.
+
+use super::{
+    RuntimeConfig,
+    table::{ROWS, Row},
+};
+use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed};
+
+impl RuntimeConfig {
+    /// Checks a setting for the ring record. Returns its own name, and the value as all nodes write it.
+    pub(crate) fn normalize(
+        &self,
+        name: &str,
+        text: Option<&str>,
+    ) -> Result<(&'static str, Option<String>), String> {
+        let row = row_named(name)?;
+        let value = text
+            .map(|text| self.parse(row, text.trim()))
+            .transpose()
+            .map_err(|why| format!("{}: {why}", row.name))?;
+        Ok((row.name, value.map(|value| row.notation.show(value))))
+    }
+
+    /// Applies the settings of a ring record. A value that does not fit this node leaves its own in force.
+    pub(crate) fn follow_cluster(&self, settings: &BTreeMap<String, String>) {
+        let mut overridden = self.overridden.lock();
+        for row in ROWS {
+            let warn = |why: &String| {
+                tracing::warn!(setting = row.name, why, "this node cannot apply a setting of the cluster")
+            };
+            let shared = settings.get(row.name).and_then(|text| self.parse(row, text).inspect_err(warn).ok());
+            let field = (row.field)(self);
+            let own = overridden.remove(row.name).unwrap_or_else(|| field.load(Relaxed));
+            overridden.extend(shared.map(|_| (row.name, own)));
+            let value = shared.unwrap_or(own);
+            if field.swap(value, Relaxed) != value {
+                tracing::info!(
+                    setting = row.name,
+                    value = self.show(row),
+                    "the cluster has changed a setting"
+                );
+                self.changes.send_replace(());
+            }
+        }
+    }
+
+    /// All run-time settings or one, by name: the value, and whether it is the cluster's.
+    pub(crate) fn sources(
+        &self,
+        name: Option<&str>,
+    ) -> Result<BTreeMap<&'static str, (String, bool)>, String> {
+        let rows = name.map(row_named).transpose()?.map_or(ROWS, std::slice::from_ref);
+        let overridden = self.overridden.lock();
+        Ok(rows.iter().map(|row| (row.name, (self.show(row), overridden.contains_key(row.name)))).collect())
+    }
+}
+
+/// Takes a name as files, flags and Redis spell it.
+fn row_named(name: &str) -> Result<&'static Row, String> {
+    ROWS.iter().find(|row| row.is_called(name) || row.is_called(&name.replace('-', "_"))).ok_or_else(|| {
+        let known = Vec::from_iter(ROWS.iter().map(|row| row.name)).join(", ");
+        format!("'{name:.64}' is no setting that changes while nodes run; these are: {known}")
+    })
+}
