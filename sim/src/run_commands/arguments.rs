@@ -16,6 +16,8 @@ pub(super) struct Arguments {
 
 #[derive(Subcommand)]
 pub(super) enum Subcommands {
+    /// Compile the simulation, as every other command does first.
+    Build,
     /// Run many seeds and check what they promise.
     Run {
         /// Seeds, both ends included. Those from 10000000 on run atomic operations.

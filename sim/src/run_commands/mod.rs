@@ -17,6 +17,7 @@ pub(crate) fn main() -> anyhow::Result<ExitCode> {
     let command = Arguments::parse().command;
     let simulation = build()?;
     let good = match command {
+        Subcommands::Build => true,
         Subcommands::Run { seeds, manner, json } => {
             let batch = run(&simulation, &manner.plan(seeds));
             show(&batch, json)?
