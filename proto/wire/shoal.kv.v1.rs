@@ -513,7 +513,7 @@ pub enum Consistency {
     All = 5,
     /// More than half of the owners, twice for a write: each key is an atomic register, whatever clocks say.
     Linearizable = 6,
-    /// As without LOCAL and EACH while there is one region.
+    /// LOCAL equals the level without it. EACH_QUORUM needs a quorum in every region.
     LocalOne = 7,
     LocalQuorum = 8,
     EachQuorum = 9,

@@ -55,7 +55,7 @@ live_settings! { |config|
     hot_key_rate, "", Count, 0..=u32::MAX as u64 => first(config, "hot_key_rate", Notation::Count).unwrap_or(1_000);
     hot_copy, "", Span, 1..=MAX_KEEP.as_millis() as u64 => first(config, "hot_copy", Notation::Span).unwrap_or(100);
     max_memory, "maxmemory", Bytes, limits::MIN_MEMORY_BYTES..=u64::MAX => config.max_memory;
-    source_loads, "", Count, 0..=u32::MAX as u64 => first_count(config, "source_loads");
+    source_loads, "", Count, 0..=u32::MAX as u64 => first(config, "source_loads", Notation::Count).unwrap_or(0);
     max_clients, "maxclients", Count, 1..=limits::MAX_CLIENTS => config.clients.max_clients as u64;
     idle_timeout, "timeout", Seconds, 0..=FOREVER => config.clients.idle_timeout.as_secs();
     tcp_keepalive, "tcp-keepalive", Seconds, 0..=limits::MAX_TCP_KEEPALIVE => config.clients.tcp_keepalive.as_secs();
@@ -69,12 +69,6 @@ live_settings! { |config|
 fn first(config: &NodeConfig, setting: &str, notation: Notation) -> Option<u64> {
     let told = config.told.iter().find(|(name, _)| *name == setting);
     told.and_then(|(_, text)| notation.parse(text.trim()).ok())
-}
-
-/// The same of a number.
-fn first_count(config: &NodeConfig, setting: &str) -> u64 {
-    let told = config.told.iter().find(|(name, _)| *name == setting);
-    told.and_then(|(_, text)| text.trim().parse().ok()).unwrap_or(0)
 }
 
 /// What tools of Redis look for, and what cannot be otherwise here.

@@ -1,6 +1,6 @@
 //! Regions of real processes.
 //!
-//! With `SHOAL=path/to/an/optimized/shoal` the test of outages runs at full size, with three regions and default settings, and
+//! With `SHOAL_OPTIMIZED=path/to/an/optimized/shoal` the test of outages runs at full size, with three regions and default settings, and
 //! checks its times, too.
 
 mod refusals;
@@ -21,7 +21,7 @@ const SMALL: &str = "--vnodes 8 --settle-step 1s";
 const VALUE_BYTES: usize = 512;
 
 fn is_full_size() -> bool {
-    env::var_os("SHOAL").is_some()
+    env::var_os("SHOAL_OPTIMIZED").is_some()
 }
 
 fn within(what: &str, took: Duration, limit_ms: u64) {

@@ -45,10 +45,10 @@ impl Region {
         self.options.extend(["--region", name, "--regions", others].map(str::to_owned));
     }
 
-    /// Runs `program`, or else the one that `SHOAL` names, or else today's.
+    /// Runs `program`, or else the one that `SHOAL_OPTIMIZED` names, or else today's.
     pub(super) fn serve(&self, node: usize, program: Option<&Path>) -> Process {
         let ours = serve(&self.listen, self.listen[node], &self.directory.path().join(node.to_string()));
-        let program = program.map(Into::into).or_else(|| env::var_os("SHOAL"));
+        let program = program.map(Into::into).or_else(|| env::var_os("SHOAL_OPTIMIZED"));
         let mut command = Command::new(program.as_deref().unwrap_or(ours.get_program()));
         command.env_clear().args(ours.get_args()).args(&self.options).env("SHOAL_REGION_SECRET", self.secret);
         command.envs(ours.get_envs().filter_map(|(name, value)| Some((name, value?))));
