@@ -230,7 +230,7 @@ impl Client {
         self.think().await;
         let node = self.choose_node();
         let Call { key, action, level, bytes } = call(self);
-        let operation = self.perform(node, key, action, level, bytes).await;
+        let operation = Box::pin(self.perform(node, key, action, level, bytes)).await;
         let is_bound = self.access == Access::Contact;
         if (is_bound && operation.reached().is_none()) || self.rng.random_ratio(WANDER_PERCENT, 100) {
             self.session = None;

@@ -29,7 +29,7 @@ impl Coordinator {
         let level =
             options.consistency.unwrap_or_else(|| self.level_by(&view, Operation::Get, key.as_bytes()));
         let Route::Here(vnode) = Route::new(&view, Access::Read, key.as_bytes(), level) else {
-            return self.read_copy(&*self.copy_slot(key, level)?, key, level, options).map(Ok);
+            return self.read_copy(&*self.copied_spot(key, level)?, key, level, options).map(Ok);
         };
         let has_others = view.owners(vnode).len() > 1;
         let entry = self.replicas.local.read_alone(&view, vnode, key, now)?;

@@ -251,8 +251,8 @@ impl Coordinator {
     /// When the level is out of reach or its owners do not answer in time. A miss is no error.
     pub async fn get(&self, key: Key, options: &RequestOptions) -> Result<GetReply, CoordinatorError> {
         let level = self.level(Operation::Get, &key, options);
-        if let Some(slot) = self.copy_slot(&key, level) {
-            return Box::pin(self.get_hot(&slot, &key, level, options)).await;
+        if let Some(spot) = self.copied_spot(&key, level) {
+            return Box::pin(self.get_hot(&spot, &key, level, options)).await;
         }
         let read = self.read(&key, level, self.deadline(options), options).await;
         let read = self.counted(level, read)?;

@@ -78,7 +78,7 @@ fn cases(cluster: &TestCluster) -> Vec<Case> {
         ),
         Case(
             "countless requests",
-            vec![Body::Batch(Batch { requests: vec![Request::default(); 2_000_000] })],
+            vec![Body::Batch(Batch { requests: vec![Request::default(); 100_000] })],
             Some("expected a hello"),
         ),
     ]

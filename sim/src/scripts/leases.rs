@@ -84,7 +84,8 @@ const fn script(name: &'static str, catches: &'static [&'static str]) -> Script 
 }
 
 fn under_a_fault(rng: &mut StdRng) -> Vec<Move> {
-    let faults: [[fn(usize) -> Step; 2]; 4] =
+    type BeginAndEnd = [fn(usize) -> Step; 2];
+    let faults: [BeginAndEnd; 4] =
         [[Step::Kill, Step::Start], [Step::Pause, Step::Resume], [deaf, hearing], [Step::BreakStreams; 2]];
     let (node, [begin, end]) = (rng.random_range(0..3), faults[rng.random_range(0..faults.len())]);
     let reads = vec![Await, Load(A, 0, 0), Load(B, 1, 0)];

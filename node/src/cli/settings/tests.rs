@@ -201,8 +201,8 @@ fn every_value_of_the_wrong_type_is_named_with_its_source() {
 #[test]
 fn every_type_refuses_nonsense_and_says_what_it_expects() {
     for setting in SETTINGS {
-        // Any path is a path.
-        if !setting.name.ends_with("_file") && !setting.name.ends_with("_dir") {
+        // Any text is a path, or a prefix of keys.
+        if !["_file", "_dir", "region_invalidate"].iter().any(|end| setting.name.ends_with(end)) {
             let error = fault(setting.name, "no such!thing");
             let start = format!("invalid value 'no such!thing' for {}: expected", setting.name);
             assert!(error.contains(&start), "{error}");

@@ -68,6 +68,7 @@ impl Evidence {
         let is_edit = newest.local_ballot().is_some();
         // To store another region's edit anew would undo its later ones.
         let is_imported = newest.ballot().is_some() && !is_edit;
+        let may_spread = !(is_edit || (is_imported && is_evicted));
         let is_on_quorum = self.goal.is_met(|owner| {
             let copy = self.promise(owner).and_then(|promise| promise.copies[place].as_ref());
             copy.filter(is_newest).is_some_and(|copy| copy.is_accepted || !is_edit)
@@ -78,7 +79,7 @@ impl Evidence {
         let is_settled = Some(newest.stamp()) <= self.ballot.floor;
         Ok(Base {
             entry: Some(entry.ok_or(ValueLeftOut)?),
-            needs_spreading: !(is_edit || (is_imported && is_evicted))
+            needs_spreading: may_spread
                 && !is_on_quorum
                 && !is_settled
                 && !mutant::active("build_on_minority"),

@@ -1,19 +1,19 @@
 //! Hot keys: short-lived copies answer their reads at ONE. `docs/HOT-KEYS.md` has the promises.
 //!
 //! ```text
-//! sampled reads, hits of clients -> gossip -> detect -> a slot per hot key -> serve
+//! sampled reads, hits of clients -> gossip -> detect -> a spot per hot key -> serve
 //! ```
 
 mod detect;
 mod serve;
-mod slot;
+mod spot;
 
 use crate::{hot_keys::HotKeys, limits, metrics::requests::SAMPLED, runtime_config::RuntimeConfig};
 use detect::Heat;
 use parking_lot::{Mutex, RwLock};
 use shoal_membership::{Cluster, key_rates::KeyRate};
 use shoal_proto::types::{HotKey, HotSpot, Key};
-use slot::Slot;
+use spot::Spot;
 use std::{
     cmp::Reverse,
     collections::BTreeMap,
@@ -35,8 +35,8 @@ pub(crate) struct HotSpots {
     /// Counts only the reads that a copy could answer.
     sampled: Mutex<HotKeys>,
     heat: Mutex<BTreeMap<u64, Heat>>,
-    slots: RwLock<BTreeMap<u64, Arc<Slot>>>,
-    /// The [`bit`] of every slot. It spares most cold keys the lock.
+    spots: RwLock<BTreeMap<u64, Arc<Spot>>>,
+    /// The [`bit`] of every spot. It spares most cold keys the lock.
     filter: AtomicU64,
 }
 
@@ -48,7 +48,7 @@ impl HotSpots {
             live,
             sampled,
             heat: Mutex::default(),
-            slots: RwLock::default(),
+            spots: RwLock::default(),
             filter: AtomicU64::new(0),
         }
     }
@@ -59,16 +59,16 @@ impl HotSpots {
         let mut own = self.own_rates(passed);
         let mut heat = self.heat.lock();
         *heat = detect::hot_keys(&heat, own.values().copied().chain(gossip.others()), threshold, passed);
-        let mut slots = self.slots.write();
-        slots.retain(|hash, _| heat.contains_key(hash));
+        let mut spots = self.spots.write();
+        spots.retain(|hash, _| heat.contains_key(hash));
         for (&hash, heat) in heat.iter() {
             own.entry(hash).or_insert(KeyRate { hash, ..KeyRate::default() }).keep_ms =
                 self.live.hot_copy().as_millis() as u16;
             if heat.age >= NOTICE {
-                slots.entry(hash).or_default();
+                spots.entry(hash).or_default();
             }
         }
-        self.filter.store(slots.keys().fold(0, |filter, hash| filter | bit(*hash)), Relaxed);
+        self.filter.store(spots.keys().fold(0, |filter, hash| filter | bit(*hash)), Relaxed);
         let nodes = self.cluster.glance().nodes().len();
         let is_news = |rate: &KeyRate| rate.keep_ms > 0 || detect::is_candidate(rate, threshold, nodes);
         let mut news: Vec<KeyRate> = own.into_values().filter(is_news).collect();
@@ -85,8 +85,8 @@ impl HotSpots {
             rates.insert(hash, KeyRate { hash, reads: per_second as u32, ..KeyRate::default() });
         }
         let per_second = |count: &AtomicU64| (count.swap(0, Relaxed) as f64 / passed.as_secs_f64()) as u32;
-        for (&hash, slot) in self.slots.read().iter() {
-            let (here, in_clients) = (per_second(&slot.hits), per_second(&slot.client_hits));
+        for (&hash, spot) in self.spots.read().iter() {
+            let (here, in_clients) = (per_second(&spot.hits), per_second(&spot.client_hits));
             let rate = rates.entry(hash).or_insert(KeyRate { hash, ..KeyRate::default() });
             // The sampled rate is an average, and lags.
             rate.reads = rate.reads.max(here).saturating_add(in_clients);
@@ -102,7 +102,7 @@ impl HotSpots {
 
     /// The hot keys whose names this node knows: gossip carries only hashes.
     pub(crate) fn keys(&self) -> Vec<Key> {
-        self.slots.read().values().filter_map(|slot| slot.key.get().cloned()).collect()
+        self.spots.read().values().filter_map(|spot| spot.key.get().cloned()).collect()
     }
 
     /// How hot `key` is, if at all.
@@ -113,8 +113,8 @@ impl HotSpots {
 
     /// The next read of `key` asks an owner.
     pub(crate) fn invalidate(&self, key: &Key) {
-        if let Some(slot) = self.slot(key.as_bytes()) {
-            slot.invalidate();
+        if let Some(spot) = self.spot(key.as_bytes()) {
+            spot.invalidate();
         }
     }
 
@@ -130,10 +130,10 @@ impl HotSpots {
     }
 
     #[inline]
-    fn slot(&self, key: &[u8]) -> Option<Arc<Slot>> {
+    fn spot(&self, key: &[u8]) -> Option<Arc<Spot>> {
         let filter = self.filter.load(Relaxed);
         let hash = (filter != 0).then(|| self.hash(key)).filter(|hash| filter & bit(*hash) != 0)?;
-        self.slots.read().get(&hash).filter(|slot| slot.claim(key)).cloned()
+        self.spots.read().get(&hash).filter(|spot| spot.claim(key)).cloned()
     }
 
     fn hash(&self, key: &[u8]) -> u64 {

@@ -1,6 +1,6 @@
 //! What hot keys change for requests.
 
-use super::slot::Slot;
+use super::spot::Spot;
 use crate::{
     coordinator::{Coordinator, CoordinatorError, GetReply, RequestOptions, floor, read::ReadOutcome},
     metrics::Operation,
@@ -28,14 +28,14 @@ impl Coordinator {
     /// For how long a client may keep the result of a read at ONE that begins after this call; `None` unless the key is hot.
     #[inline]
     pub(crate) fn keep_for(&self, key: &[u8]) -> Option<Duration> {
-        let left = self.hot.slot(key)?.left(Instant::now()).filter(|_| !mutant::active("ages_add_up"));
+        let left = self.hot.spot(key)?.left(Instant::now()).filter(|_| !mutant::active("ages_add_up"));
         Some(left.unwrap_or_else(|| self.config.live.hot_copy()))
     }
 
     /// A client has answered `hits` reads of a hot key from its copy.
     pub(crate) fn count_client_hits(&self, key: &[u8], hits: u32) {
-        if let Some(slot) = self.hot.slot(key) {
-            slot.client_hits.fetch_add(hits.into(), Relaxed);
+        if let Some(spot) = self.hot.spot(key) {
+            spot.client_hits.fetch_add(hits.into(), Relaxed);
             self.metrics.hot_client_hits.inc_by(hits.into());
         }
     }
@@ -63,30 +63,30 @@ impl Coordinator {
         (keep_ms > 0 && !mutant::active("copy_outlives_all")).then(|| Duration::from_millis(keep_ms.into()))
     }
 
-    /// The slot that serves a read, if the key is hot and this node does not own it.
+    /// The spot that serves a read, if the key is hot and this node does not own it.
     #[inline]
-    pub(in crate::coordinator) fn copy_slot(&self, key: &Key, level: Consistency) -> Option<Arc<Slot>> {
-        self.hot.slot(key.as_bytes()).filter(|slot| {
+    pub(in crate::coordinator) fn copied_spot(&self, key: &Key, level: Consistency) -> Option<Arc<Spot>> {
+        self.hot.spot(key.as_bytes()).filter(|spot| {
             (copies::serve(level) || mutant::active("copy_at_quorum"))
                 && self.hears_of(key).is_none()
-                && !slot.is_too_large(Instant::now())
+                && !spot.is_too_large(Instant::now())
         })
     }
 
     /// Answers a read from the copy, if that is valid and new enough for the caller's session.
     pub(in crate::coordinator) fn read_copy(
         &self,
-        slot: &Slot,
+        spot: &Spot,
         key: &Key,
         level: Consistency,
         options: &RequestOptions,
     ) -> Option<GetReply> {
         let view = self.cluster.glance();
-        let entry = slot.copy(epoch(&view), Instant::now())?;
+        let entry = spot.copy(epoch(&view), Instant::now())?;
         if !entry.rank().is_live(self.now()) || !floor(&view, key, options).is_met_by(Some(entry.rank())) {
             return None;
         }
-        slot.hits.fetch_add(1, Relaxed);
+        spot.hits.fetch_add(1, Relaxed);
         self.metrics.hot_copy_hits.inc();
         let read =
             ReadOutcome { entry: Some(entry), asked: 0, answered: 0, repaired: false, forgotten: false };
@@ -96,19 +96,19 @@ impl Coordinator {
     /// Reads a hot key. Concurrent reads wait for the one that renews the copy.
     pub(in crate::coordinator) async fn get_hot(
         &self,
-        slot: &Slot,
+        spot: &Spot,
         key: &Key,
         level: Consistency,
         options: &RequestOptions,
     ) -> Result<GetReply, CoordinatorError> {
         let (deadline, keep) = (self.deadline(options), self.config.live.hot_copy());
-        if let Some(mut fetching) = slot.fetching(Instant::now()) {
+        if let Some(mut fetching) = spot.fetching(Instant::now()) {
             _ = timeout(keep.min(self.patience(options) / 4), fetching.changed()).await;
         }
-        if let Some(reply) = self.read_copy(slot, key, level, options) {
+        if let Some(reply) = self.read_copy(spot, key, level, options) {
             return Ok(reply);
         }
-        let fetch = slot.fetch(epoch(&self.cluster.view()), Instant::now(), keep);
+        let fetch = spot.fetch(epoch(&self.cluster.view()), Instant::now(), keep);
         let known = fetch.as_ref().and_then(|fetch| fetch.known.as_ref());
         let read = match self.read_unless(known, key, level, deadline, options).await {
             // An owner that is behind the copy has left out its value.

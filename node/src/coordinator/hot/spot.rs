@@ -13,7 +13,7 @@ use tokio::{sync::watch, time::Instant};
 const TOO_LARGE_FOR: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
-pub(in crate::coordinator) struct Slot {
+pub(in crate::coordinator) struct Spot {
     pub(super) key: OnceLock<Key>,
     /// Reads that this node's copy and those of its clients answered, since the last count.
     pub(super) hits: AtomicU64,
@@ -42,7 +42,7 @@ struct Term {
 
 /// The right to renew the copy.
 pub(super) struct Fetch<'a> {
-    slot: &'a Slot,
+    spot: &'a Spot,
     number: u64,
     pub(super) known: Option<Entry>,
 }
@@ -53,8 +53,8 @@ impl State {
     }
 }
 
-impl Slot {
-    /// Whether the slot is for `key`. Of keys with the same hash the first takes it.
+impl Spot {
+    /// Whether the spot is for `key`. Of keys with the same hash the first takes it.
     pub(super) fn claim(&self, key: &[u8]) -> bool {
         let claimed = || Key::new(key.to_vec()).ok().map(|key| self.key.get_or_init(|| key));
         self.key.get().or_else(claimed).is_some_and(|own| own.as_bytes() == key)
@@ -90,7 +90,7 @@ impl Slot {
         }
         state.term = Some(Term { until: now + keep, epoch, fetching: Some(watch::Sender::new(())) });
         state.fetches += 1;
-        Some(Fetch { slot: self, number: state.fetches, known: state.entry.clone() })
+        Some(Fetch { spot: self, number: state.fetches, known: state.entry.clone() })
     }
 
     /// Ends the term. A fetch in flight may have read before the write, so its result serves nobody else.
@@ -105,7 +105,7 @@ impl Slot {
 impl Fetch<'_> {
     /// Keeps what an owner answered. A kept miss would have more callers load the value.
     pub(super) fn finish(self, found: Option<&Entry>, now: Instant) {
-        let mut state = self.slot.state.lock();
+        let mut state = self.spot.state.lock();
         let fits = found.and_then(Entry::value).map(fits);
         if fits == Some(false) {
             state.too_large_until = Some(now + TOO_LARGE_FOR);
@@ -123,7 +123,7 @@ impl Fetch<'_> {
 
 impl Drop for Fetch<'_> {
     fn drop(&mut self) {
-        let mut state = self.slot.state.lock();
+        let mut state = self.spot.state.lock();
         if state.fetches == self.number {
             state.term.take_if(|term| term.fetching.is_some());
         }
