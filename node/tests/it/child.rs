@@ -6,6 +6,7 @@ use std::{
     fs::{self, File},
     path::PathBuf,
     process::{Child, Command, ExitStatus, Stdio},
+    time::Duration,
 };
 use tempfile::TempDir;
 
@@ -46,6 +47,17 @@ impl Process {
     pub(crate) fn signal(&self, name: &str) {
         let status = Command::new("kill").args(["-s", name, &self.child.id().to_string()]).status();
         assert!(status.unwrap().success());
+        // On a busy machine, threads go on serving until the one that got the signal has its turn.
+        while name == "STOP" && self.has_unstopped_thread() {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    }
+
+    /// False where there is no `/proc`.
+    fn has_unstopped_thread(&self) -> bool {
+        let threads = fs::read_dir(format!("/proc/{}/task", self.id())).into_iter().flatten().flatten();
+        let mut stats = threads.filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok());
+        stats.any(|stat| stat.rsplit(") ").next().is_some_and(|state| state.starts_with(['R', 'S', 'D'])))
     }
 
     pub(crate) async fn ended(&mut self) -> ExitStatus {

@@ -41,7 +41,6 @@ async fn calls_leave_a_frozen_or_dead_region_and_return() {
     });
     assert!(unanswered.await.unwrap_err().maybe());
     assert_eq!(attempts.get(), 1);
-    // A signal takes a moment.
     let is_away = async || regions.get(key("place"), QUORUM).await.unwrap().value == Some(value("us"));
     eventually("reads go to the next region", is_away).await;
     eprintln!("failover from a frozen region after {:?}", frozen.elapsed());
