@@ -22,6 +22,8 @@ const PORT_STEP: u16 = 100;
 /// Copies of a key, if there are that many nodes.
 const REPLICAS: u16 = 3;
 const REGIONS: [&str; 4] = ["eu", "us", "ap", "sa"];
+/// Regions compare every vnode in each settle step. With the default, that keeps a core busy in a build without optimizations.
+const REGION_VNODES: u16 = 64;
 /// How often it is asked whether the regions are linked.
 const LINK_POLL: Duration = Duration::from_millis(10);
 
@@ -58,7 +60,10 @@ impl Dev {
             let config = RegionConfig::new(name.into(), others, Secrets::new([&region_secret]));
             for index in region * self.nodes..(region + 1) * self.nodes {
                 let mut setup = setup(index, self.nodes, directory.path(), &secret)?;
-                setup.options.regions = (self.regions > 1).then(|| config.clone());
+                if self.regions > 1 {
+                    setup.options.regions = Some(config.clone());
+                    setup.node.vnodes = REGION_VNODES;
+                }
                 nodes.push(Bound::new(setup).await?);
             }
         }

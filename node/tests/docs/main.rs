@@ -52,7 +52,7 @@ const REQUIRED: &str = "SHOAL_REQUIRE_SNIPPETS";
 /// The only document to follow.
 const ONE: &str = "SHOAL_SNIPPETS_OF";
 /// Documents that are followed side by side: they mostly wait.
-const AT_ONCE: usize = 4;
+const AT_ONCE: usize = 3;
 /// Interpreters that documents use, and what has to be there for the libraries that their programs use.
 const INTERPRETERS: &[(&str, &str)] = &[("python", PYTHON), ("node", NODE_MODULES)];
 
