@@ -9,8 +9,9 @@ use std::collections::BTreeMap;
 /// How many promises a run checks.
 pub(super) const COUNT: usize = 7;
 
-/// Orders versions alike in all regions: the tag, and the ticks of the revision.
-type Rank = (Tag, u64);
+/// Orders versions alike in all regions: the tag, and the ticks of an edit's ballot. An edit follows its plain write, even if
+/// the ballot is smaller than the tag.
+type Rank = (Tag, Option<u64>);
 
 /// A write that was acknowledged.
 struct Write {
@@ -62,7 +63,7 @@ impl Promises {
         self.tags.insert(number, tag);
         record.writes.push(Write { tag, region, has_value: call != Call::Delete, may_be_lost: false });
         for region in (0..regions).filter(|other| *other == region || call == Call::SetEverywhere) {
-            record.show(region, (tag, tag.ticks()));
+            record.show(region, (tag, None));
         }
     }
 
@@ -79,10 +80,11 @@ impl Promises {
         let Some((tag, revision)) = outcome.tag.zip(outcome.revision) else { return };
         // A read that decides an edit stores it anew.
         self.writes += u64::from(tag != revision);
-        let shown = self.keys[key].show(region, (tag, revision.ticks()));
+        let rank = (tag, (tag != revision).then_some(revision.ticks()));
+        let shown = self.keys[key].show(region, rank);
         let Some(value) = value else { return };
         let what = format!("region {region} shows key {key} at {tag:?} revision {revision:?}");
-        if shown > (tag, revision.ticks()) {
+        if shown > rank {
             self.object("no region goes back", format!("{what} after {shown:?}"));
         }
         let number =
