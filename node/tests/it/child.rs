@@ -1,6 +1,6 @@
 //! Child processes that do not outlive their test.
 
-use crate::cluster::eventually;
+use crate::cluster::{PATIENCE, eventually};
 use std::{
     ffi::OsStr,
     fs::{self, File},
@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 use tempfile::TempDir;
+use tokio::time::Instant;
 
 pub(crate) struct Process {
     child: Child,
@@ -48,7 +49,9 @@ impl Process {
         let status = Command::new("kill").args(["-s", name, &self.child.id().to_string()]).status();
         assert!(status.unwrap().success());
         // On a busy machine, threads go on serving until the one that got the signal has its turn.
+        let sent = Instant::now();
         while name == "STOP" && self.has_unstopped_thread() {
+            assert!(sent.elapsed() < PATIENCE, "{} does not stop", self.name);
             std::thread::sleep(Duration::from_millis(1));
         }
     }

@@ -171,7 +171,7 @@ async fn a_killed_region_is_refilled_and_gets_its_clients_back(regions: &mut [Re
     let caller = client.clone();
     let (errors, last_error) = watch::channel(Instant::now());
     let load = tokio::spawn(async move {
-        loop {
+        while !errors.is_closed() {
             let (key, value) = (Key::new("load").unwrap(), Value::new(caller.active().to_owned()).unwrap());
             if caller.set(key, value, None, &CallOptions::default()).await.is_err() {
                 errors.send_replace(Instant::now());
@@ -190,11 +190,11 @@ async fn a_killed_region_is_refilled_and_gets_its_clients_back(regions: &mut [Re
     passed(&regions[1], "shoal_region_behind_seconds", Instant::now()).await;
     assert_eq!(held(&regions[1], written).await, written.len());
     regions[0].shows("GET load", Some("us")).await;
-    load.abort();
     within("errors after the kill", last_error.borrow().saturating_duration_since(killed), 2_000);
-    // No write may follow the flush.
+    // No write may follow the flush, so the load finishes its last one.
+    drop(last_error);
+    load.await.unwrap();
     regions[1].run("CL EACH_QUORUM DEL load").await;
-    sleep(Duration::from_millis(200)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
