@@ -1,7 +1,7 @@
 use crate::link::describe;
 use shoal_proto::ERROR_DOMAIN;
 use shoal_proto::wire::kv::v1::{Failure, failure::Kind};
-use std::{error::Error as _, fmt};
+use std::{error::Error, fmt, io, iter};
 use tonic::Code;
 use tonic_types::StatusExt as _;
 
@@ -10,8 +10,22 @@ use tonic_types::StatusExt as _;
 pub(crate) enum Unreached {
     /// Its node does not accept the token.
     Unauthenticated(String),
+    /// Its node accepted the connection, which then broke.
+    Broken(String),
     /// Anything else.
     Other(String),
+}
+
+impl Unreached {
+    /// Classifies a failure to connect.
+    pub(crate) fn connecting(error: &(dyn Error + 'static)) -> Self {
+        use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+        let mut causes = iter::successors(Some(error), |&error| error.source());
+        match causes.find_map(|cause| cause.downcast_ref().map(io::Error::kind)) {
+            Some(BrokenPipe | ConnectionReset | UnexpectedEof) => Self::Broken(describe(error)),
+            _ => Self::Other(describe(error)),
+        }
+    }
 }
 
 impl From<String> for Unreached {
@@ -26,7 +40,7 @@ impl From<tonic::Status> for Unreached {
         match (status.code(), status.source()) {
             (Code::Unauthenticated, _) => Self::Unauthenticated(message),
             // The transport's own word, which is short.
-            (_, Some(cause)) => Self::Other(format!("{message}: {}", describe(cause))),
+            (_, Some(cause)) => Self::Broken(format!("{message}: {}", describe(cause))),
             _ => Self::Other(message),
         }
     }
@@ -35,7 +49,7 @@ impl From<tonic::Status> for Unreached {
 impl fmt::Display for Unreached {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Unauthenticated(why) | Self::Other(why) => f.write_str(why),
+            Self::Unauthenticated(why) | Self::Broken(why) | Self::Other(why) => f.write_str(why),
         }
     }
 }
@@ -145,7 +159,7 @@ impl ClientError {
         for (address, why) in attempts {
             match why {
                 Unreached::Unauthenticated(message) => return Self::Unauthenticated(message),
-                Unreached::Other(why) => tried.push((address, why)),
+                Unreached::Broken(why) | Unreached::Other(why) => tried.push((address, why)),
             }
         }
         Self::Connect { attempts: tried }

@@ -107,16 +107,14 @@ impl Manner {
     }
 
     /// Puts what is behind an error of the transport into words, where that is known.
-    fn explain(&self, why: String) -> String {
+    fn explain(&self, why: String, is_broken: bool) -> String {
         let known = match &self.tls {
             // An alert of TLS, read as the head of a frame.
             None if why.contains("frame with invalid size") => {
                 "the node speaks TLS, and this client does not"
             }
             // Whether that arrives before the connection is gone is a matter of luck.
-            None if why.contains("operation was canceled") => {
-                "the node hung up, perhaps because it speaks TLS, and this client does not"
-            }
+            None if is_broken => "the node hung up, perhaps because it speaks TLS, and this client does not",
             Some(_) if why.contains("InvalidContentType") => {
                 "the node does not speak TLS, and this client does"
             }
@@ -124,7 +122,7 @@ impl Manner {
                 "the node's certificate is not signed by a CA that is trusted"
             }
             Some(_) if why.contains("CertificateRequired") => "the node asks for a certificate of the client",
-            Some(tls) if tls.identity.is_none() && why.contains("connection closed") => {
+            Some(tls) if tls.identity.is_none() && is_broken => {
                 "the node hung up, perhaps because it asks for a certificate of the client"
             }
             _ => return why,
@@ -138,12 +136,13 @@ impl Manner {
         let opened = opened
             .unwrap_or_else(|_| Err(format!("no answer within {} ms", self.patience.as_millis()).into()));
         opened.map_err(|unreached| match unreached {
-            Unreached::Other(why) => Unreached::Other(self.explain(why)),
+            Unreached::Broken(why) => Unreached::Broken(self.explain(why, true)),
+            Unreached::Other(why) => Unreached::Other(self.explain(why, false)),
             known => known,
         })
     }
 
-    async fn channel(&self, address: &str) -> Result<Channel, String> {
+    async fn channel(&self, address: &str) -> Result<Channel, Unreached> {
         let connected = async {
             let endpoint = match &self.tls {
                 None => Endpoint::from_shared(format!("http://{address}"))?,
@@ -157,7 +156,7 @@ impl Manner {
                 .keep_alive_while_idle(true);
             endpoint.connect().await
         };
-        connected.await.map_err(|error| describe(&error))
+        connected.await.map_err(|error| Unreached::connecting(&error))
     }
 }
 
@@ -195,4 +194,27 @@ pub(crate) fn describe(error: &(dyn Error + 'static)) -> String {
         }
     }
     causes.join(": ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::{self, ErrorKind};
+
+    #[tokio::test]
+    async fn a_hang_up_is_explained_however_the_transport_words_it() {
+        let tls = Some(TlsConfig { ca: Vec::new(), identity: None, server_name: None });
+        for (tls, guess) in [(tls, "asks for a certificate"), (None, "speaks TLS")] {
+            let manner = Manner::from(&ClientConfig { tls, ..ClientConfig::default() });
+            for (failure, is_hang_up) in [
+                (tonic::Status::from_error("connection was not ready".into()).into(), true),
+                (Unreached::connecting(&io::Error::from(ErrorKind::BrokenPipe)), true),
+                (Unreached::connecting(&io::Error::from(ErrorKind::ConnectionRefused)), false),
+                (tonic::Status::unavailable("the node is starting").into(), false),
+            ] {
+                let told = manner.in_time(async { Err::<(), _>(failure) }).await.unwrap_err().to_string();
+                assert_eq!(told.contains(guess), is_hang_up, "{told}");
+            }
+        }
+    }
 }
