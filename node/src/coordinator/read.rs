@@ -124,6 +124,8 @@ struct ReadAttempt<'a> {
     /// Owners that had to be told of the record first, and were asked again.
     brought_up: Owners,
     asked: usize,
+    /// It waits for so many answers, even with a quorum.
+    least_answers: usize,
     wanted: Wanted,
     floor: Floor,
 }
@@ -149,6 +151,7 @@ impl<'a> ReadAttempt<'a> {
             known: None,
             brought_up: Owners::new(),
             asked: 0,
+            least_answers: 0,
             wanted,
             floor: Floor(None),
         })
@@ -156,10 +159,30 @@ impl<'a> ReadAttempt<'a> {
 
     async fn run(&mut self) -> Ended<ReadOutcome> {
         match self.gather().await {
-            Ended::Settled(Ok(())) => self.settle().await,
+            Ended::Settled(Ok(())) => match self.settle().await {
+                Ended::Settled(Err(error @ CoordinatorError::Unavailable { .. })) => {
+                    Box::pin(self.widen(error)).await
+                }
+                ended => ended,
+            },
             Ended::Settled(Err(error)) => Ended::Settled(Err(error)),
             Ended::Stale => Ended::Stale,
         }
+    }
+
+    /// A lagging owner is full or gone, and cannot be repaired. The owners that have not answered may complete the quorum.
+    async fn widen(&mut self, error: CoordinatorError) -> Ended<ReadOutcome> {
+        self.least_answers = self.answers.len() + 1;
+        match self.gather().await {
+            Ended::Settled(Ok(())) if !self.wants_more() => self.settle().await,
+            Ended::Settled(_) => Ended::Settled(Err(error)),
+            Ended::Stale => Ended::Stale,
+        }
+    }
+
+    /// Whether a quorum of answers is not enough.
+    fn wants_more(&self) -> bool {
+        self.answers.len() < self.least_answers || self.is_unmet()
     }
 
     /// Asks owners until enough have answered.
@@ -195,7 +218,7 @@ impl<'a> ReadAttempt<'a> {
                     }
                 }
                 // Enough answered, and the one more that a miss at ONE waits for is slow.
-                Err(_) if self.tracker.verdict() == Verdict::Reached && !self.is_unmet() => break,
+                Err(_) if self.tracker.verdict() == Verdict::Reached && !self.wants_more() => break,
                 // Whoever was asked is slow: ask another, and count whoever answers first.
                 Err(_) if Instant::now() < deadline => self.hedge(),
                 Err(_) if self.tracker.verdict() == Verdict::Reached => break,
@@ -226,7 +249,7 @@ impl<'a> ReadAttempt<'a> {
         let first_miss = self.attempt.plan.required == 1
             && self.answers.len() == 1
             && self.answers.iter().all(|(_, answer)| answer.version.is_none());
-        if !first_miss && !self.is_unmet() {
+        if !first_miss && !self.wants_more() {
             return false;
         }
         if self.asked == self.tracker.heard() {
