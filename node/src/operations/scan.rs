@@ -72,10 +72,30 @@ pub struct SlotReply {
 }
 
 /// Which keys owners are asked for.
+#[derive(Clone, Copy)]
 struct Listed<'a> {
     keyspace: Keyspace,
     value_type: Option<ValueType>,
     slots: &'a Slots,
+    limit: u32,
+    deadline: Instant,
+}
+
+/// The keys up to a hash in a vnode. All owners list in the same order.
+struct Page {
+    keys: Vec<Key>,
+    end: (Vnode, u64),
+}
+
+impl Page {
+    /// Adds another owner's page that has the same beginning. The shorter one ends both.
+    fn merge(&mut self, other: Self, view: &ClusterView) {
+        self.end = self.end.min(other.end);
+        self.keys.extend(other.keys);
+        self.keys.sort_unstable();
+        self.keys.dedup();
+        self.keys.retain(|key| view.vnode_of(key.as_bytes()) <= Some(self.end.0));
+    }
 }
 
 /// Lists the keys of the cluster.
@@ -107,10 +127,10 @@ impl Scanner {
         request: &ScanRequest,
         options: &RequestOptions,
     ) -> Result<ScanReply, CoordinatorError> {
-        self.scan_slots(keyspace, request, &Slots::all(), options).await
+        self.scan_slots(keyspace, request, &Slots::all(), &at_one(options)).await
     }
 
-    /// The same for the keys of some slots.
+    /// The same for the keys of some slots. It asks as many owners as the level of `options`, and tells what any of them holds.
     pub(crate) async fn scan_slots(
         &self,
         keyspace: Keyspace,
@@ -133,6 +153,7 @@ impl Scanner {
         let mut cursor = Cursor::from_bits(request.cursor).ok_or_else(unknown)?;
         let (mut keys, mut looked_at, mut bytes) = (Vec::new(), 0, 0);
         let count = request.count.clamp(1, limits::SCAN_KEYS);
+        let level = options.consistency.unwrap_or(Consistency::One);
         for _ in 0..limits::SCAN_PAGES {
             let view = self.cluster.view();
             let vnodes = view.record().ok_or(CoordinatorError::NotReady)?.table().vnodes();
@@ -144,9 +165,8 @@ impl Scanner {
                 Some(vnode) => cursor = Cursor::at(vnode),
                 None => return Ok(ScanReply { keys, cursor: 0 }),
             }
-            let (page, next) = self
-                .scan_page(&view, Listed { keyspace, value_type, slots }, cursor, count - looked_at, deadline)
-                .await?;
+            let listed = Listed { keyspace, value_type, slots, limit: count - looked_at, deadline };
+            let (page, next) = self.scan_page(&view, listed, cursor, level).await?;
             looked_at += page.len() as u32;
             bytes += page.iter().map(|key| key.as_bytes().len()).sum::<usize>();
             keys.extend(page.into_iter().filter(|key| match (&request.filter, &glob) {
@@ -207,7 +227,7 @@ impl Scanner {
         let mut counts: BTreeMap<u16, u64> = slots.iter().map(|slot| (slot, 0)).collect();
         let mut step = ScanRequest { count: limits::SCAN_KEYS, ..ScanRequest::default() };
         while Instant::now() < until {
-            let page = self.scan_slots(keyspace, &step, slots, options).await?;
+            let page = self.scan_slots(keyspace, &step, slots, &at_one(options)).await?;
             page.keys.iter().for_each(|key| *counts.entry(ring::slot(key.as_bytes())).or_default() += 1);
             step.cursor = page.cursor;
             if step.cursor == 0 {
@@ -277,7 +297,7 @@ impl Scanner {
                 return Ok(reply);
             }
         }
-        Err(nobody(&view, vnode))
+        Err(too_few(&view, vnode, Consistency::One, 0))
     }
 
     async fn list_slot(
@@ -311,33 +331,52 @@ impl Scanner {
     async fn scan_page(
         &self,
         view: &Arc<ClusterView>,
-        Listed { keyspace, value_type, slots }: Listed<'_>,
+        listed: Listed<'_>,
         cursor: Cursor,
-        limit: u32,
-        deadline: Instant,
+        level: Consistency,
     ) -> Result<(Vec<Key>, Option<Cursor>), CoordinatorError> {
         let followed = cursor.within.and_then(|within| self.followed(view, cursor.vnode, within));
         let resumed = followed.map(|(owner, hash)| (owner, Some(PullCursor { vnode: cursor.vnode, hash })));
-        let anew = self.candidates(view, cursor.vnode).into_iter().map(|owner| (owner, None));
-        for (owner, after) in resumed.into_iter().chain(anew) {
-            let vnodes = run_of(view, slots, cursor.vnode, owner);
-            let last = vnodes.last().copied().unwrap_or(cursor.vnode);
-            let source_generation = view.member(owner).generation;
-            let listing =
-                KeyListing { vnodes, slot: None, keyspace, value_type, after, limit, source_generation };
-            // Half of what is left, so that another can be asked if this one does not answer.
-            let left = deadline.saturating_duration_since(Instant::now());
-            let until = if view.my_index() == Some(owner) { deadline } else { deadline - left / 2 };
-            if let Some(page) = self.ask_for_keys(view, owner, listing, until).await {
-                let next = match page.next {
-                    Some(PullCursor { vnode, hash: u64::MAX }) => following(view, vnode),
-                    Some(PullCursor { vnode, hash }) => within(view, vnode, owner, hash),
-                    None => following(view, last),
-                };
-                return Ok((page.keys, next));
+        let owners = self.candidates(view, cursor.vnode);
+        let required = level.required(view.owners(cursor.vnode).len());
+        for (owner, after) in resumed.into_iter().chain(owners.iter().map(|owner| (*owner, None))) {
+            let Some(mut page) = self.list(view, owner, listed, cursor.vnode, after).await else { continue };
+            let (mut others, mut answered) = (owners.iter().filter(|other| **other != owner), 1);
+            while answered < required {
+                let other = others.next().ok_or_else(|| too_few(view, cursor.vnode, level, answered))?;
+                if let Some(more) = self.list(view, *other, listed, cursor.vnode, after).await {
+                    page.merge(more, view);
+                    answered += 1;
+                }
             }
+            let next = match page.end {
+                (vnode, u64::MAX) => following(view, vnode),
+                (vnode, hash) => within(view, vnode, owner, hash),
+            };
+            return Ok((page.keys, next));
         }
-        Err(nobody(view, cursor.vnode))
+        Err(too_few(view, cursor.vnode, level, 0))
+    }
+
+    /// One page of the vnodes that `owner` has from `first` on.
+    async fn list(
+        &self,
+        view: &Arc<ClusterView>,
+        owner: u16,
+        Listed { keyspace, value_type, slots, limit, deadline }: Listed<'_>,
+        first: Vnode,
+        after: Option<PullCursor>,
+    ) -> Option<Page> {
+        let vnodes = run_of(view, slots, first, owner);
+        let last = vnodes.last().copied().unwrap_or(first);
+        let source_generation = view.member(owner).generation;
+        let listing =
+            KeyListing { vnodes, slot: None, keyspace, value_type, after, limit, source_generation };
+        // Half of what is left, so that another can be asked if this one does not answer.
+        let left = deadline.saturating_duration_since(Instant::now());
+        let until = if view.my_index() == Some(owner) { deadline } else { deadline - left / 2 };
+        let KeysPage { keys, next } = self.ask_for_keys(view, owner, listing, until).await?;
+        Some(Page { keys, end: next.map_or((last, u64::MAX), |next| (next.vnode, next.hash)) })
     }
 
     /// One page of an owner, with the keys as clients name them.
@@ -413,12 +452,17 @@ fn within(view: &ClusterView, vnode: Vnode, owner: u16, hash: u64) -> Option<Cur
     Some(Cursor { vnode, within: Some(Within { place, starts, position }) })
 }
 
-fn nobody(view: &ClusterView, vnode: Vnode) -> CoordinatorError {
+fn at_one(options: &RequestOptions) -> RequestOptions {
+    RequestOptions { consistency: Some(Consistency::One), ..*options }
+}
+
+fn too_few(view: &ClusterView, vnode: Vnode, level: Consistency, available: usize) -> CoordinatorError {
+    let replicas = view.owners(vnode).len();
     CoordinatorError::Unavailable {
-        level: Consistency::One,
-        required: 1,
-        available: 0,
-        replicas: view.owners(vnode).len(),
+        level,
+        required: level.required(replicas),
+        available,
+        replicas,
         maybe: false,
     }
 }

@@ -10,8 +10,15 @@ use crate::{
 };
 use futures::future::join_all;
 use redis::{FromRedisValue, RedisResult, aio::MultiplexedConnection as Client};
+use shoal_node::store::EvictionPolicy;
 use shoal_proto::types::MAX_VALUE_BYTES;
-use std::{collections::BTreeMap, fs, net::SocketAddr, process::Command, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    net::SocketAddr,
+    process::Command,
+    time::Duration,
+};
 use tempfile::{TempDir, tempdir};
 
 const FILL: &[u8] = include_bytes!("../migration/fill.lua");
@@ -316,4 +323,37 @@ async fn a_backup_carries_everything_to_a_cluster_of_another_size() {
     old.kill_node(0).await;
     shoal(&old, &format!("backup {file}"), 2).await;
     assert!(fs::read(&file).unwrap() == complete && fs::read_dir(&folder).unwrap().count() == 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_holds_the_keys_that_the_asked_owner_lacks() {
+    let mut cluster = TestCluster::prepare(3, |config| config.request_timeout = Duration::from_secs(20));
+    cluster.nodes[0].config.max_memory = 2 << 20;
+    cluster.nodes[0].config.eviction_policy = EvictionPolicy::NoEviction;
+    for node in 0..3 {
+        cluster.start_node(node).await;
+    }
+    cluster.wait_known().await;
+    let client = cluster.connect(1).await;
+    for key in 0..300 {
+        send::<()>(&client, &format!("CL QUORUM SET {key} ?"), &[b'x'; 10_000]).await.unwrap();
+    }
+    assert!(cluster.held(0).len() < 250);
+    // It cannot be repaired, so the other two make the quorum.
+    assert_eq!(ask::<Vec<u8>>(&cluster.connect(0).await, "CL QUORUM GET 299").await.len(), 10_000);
+    let folder = tempdir().unwrap();
+    let backup = format!("backup {} --resp {}", folder.path().join("keys.rdb").display(), cluster.resp(0));
+    assert_eq!(shoal(&cluster, &backup, 0).await.json()["keys"], 300);
+
+    // Short pages end at different keys on each owner.
+    let (client, mut cursor, mut keys) = (cluster.connect(0).await, 0_u64, BTreeSet::new());
+    loop {
+        let page: Vec<u32>;
+        (cursor, page) = ask(&client, &format!("CL QUORUM CLUSTERSCAN {cursor} COUNT 3")).await;
+        keys.extend(page);
+        if cursor == 0 {
+            break;
+        }
+    }
+    assert_eq!(keys, (0..300).collect());
 }

@@ -200,7 +200,7 @@ impl Scan {
     /// At least one key; `None` at the end.
     pub(super) async fn page(&mut self, cluster: &mut Cluster) -> Result<Option<Vec<Bytes>>> {
         while let Some(cursor) = &self.cursor {
-            let page = cluster.ask(self.database, &[b"SCAN", cursor, b"COUNT", b"1000"]).await?;
+            let page = cluster.ask(self.database, &[b"CLUSTERSCAN", cursor, b"COUNT", b"1000"]).await?;
             self.cursor = Some(page.at(0)?.text()?).filter(|cursor| cursor != "0");
             let keys = page.at(1)?.items()?;
             if !keys.is_empty() {

@@ -241,7 +241,11 @@ impl<'a> Round<'a> {
             if lags {
                 leader.lagging.lock().entry(accept.vnode).or_default().insert(owner);
             }
+            // A large edit travels on the stream for bulk, where the leader's next round overtakes it.
+            let is_overtaken = matches!(&outcome, Ok(ReplicaAnswer::Refused(Refusal::Outbid(promised)))
+                if promised.tag.writer() == accept.ballot.tag.writer());
             if lags
+                || is_overtaken
                 || matches!(
                     outcome,
                     Err(_) | Ok(ReplicaAnswer::Refused(Refusal::Late | Refusal::Behind { .. }))

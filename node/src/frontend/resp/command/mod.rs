@@ -393,14 +393,13 @@ const SPECS: &[Spec] = &[
     },
     Spec {
         flags: &["readonly"],
-        handler: Handler::Levelless(keyspace::scan),
         ..read(
             "CLUSTERSCAN",
             "cursor [MATCH pattern] [COUNT count] [TYPE type]",
-            "Walks over all keys of the whole cluster, for any client",
+            "Walks over all keys of the whole cluster, at a consistency level",
             -2,
             NONE,
-            keyspace::scan,
+            slots::cluster_scan,
         )
     },
     local(

@@ -25,6 +25,7 @@ use crate::{
     operations::Slots,
 };
 use shoal_proto::types::Keyspace;
+use shoal_proto::types::UnixMillis;
 use std::{cmp::Reverse, ops::RangeInclusive};
 
 const EVERY_SLOT: RangeInclusive<u16> = 0..=SLOTS - 1;
@@ -53,15 +54,25 @@ pub(super) fn scan(
     request: &Request,
 ) -> Result<Plan, CommandError> {
     let mut plan = keyspace::scan(request, frontend.backend.now())?;
-    if is_cluster_client(session)
-        && let Commands::One(Command::Scan(step)) = plan.commands
-    {
-        plan.commands = Commands::One(Command::ScanSlots(step, own_slots(&*frontend.info, EVERY_SLOT)));
+    if is_cluster_client(session) {
+        plan = over(own_slots(&*frontend.info, EVERY_SLOT), plan);
     }
     if session.keyspace != Keyspace::FIRST {
         plan.relocate(session.keyspace)?;
     }
     Ok(plan)
+}
+
+/// `CLUSTERSCAN`
+pub(super) fn cluster_scan(request: &Request, now: UnixMillis) -> Result<Plan, CommandError> {
+    Ok(over(Slots::all(), keyspace::scan(request, now)?))
+}
+
+fn over(slots: Slots, mut scan: Plan) -> Plan {
+    if let Commands::One(Command::Scan(step)) = scan.commands {
+        scan.commands = Commands::One(Command::ScanSlots(step, slots));
+    }
+    scan
 }
 
 /// `DBSIZE` of a cluster client, if the keys are few enough to count.
