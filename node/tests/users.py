@@ -9,7 +9,7 @@ SHOAL = os.environ.get("SHOAL", "target/release/shoal")
 RATE = int(sys.argv[1]) if sys.argv[1:] else 5000
 # Shoal asks more for these than Redis: all keys, or read access where Redis takes write access, or both.
 STRICTER = """flushall flushdb swapdb bitfield blmove brpoplpush lmove rpoplpush smove rename renamenx pfmerge sort georadius
-    georadiusbymember exists hexists hlen hstrlen llen memory restore-asking scard sismember strlen touch type watch zcard""".split()
+    georadiusbymember exists hexists hlen hstrlen llen memory scard sismember strlen touch type watch zcard""".split()
 
 
 class Client:

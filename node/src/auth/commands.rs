@@ -131,9 +131,9 @@ pub(crate) fn key_access(command: &str, place: usize) -> KeyAccess {
     match command {
         "APPEND" | "DEL" | "EXPIRE" | "EXPIREAT" | "GEOADD" | "HDEL" | "HMSET" | "HSET" | "HSETNX"
         | "LINSERT" | "LPUSH" | "LPUSHX" | "LREM" | "LSET" | "LTRIM" | "MSET" | "MSETNX" | "PERSIST"
-        | "PEXPIRE" | "PEXPIREAT" | "PFADD" | "PSETEX" | "RESTORE" | "RPUSH" | "RPUSHX" | "SADD" | "SET"
-        | "SETEX" | "SETNX" | "SETRANGE" | "SREM" | "UNLINK" | "ZADD" | "ZREM" | "ZREMRANGEBYLEX"
-        | "ZREMRANGEBYRANK" | "ZREMRANGEBYSCORE" => KeyAccess::Write,
+        | "PEXPIRE" | "PEXPIREAT" | "PFADD" | "PSETEX" | "RESTORE" | "RESTORE-ASKING" | "RPUSH"
+        | "RPUSHX" | "SADD" | "SET" | "SETEX" | "SETNX" | "SETRANGE" | "SREM" | "UNLINK" | "ZADD"
+        | "ZREM" | "ZREMRANGEBYLEX" | "ZREMRANGEBYRANK" | "ZREMRANGEBYSCORE" => KeyAccess::Write,
         "COPY" => {
             if place == 0 {
                 KeyAccess::Read
