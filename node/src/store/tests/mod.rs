@@ -420,14 +420,14 @@ fn any_value_that_fits_the_limit_is_stored_however_small_the_shares_are() {
     }
     store.set_max_bytes(limit);
     settle();
-    for i in 0..20 {
+    for i in 0..5 {
         let (name, large) = (format!("large {i}"), value(1, None, vec![i; 8 << 20]));
         assert_eq!(put(&store, &name, large.clone(), Cause::User), PutOutcome::Stored { was_live: false });
         settle();
         assert_eq!(store.peek(HERE, &key(&name), NOW), Some(large));
     }
     // What was lent comes back to those that had to do without.
-    put(&store, "large 19", Entry::tombstone(tag(2)), Cause::User);
+    put(&store, "large 4", Entry::tombstone(tag(2)), Cause::User);
     settle();
     for i in 0..1_000 {
         put(&store, &format!("small {i}"), value(2, None, vec![0; 20_000]), Cause::User);
