@@ -31,7 +31,7 @@ row() {
     wait $!
     ticks | paste "$WORK/before" - | awk -v name="$1" -v hz="$(getconf CLK_TCK)" -v gets="$(grep -oP '\d+(?= gets)' "$WORK/run")" '
         { used = $2 - $1; sum += used; if (used > most) most = used }
-        END { printf "| %s | %.0f %% | %.1f | %d |\n", name, 100 * most / sum, 1e6 * sum / hz / gets, gets }'
+        END { printf "| %s | %.0f %% | %.1f | %.1f | %d |\n", name, 100 * most / sum, 1e6 * most / hz / gets, 1e6 * sum / hz / gets, gets }'
 }
 
 # 50 clients read the key at all nodes while it is written ten times a second.
@@ -75,13 +75,16 @@ resp=(--node "$(addresses 0)") grpc=(--door grpc --node "$(addresses 2)")
 before=$(requests)
 "$SHOAL" bench "${grpc[@]}" --client-cache near --keys 10 --read-ratio 1 --requests "$NEAR_READS" >"$WORK/run"
 echo "$NEAR_READS reads of ten keys through a near cache made $(($(requests) - before)) requests"
-echo "| $NODES nodes | busiest node | all nodes, ms per 1,000 reads | reads |"
-echo "|---|---|---|---|"
+echo "| $NODES nodes | busiest node | its us per read | all nodes, us per read | reads |"
+echo "|---|---|---|---|---|"
 row "RESP, off" 1 "${resp[@]}"
 row "Rust, off" 1 "${grpc[@]}"
 threshold $((RATE / 10))
 row "RESP" 6 "${resp[@]}"
 row "Rust, only spreading" 3 "${grpc[@]}"
 row "Rust" 3 "${grpc[@]}" --client-cache hot
+# Once clients keep the first key, most of what nodes still serve is the second.
+threshold $((RATE / 100))
+row "Rust, a tenth of the threshold" 8 "${grpc[@]}" --client-cache hot
 "$SHOAL" hotkeys --node "127.0.0.1:$(port 0 2)" | sed -n 1,2p
 staleness

@@ -1,34 +1,35 @@
 //! The hybrid clock that makes tags.
 
-use parking_lot::Mutex;
 use shoal_proto::types::{Tag, UnixMillis, WriterId};
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 /// A hybrid logical clock (Kulkarni et al., 2014) over the cluster's time: as close to it as possible, never backwards,
 /// always past every tag it has seen. A counter that is full borrows the next millisecond.
 #[derive(Debug, Default)]
 pub struct HybridClock {
-    // Held for a few instructions; never across an await.
-    ticks: Mutex<u64>,
+    ticks: AtomicU64,
 }
 
 impl HybridClock {
     /// Makes a tag larger than every tag made or seen here; `None` after the year 2109.
     pub fn tick(&self, now: UnixMillis, writer: WriterId) -> Option<Tag> {
-        let mut ticks = self.ticks.lock();
-        *ticks = Tag::first_tick(now).max(*ticks + 1);
-        Tag::from_ticks(*ticks, writer)
+        let next = |ticks: u64| Tag::first_tick(now).max(ticks + 1);
+        let before = self.ticks.fetch_update(SeqCst, SeqCst, |ticks| Some(next(ticks))).ok()?;
+        Tag::from_ticks(next(before), writer)
     }
 
     /// Merges a tag that was seen, without ticking.
     pub fn observe(&self, tag: Tag) {
-        let mut ticks = self.ticks.lock();
-        *ticks = tag.ticks().max(*ticks);
+        // Most tags are this node's own. A load leaves the cache line shared between cores.
+        if tag.ticks() > self.ticks() {
+            self.ticks.fetch_max(tag.ticks(), SeqCst);
+        }
     }
 
     /// The largest tick made or seen.
     #[must_use]
     pub fn ticks(&self) -> u64 {
-        *self.ticks.lock()
+        self.ticks.load(SeqCst)
     }
 
     /// The latest millisecond of a tag made or seen.

@@ -100,6 +100,7 @@ impl ClusterView {
 
     /// The preference list of a vnode, whose answers to reads count; empty before there is a ring.
     #[must_use]
+    #[inline]
     pub fn owners(&self, vnode: Vnode) -> &[u16] {
         self.record.as_ref().map_or(&[], |record| record.table().row(vnode))
     }
@@ -124,6 +125,7 @@ impl ClusterView {
 
     /// Whether a vnode is on its way to other owners.
     #[must_use]
+    #[inline]
     pub fn is_changing(&self, vnode: Vnode) -> bool {
         self.record.as_ref().is_some_and(|record| record.owner_sets(vnode).count() > 1)
     }
@@ -151,7 +153,8 @@ impl ClusterView {
     /// The generations of all who hold a vnode, in the order of [`ClusterView::holders`].
     #[must_use]
     pub fn generations(&self, vnode: Vnode) -> Generations {
-        self.holders(vnode).iter().map(|owner| self.member(*owner).generation).collect()
+        let of = |holders: &[u16]| holders.iter().map(|owner| self.member(*owner).generation).collect();
+        if self.is_changing(vnode) { of(&self.holders(vnode)) } else { of(self.owners(vnode)) }
     }
 
     /// Whether a version of `key` with this tag is gone because it was flushed since.

@@ -13,7 +13,7 @@ use crate::env::Clock;
 use parking_lot::RwLock;
 use shoal_proto::types::UnixMillis;
 use std::{sync::Arc, time::Duration};
-use tokio::sync::watch;
+use tokio::sync::SetOnce;
 
 /// One node's clock of the cluster's time. Until it is trusted it reads the node's wall clock, which nothing but the
 /// founding of a cluster may be built on.
@@ -21,7 +21,7 @@ pub struct ClusterTime {
     clock: Arc<dyn Clock>,
     // Held for a few instructions; never across an await.
     slew: RwLock<Option<Slew>>,
-    trusted: watch::Sender<bool>,
+    trusted: SetOnce<()>,
     /// How far the wall clock was ahead of the cluster's time when that was last known, in microseconds.
     last_error_us: i64,
 }
@@ -37,7 +37,7 @@ impl ClusterTime {
     /// the time must be by now.
     #[must_use]
     pub fn resumed(clock: Arc<dyn Clock>, last_error_us: i64) -> Self {
-        Self { clock, slew: RwLock::default(), trusted: watch::Sender::new(false), last_error_us }
+        Self { clock, slew: RwLock::default(), trusted: SetOnce::new(), last_error_us }
     }
 
     /// The cluster's time.
@@ -66,13 +66,12 @@ impl ClusterTime {
     /// Whether it knows the cluster's time. Once it does, it does for good.
     #[must_use]
     pub fn is_trusted(&self) -> bool {
-        *self.trusted.borrow()
+        self.trusted.initialized()
     }
 
     /// Waits until it knows the cluster's time.
     pub async fn wait_trusted(&self) {
-        // The sender lives as long as this.
-        let _ = self.trusted.subscribe().wait_for(|trusted| *trusted).await;
+        self.trusted.wait().await;
     }
 
     /// The node's monotonic clock.
@@ -119,7 +118,10 @@ impl ClusterTime {
         };
         let knows = slew.is_some();
         drop(slew);
-        self.trusted.send_if_modified(|trusted| std::mem::replace(trusted, knows) != knows);
+        if knows {
+            // An error says that it knew already.
+            let _ = self.trusted.set(());
+        }
     }
 }
 

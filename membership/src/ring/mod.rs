@@ -37,7 +37,8 @@ pub fn hash_tag(key: &[u8]) -> &[u8] {
 /// The vnode of a slot in a ring of `vnodes` (a power of two up to [`SLOTS`]): a block of neighbouring slots.
 #[must_use]
 pub fn vnode_of_slot(slot: u16, vnodes: u16) -> Vnode {
-    Vnode(slot / (SLOTS / vnodes))
+    // Dividing by a constant takes a shift.
+    Vnode((u32::from(slot) * u32::from(vnodes) / u32::from(SLOTS)) as u16)
 }
 
 /// The vnode of a key.

@@ -17,12 +17,12 @@ use super::{
 use crate::{
     limits,
     metrics::Operation,
-    replica::{Done, Outcomes, ReplicaRequest, ReplicaResult, add_write},
+    replica::{Done, Outcomes, ReplicaRequest, ReplicaResult, write_digest},
 };
 use parking_lot::Mutex;
 use shoal_membership::{ClusterView, hooks::sometimes};
 use shoal_proto::types::{
-    Cause, Consistency, Entry, Fence, Key, Owners, PlainWritesMut, ReplicaAnswer, ReplicaOp, Value, Vnode,
+    Cause, Consistency, Entry, Key, Owners, PlainWritesMut, ReplicaAnswer, ReplicaOp, Value, Vnode,
 };
 use smallvec::SmallVec;
 use std::{sync::Arc, time::Duration};
@@ -100,13 +100,13 @@ impl Message {
     }
 
     /// Adds a write that there is room for. False if it has to go by itself.
-    fn push(&mut self, stamp: &Fence, key: &Key, entry: &Entry) -> bool {
+    fn push(&mut self, key: &Key, entry: &Entry, digest: u64) -> bool {
         if self.writes.is_empty() {
             // What follows is probably alike.
             let bytes = (limits::USUAL_RUN * payload(key, entry.value())).min(limits::WRITE_BYTES);
             self.writes = PlainWritesMut::with_capacity(limits::USUAL_RUN, bytes);
         }
-        add_write(&mut self.writes, &self.view, stamp, key, entry)
+        self.writes.push(key, entry, digest)
     }
 }
 
@@ -122,8 +122,9 @@ impl Coordinator {
         let mut others = view.co_owners(vnode).peekable();
         // Of a key that has no other owner no stamp is made.
         let Some(stamp) = others.peek().and_then(|_| view.stamp(vnode)) else { return };
+        let digest = write_digest(view, &stamp, entry);
         for owner in others {
-            if self.gather(view, owner, &stamp, key, entry) {
+            if self.gather(view, owner, key, entry, digest) {
                 continue;
             }
             let began = Instant::now();
@@ -136,17 +137,20 @@ impl Coordinator {
     }
 
     /// Adds a write to those that gather for an owner. False if it has to go by itself.
-    fn gather(&self, view: &Arc<ClusterView>, owner: u16, stamp: &Fence, key: &Key, entry: &Entry) -> bool {
+    fn gather(&self, view: &Arc<ClusterView>, owner: u16, key: &Key, entry: &Entry, digest: u64) -> bool {
         let bytes = payload(key, entry.value());
         if bytes > limits::WRITE_BYTES / 2 {
             return false;
         }
         let mut gathered = self.outbox.gathered.lock();
+        let is_first = gathered.0.is_empty();
         let message = gathered.to(view, owner);
         let full = (!message.has_room(bytes)).then(|| message.take());
-        let is_gathered = message.push(stamp, key, entry);
+        let is_gathered = message.push(key, entry, digest);
         drop(gathered);
-        self.outbox.news.notify_one();
+        if is_first {
+            self.outbox.news.notify_one();
+        }
         full.into_iter().for_each(|full| self.send(full, |_| ()));
         is_gathered
     }
@@ -286,15 +290,17 @@ impl Coordinator {
         }
         let stamp = view.stamp(vnode)?;
         self.move_past(options);
+        let now = self.now();
         let entry = Entry::live(
-            self.new_tag(view, options.tag).ok()?,
+            self.tag_at(view, options.tag, now).ok()?,
             0,
             self.expires_at(*expiry, None),
             value.clone(),
         );
-        let outcome = self.write_here(view, vnode, key, &entry, level).ok()??;
+        let outcome = self.write_here(view, vnode, key, &entry, level, now).ok()??;
+        let digest = write_digest(view, &stamp, &entry);
         for owner in &owners {
-            outgoing.to(view, *owner).push(&stamp, key, &entry);
+            outgoing.to(view, *owner).push(key, &entry, digest);
         }
         Some(BegunSet { entry, level, required, owners, outcome })
     }

@@ -4,6 +4,7 @@ use super::{
     Coordinator, CoordinatorError, Expiry, GetReply, RequestOptions, SetReply, floor,
     read::ReadOutcome,
     route::{Access, Route},
+    tags::expires_at,
     write::WriteOutcome,
 };
 use crate::{
@@ -106,7 +107,20 @@ impl Coordinator {
         expiry: Expiry,
         options: &RequestOptions,
     ) -> Option<Result<SetReply, CoordinatorError>> {
-        let view = self.cluster.view();
+        self.try_set_at(key, value, expiry, options, self.known_time()?)
+    }
+
+    /// The same at a [`Coordinator::known_time`], which the writes of one pipeline share.
+    #[inline]
+    pub(crate) fn try_set_at(
+        &self,
+        key: &Key,
+        value: &Value,
+        expiry: Expiry,
+        options: &RequestOptions,
+        now: UnixMillis,
+    ) -> Option<Result<SetReply, CoordinatorError>> {
+        let view = self.cluster.glance();
         let level =
             options.consistency.unwrap_or_else(|| self.level_by(&view, Operation::Set, key.as_bytes()));
         let Route::Here(vnode) = Route::new(&view, Access::Write, key.as_bytes(), level) else { return None };
@@ -117,16 +131,18 @@ impl Coordinator {
             return None;
         }
         self.move_past(options);
-        let written = self.new_tag(&view, options.tag).and_then(|tag| {
-            let entry = Entry::live(tag, 0, self.expires_at(expiry, None), value.clone());
-            let Some(outcome) = self.write_here(&view, vnode, key, &entry, level)? else { return Ok(None) };
+        let entry = match self.tag_at(&view, options.tag, now) {
+            Ok(tag) => Entry::live(tag, 0, expires_at(expiry, None, || now), value.clone()),
+            Err(error) => return Some(Err(error)),
+        };
+        Some(self.write_here(&view, vnode, key, &entry, level, now).transpose()?.map(|outcome| {
             self.write_later(&view, vnode, key, &entry);
-            Ok(Some(self.written(key, &entry, outcome, level, false)))
-        });
-        Some(written.transpose()?.map(|outcome| SetReply { outcome }))
+            SetReply { outcome: self.written(key, &entry, outcome, level, false) }
+        }))
     }
 
     /// Writes to this node's own copy alone. `None` when it does not take it: the ring has changed meanwhile.
+    #[inline]
     pub(super) fn write_here(
         &self,
         view: &Arc<ClusterView>,
@@ -134,12 +150,13 @@ impl Coordinator {
         key: &Key,
         entry: &Entry,
         level: Consistency,
+        now: UnixMillis,
     ) -> Result<Option<WriteOutcome>, CoordinatorError> {
         if view.flushes(key.as_bytes(), entry.rank().tag) {
             return Err(CoordinatorError::Flushed { maybe: false });
         }
         let local = &self.replicas.local;
-        match local.write(view, vnode, key, entry.clone(), Cause::User, local.now()) {
+        match local.write_copy(view, vnode, key, entry, Cause::User, now) {
             Ok(answer) => {
                 let asked = view.owners(vnode).len() as u8;
                 let mut outcome = WriteOutcome { asked, ..WriteOutcome::default() };

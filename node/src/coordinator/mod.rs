@@ -237,6 +237,7 @@ impl Coordinator {
     }
 
     /// The level by `view` of a request that names none.
+    #[inline]
     fn level_by(&self, view: &ClusterView, operation: Operation, key: &[u8]) -> Consistency {
         of_namespace(view, operation, key).unwrap_or_else(|| match operation {
             Operation::Get => self.config.live.read_consistency(),
@@ -379,6 +380,7 @@ impl Coordinator {
         self.config.live.patience(options.timeout)
     }
 
+    #[inline]
     fn written(
         &self,
         key: &Key,

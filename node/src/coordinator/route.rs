@@ -23,6 +23,7 @@ pub(super) enum Route {
 
 impl Route {
     /// The route of a request on `key` at `level`.
+    #[inline]
     pub(super) fn new(view: &ClusterView, access: Access, key: &[u8], level: Consistency) -> Self {
         let Some((vnode, me)) = view.vnode_of(key).zip(view.my_index()) else { return Self::Ask };
         let owners = view.owners(vnode);

@@ -45,13 +45,24 @@ impl Coordinator {
         view: &ClusterView,
         made_by_client: Option<Tag>,
     ) -> Result<Tag, CoordinatorError> {
+        self.tag_at(view, made_by_client, self.now())
+    }
+
+    /// The same for a caller that has read the time.
+    #[inline]
+    pub(super) fn tag_at(
+        &self,
+        view: &ClusterView,
+        made_by_client: Option<Tag>,
+        now: UnixMillis,
+    ) -> Result<Tag, CoordinatorError> {
         let local = &self.replicas.local;
         let Some(tag) = made_by_client else {
             let writer = super::regions::writer(view, self.regions())
                 .unwrap_or_else(|| WriterId::client(xxh3_64(view.me().as_str().as_bytes())));
             return local
                 .clock
-                .tick(local.now(), writer)
+                .tick(now, writer)
                 .ok_or_else(|| CoordinatorError::Invalid("the clock is past the year 2109".into()));
         };
         if !tag.writer().is_client() {
@@ -78,12 +89,21 @@ impl Coordinator {
 
     /// When a value expires; at the latest at the last instant that a version can name.
     pub(super) fn expires_at(&self, expiry: Expiry, replaced: Option<Version>) -> Option<UnixMillis> {
-        match expiry {
-            Expiry::Never => None,
-            Expiry::Keep => replaced.filter(|version| !version.dead).and_then(|version| version.expires_at),
-            Expiry::At(at) => Some(at.min(UnixMillis::MAX)),
-            Expiry::After(ttl) => Some(self.now().saturating_add(ttl)),
-        }
+        expires_at(expiry, replaced, || self.now())
+    }
+}
+
+/// See [`Coordinator::expires_at`].
+pub(super) fn expires_at(
+    expiry: Expiry,
+    replaced: Option<Version>,
+    now: impl Fn() -> UnixMillis,
+) -> Option<UnixMillis> {
+    match expiry {
+        Expiry::Never => None,
+        Expiry::Keep => replaced.filter(|version| !version.dead).and_then(|version| version.expires_at),
+        Expiry::At(at) => Some(at.min(UnixMillis::MAX)),
+        Expiry::After(ttl) => Some(now().saturating_add(ttl)),
     }
 }
 

@@ -39,6 +39,7 @@ pub(super) struct WriteOutcome {
 }
 
 impl WriteOutcome {
+    #[inline]
     pub(super) fn count(&mut self, answer: WriteAnswer) {
         self.answered += 1;
         self.was_live |= answer.was_live;

@@ -2,17 +2,22 @@
 
 use super::{Answered, Command, Reply, Waiting};
 use crate::{
-    coordinator::{BatchedReads, CoordinatorError, RequestOptions, ValueReader},
+    coordinator::{BatchedReads, CoordinatorError, Expiry, RequestOptions, ValueReader},
     metrics::Tally,
 };
 use futures::{future::BoxFuture, stream::BoxStream};
-use shoal_proto::types::{Consistency, Databases, Key, UnixMillis};
+use shoal_proto::types::{Consistency, Databases, Key, UnixMillis, Value};
 use std::time::Duration;
 
 /// What runs the commands of a frontend and counts them: a [`Dispatcher`](super::Dispatcher), or something that stands for one in a test.
 pub trait Backend: Send + Sync + 'static {
     /// What TTLs count from.
     fn now(&self) -> UnixMillis;
+
+    /// The same, once the node knows the cluster's time.
+    fn known_time(&self) -> Option<UnixMillis> {
+        Some(self.now())
+    }
 
     /// Whether every member runs a release that has atomic operations and databases.
     fn has_atomic_operations(&self) -> bool {
@@ -63,6 +68,20 @@ pub trait Backend: Send + Sync + 'static {
         look: ValueReader<'_>,
     ) -> bool {
         field.is_none() && self.show(key, level, now, tally, look)
+    }
+
+    /// Stores a value and counts it, if this node can acknowledge it alone. Otherwise [`Backend::try_execute`] must follow. The
+    /// time is a [`Backend::known_time`] from after the request's arrival.
+    fn try_set(
+        &self,
+        _key: &Key,
+        _value: &Value,
+        _expiry: Expiry,
+        _options: &RequestOptions,
+        _now: UnixMillis,
+        _tally: &mut Tally,
+    ) -> Option<Result<(), CoordinatorError>> {
+        None
     }
 
     /// Reads that are to be answered together, none yet.

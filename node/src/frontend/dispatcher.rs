@@ -3,7 +3,7 @@
 use super::{Backend, Command, Reply, error_map::failure_label};
 use crate::{
     coordinator::{
-        BatchedReads, Coordinator, CoordinatorError, LeaseReply, RequestOptions, Set, UnfinishedSet,
+        BatchedReads, Coordinator, CoordinatorError, Expiry, LeaseReply, RequestOptions, Set, UnfinishedSet,
         ValueReader,
     },
     limits,
@@ -15,7 +15,7 @@ use futures::{
     future::BoxFuture,
     stream::{self, BoxStream, StreamExt as _},
 };
-use shoal_proto::types::{Consistency, Databases, Key, Keyspace, UnixMillis};
+use shoal_proto::types::{Consistency, Databases, Key, Keyspace, UnixMillis, Value};
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
@@ -310,6 +310,10 @@ impl Backend for Dispatcher {
         self.coordinator.now()
     }
 
+    fn known_time(&self) -> Option<UnixMillis> {
+        self.coordinator.known_time()
+    }
+
     fn has_atomic_operations(&self) -> bool {
         self.coordinator.has_atomic_operations()
     }
@@ -372,6 +376,28 @@ impl Backend for Dispatcher {
         self.requests.begin(tally, key);
         tally.answered(Operation::Get, level);
         true
+    }
+
+    fn try_set(
+        &self,
+        key: &Key,
+        value: &Value,
+        expiry: Expiry,
+        options: &RequestOptions,
+        now: UnixMillis,
+        tally: &mut Tally,
+    ) -> Option<Result<(), CoordinatorError>> {
+        let stored = self.coordinator.try_set_at(key, value, expiry, options, now)?;
+        let level = match &stored {
+            Ok(reply) => reply.outcome.reached,
+            Err(error) => {
+                self.requests.failed(Operation::Set, failure_label(error));
+                self.coordinator.level(Operation::Set, key, options)
+            }
+        };
+        self.requests.begin(tally, key.as_bytes());
+        tally.answered(Operation::Set, level);
+        Some(stored.map(drop))
     }
 
     fn batched_reads(&self, now: UnixMillis) -> BatchedReads {

@@ -19,6 +19,7 @@ pub mod memcached;
 // The simulator knows no connections.
 #[cfg(not(madsim))]
 pub mod places;
+mod rare;
 mod receive;
 pub mod resp;
 #[cfg(not(madsim))]
@@ -111,7 +112,7 @@ pub enum Command {
     SetReplicas(u32),
     /// Take a step of a walk over all keys.
     Scan(ScanRequest),
-    /// The same over the keys of some hash slots.
+    /// The same over the keys of some hash slots, at the level of the request.
     ScanSlots(ScanRequest, Slots),
     /// Count the keys of each of these hash slots.
     CountSlots(Slots),

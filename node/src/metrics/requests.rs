@@ -83,6 +83,7 @@ const FAILURES: [&str; 7] =
 const LEVELS: usize = Consistency::LEVELS.len();
 /// Kinds of requests at one frontend.
 const KINDS: usize = OPERATIONS.len() * LEVELS;
+const _: () = assert!(KINDS <= u64::BITS as usize);
 
 /// One request in so many is looked at for hot keys. A prime, lest requests that come in rounds of 64 or 100 always show
 /// the same one of them.
@@ -243,6 +244,8 @@ pub struct FrontendRequests {
 #[derive(Debug)]
 pub struct Tally {
     answered: [u32; KINDS],
+    /// A bit for each of these counts that is not zero.
+    kinds: u64,
     /// When the first of them began.
     since: Option<Instant>,
     /// Requests until the next sample.
@@ -254,7 +257,7 @@ impl FrontendRequests {
     #[must_use]
     pub fn tally(&self) -> Tally {
         let begun = self.counts.tallies.fetch_add(1, Relaxed);
-        Tally { answered: [0; KINDS], since: None, unsampled: (begun % u64::from(SAMPLED)) as u32 }
+        Tally { answered: [0; KINDS], kinds: 0, since: None, unsampled: (begun % u64::from(SAMPLED)) as u32 }
     }
 
     /// How many requests for an operation were answered, at this frontend and all others.
@@ -266,6 +269,7 @@ impl FrontendRequests {
     }
 
     /// Notes that a request for `key` begins.
+    #[inline]
     pub fn begin(&self, tally: &mut Tally, key: &[u8]) {
         if tally.since.is_none() {
             tally.since = Some(Instant::now());
@@ -283,11 +287,12 @@ impl FrontendRequests {
 
     /// Adds up what `tally` has answered, each as long as it took since the first of them began.
     pub fn conclude(&self, tally: &mut Tally) {
-        let Some(since) = tally.since.take() else { return };
-        let mut took = None;
-        for (kind, answered) in tally.answered.iter_mut().enumerate().filter(|(_, answered)| **answered > 0) {
-            let took = *took.get_or_insert_with(|| since.elapsed());
-            let times = std::mem::take(answered);
+        let Some(since) = tally.since.take().filter(|_| tally.kinds != 0) else { return };
+        let took = since.elapsed();
+        while tally.kinds != 0 {
+            let kind = tally.kinds.trailing_zeros() as usize;
+            tally.kinds &= !(1 << kind);
+            let times = std::mem::take(&mut tally.answered[kind]);
             self.counts.durations.at(self.frontend * KINDS + kind).observe_many(took, times.into());
         }
     }
@@ -340,6 +345,7 @@ impl Tally {
     /// Counts a request that was answered at once.
     pub fn answered(&mut self, operation: Operation, level: Consistency) {
         self.answered[kind(operation, level)] += 1;
+        self.kinds |= 1 << kind(operation, level);
     }
 }
 

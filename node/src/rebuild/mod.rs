@@ -2,6 +2,7 @@
 //! decides, this drives.
 
 mod decide;
+mod pace;
 mod warm_up;
 
 pub use decide::{CoOwner, Decision, decide};
@@ -14,6 +15,7 @@ use crate::{
     replica::{Done, ReplicaRequest, Replicas, Trust},
 };
 use futures::future::join_all;
+use pace::Pace;
 use shoal_membership::{Cluster, ClusterView, hooks::sometimes};
 use shoal_proto::types::{
     Fence, Listed, Listing, NodeId, PullCursor, RebuildPage, RebuildState, RebuildStates, ReplicaAnswer,
@@ -293,13 +295,14 @@ impl Rebuild {
         let mut after = None;
         let mut failures = 0;
         let mut ended = 0;
+        let mut pace = Pace::new();
         while ended < vnodes.len() {
-            let began = Instant::now();
             let Some(page) = self.pull_page(source, generation, &vnodes, after, false).await else {
                 failures += 1;
                 if failures > PAGE_RETRIES {
                     break;
                 }
+                pace = Pace::new();
                 continue;
             };
             after = page.next;
@@ -320,10 +323,10 @@ impl Rebuild {
                 }
             }
             ended = reached.max(ended);
-            // At least half of the time both nodes are there for others; the busier they are, the longer each page takes.
-            tokio::time::sleep(began.elapsed()).await;
+            pace.rest().await;
             if let Some(pulls) = cold.take_if(|_| after.is_some()) {
                 self.warm_up(pulls).await;
+                pace = Pace::new();
             }
         }
         ended > 0

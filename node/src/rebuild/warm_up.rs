@@ -1,17 +1,15 @@
 //! Copies the most used entries ahead of the rest. A rebuilding owner answers reads at ONE with the values that it has.
 
-use super::{Pulls, Rebuild};
+use super::{Pace, Pulls, Rebuild};
 use shoal_proto::types::Vnode;
-use tokio::time::Instant;
 
 impl Rebuild {
     /// Asks every source, since each counts only the reads that it has served. The full copy makes up for any failure.
     pub(super) async fn warm_up(&self, pulls: &Pulls) {
         for ((source, generation), told) in pulls {
             let vnodes: Vec<Vnode> = told.iter().map(|(vnode, _)| *vnode).collect();
-            let mut after = None;
+            let (mut after, mut pace) = (None, Pace::new());
             loop {
-                let began = Instant::now();
                 let page = self.pull_page(source, *generation, &vnodes, after, true).await;
                 // An older release sends no counts, and would send everything twice.
                 let Some(page) = page.filter(|page| page.uses.len() == page.entries.len()) else { break };
@@ -21,7 +19,7 @@ impl Rebuild {
                 if after.is_none() {
                     break;
                 }
-                tokio::time::sleep(began.elapsed()).await;
+                pace.rest().await;
             }
         }
     }

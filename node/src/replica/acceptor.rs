@@ -32,7 +32,7 @@ impl LocalReplica {
         let (patched, now) = (self.patched(accept)?, self.now());
         for (place, (key, entry)) in accept.entries.iter().chain(&patched).enumerate() {
             let cause = if entry.rank().local_ballot().is_some() { Cause::User } else { Cause::Repair };
-            if let Err(refusal) = self.write(&view, vnode, key, entry.clone(), cause, now) {
+            if let Err(refusal) = self.write_copy(&view, vnode, key, entry, cause, now) {
                 if place > 0 || refusal != Refusal::Full {
                     // Some entries stand without the round.
                     self.promises.lock().copy(vnode, ballot.tag);

@@ -75,7 +75,8 @@ impl Pages<'_> {
                 let gone = self.replica.is_gone(&view, key.as_bytes(), entry.rank().tag);
                 if !gone && entry.value().is_some_and(|value| self.wants(&key, value)) {
                     self.bytes += key.as_bytes().len() + size_of::<Key>();
-                    self.page.keys.push(key);
+                    // The key shares its memory with values, which need not stay.
+                    self.page.keys.extend(Key::new(key.as_bytes().to_vec()));
                 }
             }
             match next {

@@ -380,11 +380,24 @@ impl LocalReplica {
         cause: Cause,
         now: UnixMillis,
     ) -> Result<WriteAnswer, Refusal> {
+        self.write_copy(view, vnode, key, &entry, cause, now)
+    }
+
+    /// The same for a caller that keeps `entry`.
+    pub(crate) fn write_copy(
+        &self,
+        view: &Arc<ClusterView>,
+        vnode: Vnode,
+        key: &Key,
+        entry: &Entry,
+        cause: Cause,
+        now: UnixMillis,
+    ) -> Result<WriteAnswer, Refusal> {
         self.share_seed(view);
         let version @ Version { tag, .. } = entry.rank();
         let answer = self.put(view, vnode, key, entry, cause, now)?;
         self.tell_leases(vnode, || self.store.hash(key), &version);
-        let newest = self.cluster.view();
+        let newest = self.cluster.glance();
         if !Arc::ptr_eq(view, &newest) {
             self.reconsider(view, vnode, key, tag);
             if self.vnodes.trust(vnode) == Trust::Starting {
@@ -394,7 +407,7 @@ impl LocalReplica {
             // A generation adopted since means a rebuild that may have passed this key by before it was stored: then
             // the acknowledgement must not count.
             if let Some(stamp) = view.stamp(vnode) {
-                self.agree(newest, vnode, &stamp)?;
+                self.agree(newest.clone(), vnode, &stamp)?;
             }
         }
         Ok(answer)
@@ -405,7 +418,7 @@ impl LocalReplica {
         view: &ClusterView,
         vnode: Vnode,
         key: &Key,
-        entry: Entry,
+        entry: &Entry,
         cause: Cause,
         now: UnixMillis,
     ) -> Result<WriteAnswer, Refusal> {
@@ -425,7 +438,7 @@ impl LocalReplica {
             self.store.forget(vnode, key, tag);
             return Ok(WriteAnswer { superseded_by: None, was_live: true });
         }
-        let answer = match self.store.put(vnode, key, entry, cause, now) {
+        let answer = match self.store.put_copy(vnode, key, entry, cause, now) {
             PutOutcome::Stored { was_live } => WriteAnswer { superseded_by: None, was_live },
             PutOutcome::Unchanged { was_live } => WriteAnswer { superseded_by: None, was_live },
             PutOutcome::Superseded { by, was_live } => WriteAnswer { superseded_by: Some(by), was_live },
@@ -499,6 +512,9 @@ impl LocalReplica {
         popular: bool,
     ) -> Result<RebuildPage, Refusal> {
         self.cluster.observe_generation(node, generation);
+        if popular && !self.store.counts_uses() {
+            return Ok(self.counted_page(Vec::new(), None));
+        }
         let budget = max_bytes.min(limits::REBUILD_PAGE_BYTES) as usize;
         let (view, now) = (self.cluster.view(), self.now());
         let (mut entries, mut used, mut reached) = (Vec::new(), 0, after);
@@ -506,9 +522,15 @@ impl LocalReplica {
             let mut from = after.filter(|cursor| cursor.vnode == vnode).map(|cursor| cursor.hash);
             loop {
                 if used >= budget {
-                    return Ok(self.counted_page(entries, reached, popular));
+                    return Ok(self.counted_page(entries, reached));
                 }
-                let (page, next) = self.store.scan(vnode, from, budget - used, now);
+                let (page, next) = if popular {
+                    let (page, next, examined) = self.scan_popular(vnode, from, budget - used, now);
+                    used += examined * limits::WARM_UP_EXAMINED_BYTES;
+                    (page, next)
+                } else {
+                    self.store.scan(vnode, from, budget - used, now)
+                };
                 used += page.iter().map(|(key, entry)| size_of_entry(key, entry)).sum::<usize>();
                 entries.extend(
                     page.into_iter()
@@ -522,13 +544,13 @@ impl LocalReplica {
                 }
             }
         }
-        Ok(self.counted_page(entries, None, popular))
+        Ok(self.counted_page(entries, None))
     }
 }
 
 /// Whether the node whose view this is holds `vnode`: as an owner, or as one on the way to it or from it.
 pub(super) fn owns(view: &ClusterView, vnode: Vnode) -> bool {
-    view.my_index().is_some_and(|me| view.holders(vnode).contains(&me))
+    view.my_index().is_some_and(|me| view.owners(vnode).contains(&me) || view.holders(vnode).contains(&me))
 }
 
 /// About how many bytes an entry takes on the wire.

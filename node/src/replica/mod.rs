@@ -34,6 +34,7 @@ pub use local::{LocalReplica, PendingHints, Reporter};
 pub use outcomes::Outcomes;
 pub use peers::{Peers, PeersConfig};
 pub use plain_writes::add_write;
+pub(crate) use plain_writes::write_digest;
 pub use promises::Promises;
 pub(crate) use regions::vnode_of_change;
 pub(crate) use server::{Delivers, Forwarded, Leads};
@@ -86,6 +87,7 @@ pub struct ValueInfo {
 impl ValueInfo {
     /// Of a value that the store shows.
     #[must_use]
+    #[inline]
     pub fn of(seen: &Seen<'_>) -> Self {
         let rank = seen.rank();
         Self { len: seen.value_len(), tag: rank.tag, revision: rank.revision(), expires_at: rank.expires_at }

@@ -19,7 +19,12 @@ pub fn add_write(
     key: &Key,
     entry: &Entry,
 ) -> bool {
-    writes.push(key, entry, stamp.digest(&entry.rank(), seed(view)))
+    writes.push(key, entry, write_digest(view, stamp, entry))
+}
+
+/// Tells an owner under which stamp a write was planned.
+pub(crate) fn write_digest(view: &ClusterView, stamp: &Fence, entry: &Entry) -> u64 {
+    stamp.digest(&entry.rank(), seed(view))
 }
 
 impl LocalReplica {
@@ -33,18 +38,18 @@ impl LocalReplica {
         }
         let (view, now) = (self.cluster.view(), self.now());
         self.share_seed(&view);
-        let writes: Vec<_> = writes.iter().collect();
-        self.prefetch(&view, writes.iter().map(|(key, ..)| key.as_bytes()));
-        let take = |(key, entry, digest)| self.take(&view, &key, entry, digest, now);
-        Ok(writes.into_iter().map(take).collect())
+        let mut each = Vec::with_capacity(writes.len());
+        each.extend(writes.iter());
+        self.prefetch(&view, each.iter().map(|(key, ..)| key.as_bytes()));
+        Ok(each.iter().map(|(key, entry, digest)| self.take(&view, key, entry, *digest, now)).collect())
     }
 
-    fn take(&self, view: &Arc<ClusterView>, key: &Key, entry: Entry, digest: u64, now: UnixMillis) -> bool {
+    fn take(&self, view: &Arc<ClusterView>, key: &Key, entry: &Entry, digest: u64, now: UnixMillis) -> bool {
         let Some((vnode, stamp)) = view.stamp_of(key.as_bytes()) else { return false };
         owns(view, vnode)
-            && stamp.digest(&entry.rank(), seed(view)) == digest
+            && write_digest(view, &stamp, entry) == digest
             && matches!(
-                self.write(view, vnode, key, entry, Cause::User, now),
+                self.write_copy(view, vnode, key, entry, Cause::User, now),
                 Ok(WriteAnswer { superseded_by: None, .. })
             )
     }

@@ -1,7 +1,8 @@
 //! What a rebuild carries over of the popularity of keys.
 
 use super::LocalReplica;
-use shoal_proto::types::{Entry, Key, PullCursor, RebuildPage};
+use crate::limits;
+use shoal_proto::types::{Entry, Key, PullCursor, RebuildPage, UnixMillis, Vnode};
 use std::cmp::Reverse;
 
 /// A warm-up takes one entry in so many.
@@ -10,20 +11,29 @@ const SHARE: usize = 10;
 const LEAST_USES: u8 = 2;
 
 impl LocalReplica {
-    /// A page of `entries` with their use counts, or of the `popular` ones among them.
-    pub(super) fn counted_page(
+    /// A page of `entries` with their use counts.
+    pub(super) fn counted_page(&self, entries: Vec<(Key, Entry)>, next: Option<PullCursor>) -> RebuildPage {
+        let uses = self.store.uses_of(entries.iter().map(|(key, _)| self.store.hash(key)));
+        RebuildPage { entries, uses, next }
+    }
+
+    /// Like [`Store::scan`](crate::store::Store::scan), but copies only the most used entries. It also tells how many it has examined.
+    pub(super) fn scan_popular(
         &self,
-        entries: Vec<(Key, Entry)>,
-        next: Option<PullCursor>,
-        popular: bool,
-    ) -> RebuildPage {
-        let uses = |(key, _): &(Key, Entry)| Some(self.store.uses(key)?.try_into().unwrap_or(u8::MAX));
-        match (entries.iter().map(uses).collect::<Option<Vec<u8>>>(), popular) {
-            (uses, false) => RebuildPage { entries, uses: uses.unwrap_or_default(), next },
-            (Some(uses), true) => most_used(RebuildPage { entries, uses, next }),
-            // This eviction policy counts nothing.
-            (None, true) => RebuildPage { entries: Vec::new(), uses: Vec::new(), next: None },
-        }
+        vnode: Vnode,
+        after: Option<u64>,
+        max_bytes: usize,
+        now: UnixMillis,
+    ) -> (Vec<(Key, Entry)>, Option<u64>, usize) {
+        let hashes = self.store.hashes(vnode, after, limits::WARM_UP_SAMPLE);
+        let popular = most_used(&hashes, &self.store.uses_of(hashes.iter().copied()));
+        let (entries, fetched) = self.store.fetch(vnode, &popular, max_bytes, now);
+        let next = if fetched < popular.len() {
+            popular[..fetched].last()
+        } else {
+            hashes.get(limits::WARM_UP_SAMPLE - 1)
+        };
+        (entries, next.copied(), hashes.len())
     }
 
     /// Takes over another owner's use count of a key. Call before storing the key, so that eviction goes by it.
@@ -34,12 +44,11 @@ impl LocalReplica {
     }
 }
 
-/// Pages are in hash order, so each is a fair sample of the keys.
-fn most_used(page: RebuildPage) -> RebuildPage {
-    let most = page.entries.len().div_ceil(SHARE);
-    let mut counted: Vec<_> = page.entries.into_iter().zip(page.uses).collect();
-    counted.retain(|((_, entry), uses)| *uses >= LEAST_USES && entry.value().is_some());
-    counted.sort_by_key(|(_, uses)| Reverse(*uses));
-    let (entries, uses) = counted.into_iter().take(most).unzip();
-    RebuildPage { entries, uses, next: page.next }
+/// The hashes of the most used keys, ascending. A range of hashes is a fair sample of the keys.
+fn most_used(hashes: &[u64], uses: &[u8]) -> Vec<u64> {
+    let mut counted: Vec<_> = hashes.iter().zip(uses).filter(|(_, uses)| **uses >= LEAST_USES).collect();
+    counted.sort_by_key(|(_, uses)| Reverse(**uses));
+    counted.truncate(hashes.len().div_ceil(SHARE));
+    counted.sort_unstable();
+    counted.into_iter().map(|(hash, _)| *hash).collect()
 }

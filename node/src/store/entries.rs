@@ -25,6 +25,9 @@ const LARGE: u64 = 64 * 1024;
 /// Lines of memory that an entry with a small value takes.
 const SMALL_LINES: usize = 3;
 
+/// How many entries ahead a walk has their memory fetched.
+const WALK_AHEAD: usize = 6;
+
 /// An entry to be stored.
 pub(super) struct New<'a> {
     pub(super) hash: u64,
@@ -175,6 +178,11 @@ impl Entries {
         self.pieces(at, 0..record::key_len(self.arena.at(at))).next().unwrap_or_default()
     }
 
+    /// Key and value where they lie, if that is in one piece and the value is no collection.
+    pub(super) fn small_string(&self, at: Loc) -> Option<(&[u8], &[u8])> {
+        whole(self.arena.at(at)).filter(|_| record::form(self.arena.at(at)) == Form::String)
+    }
+
     /// What a record would hold of `value`.
     pub(super) fn body<'a>(&self, value: Option<&'a Value>) -> Body<'a> {
         self.shelf.body(value)
@@ -210,6 +218,7 @@ impl Entries {
     }
 
     /// The value as it lies, in pieces of which some may be empty.
+    #[inline]
     pub(super) fn value_pieces(&self, at: Loc) -> Pieces<'_> {
         match whole(self.arena.at(at)) {
             Some((_, value)) => {
@@ -387,7 +396,10 @@ impl Entries {
     /// See [`Index::walk`].
     pub(super) fn walk(&self, vnode: Vnode, after: u64) -> impl Iterator<Item = (u16, Loc)> {
         let of_vnode = move |(_, at): &(u16, Loc)| record::vnode(self.arena.at(*at)) == vnode;
-        self.index.walk(vnode, after).filter(of_vnode)
+        // Neighbours in the index lie far apart in memory.
+        let mut ahead = self.index.walk(vnode, after).map(|(_, at)| self.arena.prefetch(at, SMALL_LINES));
+        ahead.by_ref().take(WALK_AHEAD).for_each(drop);
+        self.index.walk(vnode, after).inspect(move |_| ahead.next().unwrap_or(())).filter(of_vnode)
     }
 
     /// Moves a page that is in the way of giving memory back to the system; false if there is none to move it to.
@@ -422,6 +434,7 @@ impl Entries {
         self.ends.remove(&mut self.arena, Chain::Order, at);
     }
 
+    #[inline]
     fn has_key(&self, at: Loc, vnode: Vnode, key: &[u8]) -> bool {
         let head = self.arena.at(at);
         if record::vnode(head) != vnode
@@ -588,6 +601,7 @@ impl Entries {
 }
 
 /// Key and value of an entry that is in one piece.
+#[inline]
 fn whole(head: &[u8]) -> Option<(&[u8], &[u8])> {
     if record::is_cut(head) {
         return None;

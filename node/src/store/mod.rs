@@ -51,6 +51,7 @@ mod listener;
 mod loan;
 mod order;
 mod policy;
+mod popularity;
 mod prefixes;
 mod record;
 mod regions;
@@ -330,11 +331,6 @@ impl Store {
         self.lock_shard(hash).uses(hash)
     }
 
-    /// Raises the use count of the key with this hash to that of another owner.
-    pub(crate) fn inherit_uses(&self, hash: u64, uses: u32) {
-        self.lock_shard(hash).inherit_uses(hash, uses);
-    }
-
     /// Keeps the larger of `entry` and what is held under `key`, in one step. The bytes are copied. A user's write
     /// counts as use of the key, any other only puts a new key among the recently used.
     ///
@@ -343,11 +339,24 @@ impl Store {
     /// round or a repair brings counts as held. The tombstone of a value that is held is taken everywhere. A change of expiry
     /// of a value that was confirmed and is not held leaves an eviction record: the value was evicted or deleted since.
     pub fn put(&self, vnode: Vnode, key: &Key, entry: Entry, cause: Cause, now: UnixMillis) -> PutOutcome {
-        let (place, entry) = (self.place(vnode, key), entry.as_of(now));
-        self.agreement.note_write(vnode, &entry, cause);
+        self.put_copy(vnode, key, &entry, cause, now)
+    }
+
+    /// The same for a caller that keeps `entry`.
+    pub(crate) fn put_copy(
+        &self,
+        vnode: Vnode,
+        key: &Key,
+        entry: &Entry,
+        cause: Cause,
+        now: UnixMillis,
+    ) -> PutOutcome {
+        let expired = entry.rank().is_past(now).then(|| entry.clone().as_of(now));
+        let (place, entry) = (self.place(vnode, key), expired.as_ref().unwrap_or(entry));
+        self.agreement.note_write(vnode, entry, cause);
         let put = || {
             let mut shard = self.lock_shard(place.hash);
-            let outcome = shard.put(place, &entry, cause, now);
+            let outcome = shard.put(place, entry, cause, now);
             self.steer(&mut shard);
             outcome
         };
@@ -493,6 +502,7 @@ impl Store {
     }
 
     /// Lets a shard's observations count, and tells it what came of all of them.
+    #[inline]
     fn steer(&self, shard: &mut Shard) {
         if let Some(sample) = shard.sample() {
             shard.steer(self.steering.lock().add(&sample));

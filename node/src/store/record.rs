@@ -76,6 +76,7 @@ pub(super) enum Kind {
 }
 
 impl Fields {
+    #[inline]
     pub(super) fn read(bytes: &[u8]) -> Self {
         let plain = Self {
             vnode: vnode(bytes),

@@ -1,7 +1,10 @@
+use bytes::{Bytes, BytesMut};
 use shoal_proto::types::{Entry, Key, Value};
 
 /// About what an entry takes on the wire beyond key and value.
 const ENVELOPE_BYTES: usize = 48;
+/// Small keys and values share allocations of this size.
+const CHUNK_BYTES: usize = 16 * 1024;
 
 /// Entries collected in ascending order of hash until they are about as many bytes as were asked for.
 pub(super) struct Page {
@@ -10,11 +13,12 @@ pub(super) struct Page {
     last: Option<u64>,
     bytes: usize,
     max_bytes: usize,
+    chunk: BytesMut,
 }
 
 impl Page {
     pub(super) fn new(after: Option<u64>, max_bytes: usize) -> Self {
-        Self { entries: Vec::new(), last: after, bytes: 0, max_bytes }
+        Self { entries: Vec::new(), last: after, bytes: 0, max_bytes, chunk: BytesMut::new() }
     }
 
     /// The hash beyond which to go on.
@@ -26,6 +30,16 @@ impl Page {
     /// hash.
     pub(super) fn has_room(&self, hash: u64) -> bool {
         self.entries.is_empty() || self.bytes < self.max_bytes || self.last == Some(hash)
+    }
+
+    /// Copies a small key or value. An allocation for each takes a quarter of a rebuild's time.
+    pub(super) fn copy(&mut self, bytes: &[u8]) -> Bytes {
+        if self.chunk.capacity() < bytes.len() {
+            // It grows with the page, since many pages have few entries.
+            self.chunk = BytesMut::with_capacity(self.bytes.min(CHUNK_BYTES) + bytes.len());
+        }
+        self.chunk.extend_from_slice(bytes);
+        self.chunk.split().freeze()
     }
 
     pub(super) fn add(&mut self, hash: u64, key: Key, entry: Entry) {

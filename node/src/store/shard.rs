@@ -236,6 +236,11 @@ impl Shard {
         self.policy.prefetch(hash);
     }
 
+    /// Has the memory fetched that says how often the key was used.
+    pub(super) fn prefetch_uses(&self, hash: u64) {
+        self.policy.prefetch(hash);
+    }
+
     /// Has the memory fetched in which the entry is.
     pub(super) fn prefetch_entry(&self, vnode: Vnode, hash: u64) {
         self.entries.prefetch_entry(vnode, hash);
@@ -331,8 +336,15 @@ impl Shard {
             }
             let has_room = page.has_room(hash);
             if has_room {
-                let key = Key::new(self.entries.key(at)).expect("was a key when it was stored");
-                page.add(hash, key, self.held(at).as_of(now));
+                let (key, entry) = match self.entries.small_string(at) {
+                    Some((key, value)) => {
+                        let value = || Value::new(page.copy(value)).expect("was a value when it was stored");
+                        let entry = self.held_with(at, value);
+                        (page.copy(key), entry)
+                    }
+                    None => (self.entries.key(at).into(), self.held(at)),
+                };
+                page.add(hash, Key::new(key).expect("was a key when it was stored"), entry.as_of(now));
             }
             has_room
         })
@@ -505,9 +517,13 @@ impl Shard {
 
     /// What was found, copied.
     pub(super) fn held(&self, at: Loc) -> Entry {
+        self.held_with(at, || self.entries.value(at))
+    }
+
+    fn held_with(&self, at: Loc, value: impl FnOnce() -> Value) -> Entry {
         let Fields { tag, touch, expires_at, touched_at, kind, .. } = self.entries.fields(at);
         let entry = match kind {
-            Kind::Value => Entry::live(tag, touch, expires_at, self.entries.value(at)),
+            Kind::Value => Entry::live(tag, touch, expires_at, value()),
             Kind::Tombstone { .. } | Kind::EvictionRecord { .. } => Entry::marker(tag, touch, expires_at),
         };
         entry.touched_at(touched_at)

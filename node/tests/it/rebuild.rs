@@ -1,7 +1,7 @@
 //! A node that comes back with empty memory.
 
 use crate::{
-    cluster::{TestCluster, at, eventually},
+    cluster::{PATIENCE, TestCluster, at, eventually},
     leases::ask,
     load::{Cell, Load},
 };
@@ -122,4 +122,25 @@ async fn a_restarted_node_copies_much_used_entries_ahead_and_keeps_their_counts(
     assert_eq!(cluster.held(1).len(), 400);
     cluster.stop_node(0).await;
     assert_eq!(ask(&cluster.connect(1).await, "OBJECT FREQ k1").await, Ok(uses));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_warm_up_pages_through_a_crowded_vnode_and_large_values() {
+    let mut cluster = TestCluster::start_with(2, |config| config.request_timeout = PATIENCE).await;
+    let (client, large) = (cluster.connect(0).await, "v".repeat(50_000));
+    let pairs: String =
+        (0..3_000).map(|n| format!(" {{k}}{n} {}", if n < 30 { &large } else { "v" })).collect();
+    ask::<()>(&client, &format!("CL ALL MSET{pairs}")).await.unwrap();
+    let mut popular = 0;
+    for n in 0..30 {
+        ask::<()>(&client, &format!("GET {{k}}{n}")).await.unwrap();
+        popular += u64::from(ask::<u32>(&client, &format!("OBJECT FREQ {{k}}{n}")).await.unwrap() > 1);
+    }
+    cluster.stop_node(1).await;
+    cluster.start_node(1).await;
+    cluster.wait_ready().await;
+    let ahead = cluster.metric(1, "shoal_rebuild_warm_entries_total");
+    // Each page takes a tenth of what it examines, and the last may examine few entries.
+    assert!(popular >= 15 && (popular - 5..600).contains(&ahead), "{ahead} of {popular}");
+    assert_eq!(cluster.held(1), cluster.held(0));
 }

@@ -327,7 +327,7 @@ impl RingRecord {
     #[must_use]
     pub fn holders(&self, vnode: Vnode) -> Owners {
         let mut holders = Owners::from_slice(self.table.row(vnode));
-        for owner in self.owner_sets(vnode).skip(1).flatten() {
+        for owner in self.owner_sets(vnode).nth(1).unwrap_or_default() {
             if !holders.contains(owner) {
                 holders.push(*owner);
             }

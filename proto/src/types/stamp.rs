@@ -23,9 +23,13 @@ impl Fence {
     #[must_use]
     pub fn digest(&self, version: &Version, seed: u64) -> u64 {
         let Version { tag, touch, expires_at, touched_at, dead, value_hash } = version;
-        let mut numbers: SmallVec<[[u8; 8]; 12]> = SmallVec::new();
-        numbers.extend([self.epoch, self.phase.number().into()].map(u64::to_le_bytes));
-        numbers.extend(self.generations.iter().map(|generation| generation.to_le_bytes()));
+        // Extending a `SmallVec` costs more than the hash.
+        let mut numbers: SmallVec<[[u8; 8]; 12]> = SmallVec::from_buf([[0; 8]; 12]);
+        numbers.resize(7 + self.generations.len(), [0; 8]);
+        let (of_ring, rest) = numbers.split_at_mut(2);
+        let (of_owners, rest) = rest.split_at_mut(self.generations.len());
+        of_ring.copy_from_slice(&[self.epoch, self.phase.number().into()].map(u64::to_le_bytes));
+        of_owners.iter_mut().zip(&self.generations).for_each(|(to, from)| *to = from.to_le_bytes());
         let of_version = [
             tag.to_bits(),
             u64::from(*touch) << 1 | u64::from(*dead),
@@ -33,7 +37,7 @@ impl Fence {
             touched_at.map_or(0, Tag::to_bits),
             *value_hash,
         ];
-        numbers.extend(of_version.map(u64::to_le_bytes));
+        rest.copy_from_slice(&of_version.map(u64::to_le_bytes));
         xxh3_64_with_seed(numbers.as_flattened(), seed)
     }
 }

@@ -12,7 +12,7 @@ use super::{
 use crate::{
     auth::{Identity, Scope},
     coordinator::{CoordinatorError, Expiry, RequestOptions},
-    frontend::{Backend as _, Command, buffers::Room, receive::receive},
+    frontend::{Backend as _, Command, buffers::Room, rare::rare, receive::receive},
     limits,
     metrics::{Ending, Refused, Tally},
 };
@@ -97,7 +97,8 @@ impl<'a> Connection<'a> {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let mut shutdown = pin!(shutdown);
+        let shutdown = pin!(shutdown);
+        let mut shutdown = rare(shutdown);
         loop {
             let ending = self.answer_all().await;
             if !self.output.is_empty() {

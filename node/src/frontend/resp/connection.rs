@@ -1,5 +1,7 @@
 //! One client: bytes from the socket to the pipeline and back.
 
+mod shortcuts;
+
 use super::{
     RespFrontend,
     answer::Answer,
@@ -23,15 +25,14 @@ use super::{
     writer::{Protocol, Writer},
 };
 use crate::{
-    coordinator::ValueInfo,
-    frontend::{Command, receive::receive},
+    frontend::{Command, rare::rare, receive::receive},
     limits,
     metrics::{Ending, Refused},
     program,
 };
 use bytes::{Buf as _, BytesMut};
 use futures::FutureExt as _;
-use shoal_proto::types::{Keyspace, UnixMillis};
+use shoal_proto::types::UnixMillis;
 use std::{
     future::pending,
     io::{self, IoSlice},
@@ -208,8 +209,8 @@ impl<'a> Connection<'a> {
         writer: &mut WriteHalf<S>,
         shutdown: impl Future<Output = ()>,
     ) -> io::Result<Ending> {
-        let mut shutdown = pin!(shutdown);
-        let mut let_go = pin!(self.present.ended());
+        let (shutdown, let_go) = (pin!(shutdown), pin!(self.present.ended()));
+        let (mut shutdown, mut let_go) = (rare(shutdown), rare(let_go));
         let mut prove_by = None;
         loop {
             if self.moved >= limits::RESP_TURN_BYTES {
@@ -229,6 +230,17 @@ impl<'a> Connection<'a> {
             if turn == Turn::Over && self.output.is_empty() {
                 timeout(self.frontend.stall, writer.shutdown()).await??;
                 return Ok(self.stopping.unwrap_or_default());
+            }
+            // The socket nearly always has room. That spares a pass through `select!`, and a turn.
+            if turn == Turn::Wait
+                && self.has_nothing_to_run()
+                && self.pipeline.is_empty()
+                && self.session.news.is_none()
+                && let Some(count) =
+                    self.output.whole().and_then(|replies| writer.write(replies).now_or_never())
+            {
+                self.wrote(count?, writer)?;
+                self.settle(None);
             }
             let full = self.is_full();
             let Self {
@@ -264,12 +276,7 @@ impl<'a> Connection<'a> {
                 biased;
                 ending = &mut let_go => return Ok(ending),
                 answer = pipeline.next(), if !full && !pipeline.is_empty() => self.put(answer),
-                count = push(writer, output), if unflushed || !output.is_empty() => {
-                    if self.wrote(count?)? {
-                        // At once, but for TLS that waits for its socket.
-                        self.unflushed = writer.flush().now_or_never().transpose()?.is_none();
-                    }
-                }
+                count = push(writer, output), if unflushed || !output.is_empty() => self.wrote(count?, writer)?,
                 () = frontend.pause.over(), if *paused => {}
                 () = std::future::ready(()), if turn == Turn::More => tokio::task::yield_now().await,
                 () = &mut shutdown, if !stopping => self.stopping = Some(Ending::Shutdown),
@@ -295,19 +302,6 @@ impl<'a> Connection<'a> {
         }
     }
 
-    /// Has the memory fetched that the requests will need which have just been read.
-    fn prefetch(&self) {
-        if self.waiting.is_none() && !self.parser.is_within() {
-            let mut keys = quick::keys(&self.input).take(limits::RESP_BATCH);
-            // A single key has no other to share its wait for memory with.
-            if let Some(first) = keys.next()
-                && let Some(second) = keys.next()
-            {
-                self.frontend.backend.prefetch(&mut [first, second].into_iter().chain(keys));
-            }
-        }
-    }
-
     /// Runs what has been read until something must be waited for.
     fn turn(&mut self) -> Turn {
         self.session.identity = self.frontend.gate.renewed(self.session.identity.take());
@@ -319,7 +313,8 @@ impl<'a> Connection<'a> {
             self.settle(None);
             return Turn::Wait;
         }
-        let now = self.frontend.backend.now();
+        let known_time = self.frontend.backend.known_time();
+        let now = known_time.unwrap_or_else(|| self.frontend.backend.now());
         self.session.select(self.session.database, self.frontend.backend.databases());
         let wrong_passwords = self.wrong_passwords;
         let mut received = usize::from(self.redirect(now));
@@ -337,7 +332,7 @@ impl<'a> Connection<'a> {
                 break Turn::Rest;
             }
             if self.waiting.is_none() {
-                received += self.answer_reads(limits::RESP_BATCH - received, now);
+                received += self.take_shortcuts(limits::RESP_BATCH - received, now, known_time.is_some());
             }
             if received == limits::RESP_BATCH {
                 break Turn::More;
@@ -347,6 +342,9 @@ impl<'a> Connection<'a> {
                 // A blocked client that has left takes no element, and its further commands do not run.
                 self.session.closing |= self.stopping.is_some()
                     && self.frontend.waiters.unblock(self.session.id, Unblocked::Closed);
+                break Turn::Wait;
+            }
+            if self.has_nothing_to_run() {
                 break Turn::Wait;
             }
             let prepared = match self.waiting.take() {
@@ -398,7 +396,7 @@ impl<'a> Connection<'a> {
         turn
     }
 
-    /// Whether a turn would only wait. Such a turn follows each reply that the socket takes.
+    /// Whether a turn would only wait.
     fn has_nothing_to_run(&self) -> bool {
         self.input.is_empty()
             && self.waiting.is_none()
@@ -427,55 +425,6 @@ impl<'a> Connection<'a> {
             Writer::new(&mut self.output, session.protocol).error(&format!("MOVED {slot} {address}"));
         }
         elsewhere.is_some()
-    }
-
-    /// Begins with plain reads at the front of what was received, at most so many, as long as this node has their values; says how
-    /// many. Where it can answer alone, and nothing is ahead, it does so at once.
-    fn answer_reads(&mut self, most: usize, now: UnixMillis) -> usize {
-        let mut begun = 0;
-        let is_watched = self.frontend.monitors.watch()
-            || self.frontend.pause.may_hold()
-            || self.transaction.is_watching();
-        let is_prefixed = self.session.keyspace != Keyspace::FIRST;
-        if self.parser.is_within() || is_watched || is_prefixed || !self.session.reads_plainly() {
-            return begun;
-        }
-        while begun < most && !self.is_full() {
-            let (Get { key, end }, field, name) = if let Some(get) = quick::get(&self.input) {
-                (get, None, "GET")
-            } else if let Some((get, field)) = quick::hget(&self.input) {
-                (get, Some(field), "HGET")
-            } else {
-                break;
-            };
-            let (key, level) = (&self.input[key], self.session.consistency);
-            if !self
-                .session
-                .identity
-                .as_ref()
-                .is_some_and(|it| self.frontend.gate.reads_freely(it, name, key))
-            {
-                break;
-            }
-            let mut writer = Writer::new(&mut self.output, self.session.protocol);
-            let write = &mut |shown: ValueInfo, pieces: &mut dyn Iterator<Item = &[u8]>| {
-                writer.pieces(shown.len, pieces)
-            };
-            let is_shown = self.pipeline.is_empty() && {
-                let (backend, tally) = self.pipeline.at_once();
-                backend.show_part(key, field, level, now, tally, write)
-            };
-            if !is_shown && (field.is_some() || !self.pipeline.take(key, level, now)) {
-                break;
-            }
-            self.input.advance(end);
-            self.session.command = name;
-            if let Some(meter) = &mut self.meter {
-                meter.count(name);
-            }
-            begun += 1;
-        }
-        begun
     }
 
     /// Whether the client must take replies before anything more is run.
@@ -755,23 +704,24 @@ impl<'a> Connection<'a> {
         }
     }
 
-    /// Notes what the socket took; true when that was all.
-    fn wrote(&mut self, count: usize) -> io::Result<bool> {
+    /// Notes what the socket took, and flushes it if that was all.
+    fn wrote(&mut self, count: usize, writer: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
         if self.output.is_empty() {
             self.unflushed = false;
-            return Ok(false);
+            return Ok(());
         }
         if count == 0 {
             return Err(io::ErrorKind::WriteZero.into());
         }
         self.moved(count);
         self.frontend.counters.bytes_written.fetch_add(count as u64, Relaxed);
-        let all = self.output.took(count);
-        if all {
+        if self.output.took(count) {
             self.is_ahead = false;
             self.patience.renew();
+            // At once, but for TLS that waits for its socket.
+            self.unflushed = writer.flush().now_or_never().transpose()?.is_none();
         }
-        Ok(all)
+        Ok(())
     }
 
     fn moved(&mut self, count: usize) {

@@ -19,7 +19,7 @@
 //! - `blocking` runs commands that wait for elements, and `waiters` wakes them.
 //! - `command_stats`, `command_log` and `slow_log` measure commands for monitoring tools.
 //! - `output` keeps replies until the socket takes them, large values as they are.
-//! - `connection` moves bytes between the socket and the above.
+//! - `connection` moves bytes between the socket and the above. Its `shortcuts` serve the requests that `quick` recognizes.
 
 mod answer;
 mod audience;

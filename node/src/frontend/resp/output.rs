@@ -80,6 +80,12 @@ impl Output {
         2 * self.encoded.len() + self.in_values
     }
 
+    /// All that is unsent, if it is one piece that may be moved in one turn.
+    pub(super) fn whole(&self) -> Option<&[u8]> {
+        let unsent = &self.encoded[self.written..];
+        (self.values.is_empty() && (1..=limits::RESP_TURN_BYTES).contains(&unsent.len())).then_some(unsent)
+    }
+
     /// What comes next, as far as `pieces` go and no more than may be moved in one turn.
     pub(super) fn next<'a, 'p>(&'a self, pieces: &'p mut [IoSlice<'a>]) -> &'p [IoSlice<'a>] {
         let (mut count, mut room, mut from) = (0, limits::RESP_TURN_BYTES, self.written);

@@ -294,7 +294,7 @@ pub(super) struct Length {
 /// plus, no leading zeros, no blanks. A number that overflows is refused at once, so headers are short.
 #[inline(always)]
 pub(super) fn length(buffer: &[u8], position: usize) -> Result<Option<Length>, NotALength> {
-    // Most are of one digit or two, and every request has several.
+    // Most have up to three digits, and every request has several.
     match buffer.get(position..).unwrap_or_default() {
         [one @ b'0'..=b'9', b'\r', b'\n', ..] => {
             Ok(Some(Length { value: i64::from(one - b'0'), end: position + 3 }))
@@ -302,6 +302,10 @@ pub(super) fn length(buffer: &[u8], position: usize) -> Result<Option<Length>, N
         [ten @ b'1'..=b'9', one @ b'0'..=b'9', b'\r', b'\n', ..] => {
             let value = i64::from(ten - b'0') * 10 + i64::from(one - b'0');
             Ok(Some(Length { value, end: position + 4 }))
+        }
+        [hundred @ b'1'..=b'9', ten @ b'0'..=b'9', one @ b'0'..=b'9', b'\r', b'\n', ..] => {
+            let value = i64::from(hundred - b'0') * 100 + i64::from(ten - b'0') * 10 + i64::from(one - b'0');
+            Ok(Some(Length { value, end: position + 5 }))
         }
         rest => any_length(rest, position),
     }

@@ -206,9 +206,11 @@ impl<'a> Pipeline<'a> {
 
     /// Ends a turn: what it has answered at once is counted, and what it has taken is confirmed.
     pub(super) fn conclude(&mut self) {
-        self.end_run();
-        self.end_sets();
-        self.end_series();
+        if !self.is_empty() {
+            self.end_run();
+            self.end_sets();
+            self.end_series();
+        }
         self.backend.conclude(&mut self.tally);
     }
 

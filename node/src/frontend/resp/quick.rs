@@ -1,7 +1,9 @@
-//! What can be told of requests in the buffer they came in. Who can answer plain reads at once, which most requests are, need not
-//! take them out of it, nor make a request, a plan and a reply of them.
+//! Pure: recognizes the most common requests in the buffer they came in, for the shortcuts of a connection.
 
 use super::parser::{Length, length};
+use crate::{coordinator::Expiry, limits, program::expiry::Timing};
+use bytes::{Buf as _, BytesMut};
+use shoal_proto::types::{Key, MAX_KEY_BYTES, UnixMillis, Value};
 use std::ops::Range;
 
 /// Words of a request that is looked through before its turn: as many as `SET` has with everything it takes.
@@ -20,8 +22,9 @@ pub(super) struct Get {
 #[inline]
 pub(super) fn get(buffer: &[u8]) -> Option<Get> {
     let (front, rest) = buffer.split_first_chunk::<8>()?;
-    let (name, rest) = rest.split_first_chunk::<3>()?;
-    if front != b"*2\r\n$3\r\n" || !name.eq_ignore_ascii_case(b"GET") || !rest.starts_with(b"\r\n$") {
+    if front != b"*2\r\n$3\r\n"
+        || !matches!(rest, [b'G' | b'g', b'E' | b'e', b'T' | b't', b'\r', b'\n', b'$', ..])
+    {
         return None;
     }
     argument(buffer, 14)
@@ -36,8 +39,57 @@ pub(super) fn hget(buffer: &[u8]) -> Option<(Get, &[u8])> {
     Some((Get { key, end }, &buffer[field]))
 }
 
-/// The argument whose length begins `at` this place.
+/// An unconditional write.
+pub(super) struct Set {
+    pub(super) name: &'static str,
+    pub(super) key: Key,
+    pub(super) value: Value,
+    pub(super) expiry: Expiry,
+}
+
+/// Takes a short `SET key value [EX|PX time]` or `SETEX` off the front of `buffer`. It leaves anything else there.
 #[inline]
+pub(super) fn take_set(buffer: &mut BytesMut, now: UnixMillis) -> Option<Set> {
+    const _: () = assert!(limits::RESP_READ_BYTES <= MAX_KEY_BYTES);
+    let (bytes, mut at) = (&buffer[..buffer.len().min(limits::RESP_READ_BYTES)], 0);
+    let (count, name) = (number(bytes, &mut at, b'*')?, &bytes[word(bytes, &mut at)?]);
+    let (name, key, value, expiry) =
+        if matches!(count, 3 | 5) && matches!(name, [b'S' | b's', b'E' | b'e', b'T' | b't']) {
+            let (key, value) = (word(bytes, &mut at)?, word(bytes, &mut at)?);
+            ("SET", key, value, if count == 3 { Expiry::Never } else { expiry_option(bytes, &mut at, now)? })
+        } else if count == 4 && name.eq_ignore_ascii_case(b"SETEX") {
+            let (key, seconds) = (word(bytes, &mut at)?, word(bytes, &mut at)?);
+            ("SETEX", key, word(bytes, &mut at)?, Timing::EX.positive(&bytes[seconds], now, "SETEX").ok()?)
+        } else {
+            return None;
+        };
+    let mut request = buffer.split_to(at).freeze();
+    let key = Key::new(request.slice(key)).expect("the request is no longer than a key may be");
+    request.truncate(value.end);
+    request.advance(value.start);
+    Some(Set { name, key, value: Value::new(request).expect("values may be longer than keys"), expiry })
+}
+
+fn expiry_option(buffer: &[u8], at: &mut usize, now: UnixMillis) -> Option<Expiry> {
+    let timing = match buffer[word(buffer, at)?] {
+        [b'E' | b'e', b'X' | b'x'] => Timing::EX,
+        [b'P' | b'p', b'X' | b'x'] => Timing::PX,
+        _ => return None,
+    };
+    timing.positive(&buffer[word(buffer, at)?], now, "SET").ok()
+}
+
+/// Where the next word lies. Moves `at` to what follows it.
+#[inline(always)]
+fn word(buffer: &[u8], at: &mut usize) -> Option<Range<usize>> {
+    buffer.get(*at).filter(|sign| **sign == b'$')?;
+    let Get { key, end } = argument(buffer, *at + 1)?;
+    *at = end;
+    Some(key)
+}
+
+/// The argument whose length begins `at` this place.
+#[inline(always)]
 fn argument(buffer: &[u8], at: usize) -> Option<Get> {
     let Length { value, end: start } = length(buffer, at).ok()??;
     let key = start..start.checked_add(usize::try_from(value).ok()?)?;
@@ -48,6 +100,11 @@ fn argument(buffer: &[u8], at: usize) -> Option<Get> {
 pub(super) fn keys(buffer: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut at = 0;
     let requests = std::iter::from_fn(move || {
+        if let Some(Get { key, end }) = get(buffer.get(at..)?) {
+            let key = &buffer[at..][key];
+            at += end;
+            return Some(Some(key));
+        }
         let words = number(buffer, &mut at, b'*').filter(|words| *words <= SHORT)?;
         let mut key = None;
         for word in 0..words {
@@ -65,6 +122,7 @@ pub(super) fn keys(buffer: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 /// The number behind a sign. Moves `at` to what follows it.
+#[inline(always)]
 fn number(buffer: &[u8], at: &mut usize, sign: u8) -> Option<usize> {
     buffer.get(*at).filter(|found| **found == sign)?;
     let Length { value, end } = length(buffer, *at + 1).ok()??;
@@ -75,11 +133,17 @@ fn number(buffer: &[u8], at: &mut usize, sign: u8) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::parser::{Parsed, Parser},
+        super::{
+            command::{Prepared, prepare},
+            parser::{Parsed, Parser},
+            session::Session,
+            testing::{MapBackend, frontend},
+        },
         *,
     };
-    use bytes::BytesMut;
+    use crate::frontend::Command;
     use proptest::prelude::*;
+    use std::sync::Arc;
 
     fn agrees_with_parser(bytes: &[u8]) -> Result<bool, TestCaseError> {
         let Some(Get { key, end }) = get(bytes) else { return Ok(false) };
@@ -93,6 +157,32 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn a_write_is_taken_as_the_command_table_plans_it(
+            line in "(SET [a-z]{0,12} v{0,120}( (EX|px|eX) [1-9][0-9]{0,3})?|setex k [1-9][0-9]{0,3} v{0,120})",
+            rest in "( (NX|GET|EX|KEEPTTL|0|-1|99999999999999999999)){0,2}",
+            changed in proptest::option::of((any::<prop::sample::Index>(), any::<u8>())),
+            cut in proptest::option::of(any::<prop::sample::Index>()),
+        ) {
+            let line = line + &rest;
+            let words: Vec<_> = line.split(' ').map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
+            let mut bytes = format!("*{}\r\n{}*1", words.len(), words.concat()).into_bytes();
+            changed.iter().for_each(|(at, byte)| *at.get_mut(&mut bytes) = *byte);
+            cut.iter().for_each(|at| bytes.truncate(at.index(bytes.len())));
+            let (mut quick, mut ordinary) = (BytesMut::from(&bytes[..]), BytesMut::from(&bytes[..]));
+            let now = UnixMillis(1_000);
+            if let Some(Set { name, key, value, expiry }) = take_set(&mut quick, now) {
+                let Ok(Some(Parsed::Request(request))) = Parser::new().next(&mut ordinary) else { panic!() };
+                let frontend = frontend(Arc::<MapBackend>::default());
+                let mut session = Session::new(1, "".into(), "".into(), now, frontend.gate.anonymous());
+                let Prepared::Plan(plan) = prepare(&frontend, &mut session, request, now) else { panic!() };
+                prop_assert_eq!((plan.terms.name, plan.commands()), (name, &[Command::Set(key, value, expiry)][..]));
+            } else {
+                prop_assert!(!rest.is_empty() || changed.is_some() || cut.is_some());
+            }
+            prop_assert_eq!(quick, ordinary);
+        }
+
         #[test]
         fn what_is_found_is_what_the_parser_finds(
             key in proptest::collection::vec(any::<u8>(), 0..200),

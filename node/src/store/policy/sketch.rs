@@ -68,7 +68,9 @@ impl Sketch {
     pub(in crate::store) fn count(&mut self, hash: u64) {
         let (number, age) = (self.number(hash), self.age);
         let block = &mut self.chunks[number / CHUNK][number % CHUNK];
-        block.catch_up(age);
+        if block.behind(age) > 0 {
+            block.catch_up(age);
+        }
         if block.count(hash) {
             self.uses += 1;
             if self.uses >= PERIOD * self.keys.max(KEYS) {
@@ -116,6 +118,7 @@ impl Block {
         u32::from(age.wrapping_sub((self.0[7] >> Self::AGE_SHIFT) as u8))
     }
 
+    #[cold]
     fn catch_up(&mut self, age: u8) {
         for _ in 0..self.behind(age).min(4) {
             self.0.iter_mut().for_each(|word| *word = *word >> 1 & Self::HALF);

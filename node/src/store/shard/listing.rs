@@ -19,6 +19,20 @@ impl Shard {
         })
     }
 
+    /// Adds the hashes of values beyond `after` until there are `most`; says whether there is room for more.
+    pub(in crate::store) fn add_hashes(
+        &self,
+        vnode: Vnode,
+        after: Option<u64>,
+        most: usize,
+        hashes: &mut Vec<u64>,
+    ) -> bool {
+        self.in_order(vnode, after.unwrap_or(0), after, |hash, at| {
+            hashes.extend(self.is_live(at).then_some(hash));
+            hashes.len() < most
+        })
+    }
+
     /// The entry whose key has this hash.
     pub(in crate::store) fn fetch(
         &mut self,

@@ -1,0 +1,27 @@
+//! Leaves at least half of the time of a rebuilding node and its source to their clients.
+
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Timers round up to milliseconds, which would triple the rest after a single page.
+const SHORTEST_REST: Duration = Duration::from_millis(5);
+
+/// Rests for as long as it has worked. Pages take longer on busy nodes, so rests do too.
+pub(super) struct Pace {
+    working_since: Instant,
+}
+
+impl Pace {
+    pub(super) fn new() -> Self {
+        Self { working_since: Instant::now() }
+    }
+
+    /// Call after each page.
+    pub(super) async fn rest(&mut self) {
+        let worked = self.working_since.elapsed();
+        if worked >= SHORTEST_REST {
+            tokio::time::sleep(worked).await;
+            *self = Self::new();
+        }
+    }
+}
