@@ -1,5 +1,5 @@
 #!/usr/bin/env perl
-# Draws the table of peers.sh as bars: microseconds of processor time per request, two bars for each line.
+# Draws the table of peers.sh as bars: microseconds of processor time per request, two bars for each line. The argument names the peer.
 use strict;
 use warnings;
 
@@ -9,7 +9,7 @@ my ($left, $width, $height) = (250, 460, 46);
 printf qq(<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" font-family="sans-serif" font-size="12">\n),
     $left + $width + 60, 40 + $height * @rows;
 print qq(<rect width="100%" height="100%" fill="white"/>\n);
-print qq(<text x="8" y="20">Processor time per request in us: <tspan fill="#1f77b4">Shoal</tspan>, <tspan fill="#b04a3a">Redis</tspan></text>\n);
+print qq(<text x="8" y="20">Processor time per request in us: <tspan fill="#1f77b4">Shoal</tspan>, <tspan fill="#b04a3a">$ARGV[0]</tspan></text>\n);
 for my $n (0 .. $#rows) {
     my ($name, @us) = @{$rows[$n]};
     my $top = 34 + $height * $n;

@@ -5,6 +5,7 @@
 #
 #   peers.sh [one_node | streams | at_one | at_quorum]...
 #
+# PEER names another server than redis-server, such as valkey-server.
 # TURNS is how often each server has its turn, LONGER how many times as long as usual that is: TURNS=10 LONGER=60 makes it ten
 # minutes and more under full load. Three nodes that share two processors have one thread each, or THREADS.
 #
@@ -28,7 +29,7 @@ turn() {
     read -ra processes <<<"$6"
     run=(redis-benchmark -p "$port" -c "$connections" -P "$pipeline" -d "$size" --precision 3 $7)
     before=$(ticks "${processes[@]}")
-    "${generator[@]}" "${run[@]}" -t get -n "$count" 2>/dev/null | tr '\r' '\n' >"$WORK/reads"
+    "${generator[@]}" "${run[@]}" -t "${MOSTLY:-get}" -n "$count" 2>/dev/null | tr '\r' '\n' >"$WORK/reads"
     "${generator[@]}" "${run[@]}" -t set -n $((count / 19)) &>/dev/null
     after=$(ticks "${processes[@]}")
     # It tells p99.9 only among the steps towards 100 %, and all else in a summary after them.
@@ -67,7 +68,7 @@ compare() {
 }
 
 heading() {
-    printf '\n%s\n\n| | Shoal us | Redis us | ratio | Shoal reads/s | Redis reads/s | Shoal p50, p99, p99.9 ms | Redis p50, p99, p99.9 ms |\n|---|---|---|---|---|---|---|---|\n' "$1"
+    printf '\n%s\n\n| | Shoal us | Redis us | ratio | Shoal/s | Redis/s | Shoal p50, p99, p99.9 ms | Redis p50, p99, p99.9 ms |\n|---|---|---|---|---|---|---|---|\n' "$1"
 }
 
 # A node of its own, on one processor.
@@ -85,6 +86,8 @@ one_node() {
     compare "50 connections" 50 1 100 200000
     compare "50 connections, 16 at once" 50 16 100 2000000
     compare "4 connections, 64 at once" 4 64 100 3000000
+    MOSTLY=set compare "only SET, 50 connections" 50 1 100 200000
+    MOSTLY=set compare "only SET, 16 at once" 50 16 100 1000000
     compare "1 KiB, 50 connections, 16 at once" 50 16 1024 1000000
 }
 
@@ -115,6 +118,7 @@ at_one() {
     pids=("${started[*]:0:3}" "${started[*]:3:6}")
     heading "Three nodes, three owners for each key, at ONE, beside Redis Cluster: three masters, each with a replica"
     compare "3 nodes at ONE, 16 at once" 50 16 100 600000
+    MOSTLY=set compare "3 nodes at ONE, only SET, 16 at once" 50 16 100 600000
 }
 
 at_quorum() {
@@ -135,4 +139,4 @@ for part in "${parts[@]}"; do
     started=()
     rm -rf "$WORK"/state-*
 done
-if [[ -n ${PLOT:-} ]]; then perl benches/bars.pl <"$WORK/table" >"$PLOT"; fi
+if [[ -n ${PLOT:-} ]]; then perl benches/bars.pl "$(basename "${PEER:-redis-server}")" <"$WORK/table" >"$PLOT"; fi
