@@ -4,7 +4,7 @@ use crate::{
     ports::{free_addresses, is_free},
     raw,
 };
-use redis::{AsyncConnectionConfig, Client, RedisResult, aio::MultiplexedConnection};
+use redis::{AsyncConnectionConfig, Client, FromRedisValue, RedisResult, aio::MultiplexedConnection};
 use shoal_client::ClientConfig;
 use shoal_membership::{
     Addresses, Clock, Env, Secrets, Seed, StateFile,
@@ -220,6 +220,11 @@ pub(crate) async fn connect_by(url: &str) -> RedisResult<MultiplexedConnection> 
 pub(crate) fn patient() -> ClientConfig {
     let (timeout, connect_timeout) = (Duration::from_secs(10), Duration::from_secs(10));
     ClientConfig { timeout, connect_timeout, ..ClientConfig::default() }
+}
+
+/// Sends the words of `line`.
+pub(crate) async fn ask<T: FromRedisValue>(node: &MultiplexedConnection, line: &str) -> RedisResult<T> {
+    redis::Cmd::new().arg(line.split(' ').collect::<Vec<_>>()).query_async(&mut node.clone()).await
 }
 
 /// A command at a level.

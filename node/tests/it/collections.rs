@@ -1,14 +1,10 @@
 //! Hashes, sets, sorted sets and lists over RESP, on real nodes.
 
-use crate::cluster::{TestCluster, eventually};
+use crate::cluster::{TestCluster, ask, eventually};
 use futures::future::join_all;
-use redis::{FromRedisValue, RedisResult, aio::MultiplexedConnection};
+use redis::aio::MultiplexedConnection;
 use shoal_proto::types::{Entry, Key, Vnode};
 use std::time::Duration;
-
-async fn ask<T: FromRedisValue>(client: &MultiplexedConnection, line: &str) -> RedisResult<T> {
-    redis::Cmd::new().arg(line.split(' ').collect::<Vec<_>>()).query_async(&mut client.clone()).await
-}
 
 async fn number(client: &MultiplexedConnection, line: &str) -> i64 {
     ask(client, line).await.unwrap()
@@ -128,4 +124,25 @@ async fn types_stay_apart_and_commands_cross_slots() {
     assert_eq!(hashes, ["brief", "new"]);
     ask::<()>(&client, "HPEXPIRE brief 20 FIELDS 1 f").await.unwrap();
     eventually("a hash ends with its last field", async || number(&client, "EXISTS brief").await == 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_edits_that_small_ones_overtake_reach_every_owner_without_anti_entropy() {
+    let cluster = TestCluster::start_with(3, |config| {
+        (config.request_timeout, config.settle_step) = (Duration::from_secs(20), Duration::from_secs(600));
+    })
+    .await;
+    let (client, item) = (cluster.connect(0).await, "x".repeat(500_000));
+    for list in 0..40 {
+        let push = format!("RPUSH {{tag}}{list} {item}");
+        tokio::join!(number(&client, &push), async {
+            for _ in 0..3 {
+                number(&client, "INCR {tag}count").await;
+            }
+        });
+    }
+    eventually("every owner holds every key", async || {
+        (0..3).all(|node| cluster.info(node).stats().entries == 41)
+    })
+    .await;
 }

@@ -1,11 +1,11 @@
 //! Leases at every frontend. `stampede` has the crowds, and the simulation the faults and slow sources.
 
 use crate::{
-    cluster::{PATIENCE, TestCluster, eventually, patient},
+    cluster::{PATIENCE, TestCluster, ask, eventually, patient},
     raw::Raw,
     rest_client::{BYTES, send},
 };
-use redis::{FromRedisValue, RedisResult, aio::MultiplexedConnection};
+use redis::aio::MultiplexedConnection;
 use shoal_client::{CallOptions, Client, Key, LoadError, Value};
 use shoal_proto::{
     types::Consistency,
@@ -17,10 +17,6 @@ use tonic::Code;
 
 /// What `SHOAL.LEASE` answers.
 pub(crate) type Leased = (Option<String>, Option<u64>, i64, String);
-
-pub(crate) async fn ask<T: FromRedisValue>(node: &MultiplexedConnection, line: &str) -> RedisResult<T> {
-    redis::Cmd::new().arg(line.split(' ').collect::<Vec<_>>()).query_async(&mut node.clone()).await
-}
 
 async fn run(node: &MultiplexedConnection, line: &str) {
     ask::<()>(node, line).await.unwrap();

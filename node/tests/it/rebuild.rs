@@ -1,8 +1,7 @@
 //! A node that comes back with empty memory.
 
 use crate::{
-    cluster::{PATIENCE, TestCluster, at, eventually},
-    leases::ask,
+    cluster::{PATIENCE, TestCluster, ask, at, eventually},
     load::{Cell, Load},
 };
 use shoal_proto::types::Consistency;

@@ -1,8 +1,8 @@
 //! Many processes miss one key, and many keys are missing at once. `benches/stampede.sh` runs this at full size.
 
 use crate::{
-    cluster::{PATIENCE, TestCluster, connect, eventually, patient},
-    leases::{Leased, ask},
+    cluster::{PATIENCE, TestCluster, ask, connect, eventually, patient},
+    leases::Leased,
     raw::Raw,
 };
 use futures::future::join_all;
