@@ -1,12 +1,13 @@
 //! How many requests of recorded traces each eviction policy of the store answers, as it ships, beside libraries and
 //! what is possible at best; and whether that is as many as it should be.
 //!
-//! The traces are read from the folder that `SHOAL_TRACES` names; without them there is nothing to tell. Of the words after
-//! `--`, `objects` or `bytes` picks one of the two tables, and another the traces whose names contain it; goals are judged
+//! The traces are read from the folder that `SHOAL_TRACES` names; without them it shows only drawn workloads. Of the words after
+//! `--`, `drawn`, `objects` or `bytes` picks one of the tables, and another the traces whose names contain it; goals are judged
 //! over everything alone.
 
 mod belady;
 mod cache;
+mod drawn;
 mod goals;
 mod trace;
 
@@ -14,10 +15,11 @@ use cache::{Cache, Foyer, Moka, OVERHEAD, QuickCache, Shoal};
 use shoal_node::store::EvictionPolicy::{Lfu, Lru, S3Fifo, WTinyLfu};
 use shoal_proto::types::MAX_VALUE_BYTES;
 use std::{fmt::Display, path::PathBuf, process::ExitCode};
-use trace::{Cell, Recorded, TRACES, Trace};
+use trace::{Cell, Recorded, Request, TRACES, Trace};
 
 /// The tables.
-const TABLES: [&str; 2] = [OBJECTS, BYTES];
+const TABLES: [&str; 3] = [DRAWN, OBJECTS, BYTES];
+const DRAWN: &str = "drawn";
 const OBJECTS: &str = "objects";
 const BYTES: &str = "bytes";
 
@@ -43,14 +45,17 @@ struct Hits {
 }
 
 fn main() -> ExitCode {
-    let Some(folder) = std::env::var_os("SHOAL_TRACES").map(PathBuf::from) else {
-        println!("no traces, no table: SHOAL_TRACES names the folder they are in");
-        return ExitCode::SUCCESS;
-    };
     println!("{}", shoal_benches::machine::facts());
     let words: Vec<_> = std::env::args().skip(1).filter(|word| !word.starts_with('-')).collect();
     let (tables, names): (Vec<_>, Vec<_>) = words.iter().partition(|word| TABLES.contains(&word.as_str()));
     let wants = |table: &str| tables.is_empty() || tables.iter().any(|word| *word == table);
+    if wants(DRAWN) {
+        by_drawn_workloads();
+    }
+    let Some(folder) = std::env::var_os("SHOAL_TRACES").map(PathBuf::from) else {
+        println!("\nno recorded traces: SHOAL_TRACES names the folder they are in");
+        return ExitCode::SUCCESS;
+    };
     let is_wanted = |recorded: &&Recorded| {
         names.is_empty() || names.iter().any(|word| recorded.name.contains(word.as_str()))
     };
@@ -73,21 +78,40 @@ fn main() -> ExitCode {
 
 type Traces = [(&'static Recorded, Trace)];
 
+fn by_drawn_workloads() {
+    println!(
+        "\nObject hits of drawn workloads, percent: the mean of caches for 1, 5 and 10 % of the keys.\n"
+    );
+    println!("| workload | | {} |\n|---|---|{}", COLUMNS.join(" | "), "---|".repeat(COLUMNS.len()));
+    for (name, draw) in drawn::WORKLOADS {
+        let trace = Trace::of(drawn::keys(draw).into_iter().map(|key| Request { key, bytes: 1 }).collect());
+        let sizes = [1.0, 5.0, 10.0].map(|percent| object_hits(&trace, trace.objects(percent)));
+        let mean = |column: usize| sizes.iter().map(|hits| hits[column]).sum::<f64>() / sizes.len() as f64;
+        print(name, "", (0..COLUMNS.len()).map(|column| format!("{:.2}", mean(column))));
+    }
+}
+
+/// The hits of each of [`COLUMNS`] with room for so many objects.
+fn object_hits(trace: &Trace, objects: u64) -> Vec<f64> {
+    let mut columns = Vec::new();
+    for policy in [WTinyLfu, S3Fifo, Lru, Lfu] {
+        let mut cache = Shoal::with_objects(policy, objects, OBJECT_BYTES);
+        columns.push(run(trace, &mut cache, |_| OBJECT_BYTES).objects);
+    }
+    columns.push(run(trace, &mut QuickCache::new(objects, objects), |_| 1).objects);
+    columns.push(run(trace, &mut Moka::new(objects), |_| 1).objects);
+    columns.push(run(trace, &mut Foyer::new(objects), |_| 1).objects);
+    columns
+}
+
 fn by_objects(traces: &Traces) -> Vec<Row<f64>> {
     println!("\nObject hits, percent. The size of a cache is a part of the trace's keys.\n");
     println!("| trace | % | {} | OPT |\n|---|---|{}---|", COLUMNS.join(" | "), "---|".repeat(COLUMNS.len()));
     let mut rows: Vec<Row<f64>> = Vec::new();
     for (recorded, trace) in traces.iter().filter(|(recorded, _)| recorded.by_objects) {
         for cell in recorded.cells {
-            let objects = ((trace.keys as f64 * cell.percent / 100.0).round() as u64).max(1);
-            let mut columns = Vec::new();
-            for policy in [WTinyLfu, S3Fifo, Lru, Lfu] {
-                let mut cache = Shoal::with_objects(policy, objects, OBJECT_BYTES);
-                columns.push(run(trace, &mut cache, |_| OBJECT_BYTES).objects);
-            }
-            columns.push(run(trace, &mut QuickCache::new(objects, objects), |_| 1).objects);
-            columns.push(run(trace, &mut Moka::new(objects), |_| 1).objects);
-            columns.push(run(trace, &mut Foyer::new(objects), |_| 1).objects);
+            let objects = trace.objects(cell.percent);
+            let mut columns = object_hits(trace, objects);
             columns.push(belady::hits(trace, objects as usize));
             print(recorded.name, cell.percent, columns.iter().map(|hits| format!("{hits:.2}")));
             rows.push(Row { cell, columns });

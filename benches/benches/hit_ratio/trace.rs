@@ -74,8 +74,17 @@ impl Trace {
             let sizes = read_sizes(folder)?;
             numbers.map(|key| Request { key, bytes: size(&sizes, key) }).collect()
         };
+        Ok(Self::of(requests))
+    }
+
+    pub(crate) fn of(requests: Vec<Request>) -> Self {
         let sizes: BTreeMap<_, _> = requests.iter().map(|request| (request.key, request.bytes)).collect();
-        Ok(Self { keys: sizes.len() as u64, bytes: sizes.values().sum(), requests })
+        Self { keys: sizes.len() as u64, bytes: sizes.values().sum(), requests }
+    }
+
+    /// So many percent of its keys.
+    pub(crate) fn objects(&self, percent: f64) -> u64 {
+        ((self.keys as f64 * percent / 100.0).round() as u64).max(1)
     }
 }
 

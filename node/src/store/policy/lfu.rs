@@ -4,11 +4,18 @@ use super::{Entries, Loc, Policy, Uses, sketch::Sketch, values};
 const CLASSES: usize = 4;
 /// Values whose class is looked up again for every one that is given up.
 const REVIEWED: usize = 4;
+/// Uses per key after which counts are halved.
+const AGEING: u64 = 12;
 
 /// Gives up what is used least often, and among such what has not been used for longest. Counts age.
-#[derive(Default)]
 pub(super) struct Lfu {
     sketch: Sketch,
+}
+
+impl Default for Lfu {
+    fn default() -> Self {
+        Self { sketch: Sketch::new(AGEING) }
+    }
 }
 
 fn class(uses: u32) -> usize {
@@ -29,7 +36,7 @@ impl Policy for Lfu {
     }
 
     fn settle(&mut self, entries: &mut Entries, _capacity: u64) {
-        self.sketch.make_room(values(entries));
+        self.sketch.make_room(values(entries), 0);
     }
 
     fn victim(&mut self, entries: &mut Entries, _capacity: u64, _excess: u64) -> Option<(Loc, u64)> {

@@ -3,6 +3,7 @@
 //! A policy keeps the values in lists and moves them when they are used. It decides about one shard; what shards should
 //! decide in common, the share of the window, is told to all by [`steering`].
 
+mod history;
 mod lfu;
 mod lru;
 mod no_eviction;
@@ -77,7 +78,7 @@ pub(super) trait Policy: Send {
     }
 
     /// What was `seen` since the last sample, once that is enough to tell.
-    fn sample(&self, entries: &Entries, seen: &mut Uses) -> Option<Sample> {
+    fn sample(&mut self, entries: &Entries, seen: &mut Uses) -> Option<Sample> {
         let _ = (entries, seen);
         None
     }

@@ -8,8 +8,10 @@ use prefetch_index::prefetch_index;
 
 /// Keys per block: 2.9 bytes of sketch for each.
 const KEYS: u64 = 22;
-/// Uses per key after which every counter is halved.
-const PERIOD: u64 = 12;
+/// Keys per block at least, where values are so large that they pay for a wider sketch. It sees through longer scans.
+const FEWEST_KEYS: u64 = 5;
+/// A wider sketch takes one part in so many of the values' bytes.
+const WIDE_SHARE: u64 = 100;
 /// The most that a counter tells.
 pub(in crate::store) const MAX_USES: u32 = 15;
 
@@ -23,6 +25,8 @@ pub(in crate::store) struct Sketch {
     blocks: usize,
     /// Keys there is to be room for.
     keys: u64,
+    /// Uses per key after which every counter is halved.
+    period: u64,
     /// How often all counters were halved, around 256.
     age: u8,
     /// Uses since then.
@@ -34,23 +38,22 @@ pub(in crate::store) struct Sketch {
 #[repr(align(64))]
 struct Block([u64; 8]);
 
-impl Default for Sketch {
-    fn default() -> Self {
-        let mut sketch = Self { chunks: Vec::new(), blocks: 0, keys: 0, age: 0, uses: 0 };
+impl Sketch {
+    pub(in crate::store) fn new(period: u64) -> Self {
+        let mut sketch = Self { chunks: Vec::new(), blocks: 0, keys: 0, period, age: 0, uses: 0 };
         (0..MIN_BLOCKS).for_each(|_| sketch.push(Block::default()));
         sketch
     }
-}
 
-impl Sketch {
     pub(in crate::store) fn bytes(&self) -> u64 {
         (self.blocks * size_of::<Block>()) as u64
     }
 
-    /// Sees to it that there is room for so many keys, which is to be said with each that is added.
-    pub(in crate::store) fn make_room(&mut self, keys: u64) {
+    /// Makes room for so many keys whose values take so many bytes. Call it with each key that is added.
+    pub(in crate::store) fn make_room(&mut self, keys: u64, bytes: u64) {
         self.keys = keys;
-        if self.blocks as u64 * KEYS < keys {
+        let blocks = self.blocks as u64;
+        if blocks * KEYS < keys || (blocks * FEWEST_KEYS < keys && self.bytes() * WIDE_SHARE < bytes) {
             // The keys of a block are divided among two; each begins with the counters of both.
             let half = self.blocks.next_power_of_two() / if self.blocks.is_power_of_two() { 1 } else { 2 };
             let split = *self.block(self.blocks - half);
@@ -73,7 +76,7 @@ impl Sketch {
         }
         if block.count(hash) {
             self.uses += 1;
-            if self.uses >= PERIOD * self.keys.max(KEYS) {
+            if self.uses >= self.period * self.keys.max(KEYS) {
                 self.uses = 0;
                 self.age = self.age.wrapping_add(1);
             }
@@ -169,17 +172,19 @@ mod tests {
     use super::*;
     use xxhash_rust::xxh3::xxh3_64;
 
+    const PERIOD: u64 = 12;
+
     fn hash(key: u64) -> u64 {
         xxh3_64(&key.to_le_bytes())
     }
 
     #[test]
     fn counts_are_kept_while_keys_are_added() {
-        let mut sketch = Sketch::default();
+        let mut sketch = Sketch::new(PERIOD);
         (0..5).for_each(|_| sketch.count(hash(0)));
         let before = sketch.bytes();
         for keys in 1..20_000 {
-            sketch.make_room(keys);
+            sketch.make_room(keys, 0);
         }
         assert!(sketch.bytes() > before);
         assert_eq!(sketch.uses(hash(0)), 5);
@@ -187,9 +192,19 @@ mod tests {
     }
 
     #[test]
+    fn large_values_pay_for_a_wider_sketch() {
+        let bytes_per_key = [100, 600, 100_000].map(|size| {
+            let mut sketch = Sketch::new(PERIOD);
+            (1..=20_000).for_each(|keys| sketch.make_room(keys, keys * size));
+            sketch.bytes() / 20_000
+        });
+        assert_eq!(bytes_per_key, [2, 6, 12]);
+    }
+
+    #[test]
     fn few_keys_are_taken_for_others() {
-        let mut sketch = Sketch::default();
-        (1..=10_000).for_each(|keys| sketch.make_room(keys));
+        let mut sketch = Sketch::new(PERIOD);
+        (1..=10_000).for_each(|keys| sketch.make_room(keys, 0));
         (0..10_000).for_each(|key| sketch.count(hash(key)));
         // Blocks that are split have 22 keys, which take each of a stranger's four counters with a chance of one half: one
         // stranger in 16 finds none free. A ninth of the blocks is not split yet and has 44 keys, and a fifth of the strangers:
@@ -201,8 +216,8 @@ mod tests {
 
     #[test]
     fn all_counts_are_halved_at_once_and_at_last_forgotten() {
-        let mut sketch = Sketch::default();
-        sketch.make_room(1_000);
+        let mut sketch = Sketch::new(PERIOD);
+        sketch.make_room(1_000, 0);
         (0..8).for_each(|_| sketch.count(hash(0)));
         let mut counts = vec![8];
         for key in 1..PERIOD * 1_000 * 5 {

@@ -1,4 +1,7 @@
-//! How large the window of W-TinyLFU is to be: as large as makes a byte of it worth as many hits as a byte outside.
+//! How large the window of W-TinyLFU is to be.
+//!
+//! Two forces move its border. Slowly, it goes to where a byte of the window is worth as many hits as a byte outside. Quickly, as
+//! in ARC (Megiddo and Modha, FAST 2003), it yields to the side whose victims are asked for again.
 
 /// The part of the capacity that the window begins with.
 pub(in crate::store) const START: f64 = 0.10;
@@ -25,6 +28,8 @@ pub(in crate::store) struct Sample {
     pub(in crate::store) window_bytes: u64,
     pub(in crate::store) main_bytes: u64,
     pub(in crate::store) values: u64,
+    /// Misses that a larger window would have spared, less those that a larger main part would have.
+    pub(in crate::store) regret: i64,
 }
 
 /// Steers the window of all shards by what they see together.
@@ -70,6 +75,9 @@ impl Steering {
         self.seen.main_hits += main_hits as f64;
         self.seen.window_bytes += sample.window_bytes as f64 * weight;
         self.seen.main_bytes += sample.main_bytes as f64 * weight;
+        // Each regret moves the border by one value.
+        let values = (sample.values * self.shards).max(1);
+        self.share = (self.share + sample.regret as f64 / values as f64).clamp(MIN, MAX);
         if self.seen.requests >= PERIOD * sample.values * self.shards {
             self.change();
         }

@@ -7,9 +7,12 @@
 //! A candidate must have been used more often than all its victims together, averaged over their bytes, and slightly more often
 //! still if it displaces several. The newest value is never a victim.
 //!
+//! Counts fade slowly, so recency corrects them. A key that returns soon after it was rejected is admitted whatever its count.
+//! A victim that keeps winning makes way for the next, or it would shield all stale values behind it.
+//!
 //! One in 128 popular candidates is always admitted, so that colliding keys cannot block admission.
 
-use super::{Entries, Loc, Policy, Sample, Sum, Uses, sketch::Sketch, steering, values};
+use super::{Entries, LISTS, Loc, Policy, Sample, Sum, Uses, history::History, sketch::Sketch, steering};
 use crate::store::{order::BY_USE, record};
 
 const WINDOW: usize = 0;
@@ -21,10 +24,16 @@ pub(super) const NAMES: [(usize, &str); 3] =
 
 /// The protected part of what is outside of the window, in percent.
 const PROTECTED_SHARE: u64 = 80;
+/// Uses per key after which counts are halved.
+const AGEING: u64 = 30;
 /// One in so many candidates is admitted in spite of its count, if that is not small.
 const LUCKY: u64 = 128;
 /// Uses below which no candidate is lucky.
 const LUCKY_USES: u32 = 6;
+/// After one in so many rejections the victim goes to the front of probation.
+const SPARED: u64 = 8;
+/// A key that has returned is admitted in the place of at most so many others.
+const RETURNED_PLACES: f64 = 2.0;
 /// What admission is for: 0 has as many bytes hit as possible, 1 as many values. A value that takes the place of n others
 /// must be used n to the power of this times as often as they.
 const VALUES_OVER_BYTES: f64 = 0.1;
@@ -39,6 +48,14 @@ const SAMPLE: u64 = 256;
 
 pub(super) struct WTinyLfu {
     sketch: Sketch,
+    /// Candidates that were not admitted.
+    rejected: History,
+    /// Those of them that are in the window again.
+    returned: History,
+    /// Victims of the main part.
+    evicted: History,
+    /// See [`Sample::regret`].
+    regret: i64,
     /// The window's part of the capacity, in parts of [`WHOLE`].
     share: u64,
     /// Values held.
@@ -48,7 +65,16 @@ pub(super) struct WTinyLfu {
 
 impl WTinyLfu {
     pub(super) fn new(seed: u64) -> Self {
-        Self { sketch: Sketch::default(), share: parts(steering::START), values: 0, random: seed | 1 }
+        Self {
+            sketch: Sketch::new(AGEING),
+            rejected: History::default(),
+            returned: History::default(),
+            evicted: History::default(),
+            regret: 0,
+            share: parts(steering::START),
+            values: 0,
+            random: seed | 1,
+        }
     }
 
     fn window(&self, capacity: u64) -> u64 {
@@ -115,7 +141,18 @@ impl WTinyLfu {
         // Most take the place of one of their size, and a power takes its time.
         let factor = if places == 1.0 { 1.0 } else { places.powf(VALUES_OVER_BYTES) };
         let uses = self.sketch.uses(hash);
-        f64::from(uses) > average * factor || (uses >= LUCKY_USES && self.draw().is_multiple_of(LUCKY))
+        (self.returned.take(hash) && places <= RETURNED_PLACES)
+            || f64::from(uses) > average * factor
+            || (uses >= LUCKY_USES && self.draw().is_multiple_of(LUCKY))
+    }
+
+    fn reject(&mut self, entries: &mut Entries, hash: u64) {
+        self.rejected.add(hash, self.values);
+        if self.draw().is_multiple_of(SPARED)
+            && let Some(victim) = entries.last(PROBATION)
+        {
+            entries.move_first(victim, PROBATION);
+        }
     }
 
     fn draw(&mut self) -> u64 {
@@ -139,6 +176,11 @@ impl Policy for WTinyLfu {
     fn list_of_new(&mut self, hash: u64, user: bool) -> usize {
         if user {
             self.sketch.count(hash);
+            if self.rejected.take(hash) {
+                self.returned.add(hash, self.values);
+                self.regret += 1;
+            }
+            self.regret -= i64::from(self.evicted.take(hash));
         }
         WINDOW
     }
@@ -167,8 +209,9 @@ impl Policy for WTinyLfu {
     }
 
     fn settle(&mut self, entries: &mut Entries, capacity: u64) {
-        self.values = values(entries);
-        self.sketch.make_room(self.values);
+        let Sum { count, bytes } = entries.sum_beside(LISTS);
+        self.values = count;
+        self.sketch.make_room(count, bytes);
         let window = self.window(capacity);
         let main = capacity - window;
         let protected = main * PROTECTED_SHARE / 100;
@@ -207,12 +250,15 @@ impl Policy for WTinyLfu {
             self.sketch.prefetch(hash);
             entries.prefetch(candidate, hash);
             if !self.admits(entries, (candidate, hash), excess) {
+                self.reject(entries, hash);
                 return Some((candidate, hash));
             }
             Self::put_on_probation(entries, candidate);
         }
         let last = Self::main_victim(entries).or_else(|| entries.least_recent(WINDOW))?;
-        Some((last, entries.hash(last)))
+        let hash = entries.hash(last);
+        self.evicted.add(hash, self.values);
+        Some((last, hash))
     }
 
     fn prefetch(&self, hash: u64) {
@@ -228,16 +274,16 @@ impl Policy for WTinyLfu {
     }
 
     fn bytes(&self) -> u64 {
-        self.sketch.bytes()
+        self.sketch.bytes() + self.rejected.bytes() + self.returned.bytes() + self.evicted.bytes()
     }
 
-    fn sample(&self, entries: &Entries, seen: &mut Uses) -> Option<Sample> {
+    fn sample(&mut self, entries: &Entries, seen: &mut Uses) -> Option<Sample> {
         if seen.requests < SAMPLE.min(self.values.max(1)) {
             return None;
         }
-        let values = self.values;
+        let (values, regret) = (self.values, std::mem::take(&mut self.regret));
         let (window_bytes, main_bytes) = (entries.sum(WINDOW).bytes, Self::main_bytes(entries));
-        Some(Sample { uses: std::mem::take(seen), window_bytes, main_bytes, values })
+        Some(Sample { uses: std::mem::take(seen), window_bytes, main_bytes, values, regret })
     }
 
     fn steer(&mut self, share: f64) {
