@@ -3,9 +3,13 @@
 //! A slot that is freed waits for the next entry of its class. If another is freed before that, the last one of the class
 //! moves there. So every class has at most one hole and one page that is not full, whatever sizes come and go. Pages are cut
 //! from extents, which come and go as a whole.
+//!
+//! Extents and the index take their memory from the system's allocator, whichever is the global one. It merges the small tables that
+//! the index frees into room for extents.
 
 use super::class::Class;
 use crate::limits::STORE_SHARD_BYTES_MAX;
+use allocator_api2::{alloc::System, boxed};
 use prefetch_index::prefetch_index;
 use std::{cmp::Reverse, collections::BinaryHeap};
 
@@ -74,7 +78,7 @@ impl Loc {
 }
 
 pub(super) struct Arena {
-    extents: Vec<Box<[u8; EXTENT]>>,
+    extents: Vec<boxed::Box<[u8; EXTENT], System>>,
     pages: Vec<PageOf>,
     classes: Box<[Slots]>,
     /// The lowest are used first, so that the highest extents empty.
@@ -310,8 +314,9 @@ impl Arena {
             if first + EXTENT_PAGES > MAX_PAGES {
                 return None;
             }
-            let extent = vec![0; EXTENT].into_boxed_slice().try_into().expect("as long as an extent");
-            self.extents.push(extent);
+            static ZEROS: [u8; EXTENT] = [0; EXTENT];
+            let extent = boxed::Box::<[u8], System>::from(&ZEROS[..]);
+            self.extents.push(extent.try_into().expect("as long as an extent"));
             let unused = PageOf { class: Class::default(), ordinal: 0 };
             self.pages.resize(first + EXTENT_PAGES, unused);
             self.free.extend((first..first + EXTENT_PAGES).map(|page| Reverse(page as u16)));

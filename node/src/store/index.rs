@@ -6,6 +6,7 @@
 //! grows, by a small part at a time, without looking at any entry.
 
 use super::arena::Loc;
+use allocator_api2::{alloc::System, vec, vec::Vec};
 use prefetch_index::prefetch_index;
 use shoal_proto::types::Vnode;
 
@@ -97,12 +98,17 @@ impl Index {
 }
 
 /// A free cell has the location [`Loc::NONE`].
-#[derive(Default)]
 struct Table {
-    cells: Vec<[u8; CELL]>,
+    cells: Vec<[u8; CELL], System>,
     len: u32,
     /// Cells that hashes say; `cells` may run on beyond them.
     places: u32,
+}
+
+impl Default for Table {
+    fn default() -> Self {
+        Self { cells: Vec::new_in(System), len: 0, places: 0 }
+    }
 }
 
 const FREE: [u8; CELL] = [0xFF; CELL];
@@ -201,7 +207,7 @@ impl Table {
     /// Makes room, or gives it up, such that about 9 of 11 places are in use.
     fn resize(&mut self) {
         let places = (self.len + 1) * 11 / 9 + 1;
-        let mut table = Self { cells: vec![FREE; places as usize + 1], len: self.len, places };
+        let mut table = Self { cells: vec![in System; FREE; places as usize + 1], len: self.len, places };
         let mut next = 0;
         for cell in self.cells.iter().filter(|cell| !is_free(cell)) {
             next = next.max(table.place(mark_of(cell)));
