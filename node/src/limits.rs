@@ -460,6 +460,8 @@ pub const IMPORT_RECONNECT_PATIENCE: Duration = Duration::from_secs(600);
 
 /// Bytes in one page of a rebuild. Whatever else the two nodes have to do waits for as long as it takes to read or write one.
 pub const REBUILD_PAGE_BYTES: u32 = 128 * 1024;
+/// Co-owners that a rebuilding node copies at the same time.
+pub const REBUILD_SOURCES: usize = 2;
 /// Entries among which a warm-up picks the most used ones at a time.
 pub const WARM_UP_SAMPLE: usize = 1_024;
 /// An entry that a warm-up only examines counts as so many bytes of its page.

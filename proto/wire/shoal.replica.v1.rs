@@ -104,7 +104,7 @@ pub struct Request {
     pub stamp: ::core::option::Option<Stamp>,
     #[prost(
         oneof = "request::Op",
-        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 60, 61, 22, 23, 24, 25, 40, 26, 27, 28, 30"
+        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 60, 61, 22, 23, 24, 25, 40, 26, 27, 28, 30, 31"
     )]
     pub op: ::core::option::Option<request::Op>,
 }
@@ -169,6 +169,9 @@ pub mod request {
         Publish(super::Publish),
         #[prost(message, tag = "30")]
         Query(super::Query),
+        /// Lists only ghosts. An older release refuses it as invalid, and is sent `list` instead.
+        #[prost(message, tag = "31")]
+        ListGhosts(super::List),
     }
 }
 /// What the coordinator believed about the vnode when it planned the request.

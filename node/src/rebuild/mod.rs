@@ -14,19 +14,22 @@ use crate::{
     mutant,
     replica::{Done, ReplicaRequest, Replicas, Trust},
 };
-use futures::future::join_all;
+use futures::{StreamExt as _, future::join_all, stream};
 use pace::Pace;
 use shoal_membership::{Cluster, ClusterView, hooks::sometimes};
 use shoal_proto::types::{
-    Fence, Listed, Listing, NodeId, PullCursor, RebuildPage, RebuildState, RebuildStates, ReplicaAnswer,
-    ReplicaOp, Tag, Vnode,
+    Fence, Listed, Listing, NodeId, PullCursor, RebuildPage, RebuildState, RebuildStates, Refusal,
+    ReplicaAnswer, ReplicaOp, Tag, Vnode,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
     time::Duration,
 };
-use tokio::{sync::mpsc, time::Instant};
+use tokio::{
+    sync::{OnceCell, mpsc},
+    time::Instant,
+};
 use tokio_util::sync::CancellationToken;
 
 /// How often a rebuild that cannot go on looks again.
@@ -180,9 +183,12 @@ impl Rebuild {
                 Decision::Lost => {}
             }
         }
-        let mut cold = Some(&pulls);
-        for ((source, generation), vnodes) in &pulls {
-            advanced |= self.pull(source, *generation, vnodes, &mut cold).await;
+        let warm = OnceCell::new();
+        let each: Vec<_> = pulls.keys().map(|source| self.pull(source, &pulls, &warm)).collect();
+        let pulled: Vec<_> = stream::iter(each).buffer_unordered(limits::REBUILD_SOURCES).collect().await;
+        for (vnode, source) in pulled.into_iter().flatten() {
+            self.pulled.entry(vnode).or_default().insert(source);
+            advanced = true;
         }
         advanced
     }
@@ -282,22 +288,18 @@ impl Rebuild {
         answers
     }
 
-    /// Takes over what `source` holds of vnodes. Returns whether at least one of them came to its end.
-    /// It warms up from `cold` as soon as there is more than one page.
-    async fn pull(
-        &mut self,
-        source: &NodeId,
-        generation: u64,
-        told: &[Confirmed],
-        cold: &mut Option<&Pulls>,
-    ) -> bool {
+    /// Takes over what one source of `pulls` holds. Returns the vnodes that came to their end, each with the source.
+    /// As soon as there is more than one page, the node warms up from all sources, once.
+    async fn pull(&self, from: &(NodeId, u64), pulls: &Pulls, warm: &OnceCell<()>) -> Vec<(Vnode, NodeId)> {
+        let ((source, generation), told) = (from, &pulls[from]);
+        let mut complete = Vec::new();
         let vnodes: Vec<Vnode> = told.iter().map(|(vnode, _)| *vnode).collect();
         let mut after = None;
         let mut failures = 0;
         let mut ended = 0;
         let mut pace = Pace::new();
         while ended < vnodes.len() {
-            let Some(page) = self.pull_page(source, generation, &vnodes, after, false).await else {
+            let Some(page) = self.pull_page(source, *generation, &vnodes, after, false).await else {
                 failures += 1;
                 if failures > PAGE_RETRIES {
                     break;
@@ -319,17 +321,17 @@ impl Rebuild {
                     // Up to there it held everything, and so does this node now. It must know: owners that are not asked
                     // may have settled all that the asked ones had confirmed under the generation before.
                     self.replicas.local.adopt_confirmed(*vnode, *confirmed);
-                    self.pulled.entry(*vnode).or_default().insert(source.clone());
+                    complete.push((*vnode, source.clone()));
                 }
             }
             ended = reached.max(ended);
             pace.rest().await;
-            if let Some(pulls) = cold.take_if(|_| after.is_some()) {
-                self.warm_up(pulls).await;
+            if after.is_some() && !warm.initialized() {
+                warm.get_or_init(|| self.warm_up(pulls)).await;
                 pace = Pace::new();
             }
         }
-        ended > 0
+        complete
     }
 
     /// Takes over what `source` remembers to have evicted of a vnode. `None` if that did not come to its end.
@@ -339,10 +341,13 @@ impl Rebuild {
         loop {
             let through = Tag::from_bits(u64::MAX)?;
             let limit = limits::ROUND_PAGE as u32;
-            let op = ReplicaOp::List(Listing { vnode, above: None, through, after, limit });
-            let Some(ReplicaAnswer::Listed { page, more }) = self.ask(source, stamp.clone(), op).await else {
-                return None;
-            };
+            let listing = Listing { vnode, above: None, through, after, limit };
+            let mut answer = self.ask(source, stamp.clone(), ReplicaOp::ListEvictionRecords(listing)).await?;
+            if matches!(answer, ReplicaAnswer::Refused(Refusal::Invalid(_))) {
+                // An older release lists only everything.
+                answer = self.ask(source, stamp.clone(), ReplicaOp::List(listing)).await?;
+            }
+            let ReplicaAnswer::Listed { page, more } = answer else { return None };
             after = page.last().map(|listed| listed.hash);
             for Listed { hash, version, .. } in page.into_iter().filter(|listed| listed.ghost) {
                 self.replicas.local.take_eviction_record(vnode, hash, version);

@@ -1,4 +1,4 @@
-//! Leaves at least half of the time of a rebuilding node and its source to their clients.
+//! Leaves at least half of the time of each source of a rebuild to its clients.
 
 use std::time::Duration;
 use tokio::time::Instant;

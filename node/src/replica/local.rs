@@ -8,7 +8,7 @@ use super::{
 use crate::{
     limits, mutant,
     ring::RingLedger,
-    store::{self, Found, PutOutcome, Seen, Store},
+    store::{self, Found, PutOutcome, Seen, Store, Wanted},
 };
 use parking_lot::Mutex;
 use shoal_membership::{Cluster, ClusterTime, ClusterView, HybridClock, hooks::sometimes};
@@ -142,10 +142,10 @@ impl LocalReplica {
                 Ok(states) => ReplicaAnswer::Round(states),
                 Err(refusal) => refused(refusal),
             },
-            ReplicaOp::List(listing) => match self.list(stamp, &listing) {
-                Ok((page, more)) => ReplicaAnswer::Listed { page, more },
-                Err(refusal) => refused(refusal),
-            },
+            ReplicaOp::List(listing) => self.list(stamp, listing, Wanted::All).unwrap_or_else(refused),
+            ReplicaOp::ListEvictionRecords(listing) => {
+                self.list(stamp, listing, Wanted::EvictionRecords).unwrap_or_else(refused)
+            }
             ReplicaOp::Fetch { vnode, hashes, max_bytes } => {
                 match self.fetch(stamp, vnode, &hashes, max_bytes) {
                     Ok((entries, answered)) => ReplicaAnswer::Fetched { entries, answered },

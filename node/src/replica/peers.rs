@@ -218,6 +218,7 @@ fn is_background(op: &ReplicaOp) -> bool {
         op,
         ReplicaOp::RebuildPull { .. }
             | ReplicaOp::List(_)
+            | ReplicaOp::ListEvictionRecords(_)
             | ReplicaOp::Fetch { .. }
             | ReplicaOp::Ghosts { .. }
             | ReplicaOp::Import(_, Arrival::Comparison { .. })

@@ -4,11 +4,14 @@
 //! once it is rebuilt.
 
 use super::{LocalReplica, flush::last_flush};
-use crate::{limits, store::Watermarks};
+use crate::{
+    limits,
+    store::{List, Wanted, Watermarks},
+};
 use shoal_membership::hooks::buggify;
 use shoal_proto::types::{
-    Entry, Fence, Key, Listed, Listing, ReadAnswer, RebuildState, Refusal, Round, RoundAction, RoundState,
-    Tag, Trust, Version, Vnode,
+    Entry, Fence, Key, Listing, ReadAnswer, RebuildState, Refusal, ReplicaAnswer, Round, RoundAction,
+    RoundState, Tag, Trust, Version, Vnode,
 };
 
 impl LocalReplica {
@@ -64,13 +67,15 @@ impl LocalReplica {
     pub(super) fn list(
         &self,
         stamp: Option<&Fence>,
-        listing: &Listing,
-    ) -> Result<(Vec<Listed>, bool), Refusal> {
+        listing: Listing,
+        wanted: Wanted,
+    ) -> Result<ReplicaAnswer, Refusal> {
         self.take_part_or_refuse(stamp, listing.vnode)?;
         let limit = (listing.limit as usize).clamp(1, limits::ROUND_PAGE);
-        let Listing { vnode, above, through, after, .. } = *listing;
-        let (page, next) = self.store.list(vnode, above, through, after, limit, self.now());
-        Ok((page, next.is_some()))
+        let Listing { vnode, above, through, after, .. } = listing;
+        let (page, next) =
+            self.store.fill(vnode, List::new(wanted, above, through, after, limit), self.now());
+        Ok(ReplicaAnswer::Listed { page, more: next.is_some() })
     }
 
     /// The entries under these hashes, as far as they are held.

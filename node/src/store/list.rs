@@ -6,8 +6,16 @@ pub(super) enum ListItem {
     EvictionRecord(Version),
 }
 
+/// The kinds of entries in a list.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Wanted {
+    All,
+    EvictionRecords,
+}
+
 /// What is held with a stamp above one and at or under another, in ascending order of hash.
-pub(super) struct List {
+pub(crate) struct List {
+    pub(super) wanted: Wanted,
     above: Option<Tag>,
     through: Tag,
     all: Vec<(u64, ListItem)>,
@@ -20,8 +28,14 @@ pub(super) struct List {
 const MAX_BYTES: usize = 1024 * 1024;
 
 impl List {
-    pub(super) fn new(above: Option<Tag>, through: Tag, after: Option<u64>, max: usize) -> Self {
-        Self { above, through, all: Vec::new(), last: after, bytes: 0, max }
+    pub(crate) fn new(
+        wanted: Wanted,
+        above: Option<Tag>,
+        through: Tag,
+        after: Option<u64>,
+        max: usize,
+    ) -> Self {
+        Self { wanted, above, through, all: Vec::new(), last: after, bytes: 0, max }
     }
 
     /// The hash beyond which to go on.

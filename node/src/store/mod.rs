@@ -67,6 +67,7 @@ mod tests;
 
 pub use digest::Digest;
 pub use found::Found;
+pub(crate) use list::{List, Wanted};
 pub use listener::Listener;
 pub use policy::EvictionPolicy;
 pub use shard::Seen;
@@ -78,7 +79,6 @@ use crate::limits::{
 };
 use crossbeam_utils::{Backoff, CachePadded};
 use digest::{Bucket, Digests};
-use list::List;
 use listener::Listening;
 use loan::{Loan, Shares};
 use parking_lot::{Mutex, MutexGuard};
@@ -651,7 +651,12 @@ impl Store {
         max: usize,
         now: UnixMillis,
     ) -> (Vec<Listed>, Option<u64>) {
-        let mut list = List::new(above, through, after, max);
+        self.fill(vnode, List::new(Wanted::All, above, through, after, max), now)
+    }
+
+    /// The same for any list.
+    pub(crate) fn fill(&self, vnode: Vnode, mut list: List, now: UnixMillis) -> (Vec<Listed>, Option<u64>) {
+        let after = list.last();
         let (first, mut from) = (after.map_or(0, |hash| self.shard_number(hash)), after.unwrap_or(0));
         let end = self.shards[first..].iter().all(|shard| {
             let all = shard.lock().list(vnode, from, &mut list);

@@ -102,6 +102,7 @@ impl From<ReplicaOp> for replica::request::Op {
             }),
             ReplicaOp::Round(round) => Self::Round(round.into()),
             ReplicaOp::List(listing) => Self::List(listing.into()),
+            ReplicaOp::ListEvictionRecords(listing) => Self::ListGhosts(listing.into()),
             ReplicaOp::Fetch { vnode, hashes, max_bytes } => {
                 Self::Fetch(replica::Fetch { vnode: vnode.0.into(), hashes, max_bytes })
             }
@@ -216,6 +217,7 @@ impl TryFrom<replica::request::Op> for ReplicaOp {
                 source_generation: listing.source_generation,
             }),
             Op::Round(round) => Self::Round(round.try_into()?),
+            Op::ListGhosts(listing) => Self::ListEvictionRecords(listing.try_into()?),
             Op::List(listing) => Self::List(listing.try_into()?),
             Op::Fetch(replica::Fetch { vnode, hashes, max_bytes }) => {
                 Self::Fetch { vnode: Vnode(narrow("vnode", vnode)?), hashes, max_bytes }

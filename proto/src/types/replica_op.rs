@@ -203,6 +203,8 @@ pub enum ReplicaOp {
     Round(Round),
     /// What do you hold that is not settled?
     List(Listing),
+    /// The same for eviction records alone. An older release refuses it as invalid.
+    ListEvictionRecords(Listing),
     /// Send what you hold under these hashes.
     Fetch {
         /// Of which vnode.

@@ -231,14 +231,11 @@ pub(crate) fn op() -> impl Strategy<Value = ReplicaOp> {
         key().prop_map(|key| ReplicaOp::ReadVersion { key }),
         listing().prop_map(ReplicaOp::ListKeys),
         round().prop_map(ReplicaOp::Round),
-        (any::<u16>(), of(tag()), tag(), of(any::<u64>()), any::<u32>()).prop_map(
-            |(vnode, above, through, after, limit)| ReplicaOp::List(Listing {
-                vnode: Vnode(vnode),
-                above,
-                through,
-                after,
-                limit
-            })
+        (any::<u16>(), of(tag()), tag(), of(any::<u64>()), any::<u32>(), any::<bool>()).prop_map(
+            |(vnode, above, through, after, limit, is_all)| {
+                let listing = Listing { vnode: Vnode(vnode), above, through, after, limit };
+                if is_all { ReplicaOp::List(listing) } else { ReplicaOp::ListEvictionRecords(listing) }
+            }
         ),
         (any::<u16>(), vec(any::<u64>(), 0..8), any::<u32>()).prop_map(|(vnode, hashes, max_bytes)| {
             ReplicaOp::Fetch { vnode: Vnode(vnode), hashes, max_bytes }

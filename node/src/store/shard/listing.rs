@@ -1,14 +1,18 @@
 //! What is held of a vnode by the hashes of its keys: how owners find out in what they differ.
 
 use super::*;
-use crate::store::list::{List, ListItem};
+use crate::store::list::{List, ListItem, Wanted};
 
 impl Shard {
     /// Adds what is held of `vnode`, eviction records too, to a list until that is full; says whether all fitted.
     pub(in crate::store) fn list(&self, vnode: Vnode, after: u64, list: &mut List) -> bool {
-        let from = list.last();
+        let (from, is_all) = (list.last(), list.wanted == Wanted::All);
+        if !is_all && self.eviction_records.count == 0 {
+            return true;
+        }
         self.in_order(vnode, after, from, |hash, at| {
-            if !list.wants(self.entries.fields(at).rank().stamp()) {
+            let is_wanted = is_all || record::is_eviction_record(self.entries.head(at));
+            if !is_wanted || !list.wants(self.entries.fields(at).rank().stamp()) {
                 return true;
             }
             let has_room = list.has_room(hash);

@@ -163,14 +163,13 @@ fn walk(store: &Store, vnode: Vnode, page_bytes: usize, now: UnixMillis) -> Vec<
 fn list(
     store: &Store,
     vnode: Vnode,
-    above: Option<Tag>,
-    through: Tag,
+    page: impl Fn(Option<u64>) -> List,
     max: usize,
     now: UnixMillis,
 ) -> Vec<Listed> {
     let (mut all, mut after) = (Vec::new(), None);
     loop {
-        let (page, next) = store.list(vnode, above, through, after, max, now);
+        let (page, next) = store.fill(vnode, page(after), now);
         assert!(page.len() <= max && (next.is_none() || !page.is_empty()));
         all.extend(page);
         after = next;
@@ -287,7 +286,13 @@ fn compare(store: &Store, ops: Vec<Op>) {
                 let above = above.map(|ticks| tag(ticks + 1));
                 for vnode in (0..VNODES).map(Vnode) {
                     let expected = model.list(store, vnode, above, tag(through + 1), now);
-                    assert_eq!(list(store, vnode, above, tag(through + 1), max, now), expected);
+                    let page = |wanted, after| List::new(wanted, above, tag(through + 1), after, max);
+                    assert_eq!(list(store, vnode, |after| page(Wanted::All, after), max, now), expected);
+                    let records: Vec<_> = expected.into_iter().filter(|listed| listed.ghost).collect();
+                    assert_eq!(
+                        list(store, vnode, |after| page(Wanted::EvictionRecords, after), max, now),
+                        records
+                    );
                 }
             }
             Op::Fetch { keys, page_bytes } => {
