@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # What atomic operations cost: INCR on three nodes beside one Valkey or Redis, by turns, and the longest wait while the leader of a
-# key is killed. Prints medians over the turns in Markdown. PEER names the other server; TURNS may be set. Needs cargo, curl and
+# key is killed. Prints medians over the turns in Markdown. PEER names the other server; TURNS may be set. The nodes share the
+# processors, so each has one thread, or THREADS. Needs cargo, curl and
 # redis-benchmark; all stays on loopback.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -22,7 +23,7 @@ source benches/redis.sh
 source benches/turns.sh
 
 build
-start_nodes
+start_nodes --threads "${THREADS:-1}"
 redis "$REDIS"
 leader=$("$SHOAL" explain "$KEY" --node "127.0.0.1:$(port 0 2)" --json | sed -n 's/.*"leader": *"[^"]*:\([0-9]*\)".*/\1/p')
 leader=$(((leader - FIRST) / 10))

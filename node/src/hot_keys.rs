@@ -59,17 +59,23 @@ impl HotKeys {
         }
         let (hash, weight) = (xxh3_64(bytes), f64::from(weight));
         self.sample = self.sample.max(weight);
-        let known = |counter: &&mut Counter| counter.hash == hash && counter.key.as_bytes() == bytes;
-        if let Some(counter) = self.counters.iter_mut().find(known) {
-            counter.count += weight;
-            return;
+        // One pass finds the key's counter, or else the smallest.
+        let (mut least, mut error) = (0, f64::INFINITY);
+        for (place, counter) in self.counters.iter_mut().enumerate() {
+            if counter.hash == hash && counter.key.as_bytes() == bytes {
+                counter.count += weight;
+                return;
+            }
+            if counter.count < error {
+                (least, error) = (place, counter.count);
+            }
         }
         // Copied: the key is a slice of whatever buffer its request came in.
         let Ok(key) = Key::new(Bytes::copy_from_slice(bytes)) else { return };
         if self.counters.len() < self.room {
             self.counters.push(Counter { hash, key, count: weight, error: 0.0 });
-        } else if let Some(least) = self.counters.iter_mut().min_by(|a, b| a.count.total_cmp(&b.count)) {
-            *least = Counter { hash, key, count: least.count + weight, error: least.count };
+        } else if let Some(least) = self.counters.get_mut(least) {
+            *least = Counter { hash, key, count: error + weight, error };
         }
     }
 

@@ -267,6 +267,7 @@ fn commands(program: &Program) -> impl Iterator<Item = &'static Command> {
 }
 
 /// Whether an argument is this word, in any case.
+#[inline]
 pub(crate) fn is(argument: &[u8], word: &str) -> bool {
     argument.eq_ignore_ascii_case(word.as_bytes())
 }

@@ -316,6 +316,8 @@ async fn send_decisions(
     outbound: &mpsc::Sender<Result<LinkResponse, Status>>,
 ) {
     while let Some(first) = decided.recv().await {
+        // Rounds that end together share a message.
+        tokio::task::yield_now().await;
         let replies = one_message(iter::once(first).chain(iter::from_fn(|| decided.try_recv().ok())));
         if reply(outbound, link_response::Body::Replies(replies)).await.is_err() {
             return;

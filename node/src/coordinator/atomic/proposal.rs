@@ -9,6 +9,7 @@ use shoal_proto::types::{
     Decision, Entry, Key, NamedKey, OperationNumber, Output, Patch, Program, Receipt, Setback, Tag,
     UnixMillis,
 };
+use smallvec::SmallVec;
 use std::{collections::BTreeSet, sync::Arc};
 
 /// One attempt at an atomic operation.
@@ -69,7 +70,7 @@ pub(super) fn propose(
         time_limit,
         keys,
         bytes: 0,
-        receipts: Vec::new(),
+        receipts: Vec::with_capacity(operations.len()),
         is_closed: false,
         raises_events,
         effects: Vec::new(),
@@ -126,7 +127,8 @@ impl Draft<'_> {
             && fate.is_none()
             && !program.is_read()
             && !mutant::active("repeat_without_edit");
-        let found: Vec<_> = program.keys.iter().map(|named| self.find(named)).collect::<Result<_, _>>()?;
+        let found: SmallVec<[_; 1]> =
+            program.keys.iter().map(|named| self.find(named)).collect::<Result<_, _>>()?;
         let mut cells = found.iter().map(|(_, cell)| Cell {
             is_changed: false,
             is_rewritten: cell.is_rewritten || must_edit,

@@ -1,3 +1,4 @@
+use super::writer::HEADER_BYTES;
 use crate::limits;
 use bytes::{Buf as _, Bytes, BytesMut};
 use std::{collections::VecDeque, io::IoSlice};
@@ -135,7 +136,8 @@ impl Output {
         self.values = VecDeque::new();
         // One large reply must not keep its memory for the life of the connection.
         if self.encoded.capacity() > limits::RESP_KEPT_BYTES {
-            self.usual = self.encoded.len().min(limits::RESP_CHUNK_BYTES);
+            // The last reply reserves room for the longest header.
+            self.usual = (self.encoded.len() + HEADER_BYTES).min(limits::RESP_CHUNK_BYTES);
             self.encoded = BytesMut::new();
         } else {
             self.encoded.clear();

@@ -22,8 +22,9 @@ use futures::{
     future::{BoxFuture, ready},
     stream::FuturesOrdered,
 };
+use hashbrown::HashTable;
 use shoal_proto::types::{Consistency, Key, Program, UnixMillis};
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -44,7 +45,7 @@ pub(super) struct Pipeline<'a> {
     /// Likewise changes of one counter. There are none while there is a run or a value to store.
     series: Series,
     /// Hashes of the keys that had to be waited for since the pipeline was last empty; true where one is written.
-    keys: BTreeMap<u64, bool>,
+    keys: HashTable<(u64, bool)>,
     /// Something about all keys is under way, or a blocking command.
     about_all: bool,
     /// Commands started since then.
@@ -75,7 +76,7 @@ impl<'a> Pipeline<'a> {
             run: None,
             sets: Vec::new(),
             series: Series::default(),
-            keys: BTreeMap::new(),
+            keys: HashTable::new(),
             about_all: false,
             admitted: 0,
             bytes: 0,
@@ -133,7 +134,11 @@ impl<'a> Pipeline<'a> {
 
     /// Whether the key with this hash is being written, or if it is to be written, read.
     fn conflicts(&self, hash: u64, is_read: bool) -> bool {
-        self.keys.get(&hash).is_some_and(|written| *written || !is_read)
+        self.keys.find(hash, |(other, _)| *other == hash).is_some_and(|(_, written)| *written || !is_read)
+    }
+
+    fn note_key(&mut self, hash: u64, is_written: bool) {
+        self.keys.entry(hash, |(other, _)| *other == hash, |(hash, _)| *hash).insert((hash, is_written));
     }
 
     /// Starts a plain read that is answered together with those that follow it, if others have only to confirm what this node
@@ -151,7 +156,7 @@ impl<'a> Pipeline<'a> {
         if is_taken {
             self.admitted += 1;
             self.bytes += key.len();
-            self.keys.insert(hash, false);
+            self.note_key(hash, false);
         }
         is_taken
     }
@@ -227,6 +232,7 @@ impl<'a> Pipeline<'a> {
         };
         if self.is_empty() {
             self.keys.clear();
+            self.keys.shrink_to(limits::USUAL_RUN, |(hash, _)| *hash);
             self.about_all = false;
             self.admitted = 0;
             self.bytes = 0;
@@ -387,12 +393,12 @@ impl<'a> Pipeline<'a> {
         match (command, command.key()) {
             (_, None) => self.about_all = true,
             (Command::Perform(program, _) | Command::Query(program), _) => {
-                self.keys.extend(hashes(program).map(|hash| (hash, !command.is_read())));
+                hashes(program).for_each(|hash| self.note_key(hash, !command.is_read()));
                 if program::is_slow(program) {
                     self.admitted += limits::RESP_SLOW_WEIGHT - 1;
                 }
             }
-            (_, Some(key)) => drop(self.keys.insert(hash(key.as_bytes()), !command.is_read())),
+            (_, Some(key)) => self.note_key(hash(key.as_bytes()), !command.is_read()),
         }
     }
 

@@ -197,7 +197,19 @@ impl<'a> Writer<'a> {
         self.output.encoded.extend_from_slice(b"\r\n");
     }
 
+    /// Most numbers have up to three digits, and a copy of a known length needs no call.
+    #[inline]
     fn header(&mut self, kind: u8, value: i64) {
+        let (out, digit) = (&mut self.output.encoded, |of: i64| b'0' + (value / of % 10) as u8);
+        match value {
+            0..10 => out.extend_from_slice(&[kind, digit(1), b'\r', b'\n']),
+            10..100 => out.extend_from_slice(&[kind, digit(10), digit(1), b'\r', b'\n']),
+            100..1_000 => out.extend_from_slice(&[kind, digit(100), digit(10), digit(1), b'\r', b'\n']),
+            _ => self.any_header(kind, value),
+        }
+    }
+
+    fn any_header(&mut self, kind: u8, value: i64) {
         let mut line = [0; HEADER_BYTES];
         let mut at = HEADER_BYTES;
         let mut place = |byte| {
@@ -223,7 +235,7 @@ impl<'a> Writer<'a> {
 }
 
 /// The longest header: its kind, a sign, 19 digits, a line end.
-const HEADER_BYTES: usize = 23;
+pub(super) const HEADER_BYTES: usize = 23;
 
 #[cfg(test)]
 mod tests {

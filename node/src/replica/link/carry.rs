@@ -21,7 +21,7 @@ use shoal_proto::{
     types::{Phase, Refusal, ReplicaAnswer, ReplicaOp},
     wire::replica::v1::{self as wire, LinkRequest, LinkResponse, link_request, link_response},
 };
-use std::{pin::pin, sync::atomic::Ordering, time::Duration};
+use std::{collections::VecDeque, iter, pin::pin, sync::atomic::Ordering, time::Duration};
 use tokio::{sync::mpsc, time::Instant};
 use tonic::Streaming;
 
@@ -149,13 +149,14 @@ async fn transmit(
     loop {
         if queued.is_empty() {
             // Room first, then the batch: what has queued meanwhile goes along.
-            if outbound.reserve().await.is_err()
-                || requests.recv_many(queued, limits::PEER_BATCH_OPS).await == 0
-            {
+            if outbound.reserve().await.is_err() {
                 return LinkError::Closed;
             }
-            // Taken from the end below.
-            queued.reverse();
+            let Some(first) = requests.recv().await else { return LinkError::Closed };
+            queued.push_back(first);
+            // The runtime runs a woken task next. Tasks that are ready go first, so that their requests share the message.
+            tokio::task::yield_now().await;
+            queued.extend(iter::from_fn(|| requests.try_recv().ok()).take(limits::PEER_BATCH_OPS - 1));
         }
         // What a silent stream is given may be lost with it: it waits for an answer, or for the next stream.
         while pulse.lock().is_quiet(Instant::now()) {
@@ -175,9 +176,9 @@ async fn transmit(
     }
 }
 
-/// Moves requests from the end of `queued` into one message and into flight; tells its payload, too.
+/// Moves requests from the front of `queued` into one message and into flight; tells its payload, too.
 fn next_batch(
-    queued: &mut Vec<Queued>,
+    queued: &mut VecDeque<Queued>,
     id: &mut u64,
     in_flight: &Mutex<InFlightById>,
 ) -> (wire::Batch, usize) {
@@ -186,7 +187,7 @@ fn next_batch(
     let mut bytes = 0;
     let mut in_flight = in_flight.lock();
     while bytes < limits::PEER_BATCH_BYTES
-        && let Some(Queued { request, _slot }) = queued.pop()
+        && let Some(Queued { request, _slot }) = queued.pop_front()
     {
         let ReplicaRequest { stamp, op, deadline, done } = request;
         let left = deadline.saturating_duration_since(now);

@@ -35,6 +35,7 @@ use shoal_proto::{
     wire::replica::v1::link_response,
 };
 use std::{
+    collections::VecDeque,
     hash::{BuildHasherDefault, DefaultHasher},
     pin::pin,
     sync::{
@@ -158,7 +159,7 @@ impl Link {
             cluster,
             outgoing: Outgoing {
                 requests,
-                queued: Vec::with_capacity(limits::PEER_BATCH_OPS),
+                queued: VecDeque::with_capacity(limits::PEER_BATCH_OPS),
                 last_id: 0,
                 echo: Echo::default(),
             },
@@ -267,8 +268,7 @@ struct Driver {
 /// Operations on their way to the wire. Nothing of it is lost when a stream is replaced.
 struct Outgoing {
     requests: mpsc::Receiver<Queued>,
-    /// Taken from the end.
-    queued: Vec<Queued>,
+    queued: VecDeque<Queued>,
     /// The number of the last operation sent.
     last_id: u64,
     echo: Echo,
