@@ -294,7 +294,7 @@ impl RingAgent {
         let asked: Vec<NodeId> = sighted.values().map(|node| node.node_id.clone()).collect();
         match self.electorate.elect(motion, &asked, Instant::now() + ATTEMPT).await {
             Elected::Chosen(record) => Some(*record),
-            Elected::Outbid(higher) => {
+            Elected::Outbid { higher, .. } => {
                 self.round = self.round.max(higher.round);
                 None
             }

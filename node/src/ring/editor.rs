@@ -95,8 +95,9 @@ impl RingEditor {
                     learnt.map_err(|error| EditError::NotAdopted(error.to_string()))?;
                     continue;
                 }
-                Elected::Outbid(higher) => {
+                Elected::Outbid { higher, maybe: accepted } => {
                     round = higher.round;
+                    maybe |= accepted;
                     0
                 }
                 Elected::Undecided { votes, maybe: accepted, refusal } => {
@@ -124,4 +125,60 @@ impl RingEditor {
 fn no_majority(record: &RingRecord, votes: usize, maybe: bool) -> EditError {
     let members = RingLedger::voters(record).len();
     EditError::NoMajority { votes, needed: members / 2 + 1, members, maybe }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        replica::{PeersConfig, VnodeStates, handshake::Identity},
+        test_support::{cluster_of, node_id},
+    };
+    use futures::{FutureExt as _, future::join};
+    use rand::SeedableRng as _;
+    use shoal_membership::{
+        Env, Secrets, Seed,
+        env::{ManualClock, MemoryState},
+    };
+    use shoal_proto::types::{NodeState, Settings};
+    use tokio_util::sync::CancellationToken;
+
+    /// The editor of a cluster of one.
+    fn editor() -> RingEditor {
+        let (cluster, file) = (Arc::new(cluster_of(1, 1, 8)), Arc::new(MemoryState::default()));
+        let (state, trust) = (NodeState::new(node_id(0), 1), Arc::new(VnodeStates::new(8)));
+        let ledger =
+            RingLedger::new(state, file.clone(), cluster.clone(), Arc::default(), vec![], 8, trust).unwrap();
+        ledger.learn((**cluster.view().record().unwrap()).clone()).unwrap();
+        let identity = Identity {
+            cluster: "c".into(),
+            secrets: Secrets::new(["secret"]),
+            node_id: node_id(0),
+            generation: 1,
+        };
+        let env = Env { clock: Arc::new(ManualClock::default()), seed: Seed(1), state: file, snapshot: None };
+        let peers =
+            Peers::new(PeersConfig { identity, tls: None }, cluster.clone(), env, CancellationToken::new());
+        RingEditor::new(Arc::new(ledger), cluster, Arc::new(peers), StdRng::seed_from_u64(1))
+    }
+
+    #[tokio::test]
+    async fn a_change_that_is_outbid_after_its_promises_may_still_take_effect() {
+        let editor = editor();
+        let change = |record: &RingRecord| {
+            // Without a budget the election yields between its two phases.
+            while tokio::task::coop::consume_budget().now_or_never().is_some() {}
+            Some(record.with_settings(Settings::new(77, 0, Vec::new()).unwrap()))
+        };
+        let rival = async {
+            let ledger = &editor.electorate.ledger;
+            let (record, ballot) = (ledger.record().unwrap(), Ballot { round: 100, proposer: node_id(1) });
+            ledger.prepare(record.epoch() + 1, ballot, &RingLedger::voters(&record))
+        };
+        let (edited, _) = join(editor.edit(change, Instant::now()), rival).await;
+        assert_eq!(
+            edited.err(),
+            Some(EditError::NoMajority { votes: 0, needed: 1, members: 1, maybe: true })
+        );
+    }
 }

@@ -36,7 +36,12 @@ pub(super) enum Elected {
     /// This record is the truth of its epoch, or of a later one; not necessarily the one that was proposed.
     Chosen(Box<RingRecord>),
     /// Another proposer has a higher ballot.
-    Outbid(Ballot),
+    Outbid {
+        /// That ballot.
+        higher: Ballot,
+        /// Some may have accepted the record before: the other proposer may find and choose it.
+        maybe: bool,
+    },
     /// Too few voters agreed in time.
     Undecided {
         /// Voters that agreed in the phase that was reached.
@@ -77,7 +82,7 @@ impl Electorate {
                 Step::Chosen(record) => return Elected::Chosen(Box::new(record)),
                 Step::Outbid(higher) => {
                     sometimes("ballot lost");
-                    return Elected::Outbid(higher);
+                    return Elected::Outbid { higher, maybe: accepting };
                 }
                 Step::Refused(why) => {
                     self.bring_up(&from, deadline);
