@@ -19,9 +19,10 @@ pub(super) fn check(evidence: &Evidence, exchanges: &[Exchange]) -> Vec<Violatio
         let calls = Calls::new(exchanges.iter().filter(|call| call.concerns(key)).collect());
         let unexplained = calls.members().into_iter().filter_map(|member| {
             let counter: Vec<_> = calls.all.iter().filter_map(|call| calls.on_member(call, member)).collect();
-            let id = linearizable::unexplained(evidence, &counter, key)?.id;
-            let call = *calls.all.iter().find(|call| call.id == id)?;
-            Some((call, format!("no order of the calls explains member {member} in {call}")))
+            let (culprit, verdict) =
+                linearizable::unexplained(evidence, &counter, key, linearizable::ORDERS)?;
+            let call = *calls.all.iter().find(|call| call.id == culprit.id)?;
+            Some((call, format!("{verdict} member {member} in {call}")))
         });
         let disordered = calls.all.iter().filter(|call| calls.is_disordered(call));
         let disordered = disordered.map(|call| (*call, format!("{call} is out of order")));

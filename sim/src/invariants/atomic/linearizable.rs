@@ -6,41 +6,48 @@
 
 use super::{
     Violation,
-    model::{State, Step},
+    model::{Named, State, Step},
     violation,
 };
 use crate::{atomic::Exchange, content::KeyId, evidence::Evidence};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::{
+    cell::Cell,
+    collections::{BTreeMap, BTreeSet, VecDeque},
+};
 
 const NAME: &str = "atomicity";
 /// Calls in doubt that a search places between two answers. Few explain most histories, and each more multiplies the orders.
 const DOUBTS: [usize; 6] = [0, 1, 2, 4, 8, usize::MAX];
-/// Orders that a search tries between two answers. A history that needs more counts as a violation.
-const ORDERS: usize = 200_000;
+/// Orders that a search tries between two answers. A history that needs more counts as a violation, which says so.
+pub(super) const ORDERS: usize = 200_000;
+pub(super) const NO_ORDER: &str = "no order of the calls explains";
+pub(super) const GAVE_UP: &str = "too many orders: the search gave up before it could explain";
 
 /// Keys whose answers no order explains. Collections have their own judge.
 pub(super) fn check(evidence: &Evidence, exchanges: &[Exchange]) -> Vec<Violation> {
     let keys: BTreeSet<KeyId> = exchanges.iter().map(|call| call.id.key).collect();
     let is_string = |key: &KeyId| !exchanges.iter().any(|call| call.id.key == *key && call.is_typed());
-    let culprits = keys.into_iter().filter(is_string).filter_map(|key| unexplained(evidence, exchanges, key));
-    culprits
-        .map(|call| violation(NAME, exchanges, call, format!("no order of the calls explains {call}")))
-        .collect()
+    let culprits =
+        keys.into_iter().filter(is_string).filter_map(|key| unexplained(evidence, exchanges, key, ORDERS));
+    culprits.map(|(call, verdict)| violation(NAME, exchanges, call, format!("{verdict} {call}"))).collect()
 }
 
-/// The first call on `key` whose answer no order explains.
+/// The first call on `key` whose answer no order explains, with [`NO_ORDER`] or [`GAVE_UP`].
 pub(super) fn unexplained<'a>(
     evidence: &Evidence,
     exchanges: &'a [Exchange],
     key: KeyId,
-) -> Option<&'a Exchange> {
+    budget: usize,
+) -> Option<(&'a Exchange, &'static str)> {
     let counts = |call: &&Exchange| call.concerns(key) && (call.is_answered() || call.is_in_doubt());
     let mut calls: Vec<&Exchange> = exchanges.iter().filter(counts).collect();
     calls.sort_by_key(|call| if call.is_in_doubt() { call.start } else { call.end });
     let steps = calls.iter().map(|call| Step::new(evidence, call, &calls));
     let (doubtful, answered) = steps.partition(|step| step.call.is_in_doubt());
-    let search = Search { answered, doubtful };
-    Some(search.answered[search.unexplained()?].call)
+    let search =
+        Search { answered, doubtful, budget, named: Named::new(&calls), has_given_up: Cell::new(false) };
+    let call = search.answered[search.unexplained()?].call;
+    Some((call, if search.has_given_up.get() { GAVE_UP } else { NO_ORDER }))
 }
 
 struct Search<'a> {
@@ -48,6 +55,11 @@ struct Search<'a> {
     answered: Vec<Step<'a>>,
     /// Ascending by their starts.
     doubtful: Vec<Step<'a>>,
+    named: Named,
+    /// Orders that it tries between two answers.
+    budget: usize,
+    /// The latest try has left orders out.
+    has_given_up: Cell<bool>,
 }
 
 /// All that later answers depend on, of an order of calls.
@@ -93,6 +105,7 @@ impl Search<'_> {
             let is_explained = DOUBTS.into_iter().any(|doubts| {
                 let from = due.saturating_sub(doubts.saturating_pow(2));
                 before.truncate(from + 1);
+                self.has_given_up.set(false);
                 (from..=due).for_each(|due| before.push(self.place(due, &before[due], doubts)));
                 !before[due + 1].is_empty()
             });
@@ -104,13 +117,15 @@ impl Search<'_> {
     }
 
     /// The orders that continue one of `orders` up to the answered call `due`.
-    fn place(&self, due: usize, orders: &[Order], doubts: usize) -> Vec<Order> {
+    fn place<'s>(&'s self, due: usize, orders: &[Order], doubts: usize) -> Vec<Order> {
         let now = self.answered[due].call.end;
         let has_begun = |(_, step): &(usize, &Step<'_>)| step.call.start <= now;
         let open: Vec<_> = self.answered.iter().enumerate().skip(due).filter(has_begun).collect();
+        let outcomes =
+            |step: &'s Step<'_>, state| step.outcomes(state, now).map(|state| self.named.blur(state));
         let (mut tried, mut found) = (Known::default(), Known::default());
         let mut queue: VecDeque<_> = orders.iter().map(|order| (order.clone(), doubts)).collect();
-        for _ in 0..ORDERS {
+        for _ in 0..self.budget {
             let Some((mut order, doubts)) = queue.pop_front() else { break };
             let state = order.state;
             order
@@ -124,7 +139,7 @@ impl Search<'_> {
                 continue;
             }
             for (call, step) in open.iter().filter(|(call, _)| !order.early.contains(call)) {
-                for state in step.outcomes(order.state, now) {
+                for state in outcomes(step, order.state) {
                     let mut next = Order { state, ..order.clone() };
                     next.early.insert(*call);
                     queue.push_front((next, doubts));
@@ -138,13 +153,14 @@ impl Search<'_> {
                     continue;
                 }
                 requests.push(step.call.request);
-                for state in step.outcomes(order.state, now).filter(|state| *state != order.state) {
+                for state in outcomes(step, order.state).filter(|state| *state != order.state) {
                     let mut next = Order { state, ..order.clone() };
                     next.spent.insert(call);
                     queue.push_back((next, doubts - 1));
                 }
             }
         }
+        self.has_given_up.update(|before| before || !queue.is_empty());
         found.into_orders()
     }
 }

@@ -1,11 +1,11 @@
 //! One key on one machine: what each call may do to it, given its answer.
 
 use crate::{
-    atomic::{Exchange, Reply, Request},
+    atomic::{Exchange, Reply, Request, Sighting},
     evidence::Evidence,
     history::SimTime,
 };
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 const NEVER: SimTime = SimTime(u64::MAX);
 
@@ -19,6 +19,42 @@ pub(super) struct Held {
     value: Option<u64>,
     /// It expires between these times.
     expiry: (SimTime, SimTime),
+}
+
+/// The values that the calls on a key ask for or are told.
+pub(super) struct Named {
+    values: BTreeSet<u64>,
+    /// The most that all calls together can add to a value.
+    increments: u64,
+}
+
+impl Named {
+    /// Stands for every value that no call can tell from another.
+    const OTHER: u64 = u64::MAX / 2;
+
+    pub(super) fn new(calls: &[&Exchange]) -> Self {
+        let (mut values, mut increments) = (BTreeSet::new(), 0);
+        for call in calls {
+            match call.request {
+                Request::Add(amount, _) => increments += amount,
+                Request::Swap { old, .. } => values.extend(old.map(|old| old.value)),
+                Request::Renew(token, _) | Request::Unlock(token) => values.extend([token]),
+                _ => {}
+            }
+            if let Reply::Number(value) | Reply::Value(Sighting { value, .. }) = call.reply {
+                values.insert(value);
+            }
+        }
+        Self { values, increments }
+    }
+
+    /// `state`, with one value for all that lead to no named one. A search would otherwise try every increment on each of them.
+    pub(super) fn blur(&self, state: State) -> State {
+        let leads_to_named =
+            |value: u64| self.values.range(value..=value.saturating_add(self.increments)).next().is_some();
+        let blur = |value| if leads_to_named(value) { value } else { Self::OTHER };
+        state.map(|held| Held { value: held.value.map(blur), ..held })
+    }
 }
 
 /// A call, with the exceptions that apply to it.

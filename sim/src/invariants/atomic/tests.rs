@@ -80,6 +80,23 @@ fn a_call_in_doubt_takes_effect_once_at_most_and_a_refused_one_never() {
     told(&vec![(0..1, ONE_MORE, failed(true)); 25], (2..3, Read), value(25), value(26));
 }
 
+/// Slow links hold many calls back, and a leader then runs them all.
+#[test]
+fn late_increments_are_found_among_many_writes_in_doubt() {
+    let writes = (1..=60).map(|write| (0..1, Write(Some(write * 10_000), None), failed(true)));
+    let increments =
+        [ONE_MORE, Add(1, Some(SECOND))].map(|request| vec![(0..1, request, failed(true)); 15]).concat();
+    let last = (2..3, Write(Some(5_000), None), Written(tag(1)));
+    let before: Vec<Call> = writes.chain(increments).chain([last]).collect();
+    let verdict = |count, orders| {
+        let calls = exchanges(&[&before[..], &[(4..5, ONE_MORE, Number(count))]].concat());
+        linearizable::unexplained(&evidence(Vec::new()), &calls, KeyId(1), orders).map(|(_, verdict)| verdict)
+    };
+    assert_eq!(verdict(5_031, linearizable::ORDERS), None);
+    assert_eq!(verdict(5_032, linearizable::ORDERS), Some(linearizable::NO_ORDER));
+    assert_eq!(verdict(5_031, 100), Some(linearizable::GAVE_UP));
+}
+
 #[test]
 fn one_compare_and_set_wins_and_only_one_by_revision_may_fail_without_reason() {
     let created = (0..1, swap(None, 10), value(10));
