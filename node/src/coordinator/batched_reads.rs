@@ -260,14 +260,9 @@ impl Coordinator {
 /// So many other owners of a vnode that live, in the order in which a read asks them; those first that are `asked` about something
 /// else already. `None` if there are fewer.
 fn others(view: &ClusterView, vnode: Vnode, needed: usize, asked: impl Fn(u16) -> bool) -> Option<Owners> {
-    let mut others = Owners::new();
-    for is_asked in [true, false] {
-        for owner in view.co_owners(vnode) {
-            if others.len() < needed && asked(owner) == is_asked && view.member(owner).live {
-                others.push(owner);
-            }
-        }
-    }
+    let mut others: Owners = view.co_owners(vnode).filter(|owner| view.member(*owner).live).collect();
+    others.sort_by_key(|owner| !asked(*owner));
+    others.truncate(needed);
     (others.len() == needed).then_some(others)
 }
 

@@ -314,8 +314,9 @@ impl Arena {
             if first + EXTENT_PAGES > MAX_PAGES {
                 return None;
             }
-            static ZEROS: [u8; EXTENT] = [0; EXTENT];
-            let extent = boxed::Box::<[u8], System>::from(&ZEROS[..]);
+            // By pages: without optimization, a vector is filled element by element.
+            let extent =
+                allocator_api2::vec![in System; [0; PAGE]; EXTENT_PAGES].into_flattened().into_boxed_slice();
             self.extents.push(extent.try_into().expect("as long as an extent"));
             let unused = PageOf { class: Class::default(), ordinal: 0 };
             self.pages.resize(first + EXTENT_PAGES, unused);

@@ -160,16 +160,10 @@ fn walk(store: &Store, vnode: Vnode, page_bytes: usize, now: UnixMillis) -> Vec<
 }
 
 /// Walks a list page by page.
-fn list(
-    store: &Store,
-    vnode: Vnode,
-    page: impl Fn(Option<u64>) -> List,
-    max: usize,
-    now: UnixMillis,
-) -> Vec<Listed> {
+fn list(max: usize, page: impl Fn(Option<u64>) -> (Vec<Listed>, Option<u64>)) -> Vec<Listed> {
     let (mut all, mut after) = (Vec::new(), None);
     loop {
-        let (page, next) = store.fill(vnode, page(after), now);
+        let (page, next) = page(after);
         assert!(page.len() <= max && (next.is_none() || !page.is_empty()));
         all.extend(page);
         after = next;
@@ -286,13 +280,14 @@ fn compare(store: &Store, ops: Vec<Op>) {
                 let above = above.map(|ticks| tag(ticks + 1));
                 for vnode in (0..VNODES).map(Vnode) {
                     let expected = model.list(store, vnode, above, tag(through + 1), now);
-                    let page = |wanted, after| List::new(wanted, above, tag(through + 1), after, max);
-                    assert_eq!(list(store, vnode, |after| page(Wanted::All, after), max, now), expected);
-                    let records: Vec<_> = expected.into_iter().filter(|listed| listed.ghost).collect();
+                    let through = tag(through + 1);
                     assert_eq!(
-                        list(store, vnode, |after| page(Wanted::EvictionRecords, after), max, now),
-                        records
+                        list(max, |after| store.list(vnode, above, through, after, max, now)),
+                        expected
                     );
+                    let records: Vec<_> = expected.into_iter().filter(|listed| listed.ghost).collect();
+                    let page = |after| List::new(Wanted::EvictionRecords, above, through, after, max);
+                    assert_eq!(list(max, |after| store.fill(vnode, page(after), now)), records);
                 }
             }
             Op::Fetch { keys, page_bytes } => {
