@@ -1,12 +1,21 @@
-//! Methods that programs of the first release call on the coordinator. [`crate::operations`] serves them.
+//! Methods that programs of the first release call on the coordinator. [`crate::operations`] serves most of them.
 
-use super::{Coordinator, CoordinatorError, RequestOptions};
+use super::{BatchedReads, Coordinator, CoordinatorError, RequestOptions};
 use crate::operations::{
     Explanation, FlushReply, KeyFilter, MembersReply, NamespaceReply, ScanReply, ScanRequest, SlotReply,
 };
 use bytes::Bytes;
-use shoal_proto::types::{Key, Keyspace, NamespaceLevels, NodeId};
+use shoal_proto::types::{Key, Keyspace, NamespaceLevels, NodeId, UnixMillis};
 use std::time::Duration;
+
+impl Coordinator {
+    /// The first name of [`Self::batched_reads`].
+    #[deprecated(note = "it is called `batched_reads`")]
+    #[must_use]
+    pub fn digest_reads(&self, now: UnixMillis) -> BatchedReads {
+        self.batched_reads(now)
+    }
+}
 
 macro_rules! forward {
     ($($name:ident($($argument:ident: $type:ty),*) -> $reply:ty = $part:ident.$method:ident($($first:expr)?);)*) => {

@@ -84,8 +84,17 @@ pub trait Backend: Send + Sync + 'static {
         None
     }
 
-    /// Reads that are to be answered together, none yet.
-    fn batched_reads(&self, now: UnixMillis) -> BatchedReads;
+    /// Reads that are to be answered together, none yet. Implement this; the default serves backends of the first release.
+    fn batched_reads(&self, now: UnixMillis) -> BatchedReads {
+        #[expect(deprecated, reason = "backends of the first release implement this name")]
+        self.digest_reads(now)
+    }
+
+    /// The first name of [`Self::batched_reads`].
+    #[deprecated(note = "it is called `batched_reads`")]
+    fn digest_reads(&self, now: UnixMillis) -> BatchedReads {
+        self.batched_reads(now)
+    }
 
     /// Shows `look` the value of a key and adds the read to `reads`, if others have only to say whether they hold the same.
     /// Nothing has happened otherwise.
