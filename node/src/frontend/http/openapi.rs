@@ -7,11 +7,14 @@ use super::{
 use crate::{auth::Scope, frontend::error_map::Kind};
 use axum::{
     body::Bytes,
-    http::{HeaderName, HeaderValue, Method, header},
+    http::{HeaderValue, Method, header},
 };
 use schemars::{SchemaGenerator, generate::SchemaSettings};
 use serde_json::{Map, Value, json};
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, LazyLock},
+};
 
 static DOCUMENT: Route = Route {
     method: Method::GET,
@@ -44,10 +47,10 @@ pub(super) fn with_document(mut served: Vec<Served>) -> Vec<Served> {
         (header::CONTENT_TYPE, HeaderValue::from_static("application/json")),
         (header::CACHE_CONTROL, HeaderValue::from_static("no-cache")),
     ];
-    let routes: Vec<&Route> = served.iter().map(|served| served.route).chain([&DOCUMENT]).collect();
-    let document = Bytes::from(document(&routes).to_string());
-    let answer: ([(HeaderName, HeaderValue); 2], Bytes) = (headers, document);
-    served.push(DOCUMENT.by(async move || answer, ()));
+    let routes: Vec<&'static Route> = served.iter().map(|served| served.route).chain([&DOCUMENT]).collect();
+    // Most nodes are never asked for it.
+    let document = Arc::new(LazyLock::new(move || Bytes::from(document(&routes).to_string())));
+    served.push(DOCUMENT.by(async move || (headers, Bytes::clone(&document)), ()));
     served
 }
 
