@@ -1,11 +1,17 @@
 //! What the tests of all models share.
 
 use crate::model::{Model, exhaustive};
-use std::{env, fmt};
+use std::{env, fmt, thread};
 
 /// What every change is checked with, unless `variable` asks for more.
 pub(crate) fn asked_for(variable: &str, ordinary: usize) -> usize {
     env::var(variable).map_or(ordinary, |number| number.parse().expect("a number"))
+}
+
+/// Checks each case on a thread of its own: a test that tries them in turn outlasts all others.
+pub(crate) fn side_by_side<T: Send>(cases: impl Iterator<Item = T>, check: impl Fn(T) + Sync) {
+    let check = &check;
+    thread::scope(|scope| cases.for_each(|case| drop(scope.spawn(move || check(case)))));
 }
 
 /// No promise is broken in all states there are, or in the first `limit`.

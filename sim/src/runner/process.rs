@@ -158,8 +158,10 @@ fn wait(child: &mut Child) -> anyhow::Result<ExitStatus> {
             child.kill()?;
             return Ok(child.wait()?);
         }
-        thread::sleep(POLL);
-        waited += POLL;
+        // A process that ends at once is noticed at once.
+        let pause = waited.clamp(POLL / 20, POLL);
+        thread::sleep(pause);
+        waited += pause;
     }
 }
 

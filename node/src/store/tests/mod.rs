@@ -415,9 +415,22 @@ fn any_value_that_fits_the_limit_is_stored_however_small_the_shares_are() {
         let used = stats.bytes + stats.marker_bytes + stats.overhead_bytes;
         assert!(used <= limit, "{used} of {limit} bytes");
     };
-    for i in 0..1_000 {
-        put(&store, &format!("small {i}"), value(1, None, vec![0; 20_000]), Cause::User);
-    }
+    let fill = |ticks| {
+        for i in 0..1_000 {
+            store.put(
+                HERE,
+                &key(&format!("small {i}")),
+                value(ticks, None, vec![0; 20_000]),
+                Cause::User,
+                NOW,
+            );
+            // A check reads the whole store.
+            if i % 20 == 0 {
+                store.check();
+            }
+        }
+    };
+    fill(1);
     store.set_max_bytes(limit);
     settle();
     for i in 0..5 {
@@ -429,9 +442,7 @@ fn any_value_that_fits_the_limit_is_stored_however_small_the_shares_are() {
     // What was lent comes back to those that had to do without.
     put(&store, "large 4", Entry::tombstone(tag(2)), Cause::User);
     settle();
-    for i in 0..1_000 {
-        put(&store, &format!("small {i}"), value(2, None, vec![0; 20_000]), Cause::User);
-    }
+    fill(2);
     settle();
     let spread = store.shard_stats().into_iter().map(|stats| stats.entries);
     assert!(spread.clone().all(|entries| entries > 15), "{:?}", spread.collect::<Vec<_>>());

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     model::{exhaustive, random},
-    testing::{asked_for, assert_kept, assert_needed},
+    testing::{asked_for, assert_kept, assert_needed, side_by_side},
 };
 
 fn whole(scenario: &Scenario) -> World<'_> {
@@ -72,10 +72,10 @@ const NEEDED: [(Sentence, Scenario, Promises); Sentence::ALL.len()] = [
 
 #[test]
 fn no_sentence_of_the_rule_can_be_left_out() {
-    for (sentence, (needed, scenario, promises)) in Sentence::ALL.into_iter().zip(NEEDED) {
+    side_by_side(Sentence::ALL.into_iter().zip(NEEDED), |(sentence, (needed, scenario, promises))| {
         assert_eq!(sentence, needed);
         let question = |rule| Question { world: World { rule, scenario: &scenario }, promises };
         let (without, whole) = (question(Rule::WHOLE.without(sentence)), question(Rule::WHOLE));
         assert_needed(sentence, scenario.name, &without, &whole);
-    }
+    });
 }

@@ -1,6 +1,6 @@
 //! Does what a document says, block by block.
 
-use crate::{
+use super::{
     commands::{self, Typed},
     expected,
     markdown::{Block, Document},
