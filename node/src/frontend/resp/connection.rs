@@ -147,6 +147,8 @@ struct Connection<'a> {
     /// Commands since `MULTI`.
     transaction: Transaction,
     input: BytesMut,
+    /// The largest capacity that `input` has had since it was allocated.
+    input_allocated: usize,
     output: Output,
     /// The client may be sending all it has before it reads: until it has taken all replies, these pile up.
     is_ahead: bool,
@@ -188,6 +190,7 @@ impl<'a> Connection<'a> {
             paused: false,
             transaction: Transaction::default(),
             input: BytesMut::new(),
+            input_allocated: 0,
             output: Output::default(),
             is_ahead: false,
             kept: None,
@@ -320,6 +323,7 @@ impl<'a> Connection<'a> {
         let mut received = usize::from(self.redirect(now));
         self.paused = false;
         if !self.input.is_empty() {
+            self.input_allocated = self.input_allocated.max(self.input.capacity());
             self.output.prepare();
         }
         if self.output.is_empty()
@@ -530,7 +534,10 @@ impl<'a> Connection<'a> {
     fn settle(&mut self, sent: Option<(&'static str, UnixMillis)>) {
         if self.input.is_empty() {
             // Idle connections hold no room for requests.
-            self.input = BytesMut::new();
+            (self.input, self.input_allocated) = (BytesMut::new(), 0);
+        } else if self.input_allocated > limits::RESP_CHUNK_BYTES.max(2 * self.input.capacity()) {
+            // The capacity leaves out what was parsed. A small rest would keep a large allocation that nobody counts.
+            (self.input, self.input_allocated) = (BytesMut::from(&self.input[..]), 0);
         }
         let awaited = match () {
             () if self.unflushed || !self.output.is_empty() => Awaited::Reader,

@@ -19,6 +19,8 @@ pub struct Output {
     in_values: usize,
     /// Bytes of values that the socket has taken.
     values_written: usize,
+    /// Those of them that belong to the first of `values`. Its memory is freed only as a whole.
+    first_written: usize,
     /// How long the replies were that last needed more room than is kept.
     usual: usize,
 }
@@ -73,12 +75,12 @@ impl Output {
 
     /// Memory it takes.
     pub(super) fn held_bytes(&self) -> usize {
-        self.encoded.capacity() + self.in_values
+        self.encoded.capacity() + self.in_values + self.first_written
     }
 
     /// Memory it may come to take as it grows: the room for small replies doubles whenever it is used up.
     pub(super) fn grown_bytes(&self) -> usize {
-        2 * self.encoded.len() + self.in_values
+        2 * self.encoded.len() + self.in_values + self.first_written
     }
 
     /// All that is unsent, if it is one piece that may be moved in one turn.
@@ -117,8 +119,10 @@ impl Output {
             let Some((_, value)) = self.values.front_mut().filter(|_| count > 0) else { break };
             let taken = count.min(value.len());
             value.advance(taken);
+            self.first_written += taken;
             if value.is_empty() {
                 self.values.pop_front();
+                self.first_written = 0;
             }
             self.in_values -= taken;
             self.values_written += taken;
@@ -223,6 +227,21 @@ mod tests {
         assert_eq!(output.to_vec(), before);
         assert_eq!(output.unsent(), before.len());
         assert!(given(&mut output, usize::MAX) == before);
+    }
+
+    #[test]
+    fn a_value_counts_as_a_whole_until_the_socket_has_taken_its_last_byte() {
+        let (mut output, len) = (Output::default(), limits::RESP_SHARED_BYTES);
+        for number in [1, 2] {
+            output.encoded.extend_from_slice(b"$");
+            output.share(value(number, len));
+        }
+        output.encoded.extend_from_slice(b"\r\n");
+        let values_held = [len, 2, len - 1, 1].map(|count| {
+            output.took(count);
+            output.held_bytes() - output.encoded.capacity()
+        });
+        assert_eq!(values_held, [2 * len, len, len, 0]);
     }
 
     #[test]

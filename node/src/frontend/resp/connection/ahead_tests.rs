@@ -1,6 +1,9 @@
 //! Clients that write more than is read of them before they read themselves.
 
-use super::tests::{Client, within};
+use super::{
+    Connection, Session,
+    tests::{Client, within},
+};
 use crate::{frontend::resp::testing::frontend, limits};
 use shoal_proto::types::MAX_VALUE_BYTES;
 use std::sync::Arc;
@@ -64,4 +67,23 @@ async fn who_reads_late_is_not_let_go_for_replies_that_piled_up() {
     let sets = limits::RESP_AHEAD_BYTES / MAX_VALUE_BYTES + 1;
     let expected = one.repeat(reads) + &"+OK\r\n".repeat(sets + 1);
     assert!(answers == expected.as_bytes(), "{} bytes instead of {}", answers.len(), expected.len());
+}
+
+#[tokio::test]
+async fn the_rest_of_a_large_input_holds_no_more_memory_than_is_counted() {
+    let frontend = frontend(Arc::default());
+    let session = Session::new(1, "client:1".into(), "node:1".into(), frontend.backend.now(), None);
+    let present = frontend.clients.enter(&session);
+    let mut connection = Connection::new(&frontend, &present, session);
+    connection.session.identity = frontend.gate.anonymous();
+    let request = format!("EXISTS {}\r\n", "k".repeat(4_000));
+    connection.input.extend_from_slice((request.repeat(200) + "PI").as_bytes());
+    while connection.input.len() > 2 {
+        connection.turn();
+        tokio::task::yield_now().await;
+    }
+    assert_eq!(connection.input, "PI");
+    let counted = connection.holding().input;
+    connection.input.clear();
+    assert!(!connection.input.try_reclaim(counted + limits::RESP_CHUNK_BYTES));
 }
