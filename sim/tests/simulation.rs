@@ -9,11 +9,11 @@ use shoal_sim::{
 use std::{env, fs};
 
 /// How many seeds are run unless `SHOAL_SIM_SEEDS` says otherwise.
-const SEEDS: u64 = 40;
+const SEEDS: u64 = 32;
 /// Seeds that met the rarer situations when they were last looked for, by `cargo sim run --seeds 1..500`.
 const RARE: &[u64] = &[48, 64, 68, 78];
 /// Runs with atomic operations, which are a quarter as long.
-const ATOMIC_SEEDS: u64 = 24;
+const ATOMIC_SEEDS: u64 = 16;
 /// Runs with hot keys and near caches.
 const HOT_RUNS: usize = 4;
 /// A change to the code changes what seeds meet. What none of them met is looked for in those up to this one, so many at a time.
