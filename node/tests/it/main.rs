@@ -27,7 +27,6 @@ mod collections;
 mod command_line;
 mod crowd;
 mod databases;
-mod docs;
 mod eviction;
 mod expiry;
 mod explain;

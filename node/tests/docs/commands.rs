@@ -1,6 +1,6 @@
 //! The commands in a block, as a shell would take them in.
 
-use super::markdown::Block;
+use crate::markdown::Block;
 use std::process::Command;
 
 /// What a reader types before pressing return.

@@ -1,6 +1,6 @@
 //! A shell that types what it is given: one per document, so that variables and jobs last from block to block.
 
-use super::sandbox::{Network, Sandbox};
+use crate::sandbox::{Network, Sandbox};
 use std::{
     env, fs,
     io::Write as _,

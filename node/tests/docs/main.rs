@@ -20,7 +20,8 @@
 //!
 //! Variables, files and jobs last until the page ends. Each page has a network namespace, so the default ports are free.
 //!
-//! `SHOAL_SNIPPETS_OF=docs/OPERATIONS.md cargo test -p shoal-node --test it docs::` checks one page.
+//! `SHOAL_SNIPPETS_OF=docs/OPERATIONS.md cargo test -p shoal-node --test docs` checks one page.
+#![cfg(not(madsim))]
 
 mod commands;
 mod expected;

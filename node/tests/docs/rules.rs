@@ -1,6 +1,6 @@
 //! What accounts for a block of each kind.
 
-use super::markdown::{Block, Document};
+use crate::markdown::{Block, Document};
 use std::{fs, path::Path};
 
 /// Kinds that are for reading only.

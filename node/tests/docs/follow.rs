@@ -1,6 +1,6 @@
 //! Does what a document says, block by block.
 
-use super::{
+use crate::{
     commands::{self, Typed},
     expected,
     markdown::{Block, Document},
