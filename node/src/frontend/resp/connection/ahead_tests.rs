@@ -72,16 +72,19 @@ async fn who_reads_late_is_not_let_go_for_replies_that_piled_up() {
 #[tokio::test]
 async fn the_rest_of_a_large_input_holds_no_more_memory_than_is_counted() {
     let frontend = frontend(Arc::default());
-    let session = Session::new(1, "client:1".into(), "node:1".into(), frontend.backend.now(), None);
+    let (now, identity) = (frontend.backend.now(), frontend.gate.anonymous());
+    let session = Session::new(1, "client:1".into(), "node:1".into(), now, identity);
     let present = frontend.clients.enter(&session);
     let mut connection = Connection::new(&frontend, &present, session);
-    connection.session.identity = frontend.gate.anonymous();
     let request = format!("EXISTS {}\r\n", "k".repeat(4_000));
     connection.input.extend_from_slice((request.repeat(200) + "PI").as_bytes());
-    while connection.input.len() > 2 {
-        connection.turn();
-        tokio::task::yield_now().await;
-    }
+    within(async {
+        while connection.input.len() > 2 {
+            connection.turn();
+            tokio::task::yield_now().await;
+        }
+    })
+    .await;
     assert_eq!(connection.input, "PI");
     let counted = connection.holding().input;
     connection.input.clear();
