@@ -87,8 +87,10 @@ fn every_block_of_every_document_is_accounted_for() {
 #[tokio::test]
 async fn documents_do_what_they_say() {
     let workspace = workspace();
-    let documents: Vec<Document> = Document::all(&workspace).into_iter().filter(is_followed).collect();
+    let mut documents: Vec<Document> = Document::all(&workspace).into_iter().filter(is_followed).collect();
     assert!(!documents.is_empty(), "there is no document to follow");
+    // Pages that wait take longest, so they begin first.
+    documents.sort_by_key(|document| !document.blocks.iter().any(|block| block.text.contains("sleep ")));
     let followed = documents.iter().map(|document| follow(document, &workspace));
     let faults: Vec<String> =
         stream::iter(followed).buffer_unordered(AT_ONCE).filter_map(future::ready).collect().await;
