@@ -22,7 +22,7 @@ cp -r .ci/elsewhere/src Cargo.lock "$FOLDER"
     # With the node among them, dependencies have the features that the command needs, and are not built again.
     printf 'shoal-client = { git = "%s" }\nshoal-node = { git = "%s" }\n' "$ADDRESS" "$ADDRESS"
     printf 'tokio = { version = "1", features = ["macros", "rt-multi-thread"] }\n'
-    sed -n '/^\[profile\.dev\]/,/^$/p; /^\[profile\.dev\.package\."\*"\]/,/^$/p' Cargo.toml
+    sed -n '/^\[profile\.dev/,/^$/p' Cargo.toml
 } >"$FOLDER/Cargo.toml"
 
 (cd "$FOLDER" && cargo metadata --format-version 1 >metadata.json)
