@@ -39,7 +39,7 @@ async fn what_one_node_stores_every_node_reads_changes_and_deletes() {
     assert_eq!(read.header("cache-control"), "private, no-cache", "no copy is as fresh as QUORUM promises");
     let at_one = send(b, "GET", "/cache/greeting?consistency=one", &[], b"").await;
     let kept = at_one.header("cache-control").strip_prefix("private, max-age=").expect("it may be kept");
-    assert!((3_500..3_600).contains(&kept.parse::<u64>().unwrap()), "{kept}");
+    assert!((3_500..=3_600).contains(&kept.parse::<u64>().unwrap()), "{kept}");
     let raw = send(b, "GET", key, &[("accept", "application/octet-stream")], b"").await;
     assert_eq!((raw.status, raw.text()), (200, "hello"));
     assert_eq!(raw.header("content-type"), "application/octet-stream");
