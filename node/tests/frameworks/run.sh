@@ -6,7 +6,8 @@
 # Prints a table. Fails if a suite does not finish, or if its failures differ from those that exceptions.txt explains. --quick
 # takes the tests that install within seconds and depend on no timing. Libraries and logs are below target/frameworks. SHOAL
 # names the command; without it, it is built. The suites flush servers on fixed ports, so they get a network of their own.
-# Some tests of the full run allow only 30 ms for a request, and need an idle machine.
+# Some tests of the full run allow only 30 ms for a request, and need an idle machine. So does aiocache's
+# `test_locking_dogpile`: its lock does not wait if it reads a refusal before the winner's answer, also with memcached.
 #
 # `locks`, `javascript`, `next` and `laravel` are programs of ours around the real libraries, whose packages come without tests.
 # `replays` only sends the commands of ASP.NET, Spring Session and Laravel 12. Debian has no redis_rate for Go: redis-gcra, a
