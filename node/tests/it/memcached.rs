@@ -8,9 +8,9 @@ use crate::{
 use redis::AsyncTypedCommands as _;
 use shoal_proto::types::MAX_VALUE_BYTES;
 use tokio::{
-    io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
-    time::timeout,
+    time::{Instant, timeout},
 };
 
 struct Client(TcpStream);
@@ -31,14 +31,6 @@ impl Client {
             let said = String::from_utf8_lossy(&bytes);
             assert!(read.is_ok_and(|read| read.is_ok()) && said == answer, "{caller}: {text:?} got {said:?}");
         }
-    }
-
-    async fn seconds_left(&mut self, key: &str) -> u64 {
-        self.says(&format!("mg {key} t\r\n"), "HD t").await;
-        // No other answer is under way, so the buffer takes only this line.
-        let mut line = String::new();
-        timeout(PATIENCE, BufReader::new(&mut self.0).read_line(&mut line)).await.unwrap().unwrap();
-        line.trim_end().parse().unwrap()
     }
 
     async fn rest(mut self) -> String {
@@ -82,10 +74,14 @@ async fn classic_commands_do_what_their_clients_expect() {
 async fn meta_commands_tell_what_they_are_asked_for() {
     let cluster = TestCluster::start(3).await;
     let mut client = Client::connect(&cluster, 1).await;
+    let mut reader = Raw::connect(cluster.nodes[1].config.listen.memcached.unwrap()).await;
+    let began = Instant::now();
     client.says("ms k 2 T100 F9 Oab\r\nv1\r\n", "HD Oab\r\n").await;
-    client.says("mg k v f s k Ocd\r\n", "VA 2 f9 s2 kk Ocd\r\nv1\r\n").await;
-    let left = client.seconds_left("k").await;
-    assert!((100 - PATIENCE.as_secs()..=100).contains(&left), "{left}");
+    reader.send(b"mg k v f t s k Ocd\r\n").await;
+    let head = reader.line().await;
+    let mut seconds_left = 98_u64.saturating_sub(began.elapsed().as_secs())..=100;
+    assert!(seconds_left.any(|left| head == format!("VA 2 f9 t{left} s2 kk Ocd")), "{head}");
+    assert_eq!(reader.line().await, "v1");
     client.says("mg k\r\nmg none v\r\nmg none v q\r\nmn\r\n", "HD\r\nEN\r\nMN\r\n").await;
     client
         .says("mg aw== b k v\r\nmg aw== k O1 b v\r\n", "VA 2 kaw== b\r\nv1\r\nVA 2 kaw== b O1\r\nv1\r\n")
