@@ -2,7 +2,7 @@
 # Lints every script of the project: Python with ruff and mypy, shell with shellcheck, JavaScript with `node --check`.
 #
 # `lint-exempt.txt` has the checksums of scripts that are older than these rules and break one. Such a script is exempt until it
-# changes; from mypy it stays exempt. The list only shrinks.
+# changes or moves. The list only shrinks.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -36,7 +36,6 @@ language() {
 
 # One file at a time, because several folders have modules of the same name.
 check_types() {
-    if cut -d ' ' -f 3- "$EXEMPT" | grep -xF "$1" >/dev/null; then return; fi
     "$OUT/bin/mypy" --cache-dir "$OUT/cache" --no-error-summary --ignore-missing-imports --follow-imports silent "$1"
 }
 
@@ -57,5 +56,9 @@ for file in "${files[@]}"; do
     linted=$((linted + 1))
     lint "$file" "$language" || failed+=("$file")
 done
+if ! sha256sum --check --quiet "$EXEMPT"; then
+    echo "error: these scripts have changed or moved: delete their lines from $EXEMPT" >&2
+    failed+=("$EXEMPT")
+fi
 echo "${#failed[@]} of $linted scripts fail${failed[*]:+: ${failed[*]}}"
 [[ $linted -gt 0 && ${#failed[@]} -eq 0 ]]

@@ -8,7 +8,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 readonly NODES=3 ZONES=(default) MEMORY=64MiB
 readonly FIRST=${FIRST:-27700} KEYS=${KEYS:-1000} AWAY=${AWAY:-630}
-source docs/images/cluster.sh
+source benches/lib/cluster.sh
 
 # Sends commands, one a line, to a node; prints its answers.
 tell() {

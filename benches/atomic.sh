@@ -18,9 +18,9 @@ readonly LOADS=(
 )
 # redis-benchmark fills in the number only with -r.
 readonly KEY=counter:__rand_int__
-source docs/images/cluster.sh
-source benches/redis.sh
-source benches/turns.sh
+source benches/lib/cluster.sh
+source benches/lib/redis.sh
+source benches/lib/turns.sh
 
 build
 start_nodes --threads "${THREADS:-1}"
@@ -35,6 +35,7 @@ for load in "${LOADS[@]}"; do
         ours=$(measure "$(port "$leader" 0)" "$requests" "$options INCR $KEY" "${started[@]:0:NODES}")
         echo "$ours $(measure "$REDIS" "$requests" "$options INCR $KEY" "${started[NODES]}")"
     done >"$WORK/turns"
+    # shellcheck disable=SC2016 # Fields of awk.
     echo "| $name |$(median %.1f '$1')$(median %.1f '$5')$(median %.1f '$1 / $5')$(median %d '$2')$(median %d '$6')$(median %.2f '$3')"
 done
 

@@ -9,7 +9,7 @@ readonly NODES=3 ZONES=(default) MEMORY=256MiB
 readonly FIRST=${FIRST:-27500} REDIS=${REDIS:-27490}
 # Turns of each, and how long one lasts and is warmed up for, in seconds.
 readonly TURNS=${TURNS:-5} DURATION=${DURATION:-10} WARMUP=${WARMUP:-3}
-source docs/images/cluster.sh
+source benches/lib/cluster.sh
 
 # The load: values live for 20 s, so that there are always misses.
 load() {

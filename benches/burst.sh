@@ -13,7 +13,7 @@ readonly TURNS=${TURNS:-5} KEYS=${KEYS:-1000000} RATE=${RATE:-2000}
 readonly WRITING=${WRITING:-30} BEFORE=${BEFORE:-6} AFTER=${AFTER:-4} WARMUP=2
 # What the load reads: keys that do not expire.
 readonly OTHERS=10000
-source docs/images/cluster.sh
+source benches/lib/cluster.sh
 
 load() {
     "$SHOAL" bench --node "$(addresses 0)" --keys "$OTHERS" --read-ratio 0.95 --value-size 100 --concurrency 50 "$@"

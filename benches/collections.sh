@@ -22,9 +22,9 @@ readonly LOADS=(
     "LPUSH, one list|20000|LPUSH list $VALUE"
     "RPOP, one list|20000|RPOP list"
 )
-source docs/images/cluster.sh
-source benches/redis.sh
-source benches/turns.sh
+source benches/lib/cluster.sh
+source benches/lib/redis.sh
+source benches/lib/turns.sh
 
 resident() {
     awk '/^VmRSS/ { print $2 * 1024 }' "/proc/$1/status"
@@ -63,5 +63,6 @@ for load in "${LOADS[@]}"; do
         ours=$(measure "$(port 0 0)" "$requests" "-r 100000 $command" "${started[@]:0:NODES}")
         echo "$ours $(measure "$REDIS" "$requests" "-r 100000 $command" "${started[NODES]}")"
     done >"$WORK/turns"
+    # shellcheck disable=SC2016 # Fields of awk.
     echo "| $name |$(median %.1f '$1')$(median %.1f '$5')$(median %.1f '$1 / $5')$(median %d '$2')"
 done

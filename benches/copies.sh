@@ -10,7 +10,7 @@ settings=("$@")
 [[ $# -gt 0 ]] || settings=(0 251 8)
 readonly NODES=3 ZONES=(default) MEMORY=16MiB
 readonly FIRST=${FIRST:-27650} KEYS=${KEYS:-1000000} RATE=${RATE:-5000} MINUTE=${MINUTE:-60}
-source docs/images/cluster.sh
+source benches/lib/cluster.sh
 
 # Hit ratio of a load of so many seconds, with the requests that SEED stands for.
 hits() {

@@ -15,7 +15,7 @@ readonly TURNS=${TURNS:-5} DURATION=${DURATION:-10} WARMUP=${WARMUP:-3} RATE=${R
 readonly SLOW=${SLOW:-100} BROKEN=${BROKEN:-100}
 # What the node is told that matters for its memory, in MiB, besides MEMORY.
 readonly CLIENT_MEMORY=256 MAX_CLIENTS=20000
-source docs/images/cluster.sh
+source benches/lib/cluster.sh
 
 # Nodes and generator go before all else on this machine: the crowd belongs to other machines, and what a scheduler makes of
 # so many idle processes is not what is asked here.

@@ -10,7 +10,7 @@ readonly NODES=3 ZONES=(default) MEMORY=256MiB
 readonly FIRST=${FIRST:-27350} REDIS=${REDIS:-7000} KEYS=10000 RATE=${RATE:-1000}
 # When the node dies, and how long it is watched after that, in seconds.
 readonly DEATH=5 AFTER=${AFTER:-35} OUT=${OUT:-docs/images}
-source docs/images/cluster.sh
+source benches/lib/cluster.sh
 
 # Has the client work with these doors while a process is killed.
 watch_death() {

@@ -9,7 +9,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 readonly NODES=3 ZONES=(default) MEMORY=512MiB
 readonly FIRST=${FIRST:-28800} SECONDS_EACH=${SECONDS_EACH:-4} OUT=${OUT:-docs/performance}
-source docs/images/cluster.sh
+source benches/lib/cluster.sh
 
 load() {
     redis-benchmark -p "$(port 0 0)" -c 50 -P 16 -d 100 -r 100000 "$@" &>/dev/null

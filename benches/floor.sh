@@ -15,8 +15,8 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 readonly NODES=1 ZONES=(default) MEMORY=512MiB
 readonly FIRST=${FIRST:-28700} REDIS=${REDIS:-22600}
 readonly TURNS=${TURNS:-9} SECONDS_EACH=${SECONDS_EACH:-2}
-source docs/images/cluster.sh
-source benches/redis.sh
+source benches/lib/cluster.sh
+source benches/lib/redis.sh
 
 generator=()
 if [[ $(nproc) -gt 1 ]]; then server=(taskset -c 0) generator=(taskset -c 1); fi

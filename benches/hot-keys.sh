@@ -7,7 +7,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 readonly NODES=${NODES:-10} ZONES=(default) MEMORY=64MiB FIRST=${FIRST:-28600}
 readonly DURATION=${DURATION:-5} RATE=${RATE:-10000} READ_RATIO=${READ_RATIO:-1} NEAR_READS=${NEAR_READS:-1000000}
-source docs/images/cluster.sh
+source benches/lib/cluster.sh
 
 threshold() {
     for ((i = 0; i < NODES; i++)); do redis-cli -p "$(port "$i" 0)" CONFIG SET hot_key_rate "$1" >"$WORK/set"; done

@@ -9,7 +9,7 @@ sizes=("$@")
 [[ $# -gt 0 ]] || sizes=(3 10 30)
 readonly ZONES=(a b c) MEMORY=16MiB FIRST=${FIRST:-20000} SECONDS_EACH=${SECONDS_EACH:-20}
 NODES=0
-source docs/images/cluster.sh
+source benches/lib/cluster.sh
 ulimit -n "$(ulimit -Hn)"
 
 # Processor time of all nodes in hundredths of a second, and bytes and packets over loopback.

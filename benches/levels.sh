@@ -9,7 +9,7 @@ readonly NODES=3 ZONES=(default) MEMORY=256MiB
 readonly FIRST=${FIRST:-27800}
 readonly TURNS=${TURNS:-5} DURATION=${DURATION:-5} RATE=${RATE:-2000}
 readonly LEVELS=(ONE QUORUM ALL LINEARIZABLE)
-source docs/images/cluster.sh
+source benches/lib/cluster.sh
 
 load() {
     "$SHOAL" bench --node "$(addresses 0)" --keys 10000 --read-ratio 0.8 --value-size 100 --concurrency 48 --json "$@"

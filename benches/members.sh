@@ -4,13 +4,14 @@
 # at QUORUM, and a cluster client of Redis at ONE. Prints a line for each step: how long it took, errors, hit ratio and p99 of
 # both, how many copies of slots moved beside the fewest that could, and how far the fullest node is above its share. In the end
 # every key is read once at QUORUM. Needs cargo, curl and perl; all stays on loopback.
+# shellcheck disable=SC2016 # Single quotes hold Perl.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 readonly NODES=3 ZONES=(default) MEMORY=1GiB
 readonly FIRST=${FIRST:-27900}
 readonly KEYS=${KEYS:-1000000} RATE=${RATE:-1000} QUIET=${QUIET:-10}
-source docs/images/cluster.sh
+source benches/lib/cluster.sh
 
 # Nodes 3 and up are not among the first members.
 door() {

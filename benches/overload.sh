@@ -12,7 +12,7 @@ readonly NODES=1 ZONES=(default) MEMORY=256MiB
 readonly FIRST=${FIRST:-27800}
 # Processor time of the node, in percent of one core; clients; seconds.
 readonly PERCENT=${PERCENT:-10} CLIENTS=${CLIENTS:-4000} BURST=${BURST:-30} AFTER=${AFTER:-10}
-source docs/images/cluster.sh
+source benches/lib/cluster.sh
 
 # Both sides need a file for every connection.
 ulimit -n "$(ulimit -Hn)"

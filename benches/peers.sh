@@ -16,8 +16,8 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 readonly NODES=3 ZONES=(default) MEMORY=512MiB
 readonly FIRST=${FIRST:-28400} REDIS=${REDIS:-22300}
 readonly TURNS=${TURNS:-9} LONGER=${LONGER:-1} THREADS=${THREADS:-1}
-source docs/images/cluster.sh
-source benches/redis.sh
+source benches/lib/cluster.sh
+source benches/lib/redis.sh
 
 # One server has a processor to itself; a cluster and what drives it share all.
 generator=()
@@ -25,9 +25,10 @@ if [[ $(nproc) -gt 1 ]]; then server=(taskset -c 0) generator=(taskset -c 1); fi
 
 # One turn: microseconds of processor time per request, reads per second, p50, p99 and p99.9 in ms.
 turn() {
-    local port=$1 connections=$2 pipeline=$3 size=$4 count=$5 before after run processes
+    local port=$1 connections=$2 pipeline=$3 size=$4 count=$5 before after run processes flags
     read -ra processes <<<"$6"
-    run=(redis-benchmark -p "$port" -c "$connections" -P "$pipeline" -d "$size" --precision 3 $7)
+    read -ra flags <<<"$7"
+    run=(redis-benchmark -p "$port" -c "$connections" -P "$pipeline" -d "$size" --precision 3 "${flags[@]}")
     before=$(ticks "${processes[@]}")
     "${generator[@]}" "${run[@]}" -t "${MOSTLY:-get}" -n "$count" 2>/dev/null | tr '\r' '\n' >"$WORK/reads"
     "${generator[@]}" "${run[@]}" -t set -n $((count / 19)) &>/dev/null
@@ -48,6 +49,7 @@ median() {
 compare() {
     local what=$1 load=("${@:2:3}" $(($5 * LONGER))) turn side order
     for side in 0 1; do
+        # shellcheck disable=SC2086 # Several options.
         "${generator[@]}" redis-benchmark -p "${port[side]}" -c 50 -P 16 -d "$4" -n 1000000 -t set ${options[side]} &>/dev/null
         : >"$WORK/side$side"
     done
@@ -86,8 +88,8 @@ one_node() {
     compare "50 connections" 50 1 100 200000
     compare "50 connections, 16 at once" 50 16 100 2000000
     compare "4 connections, 64 at once" 4 64 100 3000000
-    MOSTLY=set compare "only SET, 50 connections" 50 1 100 200000
-    MOSTLY=set compare "only SET, 16 at once" 50 16 100 1000000
+    MOSTLY='set' compare "only SET, 50 connections" 50 1 100 200000
+    MOSTLY='set' compare "only SET, 16 at once" 50 16 100 1000000
     compare "1 KiB, 50 connections, 16 at once" 50 16 1024 1000000
 }
 
@@ -118,7 +120,7 @@ at_one() {
     pids=("${started[*]:0:3}" "${started[*]:3:6}")
     heading "Three nodes, three owners for each key, at ONE, beside Redis Cluster: three masters, each with a replica"
     compare "3 nodes at ONE, 16 at once" 50 16 100 600000
-    MOSTLY=set compare "3 nodes at ONE, only SET, 16 at once" 50 16 100 600000
+    MOSTLY='set' compare "3 nodes at ONE, only SET, 16 at once" 50 16 100 600000
 }
 
 at_quorum() {
@@ -139,4 +141,4 @@ for part in "${parts[@]}"; do
     started=()
     rm -rf "$WORK"/state-*
 done
-if [[ -n ${PLOT:-} ]]; then perl benches/bars.pl "$(basename "${PEER:-redis-server}")" <"$WORK/table" >"$PLOT"; fi
+if [[ -n ${PLOT:-} ]]; then perl benches/lib/bars.pl "$(basename "${PEER:-redis-server}")" <"$WORK/table" >"$PLOT"; fi

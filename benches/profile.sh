@@ -18,7 +18,7 @@ readonly LOADS=(
     'three nodes, GET at QUORUM, pipelines of 16|3|QUORUM|100|-t get -P 16'
     'three nodes, INCR|3|QUORUM|100|-t incr'
 )
-source docs/images/cluster.sh
+source benches/lib/cluster.sh
 
 shares() {
     perf report --input "$WORK/perf.data" --stdio --sort sym 2>/dev/null | awk '

@@ -12,7 +12,7 @@ readonly NODES=3 ZONES=(default) MEMORY=512MiB
 readonly FIRST=${FIRST:-27700}
 readonly KEYS=${KEYS:-100000} BYTES=${BYTES:-100} IDLE=${IDLE:-60} PATIENCE=${PATIENCE:-60}
 readonly GATEWAY=3 ABSENT=2
-source docs/images/cluster.sh
+source benches/lib/cluster.sh
 
 # The sum of a metric over the members.
 sum() {

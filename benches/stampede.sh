@@ -5,7 +5,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 readonly NODES=3 ZONES=(default) MEMORY=256MiB FIRST=${FIRST:-28300}
-source docs/images/cluster.sh
+source benches/lib/cluster.sh
 
 build
 setup="${PROCESSES:-10} ${CALLERS:-100}"

@@ -13,8 +13,8 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 readonly NODES=3 ZONES=(default) MEMORY=512MiB
 readonly FIRST=${FIRST:-28600} REDIS=${REDIS:-22500}
 readonly RATE=${RATE:-110000} SECONDS_EACH=${SECONDS_EACH:-600} TURNS=${TURNS:-1} THREADS=${THREADS:-1}
-source docs/images/cluster.sh
-source benches/redis.sh
+source benches/lib/cluster.sh
+source benches/lib/redis.sh
 
 turn() {
     local name=$1 port=$2 before after

@@ -35,6 +35,7 @@ fetch() {
     )
 }
 
+# shellcheck disable=SC2016 # Single quotes hold Tcl.
 unpack() {
     tar -xf "$OUT/redis_$VERSION.orig.tar.gz" -C "$WORK" --strip-components 1 --no-same-owner "redis-$VERSION/tests"
     sed -i "\|^source tests/support/util.tcl|a source {$HERE/redis_suite.tcl}" "$WORK/tests/test_helper.tcl"
@@ -62,7 +63,7 @@ suite() {
 
 SHOAL=${SHOAL:-target/debug/shoal}
 if [[ $SHOAL == target/debug/shoal ]]; then CARGO_TARGET_DIR=target cargo build --locked --bin shoal; fi
-source docs/images/cluster.sh
+source benches/lib/cluster.sh
 [[ -e $OUT/redis_$VERSION.orig.tar.gz ]] || fetch
 unpack
 start_nodes --request-timeout 4s

@@ -60,7 +60,7 @@ if [[ -z ${SHOAL:-} ]]; then
     cargo build --locked --bin shoal
     SHOAL=target/debug/shoal
 fi
-source docs/images/cluster.sh
+source benches/lib/cluster.sh
 TRY_RESP=$(addresses 0) TRY_HTTP=$(addresses 1) TRY_GRPC=$(addresses 2)
 export TRY_RESP TRY_HTTP TRY_GRPC TRY_MARKS=$WORK/marks NODE_PATH=$PWD/target/clients/node_modules
 mkdir "$TRY_MARKS" "$WORK/results"

@@ -3,7 +3,7 @@
 set -euo pipefail
 TOP=$(realpath "$(dirname "${BASH_SOURCE[0]}")/../../..")
 SHOAL=$(realpath -e "${SHOAL:-$TOP/target/debug/shoal}")
-readonly TOP DEPLOY=$TOP/docs/deploy
+readonly TOP DEPLOY=$TOP/node/deploy
 export SHOAL PATH=$PATH:$TOP/target/deploy/bin
 
 fail() {

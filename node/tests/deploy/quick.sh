@@ -23,6 +23,20 @@ expect 0 '^ok: member' env SHOAL_PASSWORD=of-at-least-16-bytes bin/shoal check-c
 expect 0 "shoal:$version}" cat "$DEPLOY/compose.yaml"
 expect 0 "^appVersion: $version$" cat "$DEPLOY/chart/Chart.yaml"
 
+# The paths that earlier manuals name are links.
+expect 0 'alert: ShoalNodeNotReady' helm template "$TOP/docs/deploy/chart" --kube-version 1.30.0 --set monitoring.alerts=true
+expect 0 ' 0 chart.* failed' helm lint --strict "$TOP/docs/deploy/chart"
+expect 0 "shoal-$version.tgz" env OUT=linked "$TOP/docs/deploy/package.sh" chart
+for file in deploy/{compose.yaml,shoal.service} grafana/{shoal.json,alerts.yml}; do
+    cmp "$TOP/docs/$file" "$DEPLOY/${file#deploy/}"
+done
+# A stand-in for cargo fails at once. A script that calls it has found its library.
+install -D /dev/stdin stand-in/cargo <<<$'#!/bin/sh\necho "cargo in $PWD"; exit 9'
+for tool in chromium redis-benchmark; do ln -s cargo "stand-in/$tool"; done
+for script in kill page; do
+    expect 9 "^cargo in $TOP$" env -u SHOAL PATH="$work/stand-in:$PATH" "$TOP/docs/images/$script.sh"
+done
+
 render() {
     helm template cache "shoal-$version.tgz" --kube-version 1.30.0 "$@"
 }

@@ -104,7 +104,7 @@ def the_image_serves(image):
 
 
 def compose_forms_a_cluster(image):
-    file = Path(__file__).parents[3] / "docs/deploy/compose.yaml"
+    file = Path(__file__).parents[3] / "node/deploy/compose.yaml"
     variables = {"PATH": os.environ["PATH"], "SHOAL_PASSWORD": PASSWORD, "SHOAL_SECRET": PASSWORD[::-1]}
     services = json.loads(run("docker-compose", "-f", file, "config", "--format=json", env=variables))["services"]
     containers = [Container(image, name, service["networks"]["default"]["ipv4_address"]) for name, service in services.items()]

@@ -37,7 +37,7 @@ if [[ -z ${HAS_OWN_NETWORK:-} ]]; then
     HAS_OWN_NETWORK=1 SHOAL=${SHOAL:-target/debug/shoal} exec unshare "$way" "$HERE/run.sh" "$@"
 fi
 ip link set lo up
-source docs/images/cluster.sh
+source benches/lib/cluster.sh
 
 port() {
     if [[ $2 -eq 0 ]]; then echo "${RESP[$1]}"; else echo $((FIRST + 10 * $1 + $2)); fi

@@ -215,8 +215,8 @@ fn word_at(text: &str) -> &str {
     &text[..end]
 }
 
-fn docs(file: &str) -> String {
-    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../docs").join(file);
+fn read(file: &str) -> String {
+    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..").join(file);
     fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
@@ -270,7 +270,7 @@ fn collect<'a>(value: &'a Value, key: &str, found: &mut Vec<&'a str>) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_dashboard_and_the_alerts_ask_for_what_is_exported() {
     let exported = Exported::read().await;
-    let dashboard: Value = serde_json::from_str(&docs("grafana/shoal.json")).unwrap();
+    let dashboard: Value = serde_json::from_str(&read("node/deploy/grafana/shoal.json")).unwrap();
     let mut queries = Vec::new();
     collect(&dashboard["panels"], "expr", &mut queries);
     assert!(queries.len() > 30, "only {} queries were found", queries.len());
@@ -278,7 +278,7 @@ async fn the_dashboard_and_the_alerts_ask_for_what_is_exported() {
     collect(&dashboard["templating"], "definition", &mut variables);
     assert_eq!(variables.len(), 2, "{variables:?}");
     queries.extend(variables);
-    let alerts = docs("grafana/alerts.yml");
+    let alerts = read("node/deploy/grafana/alerts.yml");
     let rules: Vec<&str> = alerts.lines().filter_map(|line| line.trim().strip_prefix("expr: ")).collect();
     assert!(rules.len() >= 4, "{rules:?}");
     let faults: Vec<String> =
@@ -311,7 +311,7 @@ async fn the_page_on_metrics_names_what_is_exported() {
     for (name, family) in &exported.0 {
         assert!(!family.help.is_empty() && !family.kind.is_empty(), "{name} is not described");
     }
-    let page = docs("METRICS.md");
+    let page = read("docs/METRICS.md");
     assert!(page.matches("`shoal_").count() > 10, "too few metrics were found");
     let faults = unknown_in(&page, &exported);
     assert!(faults.is_empty(), "\n{}", faults.join("\n"));

@@ -9,7 +9,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 readonly HERE=node/tests/migration KEYS=${1:-1000000} PEER=${PEER:-redis-server}
 readonly NODES=3 ZONES=(default) MEMORY=1GiB FIRST=${FIRST:-26600}
 readonly SOURCE=$((FIRST + 90)) COPY=$((FIRST + 91))
-source docs/images/cluster.sh
+source benches/lib/cluster.sh
 
 # DEBUG DIGEST covers keys and values, but not when they expire.
 readonly EXPIRIES="

@@ -13,7 +13,7 @@ if [[ -z ${SHOAL:-} ]]; then
     cargo build --locked --bin shoal
     SHOAL=target/debug/shoal
 fi
-source docs/images/cluster.sh
+source benches/lib/cluster.sh
 start_nodes --request-timeout 10s
 
 TRY_RESP=$(addresses 0) TRY_GRPC=$(addresses 2) TRY_SPARE=127.0.0.1:$(port "$NODES" 0)

@@ -1,4 +1,4 @@
-# Turns of redis-benchmark, for the scripts that compare single commands. Sourced after benches/redis.sh.
+# Turns of redis-benchmark, for the scripts that compare single commands. Sourced after redis.sh.
 # shellcheck shell=bash
 
 # Takes a port, a count, and options with a command. Prints requests a second, p99 and the longest wait in ms.

@@ -1,7 +1,7 @@
 # Three nodes on a laptop, with the RESP and HTTP ports of `shoal dev`:
 #
 #   export SHOAL_SECRET=$(openssl rand -hex 32) SHOAL_PASSWORD=$(openssl rand -hex 16)
-#   docker compose -f docs/deploy/compose.yaml up --wait
+#   docker compose -f node/deploy/compose.yaml up --wait
 #   REDISCLI_AUTH=$SHOAL_PASSWORD redis-cli -p 7379 PING
 name: shoal
 

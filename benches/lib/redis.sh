@@ -1,6 +1,6 @@
-# Redis beside a cluster of real processes, for the scripts that compare the two. Sourced after docs/images/cluster.sh, with REDIS set
-# to a port: a cluster takes the six above it.
-# shellcheck shell=bash
+# Redis beside a cluster of real processes, for the scripts that compare the two. Sourced after cluster.sh, with REDIS set to a
+# port: a cluster takes the six above it.
+# shellcheck shell=bash disable=SC2154 # cluster.sh sets `server`.
 
 redis() {
     local port=$1
@@ -26,11 +26,11 @@ redis_cluster() {
 
 # Processor time of these processes, in ticks of 10 ms.
 ticks() {
-    local pid all=0 fields
+    local pid sum=0 stat fields
     for pid; do
-        fields=$(<"/proc/$pid/stat")
-        fields=(${fields##*) })
-        all=$((all + fields[11] + fields[12]))
+        stat=$(<"/proc/$pid/stat")
+        read -ra fields <<<"${stat##*) }"
+        sum=$((sum + fields[11] + fields[12]))
     done
-    echo "$all"
+    echo "$sum"
 }

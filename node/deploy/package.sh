@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Makes the packages and their SHA256SUMS.
 #
-#   docs/deploy/package.sh [--target TRIPLE] [tar] [deb] [image] [chart]      all four by default
+#   node/deploy/package.sh [--target TRIPLE] [tar] [deb] [image] [chart]      all four by default
 #
 # SHOAL        the binary to package; by default the profile dist is built
 # SHOAL_HOST   with --target, a binary for this machine, which writes man pages and completions; by default it is built
@@ -45,7 +45,7 @@ stage() {
     "$SHOAL_HOST" completions zsh >"$share/zsh/site-functions/_shoal"
     "$SHOAL_HOST" completions fish >"$share/fish/vendor_completions.d/shoal.fish"
     install -m 644 "$TOP/LICENSE" "$share/doc/shoal/copyright"
-    install -m 644 "$TOP/docs/shoal.toml" "$TOP"/docs/grafana/* "$share/doc/shoal"
+    install -m 644 "$TOP/docs/shoal.toml" "$HERE"/grafana/* "$share/doc/shoal"
 }
 
 make_tar() {

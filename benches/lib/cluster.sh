@@ -71,6 +71,7 @@ ready() {
 }
 
 # Starts all of them; arguments are more of each of them.
+# shellcheck disable=SC2120
 start_nodes() {
     local i
     for ((i = 0; i < NODES; i++)); do start_node "$i" "$@"; done
