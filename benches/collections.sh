@@ -26,10 +26,6 @@ source benches/lib/cluster.sh
 source benches/lib/redis.sh
 source benches/lib/turns.sh
 
-resident() {
-    awk '/^VmRSS/ { print $2 * 1024 }' "/proc/$1/status"
-}
-
 # Takes a port, its process, a name, and numbers of hashes and of fields in each. Prints the growth of the process per field.
 fill() {
     local before

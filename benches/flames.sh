@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Where the processor time of a node goes: flame graphs of one of three nodes while redis-benchmark has it read or write 100,000
-# keys, 16 requests at once over 50 connections. Draws docs/performance/{get,set}-at-{one,quorum}.svg. Needs cargo, curl, perf,
+# keys, 16 requests at once over 50 connections. Draws target/flames/{get,set}-at-{one,quorum}.svg. Needs cargo, curl, perf,
 # redis-tools and inferno (`cargo install inferno`); all stays on loopback.
 #
 #   flames.sh [COMMAND-at-LEVEL]...
@@ -8,7 +8,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 readonly NODES=3 ZONES=(default) MEMORY=512MiB
-readonly FIRST=${FIRST:-28800} SECONDS_EACH=${SECONDS_EACH:-4} OUT=${OUT:-docs/performance}
+readonly FIRST=${FIRST:-28800} SECONDS_EACH=${SECONDS_EACH:-4} OUT=${OUT:-target/flames}
 source benches/lib/cluster.sh
 
 load() {

@@ -1,144 +1,208 @@
 #!/usr/bin/env bash
-# What a request costs, beside Redis: servers and redis-benchmark take turns on one machine, 95 % GET and 5 % SET of 100,000 keys.
-# Counted is the processor time of all processes of a server, per request, which other load disturbs least; throughput and
-# latencies of the reads stand beside it. Prints a table of medians, and writes it as bars to the file named by PLOT.
+# What a command costs, beside Valkey or Redis: the two take turns under redis-benchmark with 50 connections and 100,000 keys.
+# It counts the processor time of all processes of a side, which other load disturbs least. Prints medians in Markdown.
 #
-#   peers.sh [one_node | streams | at_one | at_quorum]...
+#   peers.sh [one_node | three_nodes | at_quorum | at_one | six_nodes | memory | streams]...
 #
-# PEER names another server than redis-server, such as valkey-server.
-# TURNS is how often each server has its turn, LONGER how many times as long as usual that is: TURNS=10 LONGER=60 makes it ten
-# minutes and more under full load. Three nodes that share two processors have one thread each, or THREADS.
+# PEER names another server than redis-server, such as valkey-server. ONLY is a regular expression for the rows to measure.
+# Each side has TURNS turns of 0.7 s, or LONGER times that. Nodes share the processors, so each has one thread, or THREADS.
 #
-# Needs cargo, perl, redis-server and redis-tools; all stays on loopback.
+# Needs cargo, curl, redis-server and redis-tools; all stays on loopback.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-readonly NODES=3 ZONES=(default) MEMORY=512MiB
+readonly ZONES=(default) MEMORY=1GiB
 readonly FIRST=${FIRST:-28400} REDIS=${REDIS:-22300}
-readonly TURNS=${TURNS:-9} LONGER=${LONGER:-1} THREADS=${THREADS:-1}
+readonly TURNS=${TURNS:-5} LONGER=${LONGER:-1} THREADS=${THREADS:-1} ONLY=${ONLY:-.}
 source benches/lib/cluster.sh
 source benches/lib/redis.sh
+source benches/lib/turns.sh
 
-# One server has a processor to itself; a cluster and what drives it share all.
-generator=()
-if [[ $(nproc) -gt 1 ]]; then server=(taskset -c 0) generator=(taskset -c 1); fi
+# redis-benchmark puts 12 digits in the place of ANY, so keys have 16 bytes.
+readonly KEYS=${KEYS:-100000} ANY=__rand_int__
+readonly LIMITER="local n = redis.call('INCR', KEYS[1]) if n == 1 then redis.call('PEXPIRE', KEYS[1], 600000) end return n"
 
-# One turn: microseconds of processor time per request, reads per second, p50, p99 and p99.9 in ms.
-turn() {
-    local port=$1 connections=$2 pipeline=$3 size=$4 count=$5 before after run processes flags
-    read -ra processes <<<"$6"
-    read -ra flags <<<"$7"
-    run=(redis-benchmark -p "$port" -c "$connections" -P "$pipeline" -d "$size" --precision 3 "${flags[@]}")
-    before=$(ticks "${processes[@]}")
-    "${generator[@]}" "${run[@]}" -t "${MOSTLY:-get}" -n "$count" 2>/dev/null | tr '\r' '\n' >"$WORK/reads"
-    "${generator[@]}" "${run[@]}" -t set -n $((count / 19)) &>/dev/null
-    after=$(ticks "${processes[@]}")
-    # It tells p99.9 only among the steps towards 100 %, and all else in a summary after them.
-    awk -v cpu=$((after - before)) -v count=$((count + count / 19)) '
-        $2 == "<=" && $1 + 0 >= 99.9 && !rare { rare = $3 }
-        /throughput summary/ { reads = $3 }
-        /^ *avg +min +p50/ { getline; median = $3; high = $5 }
-        END { print cpu * 10000 / count, reads, median, high, rare }' "$WORK/reads"
+# A value of so many bytes.
+value() {
+    head -c "$1" /dev/zero | tr '\0' v
 }
 
-median() {
-    sort -g | awk '{ value[NR] = $1 } END { print value[int((NR + 1) / 2)] }'
+# Two sides, Shoal first: the port that is asked, the processes that count, and options of redis-benchmark.
+ports=() pids=() options=()
+
+# Takes a number of nodes and their further arguments. The peer's processes are those that start after them.
+shoal() {
+    NODES=$1
+    start_nodes --threads "$THREADS" --replicas $((NODES < 3 ? NODES : 3)) "${@:2}"
 }
 
-# compare NAME CONNECTIONS PIPELINE BYTES COUNT, with two sides, each a name, a port, its processes and options of the benchmark.
+# Takes the peer's port and a title.
+begin() {
+    ports=("$(port 0 0)" "$1") pids=("${started[*]:0:NODES}" "${started[*]:NODES}")
+    printf '\n%s\n\n| | Shoal us | Peer us | Ratio | Shoal/s | Peer/s |\n|---|---|---|---|---|---|\n' "$2"
+}
+
+# A primary with two replicas: as many copies as Shoal keeps.
+replicated() {
+    local i
+    redis "$REDIS" --repl-diskless-sync-delay 0
+    for i in 1 2; do redis $((REDIS + i)) --replicaof 127.0.0.1 "$REDIS" --dbfilename "$i.rdb"; done
+    until [[ $(redis-cli -p "$REDIS" INFO replication | grep -c state=online) == 2 ]]; do sleep 0.2; done
+}
+
+# Takes a number of keys and a command. Twelve random writes per key miss six keys in a million.
+fill() {
+    local side
+    for side in 0 1; do count "${ports[side]}" $((12 * $1)) "-P 16 ${options[side]} $2" >/dev/null; done
+}
+
+# Takes a name, the length of pipelines and a command. Prints a row.
 compare() {
-    local what=$1 load=("${@:2:3}" $(($5 * LONGER))) turn side order
+    local name=$1 side turn rate load=() requests=() result=()
+    (($2 == 1)) || name+=", pipelines of $2"
+    [[ $name =~ $ONLY ]] || return 0
     for side in 0 1; do
-        # shellcheck disable=SC2086 # Several options.
-        "${generator[@]}" redis-benchmark -p "${port[side]}" -c 50 -P 16 -d "$4" -n 1000000 -t set ${options[side]} &>/dev/null
-        : >"$WORK/side$side"
+        load[side]="-P $2 ${options[side]} $3"
+        read -r rate _ < <(count "${ports[side]}" $((2500 * $2 + 2500)) "${load[side]}") || fail "$name failed"
+        requests[side]=$((${rate%.*} * 7 * LONGER / 10))
     done
     for ((turn = 0; turn < TURNS; turn++)); do
-        if ((turn % 2)); then order=(1 0); else order=(0 1); fi
-        for side in "${order[@]}"; do
-            turn "${port[side]}" "${load[@]}" "${pids[side]}" "${options[side]}" >>"$WORK/side$side"
+        for side in $((turn % 2)) $((1 - turn % 2)); do
+            # shellcheck disable=SC2086
+            result[side]=$(measure "${ports[side]}" "${requests[side]}" "${load[side]}" ${pids[side]})
         done
-    done
-    local ratios line=()
-    ratios=$(paste -d ' ' "$WORK/side0" "$WORK/side1" | awk '{ print $1 / $6 }' | sort -g |
-        awk '{ value[NR] = $1 } END { printf "%.2f (%.2f to %.2f)", value[int((NR + 1) / 2)], value[1], value[NR] }')
-    for side in 0 1; do
-        for column in 1 2 3 4 5; do line+=("$(cut -d ' ' -f "$column" "$WORK/side$side" | median)"); done
-    done
-    printf '| %s | %.2f | %.2f | %s | %.0f | %.0f | %.2f, %.2f, %.1f | %.2f, %.2f, %.1f |\n' "$what" "${line[0]}" "${line[5]}" \
-        "$ratios" "${line[1]}" "${line[6]}" "${line[@]:2:3}" "${line[@]:7:3}" | tee -a "$WORK/table"
+        echo "${result[*]}"
+    done >"$WORK/turns"
+    # shellcheck disable=SC2016
+    echo "| $name |$(median %.2f '$1')$(median %.2f '$5')$(median %.2f '$1 / $5')$(median %d '$2')$(median %d '$6')"
 }
 
-heading() {
-    printf '\n%s\n\n| | Shoal us | Redis us | ratio | Shoal/s | Redis/s | Shoal p50, p99, p99.9 ms | Redis p50, p99, p99.9 ms |\n|---|---|---|---|---|---|---|---|\n' "$1"
+# Takes a name and a command.
+single_and_pipelined() {
+    compare "$1" 1 "$2"
+    compare "$1" 16 "$2"
 }
 
-# A node of its own, on one processor.
-lone_node() {
-    SEEDS="127.0.0.1:$(port 0 3)" start_node 0 --replicas 1 --threads 1
-    ready 0
+strings() {
+    fill "$KEYS" "SET key:$ANY $(value 100)"
+    single_and_pipelined "GET that hits" "GET key:$ANY"
+    single_and_pipelined SET "SET key:$ANY $(value 100)"
+}
+
+all_commands() {
+    local port script
+    strings
+    single_and_pipelined "GET that misses" "GET not:$ANY"
+    single_and_pipelined INCR "INCR sum:$ANY"
+    single_and_pipelined "INCR of one key" "INCR sum"
+    single_and_pipelined HSET "HSET map:$ANY field $(value 88)$ANY"
+    single_and_pipelined "ZADD to one key" "ZADD sorted $ANY name$ANY"
+    for port in "${ports[@]}"; do script=$(redis-cli -p "$port" SCRIPT LOAD "$LIMITER"); done
+    single_and_pipelined "EVALSHA of a rate limiter" "EVALSHA $script 1 lim:$ANY"
+}
+
+# A single server has a processor to itself; a cluster and its generator share all.
+pin() {
+    if (($(nproc) > 1)); then server=(taskset -c 0) generator=(taskset -c 1); fi
 }
 
 one_node() {
-    options=('-r 100000' '-r 100000')
-    lone_node
+    pin
+    shoal 1
     redis "$REDIS"
-    port=("$(port 0 0)" "$REDIS") pids=("${started[@]:0:2}")
-    heading "One node on one processor, beside one redis-server"
-    compare "50 connections" 50 1 100 200000
-    compare "50 connections, 16 at once" 50 16 100 2000000
-    compare "4 connections, 64 at once" 4 64 100 3000000
-    MOSTLY='set' compare "only SET, 50 connections" 50 1 100 200000
-    MOSTLY='set' compare "only SET, 16 at once" 50 16 100 1000000
-    compare "1 KiB, 50 connections, 16 at once" 50 16 1024 1000000
+    begin "$REDIS" "One node beside one server, on one processor"
+    all_commands
+    options=('-r 1000' '-r 1000')
+    fill 1000 "SET big:$ANY $(value 102400)"
+    compare "GET of 100 KiB" 1 "GET big:$ANY"
+    compare "SET of 100 KiB" 1 "SET big:$ANY $(value 102400)"
 }
 
-# Redis has nothing like it.
-streams() {
-    if [[ -z ${STREAMS:-} ]]; then STREAMS=$(benchmark streams); fi
-    lone_node
-    local turn before after count=$((5000000 * LONGER))
-    for ((turn = 0; turn < TURNS; turn++)); do
-        before=$(ticks "${started[0]}")
-        "${generator[@]}" "$STREAMS" --node "127.0.0.1:$(port 0 2)" --requests "$count" >"$WORK/reads"
-        after=$(ticks "${started[0]}")
-        echo "$(((after - before) * 10000000 / count)) $(<"$WORK/reads")"
-    done >"$WORK/streams"
-    printf '\n%s\n\n| us | reads/s | p50, p99, p99.9 of a batch, ms |\n|---|---|---|\n' \
-        "One node on one processor, read through 8 streams of gRPC, 64 keys to a message"
-    local column line=()
-    for column in 1 2 3 4 5; do line+=("$(cut -d ' ' -f "$column" "$WORK/streams" | median)"); done
-    awk '{ printf "| %.2f | %d | %s, %s, %s |\n", $1 / 1000, $2, $3, $4, $5 }' <<<"${line[*]}"
-}
-
-at_one() {
-    server=() generator=()
-    start_nodes --threads "$THREADS"
-    redis_cluster
-    # In a cluster redis-benchmark has a key for each slot. With -r it would have so many for each that hardly any is found.
-    port=("$(port 0 0)" $((REDIS + 1))) options=(--cluster --cluster)
-    pids=("${started[*]:0:3}" "${started[*]:3:6}")
-    heading "Three nodes, three owners for each key, at ONE, beside Redis Cluster: three masters, each with a replica"
-    compare "3 nodes at ONE, 16 at once" 50 16 100 600000
-    MOSTLY='set' compare "3 nodes at ONE, only SET, 16 at once" 50 16 100 600000
+three_nodes() {
+    shoal 3
+    replicated
+    begin "$REDIS" "Three nodes at ONE beside a primary with two replicas, through one address"
+    all_commands
 }
 
 at_quorum() {
-    server=() generator=()
-    start_nodes --threads "$THREADS" --read-consistency QUORUM --write-consistency QUORUM
-    redis "$REDIS"
-    port=("$(port 0 0)" "$REDIS") options=('-r 100000' '-r 100000') pids=("${started[*]:0:3}" "${started[3]}")
-    heading "Three nodes, three owners for each key, at QUORUM, beside one redis-server"
-    compare "3 nodes at QUORUM, 16 at once" 50 16 100 400000
+    shoal 3 --read-consistency QUORUM --write-consistency QUORUM
+    replicated
+    begin "$REDIS" "Three nodes at QUORUM beside a primary with two replicas, through one address"
+    strings
+}
+
+six_nodes() {
+    shoal 6
+    replicated
+    begin "$REDIS" "Six nodes at ONE beside a primary with two replicas, through one address: it owns half of the keys"
+    strings
+}
+
+# In a cluster redis-benchmark has a key for each slot, and times its runs in steps of 0.25 s: rates are coarse.
+at_one() {
+    shoal 3
+    # shellcheck disable=SC2119
+    redis_cluster
+    options=(--cluster --cluster)
+    begin $((REDIS + 1)) "Three nodes at ONE beside a cluster of three primaries and three replicas, through a cluster client"
+    fill 16384 "SET key:{tag} $(value 100)"
+    single_and_pipelined "GET that hits" "GET key:{tag}"
+    single_and_pipelined SET "SET key:{tag} $(value 100)"
+}
+
+# Takes a port, its process, a number of entries, the bytes of a value and options of SET. Prints the overhead per entry.
+overhead() {
+    local before
+    before=$(resident "$2")
+    awk -v entries="$3" -v rest="$(value "$4") $5" 'BEGIN { for (i = 0; i < entries; i++) printf "SET key:%012d %s\r\n", i, rest }' |
+        redis-cli -p "$1" --pipe >"$WORK/filled" || fail "$(tail -n 3 "$WORK/filled")"
+    # Tables that grow do so a while longer.
+    sleep 2
+    echo $((($(resident "$2") - before) / $3 - 16 - $4))
+}
+
+memory() {
+    local shape entries bytes expiry
+    printf '\n| Resident bytes per entry beyond key and value | Shoal | Peer |\n|---|---|---|\n'
+    for shape in '2000000 16' '2000000 100' '2000000 100 EX 10000' '500000 1024'; do
+        read -r entries bytes expiry <<<"$shape"
+        shoal 1
+        redis "$REDIS"
+        echo "| $shape | $(overhead "$(port 0 0)" "${started[0]}" "$entries" "$bytes" "$expiry")" \
+            "| $(overhead "$REDIS" "${started[1]}" "$entries" "$bytes" "$expiry") |"
+        stop_all
+    done
+}
+
+# The peers have nothing like it.
+streams() {
+    if [[ -z ${STREAMS:-} ]]; then STREAMS=$(benchmark streams); fi
+    pin
+    shoal 1
+    local turn before reads reads_each=$((5000000 * LONGER))
+    for ((turn = 0; turn < TURNS; turn++)); do
+        before=$(ticks "${started[0]}")
+        reads=$("${generator[@]}" "$STREAMS" --node "127.0.0.1:$(port 0 2)" --requests "$reads_each")
+        echo "$((($(ticks "${started[0]}") - before) * 10000000 / reads_each)) $reads"
+    done >"$WORK/turns"
+    printf '\n%s\n\n| us | reads/s | p99 of a batch, ms |\n|---|---|---|\n' \
+        "One node on one processor, read through 8 streams of gRPC, 64 keys to a message"
+    # shellcheck disable=SC2016
+    echo "|$(median %.2f '$1 / 1000')$(median %d '$2')$(median %.2f '$4')"
+}
+
+stop_all() {
+    end "${started[@]}"
+    started=()
+    rm -rf "$WORK"/state-* "$WORK"/*.rdb "$WORK"/nodes-*.conf
 }
 
 build
 parts=("$@")
-[[ $# -gt 0 ]] || parts=(one_node streams at_one at_quorum)
+[[ $# -gt 0 ]] || parts=(one_node three_nodes at_quorum at_one six_nodes memory streams)
 for part in "${parts[@]}"; do
+    server=() generator=() options=("-r $KEYS" "-r $KEYS")
     "$part"
-    end "${started[@]}"
-    started=()
-    rm -rf "$WORK"/state-*
+    stop_all
 done
-if [[ -n ${PLOT:-} ]]; then perl benches/lib/bars.pl "$(basename "${PEER:-redis-server}")" <"$WORK/table" >"$PLOT"; fi

@@ -13,11 +13,11 @@ redis() {
     done
 }
 
-# Three masters with a replica each.
+# Three masters with a replica each; arguments are more of each of them.
 redis_cluster() {
     local i all=()
     for ((i = 1; i <= 6; i++)); do
-        redis $((REDIS + i)) --cluster-enabled yes --cluster-config-file "nodes-$i.conf"
+        redis $((REDIS + i)) --cluster-enabled yes --cluster-config-file "nodes-$i.conf" --dbfilename "$i.rdb" "$@"
         all+=("127.0.0.1:$((REDIS + i))")
     done
     redis-cli --cluster create "${all[@]}" --cluster-replicas 1 --cluster-yes >"$WORK/create"
@@ -33,4 +33,9 @@ ticks() {
         sum=$((sum + fields[11] + fields[12]))
     done
     echo "$sum"
+}
+
+# Resident memory of a process, in bytes.
+resident() {
+    awk '/^VmRSS/ { printf "%.0f", $2 * 1024 }' "/proc/$1/status"
 }

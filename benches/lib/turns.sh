@@ -1,11 +1,14 @@
 # Turns of redis-benchmark, for the scripts that compare single commands. Sourced after redis.sh.
 # shellcheck shell=bash
 
+# What redis-benchmark is started by, such as taskset.
+generator=()
+
 # Takes a port, a count, and options with a command. Prints requests a second, p99 and the longest wait in ms.
 # An error of the server ends it.
 count() {
     # shellcheck disable=SC2086
-    redis-benchmark -p "$1" -n "$2" --csv $3 | tail -n 1 | tr -d '"' | awk -F, '{ print $2, $7, $8 }'
+    "${generator[@]}" redis-benchmark -p "$1" -n "$2" --csv $3 | tail -n 1 | tr -d '"' | awk -F, '{ print $2, $7, $8 }'
 }
 
 # The same, after the microseconds of processor time that each request takes the further arguments.
