@@ -37,7 +37,7 @@ const DEFAULT_READ_RATIO: f64 = 0.95;
 #[derive(Debug, Args)]
 pub(crate) struct Bench {
     /// What to speak
-    #[arg(long, value_enum, default_value_t = Protocol::Resp)]
+    #[arg(long, visible_alias = "protocol", value_enum, default_value_t = Protocol::Resp)]
     door: Protocol,
     /// Addresses of nodes, over which workers are spread [default: that frontend of a local node]
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', value_parser = address)]
@@ -344,6 +344,7 @@ pub(crate) mod tests {
             let plan = planned(&["--door", door]).unwrap();
             assert_eq!(plan.nodes.iter().map(ToString::to_string).collect::<Vec<_>>(), [node]);
         }
+        assert_eq!(planned(&["--protocol", "grpc"]).unwrap().protocol, Protocol::Grpc);
         assert_eq!(planned(&["--node", "a:1,b:2", "--node", "c:3"]).unwrap().nodes.len(), 3);
     }
 
