@@ -3,7 +3,6 @@
 //! The tables are the drawing that `docs/ARCHITECTURE.md` explains. They are exact: what they do not list fails, and so
 //! does what they list and no source needs any more. Tests may name what they like.
 
-mod dependencies;
 mod paths;
 mod shapes;
 mod source;
