@@ -1,21 +1,26 @@
 #!/usr/bin/env bash
-# A program elsewhere that depends on the client and the node by this repository's address: checks that cargo finds them with all
+# A program elsewhere that depends on the client and the node by a repository's address: checks that cargo finds them with all
 # they need. With `--build` also installs the command by that address, builds the program, and lets it talk to a node. That takes
 # three minutes, as some dependencies are built with other features than for the tests.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
-readonly ADDRESS=file://$PWD
 readonly FOLDER=$PWD/target/ci/elsewhere
+readonly ADDRESS=file://$FOLDER/shoal.git
 export CARGO_TARGET_DIR=$PWD/target
 
-if ! git ls-remote "$ADDRESS" HEAD >/dev/null 2>&1 || [[ $(git rev-parse --is-shallow-repository) != false ]]; then
-    echo "skipped: $ADDRESS is no whole git repository that others can fetch"
-    exit
-fi
+# Commits the files as they are to a new repository: cargo cannot fetch from a shallow clone or an unpacked archive. With a fixed
+# date, equal files make the same commit, so cargo's cache does not grow.
+publish() (
+    export GIT_DIR=${ADDRESS#file://} GIT_WORK_TREE=$PWD GIT_CONFIG_GLOBAL=/dev/null GIT_{AUTHOR,COMMITTER}_DATE='1000000000 +0000'
+    git init --quiet --initial-branch main
+    git add --all
+    git -c user.name=Shoal -c user.email=shoal@example.invalid commit --quiet --message Shoal
+)
 
 rm -rf "$FOLDER"
 mkdir -p "$FOLDER"
+publish
 cp -r .ci/elsewhere/src Cargo.lock "$FOLDER"
 {
     printf '[package]\nname = "elsewhere"\nedition = "2024"\n[workspace]\n[dependencies]\n'

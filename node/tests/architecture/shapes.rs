@@ -17,8 +17,6 @@ const SIMULATED: &[&str] = &[
 ];
 /// Where the simulation reaches into the product.
 const HOOKS: &[&str] = &["membership/src/hooks/", "node/src/replica/link/echo.rs"];
-/// Tests that another test runs, in a process of its own.
-const RUN_BY_ANOTHER: &[&str] = &["membership/src/gossip/tests/simulated.rs"];
 
 /// What is wrong with a source.
 pub(crate) fn faults(file: &str, text: &str) -> Vec<String> {
@@ -30,9 +28,6 @@ pub(crate) fn faults(file: &str, text: &str) -> Vec<String> {
         match *token {
             "select" if after.starts_with(&["!"]) && after.get(2) != Some(&"biased") => {
                 fault("select! without `biased;` draws its order from a generator nobody seeded");
-            }
-            "ignore" if everything[..at].ends_with(&["#", "["]) && !starts(file, RUN_BY_ANOTHER) => {
-                fault("an ignored test proves nothing");
             }
             "cfg" | "cfg_attr" if after.starts_with(&["("]) || after.starts_with(&["!"]) => {
                 let condition = after.iter().take_while(|token| !matches!(**token, "]" | ";" | "{"));
@@ -49,6 +44,10 @@ pub(crate) fn faults(file: &str, text: &str) -> Vec<String> {
             }
             _ => {}
         }
+    }
+    let is_excuse = |line: &str| line.starts_with("#[ignore") && !line.starts_with("#[ignore = \"needs ");
+    if text.lines().map(str::trim_start).any(is_excuse) {
+        fault("a test is ignored only for what a machine may lack: #[ignore = \"needs ...\"]");
     }
     let product = file.contains("/src/")
         && !file.starts_with("sim/")
@@ -85,6 +84,7 @@ fn sound_shapes_are_not_found() {
     for text in [
         "tokio::select! { biased; () = a => {} }",
         "// select! { #[ignore] cfg(madsim)",
+        "#[test]\n#[ignore = \"needs Redis\"]\nfn f() {}",
         "fn f() { g().unwrap_or_default(); }",
         "#[cfg(test)] mod tests { fn f() { g().unwrap(); } }",
         "#[cfg(not(windows))] fn f() { madsim(); }",

@@ -20,7 +20,7 @@
 //!
 //! Variables, files and jobs last until the page ends. Each page has a network namespace, so the default ports are free.
 //!
-//! `SHOAL_SNIPPETS_OF=docs/OPERATIONS.md cargo test -p shoal-node --test docs` checks one page.
+//! `SHOAL_SNIPPETS_OF=docs/OPERATIONS.md cargo test -p shoal-node --test docs -- --ignored documents` follows one page.
 #![cfg(not(madsim))]
 
 mod commands;
@@ -35,26 +35,19 @@ use follow::{Fault, Follower};
 use futures::{StreamExt as _, future, stream};
 use markdown::Document;
 use rules::Rule;
-use sandbox::{DONE_ELSEWHERE, NODE_MODULES, Network, PYTHON, Sandbox};
+use sandbox::{DONE_ELSEWHERE, Network, Sandbox};
 use std::{
     collections::BTreeMap,
     env,
     path::{Path, PathBuf},
-    process::Command,
 };
 use terminal::{PATIENCE, Terminal};
 use tokio::time::Instant;
 
-/// Programs that documents use and that not every machine has.
-const TOOLS: &[&str] = &["curl", "openssl", "perl", "redis-benchmark", "redis-cli", "redis-server"];
-/// Set to 1, what cannot be followed is a failure.
-const REQUIRED: &str = "SHOAL_REQUIRE_SNIPPETS";
 /// The only document to follow.
 const ONE: &str = "SHOAL_SNIPPETS_OF";
 /// Documents that are followed side by side: they mostly wait.
 const AT_ONCE: usize = 3;
-/// Interpreters that documents use, and what has to be there for the libraries that their programs use.
-const INTERPRETERS: &[(&str, &str)] = &[("python", PYTHON), ("node", NODE_MODULES)];
 
 fn workspace() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().canonicalize().unwrap()
@@ -85,6 +78,7 @@ fn every_block_of_every_document_is_accounted_for() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis, curl, openssl, perl and the libraries of node/tests/clients/install.sh"]
 async fn documents_do_what_they_say() {
     let workspace = workspace();
     let mut documents: Vec<Document> = Document::all(&workspace).into_iter().filter(is_followed).collect();
@@ -99,14 +93,7 @@ async fn documents_do_what_they_say() {
 
 /// Follows one document; returns what is wrong with it.
 async fn follow(document: &Document, workspace: &Path) -> Option<String> {
-    let network = match prepare(document).await {
-        Ok(network) => network,
-        Err(obstacle) => {
-            eprintln!("SKIPPED: {}: {obstacle}; {REQUIRED}=1 makes this a failure", document.name);
-            let required = env::var(REQUIRED).is_ok_and(|value| value == "1");
-            return required.then(|| format!("{}: {obstacle}", document.name));
-        }
-    };
+    let network = Network::find().await;
     let (sandbox, began) = (Sandbox::new(workspace), Instant::now());
     let outcome = Follower::new(document, &sandbox, &network, PATIENCE).follow().await;
     eprintln!("{}: followed in {:.1?}", document.name, began.elapsed());
@@ -125,41 +112,20 @@ fn is_followed(document: &Document) -> bool {
     document.blocks.iter().any(|block| rules::rule(block).is_ok_and(|rule| !read_only.contains(&rule)))
 }
 
-/// The network to follow a document in, or what is missing here.
-async fn prepare(document: &Document) -> Result<Network, String> {
-    let used = |tool: &&&str| document.blocks.iter().any(|block| block.text.contains(**tool));
-    let missing = |tool: &&&str| Command::new(tool).arg("--version").output().is_err();
-    let missing: Vec<&str> = TOOLS.iter().filter(used).filter(missing).copied().collect();
-    if !missing.is_empty() {
-        return Err(format!("not installed: {}", missing.join(", ")));
-    }
-    let runs = |name| document.blocks.iter().any(|block| rules::rule(block) == Ok(Rule::Program(name)));
-    let absent = |(name, path): &&(&'static str, &str)| runs(*name) && !workspace().join(path).exists();
-    if let Some((name, path)) = INTERPRETERS.iter().find(absent) {
-        return Err(format!(
-            "no libraries for {name} in {path}: node/tests/clients/install.sh puts them there"
-        ));
-    }
-    Network::find()
-        .await
-        .ok_or_else(|| "no network namespace may be made and the default ports are in use".into())
-}
-
 #[tokio::test]
 async fn the_tests_of_ci_are_those_of_the_readme() {
-    let Some(network) = Network::find().await else {
-        return eprintln!("SKIPPED: no network to run a terminal in");
-    };
+    let network = Network::without_ports();
     let sandbox = Sandbox::new(&workspace());
     let ci = workspace().join(".ci/run");
     // Its own function, with a cargo that only notes what it is asked.
     let run = format!(
-        "( set -euo pipefail; OUT=$HOME/ci; mkdir $OUT; eval \"$(sed -n '/^fail() {{/,/^}}/p;/^tests() {{/,/^}}/p' {})\"; tests )",
+        "( set -euo pipefail; OUT=$HOME/ci SHOAL_RELEASED=$HOME; mkdir $OUT; eval \"$(sed -n '/^fail() {{/,/^}}/p;/^tests() {{/,/^}}/p' {})\"; tests )",
         ci.display()
     );
     let ran = Terminal::open(&sandbox, &network, PATIENCE).run(&run).await;
     assert_eq!(ran.status, Ok(0), "{}", ran.printed);
-    assert_eq!(sandbox.done_elsewhere(), ["cargo test --workspace --no-fail-fast"], "{}", ran.printed);
+    let expected = "cargo test --workspace --no-fail-fast -- --include-ignored";
+    assert_eq!(sandbox.done_elsewhere(), [expected], "{}", ran.printed);
     let steps = std::fs::read_to_string(ci).unwrap();
     assert!(steps.lines().any(|line| line.starts_with("step ") && line.ends_with(" tests")));
     assert!(DONE_ELSEWHERE.iter().any(|(command, _)| *command == "test --workspace"));
@@ -171,27 +137,22 @@ mod planted {
     use super::*;
     use std::time::Duration;
 
-    /// Follows a document and returns what is found.
-    async fn fault(text: &str, patience: Duration) -> Option<String> {
-        let network = Network::find().await?;
+    const SOON: Duration = Duration::from_millis(500);
+
+    async fn check(text: &str, expected: &str) {
+        check_in(&Network::without_ports(), PATIENCE, text, expected).await;
+    }
+
+    /// Follows a document. Its first fault must contain `expected`; an empty one expects none.
+    async fn check_in(network: &Network, patience: Duration, text: &str, expected: &str) {
         let document = Document::read("planted.md", text);
         let workspace = workspace();
         let sandbox = Sandbox::new(&workspace);
         let found = rules::faults(&document, &workspace).into_iter().next();
-        let outcome = Follower::new(&document, &sandbox, &network, patience).follow().await;
-        Some(found.or(outcome.err().map(|Fault(text)| text)).unwrap_or_default())
-    }
-
-    async fn check(text: &str, expected: &str) {
-        check_within(PATIENCE, text, expected).await;
-    }
-
-    async fn check_within(patience: Duration, text: &str, expected: &str) {
-        match fault(text, patience).await {
-            Some(found) if expected.is_empty() => assert_eq!(found, "", "{text}"),
-            Some(found) => assert!(found.contains(expected), "{text}\n{expected:?} is not in {found:?}"),
-            None => eprintln!("SKIPPED: no network to run a terminal in"),
-        }
+        let outcome = Follower::new(&document, &sandbox, network, patience).follow().await;
+        let found = found.or(outcome.err().map(|Fault(text)| text)).unwrap_or_default();
+        assert_eq!(found.is_empty(), expected.is_empty(), "{text}\n{found}");
+        assert!(found.contains(expected), "{text}\n{expected:?} is not in {found:?}");
     }
 
     #[tokio::test]
@@ -223,13 +184,9 @@ mod planted {
     }
 
     #[tokio::test]
+    #[ignore = "needs the libraries of node/tests/clients/install.sh"]
     async fn a_program_that_fails_is_found() {
-        for (kind, name, text) in [("python", "python", "assert 1 == 2"), ("js", "node", "throw 1")] {
-            let installed = INTERPRETERS.iter().find(|(interpreter, _)| *interpreter == name).unwrap().1;
-            if !workspace().join(installed).exists() {
-                eprintln!("SKIPPED: {installed} is not there");
-                continue;
-            }
+        for (kind, text) in [("python", "assert 1 == 2"), ("js", "throw 1")] {
             check(&format!("```{kind}\n{text}\n```\n"), "planted.md:2: it exits with 1").await;
             check(&format!("```{kind}\n```\n"), "").await;
         }
@@ -237,14 +194,25 @@ mod planted {
 
     #[tokio::test]
     async fn a_command_that_does_not_end_is_found() {
-        let soon = Duration::from_millis(500);
-        check_within(soon, "```sh\nsleep 600\n```\n", "planted.md:2: it had not ended after 500ms").await;
+        check_in(
+            &Network::without_ports(),
+            SOON,
+            "```sh\nsleep 600\n```\n",
+            "planted.md:2: it had not ended after 500ms",
+        )
+        .await;
+    }
+
+    #[tokio::test]
+    #[ignore = "needs network namespaces, or the default ports"]
+    async fn a_node_that_does_not_get_ready_is_found() {
+        let network = Network::find().await;
         let alone = "target/release/shoal serve --seed 127.0.0.1:7382,127.0.0.1:7482";
         let expected = "planted.md:2: it was not ready after 500ms";
-        check_within(soon, &format!("```sh\n{alone}\n```\n"), expected).await;
+        check_in(&network, SOON, &format!("```sh\n{alone}\n```\n"), expected).await;
         let nothing = "target/release/shoal serve";
         let expected = "planted.md:2: it ended before it was ready";
-        check(&format!("```sh\n{nothing}\n```\n"), expected).await;
+        check_in(&network, PATIENCE, &format!("```sh\n{nothing}\n```\n"), expected).await;
     }
 
     #[tokio::test]

@@ -1,7 +1,10 @@
 //! What accounts for a block of each kind.
 
 use crate::markdown::{Block, Document};
-use std::{fs, path::Path};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
 
 /// Kinds that are for reading only.
 const PROSE: &[&str] = &["dockerfile", "ini", "text", "yaml"];
@@ -98,8 +101,12 @@ fn parse_json(text: &str) -> Result<(), serde_json::Error> {
 
 /// Whether a crate of the workspace has the document among its own documentation.
 fn is_tested(document: &Path, workspace: &Path) -> bool {
-    let sources = fs::read_dir(workspace).unwrap().map(|entry| entry.unwrap().path().join("src"));
-    sources.filter(|folder| folder.is_dir()).any(|folder| includes(&folder, document))
+    let mut crates = crates_in(workspace).flat_map(|outer| crates_in(&outer).chain([outer]));
+    crates.any(|folder| includes(&folder.join("src"), document))
+}
+
+fn crates_in(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).filter(|path| path.join("src").is_dir())
 }
 
 fn includes(folder: &Path, document: &Path) -> bool {

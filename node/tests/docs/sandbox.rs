@@ -19,14 +19,11 @@ pub(crate) const DONE_ELSEWHERE: &[(&str, &str)] = &[
     ("test --workspace", ".ci/run runs the tests by this command"),
     ("test -p shoal-node --test docs", "these tests"),
     ("bench -p shoal-benches", "they only measure; .ci/run's lints compile them"),
-    (
-        "run -p shoal-sim -- ",
-        "sim/tests/simulation.rs runs seeds, .ci/run the mutants, shoal-sim parses each of these",
-    ),
+    ("sim ", "sim/tests/simulation.rs runs seeds, .ci/run the mutants, shoal-sim parses each of these"),
 ];
 /// Where `node/tests/clients/install.sh` puts an interpreter and what its programs use, from the workspace.
-pub(crate) const PYTHON: &str = "target/clients/venv/bin/python";
-pub(crate) const NODE_MODULES: &str = "target/clients/node_modules";
+const PYTHON: &str = "target/clients/venv/bin/python";
+const NODE_MODULES: &str = "target/clients/node_modules";
 /// Addresses of the machines that documents speak of, and what stands for them where they cannot be had.
 const MACHINES: [(&str, &str); 3] =
     [("10.0.0.1", "127.10.0.1"), ("10.0.0.2", "127.10.0.2"), ("10.0.0.3", "127.10.0.3")];
@@ -41,8 +38,8 @@ const POLL: Duration = Duration::from_millis(50);
 pub(crate) enum Network {
     /// A namespace of its own, entered by this command.
     Own(&'static [&'static str]),
-    /// That of the machine, on which nobody uses the default ports. One terminal at a time may.
-    Shared { _turn: MutexGuard<'static, ()> },
+    /// That of the machine, on which one terminal at a time may use the default ports.
+    Shared { _turn: Option<MutexGuard<'static, ()>> },
 }
 
 static DEFAULT_PORTS: Mutex<()> = Mutex::const_new(());
@@ -53,12 +50,13 @@ pub(crate) struct Sandbox {
 }
 
 impl Network {
-    /// What this machine allows; `None` if documents cannot be followed here. Only Linux gives to each the addresses and
-    /// the process table that this takes.
-    pub(crate) async fn find() -> Option<Self> {
-        if !cfg!(target_os = "linux") {
-            return None;
-        }
+    /// For commands that open no port.
+    pub(crate) fn without_ports() -> Self {
+        Self::Shared { _turn: None }
+    }
+
+    /// A network in which the default ports are free.
+    pub(crate) async fn find() -> Self {
         let ways: [&'static [&'static str]; 2] = [&["unshare", "-n"], &["unshare", "-rn"]];
         let works = |way: &[&str]| {
             let mut command = Command::new(way[0]);
@@ -70,17 +68,18 @@ impl Network {
             command.status().is_ok_and(|status| status.success())
         };
         if let Some(way) = ways.into_iter().find(|way| works(way)) {
-            return Some(Self::Own(way));
+            return Self::Own(way);
         }
-        let _turn = DEFAULT_PORTS.lock().await;
+        let turn = DEFAULT_PORTS.lock().await;
         let deadline = Instant::now() + RELEASE;
         while !default_ports_are_free() {
-            if Instant::now() > deadline {
-                return None;
-            }
+            assert!(
+                Instant::now() < deadline,
+                "no network namespace can be made, and the default ports are in use"
+            );
             tokio::time::sleep(POLL).await;
         }
-        Some(Self::Shared { _turn })
+        Self::Shared { _turn: Some(turn) }
     }
 
     /// What makes a new namespace usable.

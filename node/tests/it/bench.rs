@@ -167,8 +167,9 @@ async fn a_node_that_is_not_there_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Redis or Valkey"]
 async fn redis_is_measured_by_the_same_load() {
-    let Some(server) = crate::redis_tools::find("redis-server") else { return };
+    let server = crate::redis_tools::find("redis-server");
     let address = free_addresses().resp;
     let port = address.port().to_string();
     let directory = tempfile::tempdir().unwrap();

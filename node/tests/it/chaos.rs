@@ -5,7 +5,7 @@
 //! roughly:
 //!
 //! ```text
-//! SHOAL_CHAOS_SEED=7 cargo test -p shoal-node --test it -- chaos --nocapture
+//! SHOAL_CHAOS_SEED=7 cargo test -p shoal-node --test it -- chaos --ignored --nocapture
 //! ```
 
 use crate::{
@@ -216,6 +216,7 @@ async fn converge(world: &World) {
 }
 
 #[test]
+#[ignore = "needs network namespaces"]
 fn processes_that_die_freeze_and_lose_each_other_keep_their_promises() {
     if !in_own_network("chaos::processes_that_die_freeze_and_lose_each_other_keep_their_promises") {
         return;
@@ -230,6 +231,7 @@ fn processes_that_die_freeze_and_lose_each_other_keep_their_promises() {
 const CUT: Duration = Duration::from_millis(1_700);
 
 #[test]
+#[ignore = "needs network namespaces"]
 fn nodes_that_have_lost_each_other_serve_as_soon_as_the_network_is_whole() {
     if !in_own_network("chaos::nodes_that_have_lost_each_other_serve_as_soon_as_the_network_is_whole") {
         return;

@@ -79,6 +79,7 @@ async fn status(i: usize) -> serde_json::Value {
 }
 
 #[test]
+#[ignore = "needs network namespaces"]
 fn one_name_for_all_founds_one_cluster_however_late_nodes_and_names_come() {
     if !in_own_network("founding::one_name_for_all_founds_one_cluster_however_late_nodes_and_names_come") {
         return;

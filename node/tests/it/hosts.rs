@@ -10,8 +10,6 @@ use std::{
 
 /// Set where a test runs for the second time, within a network that is its own.
 const INSIDE: &str = "SHOAL_TEST_OWN_NETWORK";
-/// Makes it fail where no network can be had, instead of being skipped.
-const REQUIRED: &str = "SHOAL_REQUIRE_SNIPPETS";
 
 /// Runs this test again in a network namespace of its own. Returns true within it: the test goes on only there.
 pub(crate) fn in_own_network(test: &str) -> bool {
@@ -24,14 +22,16 @@ pub(crate) fn in_own_network(test: &str) -> bool {
         command.stdout(Stdio::null()).stderr(Stdio::null()).status().is_ok_and(|status| status.success())
     };
     let ways: [&[&str]; 2] = [&["unshare", "-n"], &["unshare", "-rn"]];
-    let Some(way) = ways.into_iter().find(works) else {
-        assert!(env::var_os(REQUIRED).is_none(), "this machine lets nobody make a network");
-        eprintln!("SKIPPED: this machine lets nobody make a network");
-        return false;
-    };
+    let way = ways.into_iter().find(works).expect("unshare and ip cannot make a network namespace here");
     let mut again = Command::new(way[0]);
-    again.args(&way[1..]).arg(env::current_exe().unwrap()).args(["--exact", test, "--nocapture"]);
-    assert!(again.env(INSIDE, "").status().unwrap().success(), "{test} failed in its own network");
+    again.args(&way[1..]).arg(env::current_exe().unwrap()).env(INSIDE, "").stderr(Stdio::inherit());
+    let output = again.args(["--exact", test, "--include-ignored", "--nocapture"]).output().unwrap();
+    // A name that matches no test succeeds, too.
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert!(
+        output.status.success() && report.contains(" 1 passed;"),
+        "{test} in its own network: {report:?}"
+    );
     false
 }
 

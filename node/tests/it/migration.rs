@@ -36,13 +36,12 @@ struct Redis {
 }
 
 impl Redis {
-    /// `None`, loudly, on a machine without Redis and Valkey.
-    async fn start(options: &str) -> Option<Self> {
+    async fn start(options: &str) -> Self {
         Self::start_in(tempdir().unwrap(), free_addresses().resp, options).await
     }
 
-    async fn start_in(folder: TempDir, address: SocketAddr, options: &str) -> Option<Self> {
-        let mut command = Command::new(find("redis-server")?);
+    async fn start_in(folder: TempDir, address: SocketAddr, options: &str) -> Self {
+        let mut command = Command::new(find("redis-server"));
         let options =
             format!("--bind 127.0.0.1 --port {} --repl-diskless-sync-delay 0 {options}", address.port());
         let process =
@@ -50,16 +49,17 @@ impl Redis {
         eventually("Redis listens", async || connect_by(&format!("redis://{address}")).await.is_ok()).await;
         let client = connect(address).await;
         eventually("Redis has loaded", async || send::<()>(&client, "DBSIZE", b"").await.is_ok()).await;
-        Some(Self { address, client, process, folder })
+        Self { address, client, process, folder }
     }
 
     /// Redis 6 cannot choose the port of its cluster bus: that lies 10,000 above the other.
-    async fn start_shard() -> Option<Self> {
+    async fn start_shard() -> Self {
         let pairs = iter::repeat_with(|| free_addresses().resp.port())
             .map(|port| if port < 20_000 { [port, port + 10_000] } else { [port - 10_000, port] });
         let [address, _] = pairs
             .map(|ports| ports.map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port))))
-            .find(|addresses| addresses.iter().all(|address| is_free(*address)))?;
+            .find(|addresses| addresses.iter().all(|address| is_free(*address)))
+            .unwrap();
         Self::start_in(tempdir().unwrap(), address, "--cluster-enabled yes").await
     }
 
@@ -195,6 +195,7 @@ fn import(cluster: &TestCluster, line: &str) -> Process {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Redis or Valkey"]
 async fn an_import_follows_a_secured_redis_through_faults() {
     let (folder, authority, secured) = (tempdir().unwrap(), Authority::new("source"), free_addresses().resp);
     let (ca, signed) = (authority.write(folder.path()), authority.sign(LOOPBACK));
@@ -202,7 +203,7 @@ async fn an_import_follows_a_secured_redis_through_faults() {
     let tls =
         format!("--tls-port {} --tls-cert-file pem --tls-key-file pem --tls-auth-clients no", secured.port());
     let options = format!("{tls} --repl-diskless-sync no");
-    let Some(redis) = Redis::start_in(folder, free_addresses().resp, &options).await else { return };
+    let redis = Redis::start_in(folder, free_addresses().resp, &options).await;
     let (source, (mut cluster, target)) = (&redis.client, cluster(3).await);
     let rights = source::documented_rules();
     run(source, &format!("ACL SETUSER mover on >p@ss {rights}; XADD events * a b; SET grows a")).await;
@@ -240,8 +241,9 @@ async fn an_import_follows_a_secured_redis_through_faults() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Redis or Valkey"]
 async fn a_new_snapshot_empties_the_cluster_unless_the_import_merges() {
-    let Some(redis) = Redis::start("").await else { return };
+    let redis = Redis::start("").await;
     let (cluster, target) = cluster(1).await;
     redis.script(FILL, 1).await;
     let url = redis.url();
@@ -267,8 +269,9 @@ async fn a_new_snapshot_empties_the_cluster_unless_the_import_merges() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Redis or Valkey"]
 async fn an_import_follows_every_shard_of_a_redis_cluster_until_slots_move() {
-    let (Some(low), Some(high)) = (Redis::start_shard().await, Redis::start_shard().await) else { return };
+    let (low, high) = (Redis::start_shard().await, Redis::start_shard().await);
     for (shard, slots) in [(&low, 0..8192), (&high, 8192..16384)] {
         let slots: String = slots.map(|slot| format!(" {slot}")).collect();
         run(&shard.client, &format!("CLUSTER ADDSLOTS{slots}")).await;
@@ -301,11 +304,12 @@ async fn an_import_follows_every_shard_of_a_redis_cluster_until_slots_move() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Redis or Valkey"]
 async fn redis_migrates_keys_in_and_reads_dumps_and_exports() {
-    let Some(redis) = Redis::start("").await else { return };
+    let redis = Redis::start("").await;
     let (cluster, target) = cluster(1).await;
     redis.script(FILL, 1).await;
-    let Some(cli) = find("redis-cli") else { return };
+    let cli = find("redis-cli");
     let format = redis.format().await;
     run(&target, &format!("CONFIG SET dump_format {format}")).await;
     let line =
@@ -350,7 +354,7 @@ async fn redis_migrates_keys_in_and_reads_dumps_and_exports() {
 
     let folder = tempdir().unwrap();
     shoal(&cluster, &format!("export {}/dump.rdb --format {format}", folder.path().display()), 0).await;
-    let loaded = Redis::start_in(folder, free_addresses().resp, "").await.unwrap();
+    let loaded = Redis::start_in(folder, free_addresses().resp, "").await;
     assert_equal(&loaded.client, &redis.client).await;
     if format != "portable" {
         let expiries: Vec<i64> = ask(&loaded.client, "HTTL key:70 FIELDS 2 field1 field2").await;

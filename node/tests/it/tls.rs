@@ -2,7 +2,7 @@
 
 use crate::{
     certificates::{Authority, LOOPBACK, Signed},
-    child::{self, Process, Said},
+    child::{self, Process},
     cluster::{PATIENCE, TestCluster, eventually, patient},
 };
 use shoal_client::{CallOptions, Client, ClientConfig, ClientError, Consistency, Key, TlsConfig, Value};
@@ -63,15 +63,30 @@ async fn rest(mut stream: TcpStream) -> Vec<u8> {
     rest
 }
 
-/// Runs a tool; `None` where it is not installed.
-async fn tool(name: &str, arguments: &[&str]) -> Option<Said> {
-    if Command::new(name).arg("--version").output().is_err() {
-        eprintln!("SKIPPED: {name} is not installed");
-        return None;
-    }
+/// Runs a tool that must succeed, and returns what it printed.
+async fn tool(name: &str, arguments: &[&str]) -> String {
     let mut process = Process::start(name, Command::new(name).args(arguments));
-    let code = process.ended().await.code();
-    Some(Said { code, stdout: process.stdout_bytes(), stderr: process.stderr() })
+    assert!(process.ended().await.success(), "{name}: {}", process.stderr());
+    process.stdout()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs curl, and Redis or Valkey"]
+async fn redis_cli_and_curl_are_served_over_tls() {
+    let (authority, directory) = (Authority::new("ours"), tempfile::tempdir().unwrap());
+    let ca = authority.write(directory.path()).display().to_string();
+    let cluster = secured(&authority).await;
+    let [resp, http, _] = frontends(&cluster, 0);
+
+    let port = resp.port().to_string();
+    let arguments = ["-h", "127.0.0.1", "-p", &port, "--tls", "--cacert", &ca, "CL", "ALL", "SET", "k", "v"];
+    assert_eq!(tool(&crate::redis_tools::find("redis-cli"), &arguments).await, "OK\n");
+    let url = format!("https://{http}/cache/over-http");
+    let bytes = "content-type: application/octet-stream";
+    tool("curl", &["-sS", "--fail", "--cacert", &ca, "-X", "PUT", "-H", bytes, "--data-binary", "v", &url])
+        .await;
+    let read = ["-sS", "--cacert", &ca, "-H", "accept: application/octet-stream", &url];
+    assert_eq!(tool("curl", &read).await, "v");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -80,21 +95,6 @@ async fn every_frontend_serves_clients_that_speak_tls() {
     let ca = authority.write(directory.path()).display().to_string();
     let cluster = secured(&authority).await;
     let [resp, http, grpc] = frontends(&cluster, 0).map(|address| address.to_string());
-
-    let (_, port) = resp.split_once(':').unwrap();
-    let arguments = ["-h", "127.0.0.1", "-p", port, "--tls", "--cacert", &ca, "CL", "ALL", "SET", "k", "v"];
-    if let Some(cli) = crate::redis_tools::find("redis-cli") {
-        let said = tool(&cli, &arguments).await.unwrap();
-        assert_eq!((said.code, said.text()), (Some(0), "OK\n"), "{}", said.stderr);
-    }
-    let url = format!("https://{http}/cache/over-http");
-    let bytes = "content-type: application/octet-stream";
-    let write = ["-sS", "--fail", "--cacert", &ca, "-X", "PUT", "-H", bytes, "--data-binary", "v", &url];
-    if let Some(said) = tool("curl", &write).await {
-        assert_eq!(said.code, Some(0), "{}", said.stderr);
-        let read = ["-sS", "--cacert", &ca, "-H", "accept: application/octet-stream", &url];
-        assert_eq!(tool("curl", &read).await.unwrap().text(), "v");
-    }
 
     let ours = client(cluster.nodes[1].config.listen.grpc, Some(authority.trusted())).await.unwrap();
     let ours = ours.with_consistency(Consistency::All);

@@ -1,20 +1,20 @@
-//! Today's nodes beside those of the last release, and with what these have stored. The folder that `SHOAL_RELEASED` names holds
-//! the released command and what its nodes left behind.
+//! Today's nodes beside those of the releases. The folder that `SHOAL_RELEASED` names holds each release's command as
+//! `shoal-COMMIT-x86_64-linux.xz`, and what its nodes stored as `data-COMMIT.tar.xz`.
 //!
-//! Without that variable these tests are skipped.
+//! `.ci/run` knows the tests that need this folder by `upgrades::` in their paths.
+
+mod stored;
 
 use crate::{
-    child::{Process, shoal},
+    child::shoal,
     cluster::{connect, eventually, patient},
     databases::{self, connect_at_all},
-    hosts::{in_own_network, run},
     load::{Cell, Load},
-    processes::{Processes, serve},
+    processes::Processes,
     raw::{http_get, metric},
     users::refused,
 };
 use shoal_client::{CallOptions, Client, Key, Source, Value};
-use shoal_node::config::ListenAddresses;
 use std::{
     env, fs,
     fs::File,
@@ -25,31 +25,24 @@ use std::{
 };
 use tempfile::TempDir;
 
-const RELEASE: &str = "fefa150";
+pub(crate) const FIRST_RELEASE: &str = "fefa150";
 const RELEASE_WITH_EDITS: &str = "a29bb7a";
 
-/// A file of the release; `None`, and said so, where there is none.
-fn released(name: &str) -> Option<PathBuf> {
-    let file = env::var_os("SHOAL_RELEASED").map(|folder| Path::new(&folder).join(name));
-    let file = file.filter(|file| file.exists());
-    if file.is_none() {
-        eprintln!("SKIPPED: SHOAL_RELEASED names no folder with {name}");
-    }
+/// A file of a release.
+fn released(name: &str) -> PathBuf {
+    let file = Path::new(&env::var_os("SHOAL_RELEASED").expect("SHOAL_RELEASED is not set")).join(name);
+    assert!(file.exists(), "{} is missing", file.display());
     file
 }
 
-/// The released command, unpacked into `folder`.
-pub(crate) fn released_command(folder: &TempDir) -> Option<PathBuf> {
-    command_of(RELEASE, folder)
-}
-
-fn command_of(release: &str, folder: &TempDir) -> Option<PathBuf> {
-    let packed = released(&format!("shoal-{release}-x86_64-linux.xz"))?;
+/// The command of a release, unpacked into `folder`.
+pub(crate) fn command_of(release: &str, folder: &TempDir) -> PathBuf {
+    let packed = released(&format!("shoal-{release}-x86_64-linux.xz"));
     let command = folder.path().join("shoal");
     let unpacked = Command::new("xz").arg("-dc").arg(packed).stdout(File::create(&command).unwrap()).status();
     assert!(unpacked.unwrap().success());
     fs::set_permissions(&command, fs::Permissions::from_mode(0o755)).unwrap();
-    Some(command)
+    command
 }
 
 /// Has `command` run node `i`, and waits until the cluster is whole again.
@@ -65,9 +58,10 @@ async fn restart(processes: &mut Processes, i: usize, command: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the releases in SHOAL_RELEASED"]
 async fn nodes_are_upgraded_one_after_another_and_back_again_under_load() {
     let folder = tempfile::tempdir().unwrap();
-    let Some(old) = released_command(&folder) else { return };
+    let old = command_of(FIRST_RELEASE, &folder);
     let mut processes = Processes::start_by(&old, 3, 0, []);
     processes.all_ready().await;
     let load = Load::start(&[0, 1, 2].map(|i| processes.listen[i].resp), 6, 3);
@@ -116,9 +110,10 @@ async fn locks_once_all_are_upgraded(node: SocketAddr, are_upgraded: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the releases in SHOAL_RELEASED"]
 async fn atomic_operations_wait_for_an_older_member_that_is_down_through_all_restarts() {
     let folder = tempfile::tempdir().unwrap();
-    let Some(old) = released_command(&folder) else { return };
+    let old = command_of(FIRST_RELEASE, &folder);
     let mut processes = Processes::start_by(&old, 3, 0, []);
     processes.all_ready().await;
     let new = PathBuf::from(shoal().get_program());
@@ -143,9 +138,10 @@ async fn atomic_operations_wait_for_an_older_member_that_is_down_through_all_res
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the releases in SHOAL_RELEASED"]
 async fn atomic_operations_go_on_through_an_upgrade_and_back() {
     let folder = tempfile::tempdir().unwrap();
-    let Some(old) = command_of(RELEASE_WITH_EDITS, &folder) else { return };
+    let old = command_of(RELEASE_WITH_EDITS, &folder);
     let mut processes = Processes::start_by(&old, 3, 0, ["--request-timeout", "20s"]);
     processes.all_ready().await;
     let (new, job, mut count) = (PathBuf::from(shoal().get_program()), "x".repeat(2_000), 0);
@@ -161,9 +157,10 @@ async fn atomic_operations_go_on_through_an_upgrade_and_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the releases in SHOAL_RELEASED"]
 async fn the_release_follows_flushes_of_database_0_and_keeps_the_others_closed() {
     let folder = tempfile::tempdir().unwrap();
-    let Some(release) = released_command(&folder) else { return };
+    let release = command_of(FIRST_RELEASE, &folder);
     let mut processes = Processes::start();
     processes.all_ready().await;
     let new = &mut connect_at_all(processes.listen[0].resp).await;
@@ -179,9 +176,10 @@ async fn the_release_follows_flushes_of_database_0_and_keeps_the_others_closed()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the releases in SHOAL_RELEASED"]
 async fn the_release_cannot_join_a_cluster_that_has_users() {
     let folder = tempfile::tempdir().unwrap();
-    let Some(release) = released_command(&folder) else { return };
+    let release = command_of(FIRST_RELEASE, &folder);
     let mut processes = Processes::start_with(1, 1, ["--replicas", "1"]);
     processes.running[1].kill();
     processes.running[1] = processes.serve_by(&release, 1);
@@ -194,71 +192,4 @@ async fn the_release_cannot_join_a_cluster_that_has_users() {
         said.stderr.contains("runs an older release")
     })
     .await;
-}
-
-#[test]
-fn what_the_release_has_stored_is_opened_whole() {
-    let Some(stored) = released(&format!("data-{RELEASE}.tar.xz")) else { return };
-    if !in_own_network("upgrades::what_the_release_has_stored_is_opened_whole") {
-        return;
-    }
-    run("ip link set lo up");
-    let folder = tempfile::tempdir().unwrap();
-    let unpacked = Command::new("tar").arg("-xJf").arg(stored).arg("-C").arg(folder.path()).status();
-    assert!(unpacked.unwrap().success());
-    let listen = [0, 100, 200].map(|step| {
-        let [resp, http, grpc, gossip] =
-            [7379, 7380, 7381, 7382].map(|port| SocketAddr::from(([127, 0, 0, 1], port + step)));
-        ListenAddresses { resp, http, grpc, gossip, memcached: None }
-    });
-    let nodes = listen.iter().enumerate().map(|(i, frontends)| {
-        let mut command = serve(&listen, *frontends, &folder.path().join(format!("state-{i}")));
-        command.args(["--max-memory", "64MiB", "--snapshot-dir"]);
-        command.arg(folder.path().join(format!("snapshot-{i}")));
-        Process::start(format!("node {i}"), &mut command)
-    });
-    let _nodes: Vec<Process> = nodes.collect();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    runtime.block_on(async {
-        for node in &listen {
-            eventually(&format!("{} is ready", node.gossip), async || {
-                http_get(node.http, "/health/ready").await.0 == 200
-            })
-            .await;
-        }
-        for node in &listen {
-            check(node.resp).await;
-        }
-    });
-}
-
-/// Everything that was stored is found through a node.
-async fn check(node: SocketAddr) {
-    let mut client = connect(node).await;
-    let mut expected: Vec<(Vec<u8>, Option<Vec<u8>>)> = vec![
-        (b"\x00\xff bin \r\n".to_vec(), Some((0..=255).collect())),
-        (b"big".to_vec(), Some(vec![b'x'; 300_000])),
-        (b"empty".to_vec(), Some(Vec::new())),
-        ("größe".into(), Some("ü".repeat(10).into())),
-    ];
-    expected.extend((0..2_000).map(|n| {
-        let value = (n % 10 != 0).then(|| format!("value {n}").into_bytes());
-        (format!("plain:{n}").into_bytes(), value)
-    }));
-    expected.extend(
-        (0..500).map(|n| (format!("ttl:{n}").into_bytes(), Some(format!("expires {n}").into_bytes()))),
-    );
-    for part in expected.chunks(500) {
-        let mut get = redis::cmd("CL");
-        get.arg("QUORUM").arg("MGET");
-        part.iter().for_each(|(key, _)| {
-            get.arg(key);
-        });
-        let found: Vec<Option<Vec<u8>>> = get.query_async(&mut client).await.unwrap();
-        for ((key, expected), found) in part.iter().zip(&found) {
-            assert!(found == expected, "{}", String::from_utf8_lossy(key));
-        }
-    }
-    let expires: u64 = redis::cmd("EXPIRETIME").arg("ttl:7").query_async(&mut client).await.unwrap();
-    assert_eq!(expires, 4_000_000_000);
 }

@@ -30,10 +30,9 @@ async fn a_backup_goes_through_a_pipe_and_reports_beside_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Redis or Valkey"]
 async fn the_output_of_redis_cli_imports() {
-    let (Some(cli), Some(redis)) = (find("redis-cli"), Redis::start("--repl-diskless-sync yes").await) else {
-        return;
-    };
+    let (cli, redis) = (find("redis-cli"), Redis::start("--repl-diskless-sync yes").await);
     run(&redis.client, "SET k v").await;
     let (port, (cluster, target)) = (redis.address.port().to_string(), cluster(1).await);
     let mut tool = Process::start(
@@ -49,8 +48,9 @@ async fn the_output_of_redis_cli_imports() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Redis or Valkey"]
 async fn no_file_of_a_real_append_only_log_imports_as_complete() {
-    let Some(redis) = Redis::start("--appendfsync always").await else { return };
+    let redis = Redis::start("--appendfsync always").await;
     run(&redis.client, "SET k old; CONFIG SET appendonly yes").await;
     let is_rewritten = async || redis.statistic("aof_rewrite_in_progress").await == 0;
     eventually("the log has its base", is_rewritten).await;

@@ -24,12 +24,13 @@ async fn following(cluster: &TestCluster, url: &str) -> Process {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Redis or Valkey"]
 async fn failover_promotes_the_real_replica_and_the_import_goes_on() {
-    let Some(primary) = Redis::start("").await else { return };
+    let primary = Redis::start("").await;
     let (cluster, target) = cluster(1).await;
     // Redis takes the first of its replicas that has caught up.
     let mut import = following(&cluster, &primary.url()).await;
-    let replica = Redis::start(&format!("--replicaof 127.0.0.1 {}", primary.address.port())).await.unwrap();
+    let replica = Redis::start(&format!("--replicaof 127.0.0.1 {}", primary.address.port())).await;
     run(&primary.client, "SET k before").await;
     assert_eq!(ask::<u32>(&primary.client, "WAIT 2 55000").await, 2);
 
@@ -44,8 +45,9 @@ async fn failover_promotes_the_real_replica_and_the_import_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Redis or Valkey"]
 async fn neither_failover_nor_shutdown_waits_for_an_import_that_is_the_only_replica() {
-    let Some(mut redis) = Redis::start("--min-replicas-to-write 1").await else { return };
+    let mut redis = Redis::start("--min-replicas-to-write 1").await;
     let (cluster, target) = cluster(1).await;
     let import = following(&cluster, &redis.url()).await;
     assert!(import.stderr().contains("counts the import towards min-replicas-to-write"));
@@ -67,10 +69,9 @@ async fn neither_failover_nor_shutdown_waits_for_an_import_that_is_the_only_repl
 
 /// The offset of a source that has never had a replica is 0, like that of a replica that has acknowledged nothing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Redis or Valkey"]
 async fn failover_passes_over_an_import_that_waits_for_its_snapshot() {
-    let Some(redis) = Redis::start("--repl-diskless-sync yes --repl-diskless-sync-delay 3600").await else {
-        return;
-    };
+    let redis = Redis::start("--repl-diskless-sync yes --repl-diskless-sync-delay 3600").await;
     let (cluster, _) = cluster(1).await;
     let import = import(&cluster, &redis.url());
     eventually("it is a replica", async || redis.statistic("connected_slaves").await == 1).await;
@@ -81,8 +82,9 @@ async fn failover_passes_over_an_import_that_waits_for_its_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Redis or Valkey"]
 async fn an_import_copies_keys_while_its_source_is_out_of_memory_or_connections() {
-    let Some(redis) = Redis::start("").await else { return };
+    let redis = Redis::start("").await;
     let (source, (cluster, target)) = (&redis.client, cluster(1).await);
     run(source, &format!("ACL SETUSER mover on >secret {}", documented_rules())).await;
     run(source, "RPUSH a 1 2 3; CONFIG SET maxmemory 1").await;
@@ -102,8 +104,9 @@ async fn an_import_copies_keys_while_its_source_is_out_of_memory_or_connections(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Redis or Valkey"]
 async fn an_import_names_what_it_lacks_before_the_source_forks() {
-    let Some(redis) = Redis::start("").await else { return };
+    let redis = Redis::start("").await;
     let (source, (cluster, target)) = (&redis.client, cluster(1).await);
     let line = format!("import redis://mover:secret@{}", redis.address);
     let allow = async |rules| {
@@ -142,8 +145,9 @@ async fn an_import_names_what_it_lacks_before_the_source_forks() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Redis or Valkey"]
 async fn an_import_from_a_sentinel_names_the_primary() {
-    let (Some(server), Some(primary)) = (find("redis-server"), Redis::start("").await) else { return };
+    let (server, primary) = (find("redis-server"), Redis::start("").await);
     let (folder, address) = (tempdir().unwrap(), free_addresses().resp);
     let (own, watched) = (address.port(), primary.address.port());
     let settings = format!("bind 127.0.0.1\nport {own}\nsentinel monitor shop 127.0.0.1 {watched} 1\n");

@@ -135,6 +135,7 @@ async fn a_chosen_ca_may_sign_legacy_certificates_and_a_public_one_may_not() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Redis or Valkey"]
 async fn an_import_and_redis_show_each_other_certificates_of_version_1() {
     let (folder, port, ca) = (tempdir().unwrap(), free_addresses().resp.port(), certificate("CA: ca", None));
     let write = |name: &str, signed: &Signed| {
@@ -147,7 +148,7 @@ async fn an_import_and_redis_show_each_other_certificates_of_version_1() {
     let ca = write("ca", &ca);
     let options =
         format!("--tls-port {port} --tls-cert-file {server} --tls-key-file {server} --tls-ca-cert-file {ca}");
-    let Some(redis) = Redis::start(&options).await else { return };
+    let redis = Redis::start(&options).await;
     run(&redis.client, "SET k v").await;
     let (cluster, target) = cluster(1).await;
     for (options, code, words) in [

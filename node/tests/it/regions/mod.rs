@@ -5,6 +5,7 @@
 
 mod reads;
 mod refusals;
+mod upgrades;
 mod world;
 
 use crate::{child::run, cluster::patient};

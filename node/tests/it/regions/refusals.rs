@@ -7,18 +7,17 @@ use super::{
 use crate::{
     certificates::{Authority, LOOPBACK},
     child::{run, shoal},
-    upgrades::released_command,
 };
 use std::fs;
 
 /// Waits until `shoal status` says `text` of the region's first node.
-async fn says(region: &Region, text: &str) {
+pub(super) async fn says(region: &Region, text: &str) {
     let node = region.listen[0].grpc.to_string();
     until(text, async || run(&["status", "--node", &node], b"").await.text().contains(text)).await;
 }
 
 /// A region of one node that knows `eu`, and does not run yet.
-fn beside(eu: &Region, name: &str, options: &str) -> Region {
+pub(super) fn beside(eu: &Region, name: &str, options: &str) -> Region {
     let mut region = Region::new(1, options);
     region.name(name, &format!("eu={}", eu.listen[0].grpc));
     region
@@ -76,24 +75,6 @@ async fn regions_link_over_tls() {
         [&eu, &us].iter().all(|it| it.running[0].stderr().contains("linked to a region"))
     })
     .await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn regions_begin_when_every_member_is_upgraded() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(old) = released_command(&folder) else { return };
-    let mut eu = Region::new(2, SMALL);
-    let mut us = beside(&eu, "us", SMALL);
-    let released = eu.serve(1, Some(&old));
-    eu.name("eu", &format!("us={}", us.listen[0].grpc));
-    eu.running = vec![eu.serve(0, None), released];
-    eu.ready().await;
-    eu.run("CL ALL SET early 1").await;
-    us.start();
-    says(&us, "runs an older release").await;
-    eu.running[1].kill();
-    eu.running[1] = eu.serve(1, None);
-    us.shows("GET early", Some("1")).await;
 }
 
 #[test]
