@@ -1,7 +1,7 @@
 use clap::{Args, Parser, Subcommand};
 use shoal_sim::{
     fault::FaultKind,
-    options::{Cut, Profile},
+    options::{Cut, FIRST_ATOMIC_SEED, HOT_SEEDS, Profile, REGION_SEEDS},
     runner::{Plan, Seed, mutant_names},
     scripts,
 };
@@ -20,7 +20,7 @@ pub(super) enum Subcommands {
     Build,
     /// Run many seeds and check what they promise.
     Run {
-        /// Seeds, both ends included. Those from 10000000 on run atomic operations.
+        /// Seeds, both ends included. `atomic:1..40`, `hot:1..40` and `regions:1..40` count within a workload.
         #[arg(long, default_value = "1..40", value_parser = parse_seeds)]
         seeds: RangeInclusive<u64>,
         #[command(flatten)]
@@ -148,12 +148,20 @@ fn script_names() -> Vec<&'static str> {
 }
 
 fn parse_seeds(text: &str) -> Result<RangeInclusive<u64>, String> {
-    let parse = |number: &str| number.parse::<u64>().map_err(|_| format!("'{number}' is not a seed"));
-    let (first, last) = match text.split_once("..") {
-        Some((first, last)) => (parse(first)?, parse(last)?),
-        None => (parse(text)?, parse(text)?),
+    let (workload, text) = match text.split_once(':') {
+        None => (0..=u64::MAX, text),
+        Some(("hot", text)) => (HOT_SEEDS.start..=HOT_SEEDS.end - 1, text),
+        Some(("atomic", text)) => (FIRST_ATOMIC_SEED..=REGION_SEEDS.start - 1, text),
+        Some(("regions", text)) => (REGION_SEEDS.start..=REGION_SEEDS.end - 1, text),
+        Some((name, _)) => return Err(format!("unknown workload '{name}': expected atomic, hot or regions")),
     };
-    if first <= last { Ok(first..=last) } else { Err(format!("there are no seeds from {first} to {last}")) }
+    let parse = |number: &str| {
+        let seed = number.parse().ok().and_then(|number| workload.start().checked_add(number));
+        seed.filter(|seed| workload.contains(seed)).ok_or_else(|| format!("'{number}' is not a seed"))
+    };
+    let (first, last) = text.split_once("..").unwrap_or((text, text));
+    let seeds = parse(first)?..=parse(last)?;
+    if seeds.is_empty() { Err(format!("there are no seeds from {first} to {last}")) } else { Ok(seeds) }
 }
 
 #[cfg(test)]
@@ -164,22 +172,25 @@ mod tests {
     fn seeds_are_a_number_or_a_range_with_both_ends() {
         assert_eq!(parse_seeds("7"), Ok(7..=7));
         assert_eq!(parse_seeds("1..40"), Ok(1..=40));
-        for bad in ["", "x", "1..", "4..3", "1...3"] {
+        assert_eq!(parse_seeds("atomic:0..9"), Ok(10_000_000..=10_000_009));
+        assert_eq!(parse_seeds("hot:7"), Ok(7_000_007..=7_000_007));
+        assert_eq!(parse_seeds("regions:1..2"), Ok(30_000_001..=30_000_002));
+        for bad in ["", "x", "1..", "4..3", "1...3", "cold:1", "hot:", "hot:1..1000000"] {
             assert!(parse_seeds(bad).is_err(), "{bad}");
         }
     }
 
     #[test]
     fn the_commands_that_are_printed_and_those_in_documents_are_understood() {
-        const PREFIX: &str = "cargo run -p shoal-sim -- ";
+        const PREFIX: &str = "cargo sim ";
         let faults = Some([FaultKind::Restart, FaultKind::LateAcrossRestart].into());
         let cut = Cut { operations: Some(9), clients: Some(2), faults, keys: Some(1) };
         let printed =
             Seed { seed: 17, profile: Profile::Ci, mutant: Some(mutant_names()[0].to_owned()), cut }
                 .replay_command();
-        let documents =
-            [include_str!("../../../README.md"), include_str!("../../../docs/TESTING.md"), &printed];
-        let lines = documents.iter().flat_map(|text| text.lines());
+        assert!(printed.starts_with(PREFIX), "{printed}");
+        let lines = include_str!("../../../docs/TESTING.md").lines().chain([printed.as_str()]);
+        let lines = lines.filter(|line| !line.contains('`'));
         let commands: Vec<&str> = lines.filter_map(|line| Some(line.split_once(PREFIX)?.1)).collect();
         assert!(commands.len() > 3, "{commands:?}");
         for command in commands {

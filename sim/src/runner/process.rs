@@ -49,7 +49,7 @@ impl Seed {
         // No fault at all is the empty word, which a shell sees only in quotes.
         let word = |word: &String| if word.is_empty() { " ''".to_owned() } else { format!(" {word}") };
         let cut: String = self.cut.flags().iter().map(word).collect();
-        format!("cargo run -p shoal-sim -- replay {} --profile {}{mutant}{cut}", self.seed, self.profile)
+        format!("cargo sim replay {} --profile {}{mutant}{cut}", self.seed, self.profile)
     }
 
     /// The command of the simulation itself.
@@ -193,7 +193,7 @@ mod tests {
             "seed 17",
             "lost a write",
             "\"seed\":17",
-            "cargo run -p shoal-sim -- replay 17 --profile ci --mutant vote_when_empty --clients 2",
+            "cargo sim replay 17 --profile ci --mutant vote_when_empty --clients 2",
             "--timeline seed-17.html",
         ] {
             assert!(shown.contains(part), "{part} in {shown}");
