@@ -14,6 +14,7 @@ redis() {
 }
 
 # Three masters with a replica each; arguments are more of each of them.
+# shellcheck disable=SC2120
 redis_cluster() {
     local i all=()
     for ((i = 1; i <= 6; i++)); do
