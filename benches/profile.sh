@@ -27,7 +27,7 @@ shares() {
         /tokio|futures|core::future|clock_gettime|epoll/ { part = 5 }
         /prost|h2::|hyper|tonic|shoal_proto::(wire|convert)|replica::(link|server)/ { part = 4 }
         /frontend::/ { part = 3 }
-        /shoal_node::store/ { part = 2 }
+        /shoal_store::/ { part = 2 }
         /mem(move|cpy|set)|malloc|free|mi_/ { part = 6 }
         $2 == "[k]" { part = 1 }
         { share[part] += $1; all += $1 }

@@ -1,6 +1,11 @@
-//! Every bound of a node, in one place.
+//! The bounds of a node. An inner crate keeps its own, and this module re-exports the public ones.
 
 use std::time::Duration;
+
+pub use shoal_store::limits::{
+    REGION_OVERDUE_STEPS, REGION_SAMPLE_USES, SMALL_COLLECTION_BYTES, STORE_SHARD_BYTES,
+    STORE_SHARD_BYTES_MAX, STORE_SHARD_BYTES_MIN, STORE_SHARDS, TAG_BUCKET,
+};
 
 /// Requests to one peer that may be queued or in flight: beyond it a write becomes a hint and a read asks elsewhere.
 pub const PEER_QUEUE: usize = 4_096;
@@ -76,8 +81,6 @@ pub const SHARED_ROUND_WORK_BYTES: usize = 256 * 1024;
 pub const ELEMENT_WORK_BYTES: usize = 96;
 /// Edits of larger collections travel as patches. A smaller one travels whole, which no owner can refuse for lack of its base.
 pub const UNPATCHED_BYTES: usize = 1024;
-/// The store packs a collection up to this size like a string, and copies it for each read and edit.
-pub const SMALL_COLLECTION_BYTES: usize = 4096;
 /// Values that a command on several hash slots fetches, together.
 pub const CROSS_SLOT_BYTES: usize = 64 * 1024 * 1024;
 /// Of them, how many it fetches at once.
@@ -504,8 +507,6 @@ pub const ROUND_ANSWER: Duration = Duration::from_secs(2);
 pub const TOMBSTONE_LIFE: Duration = Duration::from_secs(3600);
 /// The part of a node's memory that is for tombstones alone.
 pub const TOMBSTONE_SHARE: f64 = 0.05;
-/// How long the time is of whose stamps owners compare what they hold in one number.
-pub const TAG_BUCKET: Duration = Duration::from_secs(10);
 
 /// Regions, this one included.
 pub const REGIONS: usize = 8;
@@ -531,10 +532,6 @@ pub const REGION_ANSWER: Duration = Duration::from_secs(30);
 pub const REGION_COMPARISONS: usize = 24;
 /// Keys that one request of a comparison asks for.
 pub const REGION_FETCHED_KEYS: usize = 256;
-/// After so many settle steps without a comparison, a dropped eviction record counts as a gap.
-pub const REGION_OVERDUE_STEPS: u32 = 6;
-/// The uses that one sampled read counts for in other regions.
-pub const REGION_SAMPLE_USES: u32 = 4;
 /// How far the times of two regions may differ.
 pub const REGION_CLOCK_OFFSET: Duration = Duration::from_secs(5);
 
@@ -555,18 +552,8 @@ pub const REPORT_TIMEOUT: Duration = Duration::from_millis(300);
 /// How long their reports are good for: however many ask, nodes are not asked more often.
 pub const REPORT_LIFE: Duration = Duration::from_secs(1);
 
-/// Bytes beyond which a shard of the store is not made: there are as many shards as that takes, in powers of two.
-pub const STORE_SHARD_BYTES: u64 = 48 * 1024 * 1024;
-/// Shards that a store has at least, lest threads wait for each other, as long as each is as large as the least.
-pub const STORE_SHARDS: u64 = 8;
-/// The least that a shard is made for where there are several: the largest value and others beside it.
-pub const STORE_SHARD_BYTES_MIN: u64 = 16 * 1024 * 1024;
-/// A shard that cannot evict has a reserve beyond its limit, of one part in so many, for the writes that drain or refill it.
-pub(crate) const STORE_RESERVE_PART: u64 = 4;
 /// Bytes that scripts may add at one leader to a prefix that has reached its quota, until its usage falls.
 pub(crate) const QUOTA_RESERVE_BYTES: u64 = 256 * 1024;
-/// The most that a shard can hold, whatever the store's limit is raised to.
-pub const STORE_SHARD_BYTES_MAX: u64 = 96 * 1024 * 1024;
 
 const KEY_AND_VALUE: usize = shoal_proto::types::MAX_KEY_BYTES + shoal_proto::types::MAX_VALUE_BYTES;
 

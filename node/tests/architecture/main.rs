@@ -21,7 +21,8 @@ const CRATES: &Edges = &[
     ("shoal_proto", &[]),
     ("shoal_membership", &["shoal_proto"]),
     ("shoal_client", &["shoal_membership", "shoal_proto"]),
-    ("shoal_node", &["shoal_membership", "shoal_proto"]),
+    ("shoal_store", &["shoal_membership", "shoal_proto"]),
+    ("shoal_node", &["shoal_membership", "shoal_proto", "shoal_store"]),
     ("shoal", &["shoal_client", "shoal_membership", "shoal_node", "shoal_proto"]),
     ("shoal_benches", &["shoal_node", "shoal_proto"]),
     ("shoal_models", &["shoal_proto"]),
@@ -110,7 +111,7 @@ const NODE: &Edges = &[
     ("shoal_node::ring", &["limits", "mutant", "replica"]),
     ("shoal_node::anti_entropy", &["limits", "runtime_config", "metrics", "mutant", "replica"]),
     ("shoal_node::snapshot", &["limits", "replica", "store"]),
-    ("shoal_node::store", &["limits", "mutant"]),
+    ("shoal_node::store", &[]),
     ("shoal_node::timekeeper", &["limits", "metrics", "replica"]),
     ("shoal_node::tls", &["metrics"]),
     ("shoal_node::workers", &[]),
@@ -198,23 +199,23 @@ const PURE: &[&str] = &[
     "shoal_node::ring::founding",
     "shoal_node::anti_entropy::decide",
     "shoal_node::anti_entropy::mend",
-    "shoal_node::store::arena",
-    "shoal_node::store::body",
-    "shoal_node::store::census",
-    "shoal_node::store::class",
-    "shoal_node::store::entries",
-    "shoal_node::store::found",
-    "shoal_node::store::index",
-    "shoal_node::store::links",
-    "shoal_node::store::list",
-    "shoal_node::store::loan",
-    "shoal_node::store::order",
-    "shoal_node::store::policy",
-    "shoal_node::store::record",
-    "shoal_node::store::scan",
-    "shoal_node::store::shard",
-    "shoal_node::store::stats",
-    "shoal_node::store::wheel",
+    "shoal_store::arena",
+    "shoal_store::body",
+    "shoal_store::census",
+    "shoal_store::class",
+    "shoal_store::entries",
+    "shoal_store::found",
+    "shoal_store::index",
+    "shoal_store::links",
+    "shoal_store::list",
+    "shoal_store::loan",
+    "shoal_store::order",
+    "shoal_store::policy",
+    "shoal_store::record",
+    "shoal_store::scan",
+    "shoal_store::shard",
+    "shoal_store::stats",
+    "shoal_store::wheel",
     "shoal_node::timekeeper::readings",
     "shoal_proto::types",
     "shoal_sim::atomic",
@@ -293,6 +294,7 @@ const KEPT: &Edges = &[
             "shoal_proto::results",
         ],
     ),
+    ("shoal_store", &["shoal_node::limits", "shoal_node::store", "shoal_store"]),
     ("std::env", &["shoal::cli", "shoal_benches", "shoal_membership::hooks::mutant", "shoal_sim"]),
     (
         "std::fs",
@@ -520,7 +522,13 @@ mod planted {
     fn a_module_that_no_table_lists_is_found() {
         let sources = planted("node/src/cleverness.rs", "");
         check(&unlisted(&sources), "node/src/cleverness.rs: no table lists shoal_node::cleverness");
-        assert!(unlisted(&planted("node/src/store/cleverness.rs", "")).is_empty());
+        assert!(unlisted(&planted("node/src/replica/cleverness.rs", "")).is_empty());
+    }
+
+    #[test]
+    fn an_inner_crate_that_no_table_lists_is_found() {
+        let sources = planted("node/flash/src/lib.rs", "");
+        check(&unlisted(&sources), "node/flash/src/lib.rs: no table lists shoal_flash");
     }
 
     #[test]

@@ -67,14 +67,14 @@ impl Source {
     }
 }
 
-/// The module in a file; `None` when it is only compiled for tests and fuzzing.
+/// The module in a file; `None` when it is only compiled for tests and fuzzing. The crate in `NAME/`,
+/// `node/NAME/` or `sim/NAME/` is `shoal_NAME`.
 fn module_of(file: &str) -> Option<String> {
     let (package, inner) = file.split_once("/src/")?;
-    let package = match package {
-        "sim/models" => "models",
-        // Any other package inside of a crate tests that crate.
-        inner if inner.contains('/') => return None,
-        package => package,
+    let package = match package.split('/').collect::<Vec<_>>()[..] {
+        [package] | ["node" | "sim", package] => package,
+        // Any other nested package is a tool or a test.
+        _ => return None,
     };
     let names: Vec<&str> = inner.strip_suffix(".rs")?.split('/').collect();
     if names.iter().any(|name| matches!(*name, "fuzzing" | "tests" | "testing" | "test_support")) {

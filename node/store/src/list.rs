@@ -1,0 +1,70 @@
+use shoal_proto::types::{Entry, Listed, Tag, UnixMillis, Value, Version};
+
+/// An entry or an eviction record on its way into a list.
+pub(super) enum ListItem {
+    Entry(Entry),
+    EvictionRecord(Version),
+}
+
+/// The kinds of entries in a list.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Wanted {
+    /// Values, tombstones and eviction records.
+    All,
+    /// Eviction records alone.
+    EvictionRecords,
+}
+
+/// One page of the entries whose change tags lie in a range, in ascending order of hash.
+pub struct List {
+    pub(super) wanted: Wanted,
+    above: Option<Tag>,
+    through: Tag,
+    all: Vec<(u64, ListItem)>,
+    last: Option<u64>,
+    bytes: usize,
+    max: usize,
+}
+
+/// The most bytes of values that one list hashes.
+const MAX_BYTES: usize = 1024 * 1024;
+
+impl List {
+    /// An empty list for at most `max` entries whose hashes lie beyond `after`.
+    #[must_use]
+    pub fn new(wanted: Wanted, above: Option<Tag>, through: Tag, after: Option<u64>, max: usize) -> Self {
+        Self { wanted, above, through, all: Vec::new(), last: after, bytes: 0, max }
+    }
+
+    /// The hash beyond which to go on.
+    pub(super) fn last(&self) -> Option<u64> {
+        self.last
+    }
+
+    pub(super) fn wants(&self, change_tag: Tag) -> bool {
+        Some(change_tag) > self.above && change_tag <= self.through
+    }
+
+    /// As for a [`Page`](super::scan::Page): none of the last one's hash is refused.
+    pub(super) fn has_room(&self, hash: u64) -> bool {
+        let has_room = self.all.len() < self.max && self.bytes < MAX_BYTES;
+        self.all.is_empty() || has_room || self.last == Some(hash)
+    }
+
+    pub(super) fn add(&mut self, hash: u64, held: ListItem) {
+        let value = if let ListItem::Entry(entry) = &held { entry.value() } else { None };
+        self.bytes += value.map_or(0, Value::size);
+        self.last = Some(hash);
+        self.all.push((hash, held));
+    }
+
+    /// The page, and the hash after which the next page begins unless this one is the `end`.
+    pub(super) fn finish(self, end: bool, now: UnixMillis) -> (Vec<Listed>, Option<u64>) {
+        let each = self.all.into_iter().map(|(hash, held)| match held {
+            ListItem::Entry(entry) => Listed { hash, version: entry.version().as_of(now), ghost: false },
+            ListItem::EvictionRecord(version) => Listed { hash, version, ghost: true },
+        });
+        (each.collect(), self.last.filter(|_| !end))
+    }
+}

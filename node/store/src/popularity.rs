@@ -1,0 +1,46 @@
+//! Use counts by the hashes of keys, for a warm-up. Nothing here copies a key or a value.
+
+use super::Store;
+use shoal_proto::types::Vnode;
+
+/// How many keys ahead use counts are prefetched.
+const AHEAD: usize = 8;
+
+impl Store {
+    /// Whether the eviction policy counts uses.
+    #[doc(hidden)]
+    pub fn counts_uses(&self) -> bool {
+        self.lock_shard(0).uses(0).is_some()
+    }
+
+    /// The hashes of the values of `vnode` beyond `after`, ascending. Fewer than `most` means that these are all.
+    #[doc(hidden)]
+    pub fn hashes(&self, vnode: Vnode, after: Option<u64>, most: usize) -> Vec<u64> {
+        let (mut hashes, mut beyond) = (Vec::new(), after);
+        for shard in &self.shards[after.map_or(0, |hash| self.shard_number(hash))..] {
+            if !shard.lock().add_hashes(vnode, beyond.take(), most, &mut hashes) {
+                break;
+            }
+        }
+        hashes
+    }
+
+    /// The use count of each; none at all unless the store [counts uses](Self::counts_uses).
+    #[doc(hidden)]
+    pub fn uses_of(&self, hashes: impl Iterator<Item = u64> + Clone) -> Vec<u8> {
+        let mut ahead = hashes.clone().skip(AHEAD);
+        let uses = hashes.map_while(|hash| {
+            let shard = self.lock_shard(hash);
+            // Hashes mostly ascend, so it is mostly of this shard.
+            ahead.next().into_iter().for_each(|hash| shard.prefetch_uses(hash));
+            Some(shard.uses(hash)?.try_into().unwrap_or(u8::MAX))
+        });
+        uses.collect()
+    }
+
+    /// Raises the use count of the key with this hash to that of another owner.
+    #[doc(hidden)]
+    pub fn inherit_uses(&self, hash: u64, uses: u32) {
+        self.lock_shard(hash).inherit_uses(hash, uses);
+    }
+}

@@ -1,0 +1,340 @@
+//! How an entry is laid out in bytes: a header, the key, the value.
+//!
+//! ```text
+//! flags 1 | use 1 | list 6 | tag 8 | vnode and form 2 | key length 2 | value length 3
+//!         | next piece 3, if cut | expiry 6, if any | wheel 6, if a value that expires | since 6, if a tombstone
+//!         | hash 8, if an eviction record | touch 2 and its tag 8, if any
+//! ```
+//!
+//! An eviction record is a tombstone with a hash in place of its key. A flag in the byte of use marks it, since only
+//! values count uses.
+//!
+//! Pieces behind the first begin with 7 bytes: a zero, where the piece before lies, where the next one.
+
+use super::{arena::Loc, body::Form};
+use shoal_proto::types::{Tag, UnixMillis, Version, Vnode};
+
+/// Beyond the byte of flags: an eviction record.
+const EVICTION_RECORD: u16 = 1 << 8;
+/// In the byte of use of a tombstone: it is an eviction record.
+const EVICTION_RECORD_USE: u8 = 1;
+
+const HEAD: u8 = 1;
+const TOMBSTONE: u8 = 2;
+const EXPIRY: u8 = 4;
+const CUT: u8 = 8;
+const TOUCH: u8 = 16;
+const LIST_SHIFT: u32 = 5;
+/// In the byte of use: the key has one byte more than its length can say.
+const LONGEST_KEY: u8 = 0x80;
+
+const USE_AT: usize = 1;
+pub(super) const LIST_AT: usize = 2;
+const TAG_AT: usize = 8;
+const VNODE_AT: usize = 16;
+/// The form takes the bits above those of the vnode.
+const FORM_SHIFT: u32 = 14;
+const _: () = assert!(shoal_proto::types::MAX_VNODES <= 1 << FORM_SHIFT);
+const KEY_LEN_AT: usize = 18;
+const VALUE_LEN_AT: usize = 20;
+const FIXED: usize = 23;
+const MILLIS: usize = 6;
+const HASH: usize = 8;
+const TOUCH_LEN: usize = 2 + 8;
+pub(super) const LINKS: usize = 2 * Loc::BYTES;
+
+pub(super) const TAIL_PREV_AT: usize = 1;
+pub(super) const TAIL_NEXT_AT: usize = 4;
+
+/// The fields of a header, without the links.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Fields {
+    pub(super) vnode: Vnode,
+    pub(super) tag: Tag,
+    pub(super) touch: u16,
+    pub(super) expires_at: Option<UnixMillis>,
+    /// The tag of the last change of expiry.
+    pub(super) touched_at: Option<Tag>,
+    /// Whether it is a value, a tombstone or an eviction record.
+    pub(super) kind: Kind,
+    pub(super) key_len: usize,
+    pub(super) value_len: usize,
+}
+
+/// The kind of a record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    Value,
+    /// The trace of a deletion or of an expired value.
+    Tombstone {
+        since: UnixMillis,
+    },
+    /// The trace of an evicted value. It has no key.
+    EvictionRecord {
+        hash: u64,
+    },
+}
+
+impl Fields {
+    #[inline]
+    pub(super) fn read(bytes: &[u8]) -> Self {
+        let plain = Self {
+            vnode: vnode(bytes),
+            tag: tag(bytes),
+            touch: 0,
+            expires_at: None,
+            touched_at: None,
+            kind: Kind::Value,
+            key_len: key_len(bytes),
+            value_len: value_len(bytes),
+        };
+        // Most entries have nothing but what all have.
+        if bytes[0] & (TOMBSTONE | EXPIRY | TOUCH) == 0 { plain } else { plain.with_rest(bytes) }
+    }
+
+    /// Adds the fields that only some entries have.
+    fn with_rest(self, bytes: &[u8]) -> Self {
+        let flags = bytes[0];
+        let mut at = expiry_at(bytes);
+        let mut skip = |len: usize| {
+            at += len;
+            at - len
+        };
+        let expires_at = (flags & EXPIRY != 0).then(|| UnixMillis(number::<MILLIS>(bytes, skip(MILLIS))));
+        let kind = match (flags & TOMBSTONE != 0, is_eviction_record(bytes)) {
+            (false, _) => Kind::Value,
+            (true, false) => Kind::Tombstone { since: UnixMillis(number::<MILLIS>(bytes, skip(MILLIS))) },
+            (true, true) => Kind::EvictionRecord { hash: number::<HASH>(bytes, skip(HASH)) },
+        };
+        if kind == Kind::Value && expires_at.is_some() {
+            skip(LINKS);
+        }
+        if flags & TOUCH == 0 {
+            return Self { expires_at, kind, ..self };
+        }
+        let touch = number::<2>(bytes, skip(2)) as u16;
+        Self { touch, expires_at, touched_at: Tag::from_bits(number::<8>(bytes, skip(8))), kind, ..self }
+    }
+
+    /// The version, but for the hash of the value: that is computed when it is needed, and a local read or write does without.
+    #[inline]
+    pub(super) fn rank(&self) -> Version {
+        Version {
+            tag: self.tag,
+            touch: self.touch,
+            expires_at: self.expires_at,
+            touched_at: self.touched_at,
+            dead: matches!(self.kind, Kind::Tombstone { .. }),
+            value_hash: 0,
+        }
+    }
+
+    fn flags(&self, cut: bool) -> u16 {
+        let flag = |present: bool, flag: u8| u16::from(if present { flag } else { 0 });
+        u16::from(HEAD)
+            | flag(self.kind != Kind::Value, TOMBSTONE)
+            | flag(self.expires_at.is_some(), EXPIRY)
+            | flag(cut, CUT)
+            | flag(self.touch != 0 || self.touched_at.is_some(), TOUCH)
+            | if matches!(self.kind, Kind::EvictionRecord { .. }) { EVICTION_RECORD } else { 0 }
+    }
+
+    /// Bytes of the header.
+    #[inline]
+    pub(super) fn header_len(&self, cut: bool) -> usize {
+        header_len(self.flags(cut))
+    }
+
+    /// Writes the header of an entry that is in no list yet; returns its length.
+    pub(super) fn write(&self, bytes: &mut [u8], cut: bool, form: Form) -> usize {
+        let flags = self.flags(cut);
+        bytes[..FIXED].fill(0);
+        bytes[0] = flags as u8;
+        bytes[USE_AT] = if self.key_len > usize::from(u16::MAX) { LONGEST_KEY } else { 0 }
+            | if flags & EVICTION_RECORD != 0 { EVICTION_RECORD_USE } else { 0 };
+        bytes[TAG_AT..TAG_AT + 8].copy_from_slice(&self.tag.to_bits().to_le_bytes());
+        bytes[VNODE_AT..VNODE_AT + 2]
+            .copy_from_slice(&(self.vnode.0 | (form as u16) << FORM_SHIFT).to_le_bytes());
+        bytes[KEY_LEN_AT..KEY_LEN_AT + 2].copy_from_slice(&(self.key_len as u16).to_le_bytes());
+        bytes[VALUE_LEN_AT..VALUE_LEN_AT + 3].copy_from_slice(&(self.value_len as u32).to_le_bytes()[..3]);
+        let mut at = FIXED;
+        if cut {
+            Loc::NONE.write(&mut bytes[at..]);
+            at += Loc::BYTES;
+        }
+        if let Some(expires_at) = self.expires_at {
+            bytes[at..at + MILLIS].copy_from_slice(&expires_at.0.to_le_bytes()[..MILLIS]);
+            at += MILLIS + if self.kind == Kind::Value { LINKS } else { 0 };
+        }
+        match self.kind {
+            Kind::Value => {}
+            Kind::Tombstone { since } => {
+                bytes[at..at + MILLIS].copy_from_slice(&since.0.to_le_bytes()[..MILLIS]);
+                at += MILLIS;
+            }
+            Kind::EvictionRecord { hash } => {
+                bytes[at..at + HASH].copy_from_slice(&hash.to_le_bytes());
+                at += HASH;
+            }
+        }
+        if flags & u16::from(TOUCH) != 0 {
+            bytes[at..at + 2].copy_from_slice(&self.touch.to_le_bytes());
+            let change_tag = self.touched_at.map_or(0, Tag::to_bits);
+            bytes[at + 2..at + TOUCH_LEN].copy_from_slice(&change_tag.to_le_bytes());
+        }
+        header_len(flags)
+    }
+}
+
+/// Bytes of an entry in one piece, with so many of key and value.
+pub(super) fn len(version: &Version, payload: usize) -> usize {
+    let flag = |present: bool, flag: u8| if present { flag } else { 0 };
+    let flags = flag(version.dead, TOMBSTONE)
+        | flag(version.expires_at.is_some(), EXPIRY)
+        | flag(version.touch != 0 || version.touched_at.is_some(), TOUCH);
+    header_len(flags.into()) + payload
+}
+
+pub(super) fn is_head(bytes: &[u8]) -> bool {
+    bytes[0] & HEAD != 0
+}
+
+/// Whether it is a value.
+#[inline]
+pub(super) fn is_value(bytes: &[u8]) -> bool {
+    bytes[0] & TOMBSTONE == 0
+}
+
+/// Whether it is an eviction record.
+#[inline]
+pub(super) fn is_eviction_record(bytes: &[u8]) -> bool {
+    !is_value(bytes) && uses(bytes) == EVICTION_RECORD_USE
+}
+
+/// The hash that an eviction record has in the place of a key.
+pub(super) fn eviction_record_hash(bytes: &[u8]) -> u64 {
+    let at = FIXED + if bytes[0] & EXPIRY != 0 { MILLIS } else { 0 };
+    number::<HASH>(bytes, at)
+}
+
+/// Whether the entry has more than one piece.
+#[inline]
+pub(super) fn is_cut(bytes: &[u8]) -> bool {
+    bytes[0] & CUT != 0
+}
+
+/// Where the location of the second piece stands, in an entry that is cut.
+pub(super) const SECOND_AT: usize = FIXED;
+
+fn expiry_at(bytes: &[u8]) -> usize {
+    FIXED + if is_cut(bytes) { Loc::BYTES } else { 0 }
+}
+
+/// When the value expires; `None` for a tombstone too.
+pub(super) fn due(bytes: &[u8]) -> Option<UnixMillis> {
+    let at = expiry_at(bytes);
+    (bytes[0] & (EXPIRY | TOMBSTONE) == EXPIRY).then(|| UnixMillis(number::<MILLIS>(bytes, at)))
+}
+
+/// Where a value that expires has its links in the wheel.
+pub(super) fn wheel_at(bytes: &[u8]) -> usize {
+    expiry_at(bytes) + MILLIS
+}
+
+#[inline]
+pub(super) fn tag(bytes: &[u8]) -> Tag {
+    Tag::from_bits(number::<8>(bytes, TAG_AT)).expect("was a tag when it was stored")
+}
+
+pub(super) fn vnode(bytes: &[u8]) -> Vnode {
+    Vnode(number::<2>(bytes, VNODE_AT) as u16 % (1 << FORM_SHIFT))
+}
+
+#[inline]
+pub(super) fn form(bytes: &[u8]) -> Form {
+    match number::<2>(bytes, VNODE_AT) >> FORM_SHIFT {
+        0 => Form::String,
+        1 => Form::Encoded,
+        _ => Form::Shelved,
+    }
+}
+
+#[inline]
+pub(super) fn key_len(bytes: &[u8]) -> usize {
+    let len = number::<2>(bytes, KEY_LEN_AT) as usize;
+    if bytes[USE_AT] & LONGEST_KEY != 0 { len + 1 + usize::from(u16::MAX) } else { len }
+}
+
+#[inline]
+pub(super) fn value_len(bytes: &[u8]) -> usize {
+    number::<3>(bytes, VALUE_LEN_AT) as usize
+}
+
+/// The list the entry stands in.
+pub(super) fn list(bytes: &[u8]) -> usize {
+    usize::from(bytes[0] >> LIST_SHIFT)
+}
+
+pub(super) fn set_list(bytes: &mut [u8], list: usize) {
+    bytes[0] = bytes[0] & ((1 << LIST_SHIFT) - 1) | (list as u8) << LIST_SHIFT;
+}
+
+/// The entry's neighbours in its list.
+pub(super) fn list_links(bytes: &[u8]) -> [u8; LINKS] {
+    let mut links = [0; LINKS];
+    links.copy_from_slice(&bytes[LIST_AT..LIST_AT + LINKS]);
+    links
+}
+
+pub(super) fn set_list_links(bytes: &mut [u8], links: [u8; LINKS]) {
+    bytes[LIST_AT..LIST_AT + LINKS].copy_from_slice(&links);
+}
+
+/// Seven bits in which a policy may count use.
+#[inline]
+pub(super) fn uses(bytes: &[u8]) -> u8 {
+    bytes[USE_AT] & !LONGEST_KEY
+}
+
+pub(super) fn set_uses(bytes: &mut [u8], uses: u8) {
+    bytes[USE_AT] = bytes[USE_AT] & LONGEST_KEY | uses & !LONGEST_KEY;
+}
+
+#[inline]
+pub(super) fn header_len_of(bytes: &[u8]) -> usize {
+    header_len(u16::from(bytes[0]) | if is_eviction_record(bytes) { EVICTION_RECORD } else { 0 })
+}
+
+fn header_len(flags: u16) -> usize {
+    let eviction_record = if flags & EVICTION_RECORD != 0 { HASH - MILLIS } else { 0 };
+    usize::from(HEADER_LENS[usize::from(flags) % HEADER_LENS.len()]) + eviction_record
+}
+
+/// Lengths of all headers but those of eviction records, by the flags.
+const HEADER_LENS: [u8; 1 << LIST_SHIFT] = {
+    let mut lens = [FIXED as u8; 1 << LIST_SHIFT];
+    let mut flags = 0;
+    while flags < lens.len() {
+        let parts = [(CUT, Loc::BYTES), (EXPIRY, MILLIS + LINKS), (TOMBSTONE, MILLIS), (TOUCH, TOUCH_LEN)];
+        let mut n = 0;
+        while n < parts.len() {
+            if flags as u8 & parts[n].0 != 0 {
+                lens[flags] += parts[n].1 as u8;
+            }
+            n += 1;
+        }
+        if flags as u8 & (EXPIRY | TOMBSTONE) == EXPIRY | TOMBSTONE {
+            lens[flags] -= LINKS as u8;
+        }
+        flags += 1;
+    }
+    lens
+};
+
+/// The number in so many bytes.
+#[inline]
+fn number<const LEN: usize>(bytes: &[u8], at: usize) -> u64 {
+    let mut number = [0; 8];
+    number[..LEN].copy_from_slice(&bytes[at..at + LEN]);
+    u64::from_le_bytes(number)
+}

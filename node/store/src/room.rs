@@ -1,0 +1,28 @@
+//! Checks whether a store that may be full has room for a round of edits.
+
+use super::{Store, policy::Spared};
+use shoal_proto::types::{Entry, Key, Vnode};
+
+impl Store {
+    /// Whether the policy spares keys, so that the store may refuse writes.
+    #[doc(hidden)]
+    pub fn can_fill_up(&self) -> bool {
+        self.layout.policy.spared() != Spared::None
+    }
+
+    /// Whether the leader of a round may add `bytes` to the value of `key`.
+    #[doc(hidden)]
+    pub fn admits_growth(&self, key: &Key, bytes: u64, may_use_reserve: bool) -> bool {
+        !self.can_fill_up() || self.lock_shard(self.hash(key)).admits_growth(bytes, may_use_reserve)
+    }
+
+    /// Whether this owner has room for all entries of a round. Ask before storing the first: half of a move would lose an element.
+    #[doc(hidden)]
+    pub fn takes_edits<'a>(&self, vnode: Vnode, mut entries: impl Iterator<Item = &'a (Key, Entry)>) -> bool {
+        !self.can_fill_up()
+            || entries.all(|(key, entry)| {
+                let place = self.place(vnode, key);
+                self.lock_shard(place.hash).takes_edit(place, entry)
+            })
+    }
+}

@@ -1,0 +1,56 @@
+use bytes::{Bytes, BytesMut};
+use shoal_proto::types::{Entry, Key, Value};
+
+/// The bytes that an entry takes on the wire beyond key and value, roughly.
+const ENVELOPE_BYTES: usize = 48;
+/// Small keys and values share allocations of this size.
+const CHUNK_BYTES: usize = 16 * 1024;
+
+/// Entries collected in ascending order of hash until they are about as many bytes as were asked for.
+pub(super) struct Page {
+    entries: Vec<(Key, Entry)>,
+    /// Hash of the last entry, of this page or the one before.
+    last: Option<u64>,
+    bytes: usize,
+    max_bytes: usize,
+    chunk: BytesMut,
+}
+
+impl Page {
+    pub(super) fn new(after: Option<u64>, max_bytes: usize) -> Self {
+        Self { entries: Vec::new(), last: after, bytes: 0, max_bytes, chunk: BytesMut::new() }
+    }
+
+    /// The hash beyond which to go on.
+    pub(super) fn last(&self) -> Option<u64> {
+        self.last
+    }
+
+    /// Whether an entry may be added. One of the last entry's hash is never refused: the next page begins after that
+    /// hash.
+    pub(super) fn has_room(&self, hash: u64) -> bool {
+        self.entries.is_empty() || self.bytes < self.max_bytes || self.last == Some(hash)
+    }
+
+    /// Copies a small key or value. An allocation for each takes a quarter of a rebuild's time.
+    pub(super) fn copy(&mut self, bytes: &[u8]) -> Bytes {
+        if self.chunk.capacity() < bytes.len() {
+            // It grows with the page, since many pages have few entries.
+            self.chunk = BytesMut::with_capacity(self.bytes.min(CHUNK_BYTES) + bytes.len());
+        }
+        self.chunk.extend_from_slice(bytes);
+        self.chunk.split().freeze()
+    }
+
+    pub(super) fn add(&mut self, hash: u64, key: Key, entry: Entry) {
+        let value_len = entry.value().map_or(0, Value::size);
+        self.bytes += key.as_bytes().len() + value_len + ENVELOPE_BYTES;
+        self.last = Some(hash);
+        self.entries.push((key, entry));
+    }
+
+    /// The entries, and the hash after which the next page begins unless this one is the `end`.
+    pub(super) fn finish(self, end: bool) -> (Vec<(Key, Entry)>, Option<u64>) {
+        (self.entries, self.last.filter(|_| !end))
+    }
+}

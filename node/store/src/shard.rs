@@ -1,0 +1,828 @@
+mod admission;
+mod eviction_records;
+mod imports;
+mod listing;
+
+use super::{
+    Agreement, Found, MemoryPolicy, PutOutcome,
+    arena::Loc,
+    body::{Body, Form},
+    census::Census,
+    class,
+    entries::{Entries, New, Sum},
+    fault,
+    index::Index,
+    listener::Listening,
+    policy::{
+        self, Policy, SPARED, Spared,
+        steering::{Sample, Uses},
+    },
+    prefixes::PrefixBytes,
+    record::{self, Fields, Kind},
+    scan::Page,
+    slack::Slack,
+    stats::{Counters, Need, StoreStats},
+    wheel::{self, Turn, Wheel},
+};
+use admission::Allowance;
+use eviction_records::Pass;
+use shoal_proto::types::{
+    Cause, DATABASES, Entry, Key, KeyspaceSize, Tag, UnixMillis, Value, Version, Vnode,
+};
+use std::{cmp::Ordering, sync::Arc, time::Duration};
+
+/// The list of tombstones and eviction records, the first to come last.
+const TOMBSTONES: usize = policy::LISTS;
+/// The most values, or pieces of a large one, that one step evicts while there is slack for the rest.
+const EVICTIONS: usize = 128;
+/// Requests between two samples of the policy.
+const ASKED: u64 = 16;
+/// Unused pages may exceed the limit by one part in so many.
+const SPARE: u64 = 100;
+
+/// How much a shard may hold, and for how long.
+#[derive(Clone, Copy)]
+pub(super) struct Limits {
+    /// Bytes of everything.
+    pub(super) bytes: u64,
+    /// Of them, bytes of tombstones and eviction records.
+    pub(super) tombstone_bytes: u64,
+    /// How long a tombstone stands.
+    pub(super) tombstone_life: Duration,
+}
+
+/// The fixed parameters of a shard.
+#[derive(Clone, Copy)]
+pub(super) struct Layout {
+    pub(super) vnodes: u16,
+    /// Seed of the hashes of keys.
+    pub(super) seed: u64,
+    /// Each shard's part of the bytes that the store keeps for all of them.
+    pub(super) common_bytes: u64,
+    /// Leading bits of a hash that all keys share.
+    pub(super) shared_bits: u32,
+    pub(super) policy: MemoryPolicy,
+}
+
+/// Where a key belongs.
+#[derive(Clone, Copy)]
+pub(super) struct Place<'a> {
+    pub(super) vnode: Vnode,
+    pub(super) hash: u64,
+    pub(super) key: &'a [u8],
+}
+
+/// A view of an entry in place, under its shard's lock.
+pub struct Seen<'a> {
+    entries: &'a Entries,
+    at: Loc,
+}
+
+impl Seen<'_> {
+    /// Whether there is a value: otherwise it is a tombstone.
+    #[must_use]
+    #[inline]
+    pub fn is_live(&self) -> bool {
+        record::is_value(self.entries.head(self.at))
+    }
+
+    /// When and by whom it was written.
+    #[must_use]
+    #[inline]
+    pub fn tag(&self) -> Tag {
+        record::tag(self.entries.head(self.at))
+    }
+
+    /// Its version without the hash of the value.
+    #[must_use]
+    #[inline]
+    pub fn rank(&self) -> Version {
+        self.entries.fields(self.at).rank()
+    }
+
+    /// When it expires or has expired; `None` never.
+    #[must_use]
+    #[inline]
+    pub fn expires_at(&self) -> Option<UnixMillis> {
+        self.entries.fields(self.at).expires_at
+    }
+
+    /// Its version. Computing the hash of the value reads all of it.
+    #[must_use]
+    pub fn version(&self) -> Version {
+        let whole = self.value().find(|piece| piece.len() == self.value_len() && self.is_string());
+        let value_hash = whole.map_or_else(|| self.entries.value(self.at).hash(), Value::hash_of);
+        Version { value_hash, ..self.entries.fields(self.at).rank() }
+    }
+
+    /// Whether the value is a string. Only then are its bytes of use to readers.
+    #[must_use]
+    #[inline]
+    pub fn is_string(&self) -> bool {
+        record::form(self.entries.head(self.at)) == Form::String
+    }
+
+    /// Lets `read` see the value of a field, if this is a hash that has the field at `now`.
+    pub fn with_field<T>(&self, name: &[u8], now: UnixMillis, read: impl FnOnce(&[u8]) -> T) -> Option<T> {
+        self.entries.with_field(self.at, name, now, read)
+    }
+
+    /// Bytes of the value.
+    #[must_use]
+    #[inline]
+    pub fn value_len(&self) -> usize {
+        record::value_len(self.entries.head(self.at))
+    }
+
+    /// The value: longer ones lie in several pieces.
+    #[inline]
+    pub fn value(&self) -> impl Iterator<Item = &[u8]> {
+        self.entries.value_pieces(self.at)
+    }
+}
+
+/// The keys of one range of hashes: a state machine without clock or lock.
+///
+/// Every value stands in a list of the policy and, if it expires, in the wheel; every tombstone and every eviction record in the list
+/// of tombstones.
+///
+/// Threads that share a shard wait for each cache line that another one has changed. So the fields that an ordinary read
+/// changes come first, beside the lock.
+#[repr(C)]
+pub(super) struct Shard {
+    /// Reads that found a value.
+    hits: u64,
+    /// The uses since the policy's last sample.
+    seen: Uses,
+    limits: Limits,
+    agreement: Arc<Agreement>,
+    entries: Entries,
+    wheel: Wheel,
+    policy: Box<dyn Policy>,
+    spared: Spared,
+    counters: Counters,
+    census: Census,
+    pub(super) prefixes: PrefixBytes,
+    /// The eviction records in the list of tombstones.
+    eviction_records: Sum,
+    pass: Pass,
+    /// The shard's fixed overhead, in bytes.
+    fixed: u64,
+    /// The limit. After that was lowered, the shard's size, which later steps bring down.
+    ceiling: u64,
+    listening: Listening,
+    slack: Arc<Slack>,
+    /// The shard's part of the slack.
+    beyond: u64,
+}
+
+impl Shard {
+    pub(super) fn new(
+        limits: Limits,
+        layout: Layout,
+        agreement: Arc<Agreement>,
+        slack: Arc<Slack>,
+        listening: Listening,
+    ) -> Self {
+        let index = Index::new(layout.vnodes, layout.shared_bits);
+        Self {
+            hits: 0,
+            seen: Uses::default(),
+            limits,
+            agreement,
+            entries: Entries::new(index, layout.seed, wheel::BUCKETS),
+            wheel: Wheel::default(),
+            policy: layout.policy.for_shard(layout.seed),
+            spared: layout.policy.spared(),
+            counters: Counters::default(),
+            census: Census::default(),
+            prefixes: PrefixBytes::default(),
+            eviction_records: Sum::default(),
+            pass: Pass::default(),
+            fixed: FIXED + layout.common_bytes,
+            ceiling: limits.bytes,
+            listening,
+            slack,
+            beyond: 0,
+        }
+    }
+
+    /// Finds an entry for a user's read, which counts as a use, and as a hit or a miss.
+    pub(super) fn look_up(&mut self, place: Place<'_>, now: UnixMillis) -> Option<Loc> {
+        let found = self.find(place, now);
+        match found.filter(|at| self.is_live(*at)) {
+            Some(at) => {
+                self.hits += 1;
+                self.note_use(at, place.hash, 1);
+            }
+            None => self.counters.misses += 1,
+        }
+        found
+    }
+
+    /// Passes a live value to `visit` in place. It counts as a user's read if `visit` returns true.
+    pub(super) fn visit(
+        &mut self,
+        place: Place<'_>,
+        now: UnixMillis,
+        visit: impl FnOnce(&Seen<'_>) -> bool,
+    ) -> bool {
+        let found = self.find(place, now).filter(|at| self.is_live(*at));
+        let Some(at) = found.filter(|at| visit(&Seen { entries: &self.entries, at: *at })) else {
+            return false;
+        };
+        self.hits += 1;
+        self.note_use(at, place.hash, 1);
+        true
+    }
+
+    /// Prefetches the address of the vnode's table in the index.
+    #[inline]
+    pub(super) fn prefetch_table(&self, vnode: Vnode, _: u64) {
+        self.entries.prefetch_table(vnode);
+    }
+
+    /// Prefetches the key's cell in the index, and its use count.
+    #[inline]
+    pub(super) fn prefetch_cell(&self, vnode: Vnode, hash: u64) {
+        self.entries.prefetch_cell(vnode, hash);
+        self.policy.prefetch(hash);
+    }
+
+    /// Prefetches the key's use count.
+    pub(super) fn prefetch_uses(&self, hash: u64) {
+        self.policy.prefetch(hash);
+    }
+
+    /// Prefetches the entry.
+    #[inline]
+    pub(super) fn prefetch_entry(&self, vnode: Vnode, hash: u64) {
+        self.entries.prefetch_entry(vnode, hash);
+    }
+
+    /// Reports a use of a value to the policy.
+    #[inline]
+    fn note_use(&mut self, at: Loc, hash: u64, times: u32) {
+        self.seen.requests += 1;
+        self.policy.used(&mut self.entries, at, hash, times, &mut self.seen);
+    }
+
+    /// Counts reads of the key that others have served as use.
+    pub(super) fn used_elsewhere(&mut self, place: Place<'_>, times: u32, now: UnixMillis) {
+        if let Some(at) = self.find(place, now).filter(|at| self.is_live(*at)) {
+            self.note_use(at, place.hash, times);
+        }
+    }
+
+    /// Keeps the larger of `entry` and what is held.
+    pub(super) fn put(
+        &mut self,
+        place: Place<'_>,
+        entry: &Entry,
+        cause: Cause,
+        now: UnixMillis,
+    ) -> PutOutcome {
+        self.put_within(None, place, entry, cause, now)
+    }
+
+    /// The same with another allowance than that of its cause.
+    fn put_within(
+        &mut self,
+        allowance: Option<Allowance>,
+        place: Place<'_>,
+        entry: &Entry,
+        cause: Cause,
+        now: UnixMillis,
+    ) -> PutOutcome {
+        self.policy.prefetch(place.hash);
+        let found = self.find(place, now);
+        let was_live = found.is_some_and(|at| self.is_live(at));
+        if let Some(at) = found {
+            match self.compare(at, entry) {
+                Ordering::Less => {
+                    let by = self.held(at).version();
+                    return PutOutcome::Superseded { by, was_live };
+                }
+                Ordering::Equal => {
+                    if was_live && cause == Cause::User {
+                        self.note_use(at, place.hash, 1);
+                    }
+                    return PutOutcome::Unchanged { was_live };
+                }
+                Ordering::Greater => {}
+            }
+        }
+        let eviction_record =
+            if found.is_none() { self.find_eviction_record(place.vnode, place.hash) } else { None };
+        // Who takes over another's memory has not evicted anything itself yet: the value is better than its eviction record.
+        let revived =
+            eviction_record.filter(|_| cause == Cause::Rebuild).and_then(|at| self.revived(at, entry, now));
+        let barred = eviction_record.filter(|_| revived.is_none()).and_then(|at| self.haunted(at, entry));
+        let entry = revived.as_ref().unwrap_or(entry);
+        let closed = |shard: &mut Self| shard.closed(place.vnode, entry, cause, was_live);
+        let is_tombstone = self.is_tombstone_of(found, entry);
+        if let Some(outcome) = barred.or_else(|| (!is_tombstone).then(|| closed(self)).flatten()) {
+            return outcome;
+        }
+        if cause != Cause::Rebuild && self.lacks_value_of(place.vnode, found.or(eviction_record), entry) {
+            if entry.rank().ballot().is_none() {
+                self.put_eviction_record(place.vnode, place.hash, entry.rank(), now);
+                return PutOutcome::Unchanged { was_live };
+            }
+            // An edit has a value of its own. But a late copy may have lost to a tombstone that is dropped by now.
+            if matches!(cause, Cause::Hint | Cause::Repair) {
+                return PutOutcome::Unchanged { was_live };
+            }
+        }
+        let new = new(place, entry, self.entries.body(entry.value()), self.spared, now);
+        let allowance = || allowance.unwrap_or_else(|| Allowance::of(entry, cause));
+        if let Some(refused) = self.refused((&new, entry), found, allowance) {
+            return refused;
+        }
+        if let Some(at) = eviction_record {
+            self.displace(at, place.hash);
+        }
+        let kept = found.filter(|_| was_live == entry.value().is_some());
+        match (kept, found) {
+            (Some(at), _) => self.replace(at, &new, cause),
+            (None, Some(at)) => {
+                self.displace(at, place.hash);
+                self.add(&new, cause);
+            }
+            (None, None) => self.add(&new, cause),
+        }
+        self.shed(EVICTIONS, if new.fields.kind == Kind::Value { Need::Value } else { Need::Tombstone });
+        PutOutcome::Stored { was_live }
+    }
+
+    /// Adds entries of `vnode` that follow the page's last one, until it is full; says whether all fitted.
+    pub(super) fn scan(&self, vnode: Vnode, after: u64, now: UnixMillis, page: &mut Page) -> bool {
+        let from = page.last();
+        self.in_order(vnode, after, from, |hash, at| {
+            if record::is_eviction_record(self.entries.head(at)) {
+                return true;
+            }
+            let has_room = page.has_room(hash);
+            if has_room {
+                let (key, entry) = match self.entries.small_string(at) {
+                    Some((key, value)) => {
+                        let value = || Value::new(page.copy(value)).expect("was a value when it was stored");
+                        let entry = self.held_with(at, value);
+                        (page.copy(key), entry)
+                    }
+                    None => (self.entries.key(at).into(), self.held(at)),
+                };
+                page.add(hash, Key::new(key).expect("was a key when it was stored"), entry.as_of(now));
+            }
+            has_room
+        })
+    }
+
+    /// Visits the entries and eviction records of `vnode` in ascending order of hash, from `after` on and beyond
+    /// `beyond`, until the visitor stops. Returns whether it visited all.
+    fn in_order(
+        &self,
+        vnode: Vnode,
+        after: u64,
+        beyond: Option<u64>,
+        mut visit: impl FnMut(u64, Loc) -> bool,
+    ) -> bool {
+        let mut walk = self.entries.walk(vnode, after).peekable();
+        let mut alike = Vec::new();
+        while let Some((mark, first)) = walk.next() {
+            // In order of the bits that the index keeps; those alike in them are put in order here.
+            alike.clear();
+            alike.push((self.entries.hash(first), first));
+            while let Some((_, at)) = walk.next_if(|(other, _)| *other == mark) {
+                alike.push((self.entries.hash(at), at));
+            }
+            alike.retain(|(hash, _)| beyond.is_none_or(|beyond| *hash > beyond));
+            alike.sort_unstable();
+            if !alike.iter().all(|(hash, at)| visit(*hash, *at)) {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Turns expired values into tombstones, drops tombstones and eviction records that have outlived their life or their purpose and
+    /// catches up with a limit that is exceeded; at most `budget` steps of all these.
+    pub(super) fn expire(&mut self, now: UnixMillis, budget: usize) -> usize {
+        for done in 0..budget {
+            match self.wheel.turn(&mut self.entries, now) {
+                Turn::Due(at) => self.expire_value(at, now),
+                Turn::Moved => {}
+                Turn::Idle => {
+                    if let Some(at) = self.outlived_tombstone(now) {
+                        self.remove(at);
+                    } else if !self.drop_settled(now) && !self.catch_up() {
+                        return done;
+                    }
+                }
+            }
+        }
+        budget
+    }
+
+    /// Forgets the key's entry if its tag is at or under `through`.
+    pub(super) fn forget(&mut self, place: Place<'_>, through: Tag) -> bool {
+        let found = self.entries.find(place.vnode, place.hash, place.key);
+        let found = found.filter(|at| self.entries.fields(*at).tag <= through);
+        let eviction_record = self.find_eviction_record(place.vnode, place.hash);
+        if let Some(at) = found.or(eviction_record.filter(|at| self.entries.fields(*at).tag <= through)) {
+            self.remove(at);
+        }
+        found.is_some()
+    }
+
+    /// Forgets entries of `vnode`, at most `budget` of them; says whether that were all.
+    pub(super) fn clear_vnode(&mut self, vnode: Vnode, budget: usize) -> bool {
+        let mut from = 0;
+        for _ in 0..budget {
+            let Some((_, at)) = self.entries.walk(vnode, from).next() else { return true };
+            from = self.entries.hash(at);
+            self.remove(at);
+        }
+        false
+    }
+
+    /// Hashes keys by another seed from now on; only while there are none.
+    pub(super) fn reseed(&mut self, seed: u64) {
+        self.entries.reseed(seed);
+    }
+
+    /// Sets new limits. Later steps evict the excess.
+    pub(super) fn set_limits(&mut self, limits: Limits) {
+        self.limits = limits;
+        self.ceiling = self.used().max(limits.bytes);
+        self.may_wait();
+    }
+
+    /// A sample of the uses of values, whenever enough have accumulated.
+    #[inline]
+    pub(super) fn sample(&mut self) -> Option<Sample> {
+        let is_time = self.seen.requests.is_multiple_of(ASKED);
+        if is_time { self.policy.sample(&self.entries, &mut self.seen) } else { None }
+    }
+
+    /// See [`Policy::steer`].
+    pub(super) fn steer(&mut self, share: f64) {
+        self.policy.steer(share);
+    }
+
+    /// How often the key was used lately, if the policy knows.
+    pub(super) fn uses(&self, hash: u64) -> Option<u32> {
+        self.policy.uses(hash)
+    }
+
+    /// Raises that count to `uses`.
+    pub(super) fn inherit_uses(&mut self, hash: u64, uses: u32) {
+        if let Some(sketch) = self.policy.sketch() {
+            (sketch.uses(hash)..uses).for_each(|_| sketch.count(hash));
+        }
+    }
+
+    /// Adds this shard's numbers to `stats`.
+    pub(super) fn add_to(&self, stats: &mut StoreStats) {
+        let (values, tombstones) = (self.values(), self.entries.sum(TOMBSTONES));
+        stats.entries += values.count;
+        stats.expiring += self.entries.expiring();
+        stats.markers += tombstones.count - self.eviction_records.count;
+        stats.ghosts += self.eviction_records.count;
+        stats.bytes += values.bytes;
+        stats.marker_bytes += tombstones.bytes - self.eviction_records.bytes;
+        stats.ghost_bytes += self.eviction_records.bytes;
+        stats.overhead_bytes += self.used() - values.bytes - tombstones.bytes;
+        stats.index_bytes += self.entries.index_bytes();
+        stats.sketch_bytes += self.policy.bytes();
+        stats.slack_bytes +=
+            self.entries.bytes() - self.entries.index_bytes() - values.bytes - tombstones.bytes;
+        stats.max_bytes += self.limits.bytes;
+        stats.hits += self.hits;
+        self.counters.add_to(stats);
+    }
+
+    /// See [`PrefixBytes::count`].
+    pub(super) fn count_prefixes(&mut self, vnodes: u16) -> bool {
+        self.prefixes.count(&self.entries, vnodes)
+    }
+
+    /// Adds the size of each keyspace in this shard to `sizes`.
+    pub(super) fn add_sizes_to(&self, sizes: &mut [KeyspaceSize; DATABASES]) {
+        let all = KeyspaceSize { entries: self.values().count, expiring: self.entries.expiring() };
+        self.census.add_to(all, sizes);
+    }
+
+    /// The used part of the room for tombstones and eviction records.
+    pub(super) fn pressure(&self) -> f64 {
+        self.entries.sum(TOMBSTONES).bytes as f64 / self.limits.tombstone_bytes.max(1) as f64
+    }
+
+    /// Bytes of everything.
+    fn used(&self) -> u64 {
+        self.entries.bytes() + self.policy.bytes() + self.fixed
+    }
+
+    fn values(&self) -> Sum {
+        self.entries.sum_beside(TOMBSTONES)
+    }
+
+    /// Bytes that values may take: what all else leaves them. Tombstones cannot displace spared values, so their part stays free.
+    fn capacity(&self) -> u64 {
+        let for_tombstones = match self.spared {
+            Spared::None => 0,
+            _ => self.limits.tombstone_bytes.saturating_sub(self.entries.sum(TOMBSTONES).bytes),
+        };
+        let others = self.used() - self.values().bytes - self.entries.debris();
+        self.limits.bytes.saturating_sub(others + for_tombstones)
+    }
+
+    #[inline]
+    fn is_live(&self, at: Loc) -> bool {
+        record::is_value(self.entries.head(at))
+    }
+
+    /// A copy of the entry that was found, or else the key's eviction record.
+    pub(super) fn found(&self, place: Place<'_>, found: Option<Loc>) -> Found {
+        match found {
+            Some(at) => Found::Held(self.held(at)),
+            None => self.eviction_record(place).map_or(Found::Nothing, Found::Ghost),
+        }
+    }
+
+    /// A copy of the entry at `at`.
+    pub(super) fn held(&self, at: Loc) -> Entry {
+        self.held_with(at, || self.entries.value(at))
+    }
+
+    fn held_with(&self, at: Loc, value: impl FnOnce() -> Value) -> Entry {
+        let Fields { tag, touch, expires_at, touched_at, kind, .. } = self.entries.fields(at);
+        let entry = match kind {
+            Kind::Value => Entry::live(tag, touch, expires_at, value()),
+            Kind::Tombstone { .. } | Kind::EvictionRecord { .. } => Entry::marker(tag, touch, expires_at),
+        };
+        entry.touched_at(touched_at)
+    }
+
+    /// How `entry` compares with what is held.
+    fn compare(&self, at: Loc, entry: &Entry) -> Ordering {
+        // Only where all else is equal does it come to the values, which have to be read for it.
+        order(entry.rank())
+            .cmp(&order(self.entries.fields(at).rank()))
+            .then_with(|| entry.cmp(&self.held(at)))
+    }
+
+    /// The key's entry, which is no value that has expired.
+    pub(super) fn find(&mut self, place: Place<'_>, now: UnixMillis) -> Option<Loc> {
+        let at = self.entries.find(place.vnode, place.hash, place.key)?;
+        let due = record::due(self.entries.head(at)).filter(|_| !fault::active("resurrect_expired"));
+        if due.is_none_or(|due| due > now) {
+            return Some(at);
+        }
+        self.expire_value(at, now);
+        self.entries.find(place.vnode, place.hash, place.key)
+    }
+
+    fn add(&mut self, new: &New<'_>, cause: Cause) {
+        if self.insert(new, cause) {
+            self.agreement.digests.add(new.hash, &new.fields);
+        }
+    }
+
+    /// Stores a new entry without adding it to the digests. Returns false if the arena is exhausted.
+    fn insert(&mut self, new: &New<'_>, cause: Cause) -> bool {
+        let list = match new.fields.kind {
+            Kind::Value if new.is_spared => SPARED,
+            Kind::Value => {
+                self.seen.requests += u64::from(cause == Cause::User);
+                self.policy.list_of_new(new.hash, cause == Cause::User)
+            }
+            Kind::Tombstone { .. } | Kind::EvictionRecord { .. } => TOMBSTONES,
+        };
+        let Some(at) = self.entries.insert(new, list) else { return false };
+        self.census.add(new.key, &new.fields);
+        self.prefixes.add(&self.entries, at);
+        self.wheel.add(&mut self.entries, at);
+        self.notify_change(new);
+        if list == TOMBSTONES && record::is_eviction_record(self.entries.head(at)) {
+            self.eviction_records.count += 1;
+            self.eviction_records.bytes += self.entries.weight(at);
+        }
+        true
+    }
+
+    /// Puts a new value in a value's place, or a new tombstone in a tombstone's.
+    fn replace(&mut self, at: Loc, new: &New<'_>, cause: Cause) {
+        self.forget_due(at);
+        let before = self.entries.fields(at);
+        self.prefixes.remove(&self.entries, at);
+        let replaced = self.entries.replace(at, new);
+        self.prefixes.add(&self.entries, replaced.map_or(at, |(at, _)| at));
+        let Some((at, old)) = replaced else { return };
+        if self.census.is_used() {
+            self.census.remove(new.key, &before);
+            self.census.add(new.key, &new.fields);
+        }
+        self.agreement.digests.replace(new.hash, Some(&before), Some(&new.fields));
+        self.wheel.add(&mut self.entries, at);
+        self.notify_change(new);
+        if new.fields.kind != Kind::Value {
+            self.entries.move_first(at, TOMBSTONES);
+        } else if new.is_spared != (self.entries.list(at) == SPARED) {
+            let list =
+                if new.is_spared { SPARED } else { self.policy.list_of_new(new.hash, cause == Cause::User) };
+            self.entries.set_uses(at, 0);
+            self.entries.move_first(at, list);
+        } else if cause == Cause::User {
+            self.note_use(at, new.hash, 1);
+        }
+        if let Some(old) = old {
+            self.entries.free(old);
+        }
+    }
+
+    fn expire_value(&mut self, at: Loc, now: UnixMillis) {
+        let value = self.entries.fields(at);
+        let fields = Fields { kind: Kind::Tombstone { since: now }, value_len: 0, ..value };
+        let key = self.entries.key(at);
+        let new = New::without_value(self.entries.hash(at), fields, &key);
+        let with_last_field = value.expires_at.is_some_and(|end| self.entries.has_no_field_left(at, end));
+        self.unlink(at, new.hash);
+        if !self.insert(&new, Cause::Repair) {
+            self.agreement.digests.remove(new.hash, &value);
+        }
+        self.counters.expirations += 1;
+        self.listening.expired(&key, with_last_field);
+        self.shed(EVICTIONS, Need::Tombstone);
+    }
+
+    /// Time ends a tombstone only where owners have never begun to agree, because an owner may be away for longer.
+    fn outlived_tombstone(&self, now: UnixMillis) -> Option<Loc> {
+        let at = self.entries.last(TOMBSTONES)?;
+        let fields = self.entries.fields(at);
+        if self.agreement.marks.sealed(fields.vnode).is_some() {
+            return None;
+        }
+        let since = match fields {
+            Fields { kind: Kind::Tombstone { since }, .. } => since,
+            eviction_record => eviction_record.rank().stamp().millis(),
+        };
+        (now.saturating_since(since) >= self.limits.tombstone_life).then_some(at)
+    }
+
+    /// Whether what is held beyond the ceiling may stay until later steps.
+    fn may_wait(&mut self) -> bool {
+        let beyond = self.used().saturating_sub(self.ceiling);
+        let may_wait = self.slack.change(self.beyond, beyond);
+        if may_wait {
+            self.beyond = beyond;
+        }
+        may_wait
+    }
+
+    /// Evicts values and drops tombstones until the limits hold: at most `budget` values, unless there is no slack for
+    /// the rest.
+    fn shed(&mut self, budget: usize, need: Need) {
+        self.shed_tombstones();
+        let mut capacity = self.capacity();
+        self.policy.settle(&mut self.entries, capacity);
+        let mut done = 0;
+        loop {
+            let excess = (self.values().bytes + self.entries.debris()).saturating_sub(capacity);
+            if excess == 0 || (done >= budget && self.may_wait()) {
+                break;
+            }
+            done += 1;
+            if self.entries.clear_away() {
+                continue;
+            }
+            let Some((at, hash)) = self.policy.victim(&mut self.entries, capacity, excess) else { break };
+            self.counters.evicted(self.entries.list(at), need);
+            self.evict(at, hash);
+            capacity = self.capacity();
+        }
+        self.ceiling = self.ceiling.min(self.used()).max(self.limits.bytes);
+        if self.beyond > 0 {
+            self.may_wait();
+        }
+    }
+
+    fn shed_tombstones(&mut self) {
+        while self.entries.sum(TOMBSTONES).bytes > self.limits.tombstone_bytes
+            && !fault::active("keep_tombstones_for_ever")
+            && let Some(at) = self.least_needed_tombstone()
+        {
+            self.agreement.note_drop(&self.entries.fields(at));
+            match (
+                self.is_settled(&self.entries.fields(at)),
+                record::is_eviction_record(self.entries.head(at)),
+            ) {
+                (true, _) => self.counters.settled += 1,
+                (false, true) => self.counters.eviction_records_dropped += 1,
+                (false, false) => self.counters.tombstones_dropped += 1,
+            }
+            self.remove(at);
+        }
+    }
+
+    /// Takes a step towards the limit, if it is exceeded: evicts a few values, then frees pages.
+    fn catch_up(&mut self) -> bool {
+        let evictions = self.counters.evictions();
+        if self.entries.clear_away() {
+            return true;
+        }
+        if self.values().bytes > self.capacity() {
+            self.shed(16, Need::Limit);
+        }
+        let taken = self.entries.taken() + self.policy.bytes() + self.fixed;
+        evictions != self.counters.evictions()
+            || (taken > self.limits.bytes + self.limits.bytes / SPARE && self.entries.compact())
+    }
+
+    /// Forgets an entry without a trace.
+    fn remove(&mut self, at: Loc) {
+        self.remove_hashed(at, self.entries.hash(at));
+    }
+
+    /// See [`Shard::remove`]; the hash is that of the entry's key.
+    fn remove_hashed(&mut self, at: Loc, hash: u64) {
+        let fields = self.entries.fields(at);
+        self.agreement.marks.note_dropped(fields.vnode, fields.rank().stamp());
+        self.displace(at, hash);
+    }
+
+    /// Forgets an entry in favour of a newer version.
+    fn displace(&mut self, at: Loc, hash: u64) {
+        self.agreement.digests.remove(hash, &self.entries.fields(at));
+        self.unlink(at, hash);
+    }
+
+    /// Forgets an entry that goes on to count among what is held, since something takes its place.
+    fn unlink(&mut self, at: Loc, hash: u64) {
+        if record::is_eviction_record(self.entries.head(at)) {
+            self.eviction_records.count -= 1;
+            self.eviction_records.bytes -= self.entries.weight(at);
+        }
+        if self.is_live(at)
+            && let Some(listener) = self.listening.listener()
+        {
+            listener.changed(hash, &self.entries.key(at));
+        }
+        if self.census.is_used() {
+            self.census.remove(self.entries.key_start(at), &self.entries.fields(at));
+        }
+        self.prefixes.remove(&self.entries, at);
+        self.forget_due(at);
+        self.entries.remove(at, hash);
+    }
+
+    /// Notifies the listener of a new value.
+    fn notify_change(&self, new: &New<'_>) {
+        if new.fields.kind == Kind::Value
+            && let Some(listener) = self.listening.listener()
+        {
+            listener.changed(new.hash, new.key);
+        }
+    }
+
+    fn forget_due(&mut self, at: Loc) {
+        if record::due(self.entries.head(at)).is_some() {
+            self.entries.remove_due(at);
+        }
+    }
+}
+
+/// The fixed overhead of a shard, in bytes.
+const FIXED: u64 = (size_of::<Shard>() + (wheel::BUCKETS + TOMBSTONES + 1) * 2 * size_of::<Loc>()) as u64;
+
+/// A version's place among those of its key. The deliberate bug has a tombstone outrank later changes of the expiry.
+fn order(version: Version) -> impl Ord {
+    (version.tag, version.dead && fault::active("marker_beats_touch"), version)
+}
+
+fn new<'a>(place: Place<'a>, entry: &Entry, body: Body<'a>, spared: Spared, now: UnixMillis) -> New<'a> {
+    let Version { tag, dead, touch, expires_at, touched_at, .. } = entry.rank();
+    let fields = Fields {
+        vnode: place.vnode,
+        tag,
+        touch,
+        expires_at,
+        touched_at,
+        kind: if dead { Kind::Tombstone { since: now } } else { Kind::Value },
+        key_len: place.key.len(),
+        value_len: body.bytes.len(),
+    };
+    New { hash: place.hash, fields, key: place.key, body, is_spared: spared.includes(entry) }
+}
+
+#[cfg(test)]
+impl Shard {
+    /// Checks that all structures agree and that the limits hold.
+    pub(super) fn check(&self) {
+        self.entries.check(wheel::BUCKETS);
+        assert_eq!(self.eviction_records, self.entries.count_eviction_records(TOMBSTONES));
+        let has_evictable = self.values().count > self.entries.sum(SPARED).count;
+        assert!(self.used() <= self.ceiling + self.beyond || (self.spared != Spared::None && !has_evictable));
+        assert!(self.entries.sum(TOMBSTONES).bytes <= self.limits.tombstone_bytes);
+    }
+}

@@ -1,0 +1,126 @@
+//! Which writes a shard takes when it cannot evict enough for them.
+//!
+//! A full shard must let clients drain it. So it takes every value that is no larger than the one it replaces, although the
+//! entry may need a longer header or a page of another class. Some other writes may use a reserve beyond the limit.
+
+use super::*;
+use crate::limits::{STORE_RESERVE_PART, STORE_SHARD_BYTES_MAX};
+
+/// The reserve of the largest shard ends here, which leaves the arena room for one more round.
+const MOST_BYTES: u64 = STORE_SHARD_BYTES_MAX + 8 * 1024 * 1024;
+
+/// The most that a change of expiry adds to an entry.
+const EXPIRY_BYTES: u64 = 24;
+
+/// The memory that a write may use.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Allowance {
+    Limit,
+    /// The reserve, too. The write that exhausts it may be of any size.
+    Reserve,
+    /// Any: [`Shard::takes_edit`] has admitted its round as a whole.
+    Granted,
+}
+
+impl Allowance {
+    pub(super) fn of(entry: &Entry, cause: Cause) -> Self {
+        match cause {
+            Cause::User if entry.rank().local_ballot().is_some() => Self::Granted,
+            // An owner that had no room for a value must not keep clients from reading it, or from changing its expiry.
+            Cause::User if entry.rank().touched_at.is_some() => Self::Reserve,
+            Cause::Repair => Self::Reserve,
+            // The source may have used its reserve.
+            Cause::Rebuild => Self::Reserve,
+            Cause::User | Cause::Hint | Cause::Round => Self::Limit,
+        }
+    }
+}
+
+impl Shard {
+    /// Why `new`, which holds `entry`, is not stored, if there is a reason.
+    pub(super) fn refused(
+        &mut self,
+        (new, entry): (&New<'_>, &Entry),
+        found: Option<Loc>,
+        allowance: impl FnOnce() -> Allowance,
+    ) -> Option<PutOutcome> {
+        if new.fields.kind != Kind::Value {
+            return None;
+        }
+        let len = new.fields.header_len(false) + new.key.len() + new.body.bytes.len();
+        let shelved = new.body.shelved_bytes();
+        let remains = self.fixed + self.policy.bytes() + self.entries.index_bytes();
+        let limit = self.limits.bytes.saturating_sub(remains);
+        if self.spared == Spared::None && class::cost_at_most(len) + shelved <= limit {
+            return None;
+        }
+        let bytes = class::cost(len, |_| false) + shelved;
+        if bytes > limit {
+            self.counters.refused.too_large += 1;
+            return Some(PutOutcome::TooLarge { bytes, limit });
+        }
+        if self.spared == Spared::None {
+            return None;
+        }
+        let freed =
+            found.filter(|at| self.entries.list(*at) == SPARED).map_or(0, |at| self.entries.weight(at));
+        let is_taken = self.fits(self.entries.cost(len) + shelved, freed)
+            || self.is_no_larger(entry, found)
+            || match allowance() {
+                Allowance::Limit => false,
+                Allowance::Reserve => self.overdraft() < self.reserve(),
+                Allowance::Granted => true,
+            };
+        (!self.counted(is_taken)).then_some(PutOutcome::Full { bytes, limit: self.limits.bytes })
+    }
+
+    /// Whether this owner takes an entry that the leader of a round has admitted.
+    pub(crate) fn takes_edit(&mut self, place: Place<'_>, entry: &Entry) -> bool {
+        let is_taken = entry.value().is_none()
+            || self.overdraft() < self.reserve()
+            || self.is_no_larger(entry, self.entries.find(place.vnode, place.hash, place.key));
+        self.counted(is_taken)
+    }
+
+    /// Whether the leader of a round may add `bytes`. It leaves half of the reserve to owners that are fuller: an edit that only
+    /// the leader holds would keep all later ones from their quorum.
+    pub(crate) fn admits_growth(&mut self, bytes: u64, may_use_reserve: bool) -> bool {
+        self.counted(if may_use_reserve {
+            self.overdraft() < self.reserve() / 2
+        } else {
+            self.fits(bytes, 0)
+        })
+    }
+
+    /// Whether `bytes` fit beside the spared values, of which `freed` bytes go.
+    fn fits(&self, bytes: u64, freed: u64) -> bool {
+        self.entries.sum(SPARED).bytes + bytes <= self.capacity() + freed
+    }
+
+    fn is_no_larger(&self, entry: &Entry, found: Option<Loc>) -> bool {
+        let held = found.filter(|at| self.is_live(*at));
+        match held.map(|at| entry.value_size().cmp(&self.entries.value_size(at))) {
+            Some(Ordering::Less) => true,
+            Some(Ordering::Equal) => self.used() < MOST_BYTES,
+            Some(Ordering::Greater) | None => false,
+        }
+    }
+
+    /// Bytes beyond the limit that no eviction would free.
+    fn overdraft(&self) -> u64 {
+        let evictable = self.values().bytes - self.entries.sum(SPARED).bytes + self.entries.debris();
+        self.used().saturating_sub(self.limits.bytes + evictable)
+    }
+
+    /// It covers what changes of expiry may have added, so that a snapshot of small values fits again.
+    fn reserve(&self) -> u64 {
+        let for_expiries = self.entries.expiring() * EXPIRY_BYTES;
+        (self.limits.bytes / STORE_RESERVE_PART + for_expiries).min(MOST_BYTES - self.limits.bytes)
+    }
+
+    /// Counts a refusal.
+    fn counted(&mut self, is_taken: bool) -> bool {
+        self.counters.refused.full += u64::from(!is_taken);
+        is_taken
+    }
+}

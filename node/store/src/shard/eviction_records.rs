@@ -1,0 +1,238 @@
+//! A value that is evicted before all owners have confirmed it leaves an eviction record: the hash of its key, and its
+//! version. The record stands for the value when owners compare, and keeps older versions out.
+
+use super::*;
+
+/// The pause between two passes over tombstones and eviction records, as a part of the length of a bucket.
+const PASSES: u32 = 2;
+
+/// A pass over all tombstones and eviction records in search of what is settled.
+#[derive(Default)]
+pub(super) struct Pass {
+    /// How many are still to visit.
+    left: u64,
+    began: Option<UnixMillis>,
+    /// How often anything had been settled by then.
+    settlings: u64,
+}
+
+impl Pass {
+    /// Counts one visit; false if no pass is under way.
+    pub(super) fn advance(&mut self) -> bool {
+        let is_under_way = self.left > 0;
+        self.left -= u64::from(is_under_way);
+        is_under_way
+    }
+}
+
+impl Shard {
+    /// The version that was evicted under a key that is not held.
+    pub(super) fn eviction_record(&self, place: Place<'_>) -> Option<Version> {
+        let at = self.find_eviction_record(place.vnode, place.hash)?;
+        Some(self.entries.fields(at).rank())
+    }
+
+    pub(super) fn find_eviction_record(&self, vnode: Vnode, hash: u64) -> Option<Loc> {
+        if self.eviction_records.count == 0 { None } else { self.entries.find_eviction_record(vnode, hash) }
+    }
+
+    /// Takes over another owner's eviction record: it removes what is older, and stands where nothing is held. Of the very value that
+    /// is held, it changes the expiry: an owner may never have had that value, and take it for one that it has evicted.
+    pub(crate) fn put_eviction_record(&mut self, vnode: Vnode, hash: u64, version: Version, now: UnixMillis) {
+        let eviction_record = Fields {
+            vnode,
+            tag: version.tag,
+            touch: version.touch,
+            expires_at: version.expires_at,
+            touched_at: version.touched_at,
+            kind: Kind::EvictionRecord { hash },
+            key_len: 0,
+            value_len: 0,
+        };
+        if self.agreement.marks.of(vnode).confirmed >= Some(version.stamp())
+            && !self.agreement.retains(&eviction_record)
+        {
+            return;
+        }
+        let here = self.entries.find_by_hash(vnode, hash).or_else(|| self.find_eviction_record(vnode, hash));
+        if let Some(at) = here {
+            let held = self.entries.fields(at);
+            if record::due(self.entries.head(at)).is_some_and(|due| due <= now) {
+                self.expire_value(at, now);
+                return self.put_eviction_record(vnode, hash, version, now);
+            }
+            if held.rank() >= eviction_record.rank() {
+                return;
+            }
+            if held.kind == Kind::Value && held.rank().revision() == version.revision() {
+                let (key, entry) = (self.entries.key(at), touched(&self.held(at), version).as_of(now));
+                let outcome = self.put(Place { vnode, hash, key: &key }, &entry, Cause::Round, now);
+                if matches!(outcome, PutOutcome::Full { .. } | PutOutcome::TooLarge { .. }) {
+                    // There is no room to note when it expires, and it must not outlive the others.
+                    self.counters.evicted(self.entries.list(at), Need::Value);
+                    self.evict(at, hash);
+                    if self.find_eviction_record(vnode, hash).is_some() {
+                        self.put_eviction_record(vnode, hash, version, now);
+                    }
+                }
+                return;
+            }
+            self.displace(at, hash);
+        }
+        self.add(&New::without_value(hash, eviction_record, &[]), Cause::Round);
+        self.shed(EVICTIONS, Need::Tombstone);
+    }
+
+    /// `entry` with the later expiry of the two, if it is the value of the eviction record.
+    pub(super) fn revived(&self, eviction_record: Loc, entry: &Entry, now: UnixMillis) -> Option<Entry> {
+        let eviction_record = self.entries.fields(eviction_record).rank();
+        let is_same = entry.value().is_some() && entry.rank().revision() == eviction_record.revision();
+        is_same.then(|| {
+            if entry.rank() < eviction_record {
+                touched(entry, eviction_record).as_of(now)
+            } else {
+                entry.clone()
+            }
+        })
+    }
+
+    /// The outcome of a put under the key of an eviction record, unless the put is newer.
+    pub(super) fn haunted(&self, eviction_record: Loc, entry: &Entry) -> Option<PutOutcome> {
+        let by = self.entries.fields(eviction_record).rank();
+        match entry.rank().cmp(&by) {
+            Ordering::Less => Some(PutOutcome::Superseded { by, was_live: false }),
+            Ordering::Equal => Some(PutOutcome::Unchanged { was_live: false }),
+            Ordering::Greater => None,
+        }
+    }
+
+    /// The outcome of a put that comes too late.
+    pub(super) fn closed(
+        &mut self,
+        vnode: Vnode,
+        entry: &Entry,
+        cause: Cause,
+        was_live: bool,
+    ) -> Option<PutOutcome> {
+        let change_tag = entry.rank().stamp();
+        let through = self.agreement.marks.sealed(vnode).filter(|through| change_tag <= *through)?;
+        let is_confirmed = self.agreement.marks.of(vnode).confirmed >= Some(change_tag);
+        match cause {
+            Cause::Rebuild => None,
+            // A comparison with another region reaches the owners one by one, long after they have confirmed its time.
+            Cause::Round | Cause::Repair
+                if self
+                    .agreement
+                    .region_marks(vnode)
+                    .is_some_and(|it| was_live || it.forgotten() < Some(change_tag)) =>
+            {
+                None
+            }
+            // This owner has seen it pass.
+            Cause::Round | Cause::Repair if is_confirmed => Some(PutOutcome::Unchanged { was_live }),
+            // What another owner held when it was read or listed, it held before it was sealed.
+            Cause::Round | Cause::Repair => None,
+            Cause::User | Cause::Hint => {
+                self.counters.refused.sealed += 1;
+                Some(PutOutcome::Sealed { through })
+            }
+        }
+    }
+
+    /// Whether `entry` is the tombstone of the very value that is held: it may take its place at any time, as time alone would
+    /// put it there.
+    pub(super) fn is_tombstone_of(&self, held: Option<Loc>, entry: &Entry) -> bool {
+        let tombstone = entry.rank();
+        tombstone.dead
+            && tombstone.expires_at.is_some()
+            && held.map(|at| self.entries.fields(at).rank()).is_some_and(|value| {
+                !value.dead && (value.revision(), value.touch) == (tombstone.revision(), tombstone.touch)
+            })
+    }
+
+    /// Whether `entry` changes the expiry of a value that is not held here although this owner has confirmed that it has
+    /// all of that time: it was evicted or deleted since, and neither need have left a trace. Where something older is left,
+    /// held or as an eviction record, the value cannot have been here.
+    pub(super) fn lacks_value_of(&self, vnode: Vnode, known: Option<Loc>, entry: &Entry) -> bool {
+        let version = entry.rank();
+        let was_evicted = |at| {
+            record::is_eviction_record(self.entries.head(at)) && self.entries.fields(at).tag == version.tag
+        };
+        known.is_none_or(was_evicted)
+            && version.touched_at.is_some()
+            && !version.dead
+            && self.agreement.marks.of(vnode).confirmed >= Some(version.tag)
+            && !self.agreement.remembers(vnode, version.tag)
+    }
+
+    /// Evicts a value. It leaves no eviction record if it is settled, or if its vnode was never sealed.
+    pub(super) fn evict(&mut self, at: Loc, hash: u64) {
+        let value = self.entries.fields(at);
+        let is_open = self.agreement.marks.settled(value.vnode) < Some(value.rank().stamp())
+            || self.agreement.retains(&value);
+        if !is_open || self.agreement.marks.sealed(value.vnode).is_none() || fault::active("forget_ghost") {
+            return self.remove_hashed(at, hash);
+        }
+        let fields = Fields { kind: Kind::EvictionRecord { hash }, key_len: 0, value_len: 0, ..value };
+        self.unlink(at, hash);
+        // It counts as held all the same.
+        if !self.insert(&New::without_value(hash, fields, &[]), Cause::Repair) {
+            self.agreement.digests.remove(hash, &fields);
+            self.agreement.note_drop(&fields);
+            self.counters.eviction_records_dropped += 1;
+        }
+        self.shed_tombstones();
+    }
+
+    /// Whether a tombstone or an eviction record has served its purpose.
+    pub(super) fn is_settled(&self, held: &Fields) -> bool {
+        let version = held.rank();
+        let Some(settled) = self.agreement.marks.settled(held.vnode) else { return false };
+        // An owner whose clock is slow may show an expired value for as long as others do not remember its expiry.
+        let may_show = version.dead && version.expires_at.is_some_and(|at| at > settled.millis());
+        version.stamp() <= settled && !may_show
+    }
+
+    /// Visits the next tombstone or eviction record of a pass, and drops it if it is settled. A pass begins only when
+    /// more has been settled. Returns whether there was anything to visit.
+    pub(super) fn drop_settled(&mut self, now: UnixMillis) -> bool {
+        if self.pass.left == 0 && !self.begin_pass(now) {
+            return false;
+        }
+        let Some(at) = self.entries.last(TOMBSTONES) else {
+            self.pass.left = 0;
+            return false;
+        };
+        self.pass.advance();
+        let held = self.entries.fields(at);
+        if self.is_settled(&held) && !self.agreement.retains(&held) {
+            self.remove(at);
+            self.counters.settled += 1;
+        } else {
+            // All of them go round once, which leaves them in their order.
+            self.entries.move_first(at, TOMBSTONES);
+        }
+        true
+    }
+
+    fn begin_pass(&mut self, now: UnixMillis) -> bool {
+        let settlings = self.agreement.marks.settlings();
+        let pause = self.agreement.digests.bucket().length() / PASSES;
+        // A clock that was set back does not make it rest any longer.
+        let rests = self.pass.began.is_some_and(|began| began <= now && now.saturating_since(began) < pause);
+        if rests || settlings == self.pass.settlings {
+            return false;
+        }
+        self.pass = Pass { left: self.entries.sum(TOMBSTONES).count, began: Some(now), settlings };
+        self.pass.left > 0
+    }
+}
+
+/// The value of `entry`, which expires as `version` says.
+fn touched(entry: &Entry, version: Version) -> Entry {
+    let Version { tag, touch, expires_at, touched_at, .. } = version;
+    match entry.value() {
+        Some(value) => Entry::live(tag, touch, expires_at, value.clone()).touched_at(touched_at),
+        None => entry.clone(),
+    }
+}

@@ -1,0 +1,101 @@
+//! Versions from other regions.
+
+use super::*;
+use shoal_proto::types::{Arrival, Refusal};
+
+/// How many unsettled tombstones a full shard passes over in search of a settled one.
+const SPARED: usize = 64;
+
+impl Shard {
+    pub(crate) fn import(
+        &mut self,
+        place: Place<'_>,
+        entry: &Entry,
+        arrival: Arrival,
+        now: UnixMillis,
+    ) -> Result<(), Refusal> {
+        let known = self.find(place, now).or_else(|| self.find_eviction_record(place.vnode, place.hash));
+        if !self.admits(place.vnode, known, entry.rank(), arrival)? {
+            return Ok(());
+        }
+        match self.put_within(Some(Allowance::Limit), place, entry, Cause::Rebuild, now) {
+            // The older value must not stay.
+            PutOutcome::Full { .. } | PutOutcome::TooLarge { .. } => {
+                self.put_eviction_record(place.vnode, place.hash, entry.rank(), now)
+            }
+            PutOutcome::Stored { .. } if arrival == Arrival::Copy => self.used_elsewhere(place, 1, now),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    pub(crate) fn invalidate(
+        &mut self,
+        vnode: Vnode,
+        hash: u64,
+        version: Version,
+        arrival: Arrival,
+        now: UnixMillis,
+    ) -> Result<(), Refusal> {
+        let known = self.entries.find_by_hash(vnode, hash).or_else(|| self.find_eviction_record(vnode, hash));
+        if self.admits(vnode, known, Version { dead: false, value_hash: 0, ..version }, arrival)? {
+            self.put_eviction_record(vnode, hash, version, now);
+        }
+        Ok(())
+    }
+
+    /// Evicts a value unless its tag is above `through`.
+    pub(crate) fn evict_through(&mut self, vnode: Vnode, hash: u64, through: Tag) {
+        let found = self.entries.find_by_hash(vnode, hash);
+        if let Some(at) = found.filter(|at| self.is_live(*at) && self.entries.fields(*at).tag <= through) {
+            self.evict(at, hash);
+        }
+    }
+
+    /// Whether `version` may take the place of what is `known` of its key.
+    fn admits(
+        &self,
+        vnode: Vnode,
+        known: Option<Loc>,
+        version: Version,
+        arrival: Arrival,
+    ) -> Result<bool, Refusal> {
+        let has_value = known.is_some_and(|at| self.is_live(at));
+        let is_news = match known.map(|at| version.cmp(&self.entries.fields(at).rank().exported())) {
+            // Two clients may have made the same tag: then the values decide.
+            Some(Ordering::Equal) => has_value && version.ballot().is_none(),
+            order => order != Some(Ordering::Less),
+        };
+        if !is_news || fault::active("late_copy_revives") {
+            return Ok(is_news);
+        }
+        // The version has survived all deletions under its tag, and those that its region had received.
+        let survived = match (arrival, self.agreement.marks.sealed(vnode)) {
+            (Arrival::Copy, Some(through)) if version.stamp() <= through => {
+                return Err(Refusal::Sealed { through });
+            }
+            (Arrival::Comparison { .. }, _) if fault::active("unguarded_comparison") => return Ok(true),
+            (Arrival::Comparison { seen: Some(seen) }, _) => seen.max(version.tag),
+            _ => version.tag,
+        };
+        Ok(has_value || self.agreement.remembers(vnode, survived))
+    }
+
+    /// The tombstone or eviction record that a full shard drops next. Those that only other regions need go first.
+    pub(super) fn least_needed_tombstone(&mut self) -> Option<Loc> {
+        let spared = if self.agreement.retention.get().is_some() { SPARED } else { 0 };
+        let oldest = self.entries.last(TOMBSTONES)?;
+        for _ in 0..spared {
+            let at = self.entries.last(TOMBSTONES)?;
+            if self.is_settled(&self.entries.fields(at)) {
+                return Some(at);
+            }
+            // Outside a pass the list is in order, and the next one is no older.
+            if !self.pass.advance() {
+                break;
+            }
+            self.entries.move_first(at, TOMBSTONES);
+        }
+        Some(oldest)
+    }
+}
