@@ -97,6 +97,7 @@ pub mod rdb;
 pub mod rebuild;
 pub mod region;
 pub mod replica;
+mod request;
 pub mod ring;
 pub mod runtime_config;
 mod snapshot;

@@ -154,7 +154,8 @@ impl Core {
             env.rng("rounds"),
         );
         let writer = coordinator.clone();
-        let quotas = self.auth.quotas.clone().exchange(local.clone(), coordinator.bus.clone());
+        let quotas =
+            super::quotas::exchange(self.auth.quotas.clone(), local.clone(), coordinator.bus.clone());
         vec![
             Worker::new("peer-links", peers.clone().follow()),
             Worker::new("ring", agent.run(shutdown.clone())),

@@ -4,6 +4,7 @@ mod cluster_config;
 mod core;
 mod error;
 mod frontends;
+mod quotas;
 mod resume;
 mod running;
 mod upkeep;

@@ -4,7 +4,7 @@
 //!   decide, too, and know nothing of time or tasks.
 //! - `here` serves a request by this node's copy alone, `batched_reads` and `batched_writes` serve many together.
 //! - `read`, `write` and `expire` ask the owners of one key, in an `attempt` after the other; `search` looks for owners, `tags`
-//!   makes the tags of writes.
+//!   makes the tags of writes, and `swap` that of a swap of databases.
 //! - `atomic` has one owner lead the operations that read and change keys in one step.
 //! - `lease` lets one caller load a missing value.
 //! - `query` reads parts of values, and `cross_slot` combines keys of several slots.
@@ -35,15 +35,15 @@ mod resolve;
 mod route;
 mod samples;
 mod search;
+mod swap;
 mod tags;
 mod write;
 
 #[expect(deprecated, reason = "programs of the first release use these names")]
 pub use crate::replica::{Look, Shown};
 pub use crate::replica::{ValueInfo, ValueReader};
-pub use api::{
-    CoordinatorError, ExistedReply, Expiry, ExpiryCondition, GetReply, Outcome, RequestOptions, SetReply,
-};
+pub use crate::request::{CoordinatorError, RequestOptions};
+pub use api::{ExistedReply, Expiry, ExpiryCondition, GetReply, Outcome, SetReply};
 pub use batched_reads::BatchedReads;
 pub use batched_writes::{Set, UnfinishedSet};
 pub use hints::Hints;
@@ -134,7 +134,7 @@ impl Coordinator {
         metrics: Arc<Metrics>,
         config: CoordinatorConfig,
     ) -> Self {
-        let operations = Operations::new(&cluster, &replicas, ring, &config);
+        let operations = Operations::new(&cluster, &replicas, ring, &config.live, config.replicas);
         let samples = Samples::new(config.sampled_reads);
         let hot = Arc::new(HotSpots::new(cluster.clone(), config.live.clone()));
         let budget = Mutex::new(Budget::new(limits::EXTRA_BURST));

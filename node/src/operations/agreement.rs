@@ -1,9 +1,9 @@
 //! Has the members agree on a changed ring record and adopt it.
 
 use crate::{
-    coordinator::{CoordinatorError, RequestOptions},
     limits, mutant,
     replica::Replicas,
+    request::{CoordinatorError, RequestOptions},
     ring::{self, EditError, RingEditor},
 };
 use shoal_membership::{Cluster, ring::change};

@@ -6,8 +6,8 @@ use super::{
 };
 use crate::{
     auth::{Rule, User},
-    coordinator::{CoordinatorError, RequestOptions},
     limits,
+    request::{CoordinatorError, RequestOptions},
     runtime_config::RuntimeConfig,
 };
 use bytes::Bytes;

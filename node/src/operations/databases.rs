@@ -1,9 +1,10 @@
 //! Flushes and swaps Redis's numbered databases.
 
 use super::{FlushReply, Keyspaces, agreement::patience};
-use crate::coordinator::{Coordinator, CoordinatorError, RequestOptions};
+use crate::request::{CoordinatorError, RequestOptions};
 use bytes::Bytes;
-use shoal_proto::types::{Database, Keyspace, Settings};
+use shoal_membership::ClusterView;
+use shoal_proto::types::{Database, Keyspace, Settings, Tag};
 use tokio::time::Instant;
 
 impl Keyspaces {
@@ -25,15 +26,11 @@ impl Keyspaces {
         self.flush_by(|settings, tag| settings.with_keyspace_flush(keyspace, tag), swept, options).await
     }
 
-    /// Gives two databases each other's keys, under a tag that `coordinator` makes. Every living member has adopted the swap
-    /// when it returns.
-    ///
-    /// # Errors
-    /// When no majority agrees or adopts it in time, and when a swap through another node overtakes it. The error says whether
-    /// it may have taken effect.
-    pub async fn swap_databases(
+    /// Swaps two databases. Its tag comes from `new_tag`, once `know_time` has waited for the cluster's time.
+    pub(crate) async fn swap<F: Future<Output = Result<(), CoordinatorError>>>(
         &self,
-        coordinator: &Coordinator,
+        know_time: impl FnOnce(Instant) -> F,
+        new_tag: impl FnOnce(&ClusterView) -> Result<Tag, CoordinatorError>,
         a: Database,
         b: Database,
         options: &RequestOptions,
@@ -49,13 +46,13 @@ impl Keyspaces {
         self.check_databases()?;
         let _place = self.flush_place()?;
         let deadline = Instant::now() + patience(options);
-        coordinator.know_time(deadline).await?;
+        know_time(deadline).await?;
         let view = self.cluster.view();
         let record = view.record().ok_or(CoordinatorError::NotReady)?;
         if let Some(last) = record.settings().last_swap() {
             self.replicas.local.clock.observe(last);
         }
-        let tag = coordinator.new_tag(&view, None)?;
+        let tag = new_tag(&view)?;
         let swapped = |settings: &Settings| Ok(settings.with_swap(a, b, tag));
         let (record, _) = self.agreement.change_settings(record, swapped, deadline).await?;
         if record.settings().last_swap() == Some(tag) {

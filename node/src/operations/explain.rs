@@ -2,9 +2,9 @@
 
 use super::explanation::{Explanation, Inspected, assemble};
 use crate::{
-    coordinator::{CoordinatorError, RequestOptions},
     limits,
     replica::{ReplicaError, ReplicaResult, Replicas},
+    request::{CoordinatorError, RequestOptions},
 };
 use shoal_membership::{Cluster, ClusterView};
 use shoal_proto::types::{Key, NodeId, Refusal, ReplicaAnswer, ReplicaOp};

@@ -20,9 +20,9 @@
 
 use super::agreement::{Agreement, meets_every_quorum, patience, unfinished};
 use crate::{
-    coordinator::{CoordinatorError, RequestOptions},
     limits, mutant,
     replica::Replicas,
+    request::{CoordinatorError, RequestOptions},
 };
 use bytes::Bytes;
 use shoal_membership::{Cluster, ClusterView, hooks::sometimes};

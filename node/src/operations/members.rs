@@ -5,7 +5,7 @@ use super::{
     config::default_levels,
     namespace::within_reach,
 };
-use crate::coordinator::{CoordinatorError, RequestOptions};
+use crate::request::{CoordinatorError, RequestOptions};
 use shoal_membership::{
     Cluster, ClusterView, NodeInfo,
     hooks::sometimes,

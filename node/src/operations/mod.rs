@@ -25,7 +25,7 @@ pub use namespace::{NamespaceReply, Namespaces};
 pub use scan::{KeyFilter, ScanReply, ScanRequest, Scanner, SlotReply};
 pub use slots::Slots;
 
-use crate::{coordinator::CoordinatorConfig, replica::Replicas, ring::RingEditor};
+use crate::{replica::Replicas, ring::RingEditor, runtime_config::RuntimeConfig};
 use agreement::Agreement;
 use shoal_membership::Cluster;
 use std::sync::Arc;
@@ -52,15 +52,16 @@ impl Operations {
         cluster: &Arc<Cluster>,
         replicas: &Replicas,
         ring: Arc<RingEditor>,
-        config: &CoordinatorConfig,
+        live: &Arc<RuntimeConfig>,
+        owners_per_key: usize,
     ) -> Self {
         let agreement = Agreement { cluster: cluster.clone(), replicas: replicas.clone(), ring };
         Self {
-            members: Members::new(cluster.clone(), agreement.clone(), config.replicas),
+            members: Members::new(cluster.clone(), agreement.clone(), owners_per_key),
             namespaces: Namespaces::new(cluster.clone(), agreement.clone()),
-            config: ConfigEditor { agreement: agreement.clone(), live: config.live.clone() },
+            config: ConfigEditor { agreement: agreement.clone(), live: live.clone() },
             keyspaces: Keyspaces::new(cluster.clone(), replicas.clone(), agreement),
-            scanner: Scanner::new(cluster.clone(), replicas.clone(), config.live.clone()),
+            scanner: Scanner::new(cluster.clone(), replicas.clone(), live.clone()),
             explainer: Explainer::new(cluster.clone(), replicas.clone()),
         }
     }

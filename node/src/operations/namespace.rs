@@ -1,7 +1,7 @@
 //! Changes which levels requests are served at that name none, for keys that begin alike.
 
 use super::agreement::{Agreement, patience};
-use crate::coordinator::{CoordinatorError, RequestOptions};
+use crate::request::{CoordinatorError, RequestOptions};
 use bytes::Bytes;
 use shoal_membership::Cluster;
 use shoal_proto::types::{NamespaceLevels, Settings};

@@ -5,9 +5,9 @@ use super::{
     cursor::{Cursor, Within, starts},
 };
 use crate::{
-    coordinator::{CoordinatorError, RequestOptions},
     limits,
     replica::{Done, ReplicaRequest, Replicas},
+    request::{CoordinatorError, RequestOptions},
     runtime_config::RuntimeConfig,
 };
 use bytes::Bytes;

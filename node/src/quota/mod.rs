@@ -1,10 +1,10 @@
 //! Limits the memory and the requests of key prefixes across the cluster.
 //!
-//! The node that receives a request decides alone. It goes by the usage that all nodes `exchange` twice a second, so a burst may
+//! The node that receives a request decides alone. It goes by the usage that all nodes `report` twice a second, so a burst may
 //! exceed a quota for that long. The leader that runs a script decides whether its changes fit.
 
-mod exchange;
 mod rate;
+mod report;
 
 use crate::{limits, metrics::Family};
 use arc_swap::ArcSwap;

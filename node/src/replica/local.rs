@@ -2,12 +2,12 @@
 
 use super::{
     Leases, Promises,
+    ledger::RingLedger,
     stamp::{StampVerdict, check},
     vnodes::VnodeStates,
 };
 use crate::{
     limits, mutant,
-    ring::RingLedger,
     store::{self, Found, PutOutcome, Seen, Store, Wanted},
 };
 use parking_lot::Mutex;

@@ -3,7 +3,8 @@
 //! A coordinator hands an operation and a [`Done`] to [`Replicas::submit`] and never learns whether the copy is here or
 //! elsewhere. `local` serves operations over the store, `digests` says whether two copies are the same, `plain_writes` takes
 //! many writes of users at once, `flush` and `listing` serve what is about all keys, `rounds` that by which owners come to agree;
-//! `acceptor` takes part in rounds of edits and remembers them in `promises` and `outputs`; `link` carries operations to a peer, `server` receives them.
+//! `acceptor` takes part in rounds of edits and remembers them in `promises` and `outputs`; `ledger` votes on ring records;
+//! `link` carries operations to a peer, `server` receives them.
 
 mod acceptor;
 mod counters;
@@ -12,6 +13,7 @@ mod flush;
 pub mod handshake;
 mod inbound;
 mod leases;
+pub(crate) mod ledger;
 mod link;
 mod listing;
 mod local;

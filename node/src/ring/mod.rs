@@ -1,6 +1,6 @@
-//! Agreement on the ring record: `ledger` votes and remembers, `agent` founds the cluster, when `founding` says so, and
-//! catches up, `editor` changes what was agreed; both by an `election`. `handover` takes a change of the members to its end, `absence`
-//! has the others go on when a member is away for long.
+//! Agreement on the ring record: the replica's [`RingLedger`] votes and remembers.
+//! `agent` founds the cluster, when `founding` says so, and catches up. `editor` changes what was agreed. Both hold an `election`.
+//! `handover` takes a change of the members to its end. `absence` lets the others go on when a member is away for long.
 
 mod absence;
 mod agent;
@@ -8,13 +8,12 @@ mod editor;
 mod election;
 mod founding;
 mod handover;
-mod ledger;
 
+pub use crate::replica::ledger::{LearnError, RingLedger};
 pub use absence::{AbsencePatience, Absences};
 pub use agent::{RingAgent, RingSettings};
 pub use editor::{EditError, RingEditor};
 pub use handover::Handovers;
-pub use ledger::{LearnError, RingLedger};
 
 use crate::replica::{ReplicaResult, Replicas};
 use shoal_membership::ClusterView;

@@ -3,6 +3,7 @@
 //! The tables are the drawing that `docs/ARCHITECTURE.md` explains. They are exact: what they do not list fails, and so
 //! does what they list and no source needs any more. Tests may name what they like.
 
+mod circles;
 mod paths;
 mod shapes;
 mod source;
@@ -29,9 +30,7 @@ const CRATES: &Edges = &[
     ("shoal_sim", &["shoal_client", "shoal_membership", "shoal_models", "shoal_node", "shoal_proto"]),
 ];
 
-/// Which modules of its crate each module of the node names. `assembly`, which knows them all, is not listed. `ring` and
-/// `replica` know each other: a replica hands votes to the ledger, the agent asks its peers. `coordinator` builds
-/// `operations` from `ring` only because its public constructor and deprecated methods require that.
+/// Which modules of its crate each module of the node names. `assembly`, which knows them all, is not listed.
 const NODE: &Edges = &[
     ("shoal_node::admin", &[]),
     ("shoal_node::auth", &["glob", "limits", "quota"]),
@@ -50,6 +49,7 @@ const NODE: &Edges = &[
             "quota",
             "region",
             "replica",
+            "request",
             "ring",
         ],
     ),
@@ -96,18 +96,19 @@ const NODE: &Edges = &[
     ("shoal_node::mutant", &[]),
     (
         "shoal_node::operations",
-        &["auth", "coordinator", "glob", "limits", "mutant", "replica", "ring", "runtime_config"],
+        &["auth", "glob", "limits", "mutant", "replica", "request", "ring", "runtime_config"],
     ),
     ("shoal_node::program", &["auth", "glob", "limits", "rdb"]),
     ("shoal_node::rdb", &["limits"]),
     ("shoal_node::pubsub", &["limits", "metrics", "program", "replica", "runtime_config"]),
-    ("shoal_node::quota", &["limits", "metrics", "pubsub", "replica"]),
+    ("shoal_node::quota", &["limits", "metrics"]),
     ("shoal_node::rebuild", &["config", "limits", "metrics", "mutant", "replica"]),
     (
         "shoal_node::region",
         &["anti_entropy", "config", "limits", "metrics", "mutant", "replica", "ring", "timekeeper", "tls"],
     ),
-    ("shoal_node::replica", &["limits", "mutant", "program", "ring", "runtime_config", "store", "tls"]),
+    ("shoal_node::replica", &["limits", "mutant", "program", "runtime_config", "store", "tls"]),
+    ("shoal_node::request", &[]),
     ("shoal_node::ring", &["limits", "mutant", "replica"]),
     ("shoal_node::anti_entropy", &["limits", "runtime_config", "metrics", "mutant", "replica"]),
     ("shoal_node::snapshot", &["limits", "replica", "store"]),

@@ -1,6 +1,6 @@
-//! What this node has promised, accepted and adopted, made durable before anyone is told.
+//! This node's votes on ring records, and the record that it has adopted. Both are durable before any peer hears of them.
 
-use crate::replica::VnodeStates;
+use super::VnodeStates;
 use parking_lot::Mutex;
 use shoal_membership::{
     Cluster, HybridClock, StateError, StateFile, hooks::sometimes, ring::ballot::Acceptor,

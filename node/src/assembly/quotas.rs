@@ -1,0 +1,46 @@
+//! The worker that measures the usage of quotas in the store, and exchanges it with all nodes.
+
+use crate::{
+    limits,
+    pubsub::{Audience, Bus},
+    quota::Quotas,
+    replica::LocalReplica,
+};
+use bytes::Bytes;
+use shoal_proto::types::{Message, MessageKind};
+use std::sync::Arc;
+use tokio::time::{Instant, sleep};
+
+/// Runs until it is dropped. It does nothing while there is no quota.
+pub(super) async fn exchange(quotas: Arc<Quotas>, local: Arc<LocalReplica>, bus: Arc<Bus>) {
+    bus.serve_quotas(quotas.clone());
+    let (mut measured, mut reported) = (Arc::<[Bytes]>::default(), Instant::now());
+    loop {
+        let meters = quotas.meters();
+        if !meters.prefixes().eq(measured.iter()) {
+            measured = meters.prefixes().cloned().collect();
+            local.store.measure_prefixes(&measured);
+            while local.store.count_prefixes() {
+                tokio::task::yield_now().await;
+            }
+        }
+        if measured.is_empty() {
+            quotas.changed().await;
+            reported = Instant::now();
+            continue;
+        }
+        sleep(limits::QUOTA_REPORT_EVERY).await;
+        let (view, elapsed) =
+            (local.cluster.view(), std::mem::replace(&mut reported, Instant::now()).elapsed());
+        let copies = view.record().map_or(1, |record| record.table().replicas() as u64);
+        let report = meters.report(local.store.prefix_bytes(), copies, elapsed);
+        bus.tell_peers(&Message::new(MessageKind::QuotaUsage, view.me().as_str().as_bytes(), &report));
+    }
+}
+
+impl Audience for Quotas {
+    fn deliver(&self, report: &Message) -> usize {
+        self.receive(report);
+        0
+    }
+}
