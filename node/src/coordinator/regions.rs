@@ -55,10 +55,10 @@ impl Coordinator {
     }
 }
 
-/// The writer id of this member's tags and ballots.
+/// The writer id of a member's tags and ballots.
 #[inline]
-pub(super) fn writer(view: &ClusterView, regions: Option<&Arc<Regions>>) -> Option<WriterId> {
-    let writer = view.my_writer()?;
+pub(super) fn writer(view: &ClusterView, member: u16, regions: Option<&Arc<Regions>>) -> Option<WriterId> {
+    let writer = view.record()?.members()[usize::from(member)].writer_id;
     Some(regions.map_or(writer, |regions| regions.writer(writer)))
 }
 

@@ -58,7 +58,9 @@ impl Coordinator {
     ) -> Result<Tag, CoordinatorError> {
         let local = &self.replicas.local;
         let Some(tag) = made_by_client else {
-            let writer = super::regions::writer(view, self.regions())
+            let writer = view
+                .my_index()
+                .and_then(|me| super::regions::writer(view, me, self.regions()))
                 .unwrap_or_else(|| WriterId::client(xxh3_64(view.me().as_str().as_bytes())));
             return local
                 .clock

@@ -29,7 +29,7 @@ pub(crate) struct ReceiptRoom {
 impl LargeOutputs {
     /// Keeps the output of `receipt` if it is large. Returns the rest.
     pub(super) fn keep(&mut self, ballot: Tag, receipt: &Arc<Receipt>) -> Arc<Receipt> {
-        if !receipt.output.as_ref().is_some_and(is_large) {
+        if !receipt.output.as_ref().is_some_and(is_large_output) {
             return receipt.clone();
         }
         let kept = self.leaders.entry(ballot.writer()).or_default();
@@ -81,7 +81,7 @@ impl Default for ReceiptRoom {
 impl ReceiptRoom {
     /// `receipt` as the message carries it; `None` if it has no room. It keeps its `output` if that is given and fits.
     pub(crate) fn take(&mut self, receipt: &Arc<Receipt>, output: Option<&Output>) -> Option<Arc<Receipt>> {
-        if output.is_some_and(|output| !is_large(output)) {
+        if output.is_some_and(|output| !is_large_output(output)) {
             self.receipts = self.receipts.checked_sub(receipt.bytes())?;
             return Some(receipt.clone());
         }
@@ -95,7 +95,8 @@ impl ReceiptRoom {
     }
 }
 
-fn is_large(output: &Output) -> bool {
+/// Whether an output is kept and sent apart from the small ones.
+pub(crate) fn is_large_output(output: &Output) -> bool {
     output.bytes() > limits::SMALL_OUTPUT_BYTES
 }
 

@@ -1,8 +1,12 @@
 //! Pure: what the promises of a round prove about its keys and operations.
 
-use crate::{coordinator::quorum::Goal, limits, mutant, program, replica::RIVAL_ROUND};
+use crate::{
+    coordinator::quorum::Goal,
+    mutant, program,
+    replica::{RIVAL_ROUND, is_large_output},
+};
 use shoal_proto::types::{
-    CopyState, Decision, EditBallot, Entry, Key, KeyCopy, OperationNumber, Output, Program, Promise, Receipt,
+    CopyState, Decision, EditBallot, Entry, Key, KeyCopy, OperationNumber, Program, Promise, Receipt,
     Setback, Tag, UnixMillis, Version, WriterId,
 };
 use smallvec::SmallVec;
@@ -18,13 +22,9 @@ pub(super) struct Evidence {
     pub(super) goal: Goal,
     /// By owner; each has one copy per key.
     pub(super) promises: Vec<(u16, Promise)>,
-    /// Each owner with the writer id of its ballots.
+    /// Each owner with the writer id of its ballots. A first attempt needs them too, when its repeat has overtaken it.
     pub(super) writers: SmallVec<[(u16, WriterId); 4]>,
     pub(super) has_regions: bool,
-    /// An owner runs a release that neither reports rival rounds nor takes large outputs.
-    pub(super) has_older_owner: bool,
-    /// The newest change in the vnode of which the leader has dropped every trace.
-    pub(super) dropped: Option<Tag>,
 }
 
 /// The newest version of a key, which the round builds on.
@@ -154,18 +154,13 @@ impl Evidence {
         let is_rival = |(ballot, receipt): &(Tag, Arc<Receipt>)| {
             receipt.operation == RIVAL_ROUND && ballot.millis() >= number.issued
         };
-        self.has_older_owner || (self.receipts().any(is_rival) && !mutant::active("overlook_rival_round"))
-    }
-
-    /// Whether a receipt may hold `output`. The messages of an older owner have no room for a large one.
-    pub(super) fn keeps(&self, output: &Output) -> bool {
-        !self.has_older_owner || output.bytes() <= limits::RECEIPT_OUTPUT_BYTES
+        self.receipts().any(is_rival) && !mutant::active("overlook_rival_round")
     }
 
     fn has_large_output_beside(&self, number: OperationNumber) -> bool {
         let others = self.receipts().filter(|(_, receipt)| receipt.operation != number.id);
         let mut outputs = others.filter_map(|(_, receipt)| receipt.output.as_ref());
-        outputs.any(|output| output.bytes() > limits::SMALL_OUTPUT_BYTES)
+        outputs.any(is_large_output)
     }
 
     /// The ballot of the base at `place`, if that is an edit.

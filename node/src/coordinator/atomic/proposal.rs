@@ -23,7 +23,7 @@ pub(super) struct Operation {
     pub(super) number: OperationNumber,
 }
 
-/// What a round needs to know of its node.
+/// The state of the leader and its links, read after the promises.
 #[derive(Default)]
 pub(super) struct Circumstances {
     pub(super) now: UnixMillis,
@@ -31,6 +31,17 @@ pub(super) struct Circumstances {
     pub(super) raises_events: bool,
     pub(super) databases: Databases,
     pub(super) room: Option<Room>,
+    /// An owner runs a release that neither reports rival rounds nor takes large outputs.
+    pub(super) has_older_owner: bool,
+    /// The newest change in the vnode of which the leader has dropped every trace.
+    pub(super) dropped: Option<Tag>,
+}
+
+impl Circumstances {
+    /// Whether a receipt may hold `output`. The messages of an older owner have no room for a large one.
+    fn keeps(&self, output: &Output) -> bool {
+        !self.has_older_owner || output.bytes() <= limits::RECEIPT_OUTPUT_BYTES
+    }
 }
 
 /// What a round has made of its operations.
@@ -136,7 +147,8 @@ impl Draft<'_> {
             && fate.is_none()
             && !program::is_read_only(program)
             && !mutant::active("repeat_without_edit");
-        let is_contested = needs_receipt && self.evidence.is_contested(*number);
+        let is_contested =
+            needs_receipt && (self.circumstances.has_older_owner || self.evidence.is_contested(*number));
         let is_faulty = number.is_repeat && !program.is_read() && mutant::active("repeated_read_edits");
         let found: SmallVec<[_; 1]> =
             program.keys.iter().map(|named| self.find(named)).collect::<Result<_, _>>()?;
@@ -151,7 +163,7 @@ impl Draft<'_> {
         workspace.time_limit = time_limit.clone();
         workspace.raises_events = raises_events;
         workspace.databases = databases;
-        workspace.dropped = self.evidence.dropped;
+        workspace.dropped = self.circumstances.dropped;
         let call = |workspace: &mut Workspace<'_>| {
             Decision::Done(program::call(workspace, &program.arguments).unwrap_or_else(Output::from))
         };
@@ -171,7 +183,7 @@ impl Draft<'_> {
         }
         self.make_room(&workspace, &found, output)?;
         if needs_receipt || has_changed {
-            let output = output.filter(|output| self.evidence.keeps(output));
+            let output = output.filter(|output| self.circumstances.keeps(output));
             self.receipts.push(receipt(program, number.id, &workspace, output));
         }
         for (named, used) in program.keys.iter().zip(found) {
@@ -263,7 +275,8 @@ impl Draft<'_> {
                 continue;
             }
             let is_whole = receipt.keys.iter().all(is_built_on);
-            match room.take(receipt, receipt.output.as_ref().filter(|it| is_whole && evidence.keeps(it))) {
+            let output = receipt.output.as_ref().filter(|it| is_whole && self.circumstances.keeps(it));
+            match room.take(receipt, output) {
                 Some(receipt) => self.receipts.push(receipt),
                 None => horizon = horizon.max(Some(*ballot)),
             }

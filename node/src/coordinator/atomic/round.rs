@@ -7,9 +7,9 @@ use super::{
     room::Room,
 };
 use crate::{
-    coordinator::{plan::Plan, quorum::Goal},
+    coordinator::{plan::Plan, quorum::Goal, regions::writer},
     limits, mutant, program,
-    replica::{Done, Outcomes, ReplicaRequest, ReplicaResult, Replicas},
+    replica::{Done, Outcomes, ReplicaRequest, ReplicaResult, Replicas, accept_bytes},
 };
 use shoal_membership::{
     ClusterView,
@@ -17,7 +17,7 @@ use shoal_membership::{
 };
 use shoal_proto::types::{
     Accept, Consistency, Decision, EditBallot, Key, Owners, Patch, Prepare, Refusal, ReplicaAnswer,
-    ReplicaOp, Setback, WriterId,
+    ReplicaOp, Setback,
 };
 use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout};
@@ -71,12 +71,12 @@ impl<'a> Round<'a> {
         keys: Vec<Key>,
         operations: Vec<Operation>,
     ) -> Result<Vec<Decision>, Setback> {
-        let mut evidence = self.prepare(keys, &operations).await?;
+        let evidence = self.prepare(keys, &operations).await?;
         // Both are read after the promises: these may have opened a link, or have missed a tombstone that was just dropped.
         let Replicas { local, peers } = &self.leader.replicas;
-        evidence.has_older_owner =
+        let has_older_owner =
             self.others().any(|owner| peers.lacks_large_receipts(&self.view.member(owner).node_id));
-        evidence.dropped = local.newest_dropped(&self.view, self.plan.vnode, &evidence.keys);
+        let dropped = local.newest_dropped(&self.view, self.plan.vnode, &evidence.keys);
         let (vnode, ballot) = (self.plan.vnode, evidence.ballot);
         let is_slow = operations.iter().any(|operation| program::is_slow(&operation.program));
         let (view, now) = (self.view.clone(), local.now());
@@ -85,7 +85,8 @@ impl<'a> Round<'a> {
         let databases = local.cluster.databases();
         let room = Room::new(local, self.leader.quotas.get());
         let work = move |time_limit| {
-            let circumstances = Circumstances { now, time_limit, raises_events, databases, room };
+            let circumstances =
+                Circumstances { now, time_limit, raises_events, databases, room, has_older_owner, dropped };
             propose(&evidence, &operations, circumstances, flush_of)
         };
         let proposal = self.leader.compute(is_slow, self.left(), work).await;
@@ -134,14 +135,8 @@ impl<'a> Round<'a> {
         let promised = local.ballot_to_beat(self.plan.vnode);
         promised.iter().for_each(|promised| local.clock.observe(promised.tag));
         let now = operations.iter().map(|operation| operation.number.issued).fold(local.now(), Ord::max);
-        let tag = local.clock.tick(now, self.writer(self.me)?)?;
+        let tag = local.clock.tick(now, writer(&self.view, self.me, self.leader.regions.get())?)?;
         Some(EditBallot { tag, floor: promised.and_then(|promised| promised.floor) })
-    }
-
-    /// The writer id of an owner's ballots.
-    fn writer(&self, owner: u16) -> Option<WriterId> {
-        let writer = self.view.record()?.members()[usize::from(owner)].writer_id;
-        Some(self.leader.regions.get().map_or(writer, |regions| regions.writer(writer)))
     }
 
     /// Gets this owner's promise. Returns it with the question for the others, which need not send what this owner holds.
@@ -161,14 +156,11 @@ impl<'a> Round<'a> {
         for ((_, known), copy) in prepare.keys.iter_mut().zip(&own.copies) {
             *known = copy.as_ref().filter(|copy| !copy.is_evicted).map(|copy| copy.version);
         }
-        let writers =
-            self.goal.targets.iter().filter_map(|owner| Some((*owner, self.writer(*owner)?))).collect();
+        let regions = self.leader.regions.get();
+        let with_writer = |owner: &u16| Some((*owner, writer(&self.view, *owner, regions)?));
+        let writers = self.goal.targets.iter().filter_map(with_writer).collect();
         let (goal, promises) = (self.goal.clone(), vec![(self.me, own)]);
-        let (has_regions, has_older_owner) = (self.leader.regions.get().is_some(), false);
-        Ok((
-            Evidence { ballot, keys, goal, promises, writers, has_regions, has_older_owner, dropped: None },
-            prepare,
-        ))
+        Ok((Evidence { ballot, keys, goal, promises, writers, has_regions: regions.is_some() }, prepare))
     }
 
     /// Asks as few owners as a quorum needs, and more when one is slow or the fate of an operation is in doubt.
@@ -229,9 +221,7 @@ impl<'a> Round<'a> {
         let (mut phase, patched) = (self.phase(), patched(accept, patches));
         self.others().for_each(|owner| offer(&mut phase, owner, &patched));
         // On the bulk stream it would be overtaken by whatever tells other clients of it.
-        let entries = patched.entries.iter().map(|(_, entry)| entry.value_size());
-        let is_large =
-            entries.chain(patched.patches.iter().map(Patch::bytes)).sum::<usize>() > limits::BULK_BYTES;
+        let is_large = accept_bytes(&patched) > limits::BULK_BYTES;
         let is_wanted = |owner: &u16| {
             self.origins.contains(owner) || (is_large && self.leader.replicas.lives(&self.view, *owner))
         };

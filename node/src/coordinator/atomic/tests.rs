@@ -98,8 +98,6 @@ fn evidence(promises: &[Promise]) -> Evidence {
         promises: (0..).zip(promises.iter().cloned()).collect(),
         writers: Default::default(),
         has_regions: false,
-        has_older_owner: false,
-        dropped: None,
     }
 }
 
@@ -273,8 +271,9 @@ fn a_receipt_at_one_owner_beside_its_leader_is_decided() {
 fn a_receipt_keeps_an_output_of_any_size_unless_an_owner_is_older() {
     let large = Entry::live(tag(20), 0, None, Value::new(vec![0; MAX_VALUE_BYTES]).unwrap());
     for has_older_owner in [false, true] {
-        let evidence = Evidence { has_older_owner, ..evidence(&[holding(&large), holding(&large)]) };
-        let made = propose(&evidence, &[operation(1, command("GETDEL a"))], calm(), |_| None);
+        let evidence = evidence(&[holding(&large), holding(&large)]);
+        let circumstances = Circumstances { has_older_owner, ..calm() };
+        let made = propose(&evidence, &[operation(1, command("GETDEL a"))], circumstances, |_| None);
         assert_eq!(made.receipts[0].output.is_none(), has_older_owner);
     }
 }
@@ -296,9 +295,10 @@ fn a_watched_key_that_is_missing_has_changed_if_it_has_a_newer_tombstone_or_may_
     const WATCHED: u64 = 5_000;
     let run = |program, millis, held: Option<u64>, dropped: Option<u64>| {
         let promise = held.map_or_else(empty, |deleted| holding(&Entry::tombstone(tag(deleted))));
-        let mut evidence = Evidence { dropped: dropped.map(tag), ..evidence(&[promise.clone(), promise]) };
+        let mut evidence = evidence(&[promise.clone(), promise]);
         evidence.ballot.tag = tag(millis);
-        propose(&evidence, &[operation(1, program)], calm(), |_| None).decisions.remove(0)
+        let circumstances = Circumstances { dropped: dropped.map(tag), ..calm() };
+        propose(&evidence, &[operation(1, program)], circumstances, |_| None).decisions.remove(0)
     };
     for (before, after, dropped, has_changed) in [
         (None, None, None, false),

@@ -33,7 +33,7 @@ use pulse::Pulse;
 use rand::rngs::StdRng;
 use shoal_membership::{Cluster, LogGate};
 use shoal_proto::{
-    types::{Entry, Key, NodeId, ReplicaOp},
+    types::{Accept, Entry, Key, NodeId, ReplicaOp},
     wire::replica::v1::link_response,
 };
 use std::{
@@ -256,18 +256,21 @@ pub(super) fn payload_bytes(op: &ReplicaOp) -> usize {
         ReplicaOp::Import(changes, _) => changes.iter().map(|change| change.bytes()).sum(),
         ReplicaOp::Perform(program, _) | ReplicaOp::Query(program, _) => program.bytes(),
         ReplicaOp::Prepare(prepare) => prepare.keys.iter().map(|(key, _)| key.as_bytes().len()).sum(),
-        ReplicaOp::Accept(accept) => {
-            let entries = accept.entries.iter().map(|(key, entry)| entry_bytes(key, entry));
-            entries
-                .chain(accept.patches.iter().map(|patch| patch.bytes()))
-                .chain(accept.receipts.iter().map(|receipt| receipt.bytes()))
-                .sum()
-        }
+        ReplicaOp::Accept(accept) => accept_bytes(accept),
         ReplicaOp::Publish(batch) => batch.bytes(),
         ReplicaOp::CompareDigests(asked) => asked.bytes(),
         ReplicaOp::WriteEach(writes) => writes.bytes(),
         _ => 0,
     }
+}
+
+/// Bytes of the entries, patches and receipts of a round.
+pub(crate) fn accept_bytes(accept: &Accept) -> usize {
+    let entries = accept.entries.iter().map(|(key, entry)| entry_bytes(key, entry));
+    entries
+        .chain(accept.patches.iter().map(|patch| patch.bytes()))
+        .chain(accept.receipts.iter().map(|receipt| receipt.bytes()))
+        .sum()
 }
 
 fn entry_bytes(key: &Key, entry: &Entry) -> usize {
