@@ -1,4 +1,4 @@
-//! Decides whether a node is worth asking, from what became of calls to it.
+//! Pure: decides whether a node is worth asking, from what became of calls to it.
 
 use std::time::Duration;
 

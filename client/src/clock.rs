@@ -1,4 +1,4 @@
-//! Makes tags from the cluster's time, whatever the client's own clock says.
+//! Pure: makes tags from the cluster's time, whatever the client's own clock says.
 
 use shoal_proto::types::{Tag, UnixMillis, WriterId};
 use std::time::Duration;

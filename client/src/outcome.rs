@@ -1,3 +1,5 @@
+//! Pure: the outcomes of calls.
+
 use crate::ClientError;
 use shoal_proto::types::{Consistency, Tag, UnixMillis};
 use shoal_proto::wire::kv::v1 as kv;

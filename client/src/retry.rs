@@ -1,4 +1,4 @@
-//! Decides what follows a failed attempt.
+//! Pure: decides what follows a failed attempt.
 
 use crate::{ClientError, mutant};
 

@@ -1,4 +1,4 @@
-//! Decides which node a call goes to.
+//! Pure: decides which node a call goes to.
 
 use crate::topology::{Topology, TopologyNode};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Who owns which keys and where they are, as a node tells it.
+//! Pure: who owns which keys and where they are, as a node tells it.
 
 use crate::ClientError;
 use crate::status::node_id;

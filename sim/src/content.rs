@@ -1,4 +1,4 @@
-//! Keys and values that give away where they come from: no two writes store the same bytes.
+//! Pure: keys and values that give away where they come from: no two writes store the same bytes.
 
 use shoal_proto::types::{Key, Value};
 use std::fmt;

@@ -1,4 +1,4 @@
-//! Everything a run leaves behind for the invariants to judge.
+//! Pure: everything a run leaves behind for the invariants to judge.
 
 use crate::{
     content::KeyId,

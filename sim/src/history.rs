@@ -1,4 +1,4 @@
-//! What the clients did and were told, in true simulated time.
+//! Pure: what the clients did and were told, in true simulated time.
 
 use crate::content::{Content, KeyId, WriteId};
 use shoal_proto::types::{Consistency, Tag, UnixMillis};

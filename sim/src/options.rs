@@ -1,4 +1,4 @@
-//! Every parameter of a run, drawn from its seed.
+//! Pure: every parameter of a run, drawn from its seed.
 
 use crate::{
     content::KeyId,

@@ -1,4 +1,4 @@
-//! What a run tells: one line of JSON.
+//! Pure: what a run tells: one line of JSON.
 
 use crate::{
     evidence::Evidence,

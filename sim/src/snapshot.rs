@@ -1,4 +1,4 @@
-//! What the nodes' stores hold at one instant.
+//! Pure: what the nodes' stores hold at one instant.
 
 use crate::{content::KeyId, history::SimTime};
 use shoal_proto::types::{Entry, Key, UnixMillis};

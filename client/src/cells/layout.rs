@@ -1,4 +1,4 @@
-//! Decides which cell a user belongs to.
+//! Pure: decides which cell a user belongs to.
 
 use crate::config::{MAX_CELL_NAME_BYTES, MAX_CELLS, MAX_PINS};
 use std::collections::BTreeMap;

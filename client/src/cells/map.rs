@@ -1,4 +1,4 @@
-//! The map that all cells store, and its text.
+//! Pure: the map that all cells store, and its text.
 
 use super::{Cell, Layout};
 use crate::{Key, config::CELL_LEASE_RANGE};

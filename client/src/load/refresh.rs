@@ -1,4 +1,4 @@
-//! Decides when a value is loaded anew before it expires.
+//! Pure: decides when a value is loaded anew before it expires.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Decides which region gets the calls.
+//! Pure: decides which region gets the calls.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What the frontends see of a coordinator.
+//! Pure: what the frontends see of a coordinator.
 
 pub use crate::program::expiry::{Expiry, ExpiryCondition};
 use shoal_proto::types::{Consistency, Tag, UnixMillis, Value};

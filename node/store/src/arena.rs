@@ -1,4 +1,4 @@
-//! The memory of a shard: pages of slots of one size each, without holes.
+//! Pure: the memory of a shard: pages of slots of one size each, without holes.
 //!
 //! A slot that is freed waits for the next entry of its class. If another is freed before that, the last one of the class
 //! moves there. So every class has at most one hole and one page that is not full, whatever sizes come and go. Pages are cut

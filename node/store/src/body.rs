@@ -1,4 +1,4 @@
-//! How a record holds its value. A large collection lies on a shelf beside the arena, so that an edit need not copy it.
+//! Pure: how a record holds its value. A large collection lies on a shelf beside the arena, so that an edit need not copy it.
 
 use crate::limits;
 use shoal_proto::types::{Collection, Value};

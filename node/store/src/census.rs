@@ -1,4 +1,4 @@
-//! Counts a shard's values by keyspace.
+//! Pure: counts a shard's values by keyspace.
 
 use super::record::{Fields, Kind};
 use shoal_proto::types::{DATABASES, Keyspace, KeyspaceSize};

@@ -1,4 +1,4 @@
-//! Sizes of pieces. An entry is cut into pieces, each of which fills a slot of its class.
+//! Pure: sizes of pieces. An entry is cut into pieces, each of which fills a slot of its class.
 
 use super::arena::PAGE;
 

@@ -1,4 +1,4 @@
-//! The entries of a shard: found by key, kept in lists, moved about as memory is given back.
+//! Pure: the entries of a shard: found by key, kept in lists, moved about as memory is given back.
 //!
 //! Freeing memory may move any entry, so a location is valid only until the next call that frees.
 

@@ -1,3 +1,5 @@
+//! Pure: the result of a lookup.
+
 use shoal_proto::types::{Entry, Version};
 
 /// The result of looking a key up.

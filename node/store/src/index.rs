@@ -1,4 +1,4 @@
-//! Finds entries by key: for every vnode a table of its own, so that a vnode can be walked without touching the others
+//! Pure: finds entries by key: for every vnode a table of its own, so that a vnode can be walked without touching the others
 //! and growth never moves much at once.
 //!
 //! A table is a row of cells in ascending order of hash, with free cells in between. An entry stands at the place of its

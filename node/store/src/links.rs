@@ -1,4 +1,4 @@
-//! Lists of entries, in both directions, through locations that the entries themselves hold.
+//! Pure: lists of entries, in both directions, through locations that the entries themselves hold.
 
 use super::{
     arena::{Arena, Loc},

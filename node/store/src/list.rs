@@ -1,3 +1,5 @@
+//! Pure: collects a page of versions for owners to compare.
+
 use shoal_proto::types::{Entry, Listed, Tag, UnixMillis, Value, Version};
 
 /// An entry or an eviction record on its way into a list.

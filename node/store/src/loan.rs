@@ -1,4 +1,4 @@
-//! Memory that the other shards lend to one shard, for an entry that is larger than its share.
+//! Pure: memory that the other shards lend to one shard, for an entry that is larger than its share.
 //!
 //! Shares are small when the limit of a large store was lowered. There is one loan at a time: a new loan ends the old
 //! one, whose shard then evicts its large entry.

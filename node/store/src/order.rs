@@ -1,4 +1,4 @@
-//! The order of values in their lists: by last use in some, and by arrival in others.
+//! Pure: the order of values in their lists: by last use in some, and by arrival in others.
 //!
 //! A use only notes the list's current turn in the value, so it touches no other memory. A turn ends once a fifth of the
 //! list was used in it. A list by use has one chain for each recent turn. A value stays in the chain of the turn in which

@@ -1,4 +1,4 @@
-//! How an entry is laid out in bytes: a header, the key, the value.
+//! Pure: how an entry is laid out in bytes: a header, the key, the value.
 //!
 //! ```text
 //! flags 1 | use 1 | list 6 | tag 8 | vnode and form 2 | key length 2 | value length 3

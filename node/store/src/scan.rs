@@ -1,3 +1,5 @@
+//! Pure: collects a page of entries for a scan.
+
 use bytes::{Bytes, BytesMut};
 use shoal_proto::types::{Entry, Key, Value};
 

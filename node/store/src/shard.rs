@@ -1,3 +1,5 @@
+//! Pure: one shard, which holds the keys of a range of hashes.
+
 mod admission;
 mod eviction_records;
 mod imports;

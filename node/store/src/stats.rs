@@ -1,3 +1,5 @@
+//! Pure: the counters of a store.
+
 use super::policy;
 
 /// The contents and counters of a store, or of one of its shards.

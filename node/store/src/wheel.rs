@@ -1,4 +1,4 @@
-//! When values expire: a hierarchical timing wheel, to the millisecond.
+//! Pure: when values expire: a hierarchical timing wheel, to the millisecond.
 //!
 //! Six levels of 256 buckets each. A bucket of level 0 is one millisecond; one of every further level is as long as the
 //! whole level below, whose buckets its entries move into once its time has come. An entry stands on the level of the

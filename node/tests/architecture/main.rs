@@ -118,117 +118,14 @@ const NODE: &Edges = &[
     ("shoal_node::workers", &[]),
 ];
 
-/// Decisions: time, randomness and the view of the cluster are their arguments.
-const PURE: &[&str] = &[
-    "shoal::cli::bench::frontends::reply",
-    "shoal::cli::bench::keys",
-    "shoal::cli::bench::payload",
-    "shoal::cli::bench::plot",
-    "shoal::cli::bench::recorder",
-    "shoal::cli::bench::schedule",
-    "shoal::cli::bench::summary",
-    "shoal::cli::bench::timeline",
-    "shoal::cli::bench::workload",
-    "shoal::cli::kubernetes::stop",
-    "shoal::cli::migration::replica::backlog",
-    "shoal::cli::migration::replica::change",
-    "shoal_client::atomic::numbering",
-    "shoal_client::breaker",
-    "shoal_client::cells::layout",
-    "shoal_client::cells::map",
-    "shoal_client::clock",
-    "shoal_client::load::refresh",
-    "shoal_client::outcome",
-    "shoal_client::regions::choice",
-    "shoal_client::retry",
-    "shoal_client::router",
-    "shoal_client::topology",
+/// Decisions whose documentation lacks the mark `Pure:`.
+const UNMARKED: &[&str] = &[
     "shoal_membership::budget",
-    "shoal_membership::cluster_time::judge",
     "shoal_membership::cluster_time::slew",
     "shoal_membership::gossip::schema",
     "shoal_membership::gossip::seal",
     "shoal_membership::ring",
-    "shoal_models",
-    "shoal_node::auth::commands",
-    "shoal_node::auth::credentials",
-    "shoal_node::auth::header",
-    "shoal_node::auth::permissions",
-    "shoal_node::auth::rule",
-    "shoal_node::auth::user",
-    "shoal_node::coordinator::api",
-    "shoal_node::coordinator::atomic::evidence",
-    "shoal_node::coordinator::atomic::proposal",
-    "shoal_node::coordinator::hot::detect",
-    "shoal_node::coordinator::plan",
-    "shoal_node::coordinator::quorum",
-    "shoal_node::coordinator::resolve",
-    "shoal_node::coordinator::route",
-    "shoal_node::frontend::error_map::http",
-    "shoal_node::frontend::http::cache::accept",
-    "shoal_node::frontend::http::cache::answer",
-    "shoal_node::frontend::http::cache::condition",
-    "shoal_node::frontend::http::cache::request",
-    "shoal_node::frontend::http::percent",
-    "shoal_node::frontend::order",
-    "shoal_node::frontend::resp::command",
-    "shoal_node::frontend::resp::inline",
-    "shoal_node::frontend::resp::mailbox",
-    "shoal_node::frontend::resp::overlap",
-    "shoal_node::frontend::resp::parser",
-    "shoal_node::frontend::resp::relocate",
-    "shoal_node::frontend::resp::writer",
-    "shoal_node::hot_keys",
-    "shoal_node::metrics::load",
-    "shoal_node::operations::cursor",
-    "shoal_node::operations::explanation",
-    "shoal_node::operations::slots",
-    "shoal_node::glob",
-    "shoal_node::program",
-    "shoal_node::pubsub::outbox",
-    "shoal_node::quota::rate",
-    "shoal_node::rdb",
-    "shoal_node::runtime_config::notation",
-    "shoal_node::rebuild::decide",
-    "shoal_node::region::difference",
-    "shoal_node::region::outbox",
-    "shoal_node::replica::handshake",
-    "shoal_node::replica::leases::table",
-    "shoal_node::replica::outputs",
-    "shoal_node::replica::promises",
-    "shoal_node::replica::stamp",
-    "shoal_node::ring::founding",
-    "shoal_node::anti_entropy::decide",
-    "shoal_node::anti_entropy::mend",
-    "shoal_store::arena",
-    "shoal_store::body",
-    "shoal_store::census",
-    "shoal_store::class",
-    "shoal_store::entries",
-    "shoal_store::found",
-    "shoal_store::index",
-    "shoal_store::links",
-    "shoal_store::list",
-    "shoal_store::loan",
-    "shoal_store::order",
-    "shoal_store::policy",
-    "shoal_store::record",
-    "shoal_store::scan",
-    "shoal_store::shard",
-    "shoal_store::stats",
-    "shoal_store::wheel",
-    "shoal_node::timekeeper::readings",
     "shoal_proto::types",
-    "shoal_sim::atomic",
-    "shoal_sim::content",
-    "shoal_sim::evidence",
-    "shoal_sim::fault",
-    "shoal_sim::history",
-    "shoal_sim::invariants",
-    "shoal_sim::options",
-    "shoal_sim::report",
-    "shoal_sim::snapshot",
-    "shoal_sim::timeline",
 ];
 
 /// What no decision names: tasks, sockets, clocks, locks, generators nobody seeded.
@@ -433,18 +330,15 @@ fn unlisted(sources: &[Source]) -> Vec<String> {
     forgotten.map(|source| format!("{}: no table lists {}", source.file, source.module)).collect()
 }
 
+/// Checks the modules whose documentation begins with `Pure:`, and all below them. They are decisions: time, randomness and the
+/// view of the cluster are their arguments.
 fn impurities(sources: &[Source]) -> Vec<String> {
+    let marked = sources.iter().filter(|source| source.is_marked_pure).map(|source| source.module.as_str());
+    let pure: Vec<&str> = marked.chain(UNMARKED.iter().copied()).collect();
     let mut faults = Vec::new();
-    for pure in PURE {
-        let mut found = false;
-        for source in sources.iter().filter(|source| within(&source.module, pure)) {
-            found = true;
-            let names = IMPURE.iter().filter(|impure| source.names(impure));
-            faults.extend(names.map(|impure| format!("{}: a decision must not know {impure}", source.file)));
-        }
-        if !found {
-            faults.push(format!("the table calls {pure} pure, which does not exist"));
-        }
+    for source in sources.iter().filter(|source| pure.iter().any(|pure| within(&source.module, pure))) {
+        let names = IMPURE.iter().filter(|impure| source.names(impure));
+        faults.extend(names.map(|impure| format!("{}: a decision must not know {impure}", source.file)));
     }
     faults
 }
@@ -542,10 +436,21 @@ mod planted {
             ("use std::sync;", "std::sync::Mutex"),
             ("fn f() -> u8 { rand::random() }", "rand::random"),
         ] {
-            let sources = planted("node/src/coordinator/plan.rs", text);
+            let sources = planted("node/src/coordinator/plan.rs", &format!("//! Pure: plans.\n{text}"));
             let expected = format!("node/src/coordinator/plan.rs: a decision must not know {what}");
             check(&impurities(&sources), &expected);
         }
+    }
+
+    #[test]
+    fn the_mark_of_a_pure_module_holds_for_those_below_it() {
+        let mut sources = planted("node/store/src/policy/lru.rs", "use std::time::Instant;");
+        assert_eq!(impurities(&sources), Vec::<String>::new());
+        sources.extend(planted("node/store/src/policy/mod.rs", "//! Pure: chooses victims."));
+        check(
+            &impurities(&sources),
+            "node/store/src/policy/lru.rs: a decision must not know std::time::Instant",
+        );
     }
 
     #[test]

@@ -15,6 +15,8 @@ pub(crate) struct Source {
     pub module: String,
     /// The absolute paths it names.
     pub paths: BTreeSet<String>,
+    /// Its documentation begins with `Pure:`.
+    pub is_marked_pure: bool,
 }
 
 /// Every source that is built into a product.
@@ -55,7 +57,7 @@ impl Source {
     pub(crate) fn read(file: &str, text: &str, modules: &BTreeSet<String>) -> Option<Self> {
         let module = module_of(file)?;
         let paths = paths::named(&without_tests(tokens(text)), &module, modules);
-        Some(Self { file: file.to_owned(), module, paths })
+        Some(Self { file: file.to_owned(), module, paths, is_marked_pure: text.starts_with("//! Pure:") })
     }
 
     /// Whether it names `what`, something in it, or all of what it lies in.

@@ -1,4 +1,4 @@
-//! Models of one rule each, small enough for [`model`] to try out everything that can happen.
+//! Pure: models of one rule each, small enough for [`model`] to try out everything that can happen.
 //!
 //! They are a package of their own because only they need an optimized build for their tests.
 //!

@@ -1,4 +1,4 @@
-//! The history of a run with atomic operations. Values are numbers there, so that every kind of call can meet every other.
+//! Pure: the history of a run with atomic operations. Values are numbers there, so that every kind of call can meet every other.
 
 pub mod calls;
 pub mod collection;

@@ -1,4 +1,4 @@
-//! What can go wrong, as values: a fault is a list of small steps that undoes itself.
+//! Pure: what can go wrong, as values: a fault is a list of small steps that undoes itself.
 //!
 //! [`FaultKind`] is what a seed draws from, [`Step`] what the simulation can do to a cluster; `network`, `machine`,
 //! `clocks` and `scripted` say which steps each kind is made of.

@@ -1,4 +1,4 @@
-//! What the product promises, one promise per file, each a pure function over the evidence of a run.
+//! Pure: what the product promises, one promise per file, each a function over the evidence of a run.
 //!
 //! A new one is a file here, listed in `ALWAYS` or `UNLESS_EVICTED`. It may look at nothing but the `Evidence`, so a bug in the
 //! product cannot excuse itself. Test it with a history that it accepts and one that it rejects, and add a mutant that only it

@@ -1,4 +1,4 @@
-//! One run as a page: who called when, what was broken meanwhile, how the nodes were, and what went wrong.
+//! Pure: one run as a page: who called when, what was broken meanwhile, how the nodes were, and what went wrong.
 //!
 //! `chart` draws, this file tells. The page is a single file that needs nothing else.
 

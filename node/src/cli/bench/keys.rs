@@ -1,4 +1,4 @@
-//! Which keys are asked for, and how often.
+//! Pure: which keys are asked for, and how often.
 
 use rand::{Rng, RngExt as _};
 use rand_distr::{Distribution as _, Zipf};

@@ -1,4 +1,4 @@
-//! Values that tell whose they are: the key's number, the length, then the key's number over and over.
+//! Pure: values that tell whose they are: the key's number, the length, then the key's number over and over.
 
 use crate::cli::settings::ByteSize;
 use rand::{Rng, RngExt as _};

@@ -1,4 +1,4 @@
-//! Draws how a run went over time: latencies above on a logarithmic axis, answers and errors below.
+//! Pure: draws how a run went over time: latencies above on a logarithmic axis, answers and errors below.
 
 use super::{
     summary::{Timeline, time},

@@ -1,4 +1,4 @@
-//! Counts what happened.
+//! Pure: counts what happened.
 //!
 //! In an open loop a request is meant to begin at a certain time, whoever is free then. Its latency counts from that time:
 //! were it counted from when it was sent, a server that stalls would hold up the requests that are to show it. What the

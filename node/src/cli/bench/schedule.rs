@@ -1,4 +1,4 @@
-//! When requests are due, and which of them count. Times are measured from the start of the run.
+//! Pure: when requests are due, and which of them count. Times are measured from the start of the run.
 
 use clap::ValueEnum;
 use rand::{SeedableRng as _, rngs::SmallRng};

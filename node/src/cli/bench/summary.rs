@@ -1,3 +1,5 @@
+//! Pure: sums up a run.
+
 use super::{
     marks::Mark,
     options::Plan,

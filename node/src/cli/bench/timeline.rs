@@ -1,4 +1,4 @@
-//! How a run went over time, in a bounded number of windows: where they run out, they become twice as long.
+//! Pure: how a run went over time, in a bounded number of windows: where they run out, they become twice as long.
 
 use super::recorder::{LONGEST, Times, micros};
 use hdrhistogram::Histogram;

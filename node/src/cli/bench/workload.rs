@@ -1,4 +1,4 @@
-//! What is asked: request after request, each a function of the seed and its number.
+//! Pure: what is asked: request after request, each a function of the seed and its number.
 
 use super::{keys::Keys, payload::Sizes, trace::Entry};
 use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};

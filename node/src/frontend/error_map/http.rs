@@ -1,3 +1,5 @@
+//! Pure: the HTTP status of each of the coordinator's errors.
+
 use crate::coordinator::CoordinatorError;
 
 /// How long a client that is told to come back should wait, in seconds.

@@ -1,4 +1,4 @@
-//! Keys in paths and queries: any bytes, percent-encoded (RFC 3986).
+//! Pure: keys in paths and queries: any bytes, percent-encoded (RFC 3986).
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 

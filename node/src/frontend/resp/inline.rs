@@ -1,4 +1,4 @@
-//! Commands typed by hand: words in one line, quoted as in a shell.
+//! Pure: commands typed by hand: words in one line, quoted as in a shell.
 
 use super::{
     parser::ProtocolError,

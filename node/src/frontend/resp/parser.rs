@@ -1,4 +1,4 @@
-//! Bytes in, requests out. Knows nothing of sockets.
+//! Pure: bytes in, requests out. Knows nothing of sockets.
 
 use super::{
     inline,

@@ -1,4 +1,4 @@
-//! Moves a plan to the keyspace that its connection has selected. Commands are translated as if there were only the first.
+//! Pure: moves a plan to the keyspace that its connection has selected. Commands are translated as if there were only the first.
 
 use super::plan::{Commands, Plan};
 use crate::frontend::Command;

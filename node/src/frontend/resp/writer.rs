@@ -1,3 +1,5 @@
+//! Pure: writes replies in RESP2 or RESP3.
+
 use super::output::Output;
 use crate::limits;
 use bytes::{BufMut as _, Bytes};

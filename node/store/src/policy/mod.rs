@@ -1,4 +1,4 @@
-//! Chooses the value to evict when memory is full.
+//! Pure: chooses the value to evict when memory is full.
 //!
 //! A policy keeps the values of one shard in lists, and moves them when they are used. [`steering`] sets the window's
 //! share for all shards together.

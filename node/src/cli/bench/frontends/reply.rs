@@ -1,4 +1,4 @@
-//! Replies of RESP2.
+//! Pure: replies of RESP2.
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use shoal_proto::types::MAX_VALUE_BYTES;

@@ -1,4 +1,4 @@
-//! Which form of an answer a client takes best: the header `Accept` (RFC 9110, section 12.5.1).
+//! Pure: which form of an answer a client takes best: the header `Accept` (RFC 9110, section 12.5.1).
 
 use super::super::problem::Problem;
 use axum::http::{HeaderMap, header};

@@ -1,4 +1,4 @@
-//! Answers of the coordinator as HTTP.
+//! Pure: answers of the coordinator as HTTP.
 
 use super::super::problem::{INAPPLICABLE, PRECONDITION_FAILED, Problem};
 use super::accept::{BYTES, Format, JSON};

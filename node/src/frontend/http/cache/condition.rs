@@ -1,4 +1,4 @@
-//! Entity tags, and the conditions of writes that name them.
+//! Pure: entity tags, and the conditions of writes that name them.
 
 use super::{super::problem::Problem, request::refuse_conditions};
 use crate::{limits, program::compare::Expected};

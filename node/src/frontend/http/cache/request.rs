@@ -1,4 +1,4 @@
-//! What a request says outside of its body.
+//! Pure: what a request says outside of its body.
 
 use super::super::{percent, problem::Problem};
 use crate::coordinator::{Expiry, RequestOptions};

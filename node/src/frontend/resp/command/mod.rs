@@ -1,4 +1,4 @@
-//! Every command the frontend knows, and what becomes of a request.
+//! Pure: every command the frontend knows, and what becomes of a request.
 
 mod acl;
 mod admission;
