@@ -235,6 +235,7 @@ impl Entries {
         })
     }
 
+    #[inline]
     fn value_bytes(&self, at: Loc) -> Cow<'_, [u8]> {
         whole(self.arena.at(at))
             .map_or_else(|| self.copy(at, self.value_part(at)).into(), |(_, value)| value.into())
@@ -361,11 +362,13 @@ impl Entries {
     }
 
     /// See [`Index::prefetch_table`].
+    #[inline]
     pub(super) fn prefetch_table(&self, vnode: Vnode) {
         self.index.prefetch_table(vnode);
     }
 
     /// See [`Index::prefetch`].
+    #[inline]
     pub(super) fn prefetch_cell(&self, vnode: Vnode, hash: u64) {
         self.index.prefetch(vnode, hash);
     }

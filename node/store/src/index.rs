@@ -40,11 +40,13 @@ impl Index {
     }
 
     /// Prefetches the address of the vnode's table.
+    #[inline]
     pub(super) fn prefetch_table(&self, vnode: Vnode) {
         prefetch_index(&self.tables, self.table(vnode));
     }
 
     /// Prefetches the cell of `hash`.
+    #[inline]
     pub(super) fn prefetch(&self, vnode: Vnode, hash: u64) {
         let table = &self.tables[self.table(vnode)];
         prefetch_index(&table.cells, table.place(self.mark(hash)));
@@ -78,10 +80,12 @@ impl Index {
         self.tables.iter().map(|table| table.len as usize).sum()
     }
 
+    #[inline]
     fn mark(&self, hash: u64) -> u16 {
         (hash << self.shared_bits >> 48) as u16
     }
 
+    #[inline]
     fn table(&self, vnode: Vnode) -> usize {
         let (number, tables) = (usize::from(vnode.0), self.tables.len());
         // To divide takes as long as all the rest of finding a cell.
@@ -192,6 +196,7 @@ impl Table {
         place + self.cells[place..].iter().take_while(|cell| mark_of(cell) < mark).count()
     }
 
+    #[inline]
     fn place(&self, mark: u16) -> usize {
         ((u64::from(mark) * u64::from(self.places)) >> 16) as usize
     }

@@ -548,11 +548,11 @@ impl Store {
         self.hash_of(key.as_bytes())
     }
 
-    #[inline]
     fn hash_of(&self, key: &[u8]) -> u64 {
         xxh3_64_with_seed(key, *self.shared_seed.get().unwrap_or(&self.layout.seed))
     }
 
+    #[inline]
     fn lock_shard(&self, hash: u64) -> MutexGuard<'_, Shard> {
         let shard = &self.shards[self.shard_number(hash)];
         // The holder is done before the system would have put this thread to sleep.

@@ -140,7 +140,6 @@ impl Fields {
     }
 
     /// Bytes of the header.
-    #[inline]
     pub(super) fn header_len(&self, cut: bool) -> usize {
         header_len(self.flags(cut))
     }
@@ -305,6 +304,7 @@ pub(super) fn header_len_of(bytes: &[u8]) -> usize {
     header_len(u16::from(bytes[0]) | if is_eviction_record(bytes) { EVICTION_RECORD } else { 0 })
 }
 
+#[inline]
 fn header_len(flags: u16) -> usize {
     let eviction_record = if flags & EVICTION_RECORD != 0 { HASH - MILLIS } else { 0 };
     usize::from(HEADER_LENS[usize::from(flags) % HEADER_LENS.len()]) + eviction_record

@@ -257,7 +257,6 @@ impl Shard {
     }
 
     /// Prefetches the entry.
-    #[inline]
     pub(super) fn prefetch_entry(&self, vnode: Vnode, hash: u64) {
         self.entries.prefetch_entry(vnode, hash);
     }
@@ -468,6 +467,7 @@ impl Shard {
     }
 
     /// See [`Policy::steer`].
+    #[inline]
     pub(super) fn steer(&mut self, share: f64) {
         self.policy.steer(share);
     }
