@@ -330,7 +330,7 @@ fn unlisted(sources: &[Source]) -> Vec<String> {
     forgotten.map(|source| format!("{}: no table lists {}", source.file, source.module)).collect()
 }
 
-/// Checks the modules whose documentation begins with `Pure:`, and all below them. They are decisions: time, randomness and the
+/// Checks the modules whose first line says `Pure:`, and all below them. They are decisions: time, randomness and the
 /// view of the cluster are their arguments.
 fn impurities(sources: &[Source]) -> Vec<String> {
     let marked = sources.iter().filter(|source| source.is_marked_pure).map(|source| source.module.as_str());

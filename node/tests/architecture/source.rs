@@ -15,7 +15,7 @@ pub(crate) struct Source {
     pub module: String,
     /// The absolute paths it names.
     pub paths: BTreeSet<String>,
-    /// Its documentation begins with `Pure:`.
+    /// Its first line says `Pure:`.
     pub is_marked_pure: bool,
 }
 
@@ -57,7 +57,8 @@ impl Source {
     pub(crate) fn read(file: &str, text: &str, modules: &BTreeSet<String>) -> Option<Self> {
         let module = module_of(file)?;
         let paths = paths::named(&without_tests(tokens(text)), &module, modules);
-        Some(Self { file: file.to_owned(), module, paths, is_marked_pure: text.starts_with("//! Pure:") })
+        let is_marked_pure = text.lines().next().is_some_and(|line| line.contains("Pure:"));
+        Some(Self { file: file.to_owned(), module, paths, is_marked_pure })
     }
 
     /// Whether it names `what`, something in it, or all of what it lies in.
