@@ -21,13 +21,16 @@ use shoal_proto::types::{
     Consistency, Entry, Key, KeyDigests, Owners, ReplicaAnswer, ReplicaOp, UnixMillis, Value, Version, Vnode,
 };
 use smallvec::SmallVec;
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 use tokio::time::{Instant, timeout};
 
 /// Reads whose values were taken from this node's own copies, under one view of the cluster, and which stand once enough other
 /// owners have said that they hold the same.
 pub struct BatchedReads {
-    view: Arc<ClusterView>,
+    view: OnceLock<Arc<ClusterView>>,
     now: UnixMillis,
     reads: Vec<DigestRead>,
     /// What each of the other owners is asked.
@@ -54,7 +57,12 @@ impl BatchedReads {
     /// None yet. Values are taken as of `now`.
     #[must_use]
     pub fn new(view: Arc<ClusterView>, now: UnixMillis) -> Self {
-        Self { view, now, reads: Vec::new(), questions: SmallVec::new() }
+        Self { view: view.into(), ..Self::without_view(now) }
+    }
+
+    /// The same under the view that the coordinator has when it takes the first read.
+    pub(crate) fn without_view(now: UnixMillis) -> Self {
+        Self { view: OnceLock::new(), now, reads: Vec::new(), questions: SmallVec::new() }
     }
 
     /// How many there are.
@@ -143,7 +151,7 @@ impl Coordinator {
         level: Option<Consistency>,
         look: ValueReader<'_>,
     ) -> bool {
-        let view = &*reads.view;
+        let view = &**reads.view.get_or_init(|| self.cluster.view());
         let level = level.unwrap_or_else(|| self.level_by(view, Operation::Get, key));
         let Route::Confirm(vnode) = Route::new(view, Access::Read, key, level) else { return false };
         let Some(stamp) = view.stamp(vnode).filter(|_| self.replicas.local.time.is_trusted()) else {
@@ -168,12 +176,13 @@ impl Coordinator {
         // Half of it is kept for what has to be read again.
         let deadline = began + patience / 2;
         self.earn(reads.len());
+        let view = reads.view.get_or_init(|| self.cluster.view());
         let mut outcomes = Outcomes::default();
         for (number, question) in reads.questions.iter_mut().enumerate() {
             let op = ReplicaOp::CompareDigests(std::mem::take(&mut question.digests));
             let done = Done::new(outcomes.of(number as u16));
             let request = ReplicaRequest { stamp: None, op, deadline, done };
-            self.replicas.submit(&reads.view, question.owner, request);
+            self.replicas.submit(view, question.owner, request);
         }
         let mut unheard = reads.questions.len();
         while unheard > 0 {
@@ -241,7 +250,7 @@ impl Coordinator {
         options: &RequestOptions,
     ) -> Option<GetReply> {
         let DigestRead { held, level, required, .. } = *reads.reads.get(number)?;
-        let Floor(floor) = floor(&reads.view, key, options);
+        let Floor(floor) = floor(reads.view.get()?, key, options);
         if !reads.stands(number) || floor > Some(held.tag) {
             return None;
         }

@@ -84,16 +84,16 @@ pub trait Backend: Send + Sync + 'static {
         None
     }
 
-    /// Reads that are to be answered together, none yet. Implement this; the default serves backends of the first release.
+    /// An empty batch for [`Backend::take`]. The default suits a backend that takes no reads, or passes them to a coordinator.
     fn batched_reads(&self, now: UnixMillis) -> BatchedReads {
-        #[expect(deprecated, reason = "backends of the first release implement this name")]
+        #[expect(deprecated, reason = "older backends implement this name")]
         self.digest_reads(now)
     }
 
     /// The first name of [`Self::batched_reads`].
     #[deprecated(note = "it is called `batched_reads`")]
     fn digest_reads(&self, now: UnixMillis) -> BatchedReads {
-        self.batched_reads(now)
+        BatchedReads::without_view(now)
     }
 
     /// Shows `look` the value of a key and adds the read to `reads`, if others have only to say whether they hold the same.
