@@ -27,6 +27,7 @@ impl Connector {
     ///
     /// # Errors
     /// Names the part that is of no use.
+    #[doc(hidden)]
     pub fn for_redis(client: &Client, trust: Trust) -> Result<Self, TlsError> {
         Ok(Self { config: Arc::new(legacy::client_config(client, trust)?), name: client.name.clone() })
     }

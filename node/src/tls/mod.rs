@@ -2,7 +2,7 @@
 //!
 //! - [`Tls`] is how one node speaks TLS, at its frontends and to its peers, and is replaced as a whole while the node runs.
 //! - [`Pem`] is what that is made of, and [`Connector`] what a client needs.
-//! - [`Trust`] lets an import take the certificates that servers of Redis have.
+//! - `Trust` lets an import take the certificates that servers of Redis have.
 //! - [`Stream`] is a connection, secured or not.
 //!
 //! A frontend with TLS speaks nothing else, and each peer is dialled as any client is: its certificate must be signed by the
@@ -16,6 +16,7 @@ mod stream;
 
 pub use connect::Connector;
 pub use error::{Part, TlsError, fault, refusal, with_causes};
+#[doc(hidden)]
 pub use legacy::Trust;
 pub(crate) use material::random_bytes;
 pub use material::{Client, Pem};
