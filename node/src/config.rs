@@ -74,7 +74,9 @@ pub fn unit_bytes(unit: &str) -> Option<u64> {
     }
 }
 
-/// Everything one node is configured with.
+/// Everything one node is configured with. [`NodeConfig::local`] fills it in.
+///
+/// Programs name all its fields, so it gains none: further settings are in [`StartOptions`](crate::StartOptions).
 #[derive(Debug, Clone)]
 pub struct NodeConfig {
     /// The cluster's name; nodes of different names do not talk.
@@ -136,4 +138,57 @@ pub struct NodeConfig {
     pub clients: ClientGrants,
     /// Every setting as it was written, by name, for those who ask the node.
     pub told: Vec<(&'static str, String)>,
+}
+
+impl NodeConfig {
+    /// A node of a cluster on this machine. `seeds` are the gossip addresses of the first members; without any, the node
+    /// founds a cluster of itself.
+    ///
+    /// The node is named after its gossip address, and holds 64 MiB in 64 vnodes. Each key has three owners, or one per seed
+    /// if those are fewer. A dead member keeps its place. Levels and timeouts are the defaults of `shoal serve`.
+    ///
+    /// It asks peers and clients for no secret. Set [`secrets`](Self::secrets) and [`credentials`](Self::credentials) before
+    /// it listens beyond loopback.
+    #[must_use]
+    pub fn local(listen: ListenAddresses, seeds: &[SocketAddr]) -> Self {
+        let seeds = if seeds.is_empty() { &[listen.gossip] } else { seeds };
+        // Without the scope of an IPv6 address, which a node id cannot hold.
+        let name = SocketAddr::new(listen.gossip.ip(), listen.gossip.port()).to_string();
+        Self {
+            cluster: "shoal".into(),
+            secrets: Secrets::default(),
+            tls: None,
+            credentials: Credentials::default(),
+            node_id: NodeId::new(&name).expect("every address without a scope is a valid node id"),
+            seeds: seeds.iter().map(ToString::to_string).collect(),
+            zone: "default".into(),
+            capacity: 100,
+            listen,
+            advertise: Addresses {
+                gossip: listen.gossip.to_string(),
+                grpc: listen.grpc.to_string(),
+                resp: listen.resp.to_string(),
+                http: listen.http.to_string(),
+            },
+            gossip: GossipConfig::local(),
+            replicas: seeds.len().min(3),
+            vnodes: 64,
+            read_consistency: Consistency::One,
+            write_consistency: Consistency::One,
+            request_timeout: Duration::from_secs(1),
+            read_patience: Duration::from_millis(50),
+            sampled_reads: 251,
+            settle_step: Duration::from_secs(10),
+            hint_window: limits::HINT_WINDOW,
+            forget_after: limits::FORGET_AFTER,
+            max_memory: 64 << 20,
+            eviction_policy: EvictionPolicy::default(),
+            rebuild_patience: Duration::from_secs(60),
+            on_loss: OnLoss::Reset,
+            dead_node_grace: Duration::ZERO,
+            leave_on_stop: Duration::ZERO,
+            clients: ClientGrants::default(),
+            told: Vec::new(),
+        }
+    }
 }

@@ -9,53 +9,22 @@
 //! its key ([`replica`]): this node's [`store`] and, over one long-lived stream each, its peers'. [`ring`] agrees on who
 //! owns what, [`rebuild`] fills the memory of a restarted node, and [`assembly`] puts it all together.
 //!
+//! # Embedding a node
+//!
 //! A node is a library call: it takes its configuration, the effects that differ per node, and bound sockets. This one
-//! founds a cluster of itself, keeps nothing on disk, and listens wherever there is room:
+//! founds a cluster of itself on free ports, and keeps nothing on disk:
 //!
 //! ```
-//! use shoal_membership::{Addresses, Env, Secrets, Seed, config::GossipConfig, env::{MemoryState, SystemClock}};
-//! use shoal_node::{Node, Sockets, config::{ClientGrants, ListenAddresses, NodeConfig, OnLoss}, coordinator::{Expiry, RequestOptions}};
-//! use shoal_proto::types::{Consistency, Key, NodeId, Value};
+//! use shoal_membership::{Env, Seed, env::{MemoryState, SystemClock}};
+//! use shoal_node::{Node, Sockets, config::{ListenAddresses, NodeConfig}, coordinator::{Expiry, RequestOptions}};
+//! use shoal_proto::types::{Key, Value};
 //! use std::{sync::Arc, time::Duration};
 //!
 //! # tokio::runtime::Runtime::new()?.block_on(async {
-//! let anywhere = "127.0.0.1:0".parse()?;
-//! let gossip = std::net::UdpSocket::bind("127.0.0.1:0")?.local_addr()?;
-//! let config = NodeConfig {
-//!     cluster: "example".into(),
-//!     secrets: Secrets::new(["sixteen bytes or more"]),
-//!     tls: None,
-//!     credentials: Default::default(),
-//!     node_id: NodeId::new("alone")?,
-//!     seeds: vec![gossip.to_string()],
-//!     zone: "default".into(),
-//!     capacity: 100,
-//!     listen: ListenAddresses { resp: anywhere, http: anywhere, grpc: anywhere, gossip, memcached: None },
-//!     advertise: Addresses { gossip: gossip.to_string(), ..Addresses::default() },
-//!     gossip: GossipConfig::local(),
-//!     replicas: 1,
-//!     vnodes: 64,
-//!     read_consistency: Consistency::One,
-//!     write_consistency: Consistency::One,
-//!     request_timeout: Duration::from_secs(1),
-//!     read_patience: Duration::from_millis(50),
-//!     sampled_reads: 251,
-//!     hint_window: shoal_node::limits::HINT_WINDOW,
-//!     forget_after: shoal_node::limits::FORGET_AFTER,
-//!     max_memory: 64 << 20,
-//!     eviction_policy: Default::default(),
-//!     rebuild_patience: Duration::from_secs(60),
-//!     dead_node_grace: Duration::ZERO,
-//!     leave_on_stop: Duration::ZERO,
-//!     settle_step: Duration::from_secs(10),
-//!     on_loss: OnLoss::Reset,
-//!     clients: ClientGrants::default(),
-//!     told: Vec::new(),
-//! };
-//! let state = Arc::new(MemoryState::default());
-//! let env = Env { clock: Arc::new(SystemClock::default()), seed: Seed(1), state, snapshot: None };
-//! let sockets = Sockets::bind(&config.listen).await?;
-//! let node = Node::start(config, env, sockets).await?;
+//! let [listen] = ListenAddresses::free()?;
+//! let (clock, state) = (Arc::new(SystemClock::default()), Arc::new(MemoryState::default()));
+//! let env = Env { clock, seed: Seed(1), state, snapshot: None };
+//! let node = Node::start(NodeConfig::local(listen, &[]), env, Sockets::bind(&listen).await?).await?;
 //!
 //! while !node.info().is_ready() {
 //!     tokio::time::sleep(Duration::from_millis(10)).await;
@@ -70,6 +39,24 @@
 //! # })?;
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
+//!
+//! Several nodes can share a process. Give each its own addresses and `Seed`, and all of them the same gossip addresses as seeds.
+//!
+//! # The supported API
+//!
+//! | To | Use |
+//! |---|---|
+//! | start and stop a node | [`Node`], [`RunningNode`], [`Sockets`], and `Env` of [`shoal_membership`] |
+//! | configure it | [`config`], [`StartOptions`], and the types of their fields |
+//! | read and write keys in the same process | `get`, `set`, `delete` and `expire` of [`Coordinator`](coordinator::Coordinator), with [`shoal_proto::types`] |
+//! | do so from another process | [`shoal_client`] |
+//! | write a gRPC client | `kv`, `atomic`, `collections`, `leases` and `admin` of [`shoal_proto::wire`] |
+//!
+//! The other modules are public for the `shoal` command, the simulation and the benchmarks. What a release has exported there
+//! keeps compiling, but new features need not appear in it.
+//!
+//! Enums, results and generated messages of this crate and of `shoal-proto` may gain variants and fields, so match them with `_`
+//! and `..`. Structs that programs fill in, such as [`NodeConfig`](config::NodeConfig), gain none.
 
 pub mod admin;
 pub mod anti_entropy;
@@ -121,3 +108,7 @@ pub use runtime_config as live;
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/CLIENTS.md")]
 struct Clients;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/CHANGELOG.md")]
+struct Changelog;

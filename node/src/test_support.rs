@@ -1,18 +1,15 @@
 //! Small clusters and plain answers for unit tests.
 
 use crate::{
-    auth::Credentials,
-    config::{ClientGrants, ListenAddresses, NodeConfig, OnLoss},
+    config::{ClientGrants, ListenAddresses, NodeConfig},
     coordinator::Outcome,
-    limits,
     runtime_config::RuntimeConfig,
-    store::EvictionPolicy,
 };
-use shoal_membership::{Addresses, Cluster, ClusterView, NodeInfo, Secrets, config::GossipConfig};
+use shoal_membership::{Addresses, Cluster, ClusterView, NodeInfo};
 use shoal_proto::types::{
     Consistency, Handover, Member, NodeId, OwnerTable, Phase, RingRecord, Settings, WriterId,
 };
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 /// Of an answer at ONE that nothing is to be said of.
 pub(crate) fn outcome() -> Outcome {
@@ -106,41 +103,15 @@ pub(crate) fn live() -> RuntimeConfig {
 /// The same of one that grants this to its clients.
 pub(crate) fn live_with(clients: ClientGrants) -> RuntimeConfig {
     let nowhere = ([127, 0, 0, 1], 1).into();
+    let listen =
+        ListenAddresses { resp: nowhere, http: nowhere, grpc: nowhere, gossip: nowhere, memcached: None };
     RuntimeConfig::new(&NodeConfig {
         cluster: "test".into(),
-        secrets: Secrets::default(),
-        tls: None,
         node_id: node_id(0),
-        seeds: Vec::new(),
         zone: "a".into(),
-        capacity: 100,
-        listen: ListenAddresses {
-            resp: nowhere,
-            http: nowhere,
-            grpc: nowhere,
-            gossip: nowhere,
-            memcached: None,
-        },
-        advertise: Addresses::default(),
-        gossip: GossipConfig::local(),
-        replicas: 1,
-        vnodes: 64,
-        read_consistency: Consistency::One,
-        write_consistency: Consistency::One,
-        request_timeout: Duration::from_secs(1),
-        read_patience: Duration::from_millis(50),
         sampled_reads: 1,
-        hint_window: limits::HINT_WINDOW,
-        forget_after: limits::FORGET_AFTER,
-        max_memory: 64 << 20,
-        eviction_policy: EvictionPolicy::default(),
-        rebuild_patience: Duration::from_secs(60),
-        settle_step: Duration::from_secs(10),
-        on_loss: OnLoss::Reset,
-        dead_node_grace: Duration::ZERO,
-        leave_on_stop: Duration::ZERO,
-        credentials: Credentials::default(),
         clients,
         told: vec![("zone", "a".into()), ("log", "info".into())],
+        ..NodeConfig::local(listen, &[])
     })
 }

@@ -12,20 +12,20 @@ use crate::{
 use madsim::{net::NetSim, runtime::Handle, task::NodeId as Machine, time::TimeHandle};
 use rand::{Rng, seq::SliceRandom};
 use shoal_membership::{
-    Addresses, ClusterView, Env, Secrets, Seed,
+    ClusterView, Env, Secrets, Seed,
     config::GossipConfig,
     env::{MemorySnapshot, MemoryState, StateFile},
     hooks,
 };
 use shoal_node::{
     Node, NodeError, RunningNode, Sockets, StartOptions,
-    config::{ClientGrants, ListenAddresses, NodeConfig, OnLoss},
+    config::{ListenAddresses, NodeConfig},
     coordinator::RequestOptions,
     limits,
     region::RegionConfig,
     store::EvictionPolicy,
 };
-use shoal_proto::types::{Consistency, NodeId, Phase, Tag, Trust, UnixMillis};
+use shoal_proto::types::{NodeId, Phase, Tag, Trust, UnixMillis};
 use std::{
     collections::BTreeMap,
     future::pending,
@@ -548,48 +548,31 @@ pub(crate) fn set_weather(weather: Weather) {
 }
 
 fn node_config(node: usize, options: &Options) -> NodeConfig {
-    let advertise = Addresses {
-        gossip: address(node, GOSSIP_PORT).to_string(),
-        grpc: address(node, GRPC_PORT).to_string(),
-        resp: address(node, RESP_PORT).to_string(),
-        http: address(node, HTTP_PORT).to_string(),
+    let listen = ListenAddresses {
+        resp: address(node, RESP_PORT),
+        http: address(node, HTTP_PORT),
+        grpc: address(node, GRPC_PORT),
+        gossip: address(node, GOSSIP_PORT),
+        memcached: None,
     };
+    let seeds: Vec<_> = (0..options.nodes).map(|seed| address(seed, GOSSIP_PORT)).collect();
     NodeConfig {
         cluster: "simulation".to_owned(),
         secrets: Secrets::new(["a secret that only the nodes of this run share"]),
-        tls: None,
-        credentials: Default::default(),
         node_id: NodeId::new(&format!("node-{node}")).unwrap_or_else(|_| unreachable!("a plain name")),
-        seeds: (0..options.nodes).map(|seed| address(seed, GOSSIP_PORT).to_string()).collect(),
         zone: format!("zone-{}", node % options.zones),
-        capacity: 100,
-        listen: ListenAddresses {
-            resp: address(node, RESP_PORT),
-            http: address(node, HTTP_PORT),
-            grpc: address(node, GRPC_PORT),
-            gossip: address(node, GOSSIP_PORT),
-            memcached: None,
-        },
-        advertise,
         gossip: GossipConfig { interval: options.gossip_interval, ..GossipConfig::local() },
         replicas: options.replicas,
         vnodes: options.vnodes,
-        read_consistency: Consistency::One,
-        write_consistency: Consistency::One,
         request_timeout: options.request_timeout,
         read_patience: options.read_patience,
         sampled_reads: options.sampled_reads,
         hint_window: options.hint_window,
         forget_after: options.forget_after,
         max_memory: options.memory,
-        eviction_policy: Default::default(),
         rebuild_patience: options.rebuild_patience,
-        dead_node_grace: Duration::ZERO,
-        leave_on_stop: Duration::ZERO,
         settle_step: options.settle_step,
-        on_loss: OnLoss::Reset,
-        clients: ClientGrants::default(),
-        told: Vec::new(),
+        ..NodeConfig::local(listen, &seeds)
     }
 }
 

@@ -7,16 +7,16 @@ use crate::{
 use redis::{AsyncConnectionConfig, Client, FromRedisValue, RedisResult, aio::MultiplexedConnection};
 use shoal_client::ClientConfig;
 use shoal_membership::{
-    Addresses, Clock, Env, Secrets, Seed, StateFile,
+    Clock, Env, Secrets, Seed, StateFile,
     config::GossipConfig,
     env::{MemorySnapshot, MemoryState, SnapshotFile, SystemClock},
 };
 use shoal_node::{
     Node, NodeError, RunningNode, Sockets, StartOptions,
     admin::ClusterInfo,
-    config::{ClientGrants, ListenAddresses, NodeConfig, OnLoss},
+    config::{ListenAddresses, NodeConfig},
 };
-use shoal_proto::types::{Consistency, NodeId, UnixMillis};
+use shoal_proto::types::{Consistency, UnixMillis};
 use std::{
     collections::BTreeMap,
     io::ErrorKind,
@@ -270,42 +270,15 @@ pub(crate) async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool)
 }
 
 pub(crate) fn config(listen: ListenAddresses, seeds: Vec<String>, replicas: usize) -> NodeConfig {
-    let gossip = listen.gossip.to_string();
     NodeConfig {
         cluster: "test".into(),
         secrets: Secrets::new(["a secret of the tests"]),
-        tls: None,
-        credentials: Default::default(),
-        node_id: NodeId::new(&gossip).unwrap(),
         seeds,
-        zone: "default".into(),
-        capacity: 100,
-        listen,
-        advertise: Addresses {
-            gossip,
-            grpc: listen.grpc.to_string(),
-            resp: listen.resp.to_string(),
-            http: listen.http.to_string(),
-        },
         // Many nodes share a busy machine: more rounds would take all of its time, and nobody would be heard in time.
         gossip: GossipConfig { interval: Duration::from_millis(250), ..GossipConfig::local() },
         replicas,
-        vnodes: 64,
-        read_consistency: Consistency::One,
-        write_consistency: Consistency::One,
         request_timeout: Duration::from_secs(5),
-        read_patience: Duration::from_millis(50),
-        sampled_reads: 251,
-        hint_window: shoal_node::limits::HINT_WINDOW,
-        forget_after: shoal_node::limits::FORGET_AFTER,
         max_memory: 256 << 20,
-        eviction_policy: Default::default(),
-        rebuild_patience: Duration::from_secs(60),
-        settle_step: Duration::from_secs(10),
-        on_loss: OnLoss::Reset,
-        dead_node_grace: Duration::ZERO,
-        leave_on_stop: Duration::ZERO,
-        clients: ClientGrants::default(),
-        told: Vec::new(),
+        ..NodeConfig::local(listen, &[])
     }
 }

@@ -29,6 +29,7 @@ mod command_line;
 mod cross_slot;
 mod crowd;
 mod databases;
+mod embedding;
 mod eviction;
 mod expiry;
 mod explain;
