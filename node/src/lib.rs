@@ -68,7 +68,6 @@ pub mod frontend;
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]
 pub mod fuzzing;
-mod glob;
 pub mod hot_keys;
 mod info;
 pub mod limits;

@@ -1,5 +1,13 @@
 //! The bounds of a node. An inner crate keeps its own, and this module re-exports the public ones.
 
+pub use shoal_commands::limits::{
+    ACL_WORD_BYTES, ATOMIC_BYTES, ATOMIC_KEYS, ELEMENT_WORK_BYTES, FLOAT_BYTES, LOCK_MS, PROGRAM_WORK_BYTES,
+    QUICK_ARGUMENTS, QUICK_PAYLOAD_BYTES, RATE_MS, RATE_UNITS, RDB_RECORD_BYTES, RESP_ANSWER_BYTES,
+    SCAN_PATTERN_BYTES, SCRIPT_BYTES, SCRIPT_HANDLES, SCRIPT_IDLE_BYTES, SCRIPT_JSON_NESTING,
+    SCRIPT_LINE_BYTES, SCRIPT_MEMORY_BYTES, SCRIPT_NESTING, SCRIPT_SHARED_STEPS, SCRIPT_STEPS,
+    SCRIPTS_COMPILED, SHARED_ROUND_WORK_BYTES,
+};
+
 use std::time::Duration;
 
 pub use shoal_store::limits::{
@@ -54,12 +62,6 @@ pub const DEFAULT_LEASE_MS: u64 = 5_000;
 pub const LEASE_WAIT_MS: u64 = 60_000;
 /// Requests that wait for loads at one node.
 pub const LEASE_WAITERS: usize = 16_384;
-/// The longest TTL of a lock in milliseconds: 3,650 days.
-pub const LOCK_MS: u64 = 3_650 * 24 * 60 * 60 * 1_000;
-/// The longest period of a rate limit in milliseconds, and the longest time in which its burst becomes available.
-pub const RATE_MS: u64 = LOCK_MS;
-/// The largest rate and the largest burst.
-pub const RATE_UNITS: u64 = 1_000_000_000_000;
 
 /// Atomic operations that wait at their leader.
 pub const ATOMIC_QUEUE: usize = 16_384;
@@ -67,30 +69,14 @@ pub const ATOMIC_QUEUE: usize = 16_384;
 pub const ATOMIC_QUEUE_BYTES: usize = 64 * 1024 * 1024;
 /// Atomic operations in one round.
 pub const ATOMIC_BATCH: usize = 256;
-/// Keys of one atomic operation, and of one round.
-pub const ATOMIC_KEYS: usize = 256;
 /// Their bytes.
 pub const ATOMIC_KEY_BYTES: usize = 512 * 1024;
-/// Bytes of the arguments of an atomic operation, of its output, and of the values of one round.
-pub const ATOMIC_BYTES: usize = 9 * 1024 * 1024;
-/// Bytes of values that the commands of one atomic operation copy or scan.
-pub const PROGRAM_WORK_BYTES: usize = 256 * 1024 * 1024;
-/// An operation that copies or scans more is the last of its round.
-pub const SHARED_ROUND_WORK_BYTES: usize = 256 * 1024;
-/// What one element of a collection counts as, beside its bytes.
-pub const ELEMENT_WORK_BYTES: usize = 96;
 /// Edits of larger collections travel as patches. A smaller one travels whole, which no owner can refuse for lack of its base.
 pub const UNPATCHED_BYTES: usize = 1024;
 /// Values that a command on several hash slots fetches, together.
 pub const CROSS_SLOT_BYTES: usize = 64 * 1024 * 1024;
 /// Of them, how many it fetches at once.
 pub const CROSS_SLOT_READS: usize = 4;
-/// A program with more arguments is slow.
-pub const QUICK_ARGUMENTS: usize = 256;
-/// So is one that restores more bytes.
-pub const QUICK_PAYLOAD_BYTES: usize = 16 * 1024;
-/// The longest number that `INCRBYFLOAT` reads.
-pub const FLOAT_BYTES: usize = 5 * 1024;
 /// Slow programs, such as scripts, that run at once, each on a thread.
 pub const SLOW_PROGRAMS: usize = 4;
 /// Bytes of the receipts by which a node knows a repeated operation. It drops the oldest beyond them.
@@ -103,37 +89,15 @@ pub(crate) const SMALL_OUTPUT_BYTES: usize = 256;
 pub(crate) const LARGE_OUTPUTS_BYTES: usize = 64 * 1024 * 1024;
 /// How long it keeps one.
 pub(crate) const LARGE_OUTPUT_LIFE: Duration = Duration::from_secs(30);
-/// A write that follows `WATCH` may have a tag that is this much older.
-pub(crate) const WATCH_SKEW: Duration = Duration::from_secs(1);
 /// Bytes of receipts of earlier rounds in one message.
 pub const SENT_RECEIPT_BYTES: usize = 1024 * 1024;
 
-/// Steps of a script, or of all scripts of a transaction: several times what Redis runs in 50 ms.
-pub const SCRIPT_STEPS: usize = 100_000_000;
 /// The scripts of a round may run for one part in so many of its time: they fail before their coordinators turn to another leader.
 pub const SCRIPT_TIME_DIVISOR: u32 = 5;
 /// A script that runs out of time runs once more, with this many times the timeout.
 pub(crate) const SCRIPT_EXTENSION: u32 = 5;
 /// Keys such as `{key}:old` that a script may use without declaring them. Each costs a round.
 pub const SCRIPT_DERIVED_KEYS: usize = 8;
-/// A script that takes more steps ends its round.
-pub const SCRIPT_SHARED_STEPS: usize = 50_000;
-/// Bytes that a script may hold at once.
-pub const SCRIPT_MEMORY_BYTES: usize = 64 * 1024 * 1024;
-/// Bytes of an error or a status from a script.
-pub const SCRIPT_LINE_BYTES: usize = 4 * 1024;
-/// How deep MessagePack and patterns may nest in a script. Each level takes stack.
-pub const SCRIPT_NESTING: usize = 128;
-/// How deep JSON may nest, as in Redis.
-pub const SCRIPT_JSON_NESTING: usize = 1_000;
-/// Values of a script that Rust holds at once under the allocator's limit.
-pub const SCRIPT_HANDLES: usize = 8 * SCRIPT_NESTING;
-/// An interpreter that holds more bytes after a script is dropped.
-pub const SCRIPT_IDLE_BYTES: usize = 4 * 1024 * 1024;
-/// So is one that has compiled so many scripts.
-pub const SCRIPTS_COMPILED: usize = 128;
-/// Bytes of a script or a library. Each call carries them, and compiling may take quadratic time.
-pub const SCRIPT_BYTES: usize = 64 * 1024;
 /// Scripts that a node keeps from `EVAL`.
 pub const SCRIPTS: usize = 500;
 /// Bytes of those, and of the scripts that it keeps from `SCRIPT LOAD`.
@@ -248,8 +212,6 @@ pub const RESP_TRUSTED_CAPACITY: usize = 1_024;
 pub const RESP_INLINE_BYTES: usize = 64 * 1024;
 /// Bytes of values held for one RESP connection that are not yet encoded; what is read beyond it waits for its turn.
 pub const RESP_OUTPUT_BYTES: usize = 64 * 1024 * 1024;
-/// Bytes of values in one answer.
-pub const RESP_ANSWER_BYTES: usize = 120 * 1024 * 1024;
 /// Bytes of requests that a RESP client may send while its replies wait. From then on these pile up, until it has read them: it may
 /// be one that sends all before it reads.
 pub const RESP_AHEAD_BYTES: usize = 32 * 1024 * 1024;
@@ -317,8 +279,6 @@ pub const WRONG_PASSWORDS: u32 = 10;
 pub const WRONG_PASSWORD_PAUSE: Duration = Duration::from_millis(250);
 /// Bytes of the names and rules of all users together. Every copy of the ring record carries them.
 pub const ACL_BYTES: usize = 64 * 1024;
-/// Bytes of a user's name, and of a rule that is no password.
-pub const ACL_WORD_BYTES: usize = 256;
 /// Arguments of one `ACL` command.
 pub const ACL_ARGUMENTS: usize = 1024;
 /// Entries of `ACL LOG`.
@@ -430,8 +390,6 @@ pub const SCAN_PAGE_ENTRIES: usize = 4_096;
 pub const SCAN_VNODE_ENTRIES: usize = 32;
 /// Bytes of entries that are looked at in one step.
 pub const SCAN_STEP_BYTES: usize = 16 * 1024;
-/// Bytes of a pattern that keys are held against.
-pub const SCAN_PATTERN_BYTES: usize = 1_024;
 /// Neighbouring vnodes that one page of a scan is about.
 pub const SCAN_VNODES: usize = 128;
 /// Pages that one call of a scan asks for until it has as many keys as it wants.
@@ -446,8 +404,6 @@ pub const KEYS_PATIENCE: Duration = Duration::from_secs(10);
 /// Such answers that are put together at once; others wait.
 pub const KEYS_AT_ONCE: usize = 8;
 
-/// Bytes of the strings in one record of an RDB file, uncompressed. Redis may take more for a value than Shoal does.
-pub const RDB_RECORD_BYTES: u64 = 32 * 1024 * 1024;
 /// How long an import or an export waits for a connection.
 pub const MIGRATION_DIAL: Duration = Duration::from_secs(10);
 /// How long a server may be silent to them, and how long the cluster may fail all their requests.

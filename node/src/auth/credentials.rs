@@ -1,81 +1,8 @@
-//! Pure: secrets as digests, and finding whose a presented one is.
+//! Pure: the credentials of a node, and finding whose a presented secret is.
 
-use sha2::{Digest as _, Sha256};
-use std::{collections::BTreeSet, fmt, str::FromStr, sync::Arc};
+use super::{Digest, Scope};
+use std::{collections::BTreeSet, sync::Arc};
 use subtle::{ConditionallySelectable as _, ConstantTimeEq as _};
-
-/// What a client may do. The later includes the earlier.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Scope {
-    /// Ask for values, and about the node and the cluster.
-    Read,
-    /// Change values, too.
-    Write,
-}
-
-/// The text names no scope.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("expected read or write")]
-pub struct UnknownScope;
-
-impl Scope {
-    /// As it is written in files and errors.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Read => "read",
-            Self::Write => "write",
-        }
-    }
-}
-
-impl fmt::Display for Scope {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
-    }
-}
-
-impl FromStr for Scope {
-    type Err = UnknownScope;
-
-    fn from_str(text: &str) -> Result<Self, UnknownScope> {
-        [Self::Read, Self::Write].into_iter().find(|scope| scope.name() == text).ok_or(UnknownScope)
-    }
-}
-
-/// The SHA-256 of a secret. Secrets are long enough that it need not be slow to compute.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Digest([u8; 32]);
-
-impl Digest {
-    /// That of a secret.
-    #[must_use]
-    pub fn of(secret: &[u8]) -> Self {
-        Self(Sha256::digest(secret).into())
-    }
-
-    /// One that was computed elsewhere.
-    #[must_use]
-    pub fn from_bytes(bytes: [u8; 32]) -> Self {
-        Self(bytes)
-    }
-
-    /// Compares in constant time.
-    pub(super) fn matches(&self, other: &Self) -> bool {
-        self.0.ct_eq(&other.0).into()
-    }
-
-    pub(super) fn hex(&self) -> String {
-        hex::encode(self.0)
-    }
-}
-
-/// Shows nothing: whoever has the digest of a weak secret can guess it.
-impl fmt::Debug for Digest {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Digest")
-    }
-}
 
 /// A name, what it may do, and how it is proven.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -157,7 +84,7 @@ impl Credentials {
         let presented = Digest::of(secret);
         let mut found = u64::MAX;
         for (index, credential) in (0_u64..).zip(&self.0) {
-            found.conditional_assign(&index, credential.digest.0.ct_eq(&presented.0));
+            found.conditional_assign(&index, credential.digest.ct_eq(&presented));
         }
         let credential = self.0.get(usize::try_from(found).ok()?)?;
         name.is_none_or(|name| name == credential.name.as_bytes()).then_some(credential)
@@ -215,15 +142,6 @@ mod tests {
         let all = Credentials::new(vec![credential("a", "hunter2")]).unwrap();
         let shown = format!("{all:?}");
         assert!(shown.contains("\"a\"") && shown.contains("digest: Digest }"), "{shown}");
-    }
-
-    #[test]
-    fn a_scope_is_read_as_it_is_written() {
-        for scope in [Scope::Read, Scope::Write] {
-            assert_eq!(scope.to_string().parse(), Ok(scope));
-        }
-        assert_eq!("Read".parse::<Scope>(), Err(UnknownScope));
-        assert!(Scope::Write > Scope::Read);
     }
 
     proptest! {

@@ -4,24 +4,18 @@
 //! an [`Identity`] from then on. The set can be replaced while clients are connected: an identity notices, and is only
 //! good for as long as its credential is in the set. Without any credentials everybody is the default user.
 //!
-//! The ring record adds the users of `ACL SETUSER`: a `user` has passwords and `permissions`, which `rule`s change. A node's own
+//! The ring record adds the users of `ACL SETUSER`, whose rules `shoal-commands` reads. A node's own
 //! credentials outrank them, so its files always let an operator in.
 
-mod commands;
 mod credentials;
 mod header;
 mod log;
-mod permissions;
-mod rule;
-mod user;
 
-pub(crate) use commands::{Category, KeyAccess, access_by_options, is_foreign, key_access};
-pub use credentials::{Credential, Credentials, Digest, Duplicate, Scope, UnknownScope};
+pub use credentials::{Credential, Credentials, Duplicate};
 pub use header::{Presented, presented};
 pub(crate) use log::LogEntry;
-pub(crate) use permissions::{Permissions, Violation, printable};
-pub(crate) use rule::{Commands, Rule};
-pub(crate) use user::User;
+pub(crate) use shoal_commands::acl::{Commands, Permissions, Rule, User, Violation, printable};
+pub use shoal_commands::acl::{Digest, Scope, UnknownScope};
 
 use crate::quota::Quotas;
 use arc_swap::ArcSwap;
@@ -209,7 +203,12 @@ impl Auth {
 
     /// A user, wherever it is defined.
     pub(crate) fn user(&self, name: &str) -> Option<User> {
-        let own = self.credentials.load().iter().find(|it| it.name() == name).map(User::describing);
+        let own = self
+            .credentials
+            .load()
+            .iter()
+            .find(|it| it.name() == name)
+            .map(|it| User::with_scope(it.scope()));
         own.or_else(|| self.users.load().get(name).map(|user| User::clone(user)))
             .or_else(|| self.implicit_user(name))
     }

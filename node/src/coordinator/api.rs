@@ -1,6 +1,6 @@
 //! Pure: what the frontends see of a coordinator.
 
-pub use crate::program::expiry::{Expiry, ExpiryCondition};
+pub use shoal_commands::expiry::{Expiry, ExpiryCondition};
 use shoal_proto::types::{Consistency, Tag, UnixMillis, Value};
 use std::time::Duration;
 

@@ -13,7 +13,8 @@
 use super::{
     Coordinator, CoordinatorError, ExistedReply, Expiry, ExpiryCondition, GetReply, Outcome, RequestOptions,
 };
-use crate::{metrics::Operation, program::touch};
+use crate::metrics::Operation;
+use shoal_commands::touch;
 use shoal_proto::types::{Consistency, Entry, Key, Tag, UnixMillis, Value, Version};
 use std::{ops::RangeInclusive, sync::Arc};
 use tokio::time::Instant;

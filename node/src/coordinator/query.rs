@@ -2,7 +2,8 @@
 //! travels.
 
 use super::{Coordinator, CoordinatorError, GetReply, Outcome, RequestOptions, plan::Plan};
-use crate::{limits, metrics::Operation, program};
+use crate::{limits, metrics::Operation};
+use shoal_commands::program;
 use shoal_proto::types::{Consistency, Decision, Key, Output, Program, ReplicaAnswer, ReplicaOp, UnixMillis};
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 use tokio::time::Instant;

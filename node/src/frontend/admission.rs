@@ -7,9 +7,9 @@ use crate::{
     auth::{Identity, Permissions, Scope, Violation},
     coordinator::LeaseCommand,
     metrics::Refused,
-    program::{acl::redis_names, demand},
     quota::{self, Exceeded},
 };
+use shoal_commands::{acl::checked_commands, demand, table};
 use shoal_proto::types::Key;
 use smallvec::SmallVec;
 
@@ -65,9 +65,10 @@ impl Authorizer {
 
     /// Whether a quick path may answer the read `command`. Otherwise the ordinary path decides.
     #[inline]
-    pub(super) fn reads_freely(&self, identity: &Identity, command: &str, key: &[u8]) -> bool {
-        let is_permitted =
-            |permissions: &Permissions| permissions.may_run(command, b"") && permissions.may_read(key);
+    pub(super) fn reads_freely(&self, identity: &Identity, command: &'static str, key: &[u8]) -> bool {
+        let is_permitted = |permissions: &Permissions| {
+            permissions.may_run(table::row(command), b"") && permissions.may_read(key)
+        };
         identity.is_unchecked()
             || (identity.restrictions().is_none_or(is_permitted) && !self.auth.quotas.covers(key))
     }
@@ -94,7 +95,8 @@ impl Command {
 
     /// Checks it as the command of Redis that does the same.
     fn check(&self, permissions: &Permissions) -> Result<(), Violation> {
-        let check = |name: &str| permissions.check(name, &[], &mut self.keys());
+        let check_row = |row| permissions.check(row, &[], &mut self.keys());
+        let check = |name| check_row(table::row(name));
         match self {
             Self::Get(_) => check("GET"),
             Self::Set(..) => check("SET"),
@@ -102,7 +104,7 @@ impl Command {
             Self::Expire(..) | Self::ExpireIf(..) => check("EXPIRE"),
             Self::GetAndExpire(..) => check("GETEX"),
             Self::Perform(program, _) | Self::Query(program) => {
-                redis_names(&program.arguments).try_for_each(check)
+                checked_commands(&program.arguments).try_for_each(check_row)
             }
             Self::Lease(_, command) => check(match **command {
                 LeaseCommand::Acquire(_) => "SHOAL.LEASE",

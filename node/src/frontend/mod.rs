@@ -31,6 +31,7 @@ pub use authorizer::{Authorizer, Refusal};
 pub use backend::Backend;
 pub(in crate::frontend) use batch::execute_all;
 pub use dispatcher::{Answered, Dispatcher, Waiting};
+use shoal_commands::program;
 
 /// The first name of [`Authorizer`].
 #[deprecated(note = "it is called `Authorizer`")]
@@ -206,7 +207,7 @@ fn wrong_type(value: Option<&Value>) -> Option<String> {
 impl Command {
     /// Runs `program` as a query if it only reads, and otherwise as an atomic operation.
     fn of_program(program: Arc<Program>, number: Option<OperationNumber>) -> Self {
-        if crate::program::is_query(&program) { Self::Query(program) } else { Self::Perform(program, number) }
+        if program::is_query(&program) { Self::Query(program) } else { Self::Perform(program, number) }
     }
 
     /// The key the command is about, or the first of them; `None` when it is about all of them.

@@ -15,7 +15,6 @@ mod namespace;
 mod scan;
 mod slots;
 
-pub use crate::glob::Glob;
 pub(crate) use config::{ConfigChange, ConfigEditor};
 pub use explain::Explainer;
 pub use explanation::{Explanation, Held, OwnerCopy};
@@ -23,6 +22,7 @@ pub use flush::{FlushReply, Keyspaces};
 pub use members::{Members, MembersReply};
 pub use namespace::{NamespaceReply, Namespaces};
 pub use scan::{KeyFilter, ScanReply, ScanRequest, Scanner, SlotReply};
+pub use shoal_commands::glob::Glob;
 pub use slots::Slots;
 
 use crate::{replica::Replicas, ring::RingEditor, runtime_config::RuntimeConfig};

@@ -10,10 +10,11 @@ mod outbox;
 mod relay;
 mod wake;
 
-use crate::{metrics::Metrics, program::effect::Effect, replica::Peers, runtime_config::RuntimeConfig};
+use crate::{metrics::Metrics, replica::Peers, runtime_config::RuntimeConfig};
 use inbox::Inbox;
 use outbox::Outbox;
 use parking_lot::Mutex;
+use shoal_commands::effect::Effect;
 use shoal_membership::Cluster;
 use shoal_proto::types::{Message, MessageKind};
 use std::{

@@ -2,17 +2,16 @@
 //! between a client's attempt and its waiting. Clients also poll, since leaders change and messages get lost.
 
 use super::Bus;
-use crate::{limits, program::blocking};
-use shoal_proto::types::{Decision, Message, MessageKind, NamedKey, Output, Program};
+use crate::limits;
+use shoal_commands::program::Call;
+use shoal_proto::types::{Decision, Message, MessageKind, NamedKey, Output};
 use xxhash_rust::xxh3::xxh3_64;
 
 impl Bus {
     /// This node has led an attempt at `program`.
-    pub(crate) fn decided(&self, program: &Program, decision: &Decision) {
+    pub(crate) fn decided(&self, program: &Call, decision: &Decision) {
         match decision {
-            Decision::Done(Output::Nil | Output::NilArray | Output::Error(_))
-                if blocking::of(program).is_some() =>
-            {
+            Decision::Done(Output::Nil | Output::NilArray | Output::Error(_)) if program.is_blocking() => {
                 self.await_keys(&program.keys)
             }
             Decision::Done(_) => self.wake(&program.keys),

@@ -1,7 +1,8 @@
 //! Reads a part of a value for a coordinator that does not own it, so that the rest need not travel.
 
 use super::LocalReplica;
-use crate::{limits, program};
+use crate::limits;
+use shoal_commands::program;
 use shoal_proto::types::{Decision, Fence, Key, Program, Refusal, Setback, Vnode};
 
 impl LocalReplica {

@@ -12,10 +12,10 @@ pub use table::SetError;
 use crate::{
     config::NodeConfig,
     limits,
-    rdb::Format,
     store::{EvictionPolicy, MemoryPolicy},
 };
 use parking_lot::Mutex;
+use shoal_commands::rdb::Format;
 use shoal_proto::types::{Consistency, EventClasses};
 use std::{
     collections::BTreeMap,

@@ -1,6 +1,7 @@
 //! Pure: how live settings are written, in and out of numbers.
 
-use crate::{config::unit_bytes, rdb::Format};
+use crate::config::unit_bytes;
+use shoal_commands::rdb::Format;
 use shoal_proto::types::{Consistency, EventClasses};
 use std::time::Duration;
 

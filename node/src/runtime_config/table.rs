@@ -1,7 +1,8 @@
 //! Which settings can be changed, under which names, and what all of them are.
 
 use super::{AS_STARTED, RuntimeConfig, notation::Notation};
-use crate::{config::NodeConfig, limits, rdb::Format};
+use crate::{config::NodeConfig, limits};
+use shoal_commands::rdb::Format;
 use shoal_proto::{copies::MAX_KEEP, types::Consistency};
 use std::{
     ops::RangeInclusive,

@@ -26,6 +26,7 @@ mod cluster_config;
 mod collection_frontends;
 mod collections;
 mod command_line;
+mod command_table;
 mod cross_slot;
 mod crowd;
 mod databases;

@@ -127,14 +127,18 @@ async fn no_command_is_run_for_nobody() {
     let mut known = dial(resp, trusting(&authority)).await.unwrap();
     ask(&mut known, &["AUTH", "app", APP]).await;
     let list = ask(&mut known, &["COMMAND", "LIST"]).await;
-    let commands: Vec<&str> = list.lines().filter(|line| line.starts_with(char::is_alphabetic)).collect();
+    let is_container = |name: &str| list.contains(&format!("\n{name}|"));
+    let commands = list.lines().filter(|line| line.starts_with(char::is_alphabetic) && !is_container(line));
+    let commands: Vec<&str> = commands.collect();
     assert!(commands.len() > 30, "{list}");
     let mut refused = 0;
     // A few at a time: who has still to prove something has not for ever.
     for some in commands.chunks(8) {
         let tried = some.iter().map(async |command| {
-            let words: [&str; 8] = [command, "key 1", "PX", "1", "1", "1", "1", "1"];
-            is_nothing(&plain(resp, &crate::raw::command(&words.map(str::as_bytes))).await, command);
+            let words = command.split('|').chain(["key 1", "PX", "1", "1", "1", "1", "1"]);
+            let words: Vec<&str> = words.collect();
+            let bytes: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
+            is_nothing(&plain(resp, &crate::raw::command(&bytes)).await, command);
             let anybody = dial(resp, trusting(&authority)).await.unwrap();
             let refused = refused_commands(command, &words, anybody).await;
             let mut mistaken = dial(resp, trusting(&authority)).await.unwrap();

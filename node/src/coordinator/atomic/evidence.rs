@@ -2,9 +2,10 @@
 
 use crate::{
     coordinator::quorum::Goal,
-    mutant, program,
+    mutant,
     replica::{RIVAL_ROUND, is_large_output},
 };
+use shoal_commands::program;
 use shoal_proto::types::{
     CopyState, Decision, EditBallot, Entry, Key, KeyCopy, OperationNumber, Program, Promise, Receipt,
     Setback, Tag, UnixMillis, Version, WriterId,

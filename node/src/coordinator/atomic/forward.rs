@@ -6,9 +6,9 @@ use crate::{
         attempt::{Attempt, Ended},
         search::Search,
     },
-    program,
     replica::{Done, Forwarded, ReplicaError, ReplicaRequest, ReplicaResult, Replicas},
 };
+use shoal_commands::program;
 use shoal_membership::{ClusterView, hooks::sometimes};
 use shoal_proto::types::{
     Consistency, Decision, Key, OperationNumber, Owners, Program, Refusal, ReplicaAnswer, ReplicaOp, Setback,

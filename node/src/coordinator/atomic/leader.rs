@@ -5,13 +5,13 @@ use crate::{
     coordinator::Hints,
     limits,
     metrics::Metrics,
-    program::TimeLimit,
     pubsub::Bus,
     quota::Quotas,
     region::Regions,
     replica::{Done, Forwarded, Leads, Replicas},
 };
 use parking_lot::Mutex;
+use shoal_commands::{TimeLimit, program::Call};
 use shoal_membership::hooks::sometimes;
 use shoal_proto::types::{Decision, Key, Owners, Refusal, ReplicaAnswer, Setback, Vnode};
 use std::{
@@ -47,6 +47,7 @@ pub(in crate::coordinator) struct Leader {
 
 struct Waiting {
     request: Forwarded,
+    call: Call,
     _room: OwnedSemaphorePermit,
 }
 
@@ -85,9 +86,10 @@ impl Leads for Leader {
         let Ok(_room) = self.room.clone().try_acquire_many_owned(bytes as u32) else {
             return refuse(request.done, Refusal::Overloaded);
         };
+        let waiting = Waiting { call: Call::new(request.program.clone()), request, _room };
         match self.queues.lock().entry(vnode) {
-            Entry::Occupied(mut queue) => return queue.get_mut().push_back(Waiting { request, _room }),
-            Entry::Vacant(idle) => idle.insert(VecDeque::from([Waiting { request, _room }])),
+            Entry::Occupied(mut queue) => return queue.get_mut().push_back(waiting),
+            Entry::Vacant(idle) => idle.insert(VecDeque::from([waiting])),
         };
         tokio::spawn(self.drain(vnode));
     }
@@ -171,7 +173,8 @@ impl Leader {
             }
         }
         let deadline = requests.clone().map(|request| request.deadline).max()?;
-        let operations = requests.map(|it| Operation { program: it.program.clone(), number: it.number });
+        let operations =
+            batch.waiting.iter().map(|it| Operation { program: it.call.clone(), number: it.request.number });
         Some((Round::new(self, view, batch.keys.first()?, origins, deadline)?, operations.collect()))
     }
 
@@ -193,8 +196,8 @@ impl Leader {
             sometimes("operations share a round");
         }
         for (waiting, decision) in waiting.drain(..decisions.len()).zip(decisions) {
-            self.replicas.local.revoke_deleted(&waiting.request.program);
-            self.bus.decided(&waiting.request.program, &decision);
+            self.replicas.local.revoke_deleted(&waiting.call);
+            self.bus.decided(&waiting.call, &decision);
             waiting.request.done.call(Ok(ReplicaAnswer::Decision(decision)));
         }
         waiting

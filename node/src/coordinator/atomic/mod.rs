@@ -18,13 +18,9 @@ pub(super) use forward::leaders;
 pub(super) use leader::Leader;
 
 use super::{Coordinator, CoordinatorError, RequestOptions};
-use crate::{
-    limits,
-    program::{self, Cell, Workspace},
-    quota::Quotas,
-    replica::Leads,
-};
+use crate::{limits, quota::Quotas, replica::Leads};
 use forward::Forwarding;
+use shoal_commands::{Cell, OUT_OF_TIME, Workspace, derived, program};
 use shoal_membership::{ClusterView, ring};
 use shoal_proto::types::{Consistency, Decision, Entry, Key, OperationNumber, Output, Program, Vnode};
 use std::sync::Arc;
@@ -56,13 +52,13 @@ impl Coordinator {
         let mut may_extend = number.is_none() && options.timeout.is_none();
         let performed = loop {
             let performed = self.perform_by(program.clone(), number, deadline).await;
-            if may_extend && matches!(&performed, Ok(Output::Error(why)) if why == program::OUT_OF_TIME) {
+            if may_extend && matches!(&performed, Ok(Output::Error(why)) if why == OUT_OF_TIME) {
                 let timeout = self.config.live.request_timeout() * limits::SCRIPT_EXTENSION;
                 (deadline, may_extend) =
                     (self.deadline(&RequestOptions { timeout: Some(timeout), ..*options }), false);
                 continue;
             }
-            match performed.as_ref().ok().and_then(|output| program::derived::widened(&program, output)) {
+            match performed.as_ref().ok().and_then(|output| derived::widened(&program, output)) {
                 // A caller's number stands for one program.
                 Some(wider) if number.is_none() && wider.keys.len() <= most_keys => program = Arc::new(wider),
                 _ => break performed,

@@ -4,10 +4,11 @@ use super::{
     evidence::{Base, Evidence, UNKNOWN},
     room::Room,
 };
-use crate::{
-    limits, mutant,
-    program::{self, Cell, Item, TimeLimit, Workspace, effect::Effect},
-    replica::ReceiptRoom,
+use crate::{limits, mutant, replica::ReceiptRoom};
+use shoal_commands::{
+    Cell, Item, TimeLimit, Workspace,
+    effect::Effect,
+    program::{self, Call},
 };
 use shoal_proto::types::{
     Databases, Decision, Entry, Key, NamedKey, OperationNumber, Output, Patch, Program, Receipt, Setback,
@@ -19,7 +20,7 @@ use std::{collections::BTreeSet, sync::Arc};
 /// One attempt at an atomic operation.
 #[derive(Debug, Clone)]
 pub(super) struct Operation {
-    pub(super) program: Arc<Program>,
+    pub(super) program: Call,
     pub(super) number: OperationNumber,
 }
 
@@ -164,9 +165,7 @@ impl Draft<'_> {
         workspace.raises_events = raises_events;
         workspace.databases = databases;
         workspace.dropped = self.circumstances.dropped;
-        let call = |workspace: &mut Workspace<'_>| {
-            Decision::Done(program::call(workspace, &program.arguments).unwrap_or_else(Output::from))
-        };
+        let call = |workspace: &mut Workspace<'_>| Decision::Done(program.run(workspace));
         let decision = fate.unwrap_or_else(|| match &mut self.circumstances.room {
             _ if program.is_read() => Decision::Read(None),
             Some(room) => room.run(&mut workspace, call),

@@ -3,10 +3,10 @@
 //! The leader refuses an operation before any owner stores it, and alone: a pop succeeds although a push in its round fails.
 
 use crate::{
-    program::{Cell, Workspace},
     quota::{Growth, Quotas},
     replica::LocalReplica,
 };
+use shoal_commands::{Cell, Workspace};
 use shoal_proto::types::{Decision, NamedKey, Output, Setback};
 use std::{convert::identity, sync::Arc};
 

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     coordinator::{plan::Plan, quorum::Goal, regions::writer},
-    limits, mutant, program,
+    limits, mutant,
     replica::{Done, Outcomes, ReplicaRequest, ReplicaResult, Replicas, accept_bytes},
 };
 use shoal_membership::{
@@ -78,7 +78,7 @@ impl<'a> Round<'a> {
             self.others().any(|owner| peers.lacks_large_receipts(&self.view.member(owner).node_id));
         let dropped = local.newest_dropped(&self.view, self.plan.vnode, &evidence.keys);
         let (vnode, ballot) = (self.plan.vnode, evidence.ballot);
-        let is_slow = operations.iter().any(|operation| program::is_slow(&operation.program));
+        let is_slow = operations.iter().any(|operation| operation.program.is_slow());
         let (view, now) = (self.view.clone(), local.now());
         let flush_of = move |key: &Key| view.record()?.settings().flush_of(key.as_bytes());
         let raises_events = !self.leader.bus.events().is_empty();

@@ -2,13 +2,12 @@ use super::{
     evidence::{Evidence, UNKNOWN},
     proposal::{Circumstances, Operation, Proposal, propose},
 };
-use crate::{
-    coordinator::Goal,
-    program::{
-        TimeLimit, touch,
-        transaction::{self, Bundle},
-    },
-    replica::RIVAL_ROUND,
+use crate::{coordinator::Goal, replica::RIVAL_ROUND};
+use shoal_commands::{
+    TimeLimit,
+    program::Call,
+    touch,
+    transaction::{self, Bundle},
 };
 use shoal_proto::types::{
     Decision, EditBallot, Entry, Key, KeyCopy, MAX_VALUE_BYTES, OperationNumber, Output, Owners, Program,
@@ -59,7 +58,7 @@ fn but(mut promise: Promise, change: impl Fn(&mut KeyCopy)) -> Promise {
 
 fn operation(id: u128, program: Program) -> Operation {
     Operation {
-        program: Arc::new(program),
+        program: Call::new(Arc::new(program)),
         number: OperationNumber { id, issued: UnixMillis(ISSUED), is_repeat: false },
     }
 }

@@ -4,10 +4,10 @@
 
 use crate::{
     limits,
-    program::{self, replace},
     replica::{Forwarded, Leads},
 };
 use parking_lot::Mutex;
+use shoal_commands::{program, replace};
 use shoal_proto::types::{Decision, Key, Output, Program, Refusal, ReplicaAnswer};
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
 use tokio::{

@@ -11,12 +11,10 @@ mod hold;
 pub(super) use gate::Gate;
 
 use super::{Coordinator, CoordinatorError, GetReply, RequestOptions, read::ReadOutcome};
-use crate::{
-    limits,
-    program::{self, Cell, Item, Workspace, blocking, effect::Effect, replace},
-};
+use crate::limits;
 use futures::future::try_join_all;
 use hold::Hold;
+use shoal_commands::{CROSS_SLOT, Cell, Item, Workspace, blocking, effect::Effect, is, program, replace};
 use shoal_proto::types::{Consistency, Key, Output, Program, Tag, UnixMillis, Value};
 use std::sync::Arc;
 use tokio::time::Instant;
@@ -186,10 +184,10 @@ fn steps<'a>(
 ) -> (Output, Vec<Step<'a>>, Vec<Effect>) {
     // Strings serve as locks and counters, whose users rely on one step. An empty one is only a marker, such as
     // Spring Session renames at a login.
-    if program::is(&program.arguments[0], "RENAME")
+    if is(&program.arguments[0], "RENAME")
         && reads[0].value.as_ref().is_some_and(|it| it.collection().is_none() && !it.as_bytes().is_empty())
     {
-        return (Output::Error(program::CROSS_SLOT.into()), Vec::new(), Vec::new());
+        return (Output::Error(CROSS_SLOT.into()), Vec::new(), Vec::new());
     }
     let mut items = reads.iter().map(item);
     let mut workspace = Workspace::new(&program.keys, now, Tag::FIRST, |_| Cell {

@@ -8,12 +8,12 @@ use crate::{
     auth::Scope,
     coordinator::{GetReply, QueryReply, RequestOptions},
     frontend::{Command, Reply, error_map},
-    program::{
-        Typed,
-        compare::{self, Expected, Swapped},
-        increment, lock,
-        rate_limit::{self, Admission, Demand},
-    },
+};
+use shoal_commands::{
+    Typed,
+    compare::{self, Expected, Swapped},
+    increment, lock,
+    rate_limit::{self, Admission, Demand},
 };
 use shoal_proto::{
     convert::DecodeError,

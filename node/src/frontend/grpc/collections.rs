@@ -10,10 +10,10 @@ use crate::{
     coordinator::{CoordinatorError, GetReply},
     frontend::{Backend as _, error_map},
     limits,
-    program::collections::{self as programs, ScoreRange, Scored},
 };
 use bytes::Bytes;
 use prost::Message as _;
+use shoal_commands::collections::{self as programs, ScoreRange, Scored};
 use shoal_proto::{
     convert::DecodeError,
     types::{Element, Key, UnixMillis, Value, ValueType},

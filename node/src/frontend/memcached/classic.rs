@@ -10,9 +10,9 @@ use super::{
 use crate::{
     coordinator::Expiry,
     frontend::{Command, Reply},
-    program::memcached::{Change, Edited, Mode, flags},
 };
 use bytes::{BufMut as _, Bytes, BytesMut};
+use shoal_commands::memcached::{Change, Edited, Mode, flags};
 use shoal_proto::types::Key;
 use std::fmt::Write as _;
 

@@ -9,10 +9,10 @@ use crate::{
     coordinator::{Expiry, GetReply, LeaseCommand, LeaseReply, LeaseState, LeaseTerms},
     frontend::{Command, Reply},
     limits,
-    program::memcached::{After, Change, Edited, Mode, flags},
 };
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::{BufMut as _, Bytes, BytesMut};
+use shoal_commands::memcached::{After, Change, Edited, Mode, flags};
 use shoal_proto::types::Tag;
 use std::time::Duration;
 

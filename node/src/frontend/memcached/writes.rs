@@ -4,8 +4,8 @@ use super::{parser::Data, request::Fault};
 use crate::{
     coordinator::{Expiry, LeaseCommand, LeaseReply},
     frontend::{Command, Reply},
-    program::memcached::{After, Change, Edit, Edited, Mode, flags},
 };
+use shoal_commands::memcached::{After, Change, Edit, Edited, Mode, flags};
 use shoal_proto::types::{Key, LeaseToken, Tag};
 use std::sync::Arc;
 

@@ -10,10 +10,10 @@ use super::{
 use crate::{
     coordinator::{CoordinatorError, Outcome},
     frontend::{Reply, error_map::resp_error},
-    limits, program,
-    program::WRONG_TYPE,
+    limits,
 };
 use bytes::Bytes;
+use shoal_commands::{TOO_MUCH, WRONG_TYPE};
 use shoal_proto::types::{self, Key, Value};
 use std::sync::Arc;
 
@@ -24,7 +24,6 @@ pub(super) enum Answer {
     Nothing,
     Ok,
     Integer(i64),
-    Text(&'static str),
     /// A value, or null.
     Value(Option<Value>),
     Values(Vec<Option<Value>>),
@@ -148,7 +147,6 @@ impl Answer {
             Self::Nothing => {}
             Self::Ok => writer.ok(),
             Self::Integer(value) => writer.integer(*value),
-            Self::Text(text) => writer.simple(text),
             Self::Value(value) => write_value(value.as_ref(), writer),
             Self::Values(values) => {
                 writer.array(values.len());
@@ -235,7 +233,7 @@ impl Gathering {
             Answer::Value(value) => {
                 let bytes = value.as_ref().map_or(0, |value| value.as_bytes().len() + FRAME_BYTES);
                 if self.share.bytes() + bytes > limits::RESP_ANSWER_BYTES {
-                    self.fail(index, CoordinatorError::Overloaded(program::TOO_MUCH));
+                    self.fail(index, CoordinatorError::Overloaded(TOO_MUCH));
                 } else {
                     self.share.hold(bytes);
                     self.values.resize(self.len, None);

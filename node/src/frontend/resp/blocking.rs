@@ -11,9 +11,9 @@ use crate::{
     coordinator::CoordinatorError,
     frontend::{Command, Reply},
     limits,
-    program::blocking,
 };
 use bytes::Bytes;
+use shoal_commands::blocking;
 use shoal_proto::types::{Database, Keyspace, Output, Program};
 use std::{ops::Range, sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout};

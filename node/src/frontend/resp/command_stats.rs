@@ -3,7 +3,8 @@
 //! Measuring begins when a client first asks for the results, so that it costs nothing where nobody looks.
 
 use super::{RespFrontend, command, request::Request};
-use crate::{limits, metrics::Histogram, program::directory::Directory};
+use crate::{limits, metrics::Histogram};
+use shoal_commands::table::{self, directory::Directory};
 use std::{collections::VecDeque, sync::OnceLock};
 use tokio::time::Instant;
 
@@ -20,8 +21,9 @@ impl CommandStats {
     }
 
     pub(super) fn turn_on(&self) -> &Directory<Row> {
-        self.0
-            .get_or_init(|| Directory::new(command::names().map(|name| (name, (name, Histogram::default())))))
+        self.0.get_or_init(|| {
+            Directory::new(table::offered().iter().map(|row| (row.name, (row.name, Histogram::default()))))
+        })
     }
 
     /// The commands that have come, by name.

@@ -29,10 +29,10 @@ use crate::{
     frontend::{Command, order::Written, rare::rare, receive::receive},
     limits,
     metrics::{Ending, Refused},
-    program,
 };
 use bytes::{Buf as _, BytesMut};
 use futures::FutureExt as _;
+use shoal_commands::program;
 use shoal_proto::types::{Databases, UnixMillis};
 use std::{
     future::pending,
@@ -679,10 +679,11 @@ impl<'a> Connection<'a> {
 
     fn prepare(&mut self, request: Request, now: UnixMillis) -> Prepared {
         let monitors = &self.frontend.monitors;
-        let line = monitors.watch().then(|| monitor::line(now, &self.session, &request));
+        let line = (monitors.watch() && command::may_be_shown(&request))
+            .then(|| monitor::line(now, &self.session, &request));
         let mut prepared = command::prepare(self.frontend, &mut self.session, request, now);
         command::charge(self.frontend, &self.session, &mut prepared);
-        if let Some(line) = line.filter(|_| command::may_be_shown(&prepared, &self.session)) {
+        if let Some(line) = line.filter(|_| !matches!(prepared, Prepared::Refused(_))) {
             monitors.show(&line);
         }
         match prepared {

@@ -16,7 +16,6 @@ use crate::{
     limits,
     metrics::Tally,
     operations::ConfigChange,
-    program,
 };
 use futures::{
     FutureExt as _, StreamExt as _,
@@ -286,6 +285,9 @@ impl<'a> Pipeline<'a> {
             }
             Err(command) => {
                 self.note(&command);
+                if terms.is_slow {
+                    self.admitted += limits::RESP_SLOW_WEIGHT - 1;
+                }
                 match command {
                     Command::Set(..)
                         if self.admitted <= limits::RESP_ORDERED_SETS
@@ -437,9 +439,6 @@ impl<'a> Pipeline<'a> {
             (_, None) => self.about_all = true,
             (Command::Perform(program, _) | Command::Query(program), _) => {
                 hashes(program).for_each(|hash| self.note_key(hash, !command.is_read()));
-                if program::is_slow(program) {
-                    self.admitted += limits::RESP_SLOW_WEIGHT - 1;
-                }
             }
             (_, Some(key)) => self.note_key(hash(key.as_bytes()), !command.is_read()),
         }

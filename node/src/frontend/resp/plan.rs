@@ -35,6 +35,10 @@ pub(super) struct Terms {
     pub(super) with_outcome: bool,
     /// The client does not want to be answered.
     pub(super) mute: bool,
+    /// The operation may join its neighbours on the same key.
+    pub(super) is_batchable: bool,
+    /// The program may compute for milliseconds.
+    pub(super) is_slow: bool,
     /// The command's name.
     pub(super) name: &'static str,
 }
@@ -77,7 +81,16 @@ impl Plan {
 
     fn of(commands: Commands, translate: TranslateReply) -> Self {
         let (options, protocol) = (RequestOptions::default(), Protocol::default());
-        let terms = Terms { options, translate, protocol, with_outcome: false, mute: false, name: "" };
+        let terms = Terms {
+            options,
+            translate,
+            protocol,
+            with_outcome: false,
+            mute: false,
+            is_batchable: false,
+            is_slow: false,
+            name: "",
+        };
         Self { commands, tracked: false, terms }
     }
 

@@ -1,8 +1,9 @@
 //! Pure: recognizes the most common requests in the buffer they came in, for the shortcuts of a connection.
 
 use super::parser::{Length, length};
-use crate::{coordinator::Expiry, limits, program::expiry::Timing};
+use crate::{coordinator::Expiry, limits};
 use bytes::{Buf as _, BytesMut};
+use shoal_commands::expiry::Timing;
 use shoal_proto::types::{Key, MAX_KEY_BYTES, UnixMillis, Value};
 use std::ops::Range;
 

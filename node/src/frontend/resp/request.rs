@@ -1,5 +1,6 @@
 use crate::limits;
 use bytes::Bytes;
+use shoal_commands::table::{self, Command, flags::Flags};
 use smallvec::SmallVec;
 
 /// Where an argument lies in its request; requests are far shorter than 4 GiB.
@@ -19,12 +20,35 @@ pub struct Request {
     spans: Spans,
     /// Arguments in front that were dealt with already.
     skipped: usize,
+    /// Its row in the table of commands. Nothing else in the frontend looks the name up.
+    command: Option<&'static Command>,
 }
 
 impl Request {
     pub(super) fn new(bytes: Bytes, spans: Spans) -> Self {
         debug_assert!(spans.iter().all(|span| span.start <= span.end && span.end as usize <= bytes.len()));
-        Self { bytes, spans, skipped: 0 }
+        let mut request = Self { bytes, spans, skipped: 0, command: None };
+        request.look_up();
+        request
+    }
+
+    fn look_up(&mut self) {
+        self.command = table::get(self.argument(0)).map(|row| row.select(self.argument(1)));
+    }
+
+    /// The row of its subcommand if it has a known one, or else that of its name.
+    pub(super) fn command(&self) -> Option<&'static Command> {
+        self.command
+    }
+
+    /// Whether its row has any of `flags`.
+    pub(super) fn has(&self, flags: Flags) -> bool {
+        self.command.is_some_and(|row| row.has(flags))
+    }
+
+    /// The name of its subcommand in capitals; empty without a known one.
+    pub(super) fn subcommand(&self) -> &'static str {
+        self.command.map_or("", |row| row.subcommand)
     }
 
     /// How many arguments there are, the command's name included.
@@ -80,6 +104,7 @@ impl Request {
     /// Forgets the first `count` arguments, so that the next one is the command's name.
     pub(super) fn skip(&mut self, count: usize) {
         self.skipped = (self.skipped + count).min(self.spans.len());
+        self.look_up();
     }
 }
 

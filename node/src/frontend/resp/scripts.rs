@@ -1,8 +1,9 @@
 //! The scripts and libraries that clients have sent to this node.
 
-use crate::{limits, program::digest};
+use crate::limits;
 use bytes::Bytes;
 use parking_lot::Mutex;
+use shoal_commands::digest;
 use shoal_proto::types::Output;
 use std::collections::{BTreeMap, VecDeque};
 

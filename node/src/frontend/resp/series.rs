@@ -1,15 +1,10 @@
 //! Pipelined changes of one key. They run as one atomic operation, since each would wait for the round of the last.
 
 use super::{answer::Answer, plan::Terms};
-use crate::{coordinator::CoordinatorError, frontend::Reply, limits, program::transaction::Bundle};
+use crate::{coordinator::CoordinatorError, frontend::Reply, limits};
+use shoal_commands::transaction::Bundle;
 use shoal_proto::types::{Output, Program, UnixMillis};
 use std::sync::Arc;
-
-/// Their answers are numbers, so the answers of a whole series fit the receipt by which it is repeated.
-const COMMANDS: &[&str] = &[
-    "APPEND", "DECR", "DECRBY", "HDEL", "HINCRBY", "HMSET", "HSET", "INCR", "INCRBY", "LPUSH", "RPUSH",
-    "SADD", "SETBIT", "SREM", "ZADD", "ZREM",
-];
 
 /// Operations on one key that have not begun yet.
 #[derive(Default)]
@@ -18,7 +13,7 @@ pub(super) struct Series(pub(super) Vec<(Arc<Program>, Terms)>);
 impl Series {
     /// Whether the operation may be the next one.
     pub(super) fn takes(&self, program: &Program, terms: &Terms) -> bool {
-        COMMANDS.contains(&terms.name)
+        terms.is_batchable
             && program.bytes() < limits::RESP_SHARED_BYTES
             && self.0.len() < limits::RESP_SERIES
             && self.0.first().is_none_or(|(first, _)| first.keys == program.keys)

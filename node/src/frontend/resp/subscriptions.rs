@@ -4,6 +4,7 @@ use super::{RespCounters, news::News};
 use crate::{limits, operations::Glob};
 use bytes::Bytes;
 use parking_lot::RwLock;
+pub(super) use shoal_commands::table::Subscription as Kind;
 use shoal_proto::types::{Message, MessageKind};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,14 +13,6 @@ use std::{
 
 /// What a subscription takes beside its name, roughly.
 const SUBSCRIPTION_BYTES: usize = 512;
-
-/// What a subscription names.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
-    Channel,
-    Pattern,
-    ShardChannel,
-}
 
 /// A number for each [`Kind`].
 pub(super) type Counts = [usize; 3];

@@ -19,7 +19,6 @@ use crate::{
     limits,
     metrics::{FrontendName, FrontendRequests, Metrics, Tally},
     operations::{FlushReply, ScanReply, SlotReply},
-    program::{Item, testing::Keyspace},
 };
 use futures::{
     FutureExt as _, StreamExt as _,
@@ -27,6 +26,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 use parking_lot::Mutex;
+use shoal_commands::{Item, testing::Keyspace};
 use shoal_membership::{Addresses, NodeInfo};
 use shoal_proto::types::{Consistency, Key, NodeId, UnixMillis, Value};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -143,7 +143,7 @@ impl MapBackend {
             }
             Command::Query(program) => {
                 let values = program.keys.iter().map(|named| map.get(&named.key).cloned());
-                Reply::Queried(crate::program::inspect(&program, values, self.now(), 0).into())
+                Reply::Queried(shoal_commands::program::inspect(&program, values, self.now(), 0).into())
             }
             Command::Perform(program, _) => {
                 let item = |(key, value): (Key, Value)| {

@@ -1,7 +1,8 @@
 //! What a connection keeps from `WATCH` and `MULTI` until `EXEC` is answered.
 
 use super::{answer::Answer, command::Context, plan::Plan, request::Request};
-use crate::{limits, program::transaction::Watched};
+use crate::limits;
+use shoal_commands::transaction::Watched;
 use shoal_proto::types::{Database, Databases, Keyspace, Output};
 use std::collections::VecDeque;
 

@@ -5,6 +5,7 @@ use crate::{
     coordinator::{CoordinatorError, RequestOptions},
     operations::{ConfigChange, ConfigEditor},
 };
+use shoal_commands::table;
 use shoal_proto::types::Output;
 
 impl RespFrontend {
@@ -44,7 +45,7 @@ impl RespFrontend {
         let Some(identity) = self.gate.auth.renewed(before) else { return true };
         let Some(permissions) = identity.restrictions() else { return false };
         let names = |kind| self.subscriptions.of_client(session.id, kind).into_iter();
-        (session.monitors && !permissions.may_run("MONITOR", b""))
+        (session.monitors && !permissions.may_run(table::row("MONITOR"), b""))
             || (self.waiters.is_blocked(session.id) && before.restrictions() != Some(permissions))
             || names(Kind::Channel)
                 .chain(names(Kind::ShardChannel))

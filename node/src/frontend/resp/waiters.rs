@@ -7,9 +7,10 @@
 //! left, or one of them has found the key empty since it came.
 
 use super::RespCounters;
-use crate::{limits, program::blocking::Wanted};
+use crate::limits;
 use bytes::Bytes;
 use parking_lot::Mutex;
+use shoal_commands::blocking::Wanted;
 use shoal_proto::types::{Database, Keyspace};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -5,12 +5,13 @@
 mod table;
 
 use super::{LocalReplica, flush::flush_of, local::owns};
-use crate::{limits, mutant, program, runtime_config::RuntimeConfig, store::Found};
+use crate::{limits, mutant, runtime_config::RuntimeConfig, store::Found};
 use parking_lot::{Mutex, MutexGuard};
+use shoal_commands::program::Call;
 use shoal_membership::{ClusterView, cluster_time::DISAGREEMENT};
 use shoal_proto::types::{
-    Key, LeaseAnswer, LeaseOp, LeaseToken, MAX_VNODES, Program, Refusal, Tag, Trust, UnixMillis, Version,
-    Vnode, WriterId,
+    Key, LeaseAnswer, LeaseOp, LeaseToken, MAX_VNODES, Refusal, Tag, Trust, UnixMillis, Version, Vnode,
+    WriterId,
 };
 use std::{
     sync::{
@@ -136,8 +137,8 @@ impl LocalReplica {
     }
 
     /// This node has led `program`. An atomic operation that deletes a missing key writes nothing, but must revoke its lease.
-    pub(crate) fn revoke_deleted(&self, program: &Program) {
-        for key in program::deleted_keys(program) {
+    pub(crate) fn revoke_deleted(&self, program: &Call) {
+        for key in program.deleted_keys() {
             let vnode = self.cluster.glance().vnode_of(key.as_bytes());
             if let Some(vnode) = vnode.filter(|vnode| self.leases.watched(*vnode).load(Relaxed))
                 && let Some(through) = self.clock.tick(self.now(), WriterId::client(0))

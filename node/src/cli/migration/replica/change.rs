@@ -2,6 +2,11 @@
 
 use crate::cli::migration::{Name, parse};
 use bytes::Bytes;
+use shoal_commands::table::{
+    self,
+    flags::{KEYSPACE, MOVES, NO_MANDATORY_KEYS, WRITE},
+    keys::KeyUse,
+};
 use shoal_node::{
     program::{Item, is_replayable},
     rdb,
@@ -58,7 +63,7 @@ pub(super) fn effect(command: Vec<Bytes>, is_whole: bool, selected: &mut u64) ->
             *selected = parse(number).unwrap_or(u64::MAX);
             Vec::new()
         }
-        (b"EXEC" | b"MULTI" | b"PING" | b"PUBLISH" | b"REPLCONF" | b"SCRIPT" | b"SPUBLISH", _) => Vec::new(),
+        (b"REPLCONF", _) => Vec::new(),
         (b"FLUSHALL", _) => return Effect::Flush(None),
         (b"FLUSHDB", _) => return Effect::Flush(Some(database)),
         (b"SWAPDB", _) => return Effect::SwapDatabases,
@@ -76,19 +81,29 @@ pub(super) fn effect(command: Vec<Bytes>, is_whole: bool, selected: &mut u64) ->
         (b"MSET" | b"MSETNX", pairs) => {
             pairs.as_chunks().0.iter().map(|[key, value]| set(key, value, &[])).collect()
         }
-        (b"RENAME" | b"RENAMENX", keys) => keys.iter().map(replaced).collect(),
         (b"MOVE", [key, to, ..]) => vec![replaced(key), replaced_in(key, to)],
         (b"COPY", [_, key, options @ ..]) => {
             let to = options.windows(2).rfind(|pair| pair[0].eq_ignore_ascii_case(b"DB"));
             vec![to.map_or_else(|| replaced(key), |pair| replaced_in(key, &pair[1]))]
         }
-        (b"BITOP", [_, key, ..])
-        | (b"GEOSEARCHSTORE" | b"PSETEX" | b"RESTORE" | b"SETEX" | b"ZRANGESTORE", [key, ..])
-        | (b"SDIFFSTORE" | b"SINTERSTORE" | b"SUNIONSTORE", [key, ..])
-        | (b"ZDIFFSTORE" | b"ZINTERSTORE" | b"ZUNIONSTORE", [key, ..]) => vec![replaced(key)],
         (_, [key, ..]) if is_whole && is_replayable(&command) => vec![(name(key), Change::Edit(command))],
-        _ => return Effect::Unknown(database, command),
+        _ => match replaced_keys(&command) {
+            Some(keys) => keys.iter().map(replaced).collect(),
+            None => return Effect::Unknown(database, command),
+        },
     })
+}
+
+/// The keys that a command replaces whole, by its row. `None` if it may change a key in another way.
+fn replaced_keys(command: &[Bytes]) -> Option<&[Bytes]> {
+    let row = table::find(command).filter(|row| row.is_offered() && row.subcommands.is_empty())?;
+    let first = row.keys.first as usize;
+    match row.declared_use(0) {
+        _ if !row.has(WRITE | NO_MANDATORY_KEYS) => Some(&[]),
+        _ if row.has(MOVES) && row.has(KEYSPACE) => command.get(first..),
+        KeyUse::Overwrite if first > 0 => command.get(first..=first),
+        _ => None,
+    }
 }
 
 /// The expiry that these options of `SET` give, if they alone tell it. A stream has only commands whose conditions held.

@@ -1,12 +1,15 @@
 //! Pure: answers of the coordinator as HTTP.
 
-use super::super::problem::{INAPPLICABLE, PRECONDITION_FAILED, Problem};
-use super::accept::{BYTES, Format, JSON};
-use super::condition::{etag, is_known};
-use super::content::Content;
-use crate::coordinator::{ExistedReply, GetReply, Outcome};
-use crate::frontend::{buffers::Buffers, wrong_type};
-use crate::program::compare::Swapped;
+use super::{
+    super::problem::{INAPPLICABLE, PRECONDITION_FAILED, Problem},
+    accept::{BYTES, Format, JSON},
+    condition::{etag, is_known},
+    content::Content,
+};
+use crate::{
+    coordinator::{ExistedReply, GetReply, Outcome},
+    frontend::{buffers::Buffers, wrong_type},
+};
 use axum::{
     body::Body,
     http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header},
@@ -14,6 +17,7 @@ use axum::{
 };
 use schemars::JsonSchema;
 use serde::Serialize;
+use shoal_commands::compare::Swapped;
 use shoal_proto::types::{Collection, Consistency, Tag, UnixMillis, Value, ValueType};
 
 const VERSION: HeaderName = HeaderName::from_static("shoal-version");

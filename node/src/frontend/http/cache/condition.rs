@@ -1,8 +1,9 @@
 //! Pure: entity tags, and the conditions of writes that name them.
 
 use super::{super::problem::Problem, request::refuse_conditions};
-use crate::{limits, program::compare::Expected};
+use crate::limits;
 use axum::http::{HeaderMap, HeaderName, header};
+use shoal_commands::compare::Expected;
 use shoal_proto::types::{Tag, UnixMillis};
 
 /// Names a value in both of its forms, hence weak. It has the expiry too, because a change of that may keep the revision.

@@ -24,12 +24,10 @@ use super::{
     problem::{INAPPLICABLE, Problem},
     route::{Route, Served},
 };
-use crate::coordinator::{CoordinatorError, QueryReply, RequestOptions};
-use crate::frontend::{Backend as _, Command, Dispatcher, Reply, buffers::Buffers};
-use crate::limits;
-use crate::program::{
-    Typed,
-    compare::{self, Expected},
+use crate::{
+    coordinator::{CoordinatorError, QueryReply, RequestOptions},
+    frontend::{Backend as _, Command, Dispatcher, Reply, buffers::Buffers},
+    limits,
 };
 use accept::Format;
 use axum::{
@@ -41,6 +39,10 @@ use axum::{
 };
 use request::{Query, no_conditions};
 use session::Visit;
+use shoal_commands::{
+    Typed,
+    compare::{self, Expected},
+};
 use shoal_proto::types::Key;
 
 pub(super) fn routes(dispatcher: Dispatcher) -> Vec<Served> {

@@ -11,9 +11,9 @@ use super::{
 use crate::{
     coordinator::{Expiry, GetReply},
     frontend::{Command, Reply},
-    program::memcached::{Change, Edited, Mode, flags},
 };
 use bytes::{Buf as _, Bytes, BytesMut};
+use shoal_commands::memcached::{Change, Edited, Mode, flags};
 use shoal_proto::types::{Key, Tag};
 
 /// What a request comes to.

@@ -1,49 +1,17 @@
 //! `AUTH` and `ACL`.
 
-use super::{
-    Context, DIRECTORY, Handler, Prepared, admission, error::CommandError, find, is, lookup, number::integer,
-    refused,
-};
+use super::{Context, admission, error::CommandError, find, has_level, is, number::integer};
 use crate::{
-    auth::{
-        Auth, Category, Commands, DEFAULT_USER, Identity, LogEntry, Rule, User, Violation, is_foreign,
-        printable,
-    },
+    auth::{Auth, Commands, DEFAULT_USER, Identity, LogEntry, Rule, User, Violation, printable},
     frontend::{
         Denial,
-        resp::{RespFrontend, request::Request, writer::Writer},
+        resp::{request::Request, writer::Writer},
     },
     limits,
     operations::ConfigChange,
     tls,
 };
-
-const HELP: &[&str] = &[
-    "ACL <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
-    "SETUSER <username> [<rule> ...] | DELUSER <username> [<username> ...]",
-    "    Create, change or delete users on all nodes.",
-    "GETUSER <username> | LIST | USERS",
-    "    Return the rules of one user or of all, or their names.",
-    "WHOAMI",
-    "    Return the user of this connection.",
-    "CAT [<category>]",
-    "    Return the categories, or the commands of one.",
-    "DRYRUN <username> <command> [<arg> ...]",
-    "    Tell whether the user may run the command.",
-    "GENPASS [<bits>]",
-    "    Return a random password, by default of 256 bits.",
-    "LOG [<count> | RESET]",
-    "    Return or forget the latest refusals of this node.",
-    "SAVE",
-    "    Do nothing: every change is stored already.",
-    "HELP",
-    "    Print this help.",
-];
-
-const SUBCOMMANDS: &[&str] = &[
-    "CAT", "DELUSER", "DRYRUN", "GENPASS", "GETUSER", "HELP", "LIST", "LOAD", "LOG", "SAVE", "SETUSER",
-    "USERS", "WHOAMI",
-];
+use shoal_commands::table::{self, Category};
 
 /// `AUTH [username] password`
 pub(super) fn auth(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
@@ -70,20 +38,16 @@ pub(super) fn prove(context: &mut Context<'_>, name: &[u8], secret: &[u8]) -> Re
     Ok(())
 }
 
-/// `ACL subcommand`
-pub(super) fn acl(frontend: &RespFrontend, request: Request) -> Result<Prepared, CommandError> {
-    let change = match (request.argument(1), request.len()) {
-        (_, len) if len > limits::ACL_ARGUMENTS => {
-            return Err(CommandError::NotOffered("ACL takes at most 1024 arguments"));
-        }
-        (sub, 3..) if is(sub, "SETUSER") => set_user(&frontend.gate.auth, &request)?,
-        (sub, 3..) if is(sub, "DELUSER") => delete_users(&frontend.gate.auth, &request)?,
-        _ => return Ok(Prepared::Local(answer, request)),
-    };
-    Ok(Prepared::ChangeUsers(Box::new(change)))
+fn check_length(request: &Request) -> Result<(), CommandError> {
+    match request.len() > limits::ACL_ARGUMENTS {
+        true => Err(CommandError::NotOffered("ACL takes at most 1024 arguments")),
+        false => Ok(()),
+    }
 }
 
-fn set_user(auth: &Auth, request: &Request) -> Result<ConfigChange, CommandError> {
+/// `ACL SETUSER username [rule...]`
+pub(super) fn set_user(auth: &Auth, request: &Request) -> Result<ConfigChange, CommandError> {
+    check_length(request)?;
     let name = changeable(auth, request.argument(2))?;
     let mut user = auth.user(&name).unwrap_or_default();
     let rules = request.arguments().skip(3).map(|word| {
@@ -107,16 +71,17 @@ fn set_user(auth: &Auth, request: &Request) -> Result<ConfigChange, CommandError
 
 /// A rule may name a command that only Redis has, so that its lists of rules work unchanged.
 fn known_rule(word: &[u8]) -> Result<Rule, &'static str> {
-    let is_known = |name: &str| {
-        lookup(name.as_bytes()).is_some() || refused::reason(name.as_bytes()).is_some() || is_foreign(name)
-    };
     match Rule::parse(word)? {
-        Rule::Commands(_, Commands::Named(name, _)) if !is_known(&name) => Err(Rule::UNKNOWN),
+        Rule::Commands(_, Commands::Named(name, _)) if table::get(name.as_bytes()).is_none() => {
+            Err(Rule::UNKNOWN)
+        }
         rule => Ok(rule),
     }
 }
 
-fn delete_users(auth: &Auth, request: &Request) -> Result<ConfigChange, CommandError> {
+/// `ACL DELUSER username...`
+pub(super) fn delete_users(auth: &Auth, request: &Request) -> Result<ConfigChange, CommandError> {
+    check_length(request)?;
     let names = request.arguments().skip(2).map(|name| match name == DEFAULT_USER.as_bytes() {
         true => Err(CommandError::NotOffered("The 'default' user cannot be removed")),
         false => changeable(auth, name),
@@ -141,10 +106,10 @@ fn changeable(auth: &Auth, name: &[u8]) -> Result<String, CommandError> {
 }
 
 /// The subcommands that this node answers alone.
-fn answer(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
+pub(super) fn acl(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
+    check_length(request)?;
     let (auth, writer, operand) = (&context.frontend.gate.auth, &mut context.writer, request.argument(2));
-    let sub = SUBCOMMANDS.iter().find(|known| is(request.argument(1), known));
-    match (*sub.ok_or_else(|| CommandError::subcommand("ACL", request))?, request.len()) {
+    match (request.subcommand(), request.len()) {
         ("WHOAMI", 2) => {
             writer.bulk(context.session.identity.as_ref().map_or(DEFAULT_USER, Identity::name).as_bytes())
         }
@@ -172,39 +137,26 @@ fn answer(context: &mut Context<'_>, request: &Request) -> Result<(), CommandErr
         ("LOG", 2) => write_log(writer, &auth.log.newest(10)),
         ("LOG", 3) => write_log(writer, &auth.log.newest(integer(operand)?.try_into().unwrap_or(0))),
         ("SAVE", 2) => writer.ok(),
-        ("LOAD", 2) => {
-            return Err(CommandError::NotOffered(
-                "there is no ACL file: the cluster stores what ACL SETUSER sets",
-            ));
-        }
-        ("HELP", 2) => writer.lines(HELP),
-        (sub, _) => return Err(CommandError::SubcommandArity("ACL", sub)),
+        _ => return Err(CommandError::arity(request)),
     }
     Ok(())
 }
 
 fn commands_of(category: &[u8]) -> Result<Vec<String>, CommandError> {
     let unknown = || CommandError::Acl(format!("Unknown category '{}'", printable(category)));
-    let (category, mut names) = (Category::named(category).ok_or_else(unknown)?, Vec::new());
-    for spec in DIRECTORY.sorted() {
-        names.extend(
-            (category.contains(spec.name, b"") == Some(true)).then(|| spec.name.to_ascii_lowercase()),
-        );
-        names.extend(
-            category.subcommands(spec.name).map(|sub| format!("{}|{sub}", spec.name).to_ascii_lowercase()),
-        );
-    }
-    Ok(names)
+    let category = Category::named(category).ok_or_else(unknown)?;
+    let rows = table::offered_with_subcommands().filter(|row| category.contains(row));
+    Ok(rows.map(|row| row.name.to_ascii_lowercase()).collect())
 }
 
 fn dry_run(auth: &Auth, mut request: Request) -> Result<Option<Denial>, CommandError> {
     let (name, command) = (printable(request.argument(2)), printable(request.argument(3)));
     let user = auth.user(&name).ok_or_else(|| CommandError::Acl(format!("User '{name}' not found")))?;
-    lookup(command.as_bytes()).ok_or_else(|| CommandError::Acl(format!("Command '{command}' not found")))?;
     request.skip(3);
-    let spec = find(&request)?;
-    let mut checked = admission::check(&user.permissions, spec, &request);
-    if matches!(spec.handler, Handler::Level) && request.len() > 2 {
+    let not_found = || CommandError::Acl(format!("Command '{command}' not found"));
+    request.command().filter(|row| row.is_offered()).ok_or_else(not_found)?;
+    let mut checked = admission::check(&user.permissions, find(&request)?, &request);
+    if has_level(&request) {
         request.skip(2);
         checked = checked.and(admission::check(&user.permissions, find(&request)?, &request));
     }

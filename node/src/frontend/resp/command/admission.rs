@@ -1,8 +1,8 @@
 //! Holds requests to the permissions of their user and to the quotas of their keys.
 
-use super::{Handler, Prepared, Spec, client::line, error::CommandError, script};
+use super::{Prepared, Row, client::line, error::CommandError};
 use crate::{
-    auth::{Identity, Permissions, Violation, key_access},
+    auth::{Identity, Permissions, Violation},
     frontend::{
         Command,
         resp::{
@@ -13,40 +13,29 @@ use crate::{
             transaction::Phase,
         },
     },
-    program,
+};
+use shoal_commands::{
+    acl,
+    table::flags::{NO_AUTH, SCRIPTING},
 };
 use std::sync::Arc;
 
 /// Checks the command, the keys and the channels of a request.
-pub(super) fn check(permissions: &Permissions, spec: &Spec, request: &Request) -> Result<(), Violation> {
-    if spec.scope().is_none() {
-        return Ok(());
-    }
-    let arguments = request.to_vec();
-    let places: Vec<usize> = match spec.handler {
-        Handler::Script(_) => script::key_places(request).unwrap_or_default().collect(),
-        // Shard channels count as keys only for routing.
-        _ if spec.flags.contains(&"pubsub") => Vec::new(),
-        _ => spec.keys.places(&arguments).collect(),
-    };
-    permissions.check(
-        spec.name,
-        &arguments,
-        &mut places.into_iter().filter_map(|at| Some(&arguments.get(at)?[..])),
-    )
+pub(super) fn check(permissions: &Permissions, row: Row, request: &Request) -> Result<(), Violation> {
+    if row.has(NO_AUTH) { Ok(()) } else { permissions.check_request(row, &request.to_vec()) }
 }
 
 /// Restricts what the arguments of a request do not show: the calls of a script, the keys in a listing, and the keys of a
 /// command whose row names none.
-pub(super) fn confine(identity: &Identity, spec: &Spec, plan: &mut Plan) -> Result<(), Violation> {
+pub(super) fn confine(identity: &Identity, row: Row, plan: &mut Plan) -> Result<(), Violation> {
     let Some(permissions) = identity.restrictions() else { return Ok(()) };
-    match (&mut plan.commands, spec.handler) {
-        (Commands::One(Command::Perform(script, _)), Handler::Script(_)) => {
-            program::acl::restrict(Arc::make_mut(script), identity.name(), permissions);
+    match &mut plan.commands {
+        Commands::One(Command::Perform(script, _)) if row.has(SCRIPTING) => {
+            acl::restrict(Arc::make_mut(script), identity.name(), permissions);
         }
-        _ if spec.keys.step == 0 => {
+        _ if row.keys.is_none() => {
             let mut keys = plan.commands().iter().flat_map(Command::keys);
-            keys.try_for_each(|key| permissions.check_key(key, key_access(spec.name, 0)))?;
+            keys.try_for_each(|key| permissions.check_key(key, row.declared_use(0).into()))?;
             drop(keys);
             let (identity, translate) = (identity.clone(), plan.terms.translate.clone());
             plan.terms.translate = TranslateReply::Capturing(Arc::new(move |reply, context| {

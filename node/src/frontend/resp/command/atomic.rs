@@ -1,28 +1,55 @@
-//! Commands that [`program`](crate::program) runs.
+//! Requests that run the code of their row.
 
-use super::{error::CommandError, find};
-use crate::frontend::{
-    Command,
-    resp::{RespFrontend, answer::Answer, plan::Plan, request::Request},
+use super::{Context, Row, error::CommandError, find};
+use crate::{
+    coordinator::GetReply,
+    frontend::{
+        Command, Reply,
+        resp::{RespFrontend, answer::Answer, plan::Plan, request::Request},
+    },
 };
 use bytes::Bytes;
-use shoal_proto::types::{Key, NamedKey, Program, UnixMillis};
+use shoal_commands::{Item, program::evaluate};
+use shoal_proto::types::{Key, NamedKey, Output, Program};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// Runs the request as an atomic operation on the keys that its row names.
-pub(super) fn perform(request: &Request, _: UnixMillis) -> Result<Plan, CommandError> {
-    Ok(Plan::one(Command::Perform(of_request(request)?, None), Answer::performed))
+pub(super) fn perform(row: Row, request: &Request) -> Result<Plan, CommandError> {
+    Ok(Plan::one(Command::Perform(Arc::new(of_request(row, request)?), None), Answer::performed))
 }
 
 /// Runs the request on the values that plain reads of its keys find.
-pub(super) fn query(request: &Request, _: UnixMillis) -> Result<Plan, CommandError> {
-    Ok(Plan::one(Command::Query(of_request(request)?), Answer::performed))
+pub(super) fn query(row: Row, request: &Request) -> Result<Plan, CommandError> {
+    Ok(Plan::one(Command::Query(Arc::new(of_request(row, request)?)), Answer::performed))
 }
 
-fn of_request(request: &Request) -> Result<Arc<Program>, CommandError> {
+/// Runs the request on the value and the expiry that a plain read of its key finds.
+pub(super) fn read(row: Row, request: &Request) -> Result<Plan, CommandError> {
+    let program = of_request(row, request)?;
+    let key = program.keys.first().ok_or(CommandError::Arity(row.name))?.key.clone();
+    Ok(Plan::capturing(Command::Get(key), move |reply, context| {
+        let item = match reply {
+            Reply::Value(GetReply { value: Some(value), outcome }) => {
+                Some(Item { value, expires_at: outcome.expires_at })
+            }
+            _ => None,
+        };
+        Answer::Output(evaluate(row, &program, item, context.now).unwrap_or_else(Output::from))
+    }))
+}
+
+/// Runs a request that has no key.
+pub(super) fn keyless(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
+    let program = Program { keys: Vec::new(), arguments: request.to_vec() };
+    Answer::Output(evaluate(find(request)?, &program, None, context.frontend.backend.now())?)
+        .write(&mut context.writer);
+    Ok(())
+}
+
+fn of_request(row: Row, request: &Request) -> Result<Program, CommandError> {
     let arguments = request.to_vec();
-    let places = find(request)?.keys.places(&arguments);
-    program(arguments, places).map(Arc::new)
+    let places = row.keys.places(&arguments);
+    program(arguments, places)
 }
 
 /// The program whose keys are the arguments at `places`.

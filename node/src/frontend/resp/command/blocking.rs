@@ -1,6 +1,6 @@
 //! Makes a command wait that would otherwise try once.
 
-use super::{Prepared, atomic::share_slot, error::CommandError};
+use super::{Prepared, Row, atomic::share_slot, error::CommandError};
 use crate::{
     frontend::resp::{
         RespFrontend,
@@ -10,9 +10,12 @@ use crate::{
         transaction::Phase,
     },
     limits,
-    program::blocking::{self, Form},
 };
 use bytes::Bytes;
+use shoal_commands::{
+    blocking::{self, Form},
+    table::flags::BLOCKING,
+};
 use shoal_proto::types::Program;
 use std::sync::Arc;
 
@@ -20,10 +23,13 @@ use std::sync::Arc;
 pub(super) fn prepare(
     frontend: &RespFrontend,
     session: &Session,
+    row: Row,
     plan: &Plan,
     program: &Arc<Program>,
 ) -> Result<Option<Prepared>, CommandError> {
-    let Some((form, wanted)) = blocking::of(program).filter(|_| session.transaction == Phase::None) else {
+    let Some((form, wanted)) =
+        blocking::describe(row, BLOCKING).filter(|_| session.transaction == Phase::None)
+    else {
         return Ok(None);
     };
     if program.keys.len() > limits::ATOMIC_KEYS {

@@ -14,77 +14,23 @@ use crate::frontend::resp::{
 use bytes::Bytes;
 use std::{collections::BTreeSet, time::Duration};
 
-const HELP: &[&str] = &[
-    "CLIENT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
-    "GETNAME | SETNAME <name> | SETINFO <LIB-NAME name | LIB-VER version> | ID",
-    "    What this connection is called.",
-    "INFO",
-    "    Describe this connection.",
-    "LIST [TYPE <NORMAL | MASTER | REPLICA | PUBSUB>] [ID <id> [<id> ...]]",
-    "    Describe the connections of this node.",
-    "KILL <ip:port>",
-    "KILL <ID id | ADDR ip:port | LADDR ip:port | TYPE type | USER name | MAXAGE seconds | SKIPME yes/no> ...",
-    "    Close connections of this node.",
-    "REPLY <ON | OFF | SKIP>",
-    "    Choose which commands are answered.",
-    "NO-EVICT <ON | OFF>",
-    "    Whether this connection stays when clients hold too much.",
-    "NO-TOUCH <ON | OFF>",
-    "    Accepted; reads count as use of a key all the same.",
-    "TRACKING <ON | OFF> [BCAST] [PREFIX <prefix> ...] [OPTIN | OPTOUT]",
-    "    Be told when keys change that this connection has read, or all that begin so.",
-    "CACHING <YES | NO>",
-    "    Whether what the next command reads counts, with OPTIN or OPTOUT.",
-    "TRACKINGINFO | GETREDIR",
-    "    Tell what TRACKING has set.",
-    "UNBLOCK <id> [TIMEOUT | ERROR]",
-    "    End the wait of a connection in a blocking command.",
-    "PAUSE <milliseconds> [WRITE | ALL]",
-    "    Let the commands of all clients of this node wait, or those that change something.",
-    "UNPAUSE",
-    "    Let them go on.",
-    "HELP",
-    "    Print this help.",
-];
-
-const SUBCOMMANDS: [&str; 18] = [
-    "CACHING",
-    "GETNAME",
-    "GETREDIR",
-    "HELP",
-    "ID",
-    "INFO",
-    "KILL",
-    "LIST",
-    "NO-EVICT",
-    "NO-TOUCH",
-    "PAUSE",
-    "REPLY",
-    "SETINFO",
-    "SETNAME",
-    "TRACKING",
-    "TRACKINGINFO",
-    "UNBLOCK",
-    "UNPAUSE",
-];
-
 /// `CLIENT subcommand`
 pub(super) fn client(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
     let Context { frontend, session, writer, .. } = context;
-    match (request.argument(1), request.len()) {
-        (sub, 2) if is(sub, "ID") => writer.integer(session.id as i64),
-        (sub, 2) if is(sub, "GETNAME") => {
+    match (request.subcommand(), request.len()) {
+        ("ID", 2) => writer.integer(session.id as i64),
+        ("GETNAME", 2) => {
             if session.name.is_empty() {
                 writer.null()
             } else {
                 writer.bulk(&session.name)
             }
         }
-        (sub, 3) if is(sub, "SETNAME") => {
+        ("SETNAME", 3) => {
             session.name = checked(request.shared(2), "Client names")?;
             writer.ok();
         }
-        (sub, 4) if is(sub, "SETINFO") => {
+        ("SETINFO", 4) => {
             match request.argument(2) {
                 field if is(field, "LIB-NAME") => session.library = checked(request.shared(3), "lib-name")?,
                 field if is(field, "LIB-VER") => {
@@ -94,13 +40,13 @@ pub(super) fn client(context: &mut Context<'_>, request: &Request) -> Result<(),
             }
             writer.ok();
         }
-        (sub, 2) if is(sub, "INFO") => writer.text(&line::of_this(frontend, session)),
-        (sub, _) if is(sub, "LIST") => {
+        ("INFO", 2) => writer.text(&line::of_this(frontend, session)),
+        ("LIST", _) => {
             let chosen = Chosen::read(request)?;
             writer.text(&line::of_all(frontend, session, |other| chosen.has(other)));
         }
-        (sub, 3..) if is(sub, "KILL") => kill::kill(context, request)?,
-        (sub, 3) if is(sub, "REPLY") => match request.argument(2) {
+        ("KILL", 3..) => kill::kill(context, request)?,
+        ("REPLY", 3) => match request.argument(2) {
             mode if is(mode, "ON") => {
                 session.replies = Replies::On;
                 writer.ok();
@@ -112,19 +58,19 @@ pub(super) fn client(context: &mut Context<'_>, request: &Request) -> Result<(),
             mode if is(mode, "SKIP") => {}
             _ => return Err(CommandError::Syntax),
         },
-        (sub, 3) if is(sub, "NO-EVICT") => {
+        ("NO-EVICT", 3) => {
             session.no_evict = switch(request.argument(2))?;
             writer.ok();
         }
-        (sub, 3) if is(sub, "NO-TOUCH") => {
+        ("NO-TOUCH", 3) => {
             session.no_touch = switch(request.argument(2))?;
             writer.ok();
         }
-        (sub, 2) if is(sub, "GETREDIR") => writer.integer(tracking::redirection(session)),
-        (sub, 2) if is(sub, "TRACKINGINFO") => tracking::info(context),
-        (sub, 3..) if is(sub, "TRACKING") => tracking::tracking(context, request)?,
-        (sub, 3) if is(sub, "CACHING") => tracking::caching(context, request)?,
-        (sub, 3 | 4) if is(sub, "UNBLOCK") => {
+        ("GETREDIR", 2) => writer.integer(tracking::redirection(session)),
+        ("TRACKINGINFO", 2) => tracking::info(context),
+        ("TRACKING", 3..) => tracking::tracking(context, request)?,
+        ("CACHING", 3) => tracking::caching(context, request)?,
+        ("UNBLOCK", 3 | 4) => {
             let why = match request.arguments().nth(3) {
                 Some(why) if is(why, "ERROR") => Unblocked::Error,
                 Some(why) if !is(why, "TIMEOUT") => {
@@ -135,7 +81,7 @@ pub(super) fn client(context: &mut Context<'_>, request: &Request) -> Result<(),
             writer
                 .integer(frontend.waiters.unblock(integer(request.argument(2))?.cast_unsigned(), why).into());
         }
-        (sub, 3 | 4) if is(sub, "PAUSE") => {
+        ("PAUSE", 3 | 4) => {
             let held = match request.arguments().nth(3) {
                 Some(mode) if is(mode, "WRITE") => PauseScope::Writes,
                 Some(mode) if !is(mode, "ALL") => return Err(CommandError::Syntax),
@@ -147,17 +93,11 @@ pub(super) fn client(context: &mut Context<'_>, request: &Request) -> Result<(),
             frontend.pause.begin(held, Duration::from_millis(millis));
             writer.ok();
         }
-        (sub, 2) if is(sub, "UNPAUSE") => {
+        ("UNPAUSE", 2) => {
             frontend.pause.end();
             writer.ok();
         }
-        (sub, 2) if is(sub, "HELP") => writer.lines(HELP),
-        (sub, _) => {
-            return Err(match SUBCOMMANDS.into_iter().find(|known| is(sub, known)) {
-                Some(sub) => CommandError::SubcommandArity("CLIENT", sub),
-                None => CommandError::subcommand("CLIENT", request),
-            });
-        }
+        _ => return Err(CommandError::arity(request)),
     }
     Ok(())
 }

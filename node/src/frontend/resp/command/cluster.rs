@@ -1,19 +1,12 @@
 //! `CLUSTER`: who owns which slots. Any node answers for any key, so a client that routes by this saves a hop and one
 //! that does not loses nothing.
 
-use super::{Context, error::CommandError, is, number::integer};
+use super::{Context, error::CommandError, number::integer};
 use crate::{
     admin::{ClusterInfo, NodeAddress, NodeStatus, PeerLink, SlotRange},
     frontend::{
         Command, Reply,
-        resp::{
-            RespFrontend,
-            answer::Answer,
-            plan::{Plan, ToAnswer},
-            request::Request,
-            session::Session,
-            writer::Writer,
-        },
+        resp::{answer::Answer, plan::Plan, request::Request, writer::Writer},
     },
     limits,
 };
@@ -26,64 +19,23 @@ use std::{
 
 /// Hash slots there are, as in Redis Cluster.
 pub(super) const SLOTS: u16 = 16_384;
-const SUBCOMMANDS: [&str; 10] = [
-    "COUNTKEYSINSLOT",
-    "GETKEYSINSLOT",
-    "HELP",
-    "INFO",
-    "KEYSLOT",
-    "LINKS",
-    "MYID",
-    "NODES",
-    "SHARDS",
-    "SLOTS",
-];
-const HELP: &[&str] = &[
-    "CLUSTER <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
-    "SLOTS | SHARDS | NODES",
-    "    Tell who owns which hash slots.",
-    "INFO",
-    "    Describe the cluster.",
-    "MYID",
-    "    Return the id of this node.",
-    "LINKS",
-    "    Describe the connections between this node and others.",
-    "KEYSLOT <key>",
-    "    Return the hash slot of a key.",
-    "COUNTKEYSINSLOT <slot>",
-    "    Return how many keys a slot has.",
-    "GETKEYSINSLOT <slot> <count>",
-    "    Return some of them.",
-    "SLOT-STATS SLOTSRANGE <start> <end> | ORDERBY KEY-COUNT [LIMIT <limit>] [ASC | DESC]",
-    "    Count the keys of the slots for which this node comes first.",
-    "HELP",
-    "    Print this help.",
-];
 
-/// `CLUSTER COUNTKEYSINSLOT slot | GETKEYSINSLOT slot count`: of the whole cluster, whichever node is asked.
-pub(super) fn plan(
-    frontend: &RespFrontend,
-    _: &Session,
-    request: &Request,
-) -> Result<Option<Plan>, CommandError> {
-    let (limit, answer): (_, ToAnswer) = match (request.argument(1), request.len()) {
-        (sub, 3) if is(sub, "COUNTKEYSINSLOT") => (0, |reply, _| match reply {
-            Reply::Slot(slot) => Answer::number(Some(slot.count)),
-            _ => Answer::NULL,
-        }),
-        (sub, 4) if is(sub, "GETKEYSINSLOT") => {
-            let count = integer(request.argument(3))?;
-            let limit =
-                u32::try_from(count).map_err(|_| CommandError::NotOffered("Invalid number of keys"))?;
-            (limit.min(limits::SCAN_KEYS), |reply, _| match reply {
-                Reply::Slot(slot) => Answer::keys(slot.keys),
-                _ => Answer::NULL,
-            })
-        }
-        (sub, _) if is(sub, "SLOT-STATS") => return super::slots::stats(&*frontend.info, request).map(Some),
-        _ => return Ok(None),
-    };
-    Ok(Some(Plan::one(Command::Slot { slot: slot(request.argument(2))?, limit }, answer)))
+/// `CLUSTER COUNTKEYSINSLOT slot`: of the whole cluster, whichever node is asked.
+pub(super) fn count_keys(request: &Request) -> Result<Plan, CommandError> {
+    Ok(Plan::one(Command::Slot { slot: slot(request.argument(2))?, limit: 0 }, |reply, _| match reply {
+        Reply::Slot(slot) => Answer::number(Some(slot.count)),
+        _ => Answer::NULL,
+    }))
+}
+
+/// `CLUSTER GETKEYSINSLOT slot count`, likewise.
+pub(super) fn list_keys(request: &Request) -> Result<Plan, CommandError> {
+    let count = u32::try_from(integer(request.argument(3))?);
+    let limit = count.or(Err(CommandError::NotOffered("Invalid number of keys")))?.min(limits::SCAN_KEYS);
+    Ok(Plan::one(Command::Slot { slot: slot(request.argument(2))?, limit }, |reply, _| match reply {
+        Reply::Slot(slot) => Answer::keys(slot.keys),
+        _ => Answer::NULL,
+    }))
 }
 
 pub(super) fn slot(argument: &[u8]) -> Result<u16, CommandError> {
@@ -94,24 +46,20 @@ pub(super) fn slot(argument: &[u8]) -> Result<u16, CommandError> {
 /// `CLUSTER subcommand`
 pub(super) fn cluster(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
     let (info, writer) = (&*context.frontend.info, &mut context.writer);
-    if ["SLOTS", "SHARDS", "NODES"].iter().any(|map| is(request.argument(1), map)) {
+    if matches!(request.subcommand(), "SLOTS" | "SHARDS" | "NODES") {
         context.frontend.redirects.asks(&context.session.peer);
     }
     // Libraries give each node one role, and scan only primaries.
     let owners = if super::slots::is_cluster_client(context.session) { 1 } else { usize::MAX };
-    match (request.argument(1), request.len()) {
-        (sub, 2) if is(sub, "SLOTS") => slots(info, owners, writer),
-        (sub, 2) if is(sub, "SHARDS") => shards(info, owners, writer),
-        (sub, 2) if is(sub, "NODES") => writer.text(&nodes(info)),
-        (sub, 2) if is(sub, "INFO") => writer.text(&summary(info)),
-        (sub, 2) if is(sub, "MYID") => writer.bulk(info.me().redis_id.as_bytes()),
-        (sub, 2) if is(sub, "HELP") => writer.lines(HELP),
-        (sub, 2) if is(sub, "LINKS") => links(info, context.frontend.backend.now(), writer),
-        (sub, 3) if is(sub, "KEYSLOT") => writer.integer(i64::from(info.key_slot(request.argument(2)))),
-        (sub, _) if SUBCOMMANDS.iter().any(|known| is(sub, known)) => {
-            return Err(CommandError::Arity("CLUSTER"));
-        }
-        _ => return Err(CommandError::subcommand("CLUSTER", request)),
+    match (request.subcommand(), request.len()) {
+        ("SLOTS", 2) => slots(info, owners, writer),
+        ("SHARDS", 2) => shards(info, owners, writer),
+        ("NODES", 2) => writer.text(&nodes(info)),
+        ("INFO", 2) => writer.text(&summary(info)),
+        ("MYID", 2) => writer.bulk(info.me().redis_id.as_bytes()),
+        ("LINKS", 2) => links(info, context.frontend.backend.now(), writer),
+        ("KEYSLOT", 3) => writer.integer(i64::from(info.key_slot(request.argument(2)))),
+        _ => return Err(CommandError::arity(request)),
     }
     Ok(())
 }

@@ -1,26 +1,17 @@
 //! Commands about the connection itself.
 
-use super::{Context, error::CommandError};
+use super::{Context, atomic, error::CommandError};
 use crate::frontend::resp::request::Request;
 use shoal_proto::types::Database;
 
 /// `PING [message]`
 pub(super) fn ping(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
-    match request.len() {
-        1 | 2 if context.session.only_listens() => {
-            context.writer.array(2);
-            context.writer.bulk(b"pong");
-            context.writer.bulk(request.argument(1));
-        }
-        1 => context.writer.simple("PONG"),
-        2 => context.writer.bulk(request.argument(1)),
-        _ => return Err(CommandError::Arity("PING")),
+    if request.len() > 2 || !context.session.only_listens() {
+        return atomic::keyless(context, request);
     }
-    Ok(())
-}
-
-/// `ECHO message`
-pub(super) fn echo(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
+    // A subscriber in RESP2 takes every reply for a message.
+    context.writer.array(2);
+    context.writer.bulk(b"pong");
     context.writer.bulk(request.argument(1));
     Ok(())
 }

@@ -6,7 +6,7 @@ use crate::frontend::{
     resp::{RespFrontend, answer::Answer, plan::Plan, request::Request, session::Session},
 };
 use bytes::Bytes;
-use shoal_proto::types::{Database, Key, Program, UnixMillis};
+use shoal_proto::types::{Database, Key, Program};
 use std::sync::Arc;
 
 /// `SELECT index`
@@ -22,7 +22,7 @@ pub(super) fn select(context: &mut Context<'_>, request: &Request) -> Result<(),
 }
 
 /// `SWAPDB index1 index2`
-pub(super) fn swap(request: &Request, _: UnixMillis) -> Result<Plan, CommandError> {
+pub(super) fn swap(request: &Request) -> Result<Plan, CommandError> {
     let index = |at, invalid| integer(request.argument(at)).map_err(|_| CommandError::NotOffered(invalid));
     let (a, b) = (index(1, "invalid first DB index")?, index(2, "invalid second DB index")?);
     Ok(Plan::one(Command::SwapDatabases(numbered(a)?, numbered(b)?), Answer::ok))

@@ -7,49 +7,6 @@ use crate::frontend::resp::{
 };
 use std::time::Duration;
 
-const SLOWLOG_HELP: [&str; 10] = [
-    "SLOWLOG <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
-    "GET [<count>]",
-    "    Return the last commands that were waited for 10 ms or longer (default: 10, mostly).",
-    "    Entries are made of: number, time, microseconds, command and key, client address, client name.",
-    "LEN",
-    "    Return how many there are.",
-    "RESET",
-    "    Forget them.",
-    "HELP",
-    "    Print this help.",
-];
-const COMMANDLOG_HELP: [&str; 9] = [
-    "COMMANDLOG <subcommand> [<arg> [value] [opt] ...]. A type is SLOW, LARGE-REQUEST or LARGE-REPLY. Subcommands are:",
-    "GET <count> <type>",
-    "    Return the last commands of that type, as SLOWLOG does. Large ones have bytes instead of microseconds.",
-    "LEN <type>",
-    "    Return how many there are.",
-    "RESET <type>",
-    "    Forget them.",
-    "HELP",
-    "    Print this help.",
-];
-const LATENCY_HELP: [&str; 11] = [
-    "LATENCY <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
-    "LATEST",
-    "    Return the last second in which a command was waited for 10 ms or longer.",
-    "HISTORY command",
-    "    Return all such seconds, with the longest time of each.",
-    "HISTOGRAM [<command> ...]",
-    "    Return how many calls took up to each number of microseconds.",
-    "RESET [command]",
-    "    Forget them.",
-    "HELP",
-    "    Print this help.",
-];
-const HOTKEYS_HELP: [&str; 5] = [
-    "HOTKEYS <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
-    "GET [COUNT <count>]",
-    "    Return the keys that this node is asked for most, and how often in a second.",
-    "HELP",
-    "    Print this help.",
-];
 /// The only kind of event there is.
 const EVENT: &str = "command";
 /// How many slow commands are told unless a client says.
@@ -73,7 +30,7 @@ pub(super) fn debug(frontend: &RespFrontend, request: &Request) -> Result<(), Co
         return Err(CommandError::Refused { name: "DEBUG", reason });
     }
     if request.len() != 3 {
-        return Err(CommandError::SubcommandArity("DEBUG", "SLEEP"));
+        return Err(CommandError::Arity("DEBUG|SLEEP"));
     }
     if !frontend.live.debug_sleep() {
         return Err(CommandError::NotOffered("DEBUG SLEEP is not allowed: the setting debug_sleep is false"));
@@ -85,26 +42,25 @@ pub(super) fn debug(frontend: &RespFrontend, request: &Request) -> Result<(), Co
     Ok(())
 }
 
-/// `SLOWLOG GET [count] | LEN | RESET | HELP`
+/// `SLOWLOG GET [count] | LEN | RESET`
 pub(super) fn slow_log(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
     let Context { frontend, writer, .. } = context;
-    match (request.argument(1), request.len()) {
-        (sub, 2 | 3) if is(sub, "GET") => {
+    match (request.subcommand(), request.len()) {
+        ("GET", 2 | 3) => {
             let count = if request.len() == 2 { SLOW_TOLD as i64 } else { integer(request.argument(2))? };
             write_log(&frontend.slow.commands, count, writer)?;
         }
-        (sub, 2) if is(sub, "LEN") => writer.integer(frontend.slow.commands.len() as i64),
-        (sub, 2) if is(sub, "RESET") => {
+        ("LEN", 2) => writer.integer(frontend.slow.commands.len() as i64),
+        ("RESET", 2) => {
             frontend.slow.commands.reset();
             writer.ok();
         }
-        (sub, 2) if is(sub, "HELP") => writer.lines(&SLOWLOG_HELP),
-        _ => return Err(misled("SLOWLOG", &["GET", "LEN", "RESET", "HELP"], request)),
+        _ => return Err(CommandError::arity(request)),
     }
     Ok(())
 }
 
-/// `COMMANDLOG GET count type | LEN type | RESET type | HELP`
+/// `COMMANDLOG GET count type | LEN type | RESET type`
 pub(super) fn command_log(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
     let Context { frontend, writer, .. } = context;
     frontend.stats.turn_on();
@@ -114,15 +70,14 @@ pub(super) fn command_log(context: &mut Context<'_>, request: &Request) -> Resul
         name if is(name, "LARGE-REPLY") => Ok(&frontend.large_replies),
         _ => Err(CommandError::NotOffered("the type must be slow, large-request or large-reply")),
     };
-    match (request.argument(1), request.len()) {
-        (sub, 4) if is(sub, "GET") => write_log(log?, integer(request.argument(2))?, writer)?,
-        (sub, 3) if is(sub, "LEN") => writer.integer(log?.len() as i64),
-        (sub, 3) if is(sub, "RESET") => {
+    match (request.subcommand(), request.len()) {
+        ("GET", 4) => write_log(log?, integer(request.argument(2))?, writer)?,
+        ("LEN", 3) => writer.integer(log?.len() as i64),
+        ("RESET", 3) => {
             log?.reset();
             writer.ok();
         }
-        (sub, 2) if is(sub, "HELP") => writer.lines(&COMMANDLOG_HELP),
-        _ => return Err(misled("COMMANDLOG", &["GET", "LEN", "RESET", "HELP"], request)),
+        _ => return Err(CommandError::arity(request)),
     }
     Ok(())
 }
@@ -169,12 +124,12 @@ fn histograms(frontend: &RespFrontend, request: &Request, writer: &mut Writer<'_
     }
 }
 
-/// `LATENCY LATEST | HISTORY event | HISTOGRAM [command...] | RESET [event...] | HELP`
+/// `LATENCY LATEST | HISTORY event | HISTOGRAM [command...] | RESET [event...]`
 pub(super) fn latency(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
     let Context { frontend, writer, .. } = context;
     let millis = |time: Duration| time.as_millis() as i64;
-    match (request.argument(1), request.len()) {
-        (sub, 2) if is(sub, "LATEST") => match frontend.slow.slowness() {
+    match (request.subcommand(), request.len()) {
+        ("LATEST", 2) => match frontend.slow.slowness() {
             Some(slowness) => {
                 writer.array(1);
                 writer.array(4);
@@ -185,7 +140,7 @@ pub(super) fn latency(context: &mut Context<'_>, request: &Request) -> Result<()
             }
             None => writer.array(0),
         },
-        (sub, 3) if is(sub, "HISTORY") => {
+        ("HISTORY", 3) => {
             let seconds = if is(request.argument(2), EVENT) { frontend.slow.seconds() } else { Vec::new() };
             writer.array(seconds.len());
             for SlowSecond { second, longest } in seconds {
@@ -194,38 +149,25 @@ pub(super) fn latency(context: &mut Context<'_>, request: &Request) -> Result<()
                 writer.integer(millis(longest));
             }
         }
-        (sub, _) if is(sub, "RESET") => {
+        ("RESET", _) => {
             let asked = request.len() == 2 || request.arguments().skip(2).any(|event| is(event, EVENT));
             writer.integer(i64::from(asked && frontend.slow.reset_seconds()));
         }
-        (sub, 2) if is(sub, "HELP") => writer.lines(&LATENCY_HELP),
-        (sub, _) if is(sub, "HISTOGRAM") => histograms(frontend, request, writer),
-        (sub, _) if ["DOCTOR", "GRAPH"].iter().any(|known| is(sub, known)) => {
-            return Err(CommandError::NotOffered(
-                "the metrics of the HTTP door have histograms of all requests",
-            ));
-        }
-        _ => return Err(misled("LATENCY", &["LATEST", "HISTORY", "RESET", "HELP"], request)),
+        ("HISTOGRAM", _) => histograms(frontend, request, writer),
+        _ => return Err(CommandError::arity(request)),
     }
     Ok(())
 }
 
-/// `HOTKEYS GET [COUNT count] | HELP`
+/// `HOTKEYS GET [COUNT count]`
 pub(super) fn hot_keys(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
     let writer = &mut context.writer;
-    let count = match (request.argument(1), request.len()) {
-        (sub, 2) if is(sub, "GET") => usize::MAX,
-        (sub, 4) if is(sub, "GET") && is(request.argument(2), "COUNT") => {
+    let count = match (request.subcommand(), request.len()) {
+        ("GET", 2) => usize::MAX,
+        ("GET", 4) if is(request.argument(2), "COUNT") => {
             usize::try_from(integer(request.argument(3))?).map_err(|_| CommandError::Syntax)?
         }
-        (sub, 2) if is(sub, "HELP") => {
-            writer.lines(&HOTKEYS_HELP);
-            return Ok(());
-        }
-        (sub, _) if ["START", "STOP", "RESET"].iter().any(|known| is(sub, known)) => {
-            return Err(CommandError::NotOffered("hot keys are counted all the time, over the last second"));
-        }
-        _ => return Err(misled("HOTKEYS", &["GET", "HELP"], request)),
+        _ => return Err(CommandError::arity(request)),
     };
     let mut keys = context.frontend.info.hot_keys();
     keys.truncate(count);
@@ -236,12 +178,4 @@ pub(super) fn hot_keys(context: &mut Context<'_>, request: &Request) -> Result<(
         writer.bulk(format!("{:.1}", hot.per_second).as_bytes());
     }
     Ok(())
-}
-
-/// What is wrong about the subcommand of `command`, which has these.
-fn misled(command: &'static str, known: &[&'static str], request: &Request) -> CommandError {
-    match known.iter().find(|known| is(request.argument(1), known)) {
-        Some(sub) => CommandError::SubcommandArity(command, sub),
-        None => CommandError::subcommand(command, request),
-    }
 }

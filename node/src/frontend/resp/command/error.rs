@@ -1,14 +1,16 @@
 use crate::{
-    frontend::Denial,
-    frontend::resp::{
-        parser::{ProtocolError, TooLarge},
-        request::Request,
-        transaction::TooMuchQueued,
+    frontend::{
+        Denial,
+        resp::{
+            parser::{ProtocolError, TooLarge},
+            request::Request,
+            transaction::TooMuchQueued,
+        },
     },
-    program::{CROSS_SLOT, ProgramError},
     quota::Exceeded,
     runtime_config::SetError,
 };
+use shoal_commands::{CROSS_SLOT, ProgramError};
 use shoal_proto::types::{KeyTooLong, UnknownConsistency, ValueTooLong};
 
 /// Why a command was not even tried. Texts that Redis has are Redis's.
@@ -18,8 +20,6 @@ pub(in crate::frontend::resp) enum CommandError {
     Unknown { name: String, arguments: String },
     #[error("unknown subcommand '{subcommand}'. Try {command} HELP.")]
     UnknownSubcommand { command: &'static str, subcommand: String },
-    #[error("wrong number of arguments for '{}|{}' command", .0.to_ascii_lowercase(), .1.to_ascii_lowercase())]
-    SubcommandArity(&'static str, &'static str),
     #[error("wrong number of arguments for '{}' command", .0.to_ascii_lowercase())]
     Arity(&'static str),
     #[error(
@@ -62,7 +62,7 @@ pub(in crate::frontend::resp) enum CommandError {
     #[error("invalid username-password pair or user is disabled.")]
     WrongPassword,
     #[error("User {user} has no permissions to run the '{}' command", command.to_ascii_lowercase())]
-    Forbidden { user: String, command: String },
+    Forbidden { user: String, command: &'static str },
     #[error(transparent)]
     Denied(#[from] Denial),
     #[error("{0}")]
@@ -121,6 +121,11 @@ impl CommandError {
     /// `command` has no such subcommand.
     pub(super) fn subcommand(command: &'static str, request: &Request) -> Self {
         Self::UnknownSubcommand { command, subcommand: shown(request.argument(1), 128) }
+    }
+
+    /// The subcommand of `request` has no form with so many arguments.
+    pub(super) fn arity(request: &Request) -> Self {
+        Self::Arity(request.command().map_or("", |row| row.name))
     }
 
     /// A field that is not known.

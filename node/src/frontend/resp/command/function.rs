@@ -10,21 +10,6 @@ use crate::{
 use bytes::Bytes;
 use shoal_proto::types::Program;
 
-const HELP: &[&str] = &[
-    "FUNCTION <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
-    "LOAD [REPLACE] <code>",
-    "    Keep a library on this node until it stops.",
-    "LIST [LIBRARYNAME <pattern>] [WITHCODE]",
-    "    Describe the libraries of this node.",
-    "DELETE <library>",
-    "FLUSH [ASYNC | SYNC]",
-    "    Drop one of them, or all.",
-    "KILL",
-    "    Answer NOTBUSY: a function ends at its limits.",
-    "HELP",
-    "    Print this help.",
-];
-
 /// `FCALL function numkeys key... argument...`, and `FCALL_RO`
 pub(super) fn call(frontend: &RespFrontend, request: &Request) -> Result<Plan, CommandError> {
     let name = request.argument(1).to_ascii_lowercase();
@@ -36,15 +21,12 @@ pub(super) fn call(frontend: &RespFrontend, request: &Request) -> Result<Plan, C
 /// `FUNCTION LOAD | LIST | DELETE | FLUSH | KILL`
 pub(super) fn function(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
     let libraries = &context.frontend.scripts.libraries;
-    let known = ["LOAD", "LIST", "DELETE", "FLUSH", "KILL", "HELP"];
-    match (known.into_iter().find(|known| is(request.argument(1), known)), request.len()) {
-        (Some("LOAD"), 3) => load(context, script::source(request, 2)?, false),
-        (Some("LOAD"), 4) if is(request.argument(2), "REPLACE") => {
-            load(context, script::source(request, 3)?, true)
-        }
-        (Some("LOAD"), 4) => return Err(CommandError::unrecognized(request.argument(2))),
-        (Some("LIST"), _) => list(context, request)?,
-        (Some("DELETE"), 3) => {
+    match (request.subcommand(), request.len()) {
+        ("LOAD", 3) => load(context, script::source(request, 2)?, false),
+        ("LOAD", 4) if is(request.argument(2), "REPLACE") => load(context, script::source(request, 3)?, true),
+        ("LOAD", 4) => return Err(CommandError::unrecognized(request.argument(2))),
+        ("LIST", _) => list(context, request)?,
+        ("DELETE", 3) => {
             libraries
                 .lock()
                 .0
@@ -52,17 +34,15 @@ pub(super) fn function(context: &mut Context<'_>, request: &Request) -> Result<(
                 .ok_or(CommandError::NotOffered("Library not found"))?;
             context.writer.ok();
         }
-        (Some("FLUSH"), _) if script::is_flush(request) => {
+        ("FLUSH", _) if script::is_flush(request) => {
             libraries.lock().0.clear();
             context.writer.ok();
         }
-        (Some("FLUSH"), _) => {
+        ("FLUSH", _) => {
             return Err(CommandError::NotOffered("FUNCTION FLUSH only supports SYNC|ASYNC option"));
         }
-        (Some("KILL"), 2) => return Err(CommandError::NotBusy),
-        (Some("HELP"), 2) => context.writer.lines(HELP),
-        (Some(known), _) => return Err(CommandError::SubcommandArity("FUNCTION", known)),
-        (None, _) => return Err(CommandError::subcommand("FUNCTION", request)),
+        ("KILL", 2) => return Err(CommandError::NotBusy),
+        _ => return Err(CommandError::arity(request)),
     }
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use super::{Context, acl, client, error::CommandError, is, number::integer};
 use crate::frontend::resp::{request::Request, writer::Protocol};
-use crate::program::REDIS_VERSION;
+use shoal_commands::REDIS_VERSION;
 
 /// `HELLO [2|3 [AUTH user password] [SETNAME name]]`
 pub(super) fn hello(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {

@@ -1,203 +1,240 @@
-//! `COMMAND`: the table of commands, as clients and people read it.
+//! `COMMAND` and `HELP`: the table of commands, as clients and people read it.
 
-use super::{
-    Context, DIRECTORY, Handler, Keys, Spec,
-    error::CommandError,
-    is, lookup, script,
-    syntax::{self, Argument, Kind},
-};
-use crate::{
-    auth::Category,
-    frontend::resp::{request::Request, writer::Writer},
-    operations::Glob,
-};
+use super::{Context, Row, error::CommandError, find, has_level, is};
+use crate::frontend::resp::{request::Request, writer::Writer};
 use bytes::Bytes;
+use shoal_commands::{
+    glob::Glob,
+    table::{
+        self, Category,
+        flags::NO_MANDATORY_KEYS,
+        keys::{KeyUse, Keys, Movable},
+        syntax::{self, Argument, Kind},
+    },
+};
 
-const HELP: &[&str] = &[
-    "COMMAND <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
-    "(no subcommand)",
-    "    Describe every command.",
-    "COUNT",
-    "    Tell how many there are.",
-    "LIST [FILTERBY <MODULE module | ACLCAT category | PATTERN pattern>]",
-    "    Name them.",
-    "INFO [<command> ...]",
-    "    Describe some of them.",
-    "DOCS [<command> ...]",
-    "    Say what some of them are for.",
-    "GETKEYS <full-command>",
-    "GETKEYSANDFLAGS <full-command>",
-    "    Tell which arguments are keys, and what becomes of them.",
-    "HELP",
-    "    Print this help.",
-];
-
-/// `COMMAND [COUNT | LIST | INFO [name...] | DOCS [name...] | GETKEYS command [argument...]]`
+/// `COMMAND [subcommand]`
 pub(super) fn command(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
-    let writer = &mut context.writer;
-    let specs = DIRECTORY.sorted();
-    match request.argument(1) {
-        _ if request.len() == 1 => {
-            writer.array(specs.len());
-            specs.iter().for_each(|spec| describe(spec, writer));
-        }
-        sub if is(sub, "COUNT") && request.len() == 2 => writer.integer(specs.len() as i64),
-        sub if is(sub, "LIST") && request.len() == 2 => {
-            writer.array(specs.len());
-            specs.iter().for_each(|spec| writer.bulk(spec.name.to_ascii_lowercase().as_bytes()));
-        }
-        sub if is(sub, "LIST") && request.len() == 5 && is(request.argument(2), "FILTERBY") => {
-            let (by, what) = (request.argument(3), request.argument(4).to_ascii_lowercase());
-            let chosen: fn(&Spec, &[u8]) -> bool = match by {
-                by if is(by, "MODULE") => |_, _| false,
-                by if is(by, "ACLCAT") => {
-                    |spec, what| categories(spec).iter().any(|category| category.as_bytes()[1..] == *what)
-                }
-                by if is(by, "PATTERN") => {
-                    |spec, what| Glob::new(what).is_match(spec.name.to_ascii_lowercase().as_bytes())
-                }
-                _ => return Err(CommandError::Syntax),
-            };
-            let chosen: Vec<&Spec> = specs.iter().copied().filter(|spec| chosen(spec, &what)).collect();
-            writer.array(chosen.len());
-            chosen.iter().for_each(|spec| writer.bulk(spec.name.to_ascii_lowercase().as_bytes()));
-        }
-        sub if is(sub, "INFO") && request.len() == 2 => {
-            writer.array(specs.len());
-            specs.iter().for_each(|spec| describe(spec, writer));
-        }
-        sub if is(sub, "INFO") => {
-            writer.array(request.len() - 2);
-            for name in request.arguments().skip(2) {
-                match lookup(name) {
-                    Some(spec) => describe(spec, writer),
+    let (writer, names) = (&mut context.writer, request.arguments().skip(2));
+    match (request.subcommand(), request.len()) {
+        ("COUNT", _) => writer.integer(table::offered().len() as i64),
+        ("LIST", _) => list(request, writer)?,
+        ("DOCS", 2) => document_all(&table::offered(), writer),
+        ("DOCS", _) => document_all(&Vec::from_iter(names.filter_map(named)), writer),
+        ("GETKEYS", _) => list_keys(request.clone(), false, writer)?,
+        ("GETKEYSANDFLAGS", _) => list_keys(request.clone(), true, writer)?,
+        ("INFO", 3..) => {
+            writer.array(names.len());
+            for row in names.map(named) {
+                match row {
+                    Some(row) => describe(row, writer),
                     None => writer.null_array(),
                 }
             }
         }
-        sub if is(sub, "DOCS") => {
-            let asked = |spec: &&Spec| {
-                request.len() == 2
-                    || request.arguments().skip(2).any(|name| name.eq_ignore_ascii_case(spec.name.as_bytes()))
-            };
-            writer.map(specs.iter().copied().filter(asked).count());
-            specs.iter().copied().filter(asked).for_each(|spec| document(spec, writer));
+        _ => describe_all(&table::offered(), writer),
+    }
+    Ok(())
+}
+
+/// `HELP` of any command with subcommands.
+pub(super) fn help(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
+    let container = table::row(find(request)?.head);
+    let (writer, rows) = (&mut context.writer, container.offered_subcommands());
+    writer.array(1 + 2 * rows.clone().count());
+    writer.simple(&format!("{} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:", container.name));
+    for row in rows {
+        writer.simple(format!("{} {}", row.subcommand, row.syntax).trim_end());
+        writer.simple(&format!("    {}.", row.summary));
+    }
+    Ok(())
+}
+
+/// The offered command of a name such as `get` or `client|kill`.
+fn named(name: &[u8]) -> Option<Row> {
+    let words: Vec<Bytes> = name.splitn(2, |byte| *byte == b'|').map(Bytes::copy_from_slice).collect();
+    table::find(&words).filter(|row| row.is_offered() && is(name, row.name))
+}
+
+fn write_name(row: Row, writer: &mut Writer<'_>) {
+    writer.bulk(row.name.to_ascii_lowercase().as_bytes());
+}
+
+fn write_flags(flags: impl IntoIterator<Item = impl AsRef<str>>, writer: &mut Writer<'_>) {
+    let flags = Vec::from_iter(flags);
+    writer.set(flags.len());
+    flags.iter().for_each(|flag| writer.simple(flag.as_ref()));
+}
+
+/// `COMMAND LIST [FILTERBY MODULE module | ACLCAT category | PATTERN pattern]`
+fn list(request: &Request, writer: &mut Writer<'_>) -> Result<(), CommandError> {
+    let mut rows = Vec::from_iter(table::offered_with_subcommands());
+    match Vec::from_iter(request.arguments().skip(2))[..] {
+        [] => {}
+        [filter, ..] if !is(filter, "FILTERBY") => return Err(CommandError::Syntax),
+        [_, by, _] if is(by, "MODULE") => rows.clear(),
+        [_, by, name] if is(by, "ACLCAT") => {
+            rows.retain(|row| Category::named(name).is_some_and(|it| it.contains(row)))
         }
-        sub if (is(sub, "GETKEYS") || is(sub, "GETKEYSANDFLAGS")) && request.len() > 2 => {
-            let mut inner = request.clone();
-            inner.skip(2);
-            // Keys behind `CL level` are those of the command that follows.
-            let levelled =
-                lookup(inner.argument(0)).is_some_and(|spec| matches!(spec.handler, Handler::Level));
-            if levelled && inner.len() > 2 {
-                inner.skip(2);
-            }
-            let spec = lookup(inner.argument(0));
-            let keys = match spec.map(|spec| spec.handler) {
-                Some(Handler::Script(_)) => script::key_places(&inner)?.collect(),
-                _ => keys(spec, &inner.to_vec())?,
-            };
-            let flags = spec.filter(|_| is(sub, "GETKEYSANDFLAGS")).map(key_flags);
-            writer.array(keys.len());
-            for at in keys {
-                if let Some(flags) = flags {
-                    writer.array(2);
-                    writer.bulk(inner.argument(at));
-                    writer.set(flags.len());
-                    flags.iter().for_each(|flag| writer.simple(flag));
-                } else {
-                    writer.bulk(inner.argument(at));
-                }
-            }
+        [_, by, pattern] if is(by, "PATTERN") => {
+            let pattern = Glob::new(&pattern.to_ascii_lowercase());
+            rows.retain(|row| pattern.is_match(row.name.to_ascii_lowercase().as_bytes()));
         }
-        sub if is(sub, "HELP") && request.len() == 2 => writer.lines(HELP),
-        sub if is(sub, "LIST") && request.len() == 5 => return Err(CommandError::Syntax),
-        sub => {
-            let known = ["COUNT", "LIST", "GETKEYS", "GETKEYSANDFLAGS", "HELP"];
-            return Err(match known.into_iter().find(|known| is(sub, known)) {
-                Some(sub) => CommandError::SubcommandArity("COMMAND", sub),
-                None => CommandError::subcommand("COMMAND", request),
-            });
+        _ => return Err(CommandError::Syntax),
+    }
+    writer.array(rows.len());
+    rows.into_iter().for_each(|row| write_name(row, writer));
+    Ok(())
+}
+
+/// `COMMAND GETKEYS command [argument...]`. The keys behind `CL level` are those of the command that follows.
+fn list_keys(mut request: Request, with_flags: bool, writer: &mut Writer<'_>) -> Result<(), CommandError> {
+    request.skip(2);
+    if has_level(&request) {
+        request.skip(2);
+    }
+    let row = find(&request).map_err(|error| match error {
+        CommandError::Arity(_) => {
+            CommandError::NotOffered("Invalid number of arguments specified for command")
+        }
+        _ => CommandError::NotOffered("Invalid command specified"),
+    })?;
+    let arguments = request.to_vec();
+    let places = Vec::from_iter(row.keys.places(&arguments));
+    if places.is_empty() && !row.has(NO_MANDATORY_KEYS) {
+        return Err(CommandError::NotOffered("The command has no key arguments"));
+    }
+    writer.array(places.len());
+    for (place, at) in places.into_iter().enumerate() {
+        if with_flags {
+            writer.array(2);
+        }
+        writer.bulk(request.argument(at));
+        if with_flags {
+            write_flags(row.key_use(place, &arguments).flag_names(), writer);
         }
     }
     Ok(())
 }
 
+fn describe_all(rows: &[Row], writer: &mut Writer<'_>) {
+    writer.array(rows.len());
+    rows.iter().for_each(|row| describe(row, writer));
+}
+
 /// All ten elements that Redis has had since version 7: libraries read them by position. There are no tips about spreading a
 /// command over several nodes, since any node takes it whole.
-fn describe(spec: &Spec, writer: &mut Writer<'_>) {
+fn describe(row: Row, writer: &mut Writer<'_>) {
     writer.array(10);
-    writer.bulk(spec.name.to_ascii_lowercase().as_bytes());
-    writer.integer(spec.arity);
-    writer.set(spec.flags.len());
-    spec.flags.iter().for_each(|flag| writer.simple(flag));
-    writer.integer(spec.keys.first);
-    writer.integer(spec.keys.last);
-    writer.integer(spec.keys.step);
-    let categories = categories(spec);
-    writer.set(categories.len());
-    categories.iter().for_each(|category| writer.simple(category));
+    write_name(row, writer);
+    writer.integer(row.arity.into());
+    write_flags(row.flag_names(), writer);
+    [row.keys.first, row.keys.last, row.keys.step].into_iter().for_each(|number| writer.integer(number));
+    write_flags(row.categories().map(|category| format!("@{}", category.name())), writer);
     writer.array(0);
-    writer.array(usize::from(spec.keys.step > 0));
-    if spec.keys.step > 0 {
-        describe_keys(spec, writer);
-    }
-    writer.array(0);
+    let specifications = KeySpecification::all_of(row);
+    writer.array(specifications.len());
+    specifications.iter().for_each(|specification| specification.write(row, writer));
+    describe_all(&Vec::from_iter(row.offered_subcommands()), writer);
 }
 
-/// The classes by which Redis gives access to commands.
-fn categories(spec: &Spec) -> Vec<String> {
-    Category::all()
-        .filter(|it| it.contains(spec.name, b"") == Some(true))
-        .map(|it| format!("@{}", it.name()))
-        .collect()
+/// Keys that a command uses alike, as Redis describes them.
+struct KeySpecification {
+    key_use: KeyUse,
+    /// The search begins at this argument.
+    from: i64,
+    /// The keys follow this word.
+    keyword: Option<&'static str>,
+    /// The last key counts from the first, or from the end if it is negative. `None` if the first argument counts the keys.
+    last: Option<i64>,
+    step: i64,
 }
 
-/// Where the keys are, as a key specification of Redis: an index, and a range that starts there.
-fn describe_keys(spec: &Spec, writer: &mut Writer<'_>) {
-    let Keys { first, last, step, .. } = spec.keys;
-    let search = |writer: &mut Writer<'_>, name: &str, kind: &str, fields: &[(&str, i64)]| {
-        writer.bulk(name.as_bytes());
-        writer.map(2);
-        [b"type".as_slice(), kind.as_bytes(), b"spec"].iter().for_each(|text| writer.bulk(text));
-        writer.map(fields.len());
-        for (field, value) in fields {
-            writer.bulk(field.as_bytes());
-            writer.integer(*value);
+impl KeySpecification {
+    fn all_of(row: Row) -> Vec<Self> {
+        let (Keys { first, last, step, movable }, [own, others]) =
+            (row.keys, [0, 1].map(|at| row.declared_use(at)));
+        let range = |key_use, from, last: i64| Self {
+            key_use,
+            from,
+            keyword: None,
+            last: Some(if last < 0 { last } else { last - from }),
+            step,
+        };
+        let counted =
+            |at: usize, step| Self { key_use: others, from: at as i64, keyword: None, last: None, step };
+        let mut all = match () {
+            () if step == 0 => Vec::new(),
+            () if own == others || first == last => vec![range(own, first, last)],
+            () => vec![range(own, first, first), range(others, first + 1, last)],
+        };
+        match movable {
+            None => {}
+            Some(Movable::CountedAt(at)) => all.push(counted(at, 1)),
+            Some(Movable::PairsCountedAt(at)) => all.push(counted(at, 2)),
+            Some(Movable::StoredFrom(at, words)) => {
+                all.extend(words.iter().map(|word| Self {
+                    keyword: Some(word),
+                    last: Some(0),
+                    ..counted(at, 1)
+                }));
+            }
         }
-    };
-    let flags = key_flags(spec);
-    writer.map(3);
-    writer.bulk(b"flags");
-    writer.set(flags.len());
-    flags.iter().for_each(|flag| writer.simple(flag));
-    search(writer, "begin_search", "index", &[("index", first)]);
-    // A last key that is not counted from the end is counted from the first.
-    let last = if last < 0 { last } else { last - first };
-    search(writer, "find_keys", "range", &[("lastkey", last), ("keystep", step), ("limit", 0)]);
-}
+        all
+    }
 
-/// What a command does with its keys, in the words of Redis.
-fn key_flags(spec: &Spec) -> [&'static str; 2] {
-    match spec.name {
-        "DEL" | "UNLINK" => ["RM", "delete"],
-        "MSET" | "MSETEX" | "PSETEX" | "SET" | "SETEX" => ["OW", "update"],
-        _ if spec.flags.contains(&"write") => ["RW", "update"],
-        _ => ["RO", "access"],
+    fn write(&self, row: Row, writer: &mut Writer<'_>) {
+        let search = |writer: &mut Writer<'_>,
+                      [name, kind]: [&str; 2],
+                      keyword: Option<&str>,
+                      numbers: &[(&str, i64)]| {
+            writer.bulk(name.as_bytes());
+            writer.map(2);
+            ["type", kind, "spec"].iter().for_each(|text| writer.bulk(text.as_bytes()));
+            writer.map(usize::from(keyword.is_some()) + numbers.len());
+            keyword.iter().flat_map(|word| ["keyword", word]).for_each(|text| writer.bulk(text.as_bytes()));
+            for (field, number) in numbers {
+                writer.bulk(field.as_bytes());
+                writer.integer(*number);
+            }
+        };
+        writer.map(3);
+        writer.bulk(b"flags");
+        write_flags(
+            self.key_use.flag_names().iter().chain(row.has_variable_use().then_some(&"variable_flags")),
+            writer,
+        );
+        match self.keyword {
+            Some(_) => search(writer, ["begin_search", "keyword"], self.keyword, &[("startfrom", self.from)]),
+            None => search(writer, ["begin_search", "index"], None, &[("index", self.from)]),
+        }
+        let step = ("keystep", self.step);
+        match self.last {
+            Some(last) => {
+                search(writer, ["find_keys", "range"], None, &[("lastkey", last), step, ("limit", 0)])
+            }
+            None => search(writer, ["find_keys", "keynum"], None, &[("keynumidx", 0), ("firstkey", 1), step]),
+        }
     }
 }
 
-/// What `redis-cli` shows as help and as a hint while one types.
-fn document(spec: &Spec, writer: &mut Writer<'_>) {
-    writer.bulk(spec.name.to_ascii_lowercase().as_bytes());
-    let group = if spec.keys.step > 0 { "generic" } else { "server" };
-    writer.map(3);
-    for (field, text) in [("summary", spec.summary), ("group", group)] {
-        writer.bulk(field.as_bytes());
-        writer.bulk(text.as_bytes());
+/// The help of `redis-cli`, and its hints while one types.
+fn document_all(rows: &[Row], writer: &mut Writer<'_>) {
+    writer.map(rows.len());
+    for row in rows {
+        write_name(row, writer);
+        writer.map(3);
+        ["summary", row.summary, "group", row.group_name()]
+            .iter()
+            .for_each(|text| writer.bulk(text.as_bytes()));
+        if row.subcommands.is_empty() {
+            writer.bulk(b"arguments");
+            document_arguments(&syntax::parse(row.syntax), writer);
+        } else {
+            writer.bulk(b"subcommands");
+            document_all(&Vec::from_iter(row.offered_subcommands()), writer);
+        }
     }
-    writer.bulk(b"arguments");
-    document_arguments(&syntax::parse(spec.arguments), writer);
 }
 
 fn document_arguments(arguments: &[Argument], writer: &mut Writer<'_>) {
@@ -228,40 +265,6 @@ fn document_arguments(arguments: &[Argument], writer: &mut Writer<'_>) {
         if let Some(parts) = parts {
             writer.bulk(b"arguments");
             document_arguments(parts, writer);
-        }
-    }
-}
-
-/// Which of the arguments of a command are its keys.
-fn keys(spec: Option<&Spec>, arguments: &[Bytes]) -> Result<Vec<usize>, CommandError> {
-    let spec = spec.ok_or(CommandError::NotOffered("Invalid command specified"))?;
-    if !spec.accepts(arguments.len()) {
-        return Err(CommandError::NotOffered("Invalid number of arguments specified for command"));
-    }
-    let places: Vec<_> = spec.keys.places(arguments).collect();
-    if places.is_empty() {
-        Err(CommandError::NotOffered("The command has no key arguments"))
-    } else {
-        Ok(places)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn keys_are_found_where_the_table_says() {
-        let of = |name: &str, arguments| keys(lookup(name.as_bytes()), &vec![Bytes::new(); arguments]);
-        assert_eq!(of("GET", 2), Ok(vec![1]));
-        assert_eq!(of("MSET", 5), Ok(vec![1, 3]));
-        assert_eq!(of("DEL", 4), Ok(vec![1, 2, 3]));
-        for (name, arguments, why) in [
-            ("NOBODY", 1, "Invalid command specified"),
-            ("GET", 3, "Invalid number of arguments specified for command"),
-            ("PING", 1, "The command has no key arguments"),
-        ] {
-            assert_eq!(of(name, arguments), Err(CommandError::NotOffered(why)), "{name}");
         }
     }
 }

@@ -13,18 +13,18 @@ use crate::{
     operations::{KeyFilter, ScanRequest},
 };
 use bytes::Bytes;
-use shoal_proto::types::{Keyspace, UnixMillis, Value, ValueType};
+use shoal_proto::types::{Keyspace, Value, ValueType};
 
 /// How many keys a step of a scan looks at unless it is told.
 const COUNT: u32 = 10;
 
 /// `FLUSHALL [ASYNC | SYNC]`
-pub(super) fn flush_all(request: &Request, _: UnixMillis) -> Result<Plan, CommandError> {
+pub(super) fn flush_all(request: &Request) -> Result<Plan, CommandError> {
     Ok(Plan::one(Command::Flush { prefix: Bytes::new(), swept: is_sync(request)? }, Answer::ok))
 }
 
 /// `FLUSHDB [ASYNC | SYNC]`
-pub(super) fn flush_database(request: &Request, _: UnixMillis) -> Result<Plan, CommandError> {
+pub(super) fn flush_database(request: &Request) -> Result<Plan, CommandError> {
     Ok(Plan::one(Command::FlushKeyspace { keyspace: Keyspace::FIRST, swept: is_sync(request)? }, Answer::ok))
 }
 
@@ -39,7 +39,7 @@ fn is_sync(request: &Request) -> Result<bool, CommandError> {
 }
 
 /// `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`
-pub(super) fn scan(request: &Request, _: UnixMillis) -> Result<Plan, CommandError> {
+pub(super) fn scan(request: &Request) -> Result<Plan, CommandError> {
     let mut scan =
         ScanRequest { cursor: cursor(request.argument(1))?, count: COUNT, ..ScanRequest::default() };
     let (mut pattern, mut value_type) = (None, None);
@@ -70,7 +70,7 @@ pub(super) fn scan(request: &Request, _: UnixMillis) -> Result<Plan, CommandErro
 }
 
 /// `KEYS pattern`
-pub(super) fn keys(request: &Request, _: UnixMillis) -> Result<Plan, CommandError> {
+pub(super) fn keys(request: &Request) -> Result<Plan, CommandError> {
     Ok(Plan::one(Command::Keys(KeyFilter::Glob(request.shared(1))), |reply, _| match reply {
         Reply::Scanned(page) if page.cursor == 0 => Answer::keys(page.keys),
         _ => Answer::Untold("ERR there are too many keys for one answer of KEYS: use SCAN"),
@@ -78,11 +78,11 @@ pub(super) fn keys(request: &Request, _: UnixMillis) -> Result<Plan, CommandErro
 }
 
 /// `RANDOMKEY`
-pub(super) fn random_key(_: &Request, _: UnixMillis) -> Result<Plan, CommandError> {
-    Ok(Plan::one(Command::RandomKey, |reply, _| match reply {
+pub(super) fn random_key() -> Plan {
+    Plan::one(Command::RandomKey, |reply, _| match reply {
         Reply::Scanned(page) => {
             Answer::Value(page.keys.into_iter().next().and_then(|key| Value::new(key.into_bytes()).ok()))
         }
         _ => Answer::NULL,
-    }))
+    })
 }

@@ -1,47 +1,28 @@
 //! Leases: one caller loads a missing value.
 
-use super::{FIRST, Spec, error::CommandError, is, number::integer, write};
+use super::{error::CommandError, is, number::integer};
 use crate::{
     coordinator::{CoordinatorError, Expiry, GetReply, LeaseCommand, LeaseReply, LeaseState, LeaseTerms},
     frontend::{
         Command, Reply,
         resp::{answer::Answer, plan::Plan, request::Request},
     },
-    program::{ProgramError, WRONG_TYPE, options::timing},
 };
+use shoal_commands::{ProgramError, WRONG_TYPE, options::timing};
 use shoal_proto::types::{Key, LeaseToken, Output, UnixMillis, Value};
 
-pub(super) const SPECS: &[Spec] = &[
-    write(
-        "SHOAL.EXTEND",
-        "key token milliseconds",
-        "Changes when a lease expires",
-        4,
-        FIRST,
-        |request, _| plan(request, LeaseCommand::Extend(token(request)?, millis(request.argument(3))?)),
-    ),
-    write(
-        "SHOAL.FILL",
-        "key token value [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds]",
-        "Stores a loaded value, unless the key has changed since its lease began",
-        -4,
-        FIRST,
-        fill,
-    ),
-    write(
-        "SHOAL.LEASE",
-        "key [FOR milliseconds] [EARLY milliseconds] [WAIT milliseconds]",
-        "Reads a value, or lets one caller load it",
-        -2,
-        FIRST,
-        acquire,
-    ),
-    write("SHOAL.RELEASE", "key token", "Gives a lease back", 3, FIRST, |request, _| {
-        plan(request, LeaseCommand::Release(token(request)?))
-    }),
-];
+/// `SHOAL.EXTEND key token milliseconds`
+pub(super) fn extend(request: &Request) -> Result<Plan, CommandError> {
+    plan(request, LeaseCommand::Extend(token(request)?, millis(request.argument(3))?))
+}
 
-fn acquire(request: &Request, _: UnixMillis) -> Result<Plan, CommandError> {
+/// `SHOAL.RELEASE key token`
+pub(super) fn release(request: &Request) -> Result<Plan, CommandError> {
+    plan(request, LeaseCommand::Release(token(request)?))
+}
+
+/// `SHOAL.LEASE key [option...]`
+pub(super) fn acquire(request: &Request) -> Result<Plan, CommandError> {
     let (mut terms, mut words) = (LeaseTerms::default(), request.arguments().skip(2));
     while let Some(word) = words.next() {
         let time = match word {
@@ -55,7 +36,8 @@ fn acquire(request: &Request, _: UnixMillis) -> Result<Plan, CommandError> {
     plan(request, LeaseCommand::Acquire(terms))
 }
 
-fn fill(request: &Request, now: UnixMillis) -> Result<Plan, CommandError> {
+/// `SHOAL.FILL key token value [expiry]`
+pub(super) fn fill(request: &Request, now: UnixMillis) -> Result<Plan, CommandError> {
     let expiry = match request.len() {
         4 => Expiry::Never,
         6 => timing(request.argument(4))?.positive(request.argument(5), now, "SHOAL.FILL")?,

@@ -9,22 +9,9 @@ use crate::{
     limits,
 };
 use bytes::Bytes;
+use shoal_commands::table::flags::READ_ONLY;
 use shoal_proto::types::{Output, Program};
 use std::{ops::Range, sync::Arc};
-
-const HELP: &[&str] = &[
-    "SCRIPT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
-    "LOAD <script>",
-    "    Keep a script on this node, and tell its SHA-1.",
-    "EXISTS <sha1> [<sha1> ...]",
-    "    Tell which scripts this node has.",
-    "FLUSH [ASYNC | SYNC]",
-    "    Drop the scripts of this node.",
-    "KILL",
-    "    Answer NOTBUSY: a script ends at its limits.",
-    "HELP",
-    "    Print this help.",
-];
 
 /// `EVAL script numkeys key... argument...`, and `EVAL_RO`
 pub(super) fn eval(frontend: &RespFrontend, request: &Request) -> Result<Plan, CommandError> {
@@ -37,7 +24,7 @@ pub(super) fn eval(frontend: &RespFrontend, request: &Request) -> Result<Plan, C
 pub(super) fn eval_sha(frontend: &RespFrontend, request: &Request) -> Result<Plan, CommandError> {
     key_places(request)?;
     let source = frontend.scripts.source(request.argument(1)).ok_or(CommandError::NoScript)?;
-    let name = if is(request.argument(0), "EVALSHA") { "EVAL" } else { "EVAL_RO" };
+    let name = if request.has(READ_ONLY) { "EVAL_RO" } else { "EVAL" };
     plan(request, [name.into(), source])
 }
 
@@ -49,7 +36,7 @@ pub(super) fn plan(request: &Request, head: impl IntoIterator<Item = Bytes>) -> 
 }
 
 /// Which arguments are keys.
-pub(super) fn key_places(request: &Request) -> Result<Range<usize>, CommandError> {
+fn key_places(request: &Request) -> Result<Range<usize>, CommandError> {
     match usize::try_from(integer(request.argument(2))?) {
         Ok(count) if count <= request.len() - 3 => Ok(3..3 + count),
         Ok(_) => Err(CommandError::NotOffered("Number of keys can't be greater than number of args")),
@@ -66,27 +53,24 @@ pub(super) fn source(request: &Request, place: usize) -> Result<Bytes, CommandEr
 /// `SCRIPT LOAD | EXISTS | FLUSH | KILL`
 pub(super) fn script(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
     let Context { frontend, writer, .. } = context;
-    let known = ["LOAD", "EXISTS", "FLUSH", "KILL", "HELP"];
-    match (known.into_iter().find(|known| is(request.argument(1), known)), request.len()) {
-        (Some("LOAD"), 3) => load(context, source(request, 2)?),
-        (Some("EXISTS"), 3..) => {
+    match (request.subcommand(), request.len()) {
+        ("LOAD", 3) => load(context, source(request, 2)?),
+        ("EXISTS", 3..) => {
             writer.array(request.len() - 2);
             for digest in request.arguments().skip(2) {
                 writer.integer(frontend.scripts.source(digest).is_some().into());
             }
         }
-        (Some("FLUSH"), _) if is_flush(request) => {
+        ("FLUSH", _) if is_flush(request) => {
             frontend.scripts.loaded.clear();
             frontend.scripts.evaluated.clear();
             writer.ok();
         }
-        (Some("FLUSH"), _) => {
+        ("FLUSH", _) => {
             return Err(CommandError::NotOffered("SCRIPT FLUSH only support SYNC|ASYNC option"));
         }
-        (Some("KILL"), 2) => return Err(CommandError::NotBusy),
-        (Some("HELP"), 2) => writer.lines(HELP),
-        (Some(known), _) => return Err(CommandError::SubcommandArity("SCRIPT", known)),
-        (None, _) => return Err(CommandError::subcommand("SCRIPT", request)),
+        ("KILL", 2) => return Err(CommandError::NotBusy),
+        _ => return Err(CommandError::arity(request)),
     }
     Ok(())
 }

@@ -1,11 +1,11 @@
 //! Commands about the node.
 
 use super::{Context, error::CommandError, is, slots};
-use crate::program::REDIS_VERSION;
 use crate::{
     admin::{ClusterStatus, NodeStats},
     frontend::resp::{RespFrontend, request::Request, subscriptions::Kind},
 };
+use shoal_commands::REDIS_VERSION;
 use shoal_proto::types::{DATABASES, Database, KeyspaceSize};
 use std::fmt::Write as _;
 
@@ -13,15 +13,6 @@ use std::fmt::Write as _;
 pub(super) fn dbsize(context: &mut Context<'_>, _: &Request) -> Result<(), CommandError> {
     let size = context.frontend.info.keyspace_sizes()[context.session.keyspace.index()];
     context.writer.integer(as_integer(slots::share(&*context.frontend.info, context.session, size.entries)));
-    Ok(())
-}
-
-/// `TIME`
-pub(super) fn time(context: &mut Context<'_>, _: &Request) -> Result<(), CommandError> {
-    let now = context.frontend.backend.now().0;
-    context.writer.array(2);
-    context.writer.bulk((now / 1000).to_string().as_bytes());
-    context.writer.bulk((now % 1000 * 1000).to_string().as_bytes());
     Ok(())
 }
 

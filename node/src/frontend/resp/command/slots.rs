@@ -25,7 +25,6 @@ use crate::{
     operations::Slots,
 };
 use shoal_proto::types::Keyspace;
-use shoal_proto::types::UnixMillis;
 use std::{cmp::Reverse, ops::RangeInclusive};
 
 const EVERY_SLOT: RangeInclusive<u16> = 0..=SLOTS - 1;
@@ -53,7 +52,7 @@ pub(super) fn scan(
     session: &Session,
     request: &Request,
 ) -> Result<Plan, CommandError> {
-    let mut plan = keyspace::scan(request, frontend.backend.now())?;
+    let mut plan = keyspace::scan(request)?;
     if is_cluster_client(session) {
         plan = over(own_slots(&*frontend.info, EVERY_SLOT), plan);
     }
@@ -64,8 +63,8 @@ pub(super) fn scan(
 }
 
 /// `CLUSTERSCAN`
-pub(super) fn cluster_scan(request: &Request, now: UnixMillis) -> Result<Plan, CommandError> {
-    Ok(over(Slots::all(), keyspace::scan(request, now)?))
+pub(super) fn cluster_scan(request: &Request) -> Result<Plan, CommandError> {
+    Ok(over(Slots::all(), keyspace::scan(request)?))
 }
 
 fn over(slots: Slots, mut scan: Plan) -> Plan {
@@ -76,17 +75,13 @@ fn over(slots: Slots, mut scan: Plan) -> Plan {
 }
 
 /// `DBSIZE` of a cluster client, if the keys are few enough to count.
-pub(super) fn dbsize(
-    frontend: &RespFrontend,
-    session: &Session,
-    _: &Request,
-) -> Result<Option<Plan>, CommandError> {
+pub(super) fn dbsize(frontend: &RespFrontend, session: &Session) -> Option<Plan> {
     let counts = is_cluster_client(session) && frontend.info.stats().entries <= limits::DBSIZE_COUNTED;
-    Ok(counts.then(|| {
+    counts.then(|| {
         Plan::one(Command::CountSlots(own_slots(&*frontend.info, EVERY_SLOT)), |reply, _| {
             Answer::number(Some(counts_of(reply).iter().map(|(_, count)| count).sum()))
         })
-    }))
+    })
 }
 
 /// The part of this node's `entries` that `DBSIZE` reports without counting.

@@ -1,25 +1,21 @@
-//! Commands that store and read values.
+//! The plain reads and writes of strings.
 
-use super::{atomic, error::CommandError, number::integer, reading};
+use super::{Row, atomic, error::CommandError};
 use crate::{
     coordinator::Expiry,
     frontend::{
-        Command, Reply,
+        Command,
         resp::{answer::Answer, plan::Plan, request::Request},
-    },
-    program::{
-        expiry::Timing,
-        options::{self, SetOptions, getex_expiry},
-        string::range,
     },
 };
 use bytes::Bytes;
+use shoal_commands::options::{self, SetOptions, getex_expiry};
 use shoal_proto::types::{Key, Output, UnixMillis, Value};
 use std::collections::BTreeSet;
 
 /// `GET key`
-pub(super) fn get(request: &Request, _: UnixMillis) -> Result<Plan, CommandError> {
-    reading(request, Answer::value)
+pub(super) fn get(request: &Request) -> Result<Plan, CommandError> {
+    Ok(Plan::one(Command::Get(Key::new(request.shared(1))?), Answer::value))
 }
 
 /// `GETEX key [EX s | PX ms | EXAT s | PXAT ms | PERSIST]`: a read, and then a change of the expiry of what was read.
@@ -39,27 +35,8 @@ pub(super) fn getex(request: &Request, now: UnixMillis) -> Result<Plan, CommandE
     Ok(Plan::one(command, Answer::value))
 }
 
-/// `GETRANGE key start end`, and `SUBSTR`, which it was called once.
-pub(super) fn getrange(request: &Request, _: UnixMillis) -> Result<Plan, CommandError> {
-    let (start, end) = (integer(request.argument(2))?, integer(request.argument(3))?);
-    let answer = move |reply: Reply, _| {
-        Answer::of_string(reply, |value| {
-            let value = value.unwrap_or_default();
-            Answer::Value(Some(value.part(range(value.as_bytes().len(), start, end))))
-        })
-    };
-    Ok(Plan::capturing(Command::Get(Key::new(request.shared(1))?), answer))
-}
-
-/// `STRLEN key`
-pub(super) fn strlen(request: &Request, _: UnixMillis) -> Result<Plan, CommandError> {
-    reading(request, |reply, _| {
-        Answer::of_string(reply, |value| Answer::Integer(value.map_or(0, |value| value.size() as i64)))
-    })
-}
-
 /// `MGET key...`
-pub(super) fn mget(request: &Request, _: UnixMillis) -> Result<Plan, CommandError> {
+pub(super) fn mget(request: &Request) -> Result<Plan, CommandError> {
     let commands = (1..request.len()).map(|at| Ok(Command::Get(Key::new(request.shared(at))?)));
     Ok(Plan::many(commands.collect::<Result<_, CommandError>>()?, |reply, _| {
         Answer::Value(reply.into_value().filter(|value| value.collection().is_none()))
@@ -67,28 +44,18 @@ pub(super) fn mget(request: &Request, _: UnixMillis) -> Result<Plan, CommandErro
 }
 
 /// `SET key value [option...]`: an atomic operation if it depends on the old value.
-pub(super) fn set(request: &Request, now: UnixMillis) -> Result<Plan, CommandError> {
+pub(super) fn set(row: Row, request: &Request, now: UnixMillis) -> Result<Plan, CommandError> {
     if request.len() == 3 {
         return store(request, 2, Expiry::Never);
     }
     match SetOptions::parse((3..request.len()).map(|at| request.argument(at)), now)? {
         SetOptions { condition: None, gets: false, expiry } => store(request, 2, expiry),
-        _ => atomic::perform(request, now),
+        _ => atomic::perform(row, request),
     }
 }
 
-/// `SETEX key seconds value`
-pub(super) fn setex(request: &Request, now: UnixMillis) -> Result<Plan, CommandError> {
-    store(request, 3, Timing::EX.positive(request.argument(2), now, "SETEX")?)
-}
-
-/// `PSETEX key milliseconds value`
-pub(super) fn psetex(request: &Request, now: UnixMillis) -> Result<Plan, CommandError> {
-    store(request, 3, Timing::PX.positive(request.argument(2), now, "PSETEX")?)
-}
-
 /// `MSET key value...`
-pub(super) fn mset(request: &Request, _: UnixMillis) -> Result<Plan, CommandError> {
+pub(super) fn mset(request: &Request) -> Result<Plan, CommandError> {
     if request.len().is_multiple_of(2) {
         return Err(CommandError::Arity("MSET"));
     }
@@ -97,14 +64,14 @@ pub(super) fn mset(request: &Request, _: UnixMillis) -> Result<Plan, CommandErro
 }
 
 /// `MSETEX numkeys key value... [option...]`: an atomic operation if it has a condition.
-pub(super) fn msetex(request: &Request, now: UnixMillis) -> Result<Plan, CommandError> {
+pub(super) fn msetex(row: Row, request: &Request, now: UnixMillis) -> Result<Plan, CommandError> {
     match options::msetex(&request.to_vec()[1..], now)? {
         (pairs, SetOptions { condition: None, expiry, .. }) => {
             Ok(Plan::many(store_each(pairs.iter().cloned(), expiry)?, |_, _| {
                 Answer::Output(Output::Integer(1))
             }))
         }
-        _ => atomic::perform(request, now),
+        _ => atomic::perform(row, request),
     }
 }
 
@@ -121,7 +88,8 @@ fn store_each(
     Ok(commands)
 }
 
-fn store(request: &Request, value: usize, expiry: Expiry) -> Result<Plan, CommandError> {
+/// Stores the argument at `value` under the first key.
+pub(super) fn store(request: &Request, value: usize, expiry: Expiry) -> Result<Plan, CommandError> {
     let (key, value) = (Key::new(request.shared(1))?, Value::new(request.shared(value))?);
     Ok(Plan::one(Command::Set(key, value, expiry), Answer::ok))
 }

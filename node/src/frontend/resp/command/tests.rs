@@ -1,6 +1,6 @@
 use super::*;
 use crate::{
-    auth::{Auth, Category, Credential, Credentials, Digest, Identity, Scope},
+    auth::{Auth, Credential, Credentials, Digest, Identity, Scope},
     coordinator::{ExistedReply, Expiry, SetReply},
     frontend::{
         Command, Reply,
@@ -15,7 +15,7 @@ use crate::{
     operations::{KeyFilter, ScanReply, ScanRequest},
 };
 use bytes::BytesMut;
-use shoal_proto::types::{Consistency, Key, MAX_KEY_BYTES, MAX_VALUE_BYTES, ValueType};
+use shoal_proto::types::{Consistency, Key, MAX_KEY_BYTES, MAX_VALUE_BYTES, Output, Value, ValueType};
 use std::{sync::Arc, time::Duration};
 
 const NOW: UnixMillis = UnixMillis(1_700_000_000_000);
@@ -58,7 +58,13 @@ fn asked(line: &str) -> Plan {
 
 /// What `line` answers at `now` to a reply of the coordinator.
 fn answer(line: &str, reply: Reply, now: UnixMillis) -> Answer {
-    plan(line).terms.answer(Ok(reply), now)
+    match plan(line).terms.answer(Ok(reply), now) {
+        // Clients cannot distinguish these pairs.
+        Answer::Output(Output::Integer(number)) => Answer::Integer(number),
+        Answer::Output(Output::Bulk(bytes)) => Answer::Value(Some(Value::new(bytes).unwrap())),
+        Answer::Output(Output::Nil) => Answer::NULL,
+        other => other,
+    }
 }
 
 /// The error `line` is refused with.
@@ -77,31 +83,24 @@ fn set(text: &str, expiry: Expiry) -> Plan {
     Plan::one(Command::Set(key("k"), value(text), expiry), Answer::ok)
 }
 
-#[test]
-fn every_name_is_found_in_any_case_and_nothing_else_is() {
-    for spec in DIRECTORY.sorted() {
-        assert_eq!(spec.name, spec.name.to_ascii_uppercase());
-        for name in [spec.name.to_owned(), spec.name.to_ascii_lowercase()] {
-            assert_eq!(lookup(name.as_bytes()).unwrap().name, spec.name);
-        }
-    }
-    for name in ["", "G", "GETT", "GET\0", "\0", "ABCDEFGHIJKLMNOPQRS", "INCRBYFLOATINCRBYFLOAT"] {
-        assert!(lookup(name.as_bytes()).is_none(), "{name:?}");
-    }
+/// A request for the row with as few arguments as it takes.
+fn shortest(row: Row) -> String {
+    line_of(row, row.arity.unsigned_abs().into())
 }
 
-#[test]
-fn every_command_has_the_acl_categories_that_its_flags_say() {
-    let disagrees = |spec: &&Spec| {
-        let is_in =
-            |name: &str| Category::named(name.as_bytes()).unwrap().contains(spec.name, b"") == Some(true);
-        let writes = spec.flags.contains(&"write") && !is_in("scripting") && !is_in("pubsub");
-        is_in("fast") == is_in("slow")
-            || is_in("write") != writes
-            || (spec.flags.contains(&"admin") && !is_in("admin"))
-    };
-    let names = Vec::from_iter(DIRECTORY.sorted().into_iter().filter(disagrees).map(|spec| spec.name));
-    assert!(names.is_empty(), "correct {names:?} in auth/commands.rs");
+fn line_of(row: Row, arguments: usize) -> String {
+    Vec::from_iter(row.name.split('|').chain(std::iter::repeat("1")).take(arguments)).join(" ")
+}
+
+/// The rows that serve requests: all but the containers.
+fn leaves() -> impl Iterator<Item = Row> {
+    table::offered_with_subcommands().filter(|row| row.subcommands.is_empty() || row.takes(1))
+}
+
+fn refused_rows() -> impl Iterator<Item = (&'static str, &'static str)> {
+    table::all().filter_map(|row| {
+        if let Route::Refused(reason) = row.route { Some((row.name, reason)) } else { None }
+    })
 }
 
 #[test]
@@ -121,13 +120,11 @@ fn no_command_is_reached_without_the_scope_its_flags_say() {
         }
     };
     let mut reached = 0;
-    for spec in DIRECTORY.sorted() {
-        let arguments = std::iter::repeat_n("1", spec.arity.unsigned_abs() as usize - 1);
-        let line = [spec.name].into_iter().chain(arguments).collect::<Vec<_>>().join(" ");
-        let flagged = |flag| spec.flags.contains(&flag);
-        let noauth = (!flagged("no_auth")).then(|| "NOAUTH Authentication required.".to_owned());
-        let noperm = (flagged("write") || flagged("admin")).then(|| {
-            let name = spec.name.to_ascii_lowercase();
+    for row in leaves() {
+        let line = shortest(row);
+        let noauth = (!row.has(NO_AUTH)).then(|| "NOAUTH Authentication required.".to_owned());
+        let noperm = row.needs_write_scope().then(|| {
+            let name = row.name.to_ascii_lowercase();
             format!("NOPERM User probe has no permissions to run the '{name}' command")
         });
         assert_eq!(refusal(&None, &line), noauth, "{line}");
@@ -138,55 +135,44 @@ fn no_command_is_reached_without_the_scope_its_flags_say() {
         assert_eq!(refusal(&None, &leveled), Some("NOAUTH Authentication required.".into()), "{leveled}");
         assert_eq!(refusal(&probe, &leveled), noperm, "{leveled}");
         // What a command does to the data is what its flags say.
-        if let Handler::Data(plan) | Handler::Levelless(plan) = spec.handler {
-            let Ok(plan) = plan(&request(&line), NOW) else { continue };
-            let Some(needed) = plan.commands().iter().map(Command::scope).max() else { continue };
+        let mut session = Session::new(1, "".into(), "".into(), NOW, app.clone());
+        if let Prepared::Plan(plan) = prepare(&frontend, &mut session, request(&line), NOW) {
+            let writes = plan.commands().iter().any(|command| command.scope() == Scope::Write);
             // GETEX without options only reads.
-            let at_most = spec.name == "GETEX";
-            assert!(spec.scope() == Some(needed) || at_most && spec.scope() > Some(needed), "{line}");
+            assert!(writes == row.needs_write_scope() || row.name == "GETEX", "{line}");
             reached += 1;
         }
     }
     assert!(reached > 20, "only {reached} commands reach the data");
-    for name in refused::FAMILIES.iter().flat_map(|family| family.names) {
+    for (name, _) in refused_rows() {
         assert_eq!(refusal(&None, name), Some("NOAUTH Authentication required.".into()), "{name}");
         assert_eq!(refusal(&probe, name), None, "{name}");
     }
-    for (name, sub) in ADMIN {
-        let line = format!("{name} {sub} 1 1");
-        let command = format!("{name}|{sub}").to_ascii_lowercase();
-        let expected = format!("NOPERM User probe has no permissions to run the '{command}' command");
-        assert_eq!(refusal(&probe, &line), Some(expected));
-        assert_eq!(refusal(&None, &line), Some("NOAUTH Authentication required.".into()));
-        assert_eq!(refusal(&app, &line), None);
+    for line in
+        ["ACL SETUSER a", "CLIENT KILL a", "CONFIG SET a b", "FUNCTION FLUSH", "SCRIPT FLUSH", "PUBLISH a b"]
+    {
+        assert!(refusal(&probe, line).is_some(), "{line}");
+    }
+    for line in ["ACL WHOAMI", "CLIENT LIST", "CONFIG GET a", "SCRIPT LOAD a", "EVAL_RO a 0", "ROLE"] {
+        assert_eq!(refusal(&probe, line), None, "{line}");
     }
 }
 
 #[test]
 fn before_a_client_has_authenticated_it_may_say_what_redis_lets_it_say() {
-    let names: Vec<&str> =
-        DIRECTORY.sorted().iter().filter(|spec| spec.scope().is_none()).map(|spec| spec.name).collect();
+    let names: Vec<&str> = leaves().filter(|row| row.has(NO_AUTH)).map(|row| row.name).collect();
     assert_eq!(names, ["AUTH", "HELLO", "QUIT", "RESET"]);
 }
 
 #[test]
 fn too_few_or_too_many_arguments_are_refused_for_every_command() {
-    for spec in DIRECTORY.sorted() {
-        let line = |count: usize| {
-            [spec.name].into_iter().chain(std::iter::repeat_n("1", count - 1)).collect::<Vec<_>>().join(" ")
-        };
-        let arity = spec.arity.unsigned_abs() as usize;
-        let mut wrong = Vec::new();
-        if arity > 1 {
-            wrong.push(arity - 1);
-        }
-        if spec.arity > 0 {
-            wrong.push(arity + 1);
-        }
-        for count in wrong {
+    for row in table::offered_with_subcommands() {
+        let (arity, words) = (usize::from(row.arity.unsigned_abs()), row.name.split('|').count());
+        let wrong = [(arity > words).then(|| arity - 1), (row.arity > 0).then_some(arity + 1)];
+        for count in wrong.into_iter().flatten() {
             let expected =
-                format!("ERR wrong number of arguments for '{}' command", spec.name.to_ascii_lowercase());
-            assert_eq!(refusal(&line(count)), expected);
+                format!("ERR wrong number of arguments for '{}' command", row.name.to_ascii_lowercase());
+            assert_eq!(refusal(&line_of(row, count)), expected);
         }
     }
     assert_eq!(refusal("MSET a 1 b"), "ERR wrong number of arguments for 'mset' command");
@@ -202,85 +188,15 @@ fn unknown_commands_are_told_as_redis_does() {
 
 #[test]
 fn commands_that_are_not_offered_say_why_whatever_their_arguments() {
-    let mut names = std::collections::BTreeSet::new();
-    for family in refused::FAMILIES {
-        for name in family.names {
-            assert!(names.insert(*name), "{name} is in two families");
-            assert_eq!(lookup(name.as_bytes()).map(|spec| spec.name), None, "{name} is offered");
-            let text = format!("ERR '{name}' {}", family.reason);
-            for line in [(*name).to_owned(), name.to_lowercase(), format!("CL ONE {name} a b c")] {
-                assert_eq!(refusal(&line), text);
-            }
+    for (name, reason) in refused_rows() {
+        for line in [name.to_owned(), name.to_lowercase(), format!("CL ONE {name} a b c")] {
+            assert_eq!(refusal(&line), format!("ERR '{name}' {reason}"));
         }
     }
+    assert_eq!(refusal("CONFIG REWRITE"), "ERR The server is running without a config file");
+    assert_eq!(refusal("CONFIG FOO"), "ERR unknown subcommand 'FOO'. Try CONFIG HELP.");
+    assert_eq!(refusal("SHOAL.EXEC 0"), "ERR unknown command 'SHOAL.EXEC', with args beginning with: '0' ");
     assert_eq!(refusal("XLEN k"), "ERR 'XLEN' works on streams, which this store does not have");
-}
-
-/// What stands between backticks.
-fn code(text: &str) -> Vec<&str> {
-    text.split('`').skip(1).step_by(2).collect()
-}
-
-/// What a page such as `docs/RESP.md` says of commands that is not so. Those that are offered stand in the first column of a table,
-/// or on lines that begin with one; those that are refused stand beside their families.
-fn untrue(page: &str) -> Vec<String> {
-    let section = |heading: &str| page.split_once(heading).unwrap().1.split("\n## ").next().unwrap();
-    let mut faults = Vec::new();
-    for line in section("\n## Commands\n").lines() {
-        let first = line.split(" | ").next().unwrap();
-        if first.starts_with("| `") || first.starts_with('`') {
-            let absent = code(first).into_iter().filter(|name| lookup(name.as_bytes()).is_none());
-            faults.extend(absent.map(|name| format!("{name} is not offered")));
-        }
-    }
-    let rows = section("\n## Refused commands\n").lines().filter(|line| line.starts_with("| "));
-    // The first has the titles of the columns.
-    for row in rows.skip(1) {
-        let cells: Vec<&str> = row.trim_start_matches("| ").split(" | ").collect();
-        let mut names: Vec<&str> = Vec::new();
-        for title in cells[0].split(", ") {
-            match refused::FAMILIES.iter().find(|family| family.title == title) {
-                Some(family) => names.extend(family.names),
-                None => faults.push(format!("no family is called {title}")),
-            }
-        }
-        let absent = code(cells[1]).into_iter().filter(|name| !names.contains(name));
-        faults.extend(absent.map(|name| format!("{name} is not refused with {}", cells[0])));
-    }
-    faults
-}
-
-/// `docs/RESP.md` names no command as offered or as refused that is not.
-#[test]
-fn the_reference_names_commands_that_there_are() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/RESP.md");
-    let faults = untrue(&std::fs::read_to_string(path).unwrap());
-    assert!(faults.is_empty(), "\n{}", faults.join("\n"));
-
-    // The check must find what is planted.
-    let page = "
-## Commands
-
-| Command | |
-|---|---|
-| `GET`, `PUT` | as `POST` |
-
-`TTL` `TTK`
-
-## Refused commands
-
-| Family | Commands | |
-|---|---|---|
-| Streams, Computing | `XLEN` `LCS` `HSET` | |
-| Queues | all | |
-";
-    let planted = [
-        "PUT is not offered",
-        "TTK is not offered",
-        "HSET is not refused with Streams, Computing",
-        "no family is called Queues",
-    ];
-    assert_eq!(untrue(page), planted);
 }
 
 #[test]
@@ -412,7 +328,7 @@ fn reads_differ_only_in_what_they_tell() {
     for (line, expected) in [
         ("GET k", Answer::Value(Some(value("This is a string")))),
         ("STRLEN k", Answer::Integer(16)),
-        ("TYPE k", Answer::Text("string")),
+        ("TYPE k", Answer::Output(Output::Status("string".into()))),
         ("EXISTS k", Answer::Integer(1)),
         ("TOUCH k", Answer::Integer(1)),
         ("GETRANGE k 0 -1", Answer::Value(Some(value("This is a string")))),
@@ -439,8 +355,8 @@ fn a_reply_becomes_what_the_command_promised() {
         ("GET k", miss(), Answer::Value(None)),
         ("STRLEN k", hit("four", None), Answer::Integer(4)),
         ("STRLEN k", miss(), Answer::Integer(0)),
-        ("TYPE k", hit("", None), Answer::Text("string")),
-        ("TYPE k", miss(), Answer::Text("none")),
+        ("TYPE k", hit("", None), Answer::Output(Output::Status("string".into()))),
+        ("TYPE k", miss(), Answer::Output(Output::Status("none".into()))),
         ("OBJECT ENCODING k", hit("-9223372036854775808", None), Answer::Value(Some(value("int")))),
         ("OBJECT ENCODING k", hit("9223372036854775808", None), Answer::Value(Some(value("embstr")))),
         ("OBJECT ENCODING k", hit("007", None), Answer::Value(Some(value("embstr")))),
@@ -626,14 +542,13 @@ fn what_is_asked_of_one_key_names_it_and_the_rest_is_answered_here() {
     assert_eq!(asked("MEMORY USAGE k SAMPLES 0"), Plan::one(Command::Usage(key("k")), Answer::ok));
     for (line, error) in [
         ("OBJECT", "ERR wrong number of arguments for 'object' command"),
+        ("CLUSTER COUNTKEYSINSLOT", "ERR wrong number of arguments for 'cluster|countkeysinslot' command"),
         ("MEMORY USAGE k SAMPLES -1", "ERR syntax error"),
         ("MEMORY USAGE k FOO 1", "ERR syntax error"),
     ] {
         assert_eq!(refusal(line), error, "{line}");
     }
-    for line in
-        ["OBJECT HELP", "OBJECT IDLETIME k", "MEMORY DOCTOR", "CLUSTER SLOTS", "CLUSTER COUNTKEYSINSLOT"]
-    {
+    for line in ["OBJECT HELP", "MEMORY STATS", "CLUSTER SLOTS"] {
         assert!(matches!(prepared(line), Prepared::Local(..)), "{line}");
     }
     let slot = |slot, limit| Plan::one(Command::Slot { slot, limit }, Answer::ok);

@@ -8,7 +8,7 @@ mod watch;
 pub(in crate::frontend::resp) use watch::read_at_quorum;
 pub(super) use watch::{unwatch, watch};
 
-use super::{Context, Prepared, charge, dump, error::CommandError, find, is, name_and_key, prepare};
+use super::{Context, Prepared, charge, dump, error::CommandError, find, name_and_key, prepare};
 use crate::{
     auth::Identity,
     coordinator::RequestOptions,
@@ -24,12 +24,10 @@ use crate::{
         },
     },
 };
+use shoal_commands::table::flags::{NOT_IN_MULTI, UNQUEUED};
 use shoal_proto::types::{Output, Program, UnixMillis};
 use std::sync::Arc;
 use step::Step;
-
-/// Commands that do not wait for `EXEC`.
-const AT_ONCE: [&str; 6] = ["DISCARD", "EXEC", "MULTI", "QUIT", "RESET", "WATCH"];
 
 /// What becomes of a request that comes after `MULTI`. If it is refused now, nothing of the transaction takes effect.
 pub(in crate::frontend::resp) fn prepare_within(
@@ -38,12 +36,11 @@ pub(in crate::frontend::resp) fn prepare_within(
     request: Request,
     now: UnixMillis,
 ) -> Prepared {
-    let name = request.argument(0);
-    if AT_ONCE.iter().any(|known| is(name, known)) {
+    if request.has(UNQUEUED) {
         return prepare(frontend, session, request, now);
     }
-    // One would begin before its turn, the other leave out answers that the array is to have.
-    if is(name, "DEBUG") || is(name, "CLIENT") && is(request.argument(1), "REPLY") {
+    // `DEBUG` would begin before its turn, and `CLIENT REPLY` would leave out answers that the array is to have.
+    if request.has(NOT_IN_MULTI) {
         return Prepared::Refused(CommandError::NotOffered("Command not allowed inside a transaction"));
     }
     let mut prepared = prepare(frontend, session, request.clone(), now);
@@ -60,7 +57,7 @@ fn fails_alone(error: &CommandError, session: &Session, request: &Request) -> bo
         Acl, Arity, Database, NoScript, NotAnInteger, NotOffered, Program, Syntax, Unrecognized,
     };
     match error {
-        Arity(name) => find(request).is_ok_and(|spec| spec.name == *name),
+        Arity(name) => find(request).is_ok_and(|row| row.name == *name),
         // The script may be loaded by its turn, and would run without having paid its quotas.
         NoScript | NotOffered(_) => session.identity.as_ref().is_some_and(Identity::is_unchecked),
         Acl(_) | Database | NotAnInteger | Program(_) | Syntax | Unrecognized(_) => true,
@@ -141,7 +138,7 @@ pub(in crate::frontend::resp) fn tell_output(
     request: &Request,
 ) -> Result<(), CommandError> {
     let mut output = context.transaction.outputs.pop_front().flatten();
-    if name_and_key(request).0 == "DUMP" {
+    if name_and_key(request).0 == dump::NAME {
         output = output.map(|it| dump::in_format(it, context.frontend.live.dump_format()));
     }
     output.map_or(Answer::NULL, Answer::Output).write(&mut context.writer);

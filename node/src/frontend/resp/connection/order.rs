@@ -6,6 +6,7 @@ use crate::frontend::{
     resp::{blocking, command::Prepared, plan::Plan, transaction::Phase},
 };
 use futures::FutureExt as _;
+use shoal_commands::table::flags::{MAY_WRITE, PUBSUB};
 
 impl Connection<'_> {
     /// Whether `plan` may start beside the commands under way.
@@ -29,9 +30,10 @@ impl Connection<'_> {
                         && !self.pipeline.continues_run(plan)
                 }
                 Prepared::Blocking(_) => true,
-                Prepared::Local(..) => {
+                Prepared::Local(_, request) => {
                     !matches!(self.session.transaction, Phase::Queueing(_))
-                        && ["PUBLISH", "SPUBLISH"].contains(&self.session.command)
+                        && request.has(PUBSUB)
+                        && request.has(MAY_WRITE)
                 }
                 Prepared::ChangeUsers(_) | Prepared::Refused(_) => false,
             };

@@ -443,7 +443,7 @@ async fn commands_describe_themselves() {
     let sets = transcript("COMMAND INFO mset", 3).await;
     let range = "%3 $7 lastkey :-1 $7 keystep :2 $5 limit :0 *0 ".replace(' ', "\r\n");
     assert!(sets.contains("~3\r\n+@write\r\n+@string\r\n+@slow\r\n") && sets.ends_with(&range), "{sets}");
-    let documented = "%1\r\n$3\r\nttl\r\n%3\r\n$7\r\nsummary\r\n$44\r\nTells how long a key has to live, in seconds\r\n\
+    let documented = "%1\r\n$3\r\nttl\r\n%3\r\n$7\r\nsummary\r\n$46\r\nReturns how long a key has to live, in seconds\r\n\
          $5\r\ngroup\r\n$7\r\ngeneric\r\n$9\r\narguments\r\n*1\r\n%2\r\n$4\r\nname\r\n$3\r\nkey\r\n$4\r\ntype\r\n$3\r\nkey\r\n";
     assert_eq!(transcript("COMMAND DOCS TTL", 3).await, documented);
     assert_eq!(transcript("COMMAND DOCS nobody xlen", 3).await, "%0\r\n");
@@ -508,7 +508,7 @@ async fn an_error_that_names_help_is_right_about_it() {
 
 #[tokio::test]
 async fn how_values_are_kept_is_told_or_refused_with_a_reason() {
-    assert!(transcript("OBJECT HELP", 2).await.starts_with("*11\r\n+OBJECT <subcommand>"));
+    assert!(transcript("OBJECT HELP", 2).await.starts_with("*9\r\n+OBJECT <subcommand>"));
     assert!(transcript("OBJECT IDLETIME k", 2).await.starts_with("-ERR idle time is not tracked"));
     assert!(transcript("MEMORY DOCTOR", 2).await.starts_with("-ERR MEMORY has USAGE and STATS"));
     assert_eq!(transcript("MEMORY FOO", 2).await, "-ERR unknown subcommand 'FOO'. Try MEMORY HELP.\r\n");

@@ -3,6 +3,7 @@ use crate::{
     coordinator::{CoordinatorError, Expiry, RequestOptions},
     frontend::resp::testing::{MapBackend, frontend, value},
 };
+use shoal_commands::table;
 use shoal_proto::types::Key;
 
 const NOW: UnixMillis = UnixMillis(1);
@@ -228,8 +229,10 @@ fn a_key_that_may_be_read_again_is_not_written_before() {
 fn atomic(name: &'static str, keys: &[&'static str]) -> Plan {
     let arguments = [&[name], keys].concat().into_iter().map(Into::into).collect();
     let keys = keys.iter().map(|key| Key::new(*key).unwrap().into()).collect();
-    Plan::one(Command::Perform(Arc::new(Program { keys, arguments }), None), Answer::performed)
-        .named(name, Default::default())
+    let mut plan =
+        Plan::one(Command::Perform(Arc::new(Program { keys, arguments }), None), Answer::performed);
+    plan.terms.is_batchable = table::row(name).has(table::flags::BATCHABLE);
+    plan.named(name, Default::default())
 }
 
 #[test]

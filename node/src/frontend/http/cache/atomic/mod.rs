@@ -12,14 +12,7 @@ use super::{
     request::{self, Query, no_conditions},
     whole::{MOST_EXACT, Whole},
 };
-use crate::{
-    coordinator::RequestOptions,
-    limits,
-    program::{
-        increment, lock,
-        rate_limit::{self, Admission, Demand},
-    },
-};
+use crate::{coordinator::RequestOptions, limits};
 use axum::{
     Json,
     body::Body,
@@ -30,6 +23,10 @@ use axum::{
 use documents::{Allowance, Count, Increment, Lease, Limit, Lock};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
+use shoal_commands::{
+    increment, lock,
+    rate_limit::{self, Admission, Demand},
+};
 use shoal_proto::types::Key;
 
 pub(super) fn routes(cache: &Cache) -> [Served; 5] {

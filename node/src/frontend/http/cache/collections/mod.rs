@@ -14,15 +14,7 @@ use super::{
     request::{self, Query, TTL_SECONDS, no_conditions},
     whole::Whole,
 };
-use crate::{
-    coordinator::RequestOptions,
-    frontend::buffers::Room,
-    limits,
-    program::{
-        Typed,
-        collections::{self as programs, ScoreRange},
-    },
-};
+use crate::{coordinator::RequestOptions, frontend::buffers::Room, limits};
 use axum::{
     body::Body,
     extract::State,
@@ -34,6 +26,10 @@ use documents::{
     Contains, Edited, HashEdit, Items, Length, ListEdit, Members, Rank, SetEdit, SortedSetEdit, Values,
 };
 use serde::{Serialize, de::DeserializeOwned};
+use shoal_commands::{
+    Typed,
+    collections::{self as programs, ScoreRange},
+};
 use shoal_proto::types::Key;
 
 type Answered = Result<Response, Problem>;

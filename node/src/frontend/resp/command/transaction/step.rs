@@ -6,23 +6,22 @@ use crate::{
         Command,
         resp::{
             RespFrontend,
-            command::{CommandError, Prepared, is, prepare},
+            command::{CommandError, Prepared, has_level, prepare},
             plan::Plan,
             request::Request,
             session::Session,
             transaction::Transaction,
         },
     },
-    program::{
-        self,
-        transaction::{Bundle, Watched},
-    },
+};
+use shoal_commands::{
+    program,
+    table::{self, flags::AFTER_COMMIT},
+    transaction::{Bundle, Watched},
 };
 use shoal_proto::types::{Consistency, Key, Keyspace, NamedKey, Program};
 use std::sync::Arc;
 
-/// Commands that change no key and run after the atomic operation. So a message follows the writes that it tells of.
-const AFTERWARDS: [&str; 3] = ["PUBLISH", "SPUBLISH", "UNWATCH"];
 const OLD_MEMBER: &str = "atomic operations begin when every member is upgraded";
 const UNGUARDED: &str = "after WATCH, each command must name keys, all or none of them in the watched hash slot, and those in \
                          it must fit one atomic operation: no CL, at most 256 keys and 9 MiB";
@@ -91,10 +90,11 @@ fn bundle<'a>(
         let program = own.cloned().unwrap_or_else(|| Arc::new(plain(request, plan, keyspace)));
         slot = slot.or_else(|| program.keys.first().map(slot_of));
         let foreign = program.keys.iter().filter(|named| Some(slot_of(named)) != slot).count();
-        let is_covered = foreign == 0 && (own.is_some() || program::is_public(&program.arguments));
+        let is_covered = foreign == 0
+            && (own.is_some()
+                || table::find(&program.arguments).is_some_and(table::Command::runs_in_programs));
         let is_elsewhere = foreign > 0 && foreign == program.keys.len() && !watched.is_empty();
-        let is_later = matches!(prepared, Prepared::Refused(_))
-            || AFTERWARDS.iter().any(|name| is(request.argument(0), name));
+        let is_later = matches!(prepared, Prepared::Refused(_)) || request.has(AFTER_COMMIT);
         match () {
             () if is_later || is_elsewhere => step.covers.push(false),
             () if is_covered => {
@@ -113,7 +113,7 @@ fn plain(request: &Request, plan: Option<&Plan>, keyspace: Keyspace) -> Program 
     let named =
         |key: &Key| NamedKey { name: key.to_bytes().slice(keyspace.prefix().len()..), key: key.clone() };
     let mut arguments = request.to_vec();
-    if is(request.argument(0), "CL") && plan.is_some_and(|plan| plan.commands().iter().all(is_read)) {
+    if has_level(request) && plan.is_some_and(|plan| plan.commands().iter().all(is_read)) {
         arguments.drain(..2);
     }
     Program { keys: keys.map(named).collect(), arguments }

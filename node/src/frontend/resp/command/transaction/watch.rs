@@ -14,9 +14,9 @@ use crate::{
         },
     },
     limits,
-    program::transaction,
 };
 use bytes::Bytes;
+use shoal_commands::transaction;
 use shoal_proto::types::{Consistency, NamedKey, Output};
 
 /// `WATCH key...`. If it fails, so does the next `EXEC`: some libraries ignore the error.

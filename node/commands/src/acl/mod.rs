@@ -1,0 +1,16 @@
+//! Users as `ACL SETUSER` defines them: a [`User`] has passwords and [`Permissions`], which [`Rule`]s change.
+
+mod digest;
+mod permissions;
+pub(crate) mod restriction;
+mod rule;
+mod scope;
+mod user;
+
+pub use digest::Digest;
+pub use permissions::{Permissions, Violation, printable};
+pub(crate) use restriction::{Restriction, unrestricted};
+pub use restriction::{checked_commands, restrict};
+pub use rule::{Commands, KeyAccess, Rule};
+pub use scope::{Scope, UnknownScope};
+pub use user::User;

@@ -1,0 +1,182 @@
+//! `DUMP`, `RESTORE`, and the commands by which `shoal import` writes.
+
+use crate::{
+    Item, ProgramError, Workspace,
+    expiry::Expiry,
+    is, limits,
+    number::integer,
+    program::call,
+    rdb::{self, Decoded, RdbError, Unsupported},
+    table::{self, prelude::*},
+    transaction::groups,
+    words,
+};
+use bytes::Bytes;
+use shoal_proto::types::{Collection, MAX_ELEMENTS, Output, Value};
+use std::time::Duration;
+
+pub(crate) const COMMANDS: &[Command] = &[
+    Command::read("DUMP", 2, dump).doc("key", "Serializes a value in Redis's format").flags(KEYSPACE),
+    Command::write("RESTORE", -4, Event::generic("restore"), restore)
+        .doc(
+            "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
+            "Stores a value from DUMP",
+        )
+        .uses(KeyUse::Overwrite)
+        .flags(KEYSPACE | DANGEROUS | DENY_OOM | DECODES)
+        .route(Route::Plain(Plain::Restore)),
+    Command::write("RESTORE-ASKING", -4, Event::generic("restore"), restore)
+        .doc(
+            "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
+            "Stores a value from DUMP, as RESTORE does",
+        )
+        .uses(KeyUse::Overwrite)
+        .flags(KEYSPACE | DANGEROUS | DENY_OOM | ASKING | DECODES)
+        .group("server")
+        .route(Route::Plain(Plain::Restore)),
+    Command::internal("SHOAL.REPLAY", -5, Event::NONE, replay)
+        .doc(
+            "key count command [argument ...] [count command [argument ...] ...]",
+            "Repeats another server's edits of a value, all or none",
+        )
+        .flags(KEYSPACE | WRITE | ADMIN | DENY_OOM)
+        .route(Route::Atomic),
+    Command::write("SHOAL.RESTORE", 4, Event::generic("restore"), restore_collection)
+        .doc("key unix-time-milliseconds collection", "Stores a collection from SHOAL.DUMP")
+        .flags(KEYSPACE | DANGEROUS | DENY_OOM | DECODES),
+    Command::read("SHOAL.DUMP", 2, dump_with_expiry)
+        .doc("key", "Reads the type, the encoding and the expiry of a value")
+        .flags(KEYSPACE | NO_SCRIPT)
+        .route(Route::Read),
+];
+
+const BAD_FORMAT: ProgramError = ProgramError::Invalid("Bad data format");
+
+/// The TTL and the options of `RESTORE key ttl payload [option...]`.
+pub struct RestoreOptions {
+    /// The value replaces any other.
+    pub replaces: bool,
+    /// The expiry of the value.
+    pub expiry: Expiry,
+}
+
+impl RestoreOptions {
+    /// It checks `IDLETIME` and `FREQ`, and ignores them: each owner counts uses itself.
+    pub fn parse(arguments: &[Bytes]) -> Result<Self, ProgramError> {
+        let (mut replaces, mut is_absolute, mut has_usage) = (false, false, false);
+        let mut options = words(&arguments[4..]);
+        while let Some(option) = options.next() {
+            if is(option, "REPLACE") {
+                replaces = true;
+            } else if is(option, "ABSTTL") {
+                is_absolute = true;
+            } else {
+                check_usage(option, options.next().filter(|_| !has_usage).ok_or(ProgramError::Syntax)?)?;
+                has_usage = true;
+            }
+        }
+        Ok(Self { replaces, expiry: expiry(&arguments[2], is_absolute)? })
+    }
+}
+
+fn check_usage(option: &[u8], amount: &[u8]) -> Result<(), ProgramError> {
+    let idle_time = (i64::MAX, "Invalid IDLETIME value, must be >= 0");
+    let frequency = (255, "Invalid FREQ value, must be >= 0 and <= 255");
+    let (most, error) = crate::keyword(option, &[("IDLETIME", idle_time), ("FREQ", frequency)])?;
+    if (0..=most).contains(&integer(amount)?) { Ok(()) } else { Err(ProgramError::Invalid(error)) }
+}
+
+fn expiry(millis: &[u8], is_absolute: bool) -> Result<Expiry, ProgramError> {
+    match integer(millis)? {
+        ..0 => Err(ProgramError::Invalid("Invalid TTL value, must be >= 0")),
+        0 => Ok(Expiry::Never),
+        millis if is_absolute => Ok(Expiry::At(rdb::instant(millis))),
+        millis => Ok(Expiry::After(Duration::from_millis(millis.unsigned_abs()))),
+    }
+}
+
+fn dump(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
+    let Some(Item { value, .. }) = workspace.item(&arguments[1])?.cloned() else { return Ok(Output::Nil) };
+    workspace.charge(work(&value))?;
+    Ok(Output::Bulk(rdb::to_payload(&value, workspace.now()).into()))
+}
+
+/// One read gives a backup the value and the expiry of the same version.
+fn dump_with_expiry(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
+    let Some(Item { value, expires_at }) = workspace.item(&arguments[1])? else { return Ok(Output::Nil) };
+    Ok(Output::Array(vec![
+        Output::Status(value.value_type().name().into()),
+        Output::Bulk(value.collection().map_or_else(|| value.to_bytes(), |it| it.encode().into())),
+        Output::Integer(expires_at.map_or(0, |at| at.0.cast_signed())),
+    ]))
+}
+
+fn restore(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
+    let options = RestoreOptions::parse(arguments)?;
+    if workspace.item(&arguments[1])?.is_some() && !options.replaces {
+        return Err(ProgramError::Coded("BUSYKEY Target key name already exists."));
+    }
+    // Before the work, since a payload that fails has cost as much.
+    workspace.charge(arguments[3].len())?;
+    store(workspace, &arguments[1], rdb::from_payload(&arguments[3]), options.expiry)
+}
+
+/// Takes Shoal's own encoding, in which even the largest collection fits an argument.
+fn restore_collection(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
+    workspace.charge(arguments[3].len())?;
+    let sent = Collection::decode(&arguments[3])
+        .filter(|it| it.elements().len() <= MAX_ELEMENTS)
+        .ok_or(BAD_FORMAT)?;
+    let decoded = rdb::validated(sent.value_type(), sent.elements().iter().collect());
+    store(workspace, &arguments[1], decoded, expiry(&arguments[2], true)?)
+}
+
+fn store(
+    workspace: &mut Workspace<'_>,
+    key: &[u8],
+    decoded: Result<Decoded, RdbError>,
+    expiry: Expiry,
+) -> Result<Output, ProgramError> {
+    let value = match decoded {
+        Ok(Ok(value)) => value,
+        Err(RdbError::Checksum) => {
+            return Err(ProgramError::Invalid("DUMP payload version or checksum are wrong"));
+        }
+        Err(_) | Ok(Err(Unsupported::Empty)) => return Err(BAD_FORMAT),
+        Ok(Err(what)) => return Err(ProgramError::Described(format!("this store holds no {what}"))),
+    };
+    workspace.charge(work(&value))?;
+    let now = workspace.now();
+    let has_ended = value.collection().is_some_and(|hash| hash.live(now).next().is_none());
+    let expires_at = if has_ended { Some(now) } else { expiry.instant(now, None) };
+    workspace.set(key, Item { value, expires_at }).map(|()| Output::ok())
+}
+
+fn work(value: &Value) -> usize {
+    value.size() + limits::ELEMENT_WORK_BYTES * value.collection().map_or(0, |it| it.elements().len())
+}
+
+/// An edit that arrives late may find its key or a field expired or evicted. It then fails, where by itself it would create
+/// a part of the value without its expiry.
+fn replay(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
+    let (key, mut unread, now) = (&arguments[1], arguments.len() - 2, workspace.now());
+    for edit in groups(&arguments[2..]) {
+        if !is_replayable(edit) || edit.get(1) != Some(key) {
+            return Err(ProgramError::Syntax);
+        }
+        let is_whole = |item: &&Item| item.value.collection().is_none_or(|hash| hash.expired(now) == 0);
+        workspace
+            .item(key)?
+            .filter(is_whole)
+            .ok_or(ProgramError::Invalid("the key is missing, or a field has expired"))?;
+        call(workspace, edit)?;
+        unread -= 1 + edit.len();
+    }
+    if unread == 0 { Ok(Output::ok()) } else { Err(ProgramError::Syntax) }
+}
+
+/// Whether `SHOAL.REPLAY` takes the command: its effect follows from the value of its one key alone, exactly as in Redis.
+#[must_use]
+pub fn is_replayable(arguments: &[Bytes]) -> bool {
+    table::find(arguments).is_some_and(|command| command.has(REPLAYABLE))
+}

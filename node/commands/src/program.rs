@@ -1,0 +1,204 @@
+//! Runs programs, and answers the coordinator's questions about them. A program is one command with its keys.
+
+use crate::{
+    Cell, Item, ProgramError, TOO_MUCH, Workspace, acl, event, limits,
+    table::{self, Command, flags::*},
+    transaction,
+};
+use bytes::Bytes;
+use shoal_proto::types::{Key, NamedKey, Output, Program, Tag, UnixMillis, Value};
+use std::{collections::BTreeSet, ops::Deref, sync::Arc};
+
+/// The row of a command that a leader can run.
+fn find(arguments: &[Bytes]) -> Option<&'static Command> {
+    table::find(arguments).filter(|command| command.code.is_some() && !command.has(SCRIPT_CODE))
+}
+
+/// A program with the row of its command. A leader looks the name up once, and then asks this.
+#[derive(Debug, Clone)]
+pub struct Call {
+    program: Arc<Program>,
+    command: Option<&'static Command>,
+}
+
+impl Call {
+    /// Looks up the command of `program`.
+    #[must_use]
+    pub fn new(program: Arc<Program>) -> Self {
+        Self { command: find(&program.arguments), program }
+    }
+
+    /// Runs the program. An error is an output, too, and has changed nothing.
+    pub fn run(&self, workspace: &mut Workspace<'_>) -> Output {
+        let command = self.command.ok_or(ProgramError::UnknownCommand);
+        command.and_then(|command| run(command, workspace, &self.arguments)).unwrap_or_else(Output::from)
+    }
+
+    /// Whether it may compute for milliseconds.
+    #[must_use]
+    pub fn is_slow(&self) -> bool {
+        is_slow_as(self.command, self)
+    }
+
+    /// Whether it waits for an element if it finds none.
+    #[must_use]
+    pub fn is_blocking(&self) -> bool {
+        self.command.is_some_and(|command| command.has(BLOCKING))
+    }
+
+    /// The keys that its commands delete by name. Those of scripts are unknown.
+    pub fn deleted_keys(&self) -> impl Iterator<Item = &Key> {
+        calls(self.command, self)
+            .filter(|(command, _)| command.event.is_deletion())
+            .flat_map(|(_, arguments)| self.keys.iter().filter(|named| arguments[1..].contains(&named.name)))
+            .map(|named| &named.key)
+    }
+}
+
+impl Deref for Call {
+    type Target = Program;
+
+    fn deref(&self) -> &Program {
+        &self.program
+    }
+}
+
+/// Runs one command.
+///
+/// # Errors
+/// That of the command, which has then changed nothing.
+pub fn call(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
+    run(find(arguments).ok_or(ProgramError::UnknownCommand)?, workspace, arguments)
+}
+
+/// The same, for a caller that has the row.
+pub(crate) fn run(
+    command: &Command,
+    workspace: &mut Workspace<'_>,
+    arguments: &[Bytes],
+) -> Result<Output, ProgramError> {
+    let code = command.code.ok_or(ProgramError::UnknownCommand)?;
+    if !command.takes(arguments.len()) {
+        return Err(ProgramError::Arity(command.name));
+    }
+    if let Some(restriction) = workspace.restriction.as_ref().filter(|_| !command.has(NO_SCRIPT)) {
+        restriction.check_call(command, arguments)?;
+    }
+    workspace.demand.begin(command);
+    let result = match command.has(NO_SCRIPT) {
+        true => workspace.all_or_nothing(|workspace| code(workspace, arguments)),
+        // A snapshot would share the value, so that each `APPEND` of a transaction would copy it.
+        false => code(workspace, arguments),
+    };
+    workspace.demand.end(command);
+    if workspace.raises_events {
+        let changes = std::mem::take(&mut workspace.changes);
+        if result.is_ok() {
+            event::raise(workspace, command, arguments, changes);
+        }
+    }
+    result
+}
+
+/// Runs a program that only reads, on the values that plain reads have found under its keys. `seed` decides what it draws.
+#[must_use]
+pub fn inspect(
+    program: &Program,
+    values: impl IntoIterator<Item = Option<Value>>,
+    now: UnixMillis,
+    seed: u64,
+) -> Output {
+    let mut items = values.into_iter().map(|value| Some(Item { value: value?, expires_at: None }));
+    let cell = |_: &_| Cell { item: items.next().flatten(), ..Cell::default() };
+    let mut workspace = Workspace::new(&program.keys, now, Tag::from_bits(seed).unwrap_or(Tag::FIRST), cell);
+    let output = call(&mut workspace, &program.arguments).unwrap_or_else(Output::from);
+    if output.bytes() > limits::RESP_ANSWER_BYTES { ProgramError::Invalid(TOO_MUCH).into() } else { output }
+}
+
+/// Runs a command that changes nothing, and that has no key or one which holds `item`.
+///
+/// # Errors
+/// That of the command.
+pub fn evaluate(
+    command: &Command,
+    program: &Program,
+    mut item: Option<Item>,
+    now: UnixMillis,
+) -> Result<Output, ProgramError> {
+    let cell = |_: &NamedKey| Cell { item: item.take(), ..Cell::default() };
+    run(command, &mut Workspace::new(&program.keys, now, Tag::FIRST, cell), &program.arguments)
+}
+
+/// The error that a command finds in its arguments before it reads a key.
+#[must_use]
+pub fn argument_error(command: &Command, arguments: &[Bytes], now: UnixMillis) -> Option<ProgramError> {
+    let mut keyless = Workspace::new(&[], now, Tag::FIRST, |_| Cell::default());
+    let error = command.runs_in_programs().then(|| run(command, &mut keyless, arguments).err())?;
+    error.filter(|error| *error != ProgramError::UndeclaredKey)
+}
+
+fn is_read(command: &Command) -> bool {
+    command.runs_in_programs() && !command.may_write()
+}
+
+/// Whether `program` is a command that only reads.
+#[must_use]
+pub fn is_query(program: &Program) -> bool {
+    find(&program.arguments).is_some_and(is_read)
+}
+
+/// Whether `program` changes no key, whatever it finds. Any number of attempts at it may run.
+#[must_use]
+pub fn is_read_only(program: &Program) -> bool {
+    let only_reads =
+        |arguments| find(acl::unrestricted(arguments)).is_some_and(|it| it.has(READ_ONLY) || is_read(it));
+    match transaction::is_exec(&program.arguments) {
+        true => transaction::nested(&program.arguments).all(only_reads),
+        false => program.is_read() || only_reads(&program.arguments),
+    }
+}
+
+/// Whether `program` takes keys of several slots.
+#[must_use]
+pub fn crosses_slots(program: &Program) -> bool {
+    find(&program.arguments).is_some_and(|command| command.has(CROSSES_SLOTS))
+}
+
+/// The keys that a command on several slots may change.
+#[must_use]
+pub fn changed_keys(program: &Program) -> BTreeSet<&Key> {
+    let command = find(&program.arguments);
+    let writes = |place: &usize| command.is_some_and(|command| command.declared_use(*place).writes());
+    (0..program.keys.len()).filter(writes).map(|place| &program.keys[place].key).collect()
+}
+
+/// Whether `program` may compute for milliseconds.
+#[must_use]
+pub fn is_slow(program: &Program) -> bool {
+    is_slow_as(find(&program.arguments), program)
+}
+
+/// The same, for a caller that has the row.
+#[must_use]
+pub fn is_slow_as(command: Option<&'static Command>, program: &Program) -> bool {
+    let is_large = || program.bytes() > limits::QUICK_PAYLOAD_BYTES;
+    program.arguments.len() > limits::QUICK_ARGUMENTS
+        || calls(command, program)
+            .any(|(command, _)| command.has(COMPUTES) || (command.has(DECODES) && is_large()))
+}
+
+/// Whether a client may cache what `program` returns: it runs a read or a script.
+#[must_use]
+pub fn may_read(program: &Program) -> bool {
+    calls(find(&program.arguments), program).any(|(command, _)| is_read(command) || command.has(SCRIPTING))
+}
+
+/// The command of `program` and those within it, with their arguments.
+fn calls<'a>(
+    command: Option<&'static Command>,
+    program: &'a Program,
+) -> impl Iterator<Item = (&'static Command, &'a [Bytes])> {
+    let nested =
+        transaction::nested(&program.arguments).filter_map(|arguments| Some((find(arguments)?, arguments)));
+    command.map(|command| (command, &program.arguments[..])).into_iter().chain(nested)
+}

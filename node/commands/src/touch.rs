@@ -1,0 +1,82 @@
+//! The change of expiry that a coordinator asks for when the value is an edit, or the change has a condition.
+
+use crate::{Item, ProgramError, Workspace, number::integer, table::prelude::*};
+use bytes::Bytes;
+use shoal_proto::types::{Key, Output, Program, Tag, UnixMillis, Value};
+use std::ops::RangeInclusive;
+
+const NAME: &str = "SHOAL.TOUCH";
+
+pub(crate) const COMMANDS: &[Command] = &[Command::internal(NAME, 6, Event::EXPIRY, touch)];
+
+/// Orders expiries: no expiry is the latest.
+#[must_use]
+pub fn rank(expires_at: Option<UnixMillis>) -> i64 {
+    expires_at.map_or(i64::MAX, |at| at.min(UnixMillis::MAX).0 as i64)
+}
+
+fn expiry(rank: i64) -> Option<UnixMillis> {
+    (rank != i64::MAX).then(|| UnixMillis(rank.unsigned_abs()))
+}
+
+/// Changes the expiry of `key` if the [`rank`] of its present one is `replaceable`.
+#[must_use]
+pub fn program(
+    key: Key,
+    expires_at: Option<UnixMillis>,
+    replaceable: RangeInclusive<i64>,
+    reads: bool,
+) -> Program {
+    let numbers = [rank(expires_at), *replaceable.start(), *replaceable.end(), reads.into()];
+    Program::on(key, NAME, numbers.map(|number| number.to_string().into()))
+}
+
+/// What [`program`] has done to a key that had a value.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Touched {
+    /// The expiry was replaced.
+    pub is_changed: bool,
+    /// The expiry afterwards.
+    pub expires_at: Option<UnixMillis>,
+    /// The value; empty unless the program reads.
+    pub value: Value,
+    /// Its revision afterwards, if the program reads.
+    pub revision: Option<Tag>,
+}
+
+impl Touched {
+    /// Reads the output of [`program`]; `None` if the key had no value.
+    #[must_use]
+    pub fn of(output: Output) -> Option<Self> {
+        use Output::{Array, Bulk, Integer};
+        let Array(parts) = output else { return None };
+        let [Integer(changed), Integer(rank), Bulk(value), Integer(revision)] = &parts[..] else {
+            return None;
+        };
+        let (value, revision) = (Value::new(value.clone()).ok()?, Tag::from_bits(revision.cast_unsigned()));
+        Some(Self { is_changed: *changed != 0, expires_at: expiry(*rank), value, revision })
+    }
+}
+
+/// `SHOAL.TOUCH key rank lowest highest reads`
+fn touch(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
+    let (key, number) = (&arguments[1], |at: usize| integer(&arguments[at]));
+    let Some(Item { value, mut expires_at }) =
+        if number(5)? == 0 { workspace.item(key) } else { workspace.get(key) }?.cloned()
+    else {
+        return Ok(Output::Nil);
+    };
+    let is_changed = (number(3)?..=number(4)?).contains(&rank(expires_at));
+    if is_changed && expires_at != expiry(number(2)?) {
+        expires_at = expiry(number(2)?);
+        workspace.set(key, Item { value: value.clone(), expires_at })?;
+    }
+    let (value, revision) =
+        if number(5)? == 0 { Default::default() } else { (value, workspace.revision(key)?) };
+    Ok(Output::Array(vec![
+        Output::Integer(is_changed.into()),
+        Output::Integer(rank(expires_at)),
+        Output::Bulk(value.into_bytes()),
+        Output::Integer(revision.map_or(0, Tag::to_bits).cast_signed()),
+    ]))
+}

@@ -1,0 +1,300 @@
+//! The keys of one program, as it reads and changes them.
+
+use crate::{ProgramError, acl::Restriction, demand::Demand, effect::Effects, event::Change, limits};
+use bytes::Bytes;
+use shoal_proto::types::{Databases, MAX_VALUE_BYTES, NamedKey, Tag, UnixMillis, Value, ValueTooLong};
+use smallvec::SmallVec;
+use std::{fmt, sync::Arc, time::Duration};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+/// A live value.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Item {
+    /// A string or a collection.
+    pub value: Value,
+    /// When it expires; `None` never.
+    pub expires_at: Option<UnixMillis>,
+}
+
+/// One key of a [`Workspace`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Cell {
+    /// Its value, if it has one.
+    pub item: Option<Item>,
+    /// The revision by which clients know this value; `None` if the round has changed it.
+    pub revision: Option<Tag>,
+    /// The round stores the key under its ballot, whether it changes or not.
+    pub is_rewritten: bool,
+    /// The program has changed it.
+    pub is_changed: bool,
+    /// The program has told the ballot as its revision, so no later program of the round may change it.
+    pub is_final: bool,
+}
+
+/// Tells a script that its time is over. The caller has the clock.
+pub trait TimeLimit: fmt::Debug + Send + Sync {
+    /// Whether the script must end.
+    fn is_over(&self) -> bool;
+
+    /// How much of the time has passed.
+    fn elapsed(&self) -> Duration {
+        Duration::ZERO
+    }
+}
+
+/// All that a program sees. A clone is cheap, and serves to undo changes.
+#[derive(Debug, Clone)]
+pub struct Workspace<'a> {
+    keys: &'a [NamedKey],
+    /// Parallel to the keys. Of several names for one key, all use the cell of the first.
+    cells: SmallVec<[Cell; 1]>,
+    now: UnixMillis,
+    ballot: Tag,
+    ends_round: bool,
+    /// The steps that scripts have taken. Those of one transaction share a limit.
+    pub script_steps: usize,
+    /// Ends scripts whose steps are slow: one instruction may compare megabytes.
+    pub time_limit: Option<Arc<dyn TimeLimit>>,
+    /// Tells a script which database has its keys.
+    #[doc(hidden)]
+    pub databases: Databases,
+    /// Set while a script of a restricted user runs.
+    pub(crate) restriction: Option<Arc<Restriction>>,
+    /// Bytes of values that the program has copied or scanned. A script takes them, and pays for them in steps.
+    pub(crate) work: usize,
+    draws: u64,
+    #[doc(hidden)]
+    pub effects: Effects,
+    #[doc(hidden)]
+    pub demand: Demand,
+    /// The newest change of any key in the vnode that has left no trace.
+    #[doc(hidden)]
+    pub dropped: Option<Tag>,
+    /// Commands add keyspace events to the effects.
+    #[doc(hidden)]
+    pub raises_events: bool,
+    /// If so, what the running command has changed.
+    pub(crate) changes: Vec<Change<'a>>,
+}
+
+impl<'a> Workspace<'a> {
+    /// The workspace of a program with these keys, in the round of `ballot`.
+    pub fn new(
+        keys: &'a [NamedKey],
+        now: UnixMillis,
+        ballot: Tag,
+        cell: impl FnMut(&NamedKey) -> Cell,
+    ) -> Self {
+        Self {
+            keys,
+            cells: keys.iter().map(cell).collect(),
+            now,
+            ballot,
+            ends_round: false,
+            script_steps: 0,
+            time_limit: None,
+            databases: Databases::default(),
+            restriction: None,
+            work: 0,
+            draws: 0,
+            effects: Effects::default(),
+            demand: Demand::default(),
+            dropped: None,
+            raises_events: false,
+            changes: Vec::new(),
+        }
+    }
+
+    /// The cluster's time. It stands still while a program runs.
+    #[must_use]
+    pub fn now(&self) -> UnixMillis {
+        self.now
+    }
+
+    /// The round's ballot. Its [ticks](Tag::ticks) are larger than those of every earlier round on these keys.
+    #[must_use]
+    pub fn ballot(&self) -> Tag {
+        self.ballot
+    }
+
+    /// The value of a key, of any type.
+    ///
+    /// # Errors
+    /// When the program has not declared the key. The same holds for every other method that takes a name.
+    pub fn item(&self, name: &[u8]) -> Result<Option<&Item>, ProgramError> {
+        Ok(self.cells[self.place(name)?].item.as_ref())
+    }
+
+    /// The value of a key, which must be a string.
+    pub fn get(&self, name: &[u8]) -> Result<Option<&Item>, ProgramError> {
+        match self.item(name)? {
+            Some(item) if item.value.collection().is_some() => Err(ProgramError::WrongType),
+            item => Ok(item),
+        }
+    }
+
+    /// A number under `bound`, by chance. The ballot seeds it.
+    pub fn draw(&mut self, bound: usize) -> usize {
+        self.draws += 1;
+        (xxh3_64_with_seed(&self.draws.to_le_bytes(), self.ballot.to_bits()) % bound as u64) as usize
+    }
+
+    /// The bytes of a key's value; none if it has no value.
+    pub fn bytes(&self, name: &[u8]) -> Result<Bytes, ProgramError> {
+        Ok(self.get(name)?.map(|item| item.value.to_bytes()).unwrap_or_default())
+    }
+
+    /// Pads a value with zeros to at least `len` bytes, and lets `change` alter it. The expiry stays. Of several edits in a
+    /// row, only the first copies the value.
+    pub fn edit<T>(
+        &mut self,
+        name: &[u8],
+        len: usize,
+        change: impl FnOnce(&mut [u8]) -> T,
+    ) -> Result<T, ProgramError> {
+        if len > MAX_VALUE_BYTES {
+            return Err(ValueTooLong { len }.into());
+        }
+        let held = self.get(name)?.map(|item| &item.value);
+        let len = len.max(held.map_or(0, |value| value.as_bytes().len()));
+        let reused = held.filter(|value| value.is_unique()).map_or(0, |value| value.as_bytes().len());
+        self.charge(len - reused)?;
+        let (value, expires_at) =
+            self.delete(name)?.map(|item| (item.value, item.expires_at)).unwrap_or_default();
+        let mut bytes = Vec::from(value.into_bytes());
+        bytes.resize(len, 0);
+        let result = change(&mut bytes);
+        self.set(name, Item { value: Value::new(bytes)?, expires_at }).map(|()| result)
+    }
+
+    /// Counts bytes that a command is about to copy or scan.
+    ///
+    /// # Errors
+    /// When the program would exceed [`limits::PROGRAM_WORK_BYTES`].
+    pub fn charge(&mut self, bytes: usize) -> Result<(), ProgramError> {
+        if bytes > limits::PROGRAM_WORK_BYTES - self.work {
+            return Err(ProgramError::TooMuchWork);
+        }
+        self.work += bytes;
+        self.ends_round |= self.work > limits::SHARED_ROUND_WORK_BYTES;
+        Ok(())
+    }
+
+    /// Stores a value. One that has expired already deletes the key.
+    pub fn set(&mut self, name: &[u8], item: Item) -> Result<(), ProgramError> {
+        let expires_at = item.expires_at.map(|at| at.min(UnixMillis::MAX));
+        let is_live = expires_at.is_none_or(|at| at > self.now);
+        self.replace(name, is_live.then_some(Item { expires_at, ..item })).map(drop)
+    }
+
+    /// Deletes a key, and returns its value.
+    pub fn delete(&mut self, name: &[u8]) -> Result<Option<Item>, ProgramError> {
+        self.replace(name, None)
+    }
+
+    /// Whether the key still has the value that a client read as `revision`; `None` asks whether it has no value.
+    pub fn has_revision(&self, name: &[u8], revision: Option<Tag>) -> Result<bool, ProgramError> {
+        let cell = &self.cells[self.place(name)?];
+        Ok(if revision.is_some() {
+            cell.item.is_some() && cell.revision == revision
+        } else {
+            cell.item.is_none()
+        })
+    }
+
+    /// The revision to tell a client of the key's value. Call it after the program's last change of the key.
+    pub fn revision(&mut self, name: &[u8]) -> Result<Option<Tag>, ProgramError> {
+        let place = self.place(name)?;
+        let cell = &mut self.cells[place];
+        if cell.item.is_none() {
+            return Ok(None);
+        }
+        cell.is_final |= cell.is_rewritten;
+        Ok(if cell.is_rewritten { Some(self.ballot) } else { cell.revision })
+    }
+
+    /// The newest change that a key without a value may have had.
+    pub(crate) fn last_change(&self, name: &[u8]) -> Result<Option<Tag>, ProgramError> {
+        let cell = &self.cells[self.place(name)?];
+        Ok(cell.revision.or(cell.is_rewritten.then_some(self.ballot)).max(self.dropped))
+    }
+
+    /// The tag that every later change of a key without a value exceeds.
+    pub(crate) fn unchanged_through(&mut self, name: &[u8]) -> Result<Option<Tag>, ProgramError> {
+        let place = self.place(name)?;
+        let cell = &mut self.cells[place];
+        cell.is_final |= cell.is_rewritten;
+        let skew = if cell.is_rewritten { 0 } else { limits::WATCH_SKEW.as_millis() as u64 };
+        let ticks = self.ballot.ticks().saturating_sub(Tag::first_tick(UnixMillis(skew)));
+        Ok(Tag::from_ticks(ticks, self.ballot.writer()).max(self.last_change(name)?))
+    }
+
+    /// Leaves later programs to the next round, so that earlier ones do not wait for many that are slow.
+    pub fn end_round(&mut self) {
+        self.ends_round = true;
+    }
+
+    /// Whether the program has called [`Workspace::end_round`].
+    #[must_use]
+    pub fn ends_round(&self) -> bool {
+        self.ends_round
+    }
+
+    /// Each key once, as the program has left it.
+    pub fn cells(&self) -> impl Iterator<Item = (&'a NamedKey, &Cell)> {
+        let each = self.keys.iter().zip(&self.cells).enumerate();
+        each.filter(|(place, (named, _))| self.first_place(named) == Some(*place)).map(|(_, each)| each)
+    }
+
+    /// Whether a command that needs free memory has changed this key.
+    #[doc(hidden)]
+    pub fn needs_room(&self, named: &NamedKey) -> bool {
+        self.first_place(named).is_some_and(|place| self.demand.needs_room(place))
+    }
+
+    /// Runs `step`, and undoes its changes if it fails.
+    ///
+    /// # Errors
+    /// That of `step`.
+    pub fn all_or_nothing<T, E>(&mut self, step: impl FnOnce(&mut Self) -> Result<T, E>) -> Result<T, E> {
+        let (before, effects) = (self.cells.clone(), self.effects.list.len());
+        step(self).inspect_err(|_| {
+            self.cells = before;
+            self.effects.list.truncate(effects);
+        })
+    }
+
+    /// The record of what the running command does to a key, if commands raise events.
+    pub(crate) fn change_of(&mut self, name: &[u8]) -> Option<&mut Change<'a>> {
+        let place = self.raises_events.then(|| self.place(name).ok())??;
+        let (key, expiry) = (&self.keys[place], self.cells[place].item.as_ref().map(|it| it.expires_at));
+        if !self.changes.iter().any(|change| change.key == key) {
+            self.changes.push(Change::none(key, expiry));
+        }
+        self.changes.iter_mut().find(|change| change.key == key)
+    }
+
+    fn replace(&mut self, name: &[u8], item: Option<Item>) -> Result<Option<Item>, ProgramError> {
+        let place = self.place(name)?;
+        self.demand.note_change(place);
+        if let Some(change) = self.change_of(name) {
+            change.after = item.as_ref().map(|it| it.expires_at);
+        }
+        let cell = &mut self.cells[place];
+        // A missing key gets a tombstone, too: the owners of this round may have evicted a value that another still holds.
+        (cell.revision, cell.is_rewritten, cell.is_changed) = (None, true, true);
+        Ok(std::mem::replace(&mut cell.item, item))
+    }
+
+    fn place(&self, name: &[u8]) -> Result<usize, ProgramError> {
+        let named = self.keys.iter().find(|named| named.name == name);
+        if let Some((restriction, named)) = self.restriction.as_ref().zip(named) {
+            restriction.check_key(&named.key)?;
+        }
+        named.and_then(|named| self.first_place(named)).ok_or(ProgramError::UndeclaredKey)
+    }
+
+    fn first_place(&self, named: &NamedKey) -> Option<usize> {
+        self.keys.iter().position(|other| other.key == named.key)
+    }
+}
