@@ -376,8 +376,16 @@ fn a_long_script_whose_time_is_over_changes_nothing_and_a_short_one_goes_on() {
         |_| None,
     );
     let late = Output::Error("ERR Script exceeded the limit of its time and changed nothing".into());
-    assert_eq!(made.decisions, [count(1), Decision::Done(late)]);
+    assert_eq!(made.decisions, [count(1), Decision::Done(late.clone())]);
     assert_eq!(made.edits, [(key("a"), edit(FLOOR, NOW, "1"))]);
+
+    // A transaction fails as a whole, so that its coordinator may run it again.
+    let mut bundle = shoal_commands::transaction::Bundle::default();
+    scripts.iter().for_each(|script| bundle.push(&script.program).unwrap());
+    let transaction = [operation(1, bundle.finish(&[]).unwrap())];
+    let circumstances = Circumstances { time_limit: Some(Arc::new(Over)), ..calm() };
+    let made = propose(&evidence(&promises), &transaction, circumstances, |_| None);
+    assert_eq!((made.decisions, made.edits), (vec![Decision::Done(late)], Vec::new()));
 }
 
 #[test]
