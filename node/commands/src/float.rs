@@ -4,6 +4,11 @@
 //! to 17 decimals as far as 128 bits hold them, which is up to 10^21. Larger ones are sums of doubles.
 
 use crate::{ProgramError, limits};
+use std::{
+    cmp::Ordering,
+    fmt,
+    ops::{Add, Sub},
+};
 
 const DECIMALS: usize = 17;
 const ONE: u128 = 10_u128.pow(DECIMALS as u32);
@@ -50,24 +55,73 @@ pub(crate) fn text(number: f64) -> String {
 
 /// The sum without an exponent or trailing zeros.
 pub(crate) fn sum(a: &[u8], b: &[u8]) -> Result<String, ProgramError> {
-    let (a, b) = parse(a).zip(parse(b)).ok_or(NOT_FLOAT)?;
-    let rounded = a.rounded + b.rounded;
-    if !rounded.is_finite() {
-        return Err(ProgramError::Invalid("increment would produce NaN or Infinity"));
-    }
-    Ok(a.units.zip(b.units).and_then(|(a, b)| a.checked_add(b)).map_or_else(|| rounded.to_string(), print))
+    let (a, b) = Decimal::parse(a).zip(Decimal::parse(b)).ok_or(NOT_FLOAT)?;
+    let sum = Some(a + b).filter(|sum| sum.rounded.is_finite());
+    Ok(sum.ok_or(ProgramError::Invalid("increment would produce NaN or Infinity"))?.to_string())
 }
 
-struct Float {
+/// A number that is exact where it can be.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Decimal {
     rounded: f64,
     /// In units of the last decimal, if that fits.
     units: Option<i128>,
 }
 
-fn parse(text: &[u8]) -> Option<Float> {
-    let text = std::str::from_utf8(Some(text).filter(|text| text.len() <= limits::FLOAT_BYTES)?).ok()?;
-    let rounded = text.parse().ok().filter(|number: &f64| !number.is_nan())?;
-    Some(Float { rounded, units: units(text) })
+impl Decimal {
+    /// A number that is only as exact as a double.
+    pub(crate) const fn from_double(rounded: f64) -> Self {
+        Self { rounded, units: None }
+    }
+
+    pub(crate) fn parse(text: &[u8]) -> Option<Self> {
+        let text = std::str::from_utf8(Some(text).filter(|text| text.len() <= limits::FLOAT_BYTES)?).ok()?;
+        let rounded = text.parse().ok().filter(|number: &f64| !number.is_nan())?;
+        Some(Self { units: units(text), ..Self::from_double(rounded) })
+    }
+}
+
+impl Add for Decimal {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        let units = self.units.zip(other.units).and_then(|(a, b)| a.checked_add(b));
+        Self { rounded: self.rounded + other.rounded, units }
+    }
+}
+
+impl Sub for Decimal {
+    type Output = Self;
+
+    fn sub(self, other: Self) -> Self {
+        let units = self.units.zip(other.units).and_then(|(a, b)| a.checked_sub(b));
+        Self { rounded: self.rounded - other.rounded, units }
+    }
+}
+
+impl PartialOrd for Decimal {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        match self.units.zip(other.units) {
+            Some((a, b)) => Some(a.cmp(&b)),
+            None => self.rounded.partial_cmp(&other.rounded),
+        }
+    }
+}
+
+impl PartialEq for Decimal {
+    fn eq(&self, other: &Self) -> bool {
+        self.partial_cmp(other) == Some(Ordering::Equal)
+    }
+}
+
+/// Without an exponent or trailing zeros.
+impl fmt::Display for Decimal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.units {
+            Some(units) => f.write_str(&print(units)),
+            None => self.rounded.fmt(f),
+        }
+    }
 }
 
 fn units(text: &str) -> Option<i128> {
