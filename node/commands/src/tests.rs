@@ -65,6 +65,21 @@ fn strings_are_stored_under_conditions_and_edited() {
 }
 
 #[test]
+fn increx_keeps_a_number_within_its_bounds() {
+    check(&[
+        ("INCREX a; INCREX a BYINT 5 UBOUND 3; INCREX a BYINT 5 UBOUND 3 SATURATE", "1 1 1 0 3 2"),
+        ("INCREX a BYINT 5 UBOUND 3 EX 9; EXISTS a; INCREX a LBOUND 4 SATURATE", "0 0 0 4 4"),
+        ("INCREX a BYFLOAT 0.1; INCREX a BYFLOAT 0.2 UBOUND 0.3; GET a", "0.1 0.1 0.3 0.2 '0.3'"),
+        ("INCREX a BYFLOAT 8.1; INCREX a BYFLOAT 1 UBOUND 2.5 SATURATE", "8.1 8.1 2.5 -5.6"),
+        ("INCREX a EX 9 ENX; INCREX a EX 50 ENX; TTL a; INCREX a PERSIST; TTL a", "1 1 2 1 9 3 1 -1"),
+        ("INCREX a; INCREX a EXAT 1; EXISTS a", "1 1 2 1 0"),
+        ("SET a 9223372036854775807; INCREX a", "OK 9223372036854775807 0"),
+        ("SET a 1; INCREX a UBOUND -9223372036854775808 SATURATE", "OK ERR applied increment would overflow"),
+        ("INCREX a ENX; INCREX a EX 1 EX 1", "ERR ENX flag requires an expiration ERR syntax error"),
+    ]);
+}
+
+#[test]
 fn strings_are_compared_by_value_or_digest() {
     check(&[
         (

@@ -95,7 +95,7 @@ def are_close(name, ours, theirs):
     if times := TIMES.fullmatch(name):
         unit = 1000 if times[1] else 1
         return a > 0 and 0 < b < FIRST_INSTANT * unit and abs(a - b) < 10 * servers.PATIENCE * unit
-    if name.endswith("INCRBYFLOAT") and math.isclose(a, b, rel_tol=1e-15):
+    if name.endswith(("INCRBYFLOAT", "INCREX")) and math.isclose(a, b, rel_tol=1e-15):
         raise Rounded
     if (ours, theirs) == (f":{2**63 - 1}", f":{-(2**63)}"):
         # In a script, C converts 2^63 to an integer as the processor likes.

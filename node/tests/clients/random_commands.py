@@ -54,6 +54,7 @@ PHRASES = {
     "option": ["NX", "XX", "GET", "KEEPTTL", "PERSIST", "timing", "timing"],
     "storing": ["NX", "XX", "GET", "KEEPTTL", "EX seconds", "PXAT 4000000000000"],
     "comparison": ["IFEQ value", "IFNE value", "IFDEQ digest", "IFDNE digest"],
+    "bounding": ["BYINT number", "LBOUND number", "UBOUND number", "SATURATE", "SATURATE", "timing", "PERSIST", "ENX"],
     "ranging": ["REV", "WITHSCORES", "LIMIT count index"],
     "combining": ["WEIGHTS score score", "AGGREGATE end", "AGGREGATE SUM", "AGGREGATE COUNT", "WITHSCORES"],
     "finding": ["RANK index", "COUNT count", "MAXLEN count"],
@@ -76,7 +77,9 @@ SETEX key seconds data; PSETEX key millis data; GETSET key data; GETDEL key; DEL
 MSET key data , key value; MSETNX key value , key value; MSETEX 2 key data key value , storing , storing; MSETEX count key value
 APPEND key data; SETRANGE key offset value; STRLEN key; GETRANGE key number number; GETEX key , option
 """
-COUNTERS = "INCR key; DECR key; INCRBY key number; DECRBY key number; INCRBYFLOAT key float; SET key number; GET key"
+COUNTERS = """INCR key; DECR key; INCRBY key number; DECRBY key number; INCRBYFLOAT key float; SET key number; GET key
+INCREX key , bounding , bounding , bounding , bounding; INCREX key BYFLOAT float , bounding , bounding , bounding
+"""
 BITMAPS = """SETBIT key offset bit; GETBIT key offset; BITCOUNT key , number number , unit; BITPOS key bit , number , number , unit
 BITOP operator key key , key , key; BITFIELD key field , field , field; BITFIELD key OVERFLOW mode field field
 BITFIELD_RO key , field; GET key

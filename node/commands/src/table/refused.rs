@@ -63,7 +63,6 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command::unknown("ARSCAN"),
     Command::unknown("ARSEEK"),
     Command::unknown("ARSET"),
-    Command::unknown("INCREX"),
     Command::unknown("LOLWUT"),
     Command::unknown("PFDEBUG"),
     Command::unknown("PFSELFTEST"),
