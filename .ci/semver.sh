@@ -69,6 +69,7 @@ if [[ ${1:-} == --pin ]]; then
     exec .ci/pin_api.py "$RELEASED" "$released" node/tests/released/api
 fi
 
+cargo semver-checks --version
 git ls-files -z --cached --others --exclude-standard | tar --create --null --ignore-failed-read --files-from - |
     document "$OUT/current"
 broken=()
