@@ -24,7 +24,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         .checked_as("DEL"),
 ];
 
-/// What a key must hold for a write to happen.
+/// The condition of a write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Expected {
     /// No value.
@@ -46,7 +46,7 @@ impl Expected {
     }
 }
 
-/// What a write has left whose expectation was met.
+/// The result of a write whose condition held.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Swapped {
     /// The revision of the new value; `None` after a delete.

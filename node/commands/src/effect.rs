@@ -3,7 +3,7 @@
 use crate::{ProgramError, limits};
 use shoal_proto::types::{Key, KeyEvent, Message};
 
-/// What an event takes beside its key, roughly.
+/// The size of an event without its key, roughly.
 const EVENT_BYTES: usize = 128;
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -34,7 +34,7 @@ impl Expiry {
     }
 }
 
-/// What must hold of the expiry that a change replaces. A value that never expires counts as expiring last of all.
+/// A condition on the expiry that a change replaces. A value that never expires counts as expiring last of all.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ExpiryCondition {
     /// Whether there is one.
@@ -55,7 +55,7 @@ impl ExpiryCondition {
     }
 }
 
-/// What the number of an expiry counts, and from when.
+/// The unit and the origin of the number of an expiry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timing {
     unit_millis: i64,

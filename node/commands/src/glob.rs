@@ -82,7 +82,7 @@ fn set(words: &mut [u64], bit: usize) {
     words[bit / WORD] |= 1 << (bit % WORD);
 }
 
-/// What stands between brackets.
+/// A class of characters, in brackets.
 struct Class {
     negated: bool,
     ranges: Vec<(u8, u8)>,

@@ -16,7 +16,7 @@ pub const ATOMIC_BYTES: usize = 9 * 1024 * 1024;
 pub const PROGRAM_WORK_BYTES: usize = 256 * 1024 * 1024;
 /// An operation that copies or scans more is the last of its round.
 pub const SHARED_ROUND_WORK_BYTES: usize = 256 * 1024;
-/// What one element of a collection counts as, beside its bytes.
+/// The work of one element of a collection, beside its bytes.
 pub const ELEMENT_WORK_BYTES: usize = 96;
 /// A program with more arguments is slow.
 pub const QUICK_ARGUMENTS: usize = 256;

@@ -11,7 +11,7 @@ use crate::{
 use bytes::Bytes;
 use shoal_proto::types::UnixMillis;
 
-/// What follows the value of `SET`.
+/// The options of `SET`.
 #[derive(Debug, Clone, Copy)]
 pub struct SetOptions<'a> {
     /// The value is stored only if this holds.
@@ -64,7 +64,7 @@ pub fn msetex(arguments: &[Bytes], now: UnixMillis) -> Result<(&[[Bytes; 2]], Se
     Ok((pairs.as_chunks().0, SetOptions::of_command(words(options), now, "MSETEX")?))
 }
 
-/// What follows the key of `GETEX`. An error within is that of the amount, which counts only if the key holds a string.
+/// The expiry that the options of `GETEX` give. An error within is that of the amount, which counts only if the key holds a string.
 pub fn getex_expiry<'a>(
     mut words: impl Iterator<Item = &'a [u8]>,
     now: UnixMillis,

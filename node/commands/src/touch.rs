@@ -31,7 +31,7 @@ pub fn program(
     Program::on(key, NAME, numbers.map(|number| number.to_string().into()))
 }
 
-/// What [`program`] has done to a key that had a value.
+/// The result of [`program`] for a key that had a value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Touched {
     /// The expiry was replaced.

@@ -8,7 +8,7 @@ use std::{ops::RangeInclusive, sync::Arc, time::Duration};
 /// A program whose output means a `T`.
 #[derive(Debug)]
 pub struct Typed<T> {
-    /// What to perform.
+    /// The program to perform.
     pub program: Arc<Program>,
     decode: fn(&Output) -> Option<T>,
 }

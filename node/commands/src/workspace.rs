@@ -27,11 +27,11 @@ pub struct Cell {
     pub is_rewritten: bool,
     /// The program has changed it.
     pub is_changed: bool,
-    /// The program has told the ballot as its revision, so no later program of the round may change it.
+    /// The program has returned the ballot as its revision, so no later program of the round may change it.
     pub is_final: bool,
 }
 
-/// Tells a script that its time is over. The caller has the clock.
+/// The time limit of a script. The caller has the clock.
 pub trait TimeLimit: fmt::Debug + Send + Sync {
     /// Whether the script must end.
     fn is_over(&self) -> bool;
@@ -55,7 +55,7 @@ pub struct Workspace<'a> {
     pub script_steps: usize,
     /// Ends scripts whose steps are slow: one instruction may compare megabytes.
     pub time_limit: Option<Arc<dyn TimeLimit>>,
-    /// Tells a script which database has its keys.
+    /// Maps a script's databases to keyspaces.
     #[doc(hidden)]
     pub databases: Databases,
     /// Set while a script of a restricted user runs.
@@ -202,7 +202,7 @@ impl<'a> Workspace<'a> {
         })
     }
 
-    /// The revision to tell a client of the key's value. Call it after the program's last change of the key.
+    /// The revision of the key's value, for a reply. Call it after the program's last change of the key.
     pub fn revision(&mut self, name: &[u8]) -> Result<Option<Tag>, ProgramError> {
         let place = self.place(name)?;
         let cell = &mut self.cells[place];
@@ -264,7 +264,7 @@ impl<'a> Workspace<'a> {
         })
     }
 
-    /// The record of what the running command does to a key, if commands raise events.
+    /// The running command's change of a key, if commands raise events.
     pub(crate) fn change_of(&mut self, name: &[u8]) -> Option<&mut Change<'a>> {
         let place = self.raises_events.then(|| self.place(name).ok())??;
         let (key, expiry) = (&self.keys[place], self.cells[place].item.as_ref().map(|it| it.expires_at));

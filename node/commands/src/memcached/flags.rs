@@ -4,7 +4,7 @@
 use bytes::{BufMut as _, Bytes, BytesMut};
 use shoal_proto::types::{Value, ValueTooLong};
 
-/// What a value with flags begins with.
+/// The prefix of a value with flags.
 const MARK: &[u8] = b"\0mcf";
 const BYTES: usize = MARK.len() + 4;
 

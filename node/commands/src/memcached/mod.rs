@@ -18,7 +18,7 @@ use std::time::Duration;
 pub struct Edit {
     /// The key.
     pub key: Key,
-    /// What to do.
+    /// The change.
     pub change: Change,
     /// The revision that the key's value must have.
     pub token: Option<u64>,
@@ -26,7 +26,7 @@ pub struct Edit {
     pub tells_token: bool,
 }
 
-/// What an [`Edit`] does.
+/// The change that an [`Edit`] makes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
     /// Stores a value that carries its flags.
@@ -39,7 +39,7 @@ pub enum Change {
         is_down: bool,
         /// By how much.
         delta: u64,
-        /// What a missing key gets; without it the key stays missing.
+        /// The count and the expiry that a missing key gets; without it the key stays missing.
         initial: Option<(u64, Expiry)>,
         /// The expiry afterwards.
         expiry: Expiry,
@@ -108,7 +108,7 @@ fn spell(expiry: Expiry) -> Bytes {
     }
 }
 
-/// What came of an [`Edit`].
+/// The result of an [`Edit`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Edited {
     /// It has happened.

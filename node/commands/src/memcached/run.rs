@@ -1,4 +1,4 @@
-//! Runs edits. The arguments of each begin with the key, the token (empty for none), and whether to tell the new one.
+//! Runs edits. The arguments of each begin with the key, the token (empty for none), and whether to return the new one.
 //!
 //! Reads miss a collection, and edits do the same. But its key is not free: only a plain `set` or a delete ends it.
 

@@ -1,4 +1,4 @@
-//! Tells whether a file is whole, before any of it is used.
+//! Checks that a file is whole, before any of it is used.
 
 use super::{
     CHECKSUM, RdbError, Reader,
@@ -21,7 +21,7 @@ const END_MARK_BYTES: usize = 40;
 pub fn check(file: &mut (impl BufRead + Seek)) -> Result {
     file.rewind()?;
     let outcome = verify_records(file);
-    // Damage can look like an unknown type, and only the checksum tells them apart.
+    // Damage can look like an unknown type, and only the checksum distinguishes them.
     if matches!(outcome, Err(RdbError::Damaged(_) | RdbError::Unknown(_))) {
         let len = file.seek(SeekFrom::End(0))?;
         file.rewind()?;

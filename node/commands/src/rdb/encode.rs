@@ -4,7 +4,7 @@ use super::kind;
 use shoal_proto::types::{Collection, UnixMillis, Value, ValueType};
 use std::str::FromStr;
 
-/// Who reads a file or a payload. The formats differ in how fields of hashes expire.
+/// The server that is to read a file or a payload. The formats differ in how fields of hashes expire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Format {

@@ -103,7 +103,7 @@ pub struct Writer<'a> {
     format: Format,
     digest: Digest<'static, u64, Table<16>>,
     database: Option<u64>,
-    /// What the sink gets with the next key.
+    /// The bytes that go to the sink with the next key.
     pending: Vec<u8>,
 }
 

@@ -1,4 +1,4 @@
-//! What Redis packs into one string: zipmaps, ziplists, listpacks, intsets, and LZF. `None` means damage.
+//! The encodings that Redis packs into one string: zipmaps, ziplists, listpacks, intsets, and LZF. `None` means damage.
 
 use std::borrow::Cow;
 

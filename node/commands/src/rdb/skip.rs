@@ -34,7 +34,7 @@ pub(super) fn candidate_library(input: &mut Input<'_>) -> Result {
     input.string().map(drop)
 }
 
-/// What modules attach to a key.
+/// The metadata that modules attach to a key.
 pub(super) fn key_metadata(input: &mut Input<'_>) -> Result {
     input.each(|input| input.skip(4).and_then(|()| module_data(input)))
 }

@@ -61,7 +61,7 @@ fn sequence(tab: &mut Tab<'_>, items: &[Output], is_resp3: bool) -> Result<Table
     Ok(table)
 }
 
-/// What a script returns, as a reply. The types of RESP3 take the form that Redis gives them in RESP2.
+/// A script's result as a reply. The types of RESP3 take the form that Redis gives them in RESP2.
 pub(super) fn to_output(lua: &Lua, value: &Value, is_resp3: bool) -> Result<Output> {
     meter::self_limited(lua, || Conversion { tab: Tab::new(lua), is_resp3, bytes: 0 }.value(value, 0))
 }

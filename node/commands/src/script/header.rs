@@ -7,7 +7,7 @@ pub(super) const FLAGS: [&str; 5] =
     ["no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"];
 pub(super) const ALLOW_OOM: &str = FLAGS[1];
 
-/// What a source is.
+/// The kind of a source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
     Script,
@@ -15,7 +15,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    /// What errors call the source.
+    /// The name of the source in errors.
     pub(super) fn file(self) -> &'static str {
         match self {
             Self::Script => "user_script",

@@ -1,7 +1,7 @@
 //! A Lua state that runs one script after another. `sandbox.lua` lets none of them leave anything for the next.
 
 use super::{
-    Access,
+    Access, LOG_TARGET,
     bridge::Bridge,
     convert,
     header::{self, Kind},
@@ -33,7 +33,7 @@ pub(super) struct Interpreter {
     compiled: BTreeMap<(Kind, Bytes), (Function, String)>,
     /// The memory in use after the last collection.
     live_bytes: usize,
-    /// Tells apart the random numbers of scripts that share a round.
+    /// Separates the random numbers of scripts that share a round.
     runs: usize,
     lua: Lua,
 }
@@ -70,7 +70,7 @@ impl Interpreter {
         let meter = meter::finish(&interpreter.lua);
         workspace.script_steps = meter.steps;
         if meter.is_long {
-            tracing::debug!(steps = meter.steps, "a long script ends");
+            tracing::debug!(target: LOG_TARGET, steps = meter.steps, "a long script ends");
             workspace.end_round();
         }
         IDLE.set(interpreter.tidied());

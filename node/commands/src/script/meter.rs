@@ -21,7 +21,7 @@ pub(super) const VALUE_STEPS: usize = 16;
 const STRIDE: usize = 100;
 /// One instruction can compare or join whole strings. So in a short script it costs a further step for so many allocated bytes.
 const WEIGHT_BYTES: usize = 4 * 1024;
-/// Steps that a [`Tab`] collects before it tells the meter.
+/// Steps that a [`Tab`] collects before it charges the meter.
 const CREDIT: usize = 256;
 /// Memory that is enough to raise an error.
 const ERROR_BYTES: usize = 64 * 1024;
@@ -78,7 +78,7 @@ pub(super) fn start(lua: &Lua, steps: usize, time_limit: Option<Arc<dyn TimeLimi
     })
 }
 
-/// What the script has cost. The memory that it holds counts as steps for the scripts after it.
+/// The steps that the script has taken. The memory that it holds counts as steps for the scripts after it.
 pub(super) fn finish(lua: &Lua) -> Meter {
     lua.gc_stop();
     let meter: Meter = lua.remove_app_data().unwrap_or_default();

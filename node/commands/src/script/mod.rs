@@ -21,6 +21,9 @@ use interpreter::{Call, Interpreter};
 use mlua::Table;
 use shoal_proto::types::Output;
 
+/// Operators read `redis.log` with the filter `shoal_node=debug`.
+const LOG_TARGET: &str = "shoal_node::program::script";
+
 const BY_SOURCE: &str = "script numkeys [key [key ...]] [arg [arg ...]]";
 const BY_DIGEST: &str = "sha1 numkeys [key [key ...]] [arg [arg ...]]";
 const BY_NAME: &str = "function numkeys [key [key ...]] [arg [arg ...]]";

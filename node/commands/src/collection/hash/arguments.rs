@@ -41,7 +41,7 @@ pub(super) fn expiry(
     (expiry.instant(now, None) <= Some(LATEST)).then_some(expiry).ok_or(ProgramError::Expire(command))
 }
 
-/// What follows the time of `HEXPIRE`.
+/// The arguments after the time of `HEXPIRE`.
 pub(super) fn of_expire(arguments: &[Bytes]) -> Result<(&[Bytes], ExpiryCondition)> {
     let mut conditions = Vec::new();
     let fields = among_options(arguments, 1, "Parameter `numFields` should be greater than 0", |word, _| {
@@ -56,14 +56,14 @@ pub(super) fn of_expire(arguments: &[Bytes]) -> Result<(&[Bytes], ExpiryConditio
     }
 }
 
-/// What follows the key of `HGETEX`.
+/// The arguments after the key of `HGETEX`.
 pub(super) fn of_get(arguments: &[Bytes], now: UnixMillis) -> Result<(&[Bytes], Option<Expiry>)> {
     let mut option =
         ExpiryOption { command: "HGETEX", untimed: ("PERSIST", Expiry::Never), now, chosen: None };
     Ok((among_options(arguments, 1, BAD_COUNT, |word, rest| option.take(word, rest))?, option.chosen))
 }
 
-/// What follows the key of `HSETEX`. The flag tells whether all fields must exist, or none.
+/// The arguments after the key of `HSETEX`. The flag says whether all fields must exist, or none.
 pub(super) fn of_set(arguments: &[Bytes], now: UnixMillis) -> Result<(&[Bytes], Expiry, Option<bool>)> {
     let mut option =
         ExpiryOption { command: "HSETEX", untimed: ("KEEPTTL", Expiry::Keep), now, chosen: None };

@@ -67,7 +67,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         .flags(HASH | DENY_OOM | FAST),
 ];
 
-/// What Redis answers about one field.
+/// Redis's reply about one field.
 const NO_FIELD: i64 = -2;
 const NO_EXPIRY: i64 = -1;
 const UNCHANGED: i64 = 0;

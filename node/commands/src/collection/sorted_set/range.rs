@@ -71,7 +71,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         .flags(SORTED_SET | REPLAYABLE),
 ];
 
-/// What the bounds of a range are.
+/// The kind of the bounds of a range.
 #[derive(Clone, Copy, PartialEq)]
 enum By {
     Rank,

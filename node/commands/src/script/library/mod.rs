@@ -11,7 +11,7 @@ mod string;
 pub(super) use random::seed;
 
 use super::{
-    convert,
+    LOG_TARGET, convert,
     header::FLAGS,
     meter::{self, BYTES_PER_STEP, Tab, VALUE_STEPS},
 };
@@ -75,7 +75,7 @@ fn add(natives: &Natives<'_>) -> Result<()> {
         meter::charge(lua, 64 + text.as_bytes().len() / 2).map(|()| digest(&text.as_bytes()))
     })?;
     natives.add("log", |lua, text: Text| {
-        tracing::debug!(text = ?convert::line(&text.as_bytes()), "a script logs");
+        tracing::debug!(target: LOG_TARGET, text = ?convert::line(&text.as_bytes()), "a script logs");
         meter::charge(lua, REPORT_STEPS)
     })?;
     // The compiler does not charge for its memory, so it stays under the allocator's limit.

@@ -1,4 +1,4 @@
-//! What scripts pay, and how they end at their limits. `benches/scripts.py` compares larger ones with Redis.
+//! The steps that scripts take, and how they end at their limits. `benches/scripts.py` compares larger ones with Redis.
 
 use super::shown;
 use crate::{Cell, TimeLimit, Workspace, limits, program::call};

@@ -52,7 +52,7 @@ use shoal_proto::types::{Keyspace, UnixMillis};
 /// A row of the table of commands.
 type Row = &'static table::Command;
 
-/// What is to be done about a request.
+/// The next step for a request.
 #[derive(Debug)]
 pub(super) enum Prepared {
     /// Run this.
@@ -67,7 +67,7 @@ pub(super) enum Prepared {
     Refused(CommandError),
 }
 
-/// What commands answered by the connection itself work with.
+/// The state that a command sees if the connection itself replies to it.
 pub(super) struct Context<'a> {
     pub(super) frontend: &'a RespFrontend,
     pub(super) session: &'a mut Session,
