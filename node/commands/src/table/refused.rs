@@ -5,7 +5,7 @@ use crate::table::prelude::*;
 const STREAMS: &str = "works on streams, which this store does not have";
 const COMPUTING: &str = "computes from whole values; read them, and compute in the client";
 const REPLICATION: &str = "is about a leader and its replicas, and there are none: a level (CL) says how many owners of the key \
-                 take part before a command is answered";
+    take part before a command is answered";
 const PERSISTENCE: &str = "is about data on disk; this store keeps it in the memory of its nodes only";
 const MIGRATION: &str =
     "would let any client make the node connect elsewhere; use DUMP and RESTORE, or shoal export";

@@ -81,9 +81,27 @@ fn manual_table() -> String {
     String::from_iter(groups.into_iter().map(line))
 }
 
+fn manual() -> String {
+    std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/RESP.md")).unwrap()
+}
+
+#[test]
+fn the_manual_names_only_commands_that_are_offered_or_refused_as_it_says() {
+    let page = manual();
+    for (heading, column, is_offered) in [("\n## Commands\n", 1, true), ("\n## Refused commands\n", 2, false)]
+    {
+        let section = page.split_once(heading).unwrap().1.split("\n## ").next().unwrap();
+        let cells = section.lines().filter_map(|line| line.split('|').nth(column));
+        let names = Vec::from_iter(cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)));
+        assert!(names.len() > 5, "{heading}");
+        for name in names {
+            assert_eq!(get(name.as_bytes()).map(Command::is_offered), Some(is_offered), "{name}");
+        }
+    }
+}
+
 #[test]
 fn the_manual_lists_all_commands() {
-    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/RESP.md")).unwrap();
     let table = manual_table();
-    assert!(page.contains(&format!("|---|\n{table}\n")), "docs/RESP.md needs these rows:\n{table}");
+    assert!(manual().contains(&format!("|---|\n{table}\n")), "docs/RESP.md needs these rows:\n{table}");
 }

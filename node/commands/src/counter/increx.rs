@@ -1,14 +1,13 @@
-//! Counters: values that are numbers in decimal.
+//! `INCREX`: an increment within bounds, which may change the expiry, too.
 
 use crate::{
     ProgramError, Workspace,
     expiry::{Expiry, Timing},
-    float::{self, Decimal},
+    float::Decimal,
     is,
     number::integer,
     options::timing,
     string::store,
-    table::prelude::*,
     words,
 };
 use bytes::Bytes;
@@ -18,58 +17,12 @@ use std::{
     ops::{Add, Sub},
 };
 
-const INCREX_SYNTAX: &str = "key [BYFLOAT float | BYINT integer] [SATURATE] [LBOUND min] [UBOUND max] \
+pub(super) const SYNTAX: &str = "key [BYFLOAT float | BYINT integer] [SATURATE] [LBOUND min] [UBOUND max] \
     [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST] [ENX]";
 
-pub(crate) const COMMANDS: &[Command] = &[
-    Command::write("DECR", 2, Event::string("incrby"), |workspace, arguments| {
-        add(workspace, &arguments[1], -1)
-    })
-    .doc("key", "Subtracts 1 from an integer")
-    .flags(STRING | DENY_OOM | FAST | BATCHABLE | REPLAYABLE),
-    Command::write("DECRBY", 3, Event::string("incrby"), |workspace, arguments| {
-        let amount = integer(&arguments[2])?.checked_neg();
-        add(workspace, &arguments[1], amount.ok_or(ProgramError::Invalid("decrement would overflow"))?)
-    })
-    .doc("key decrement", "Subtracts from an integer")
-    .flags(STRING | DENY_OOM | FAST | BATCHABLE | REPLAYABLE),
-    Command::write("INCR", 2, Event::string("incrby"), |workspace, arguments| {
-        add(workspace, &arguments[1], 1)
-    })
-    .doc("key", "Adds 1 to an integer")
-    .flags(STRING | DENY_OOM | FAST | BATCHABLE | REPLAYABLE),
-    Command::write("INCRBY", 3, Event::string("incrby"), |workspace, arguments| {
-        add(workspace, &arguments[1], integer(&arguments[2])?)
-    })
-    .doc("key increment", "Adds to an integer")
-    .flags(STRING | DENY_OOM | FAST | BATCHABLE | REPLAYABLE),
-    Command::write("INCRBYFLOAT", 3, Event::string("incrbyfloat"), add_float)
-        .doc("key increment", "Adds to a decimal number")
-        .flags(STRING | DENY_OOM | FAST),
-    Command::write("INCREX", -2, Event::string("incrby"), increx)
-        .doc(INCREX_SYNTAX, "Adds to a number within bounds, and changes its expiry")
-        .flags(STRING | DENY_OOM | FAST),
-];
-
-/// A missing key counts from 0. The expiry stays.
-pub(crate) fn add(workspace: &mut Workspace<'_>, key: &[u8], amount: i64) -> Result<Output, ProgramError> {
-    let count = workspace.get(key)?.map_or(Ok(0), |item| integer(item.value.as_bytes()))?;
-    let count = count.checked_add(amount).ok_or(ProgramError::Overflow)?;
-    store(workspace, key, count.to_string(), Expiry::Keep)?;
-    Ok(Output::Integer(count))
-}
-
-/// `INCRBYFLOAT key increment`
-fn add_float(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
-    let held = workspace.get(&arguments[1])?.map_or(&b"0"[..], |item| item.value.as_bytes());
-    let sum = Bytes::from(float::sum(held, &arguments[2])?);
-    store(workspace, &arguments[1], sum.clone(), Expiry::Keep)?;
-    Ok(Output::Bulk(sum))
-}
-
 /// `INCREX key [option...]`. It returns the number and the amount that it has added.
-fn increx(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
-    let options = Increx::parse(&arguments[2..])?;
+pub(super) fn run(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
+    let options = Options::parse(&arguments[2..])?;
     match options.amount.unwrap_or(Amount::Integer(1)) {
         Amount::Integer(amount) => options.add(workspace, &arguments[1], amount),
         Amount::Decimal(amount) => options.add(workspace, &arguments[1], amount),
@@ -78,7 +31,7 @@ fn increx(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, 
 
 /// The options of `INCREX`. The bounds stay text until the amount shows their kind.
 #[derive(Default)]
-struct Increx<'a> {
+struct Options<'a> {
     amount: Option<Amount>,
     min: Option<&'a [u8]>,
     max: Option<&'a [u8]>,
@@ -96,16 +49,18 @@ enum Amount {
     Decimal(Decimal),
 }
 
-impl<'a> Increx<'a> {
+impl<'a> Options<'a> {
     fn parse(arguments: &'a [Bytes]) -> Result<Self, ProgramError> {
         let (mut options, mut words) = (Self::default(), words(arguments));
         while let Some(word) = words.next() {
             let mut operand = || words.next().ok_or(ProgramError::Syntax);
             let is_repeated = match word {
-                _ if is(word, "BYINT") && options.amount.is_none() => {
+                // Redis reports the repetition before a bad number.
+                _ if options.amount.is_some() && (is(word, "BYINT") || is(word, "BYFLOAT")) => true,
+                _ if is(word, "BYINT") => {
                     options.amount.replace(Amount::Integer(amount(operand()?)?)).is_some()
                 }
-                _ if is(word, "BYFLOAT") && options.amount.is_none() => {
+                _ if is(word, "BYFLOAT") => {
                     options.amount.replace(Amount::Decimal(amount(operand()?)?)).is_some()
                 }
                 _ if is(word, "LBOUND") => options.min.replace(operand()?).is_some(),
