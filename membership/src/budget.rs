@@ -1,4 +1,4 @@
-//! Bounds what retries, hedges and repairs add to the load: for clients, and for nodes among each other.
+//! Pure: bounds what retries, hedges and repairs add to the load: for clients, and for nodes among each other.
 
 /// One extra call is earned by so many calls: at most a tenth is added.
 const CALLS_PER_EXTRA: u64 = 10;

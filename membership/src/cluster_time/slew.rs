@@ -1,3 +1,5 @@
+//! Pure: a clock that corrects its error without a jump.
+
 use std::time::Duration;
 
 /// A clock that follows the monotonic one and makes up for what it is told to be off by running a little faster or

@@ -1,4 +1,4 @@
-//! What a node tells of itself, as the keys and values that gossip carries.
+//! Pure: what a node tells of itself, as the keys and values that gossip carries.
 //!
 //! | key | value |
 //! |---|---|

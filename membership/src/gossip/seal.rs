@@ -1,4 +1,4 @@
-//! Sealing of gossip datagrams: pure bytes in, bytes out.
+//! Pure: sealing of gossip datagrams, bytes in and bytes out.
 //!
 //! ```text
 //! version (1) | cluster (8) | sender (7 or 19) | nonce (24) | ciphertext | tag (16)

@@ -1,4 +1,4 @@
-//! Placement and agreement, both pure: no clock, no task, no socket.
+//! Pure: placement and agreement, without clock, task or socket.
 
 pub mod ballot;
 pub mod change;

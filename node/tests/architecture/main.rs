@@ -112,16 +112,6 @@ const NODE: &Edges = &[
     ("shoal_node::workers", &[]),
 ];
 
-/// Decisions whose documentation lacks the mark `Pure:`.
-const UNMARKED: &[&str] = &[
-    "shoal_membership::budget",
-    "shoal_membership::cluster_time::slew",
-    "shoal_membership::gossip::schema",
-    "shoal_membership::gossip::seal",
-    "shoal_membership::ring",
-    "shoal_proto::types",
-];
-
 /// What no decision names: tasks, sockets, clocks, locks, generators nobody seeded.
 const IMPURE: &[&str] = &[
     "futures",
@@ -328,7 +318,7 @@ fn unlisted(sources: &[Source]) -> Vec<String> {
 /// view of the cluster are their arguments.
 fn impurities(sources: &[Source]) -> Vec<String> {
     let marked = sources.iter().filter(|source| source.is_marked_pure).map(|source| source.module.as_str());
-    let pure: Vec<&str> = marked.chain(UNMARKED.iter().copied()).collect();
+    let pure: Vec<&str> = marked.collect();
     let mut faults = Vec::new();
     for source in sources.iter().filter(|source| pure.iter().any(|pure| within(&source.module, pure))) {
         let names = IMPURE.iter().filter(|impure| source.names(impure));

@@ -1,4 +1,4 @@
-//! The words every crate uses.
+//! Pure: the words every crate uses.
 
 mod cluster_config;
 mod collection;
