@@ -5,7 +5,10 @@
 # OUT/failover.svg.
 #
 # PEER names another server than redis-server, such as valkey-server. SIGNAL=STOP freezes the server: its connections stay open, as
-# when its machine loses power. Needs cargo, curl, perl, redis-server and redis-cli; all stays on loopback.
+# when its machine loses power. The client is ioredis, because the crate redis stalls after some failovers, which would count against
+# the peer. IOREDIS may hold its options as JSON.
+#
+# Needs cargo, curl, npm, perl, redis-server and redis-cli; all stays on loopback.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -14,15 +17,18 @@ readonly FIRST=${FIRST:-27350} REDIS=${REDIS:-7000} KEYS=10000 RATE=${RATE:-1000
 readonly RUNS=${RUNS:-3} TIMEOUTS=${TIMEOUTS:-15000 1000} SIGNAL=${SIGNAL:-KILL}
 # When the node dies, and how long it is watched after that, in seconds.
 readonly DEATH=5 AFTER=${AFTER:-35} OUT=${OUT:-docs/images}
+readonly CLIENT=benches/lib/ioredis_client.js
 source benches/lib/cluster.sh
 source benches/lib/redis.sh
 
 # Takes a name and RESP addresses. Runs the client while the second server dies, then stops all servers.
 watch_death() {
     local name=$1 client
-    "$CLUSTER_CLIENT" --node "$2" --keys "$KEYS" --rate "$RATE" --duration $((DEATH + AFTER)) >"$WORK/$name" 2>"$WORK/client.log" &
+    : >"$WORK/client.log"
+    "$CLIENT" --node "$2" --keys "$KEYS" --rate "$RATE" --duration $((DEATH + AFTER)) >"$WORK/$name" 2>"$WORK/client.log" &
     client=$!
     started+=("$client")
+    until [[ -s $WORK/client.log ]]; do sleep 0.02; done
     sleep "$DEATH"
     if [[ $SIGNAL == KILL ]]; then end "${started[1]}"; else kill "-$SIGNAL" "${started[1]}"; fi
     wait "$client" || fail "$(cat "$WORK/client.log")"
@@ -66,11 +72,12 @@ draw() {
 
 # Writes 95 % of the keys.
 preload() {
-    "$CLUSTER_CLIENT" --node "$1" --keys "$KEYS" --read-ratio 0 --rate 5000 --duration 6 >"$WORK/preload"
+    "$CLIENT" --node "$1" --keys "$KEYS" --read-ratio 0 --rate 5000 --duration 6 &>"$WORK/preload" || fail "$(cat "$WORK/preload")"
 }
 
 build
-if [[ -z ${CLUSTER_CLIENT:-} ]]; then CLUSTER_CLIENT=$(benchmark cluster_client); fi
+node/tests/clients/install.sh 'ioredis cluster'
+export NODE_PATH=target/clients/node_modules
 peers=$(seq -s , -f '127.0.0.1:%.0f' $((REDIS + 1)) $((REDIS + 6)))
 for ((run = 0; run < RUNS; run++)); do
     names=(Shoal)

@@ -1,6 +1,6 @@
-//! An open loop of a cluster client of Redis that other people wrote: `benches/members.sh` asks it what it notices of changes,
-//! `benches/failover.sh` what of a death. Goes on for as long as it is told, or until it is interrupted, and prints what it saw as
-//! JSON, with the longest wait for each tenth of a second in which requests were due.
+//! An open loop of a cluster client of Redis that other people wrote: `benches/members.sh` asks it what it notices of changes.
+//! Goes on for as long as it is told, or until it is interrupted, and prints what it saw as JSON, with the longest wait for each
+//! tenth of a second in which requests were due.
 
 use anyhow::{Context as _, ensure};
 use clap::Parser;
