@@ -1,41 +1,60 @@
 //! Finds commands by their names, in any case.
 
+use crate::is;
 use hashbrown::HashTable;
 
 /// Commands by name.
-pub struct Directory<T>(HashTable<(&'static str, T)>);
+pub struct Directory<T>(HashTable<(Prefix, &'static str, T)>);
+
+/// The length of a name and its first letters in capitals. One comparison of these decides for most names.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Prefix(u64);
 
 impl<T> Directory<T> {
-    /// Of two equal names, the first stays.
+    /// The names must differ.
     pub fn new(commands: impl Iterator<Item = (&'static str, T)>) -> Self {
-        let mut table = HashTable::<(&str, T)>::new();
+        let mut table = HashTable::new();
         for (name, command) in commands {
-            let entry = table.entry(
-                hash(name.as_bytes()),
-                |(other, _)| *other == name,
-                |(other, _)| hash(other.as_bytes()),
-            );
-            entry.or_insert((name, command));
+            let prefix = Prefix::of(name.as_bytes());
+            table.insert_unique(prefix.hash(), (prefix, name, command), |(other, ..)| other.hash());
         }
         Self(table)
     }
 
     /// The command of this name, in any case.
+    #[inline]
     pub fn get(&self, name: &[u8]) -> Option<&T> {
-        self.0.find(hash(name), |(known, _)| crate::is(name, known)).map(|(_, command)| command)
+        let (prefix, is_short) = (Prefix::of(name), name.len() <= Prefix::LETTERS);
+        let found =
+            self.0.find(prefix.hash(), |(other, known, _)| *other == prefix && (is_short || is(name, known)));
+        found.map(|(.., command)| command)
     }
 
     /// All commands, sorted by name.
     pub fn sorted(&self) -> Vec<&T> {
         let mut all: Vec<_> = self.0.iter().collect();
-        all.sort_unstable_by_key(|(name, _)| *name);
-        all.into_iter().map(|(_, command)| command).collect()
+        all.sort_unstable_by_key(|(_, name, _)| *name);
+        all.into_iter().map(|(.., command)| command).collect()
     }
 }
 
-/// FNV-1a of the first letters, without the bit of their case. Clients add no names, so they cannot cause collisions.
-fn hash(name: &[u8]) -> u64 {
-    name.iter().take(16).fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
-        (hash ^ u64::from(byte | 0x20)).wrapping_mul(0x100_0000_01b3)
-    })
+impl Prefix {
+    const LETTERS: usize = 7;
+
+    #[inline]
+    fn of(name: &[u8]) -> Self {
+        let letters = name.iter().take(Self::LETTERS);
+        Self(
+            letters.fold(name.len() as u64, |prefix, letter| {
+                prefix << 8 | u64::from(letter.to_ascii_uppercase())
+            }),
+        )
+    }
+
+    /// Clients add no names, so they cannot cause collisions.
+    #[inline]
+    fn hash(self) -> u64 {
+        let product = self.0.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        product ^ product >> 32
+    }
 }

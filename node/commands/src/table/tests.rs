@@ -16,7 +16,18 @@ fn every_name_has_one_row_and_is_found_in_any_case() {
             assert_eq!(find(&words).map(|found| found.name), Some(row.name));
         }
     }
-    for name in ["", "G", "GETT", "GET\0", "\0", "CLIENT|ID", "INCRBYFLOATINCRBYFLOAT"] {
+    for name in [
+        "",
+        "G",
+        "GETT",
+        "GET\0",
+        "\0",
+        "\0GET",
+        "\u{3}GET",
+        "INCRBYFLOAX",
+        "CLIENT|ID",
+        "INCRBYFLOATINCRBYFLOAT",
+    ] {
         assert!(get(name.as_bytes()).is_none(), "{name:?}");
     }
 }

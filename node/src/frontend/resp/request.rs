@@ -32,8 +32,12 @@ impl Request {
         request
     }
 
+    #[inline]
     fn look_up(&mut self) {
-        self.command = table::get(self.argument(0)).map(|row| row.select(self.argument(1)));
+        let select = |row: &'static Command| {
+            if row.subcommands.is_empty() { row } else { row.select(self.argument(1)) }
+        };
+        self.command = table::get(self.argument(0)).map(select);
     }
 
     /// The row of its subcommand if it has a known one, or else that of its name.
