@@ -21,16 +21,13 @@ use shoal_proto::types::{
     Consistency, Entry, Key, KeyDigests, Owners, ReplicaAnswer, ReplicaOp, UnixMillis, Value, Version, Vnode,
 };
 use smallvec::SmallVec;
-use std::{
-    sync::{Arc, OnceLock},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout};
 
 /// Reads whose values were taken from this node's own copies, under one view of the cluster, and which stand once enough other
 /// owners have said that they hold the same.
 pub struct BatchedReads {
-    view: OnceLock<Arc<ClusterView>>,
+    view: Option<Arc<ClusterView>>,
     now: UnixMillis,
     reads: Vec<DigestRead>,
     /// What each of the other owners is asked.
@@ -57,12 +54,12 @@ impl BatchedReads {
     /// None yet. Values are taken as of `now`.
     #[must_use]
     pub fn new(view: Arc<ClusterView>, now: UnixMillis) -> Self {
-        Self { view: view.into(), ..Self::without_view(now) }
+        Self { view: Some(view), ..Self::without_view(now) }
     }
 
     /// The same under the view that the coordinator has when it takes the first read.
     pub(crate) fn without_view(now: UnixMillis) -> Self {
-        Self { view: OnceLock::new(), now, reads: Vec::new(), questions: SmallVec::new() }
+        Self { view: None, now, reads: Vec::new(), questions: SmallVec::new() }
     }
 
     /// How many there are.
@@ -151,7 +148,8 @@ impl Coordinator {
         level: Option<Consistency>,
         look: ValueReader<'_>,
     ) -> bool {
-        let view = &**reads.view.get_or_init(|| self.cluster.view());
+        reads.view.get_or_insert_with(|| self.cluster.view());
+        let Some(view) = reads.view.as_deref() else { return false };
         let level = level.unwrap_or_else(|| self.level_by(view, Operation::Get, key));
         let Route::Confirm(vnode) = Route::new(view, Access::Read, key, level) else { return false };
         let Some(stamp) = view.stamp(vnode).filter(|_| self.replicas.local.time.is_trusted()) else {
@@ -176,7 +174,7 @@ impl Coordinator {
         // Half of it is kept for what has to be read again.
         let deadline = began + patience / 2;
         self.earn(reads.len());
-        let view = reads.view.get_or_init(|| self.cluster.view());
+        let view = reads.view.get_or_insert_with(|| self.cluster.view());
         let mut outcomes = Outcomes::default();
         for (number, question) in reads.questions.iter_mut().enumerate() {
             let op = ReplicaOp::CompareDigests(std::mem::take(&mut question.digests));
@@ -250,7 +248,7 @@ impl Coordinator {
         options: &RequestOptions,
     ) -> Option<GetReply> {
         let DigestRead { held, level, required, .. } = *reads.reads.get(number)?;
-        let Floor(floor) = floor(reads.view.get()?, key, options);
+        let Floor(floor) = floor(reads.view.as_ref()?, key, options);
         if !reads.stands(number) || floor > Some(held.tag) {
             return None;
         }

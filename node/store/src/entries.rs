@@ -306,6 +306,7 @@ impl Entries {
     /// Replaces the entry of the same key by `new`, in its list too. Neither is in the wheel. Returns the new location,
     /// and the old slot, which the caller gives to [`Entries::free`] once an expiring value is in the wheel again.
     /// Returns `None`, and changes nothing, if the arena is exhausted.
+    #[inline]
     pub(super) fn replace(&mut self, at: Loc, new: &New<'_>) -> Option<(Loc, Option<Loc>)> {
         let (list, uses) = (self.list(at), record::uses(self.arena.at(at)));
         let (links, weight) = (record::list_links(self.arena.at(at)), self.weight(at));

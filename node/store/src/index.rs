@@ -35,6 +35,7 @@ impl Index {
     }
 
     /// The first location under `hash` that `is_it`.
+    #[inline]
     pub(super) fn find(&self, vnode: Vnode, hash: u64, is_it: impl Fn(Loc) -> bool) -> Option<Loc> {
         self.tables[self.table(vnode)].find(self.mark(hash), is_it)
     }
@@ -132,6 +133,7 @@ impl Table {
     }
 
     /// The first location under exactly this mark that `is_it`.
+    #[inline]
     fn find(&self, mark: u16, is_it: impl Fn(Loc) -> bool) -> Option<Loc> {
         let here = self.cells[self.place(mark)..].iter().skip_while(|cell| mark_of(cell) < mark);
         // A free cell reads as the largest mark.

@@ -27,6 +27,7 @@ pub enum Route {
 
 impl Route {
     /// Whether `CL level` may precede the command.
+    #[inline]
     #[must_use]
     pub fn takes_level(self) -> bool {
         matches!(self, Self::Atomic | Self::Query | Self::Read | Self::Plain(_))

@@ -29,27 +29,33 @@ pub(super) enum Handled {
     ChangeUsers(ConfigChange),
 }
 
-/// Serves a request that its client may send, and that fits its row.
+/// The plan of a request whose route takes a level.
 #[inline]
+pub(super) fn plan(row: Row, request: &Request, now: UnixMillis) -> Result<Plan, CommandError> {
+    match row.route {
+        Route::Plain(command) => plain(command, row, request, now),
+        Route::Query => atomic::query(row, request),
+        Route::Read => atomic::read(row, request),
+        _ => atomic::perform(row, request),
+    }
+}
+
+/// Serves any other request.
 pub(super) fn handle(
     frontend: &RespFrontend,
     session: &Session,
     row: Row,
     request: &Request,
-    now: UnixMillis,
 ) -> Result<Handled, CommandError> {
-    Ok(match row.route {
-        Route::Atomic => Handled::Plan(atomic::perform(row, request)?),
-        Route::Query => Handled::Plan(atomic::query(row, request)?),
-        Route::Read => Handled::Plan(atomic::read(row, request)?),
-        Route::Keyless => Handled::Local(atomic::keyless),
-        Route::Plain(command) => Handled::Plan(plain(command, row, request, now)?),
-        Route::Node(handler) => node(handler, frontend, session, request)?,
-        Route::Help => Handled::Local(introspection::help),
-        Route::Refused(_) | Route::Unknown => return Err(CommandError::unknown(request)),
-    })
+    match row.route {
+        Route::Node(handler) => node(handler, frontend, session, request),
+        Route::Keyless => Ok(Handled::Local(atomic::keyless)),
+        Route::Help => Ok(Handled::Local(introspection::help)),
+        _ => Err(CommandError::unknown(request)),
+    }
 }
 
+#[inline]
 fn plain(command: Plain, row: Row, request: &Request, now: UnixMillis) -> Result<Plan, CommandError> {
     match command {
         Plain::ClusterScan => slots::cluster_scan(request),

@@ -102,11 +102,18 @@ fn try_prepare(
             return Err(CommandError::NoLevel(row.head));
         }
     }
-    let (mut plan, is_placed) = match handlers::handle(frontend, session, row, &request, now)? {
-        Handled::Plan(plan) => (plan, false),
-        Handled::Placed(plan) => (plan, true),
-        Handled::Local(reply) => return Ok(Prepared::Local(reply, request)),
-        Handled::ChangeUsers(change) => return Ok(Prepared::ChangeUsers(Box::new(change))),
+    let mut is_placed = false;
+    let mut plan = match row.route.takes_level() {
+        true => handlers::plan(row, &request, now)?,
+        false => match handlers::handle(frontend, session, row, &request)? {
+            Handled::Plan(plan) => plan,
+            Handled::Placed(plan) => {
+                is_placed = true;
+                plan
+            }
+            Handled::Local(reply) => return Ok(Prepared::Local(reply, request)),
+            Handled::ChangeUsers(change) => return Ok(Prepared::ChangeUsers(Box::new(change))),
+        },
     };
     if let Some(identity) = session.identity.as_ref().filter(|it| !it.is_unchecked()) {
         admission::confine(identity, row, &mut plan)
@@ -147,7 +154,7 @@ pub(super) fn may_be_shown(request: &Request) -> bool {
 
 /// Whether the request is `CL level command...`.
 fn has_level(request: &Request) -> bool {
-    request.len() > 2 && request.command().is_some_and(|row| row.route == Route::Node(Handler::Level))
+    request.len() > 2 && request.command().is_some_and(|row| matches!(row.route, Route::Node(Handler::Level)))
 }
 
 /// The command that `request` runs, behind a level too, and the key that follows its name. Each is empty if there is none.
