@@ -1,15 +1,14 @@
 //! Commands that wait for elements, as the frontend and the leader see them.
 
 use crate::{
-    Cell, ProgramError, Workspace, number,
-    program::call,
+    ProgramError, number,
     table::{
         self, Command,
         flags::{BLOCKING, Flags, LIST, MOVES, POPS},
         keys::{BUT_LAST, COUNTED_BY_SECOND},
     },
 };
-use shoal_proto::types::{NamedKey, Program, Tag, UnixMillis};
+use shoal_proto::types::{NamedKey, Program};
 use std::time::Duration;
 
 /// How a blocking command arranges its arguments.
@@ -54,12 +53,6 @@ pub fn describe(command: &Command, flag: Flags) -> Option<(Form, Wanted)> {
         () => Form::Pop,
     };
     Some((form, if command.has(LIST) { Wanted::List } else { Wanted::SortedSet }))
-}
-
-/// Checks the arguments of a blocking command, which may have to wait long for its first attempt.
-pub fn check(program: &Program) -> Result<(), ProgramError> {
-    let mut workspace = Workspace::new(&program.keys, UnixMillis::default(), Tag::FIRST, |_| Cell::default());
-    call(&mut workspace, &program.arguments).map(drop)
 }
 
 /// The methods take a command of this form that has enough arguments.

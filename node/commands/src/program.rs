@@ -115,7 +115,7 @@ pub fn inspect(
     if output.bytes() > limits::RESP_ANSWER_BYTES { ProgramError::Invalid(TOO_MUCH).into() } else { output }
 }
 
-/// Runs a command that changes nothing, and that has no key or one which holds `item`.
+/// Runs a command, and drops its changes. Its first key holds `item`, and the others nothing.
 ///
 /// # Errors
 /// That of the command.

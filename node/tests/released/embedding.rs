@@ -53,9 +53,12 @@ async fn an_embedded_node_serves_a_key() -> Result<(), Box<dyn std::error::Error
     let sockets = Sockets::bind(&config.listen).await?;
     let node = Node::start(config, env, sockets).await?;
 
-    while !node.info().is_ready() {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    let ready = async {
+        while !node.info().is_ready() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(120), ready).await?;
     let coordinator = node.coordinator();
     let (key, options) = (Key::new("greeting")?, RequestOptions::default());
     coordinator.set(key.clone(), Value::new("hello")?, Expiry::Never, &options).await?;

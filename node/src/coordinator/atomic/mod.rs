@@ -145,13 +145,11 @@ impl Coordinator {
     ) -> Result<Output, CoordinatorError> {
         let (now, ballot) = (self.now(), self.new_tag(&self.cluster.view(), None)?);
         let left = deadline.saturating_duration_since(Instant::now());
-        let output = self.leader.compute(program::is_slow(&program), left, move |time_limit| {
+        let call = program::Call::new(program);
+        let output = self.leader.compute(call.is_slow(), left, move |time_limit| {
             let mut workspace = Workspace::new(&[], now, ballot, |_| Cell::default());
             workspace.time_limit = time_limit;
-            (
-                program::call(&mut workspace, &program.arguments).unwrap_or_else(Output::from),
-                workspace.effects.list,
-            )
+            (call.run(&mut workspace), workspace.effects.list)
         });
         let output = tokio::time::timeout(left, output).await;
         let (output, effects) =

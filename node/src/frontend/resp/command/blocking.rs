@@ -14,9 +14,10 @@ use crate::{
 use bytes::Bytes;
 use shoal_commands::{
     blocking::{self, Form},
+    program::evaluate,
     table::flags::BLOCKING,
 };
-use shoal_proto::types::Program;
+use shoal_proto::types::{Program, UnixMillis};
 use std::sync::Arc;
 
 /// `None` unless `program`, which is that of `plan`, is a blocking command outside a transaction.
@@ -41,7 +42,8 @@ pub(super) fn prepare(
         None if shares_slot => (vec![program.clone()], None),
         None => return Err(CommandError::CrossSlot),
     };
-    blocking::check(program)?;
+    // The first attempt may have to wait long, so the arguments are checked now.
+    evaluate(row, program, None, UnixMillis::default())?;
     Ok(Some(Prepared::Blocking(Box::new(Blocking {
         sources: form.sources(program).map(|named| Bytes::copy_from_slice(&named.name)).collect(),
         each,
