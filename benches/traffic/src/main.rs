@@ -1,0 +1,118 @@
+//! One turn of load on RESP servers of this machine, from one thread that sleeps whenever it can. It mixes hits, misses and writes
+//! in a pipeline, and fails at the first wrong reply. `benches/peers.sh` runs it.
+//!
+//! It prints one line of numbers:
+//!
+//! | Field | |
+//! |---|---|
+//! | 1 | microseconds of the servers' processor time per request |
+//! | 2 | requests per second |
+//! | 3, 4 | percent of a core that the servers took, and the generator |
+//! | 5 to 7, 8 to 10, 11 to 13 | with `--rate`: p50, p99 and p99.9 in microseconds of hits, of misses and of writes |
+//! | 14 | with `--rate`: p99 of how late the generator sent, in microseconds |
+
+#![expect(clippy::disallowed_methods, reason = "it measures real time, and is never simulated")]
+
+mod connection;
+mod keys;
+mod mix;
+mod resp;
+mod turn;
+mod usage;
+
+use crate::{
+    connection::{Connection, Latencies},
+    keys::{Keys, Share},
+    mix::Mix,
+    turn::Turn,
+    usage::Usage,
+};
+use clap::Parser;
+use std::{
+    num::{NonZeroU32, NonZeroUsize},
+    rc::Rc,
+    time::{Duration, Instant},
+};
+
+#[derive(Parser)]
+#[command(about, args_override_self = true)]
+struct Options {
+    /// Ports on 127.0.0.1; the connections are spread over them
+    #[arg(long, required = true, value_delimiter = ',')]
+    ports: Vec<u16>,
+    /// The processes whose processor time counts
+    #[arg(long, required = true, value_delimiter = ',')]
+    pids: Vec<u32>,
+    /// Connections to all ports together
+    #[arg(long, default_value = "50")]
+    connections: NonZeroUsize,
+    /// Requests that a connection sends at once
+    #[arg(long, default_value = "1")]
+    pipeline: NonZeroU32,
+    /// How long requests are sent
+    #[arg(long, default_value = "1000")]
+    milliseconds: u64,
+    /// Write every key once instead
+    #[arg(long, conflicts_with = "rate")]
+    fill: bool,
+    /// Requests per second, in evenly spaced pipelines that wait for no reply; latency counts from when they are due
+    #[arg(long)]
+    rate: Option<NonZeroU32>,
+    /// Count latency from when a request is sent, which leaves out the generator's timer
+    #[arg(long, requires = "rate")]
+    from_send: bool,
+    /// The consistency level of the connections, for Shoal only
+    #[arg(long)]
+    level: Option<String>,
+    /// Stored keys; as many are missing
+    #[arg(long, default_value = "100000", value_parser = clap::value_parser!(u32).range(1..=100_000_000))]
+    keys: u32,
+    /// Which of the keys a port is asked for
+    #[arg(long, default_value = "all")]
+    share: Share,
+    #[command(flatten)]
+    mix: mix::Options,
+}
+
+fn main() -> anyhow::Result<()> {
+    let options = Options::parse();
+    let mut turn = Turn::new(connect(&options)?, Mix::new(&options.mix), options.pipeline.get())?;
+    let length = Duration::from_millis(options.milliseconds);
+
+    let servers_before = Usage::once_quiet(&options.pids)?;
+    let (own_before, began) = (usage::own(), Instant::now());
+    match options.rate {
+        Some(rate) => turn.open_loop(length, rate.get(), options.from_send)?,
+        None if options.fill => turn.fill()?,
+        None => turn.closed_loop(length)?,
+    }
+    let (seconds, own) = (began.elapsed().as_secs_f64(), (usage::own() - own_before).as_secs_f64());
+    let servers = Usage::once_quiet(&options.pids)?.since(&servers_before).as_secs_f64();
+
+    let requests = turn.requests as f64;
+    print!("{:.3} {:.0}", servers * 1e6 / requests, requests / seconds);
+    print!(" {:.1} {:.1}", 100.0 * servers / seconds, 100.0 * own / seconds);
+    let Latencies { hits, misses, writes, mut sends } = turn.latencies.unwrap_or_default();
+    for mut samples in [hits, misses, writes] {
+        for permille in [500, 990, 999] {
+            print!(" {}", percentile(&mut samples, permille));
+        }
+    }
+    println!(" {}", percentile(&mut sends, 990));
+    Ok(())
+}
+
+fn connect(options: &Options) -> anyhow::Result<Vec<Connection>> {
+    let keys = options.ports.iter().map(|&port| Keys::of(port, options.keys, options.share).map(Rc::new));
+    let keys = keys.collect::<anyhow::Result<Vec<_>>>()?;
+    let each = options.ports.iter().zip(keys).cycle().take(options.connections.get());
+    each.map(|(&port, keys)| Connection::open(port, keys, options.level.as_deref())).collect()
+}
+
+/// In microseconds; 0 without samples.
+fn percentile(samples: &mut [Duration], permille: usize) -> u128 {
+    if samples.is_empty() {
+        return 0;
+    }
+    samples.select_nth_unstable(samples.len() * permille / 1000).1.as_micros()
+}

@@ -1,0 +1,138 @@
+//! Which requests are sent, and which replies are right.
+
+use crate::{
+    keys::{DIGITS, Keys, PREFIX, digits},
+    resp::{self, Token},
+};
+use clap::value_parser;
+use fastrand::Rng;
+
+/// Stands for the digits of a number, and is as long.
+const NUMBER: &str = "__rand_int__";
+
+#[derive(clap::Args)]
+#[group(id = "mix")]
+pub(crate) struct Options {
+    /// Percent of the keys that are read and do not exist
+    #[arg(long, default_value = "5", value_parser = value_parser!(u8).range(..=100))]
+    misses: u8,
+    /// Percent of the requests that write
+    #[arg(long, default_value = "5", value_parser = value_parser!(u8).range(..=100))]
+    writes: u8,
+    /// Read so many keys by MGET, instead of one by GET
+    #[arg(long, value_parser = value_parser!(u16).range(1..))]
+    mget: Option<u16>,
+    /// Bytes of a value, which begins with the number of its key
+    #[arg(long, default_value = "100", value_parser = value_parser!(u32).range(DIGITS as i64..))]
+    value_size: u32,
+    /// Write by this command instead of SET; it must return an integer. Each __rand_int__ becomes the number of a key
+    #[arg(last = true)]
+    command: Vec<String>,
+}
+
+/// What the next token of the replies must be.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Expected {
+    Hit { key: u32 },
+    Miss,
+    Ok,
+    Integer,
+    Array(usize),
+}
+
+/// An encoded command, and where numbers go.
+struct Template {
+    bytes: Vec<u8>,
+    places: Vec<usize>,
+}
+
+impl Template {
+    fn new(words: &[&str]) -> Self {
+        let bytes = resp::encode(words);
+        let places = (0..bytes.len()).filter(|&at| bytes[at..].starts_with(NUMBER.as_bytes())).collect();
+        Self { bytes, places }
+    }
+
+    fn append(&self, output: &mut Vec<u8>, mut number: impl FnMut() -> u32) {
+        let start = output.len();
+        output.extend_from_slice(&self.bytes);
+        for place in &self.places {
+            output[start + place..][..DIGITS].copy_from_slice(&digits(number()));
+        }
+    }
+}
+
+pub(crate) struct Mix {
+    misses: u8,
+    writes: u8,
+    mget: Option<usize>,
+    is_set: bool,
+    read: Template,
+    write: Template,
+    /// What follows the number in a value.
+    padding: String,
+    rng: Rng,
+}
+
+impl Mix {
+    pub(crate) fn new(options: &Options) -> Self {
+        let padding = "v".repeat(options.value_size as usize - DIGITS);
+        let (key, value) = (format!("{PREFIX}{NUMBER}"), format!("{NUMBER}{padding}"));
+        let (mget, is_set) = (options.mget.map(usize::from), options.command.is_empty());
+        let mut read = vec![if mget.is_some() { "MGET" } else { "GET" }];
+        read.resize(1 + mget.unwrap_or(1), &key);
+        let write = if is_set {
+            vec!["SET", &key, &value]
+        } else {
+            options.command.iter().map(String::as_str).collect()
+        };
+        let (read, write) = (Template::new(&read), Template::new(&write));
+        let Options { misses, writes, .. } = *options;
+        Self { misses, writes, mget, is_set, read, write, padding, rng: Rng::new() }
+    }
+
+    /// Appends a random request.
+    pub(crate) fn draw(&mut self, keys: &Keys, output: &mut Vec<u8>, mut expect: impl FnMut(Expected)) {
+        let rng = &mut self.rng;
+        if rng.u8(..100) >= self.writes {
+            if let Some(length) = self.mget {
+                expect(Expected::Array(length));
+            }
+            self.read.append(output, || {
+                let is_miss = rng.u8(..100) < self.misses;
+                let key = any(rng, if is_miss { &keys.missing } else { &keys.stored });
+                expect(if is_miss { Expected::Miss } else { Expected::Hit { key } });
+                key
+            });
+        } else if self.is_set {
+            let key = any(rng, &keys.stored);
+            expect(self.write(key, output));
+        } else {
+            self.write.append(output, || any(rng, &keys.stored));
+            expect(Expected::Integer);
+        }
+    }
+
+    /// Appends the write of one key.
+    pub(crate) fn write(&self, key: u32, output: &mut Vec<u8>) -> Expected {
+        self.write.append(output, || key);
+        if self.is_set { Expected::Ok } else { Expected::Integer }
+    }
+
+    pub(crate) fn is_right(&self, expected: Expected, token: &Token) -> bool {
+        match (expected, token) {
+            (Expected::Hit { key }, Token::Bulk(value)) => {
+                value.strip_prefix(&digits(key)) == Some(self.padding.as_bytes())
+            }
+            (Expected::Array(length), Token::Array(its)) => length == *its,
+            (Expected::Miss, Token::Nil)
+            | (Expected::Ok, Token::Simple(b"OK"))
+            | (Expected::Integer, Token::Integer(_)) => true,
+            _ => false,
+        }
+    }
+}
+
+fn any(rng: &mut Rng, numbers: &[u32]) -> u32 {
+    numbers[rng.usize(..numbers.len())]
+}
