@@ -82,11 +82,11 @@ impl Processes {
         .await;
     }
 
-    /// Waits until node `i` has streams to both others; it may be ready with one.
+    /// Waits until node `i` has streams to all other members; it may be ready with fewer.
     pub(crate) async fn connected(&self, i: usize) {
         eventually(&format!("node {i} reaches the others"), async || {
             let (status, metrics) = http_get(self.listen[i].http, "/metrics").await;
-            status == 200 && metric(&metrics, "shoal_peers_up") == 2
+            status == 200 && metric(&metrics, "shoal_peers_up") == self.members as u64 - 1
         })
         .await;
     }

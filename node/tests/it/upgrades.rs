@@ -3,6 +3,7 @@
 //!
 //! `.ci/run` knows the tests that need this folder by `upgrades::` in their paths.
 
+mod rolling;
 mod stored;
 
 use crate::{
@@ -51,7 +52,7 @@ async fn restart(processes: &mut Processes, i: usize, command: &Path) {
     let ended = processes.running[i].ended().await;
     assert!(ended.success(), "{}", processes.running[i].stderr());
     processes.running[i] = processes.serve_by(command, i);
-    for node in 0..3 {
+    for node in 0..processes.listen.len() {
         processes.ready(node).await;
         processes.connected(node).await;
     }
