@@ -105,6 +105,13 @@ impl ClusterView {
         self.record.as_ref().map_or(&[], |record| record.table().row(vnode))
     }
 
+    /// Whether this node is among the [owners](Self::owners) of a vnode.
+    #[must_use]
+    #[inline]
+    pub fn is_owner(&self, vnode: Vnode) -> bool {
+        self.owners(vnode).iter().any(|owner| Some(*owner) == self.my_index)
+    }
+
     /// The owners of a vnode besides this node, in preference order.
     pub fn co_owners(&self, vnode: Vnode) -> impl Iterator<Item = u16> {
         self.owners(vnode).iter().copied().filter(|owner| Some(*owner) != self.my_index)

@@ -15,42 +15,30 @@ pub use shoal_store::limits::{
     STORE_SHARD_BYTES_MAX, STORE_SHARD_BYTES_MIN, STORE_SHARDS, TAG_BUCKET,
 };
 
-/// Requests to one peer that may be queued or in flight: beyond it a write becomes a hint and a read asks elsewhere.
-pub const PEER_QUEUE: usize = 4_096;
-/// Their bytes.
-pub const PEER_QUEUE_BYTES: usize = 64 * 1024 * 1024;
-/// Operations in one message to a peer.
-pub const PEER_BATCH_OPS: usize = 256;
-/// About how many bytes of payload one message to a peer carries.
-pub const PEER_BATCH_BYTES: usize = 256 * 1024;
-/// Payload beyond which a request travels on the bulk stream.
-pub const BULK_BYTES: usize = 64 * 1024;
+pub(crate) use shoal_peer::limits::PEER_MESSAGE_BYTES;
+pub use shoal_peer::limits::{
+    BULK_BYTES, LOGGED_AGAIN, PEER_BATCH_BYTES, PEER_BATCH_OPS, PEER_CALLS, PEER_HANDSHAKE, PEER_QUEUE,
+    PEER_QUEUE_BYTES, UNPROVEN_PEER_BYTES, UNPROVEN_PEERS, WRITES,
+};
+
 /// The longest that a command waits for others only to keep its order, whatever its timeout.
 pub(crate) const ORDER_PATIENCE: Duration = Duration::from_secs(1);
-/// Keys that a peer is asked to compare at once.
+/// Keys that an older release asks a peer to compare at once.
 pub const DIGESTS: usize = 1_024;
 /// Bytes of them, such that other operations are not held up.
 pub const DIGEST_BYTES: usize = BULK_BYTES / 2;
-/// Writes that an owner is sent with one message.
-pub const WRITES: usize = 256;
-/// Bytes of their keys and values. What is longer than half of that goes by itself.
+/// Bytes of the keys and values that an older release sends with one message.
 pub const WRITE_BYTES: usize = BULK_BYTES / 2;
-/// Reads that memory is taken for when a client sends more than one at once.
+/// Requests that memory is taken for when a client sends more than one at once.
 pub const USUAL_RUN: usize = 16;
+/// Keys whose memory is fetched together. More would push each other out of the processor's cache.
+pub(crate) const PREFETCHED: usize = 32;
+/// Bytes of a key and its value that memory is taken for.
+pub(crate) const USUAL_ENTRY_BYTES: usize = 128;
 /// Members whose clocks a node asks for in one round.
 pub const CLOCKS_ASKED: usize = 12;
-/// Attempts to connect to one peer that may be under way at once on each lane.
-pub const PEER_CALLS: usize = 4;
-/// How long a peer may take to prove itself.
-pub const PEER_HANDSHAKE: Duration = Duration::from_secs(5);
-/// Peer streams that have still to prove themselves at the same time; further ones are refused and tried again.
-pub const UNPROVEN_PEERS: usize = 256;
-/// Bytes on one of them; a handshake takes less than a thousand.
-pub const UNPROVEN_PEER_BYTES: usize = 16 * 1024;
 /// The largest gRPC message: one value of the largest size, its key, and room for the envelope.
 pub const MAX_MESSAGE_BYTES: usize = 12 * 1024 * 1024;
-/// The largest message between members: the edits of a round, its outputs, and the outputs of the round that it builds on.
-pub(crate) const PEER_MESSAGE_BYTES: usize = MAX_MESSAGE_BYTES + 2 * ATOMIC_BYTES + SENT_RECEIPT_BYTES;
 
 /// Leases that one node has out, whatever `source_loads` says.
 pub const LEASES: usize = 100_000;
@@ -173,8 +161,6 @@ pub const OTHER_FILES: u64 = 256;
 /// Files that no client can have when a process has used up all others: a third is the node's own, the rest is for HTTP, so that
 /// it still says that it lives.
 pub const SPARE_FILES: u64 = 96;
-/// How long what fails again and again is not logged anew.
-pub const LOGGED_AGAIN: Duration = Duration::from_secs(30);
 /// Arguments of one RESP command.
 pub const RESP_ARGUMENTS: usize = 1024 * 1024;
 /// Bytes of one RESP command as sent; the rest of a longer one is thrown away and answered with an error.
@@ -223,8 +209,6 @@ pub const RESP_BATCH: usize = 1_024;
 pub const RESP_SLOW_WEIGHT: usize = 64;
 /// Pipelined changes of one counter that run as one atomic operation.
 pub const RESP_SERIES: usize = 48;
-/// Commands at the front of a pipeline whose writes at ONE leave in order. Later ones leave together, in fewer messages.
-pub(crate) const RESP_ORDERED_SETS: usize = 16;
 /// Blocking pops of a key take turns until so many in a row have ended without finding it empty.
 pub(crate) const BLOCKED_TURNS: usize = 32;
 /// The longest value that is read where it lies, while others who want its part of the store wait.
@@ -513,7 +497,7 @@ pub(crate) const QUOTA_RESERVE_BYTES: u64 = 256 * 1024;
 
 const KEY_AND_VALUE: usize = shoal_proto::types::MAX_KEY_BYTES + shoal_proto::types::MAX_VALUE_BYTES;
 
-const _: () = assert!(PEER_BATCH_OPS <= PEER_QUEUE);
+const _: () = assert!(MAX_MESSAGE_BYTES + 2 * ATOMIC_BYTES + SENT_RECEIPT_BYTES <= PEER_MESSAGE_BYTES);
 const _: () = assert!(PEER_BATCH_BYTES + KEY_AND_VALUE + 1024 * 1024 < MAX_MESSAGE_BYTES);
 const _: () = assert!(PIPELINE_BATCH_BYTES + KEY_AND_VALUE < MAX_MESSAGE_BYTES);
 const _: () =

@@ -7,6 +7,8 @@ mod accept;
 mod handshakes;
 
 #[cfg(not(madsim))]
+mod frames;
+#[cfg(not(madsim))]
 mod unproven;
 
 #[cfg(not(madsim))]
@@ -61,10 +63,7 @@ pub struct Sockets {
     resp: TcpListener,
     #[cfg(not(madsim))]
     http: TcpListener,
-    #[cfg(not(madsim))]
     grpc: TcpListener,
-    #[cfg(madsim)]
-    grpc: SocketAddr,
     #[cfg(not(madsim))]
     memcached: Option<TcpListener>,
 }
@@ -156,10 +155,7 @@ impl Sockets {
             resp: bind("RESP", addresses.resp).await?,
             #[cfg(not(madsim))]
             http: bind("HTTP", addresses.http).await?,
-            #[cfg(not(madsim))]
             grpc: bind("gRPC", addresses.grpc).await?,
-            #[cfg(madsim)]
-            grpc: addresses.grpc,
             #[cfg(not(madsim))]
             memcached: match addresses.memcached {
                 Some(address) => Some(bind("memcached", address).await?),
@@ -219,6 +215,7 @@ impl Sockets {
             .max_encoding_message_size(limits::MAX_MESSAGE_BYTES);
         let config = ConfigServer::new(grpc.clone());
         let admin = AdminServer::new(grpc);
+        let framed = replica.clone();
         let replica = ReplicaServer::new(replica)
             .max_decoding_message_size(limits::PEER_MESSAGE_BYTES)
             .max_encoding_message_size(limits::PEER_MESSAGE_BYTES);
@@ -239,11 +236,15 @@ impl Sockets {
             let router = standard::mount(router, known, info.clone(), shutdown.clone());
             let incoming = enter(SecuredFrontend::Grpc, self.grpc, &mut tasks).map(|(stream, _)| Ok(stream));
             let incoming = places::admit(incoming, grpc_connections, limits::GRPC_CLIENTS);
-            let serving = router.serve_with_incoming_shutdown(incoming, closing);
+            let peers = TaskTracker::new();
+            let serving =
+                router.serve_with_incoming_shutdown(frames::divert(incoming, framed, peers.clone()), closing);
             tasks.push(tokio::spawn(async move {
                 if let Err(error) = serving.await {
                     tracing::error!(%error, "gRPC door failed");
                 }
+                peers.close();
+                peers.wait().await;
             }));
             if let Some(listener) = self.memcached {
                 let incoming = enter(SecuredFrontend::Memcached, listener, &mut tasks);
@@ -282,7 +283,13 @@ impl Sockets {
                 .add_service(config)
                 .add_service(region)
                 .add_service(replica);
-            let serving = router.serve_with_shutdown(self.grpc, closing);
+            // The simulator carries gRPC beside TCP, so every connection to the port speaks frames.
+            let address = self.grpc.local_addr().expect("a simulated listener knows its address");
+            let incoming = enter(SecuredFrontend::Grpc, self.grpc, &mut tasks);
+            tasks.push(tokio::spawn(serve_each(incoming, shutdown.clone(), move |(stream, _), _| {
+                futures::FutureExt::map(framed.clone().serve_frames(stream), Ok)
+            })));
+            let serving = router.serve_with_shutdown(address, closing);
             tasks.push(tokio::spawn(async move {
                 if let Err(error) = serving.await {
                     tracing::error!(%error, "gRPC door failed");

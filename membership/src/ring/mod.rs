@@ -17,11 +17,20 @@ pub const SLOTS: u16 = 16_384;
 /// Source: <https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/>.
 #[must_use]
 pub fn slot(key: &[u8]) -> u16 {
-    HASH.checksum(hash_tag(key)) % SLOTS
+    // The checksum begins at 0, so leading zeros leave it alone. With them all bytes take the tables for 16 at once.
+    let tag = hash_tag(key);
+    let (odd, whole) = tag.split_at(tag.len() % 16);
+    let (mut digest, mut first) = (HASH.digest(), [0; 16]);
+    if !odd.is_empty() {
+        first[16 - odd.len()..].copy_from_slice(odd);
+        digest.update(&first);
+    }
+    digest.update(whole);
+    digest.finalize() % SLOTS
 }
 
 /// With tables for 16 bytes at once: every request takes this hash.
-const HASH: Crc<u16, Table<16>> = Crc::<u16, Table<16>>::new(&CRC_16_XMODEM);
+static HASH: Crc<u16, Table<16>> = Crc::<u16, Table<16>>::new(&CRC_16_XMODEM);
 
 /// The part of a key between its first `{` and the next `}`, if that is not empty; otherwise the whole key.
 #[must_use]
@@ -56,6 +65,14 @@ pub fn digest(record: &RingRecord) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn padding_changes_no_slot() {
+        let key: Vec<u8> = (1..50).collect();
+        for len in 0..key.len() {
+            assert_eq!(slot(&key[..len]), HASH.checksum(&key[..len]) % SLOTS, "{len}");
+        }
+    }
 
     #[test]
     fn slots_are_those_of_redis_cluster() {

@@ -30,17 +30,17 @@ impl Coordinator {
         let level =
             options.consistency.unwrap_or_else(|| self.level_by(&view, Operation::Get, key.as_bytes()));
         let Route::Here(vnode) = Route::new(&view, Access::Read, key.as_bytes(), level) else {
-            return self.read_copy(&*self.copied_spot(key, level)?, key, level, options).map(Ok);
+            return self.read_copy(&*self.copied_spot(key.as_bytes(), level)?, key, level, options).map(Ok);
         };
         let has_others = view.owners(vnode).len() > 1;
         let entry = self.replicas.local.read_alone(&view, vnode, key, now)?;
         let held = entry.as_ref().map(Entry::rank);
-        if (held.is_none() && has_others) || !floor(&view, key, options).is_met_by(held) {
+        if (held.is_none() && has_others) || !floor(&view, key.as_bytes(), options).is_met_by(held) {
             // A miss asks one more owner, and a session all of them if it must.
             return None;
         }
         if let Some(held) = entry.as_ref().filter(|_| has_others) {
-            self.samples.read(key, held);
+            self.samples.read(key.as_bytes(), || held.version());
         }
         let outcome = ReadOutcome { entry, asked: 1, answered: 1, repaired: false, forgotten: false };
         Some(Ok(self.get_reply(outcome, level, options)))
@@ -78,22 +78,22 @@ impl Coordinator {
         let level = level.unwrap_or_else(|| self.level_by(&view, Operation::Get, key));
         let Route::Here(vnode) = Route::new(&view, Access::Read, key, level) else { return None };
         let has_others = view.owners(vnode).len() > 1;
-        if has_others && self.samples.is_read_due() {
-            return None;
-        }
-        let is_shown = self.replicas.local.show(&view, vnode, key, now, |seen| match field {
-            None => seen.is_string().then(|| look(ValueInfo::of(seen), &mut seen.value())).is_some(),
-            Some(name) => seen
-                .with_field(name, now, |value| {
-                    let info = ValueInfo { len: value.len(), ..ValueInfo::of(seen) };
-                    (info.len <= limits::SHOWN_VALUE_BYTES).then(|| look(info, &mut std::iter::once(value)))
-                })
-                .flatten()
-                .is_some(),
+        let is_shown = self.replicas.local.show(&view, vnode, key, now, |seen| {
+            let is_shown = match field {
+                None => seen.is_string().then(|| look(ValueInfo::of(seen), &mut seen.value())),
+                Some(name) => seen
+                    .with_field(name, now, |value| {
+                        let info = ValueInfo { len: value.len(), ..ValueInfo::of(seen) };
+                        (info.len <= limits::SHOWN_VALUE_BYTES)
+                            .then(|| look(info, &mut std::iter::once(value)))
+                    })
+                    .flatten(),
+            };
+            if is_shown.is_some() && has_others {
+                self.samples.read(key, || seen.version());
+            }
+            is_shown.is_some()
         });
-        if is_shown && has_others {
-            self.samples.pass_read();
-        }
         is_shown.then_some(level)
     }
 
@@ -124,19 +124,33 @@ impl Coordinator {
         let level =
             options.consistency.unwrap_or_else(|| self.level_by(&view, Operation::Set, key.as_bytes()));
         let Route::Here(vnode) = Route::new(&view, Access::Write, key.as_bytes(), level) else { return None };
+        self.set_here(&view, vnode, (key, value, expiry), level, options, now)
+    }
+
+    /// The same for a caller that has found the route.
+    #[inline]
+    pub(super) fn set_here(
+        &self,
+        view: &Arc<ClusterView>,
+        vnode: Vnode,
+        (key, value, expiry): (&Key, &Value, Expiry),
+        level: Consistency,
+        options: &RequestOptions,
+        now: UnixMillis,
+    ) -> Option<Result<SetReply, CoordinatorError>> {
         if expiry == Expiry::Keep
             || !self.replicas.local.takes_writes(vnode)
-            || self.copies_outlive(&view, key, level).is_some()
+            || self.copies_outlive(view, key, level).is_some()
         {
             return None;
         }
         self.move_past(options);
-        let entry = match self.tag_at(&view, options.tag, now) {
+        let entry = match self.tag_at(view, options.tag, now) {
             Ok(tag) => Entry::live(tag, 0, expires_at(expiry, None, || now), value.clone()),
             Err(error) => return Some(Err(error)),
         };
-        Some(self.write_here(&view, vnode, key, &entry, level, now).transpose()?.map(|outcome| {
-            self.write_later(&view, vnode, key, &entry);
+        Some(self.write_here(view, vnode, key, &entry, level, now).transpose()?.map(|outcome| {
+            self.write_later(view, vnode, key, &entry);
             SetReply { outcome: self.written(key, &entry, outcome, level, false) }
         }))
     }

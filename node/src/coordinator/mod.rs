@@ -2,9 +2,10 @@
 //!
 //! - `route` decides which owners take part in a request on a key. `plan`, `quorum`, `resolve` and `compare`
 //!   decide, too, and know nothing of time or tasks.
-//! - `here` serves a request by this node's copy alone, `batched_reads` and `batched_writes` serve many together.
-//! - `read`, `write` and `expire` ask the owners of one key, in an `attempt` after the other; `search` looks for owners, `tags`
-//!   makes the tags of writes, and `swap` that of a swap of databases.
+//! - `here` serves a request by this node's copy alone, and `gathered` sends such writes on. `batch` serves the plain reads and
+//!   writes that need other owners.
+//! - `read`, `write` and `expire` serve what a batch cannot: they ask the owners of one key, in an `attempt` after the other.
+//!   `search` looks for owners, `tags` makes the tags of writes, and `swap` that of a swap of databases.
 //! - `atomic` has one owner lead the operations that read and change keys in one step.
 //! - `lease` lets one caller load a missing value.
 //! - `query` reads parts of values, and `cross_slot` combines keys of several slots.
@@ -14,12 +15,12 @@
 mod api;
 mod atomic;
 mod attempt;
-mod batched_reads;
-mod batched_writes;
+mod batch;
 mod compare;
 mod cross_slot;
 mod deprecated;
 mod expire;
+mod gathered;
 mod here;
 mod hints;
 mod hot;
@@ -37,6 +38,7 @@ mod samples;
 mod search;
 mod swap;
 mod tags;
+mod together;
 mod write;
 
 #[expect(deprecated, reason = "programs of the first release use these names")]
@@ -44,8 +46,8 @@ pub use crate::replica::{Look, Shown};
 pub use crate::replica::{ValueInfo, ValueReader};
 pub use crate::request::{CoordinatorError, RequestOptions};
 pub use api::{ExistedReply, Expiry, ExpiryCondition, GetReply, Outcome, SetReply};
-pub use batched_reads::BatchedReads;
-pub use batched_writes::{Set, UnfinishedSet};
+pub(crate) use batch::{Batch, Ending};
+pub use batch::{Set, UnfinishedSet};
 pub use hints::Hints;
 pub(crate) use hot::HotSpots;
 pub use lease::{LeaseCommand, LeaseReply, LeaseState, LeaseTerms};
@@ -53,6 +55,7 @@ pub use plan::Plan;
 pub use query::QueryReply;
 pub use quorum::{Goal, GoalTracker, QuorumTracker, Verdict};
 pub use resolve::{Resolution, ValueMissing, resolve};
+pub use together::BatchedReads;
 
 // Programs of the first release find these here.
 #[doc(hidden)]
@@ -71,12 +74,13 @@ use crate::{
     ring::RingEditor,
     runtime_config::RuntimeConfig,
 };
-use batched_writes::Outbox;
+use batch::FollowUp;
 use parking_lot::Mutex;
 use read::{Floor, ReadOutcome};
 use samples::Samples;
 use shoal_membership::{Budget, Cluster, ClusterView};
-use shoal_proto::types::{Consistency, Databases, Entry, Key, KeyEvent, UnixMillis, Value, Version};
+use shoal_peer::Resend;
+use shoal_proto::types::{Consistency, Databases, Entry, Key, KeyEvent, UnixMillis, Version};
 use std::{
     sync::{Arc, atomic::AtomicU64},
     time::Duration,
@@ -113,7 +117,7 @@ pub struct Coordinator {
     pub(crate) hot: Arc<HotSpots>,
     /// Counts queries, to seed what they draw.
     queries: AtomicU64,
-    outbox: Outbox,
+    follow_up: Arc<dyn Resend>,
     leader: Arc<atomic::Leader>,
     gate: Arc<cross_slot::Gate>,
     lease_queues: lease::Queues,
@@ -148,6 +152,11 @@ impl Coordinator {
             config.read_patience,
         );
         let leader = Arc::new(leader);
+        let follow_up = Arc::new(FollowUp {
+            replicas: replicas.clone(),
+            hints: hints.clone(),
+            live: config.live.clone(),
+        });
         Self {
             cluster,
             replicas,
@@ -157,7 +166,7 @@ impl Coordinator {
             samples,
             hot,
             queries: AtomicU64::new(0),
-            outbox: Outbox::default(),
+            follow_up,
             gate: Arc::new(cross_slot::Gate::new(leader.clone())),
             leader,
             lease_queues: lease::Queues::default(),
@@ -249,47 +258,30 @@ impl Coordinator {
         })
     }
 
-    /// Reads a key.
-    ///
-    /// # Errors
-    /// When the level is out of reach or its owners do not answer in time. A miss is no error.
-    pub async fn get(&self, key: Key, options: &RequestOptions) -> Result<GetReply, CoordinatorError> {
+    /// Reads a key that a batch could not answer.
+    pub(crate) async fn get_apart(
+        &self,
+        key: Key,
+        options: &RequestOptions,
+    ) -> Result<GetReply, CoordinatorError> {
         let level = self.level(Operation::Get, &key, options);
-        if let Some(spot) = self.copied_spot(&key, level) {
+        if let Some(spot) = self.copied_spot(key.as_bytes(), level) {
             return Box::pin(self.get_hot(&spot, &key, level, options)).await;
         }
         let read = self.read(&key, level, self.deadline(options), options).await;
         let read = self.counted(level, read)?;
         if let (1, Some(entry)) = (read.answered, &read.entry) {
-            self.samples.read(&key, entry);
+            self.samples.read(key.as_bytes(), || entry.version());
         }
         Ok(self.get_reply(read, level, options))
     }
 
-    /// Stores a value.
+    /// Stores a value by itself that could not be stored together with others.
     ///
     /// # Errors
-    /// When the level is out of reach or its owners do not answer in time; the error says whether the write may still
-    /// take effect.
-    pub async fn set(
-        &self,
-        key: Key,
-        value: Value,
-        expiry: Expiry,
-        options: &RequestOptions,
-    ) -> Result<SetReply, CoordinatorError> {
-        self.set_from(key, value, expiry, options, None).await
-    }
-
-    /// The same where some owners may have the value already, as `begun`.
-    async fn set_from(
-        &self,
-        key: Key,
-        value: Value,
-        expiry: Expiry,
-        options: &RequestOptions,
-        mut begun: Option<Entry>,
-    ) -> Result<SetReply, CoordinatorError> {
+    /// As [`Coordinator::set`].
+    pub async fn finish_set(&self, unfinished: Box<UnfinishedSet>) -> Result<SetReply, CoordinatorError> {
+        let UnfinishedSet { set: (key, value, expiry, ref options), mut begun } = *unfinished;
         let level = self.level(Operation::Set, &key, options);
         let deadline = self.deadline(options);
         self.know_time(deadline).await?;
@@ -499,7 +491,7 @@ fn order_patience(left: Duration) -> Duration {
 }
 
 /// The least that a read for this caller's session may return: nothing that is gone by `view`.
-fn floor(view: &ClusterView, key: &Key, options: &RequestOptions) -> Floor {
-    let seen = options.session.at_least.filter(|tag| !view.flushes(key.as_bytes(), *tag));
+fn floor(view: &ClusterView, key: &[u8], options: &RequestOptions) -> Floor {
+    let seen = options.session.at_least.filter(|tag| !view.flushes(key, *tag));
     Floor(seen.filter(|_| !mutant::active("ignore_session")))
 }

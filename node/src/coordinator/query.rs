@@ -64,7 +64,7 @@ impl Coordinator {
         if self.has_atomic_operations()
             && (level != Consistency::EachQuorum || self.regions().is_none())
             && options.session.at_least.is_none()
-            && self.copied_spot(&named.key, level).is_none()
+            && self.copied_spot(named.key.as_bytes(), level).is_none()
             && let Some(output) = self.delegate(&program, &named.key, level, deadline).await
         {
             return Ok(output.into());

@@ -1,4 +1,4 @@
-//! Drives a read over the owners of its key until the verdict or the deadline.
+//! Drives a read that went apart over the owners of its key, until the verdict or the deadline. It repairs owners that differ.
 
 use super::{
     Coordinator, CoordinatorError, RequestOptions,
@@ -101,7 +101,7 @@ impl Coordinator {
         loop {
             let result = match search.attempt().and_then(|attempt| ReadAttempt::new(attempt, wanted)) {
                 Ok(mut read) => {
-                    read.floor = floor(&read.attempt.view, key, options);
+                    read.floor = floor(&read.attempt.view, key.as_bytes(), options);
                     read.known = known.cloned();
                     read.run().await
                 }

@@ -15,33 +15,40 @@ pub(super) enum Access {
 pub(super) enum Route {
     /// By its own copy alone.
     Here(Vnode),
-    /// By its own copy, once other owners have confirmed that they have the same.
-    Confirm(Vnode),
-    /// By asking the owners.
-    Ask,
+    /// In a batch that asks other owners.
+    Owners(Vnode),
+    /// By requests of its own to the owners.
+    Apart,
 }
 
 impl Route {
     /// The route of a request on `key` at `level`.
     #[inline]
     pub(super) fn new(view: &ClusterView, access: Access, key: &[u8], level: Consistency) -> Self {
-        let Some((vnode, me)) = view.vnode_of(key).zip(view.my_index()) else { return Self::Ask };
+        let Some(vnode) = view.vnode_of(key) else { return Self::Apart };
         let owners = view.owners(vnode);
         // Such a write first asks a quorum which version it holds.
         let has_two_phases = access == Access::Write && level.is_linearizable();
         // While owners change, both sets learn of every write, and of what a read at QUORUM returns.
         let concerns_both_sets = access == Access::Write || level.is_quorum(owners.len());
-        if !owners.contains(&me)
-            || has_two_phases
+        let required = level.required(owners.len());
+        if has_two_phases
+            || required > owners.len()
             || level == Consistency::EachQuorum
             || (concerns_both_sets && view.is_changing(vnode))
         {
-            Self::Ask
-        } else if level.required(owners.len()) == 1 {
+            Self::Apart
+        } else if required == 1 && view.is_owner(vnode) {
             Self::Here(vnode)
         } else {
-            Self::Confirm(vnode)
+            Self::Owners(vnode)
         }
+    }
+
+    /// The key's vnode, unless the request goes apart.
+    #[inline]
+    pub(super) fn vnode(self) -> Option<Vnode> {
+        if let Self::Here(vnode) | Self::Owners(vnode) = self { Some(vnode) } else { None }
     }
 }
 
@@ -53,7 +60,7 @@ mod tests {
 
     const KEY: &[u8] = b"k";
     const HERE: Route = Route::Here(Vnode(0));
-    const CONFIRM: Route = Route::Confirm(Vnode(0));
+    const OWNERS: Route = Route::Owners(Vnode(0));
 
     /// The routes of a read and of a write.
     fn routes(view: &ClusterView, level: Consistency) -> [Route; 2] {
@@ -65,10 +72,10 @@ mod tests {
         let view = view_of(3, 3, 1);
         for (level, expected) in [
             (Consistency::One, [HERE; 2]),
-            (Consistency::Two, [CONFIRM; 2]),
-            (Consistency::Quorum, [CONFIRM; 2]),
-            (Consistency::All, [CONFIRM; 2]),
-            (Consistency::Linearizable, [CONFIRM, Route::Ask]),
+            (Consistency::Two, [OWNERS; 2]),
+            (Consistency::Quorum, [OWNERS; 2]),
+            (Consistency::All, [OWNERS; 2]),
+            (Consistency::Linearizable, [OWNERS, Route::Apart]),
         ] {
             assert_eq!(routes(&view, level), expected, "{level}");
         }
@@ -78,20 +85,20 @@ mod tests {
     #[test]
     fn a_node_without_a_copy_asks() {
         let lonely = Cluster::new(cluster_of(1, 1, 1).me()).view();
-        assert_eq!(routes(&lonely, Consistency::One), [Route::Ask; 2], "there is no ring");
+        assert_eq!(routes(&lonely, Consistency::One), [Route::Apart; 2], "there is no ring");
         // Of four nodes each key has three owners.
         let view = view_of(4, 3, 64);
         for key in 0..100u8 {
             let owned = view.owners(view.vnode_of(&[key]).unwrap()).contains(&view.my_index().unwrap());
             let route = Route::new(&view, Access::Read, &[key], Consistency::One);
-            assert_eq!(route != Route::Ask, owned, "{key}");
+            assert_eq!(matches!(route, Route::Owners(_)), !owned, "{key}");
         }
     }
 
     #[test]
     fn while_owners_change_both_sets_take_part_in_writes_and_in_quorums() {
         let view = handing_over();
-        assert_eq!(routes(&view, Consistency::One), [HERE, Route::Ask]);
-        assert_eq!(routes(&view, Consistency::Quorum), [Route::Ask; 2]);
+        assert_eq!(routes(&view, Consistency::One), [HERE, Route::Apart]);
+        assert_eq!(routes(&view, Consistency::Quorum), [Route::Apart; 2]);
     }
 }

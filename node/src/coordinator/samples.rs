@@ -45,20 +45,14 @@ impl Samples {
     }
 
     /// A read that one owner alone has answered with this version.
-    pub(super) fn read(&self, key: &Key, held: &Entry) {
-        if self.reads_in != 0 && is_next(&self.reads, self.reads_in) {
-            let _ = self.read_queue.try_send(ReadSample { key: key.clone(), held: held.version() });
+    #[inline]
+    pub(super) fn read(&self, key: &[u8], held: impl FnOnce() -> Version) {
+        if self.reads_in != 0
+            && is_next(&self.reads, self.reads_in)
+            && let Ok(key) = Key::new(key.to_vec())
+        {
+            let _ = self.read_queue.try_send(ReadSample { key, held: held() });
         }
-    }
-
-    /// Whether the next such read is to be taken.
-    pub(super) fn is_read_due(&self) -> bool {
-        self.reads_in != 0 && self.reads.load(Relaxed).is_multiple_of(self.reads_in)
-    }
-
-    /// A read that one owner alone has answered, and that is not to be taken.
-    pub(super) fn pass_read(&self) {
-        self.reads.fetch_add(1, Relaxed);
     }
 
     /// A write that is being acknowledged.
@@ -87,7 +81,7 @@ mod tests {
 
     fn read(samples: &Samples) {
         let tag = Tag::from_bits(1 << 20).unwrap();
-        samples.read(&Key::new("k").unwrap(), &Entry::tombstone(tag));
+        samples.read(b"k", || Entry::tombstone(tag).version());
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! What frontends ask of the node behind them.
 
-use super::{Answered, Command, Reply, Waiting};
+use super::{Answered, Command, Dispatcher, Reply, Waiting};
 use crate::{
     coordinator::{BatchedReads, CoordinatorError, Expiry, RequestOptions, ValueReader},
     metrics::Tally,
@@ -9,8 +9,14 @@ use futures::{future::BoxFuture, stream::BoxStream};
 use shoal_proto::types::{Consistency, Databases, Key, UnixMillis, Value};
 use std::time::Duration;
 
-/// What runs the commands of a frontend and counts them: a [`Dispatcher`](super::Dispatcher), or something that stands for one in a test.
+/// What runs the commands of a frontend and counts them: a [`Dispatcher`], or something that stands for one in a test.
 pub trait Backend: Send + Sync + 'static {
+    /// The dispatcher that it is. Only then do the commands of a pipeline share a batch.
+    #[doc(hidden)]
+    fn dispatcher(&self) -> Option<&Dispatcher> {
+        None
+    }
+
     /// What TTLs count from.
     fn now(&self) -> UnixMillis;
 
@@ -97,7 +103,7 @@ pub trait Backend: Send + Sync + 'static {
     }
 
     /// Shows `look` the value of a key and adds the read to `reads`, if others have only to say whether they hold the same.
-    /// Nothing has happened otherwise.
+    /// Nothing has happened otherwise. The frontends of this version do not call it.
     fn take(
         &self,
         reads: &mut BatchedReads,

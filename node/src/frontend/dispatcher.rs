@@ -1,19 +1,19 @@
 //! One frontend's way to the coordinator: runs its commands and counts them.
 
+mod batches;
+
 use super::{Backend, Command, Reply, error_map::failure_label};
 use crate::{
     coordinator::{
-        BatchedReads, Coordinator, CoordinatorError, Expiry, LeaseReply, RequestOptions, Set, UnfinishedSet,
-        ValueReader,
+        BatchedReads, Coordinator, CoordinatorError, Expiry, LeaseReply, RequestOptions, ValueReader,
     },
-    limits,
     metrics::{FrontendRequests, Operation, Tally},
     operations::{ConfigEditor, Operations},
 };
 use futures::{
-    FutureExt as _, Stream,
+    FutureExt as _,
     future::BoxFuture,
-    stream::{self, BoxStream, StreamExt as _},
+    stream::{BoxStream, StreamExt as _},
 };
 use shoal_proto::types::{Consistency, Databases, Key, Keyspace, UnixMillis, Value};
 use std::{sync::Arc, time::Duration};
@@ -98,113 +98,6 @@ impl Dispatcher {
             self.requests.waited(operation, level, began.elapsed().saturating_sub(idle));
         }
         answer
-    }
-
-    /// Runs commands that were handed back side by side: reads, and writes of values, as many together as can be. Answers come as
-    /// they are known.
-    pub fn execute_each(&self, commands: Vec<Waiting>) -> impl Stream<Item = Answered> + Send + use<> {
-        let (mut reads, mut sets, mut others) = (Vec::new(), Vec::new(), Vec::new());
-        for (place, command, options) in commands {
-            match command {
-                Command::Get(key) => reads.push((place, key, options)),
-                Command::Set(key, value, expiry)
-                    if !self.coordinator.is_stored_apart(&key, &value, &options) =>
-                {
-                    sets.push((place, (key, value, expiry, options)))
-                }
-                command => others.push((place, command, options)),
-            }
-        }
-        let dispatcher = self.clone();
-        let read = move |part| {
-            let dispatcher = dispatcher.clone();
-            async move {
-                let (answered, rest) = dispatcher.read_together(part).await;
-                stream::iter(answered).chain(dispatcher.execute_apart(rest))
-            }
-        };
-        let dispatcher = self.clone();
-        let write = move |part| {
-            let dispatcher = dispatcher.clone();
-            async move {
-                let (answered, rest) = dispatcher.write_together(part).await;
-                stream::iter(answered).chain(dispatcher.finish_apart(rest))
-            }
-        };
-        let reads = stream::iter(reads).chunks(limits::DIGESTS).then(read).flatten();
-        let writes = stream::iter(sets).chunks(limits::WRITES).then(write).flatten();
-        // The others begin first: they must travel before any client can see them.
-        stream::select(self.execute_apart(others), stream::select(reads, writes))
-    }
-
-    /// The same, each by itself.
-    fn execute_apart(&self, commands: Vec<Waiting>) -> impl Stream<Item = Answered> + Send + use<> {
-        let dispatcher = self.clone();
-        let run = move |(place, command, options)| {
-            let dispatcher = dispatcher.clone();
-            async move { (place, dispatcher.execute(command, &options).await) }
-        };
-        stream::iter(commands).map(run).buffer_unordered(limits::BATCH_IN_FLIGHT)
-    }
-
-    /// Answers the reads that can be answered together; the others are still to be executed.
-    async fn read_together(&self, reads: Vec<(usize, Key, RequestOptions)>) -> (Vec<Answered>, Vec<Waiting>) {
-        let began = Instant::now();
-        let gets: Vec<_> = reads.iter().map(|(_, key, options)| (key, options)).collect();
-        let replies = self.coordinator.get_together(&gets).await;
-        let read = replies.iter().flatten();
-        read.clone().for_each(|reply| self.requests.read(Operation::Get, reply.value.is_some()));
-        let levels = read.map(|reply| reply.outcome.reached);
-        self.requests.waited_together(Operation::Get, levels, began.elapsed());
-        let (mut answered, mut rest) = (Vec::new(), Vec::new());
-        for ((place, key, options), reply) in reads.into_iter().zip(replies) {
-            match reply {
-                Ok(reply) => answered.push((place, Ok(Reply::Value(reply)))),
-                Err(left) => {
-                    rest.push((place, Command::Get(key), RequestOptions { timeout: Some(left), ..options }));
-                }
-            }
-        }
-        (answered, rest)
-    }
-
-    /// Stores the values that can be stored together; the others are still to be finished.
-    async fn write_together(
-        &self,
-        sets: Vec<(usize, Set)>,
-    ) -> (Vec<Answered>, Vec<(usize, Box<UnfinishedSet>)>) {
-        let began = Instant::now();
-        let (places, sets): (Vec<_>, Vec<_>) = sets.into_iter().unzip();
-        let replies = self.coordinator.set_together(sets).await;
-        let levels = replies.iter().flatten().map(|reply| reply.outcome.reached);
-        self.requests.waited_together(Operation::Set, levels, began.elapsed());
-        let (mut answered, mut rest) = (Vec::new(), Vec::new());
-        for (place, reply) in places.into_iter().zip(replies) {
-            match reply {
-                Ok(reply) => answered.push((place, Ok(Reply::Stored(reply)))),
-                Err(unfinished) => rest.push((place, unfinished)),
-            }
-        }
-        (answered, rest)
-    }
-
-    /// Finishes each by itself.
-    fn finish_apart(
-        &self,
-        sets: Vec<(usize, Box<UnfinishedSet>)>,
-    ) -> impl Stream<Item = Answered> + Send + use<> {
-        let dispatcher = self.clone();
-        let finish = move |(place, set): (usize, Box<UnfinishedSet>)| {
-            let dispatcher = dispatcher.clone();
-            async move {
-                let (began, level) = (Instant::now(), dispatcher.coordinator.level_of(&set));
-                let answer = dispatcher.coordinator.finish_set(set).await.map(Reply::Stored);
-                dispatcher.note(Operation::Set, &answer);
-                dispatcher.requests.waited(Operation::Set, level, began.elapsed());
-                (place, answer)
-            }
-        };
-        stream::iter(sets).map(finish).buffer_unordered(limits::BATCH_IN_FLIGHT)
     }
 
     /// All but reads apart, in memory of their own: nearly everything that is waited for is a read, and this is as large as the
@@ -296,6 +189,15 @@ impl Dispatcher {
         }
     }
 
+    /// Notes that a read begins. A sample of reads shows which keys are hot.
+    #[inline]
+    fn begin_read(&self, key: &[u8], level: Option<Consistency>, tally: &mut Tally) {
+        if tally.is_sample_due() {
+            self.coordinator.sample_key(key, level);
+        }
+        self.requests.begin(tally, key);
+    }
+
     /// What has come of a request, before that is counted.
     fn note(&self, operation: Operation, answer: &Result<Reply, CoordinatorError>) {
         match answer {
@@ -311,6 +213,10 @@ impl Dispatcher {
 }
 
 impl Backend for Dispatcher {
+    fn dispatcher(&self) -> Option<&Dispatcher> {
+        Some(self)
+    }
+
     fn now(&self) -> UnixMillis {
         self.coordinator.now()
     }
@@ -374,11 +280,8 @@ impl Backend for Dispatcher {
         tally: &mut Tally,
         look: ValueReader<'_>,
     ) -> bool {
-        if tally.is_sample_due() {
-            return false;
-        }
         let Some(level) = self.coordinator.show_part(key, field, level, now, look) else { return false };
-        self.requests.begin(tally, key);
+        self.begin_read(key, Some(level), tally);
         tally.answered(Operation::Get, level);
         true
     }

@@ -11,7 +11,7 @@ use std::{
     sync::Arc,
     task::{Context, Poll, ready},
 };
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
 
 /// Lets in as many connections at once as `limit`; further ones are closed.
@@ -38,17 +38,34 @@ pub struct Placed<S> {
     stream: S,
     /// They had their turn.
     is_due: bool,
+    /// Bytes below which a write lets them go first.
+    small_write: usize,
+    /// Its first byte, if that was looked at and is still to be read.
+    peeked: Option<u8>,
     _place: Place,
 }
 
 impl<S> Placed<S> {
     fn new(stream: S, place: Place) -> Self {
-        Self { stream, is_due: false, _place: place }
+        Self { stream, is_due: false, small_write: limits::GRPC_SMALL_WRITE, peeked: None, _place: place }
+    }
+
+    /// Waits for the first byte, which stays unread.
+    pub(crate) async fn peek(&mut self) -> io::Result<u8>
+    where
+        S: AsyncRead + Unpin,
+    {
+        Ok(*self.peeked.insert(self.stream.read_u8().await?))
+    }
+
+    /// The same connection for one task, which has no others to wait for.
+    pub(crate) fn writing_at_once(self) -> Self {
+        Self { small_write: 0, ..self }
     }
 
     /// Lets the others go first, once, if so many bytes are few.
     fn after_others(&mut self, bytes: usize, context: &Context<'_>) -> Poll<()> {
-        self.is_due = !self.is_due && bytes < limits::GRPC_SMALL_WRITE;
+        self.is_due = !self.is_due && bytes < self.small_write;
         if self.is_due {
             context.waker().wake_by_ref();
             return Poll::Pending;
@@ -71,6 +88,10 @@ impl<S: AsyncRead + Unpin> AsyncRead for Placed<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if let Some(first) = self.peeked.take_if(|_| buffer.remaining() > 0) {
+            buffer.put_slice(&[first]);
+            return Poll::Ready(Ok(()));
+        }
         Pin::new(&mut self.stream).poll_read(context, buffer)
     }
 }
@@ -114,7 +135,7 @@ mod tests {
     use futures::stream;
     use parking_lot::Mutex;
     use std::future::poll_fn;
-    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::io::AsyncWriteExt as _;
 
     #[tokio::test]
     async fn connections_beyond_the_limit_are_closed_and_leaving_makes_room() {

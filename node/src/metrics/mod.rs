@@ -127,7 +127,7 @@ metrics! {
     sealed_writes: Counters<Consistency> = "coordinator_sealed_writes";
     /// Reads begun anew because an answer was older than what owners had agreed on since.
     unconfirmed_reads: Counters<Consistency> = "coordinator_unconfirmed_reads";
-    /// Reads of this node's own copies, many at once, of which other owners said that they hold the same.
+    /// Reads in batches whose owners all held the same version.
     confirmed_reads: Counters<Consistency> = "reads_confirmed";
     /// Time from a write here until another region has acknowledged its copy.
     region_lag: RegionDurations = "region_lag" in Seconds;

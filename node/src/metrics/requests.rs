@@ -311,10 +311,20 @@ impl FrontendRequests {
     ) {
         let mut answered = [0; LEVELS];
         levels.for_each(|level| answered[level as usize] += 1);
+        self.waited_by_level(operation, answered, took);
+    }
+
+    /// The same for so many at each level.
+    pub(crate) fn waited_by_level(&self, operation: Operation, answered: [u64; LEVELS], took: Duration) {
         for (level, times) in answered.into_iter().enumerate().filter(|(_, times)| *times > 0) {
             let kind = operation as usize * LEVELS + level;
             self.counts.durations.at(self.frontend * KINDS + kind).observe_many(took, times);
         }
+    }
+
+    /// Notes so many `get`s that found no value, before they are counted.
+    pub(crate) fn missed(&self, gets: u64) {
+        self.counts.reads.missed_gets.fetch_add(gets, Relaxed);
     }
 
     /// Notes an error, before its request is counted.

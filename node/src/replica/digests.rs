@@ -1,11 +1,11 @@
-//! Whether two owners hold the same under a key, told by one number each.
+//! Whether two owners hold the same under a key, told by one number each. Coordinators of older releases ask this.
 //!
 //! The number covers the version and the stamp ([`Fence::digest`]), so owners with the same number would have answered a read
 //! under one stamp, and alike. How far owners have come to agree need not be compared: who still holds a version has not
 //! forgotten that it was deleted.
 
 use super::{LocalReplica, ValueInfo, ValueReader};
-use crate::{limits, mutant};
+use crate::limits;
 use shoal_membership::ClusterView;
 use shoal_proto::types::{Fence, KeyDigests, Refusal, UnixMillis, Version, Vnode};
 
@@ -44,8 +44,7 @@ impl LocalReplica {
         let (view, now) = (self.cluster.view(), self.now());
         self.share_seed(&view);
         self.prefetch(&view, asked.iter().map(|(key, _)| key));
-        let holds = |(key, digest)| self.holds(&view, key, digest, now);
-        Ok(asked.iter().map(|asked| holds(asked) || mutant::active("agree_unseen")).collect())
+        Ok(asked.iter().map(|(key, digest)| self.holds(&view, key, digest, now)).collect())
     }
 
     fn holds(&self, view: &ClusterView, key: &[u8], digest: u64, now: UnixMillis) -> bool {
@@ -58,7 +57,8 @@ impl LocalReplica {
     }
 
     /// Equal copies of an edit prove that it is decided only if their owners have accepted it.
-    fn vouches_for(&self, vnode: Vnode, version: &Version) -> bool {
+    #[inline]
+    pub(super) fn vouches_for(&self, vnode: Vnode, version: &Version) -> bool {
         version.local_ballot().is_none() || self.has_accepted(vnode, version)
     }
 }

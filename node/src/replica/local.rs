@@ -232,7 +232,9 @@ impl LocalReplica {
 
     /// Has the memory fetched in which keys are found: see [`Store::prefetch`].
     pub fn prefetch<'a>(&self, view: &ClusterView, keys: impl Iterator<Item = &'a [u8]>) {
-        self.store.prefetch(keys.filter_map(|key| Some((view.vnode_of(key)?, key))));
+        self.store.prefetch(
+            keys.filter_map(|key| Some((view.vnode_of(key).filter(|vnode| view.is_owner(*vnode))?, key))),
+        );
     }
 
     /// What the store charges for an entry.
@@ -564,7 +566,7 @@ impl LocalReplica {
 
 /// Whether the node whose view this is holds `vnode`: as an owner, or as one on the way to it or from it.
 pub(super) fn owns(view: &ClusterView, vnode: Vnode) -> bool {
-    view.my_index().is_some_and(|me| view.owners(vnode).contains(&me) || view.holders(vnode).contains(&me))
+    view.is_owner(vnode) || view.my_index().is_some_and(|me| view.holders(vnode).contains(&me))
 }
 
 /// About how many bytes an entry takes on the wire.

@@ -1,20 +1,17 @@
 //! The copies of the data: this node's own and its peers'.
 //!
 //! A coordinator hands an operation and a [`Done`] to [`Replicas::submit`] and never learns whether the copy is here or
-//! elsewhere. `local` serves operations over the store, `digests` says whether two copies are the same, `plain_writes` takes
-//! many writes of users at once, `flush` and `listing` serve what is about all keys, `rounds` that by which owners come to agree;
-//! `acceptor` takes part in rounds of edits and remembers them in `promises` and `outputs`; `ledger` votes on ring records;
-//! `link` carries operations to a peer, `server` receives them.
+//! elsewhere. Plain reads and writes travel in batches instead, which `batch` answers. `local` serves operations over the store,
+//! `flush` and `listing` what is about all keys, `rounds` that by which owners come to agree; `acceptor` takes part in rounds of edits
+//! and remembers them in `promises` and `outputs`; `ledger` votes on ring records. `peers` keeps the links of [`shoal_peer`] to other
+//! nodes, and `server` answers theirs. `digests` and `plain_writes` answer the batches of older releases.
 
 mod acceptor;
-mod counters;
+mod batch;
 mod digests;
 mod flush;
-pub mod handshake;
-mod inbound;
 mod leases;
 pub(crate) mod ledger;
-mod link;
 mod listing;
 mod local;
 mod outcomes;
@@ -30,52 +27,42 @@ pub mod stamp;
 mod vnodes;
 mod warm_up;
 
-pub use counters::{LinkCounters, LinkCounts};
-pub use inbound::InboundLinks;
+pub(crate) use batch::Detail;
 pub use leases::Leases;
-pub(crate) use link::accept_bytes;
 pub use local::{LocalReplica, PendingHints, Reporter};
 pub use outcomes::Outcomes;
 pub(crate) use outputs::{ReceiptRoom, is_large_output};
+pub(crate) use peers::Links;
 pub use peers::{Peers, PeersConfig};
 pub use plain_writes::add_write;
-pub(crate) use plain_writes::write_digest;
 pub use promises::Promises;
 pub(crate) use promises::RIVAL_ROUND;
 pub(crate) use regions::vnode_of_change;
+pub use server::ReplicaService;
 pub(crate) use server::{Delivers, Forwarded, Leads};
-pub use server::{Proof, ReplicaService};
+pub(crate) use shoal_peer::accept_bytes;
+pub use shoal_peer::{
+    Done, InboundLinks, LinkCounters, LinkCounts, Proof, ReplicaError, ReplicaRequest, ReplicaResult,
+};
 pub use vnodes::VnodeStates;
+
+/// How two nodes prove to each other that they belong together.
+pub mod handshake {
+    pub(crate) use shoal_peer::handshake::PROTOCOL_OF_LARGE_RECEIPTS;
+    pub use shoal_peer::handshake::{
+        HandshakeError, Identity, NONCE_BYTES, PROTOCOL_HIGHEST, PROTOCOL_LOWEST, PROTOCOL_OF_EDITS, Proven,
+    };
+}
 
 use crate::store::Seen;
 use shoal_membership::ClusterView;
 pub use shoal_proto::types::Trust;
-use shoal_proto::types::{Fence, ReplicaAnswer, ReplicaOp, Tag, UnixMillis};
+use shoal_proto::types::{Fence, ReplicaOp, Tag, UnixMillis};
 use std::sync::Arc;
 use tokio::{
     sync::mpsc,
     time::{Instant, timeout},
 };
-
-/// Why a replica gave no answer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum ReplicaError {
-    /// There is no stream to it: nothing was sent.
-    #[error("unreachable")]
-    Unreachable,
-    /// Its queue is full: nothing was sent.
-    #[error("queue full")]
-    Overloaded,
-    /// No answer by the deadline: it may still act.
-    #[error("no answer in time")]
-    Timeout,
-    /// The stream broke while the operation was under way: it may have acted.
-    #[error("stream broken")]
-    Disconnected,
-}
-
-/// What a replica made of an operation.
-pub type ReplicaResult = Result<ReplicaAnswer, ReplicaError>;
 
 /// What is known of a value that is read where it lies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -110,44 +97,6 @@ pub type Shown = ValueInfo;
 /// The first name of [`ValueReader`].
 #[deprecated(note = "it is called `ValueReader`")]
 pub type Look<'a> = ValueReader<'a>;
-
-/// Called once with the outcome of an operation, wherever that becomes known. Dropped unused, it reports a broken
-/// stream, so that no outcome is ever lost.
-pub struct Done(Option<Box<dyn FnOnce(ReplicaResult) + Send>>);
-
-impl Done {
-    /// Calls `f` with the outcome.
-    pub fn new(f: impl FnOnce(ReplicaResult) + Send + 'static) -> Self {
-        Self(Some(Box::new(f)))
-    }
-
-    /// Reports the outcome.
-    pub fn call(mut self, outcome: ReplicaResult) {
-        if let Some(f) = self.0.take() {
-            f(outcome);
-        }
-    }
-}
-
-impl Drop for Done {
-    fn drop(&mut self) {
-        if let Some(f) = self.0.take() {
-            f(Err(ReplicaError::Disconnected));
-        }
-    }
-}
-
-/// One operation on one replica.
-pub struct ReplicaRequest {
-    /// What the coordinator believed when it planned the operation; only ring and rebuild operations have none.
-    pub stamp: Option<Fence>,
-    /// What to do.
-    pub op: ReplicaOp,
-    /// When the outcome stops mattering.
-    pub deadline: Instant,
-    /// Whom to tell.
-    pub done: Done,
-}
 
 /// Every copy of the data there is.
 #[derive(Clone)]

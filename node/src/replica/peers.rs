@@ -1,24 +1,26 @@
 //! The links to all peers.
 
+mod connect;
+mod links;
 mod messages;
 mod releases;
 
-use super::{
-    LinkCounters, ReplicaError, ReplicaRequest,
-    handshake::Identity,
-    link::{Link, payload_bytes},
-};
+pub(crate) use links::Links;
+
+use super::{LinkCounters, ReplicaError, ReplicaRequest, handshake::Identity};
 use crate::{limits, tls::Tls};
+use arc_swap::ArcSwap;
+use connect::Connector;
 use futures::{FutureExt as _, future::join_all};
 use parking_lot::{Mutex, RwLock};
 use shoal_membership::{Cluster, ClusterView, Env, NodeInfo};
+use shoal_peer::{Link, LinkParts, payload_bytes};
 use shoal_proto::types::{Arrival, Cause, NodeId, PeerLink, ReplicaOp};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
     time::Duration,
 };
-use tokio::sync::Notify;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// What the links need to know of their node.
@@ -37,26 +39,37 @@ enum Lane {
 }
 
 /// Two links per peer: one for the many small operations, one for what would hold them up.
-struct Lanes {
-    operations: Arc<Link>,
+#[derive(Clone)]
+pub(crate) struct Lanes {
+    pub(crate) operations: Arc<Link>,
     bulk: Arc<Link>,
+}
+
+struct Peer {
+    lanes: Lanes,
     /// Ends both drivers when the node is no longer wanted.
     _closed: DropGuard,
 }
 
+impl Lanes {
+    /// Whether a write of `key` is under way on the bulk stream. A batch would overtake it.
+    #[inline]
+    pub(crate) fn has_large_write(&self, key: &[u8]) -> bool {
+        self.bulk.writes().concern(key)
+    }
+}
+
 /// Carries operations to other nodes. Follows the cluster view: a link for every node that is, or may become, an owner.
 pub struct Peers {
-    lanes: RwLock<BTreeMap<NodeId, Lanes>>,
+    peers: RwLock<BTreeMap<NodeId, Peer>>,
+    by_owner: ArcSwap<Links>,
     /// Links to living nodes that are no members. Only published messages open and use them.
     gateways: RwLock<BTreeMap<NodeId, (Arc<Link>, DropGuard)>>,
     /// The peers that lack atomic operations, as the state directory has them. No other lock is taken under it.
     older: Mutex<BTreeSet<NodeId>>,
-    /// A link has learned another protocol of its peer.
-    releases_changed: Arc<Notify>,
     cluster: Arc<Cluster>,
-    config: PeersConfig,
+    parts: LinkParts,
     env: Env,
-    counters: Arc<LinkCounters>,
     shutdown: CancellationToken,
 }
 
@@ -68,15 +81,22 @@ impl Peers {
             tracing::warn!(%error, "members of an older release not loaded");
             BTreeSet::new()
         });
+        let parts = LinkParts {
+            identity: config.identity,
+            connect: Arc::new(Connector(config.tls)),
+            cluster: cluster.clone(),
+            counters: Arc::default(),
+            protocol_changed: Arc::default(),
+            gathered: Arc::default(),
+        };
         Self {
             older: Mutex::new(older),
-            releases_changed: Arc::default(),
-            lanes: RwLock::default(),
+            peers: RwLock::default(),
+            by_owner: ArcSwap::new(Links::new(cluster.view(), &BTreeMap::new())),
             gateways: RwLock::default(),
             cluster,
-            config,
+            parts,
             env,
-            counters: Arc::default(),
             shutdown,
         }
     }
@@ -93,8 +113,8 @@ impl Peers {
             before = view;
             tokio::select! {
                 biased;
-                () = self.shutdown.cancelled() => return self.lanes.write().clear(),
-                () = self.releases_changed.notified() => {}
+                () = self.shutdown.cancelled() => return self.peers.write().clear(),
+                () = self.parts.protocol_changed.notified() => {}
                 changed = views.changed() => if changed.is_err() { return },
             }
         }
@@ -102,8 +122,8 @@ impl Peers {
 
     /// Gives `request` to `target`, or reports at once why not.
     pub fn submit(&self, target: &NodeId, request: ReplicaRequest) {
-        let lanes = self.lanes.read();
-        let Some(lanes) = lanes.get(target) else {
+        let peers = self.peers.read();
+        let Some(Peer { lanes, .. }) = peers.get(target) else {
             return request.done.call(Err(ReplicaError::Unreachable));
         };
         let bulky = is_background(&request.op)
@@ -119,17 +139,27 @@ impl Peers {
         patience: Duration,
     ) -> Option<impl Future<Output = ()> + Send + use<>> {
         let view = self.cluster.view();
-        let (early, lanes) = (self.ahead_of_gossip(&view), self.lanes.read());
+        let (early, peers) = (self.ahead_of_gossip(&view), self.peers.read());
         let lives = |node: &NodeId| view.nodes().get(node).is_some_and(|it| it.live) || early.contains(node);
-        let living = lanes.iter().filter(|(node, _)| lives(node));
-        let links = living.flat_map(|(_, lanes)| [&lanes.operations, &lanes.bulk]);
+        let living = peers.iter().filter(|(node, _)| lives(node));
+        let links = living.flat_map(|(_, Peer { lanes, .. })| [&lanes.operations, &lanes.bulk]);
         let waits: Vec<_> = links.filter_map(|link| link.writes().answered(patience)).collect();
         (!waits.is_empty()).then(|| join_all(waits).map(drop))
     }
 
+    /// Waits until writes have begun to gather on a link.
+    pub(crate) async fn writes_gather(&self) {
+        self.parts.gathered.notified().await;
+    }
+
+    /// Sends the writes that have gathered.
+    pub(crate) fn send_gathered(&self) {
+        self.peers.read().values().for_each(|peer| peer.lanes.operations.send_gathered());
+    }
+
     /// Has a node called soon to which no stream stands: something says that it can be reached, or somebody needs it.
     pub fn call(&self, target: &NodeId) {
-        if let Some(lanes) = self.lanes.read().get(target) {
+        if let Some(Peer { lanes, .. }) = self.peers.read().get(target) {
             lanes.operations.call();
             lanes.bulk.call();
         }
@@ -138,14 +168,14 @@ impl Peers {
     /// Whether operations for `target` would be sent.
     #[must_use]
     pub fn is_up(&self, target: &NodeId) -> bool {
-        self.lanes.read().get(target).is_some_and(|lanes| lanes.operations.is_up())
+        self.peers.read().get(target).is_some_and(|peer| peer.lanes.operations.is_up())
     }
 
     /// The streams that stand.
     #[must_use]
     pub fn links(&self) -> Vec<PeerLink> {
-        let lanes = self.lanes.read();
-        let each = lanes.iter().flat_map(|(node, lanes)| {
+        let peers = self.peers.read();
+        let each = peers.iter().flat_map(|(node, Peer { lanes, .. })| {
             let ages = [lanes.operations.age(), lanes.bulk.age()].into_iter().flatten();
             ages.map(|age| PeerLink { node: node.clone(), dialled: true, age })
         });
@@ -155,58 +185,53 @@ impl Peers {
     /// How many peers have a stream that stands.
     #[must_use]
     pub fn up_count(&self) -> usize {
-        self.lanes.read().values().filter(|lanes| lanes.operations.is_up()).count()
+        self.peers.read().values().filter(|peer| peer.lanes.operations.is_up()).count()
     }
 
     /// What was sent to all of them, and who was refused a stream.
     #[must_use]
     pub fn counters(&self) -> Arc<LinkCounters> {
-        self.counters.clone()
+        self.parts.counters.clone()
     }
 
     /// Operations that wait for an answer or for the wire.
     #[must_use]
     pub fn waiting(&self) -> usize {
-        self.lanes.read().values().map(|lanes| lanes.operations.waiting() + lanes.bulk.waiting()).sum()
+        self.peers
+            .read()
+            .values()
+            .map(|Peer { lanes, .. }| lanes.operations.waiting() + lanes.bulk.waiting())
+            .sum()
     }
 
     /// Drops every stream; each is opened again.
     pub fn break_streams(&self) {
-        for lanes in self.lanes.read().values() {
+        for Peer { lanes, .. } in self.peers.read().values() {
             lanes.operations.break_stream();
             lanes.bulk.break_stream();
         }
     }
 
-    fn fit_to(&self, view: &ClusterView) {
+    fn fit_to(&self, view: &Arc<ClusterView>) {
         let wanted = wanted(view);
         let lives = |node: &NodeId| view.nodes().get(node).is_some_and(|it| it.live);
         self.gateways.write().retain(|node, _| lives(node) && !wanted.contains(node));
-        let mut lanes = self.lanes.write();
-        lanes.retain(|node, _| wanted.contains(node));
+        let mut peers = self.peers.write();
+        peers.retain(|node, _| wanted.contains(node));
         for node in wanted {
-            lanes.entry(node.clone()).or_insert_with(|| {
+            peers.entry(node.clone()).or_insert_with(|| {
                 let closed = self.shutdown.child_token();
-                Lanes {
-                    operations: self.open(&node, Lane::Operations, closed.clone()),
-                    bulk: self.open(&node, Lane::Bulk, closed.clone()),
-                    _closed: closed.drop_guard(),
-                }
+                let [operations, bulk] =
+                    [Lane::Operations, Lane::Bulk].map(|lane| self.open(&node, lane, closed.clone()));
+                Peer { lanes: Lanes { operations, bulk }, _closed: closed.drop_guard() }
             });
         }
+        self.by_owner.store(Links::new(view.clone(), &peers));
     }
 
     fn open(&self, node: &NodeId, lane: Lane, closed: CancellationToken) -> Arc<Link> {
         let rng = self.env.rng(&format!("link {node} {lane:?}"));
-        let (link, driver) = Link::new(
-            node.clone(),
-            lane == Lane::Operations,
-            self.config.clone(),
-            self.cluster.clone(),
-            self.counters.clone(),
-            self.releases_changed.clone(),
-            rng,
-        );
+        let (link, driver) = Link::new(node.clone(), lane == Lane::Bulk, self.parts.clone(), rng);
         tokio::spawn(async move {
             tokio::select! {
                 biased;

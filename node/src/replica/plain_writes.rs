@@ -1,4 +1,4 @@
-//! What users have written, taken many at a time.
+//! What users have written, as a coordinator sends it over gRPC: many at a time.
 //!
 //! Only what is as plain as can be: the node believes of the key's owners what the coordinator does, and knows of nothing newer.
 //! Everything else comes again by itself, and is told what there is to be said.
@@ -23,7 +23,7 @@ pub fn add_write(
 }
 
 /// Tells an owner under which stamp a write was planned.
-pub(crate) fn write_digest(view: &ClusterView, stamp: &Fence, entry: &Entry) -> u64 {
+fn write_digest(view: &ClusterView, stamp: &Fence, entry: &Entry) -> u64 {
     stamp.digest(&entry.rank(), seed(view))
 }
 

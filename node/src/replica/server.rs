@@ -1,60 +1,36 @@
-//! The receiving end of a link: proves the peer, then serves its batches in order.
+//! What this node does with the requests of its peers.
 
-use super::{
-    Done, InboundLinks, LinkCounters, LocalReplica, Peers,
-    handshake::{HandshakeError, Identity, NONCE_BYTES, Proven},
-};
+use super::{Done, InboundLinks, LocalReplica, Peers, Proof, handshake::Identity};
 use crate::limits;
-use parking_lot::Mutex;
-use prost::Message as _;
-use rand::{Rng, rngs::StdRng};
-use shoal_membership::{
-    LogGate,
-    hooks::{buggify, crash_point, sometimes, stall, witness},
+use rand::rngs::StdRng;
+use shoal_membership::hooks::buggify;
+use shoal_peer::{
+    Handler, Received, Server, Socket,
+    batch::{AnswersMut, Ops},
 };
 use shoal_proto::{
-    convert::DecodeError,
     types::{Fence, MessageBatch, NodeId, OperationNumber, Program, Refusal, ReplicaAnswer, ReplicaOp},
-    wire::replica::v1::{
-        self as wire, LinkRequest, LinkResponse, link_request, link_response, replica_server::Replica,
-    },
+    wire::replica::v1::{LinkRequest, LinkResponse, replica_server::Replica},
 };
-use std::{
-    iter,
-    pin::pin,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
-use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore, mpsc},
-    time::Instant,
-};
+use std::sync::Arc;
+use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
-/// How long a stream may go on once the secret that was proven on it is dropped: peers prove another one meanwhile.
-const OUTLIVED: Duration = Duration::from_secs(10);
-/// Messages handed to the transport ahead of the wire.
-const MESSAGES_AHEAD: usize = 4;
-
-/// The gRPC service peers dial.
+/// The service that peers dial, with frames or gRPC.
 #[derive(Clone)]
 pub struct ReplicaService {
-    identity: Identity,
+    server: Arc<Server>,
+    parts: Parts,
+}
+
+/// The parts of the node that answer.
+#[derive(Clone)]
+struct Parts {
+    me: NodeId,
     local: Arc<LocalReplica>,
-    inbound: Arc<InboundLinks>,
     peers: Arc<Peers>,
-    counters: Arc<LinkCounters>,
-    // Drawn from once per connection.
-    rng: Arc<Mutex<StdRng>>,
-    shutdown: CancellationToken,
-    /// Places for streams that have still to prove themselves.
-    unproven: Arc<Semaphore>,
-    refusals: Arc<Mutex<LogGate>>,
     leader: Option<Arc<dyn Leads>>,
     bus: Option<Arc<dyn Delivers>>,
 }
@@ -81,30 +57,6 @@ pub(crate) struct Forwarded {
     pub(crate) done: Done,
 }
 
-/// The peer of a stream.
-struct Caller {
-    node: NodeId,
-    /// Takes the replies to forwarded operations, which come out of turn.
-    decisions: mpsc::Sender<wire::Reply>,
-}
-
-/// Whether the peer of a call has proven itself: told to whoever bounds the call until then.
-#[derive(Debug, Clone, Default)]
-pub struct Proof(Arc<AtomicBool>);
-
-impl Proof {
-    /// It has.
-    pub fn give(&self) {
-        self.0.store(true, Ordering::Release);
-    }
-
-    /// Whether it has.
-    #[must_use]
-    pub fn is_given(&self) -> bool {
-        self.0.load(Ordering::Acquire)
-    }
-}
-
 impl ReplicaService {
     /// A service over `local`.
     #[must_use]
@@ -116,181 +68,63 @@ impl ReplicaService {
         rng: StdRng,
         shutdown: CancellationToken,
     ) -> Self {
-        let unproven = Arc::new(Semaphore::new(limits::UNPROVEN_PEERS));
-        let refusals = Arc::new(Mutex::new(LogGate::new(limits::LOGGED_AGAIN)));
-        let (counters, rng) = (peers.counters(), Arc::new(Mutex::new(rng)));
-        Self {
-            identity,
-            local,
-            inbound,
-            peers,
-            counters,
-            rng,
-            shutdown,
-            unproven,
-            refusals,
-            leader: None,
-            bus: None,
-        }
+        let (me, cluster) = (identity.node_id.clone(), local.cluster.clone());
+        let server = Arc::new(Server::new(identity, cluster, inbound, peers.counters(), rng, shutdown));
+        Self { server, parts: Parts { me, local, peers, leader: None, bus: None } }
     }
 
     /// The same service, which gives forwarded atomic operations to `leader`.
-    pub(crate) fn with_leader(self, leader: Arc<dyn Leads>) -> Self {
-        Self { leader: Some(leader), ..self }
+    pub(crate) fn with_leader(mut self, leader: Arc<dyn Leads>) -> Self {
+        self.parts.leader = Some(leader);
+        self
     }
 
     /// The same service, which gives published messages to `bus`.
-    pub(crate) fn with_bus(self, bus: Arc<dyn Delivers>) -> Self {
-        Self { bus: Some(bus), ..self }
+    pub(crate) fn with_bus(mut self, bus: Arc<dyn Delivers>) -> Self {
+        self.parts.bus = Some(bus);
+        self
     }
 
-    /// Counts a refusal. Returns whether it is to be logged.
-    fn refused(&self) -> Option<u64> {
-        self.counters.count_refused();
-        self.refusals.lock().pass(Instant::now())
+    /// Serves a connection that speaks frames, until it ends.
+    pub(crate) async fn serve_frames(self, socket: impl Socket) {
+        self.server.serve_frames(Box::new(socket), &self.parts).await;
     }
+}
 
-    async fn serve(
-        self,
-        mut inbound: Streaming<LinkRequest>,
-        outbound: mpsc::Sender<Result<LinkResponse, Status>>,
-        proof: Proof,
-        place: OwnedSemaphorePermit,
-    ) {
-        let shaken = self.shake_hands(&mut inbound, &outbound, &proof);
-        let (peer, proven) = match tokio::time::timeout(limits::PEER_HANDSHAKE, shaken).await {
-            Ok(Ok(accepted)) => accepted,
-            Ok(Err(error)) => {
-                if let Some(held_back) = self.refused() {
-                    tracing::warn!(%error, held_back, "peer refused");
-                }
-                let rejected = wire::Rejected { reason: error.to_string() };
-                return drop(reply(&outbound, link_response::Body::Rejected(rejected)).await);
-            }
-            Err(_) => {
-                if let Some(held_back) = self.refused() {
-                    tracing::warn!(held_back, "peer did not prove itself in time");
-                }
-                return;
-            }
-        };
-        drop(place);
-        tracing::debug!(%peer, "peer connected");
+impl Handler for Parts {
+    fn connected(&self, peer: &NodeId) {
         // Who can reach this node can mostly be reached.
-        self.peers.call(&peer);
-        let _link = self.inbound.begin(peer.clone());
-        let (decisions, decided) = mpsc::channel(limits::PEER_QUEUE);
-        let requests = self.answer_batches(inbound, &outbound, Caller { node: peer, decisions }, &proven);
-        futures::future::join(requests, send_decisions(decided, &outbound)).await;
+        self.peers.call(peer);
     }
 
-    async fn answer_batches(
-        &self,
-        mut inbound: Streaming<LinkRequest>,
-        outbound: &mpsc::Sender<Result<LinkResponse, Status>>,
-        caller: Caller,
-        proven: &Proven,
-    ) {
-        let mut outlived = pin!(outlived(&self.identity, proven));
-        loop {
-            let message = tokio::select! {
-                biased;
-                () = self.shutdown.cancelled() => return,
-                () = &mut outlived => {
-                    return tracing::info!(peer = %caller.node, "peer stream closed: the secret it had proven was dropped");
-                }
-                message = inbound.message() => message,
-            };
-            let Ok(Some(LinkRequest { body: Some(link_request::Body::Batch(batch)) })) = message else {
-                return;
-            };
-            let me = self.identity.node_id.as_str();
-            witness(me, &batch);
-            if buggify("peer requests swallowed", me) {
-                continue;
-            }
-            let received = Instant::now();
-            stall("slow owner", me).await;
-            let mut requests = batch.requests.into_iter().peekable();
-            while requests.peek().is_some() {
-                let replies =
-                    one_message(requests.by_ref().filter_map(|it| self.answer(it, received, &caller)));
-                crash_point("applied, not acknowledged", me).await;
-                if !replies.replies.is_empty()
-                    && reply(outbound, link_response::Body::Replies(replies)).await.is_err()
-                {
-                    return;
-                }
-            }
-        }
-    }
-
-    async fn shake_hands(
-        &self,
-        inbound: &mut Streaming<LinkRequest>,
-        outbound: &mpsc::Sender<Result<LinkResponse, Status>>,
-        given: &Proof,
-    ) -> Result<(NodeId, Proven), HandshakeError> {
-        let Some(link_request::Body::Hello(hello)) = next(inbound).await else {
-            return Err(HandshakeError::Broken("expected a hello"));
-        };
-        let mut nonce = [0; NONCE_BYTES];
-        self.rng.lock().fill_bytes(&mut nonce);
-        let cluster_id = self.local.cluster.view().record().map_or(0, |record| record.cluster_id());
-        let challenge = self.identity.by_now(&self.local.cluster).challenge(&hello, cluster_id, nonce)?;
-        let gone = |_| HandshakeError::Broken("hung up");
-        reply(outbound, link_response::Body::Challenge(challenge.clone())).await.map_err(gone)?;
-        let Some(link_request::Body::Proof(wire::Proof { proof })) = next(inbound).await else {
-            return Err(HandshakeError::Broken("expected a proof"));
-        };
-        let proven = self.identity.accept(&hello, &challenge, &proof)?;
-        let peer = NodeId::new(&hello.node_id).map_err(|_| HandshakeError::Broken("invalid node id"))?;
-        self.identity.check_incarnation(&self.local.cluster, &peer, hello.generation)?;
-        // Before the peer is told, so that its first batch is not taken for more of the handshake.
-        given.give();
-        reply(outbound, link_response::Body::Welcome(wire::Welcome {})).await.map_err(gone)?;
-        Ok((peer, proven))
-    }
-
-    /// `None` if the reply comes later.
-    fn answer(&self, request: wire::Request, received: Instant, caller: &Caller) -> Option<wire::Reply> {
-        let id = request.id;
-        let reply = move |answer: ReplicaAnswer| wire::Reply { id, answer: Some(answer.into()) };
-        let refuse = |refusal| Some(reply(ReplicaAnswer::Refused(refusal)));
-        let patience = Duration::from_millis(request.deadline_ms.into());
-        if received.elapsed() > patience {
-            sometimes("late request dropped");
-            return refuse(Refusal::Late);
-        }
-        let me = self.identity.node_id.as_str();
-        match (decode(request.stamp, request.op), &self.leader) {
-            (Ok((_, op)), _) if is_lost(&op, me) => None,
+    fn answer(&self, stamp: Option<&Fence>, op: ReplicaOp, received: &Received<'_>) -> Option<ReplicaAnswer> {
+        let refuse = |refusal| Some(ReplicaAnswer::Refused(refusal));
+        match (op, &self.leader) {
+            (op, _) if is_lost(&op, self.me.as_str()) => None,
             // The caller may never have met the older member.
-            (Ok((_, ReplicaOp::Perform(..) | ReplicaOp::Prepare(_))), _)
+            (ReplicaOp::Perform(..) | ReplicaOp::Prepare(_), _)
                 if let Err(why) = self.peers.allow_edits() =>
             {
                 refuse(Refusal::Invalid(why))
             }
-            (Ok((_, ReplicaOp::Perform(program, number))), Some(leader)) => {
-                let Ok(place) = caller.decisions.clone().try_reserve_owned() else {
-                    return refuse(Refusal::Overloaded);
-                };
-                let done = match buggify("decision lost", me) {
-                    true => Done::new(drop),
-                    false => Done::new(move |outcome| drop(outcome.map(|answer| place.send(reply(answer))))),
-                };
-                let (origin, deadline) =
-                    (Some(caller.node.clone()), received + patience.min(limits::REQUEST_TIMEOUT));
+            (ReplicaOp::Perform(program, number), Some(leader)) => {
+                let Some(done) = received.answer_later() else { return refuse(Refusal::Overloaded) };
+                let done = if buggify("decision lost", self.me.as_str()) { Done::new(drop) } else { done };
+                let origin = Some(received.peer.clone());
+                let deadline = received.at + received.patience.min(limits::REQUEST_TIMEOUT);
                 leader.clone().lead(Forwarded { program, number, origin, deadline, done });
                 None
             }
-            (Ok((_, ReplicaOp::Publish(batch))), _) => {
-                self.bus.iter().for_each(|bus| bus.receive(&caller.node, &batch));
-                Some(reply(ReplicaAnswer::Accepted))
+            (ReplicaOp::Publish(batch), _) => {
+                self.bus.iter().for_each(|bus| bus.receive(received.peer, &batch));
+                Some(ReplicaAnswer::Accepted)
             }
-            (Ok((stamp, op)), _) => Some(reply(self.local.handle(stamp.as_ref(), op))),
-            (Err(error), _) => refuse(Refusal::Invalid(error.to_string())),
+            (op, _) => Some(self.local.handle(stamp, op)),
         }
+    }
+
+    fn answer_batch(&self, ops: &Ops, answers: &mut AnswersMut) {
+        self.local.answer_batch(ops, answers);
     }
 }
 
@@ -304,65 +138,6 @@ fn is_lost(op: &ReplicaOp, me: &str) -> bool {
     }
 }
 
-/// Takes as many replies as one message has room for.
-fn one_message(mut source: impl Iterator<Item = wire::Reply>) -> wire::Replies {
-    let (mut replies, mut bytes) = (Vec::new(), 0);
-    while bytes < limits::PEER_BATCH_BYTES
-        && let Some(reply) = source.next()
-    {
-        bytes += reply.encoded_len();
-        replies.push(reply);
-    }
-    wire::Replies { replies }
-}
-
-/// Sends the replies to forwarded operations, until the stream takes no more requests and all are answered.
-async fn send_decisions(
-    mut decided: mpsc::Receiver<wire::Reply>,
-    outbound: &mpsc::Sender<Result<LinkResponse, Status>>,
-) {
-    while let Some(first) = decided.recv().await {
-        // Rounds that end together share a message.
-        tokio::task::yield_now().await;
-        let replies = one_message(iter::once(first).chain(iter::from_fn(|| decided.try_recv().ok())));
-        if reply(outbound, link_response::Body::Replies(replies)).await.is_err() {
-            return;
-        }
-    }
-}
-
-fn decode(
-    stamp: Option<wire::Stamp>,
-    op: Option<wire::request::Op>,
-) -> Result<(Option<Fence>, ReplicaOp), DecodeError> {
-    let op = op.ok_or(DecodeError::Missing("operation"))?;
-    Ok((stamp.map(TryInto::try_into).transpose()?, op.try_into()?))
-}
-
-/// Waits until a stream must end on which `proven` was proven.
-async fn outlived(identity: &Identity, proven: &Proven) {
-    let mut secrets = identity.secrets.subscribe();
-    while identity.accepts(proven) {
-        // An error says that nobody is left who could replace them.
-        if secrets.changed().await.is_err() {
-            return std::future::pending().await;
-        }
-    }
-    tokio::time::sleep(OUTLIVED).await;
-}
-
-async fn next(inbound: &mut Streaming<LinkRequest>) -> Option<link_request::Body> {
-    inbound.message().await.ok().flatten()?.body
-}
-
-async fn reply(
-    outbound: &mpsc::Sender<Result<LinkResponse, Status>>,
-    body: link_response::Body,
-) -> Result<(), HandshakeError> {
-    let message = LinkResponse { body: Some(body) };
-    outbound.send(Ok(message)).await.map_err(|_| HandshakeError::Broken("hung up"))
-}
-
 #[tonic::async_trait]
 impl Replica for ReplicaService {
     type LinkStream = ReceiverStream<Result<LinkResponse, Status>>;
@@ -371,13 +146,8 @@ impl Replica for ReplicaService {
         &self,
         request: Request<Streaming<LinkRequest>>,
     ) -> Result<Response<Self::LinkStream>, Status> {
-        let Ok(place) = self.unproven.clone().try_acquire_owned() else {
-            self.counters.count_refused();
-            return Err(Status::resource_exhausted("too many peers are proving themselves at once"));
-        };
-        let (outbound, replies) = mpsc::channel(MESSAGES_AHEAD);
         let proof = request.extensions().get::<Proof>().cloned().unwrap_or_default();
-        tokio::spawn(self.clone().serve(request.into_inner(), outbound, proof, place));
-        Ok(Response::new(ReceiverStream::new(replies)))
+        let responses = self.server.clone().serve_call(request.into_inner(), proof, self.parts.clone());
+        responses.map(Response::new).map_err(|status| *status)
     }
 }

@@ -1,7 +1,7 @@
 //! PEM texts, and what rustls makes of them.
 
 use super::{
-    TlsError,
+    Connector, TlsError,
     error::{Fault as _, Part, unusable_identity},
 };
 use crate::metrics::SecuredFrontend;
@@ -61,10 +61,11 @@ pub(super) struct Material {
     /// As [`SecuredFrontend`] counts them.
     pub(super) frontends: Vec<Arc<ServerConfig>>,
     pub(super) dialling: Dialling,
+    pub(super) peer_connector: Connector,
     pub(super) expires_at: u64,
 }
 
-/// How peers are dialled.
+/// How peers are dialled with gRPC.
 pub(super) struct Dialling {
     config: ClientTlsConfig,
     name: Option<String>,
@@ -80,8 +81,7 @@ impl Material {
             identity: Some((pem.certificate.clone(), pem.key.clone())),
             name: pem.peer_name.clone(),
         };
-        // Tonic makes one of its own, and says less of what is wrong.
-        client_config(&client)?;
+        let peer_connector = Connector::new(&client)?;
         Ok(Self {
             pem: pem.clone(),
             frontends: SecuredFrontend::ALL.into_iter().map(secured).collect::<Result<_, _>>()?,
@@ -91,6 +91,7 @@ impl Material {
                     .identity(Identity::from_pem(&pem.certificate, &pem.key)),
                 name: client.name,
             },
+            peer_connector,
             expires_at,
         })
     }

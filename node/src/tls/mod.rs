@@ -84,6 +84,11 @@ impl Tls {
     pub fn dialling(&self, address: &str) -> ClientTlsConfig {
         self.0.load().dialling.to(address)
     }
+
+    /// The same for a stream of frames.
+    pub(crate) fn peer_connector(&self) -> Connector {
+        self.0.load().peer_connector.clone()
+    }
 }
 
 /// Closes so that the client gets to read what it was told, an alert perhaps: not before it has closed, too, or sent much

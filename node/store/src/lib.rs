@@ -6,7 +6,6 @@
 //! Store -> shard (hash range) -> entries -> index: vnode, hash -> location
 //!               |                        -> arena: pages of slots of one size, records cut into pieces
 //!               |                        -> order: the order of use, by links that run through the records
-//!               |                        -> order: the order of use, by links that run through the records
 //!               `-> wheel: which value expires next
 //! ```
 //!
@@ -74,7 +73,7 @@ pub use found::Found;
 pub use list::{List, Wanted};
 pub use listener::Listener;
 pub use policy::{EvictionPolicy, MemoryPolicy};
-pub use shard::Seen;
+pub use shard::{Seen, Sight};
 pub use stats::{EvictedFor, Refused, StoreStats};
 pub use watermarks::Watermarks;
 
@@ -314,6 +313,16 @@ impl Store {
         let is_read = shard.visit(place, now, visit);
         self.steer(&mut shard);
         is_read
+    }
+
+    /// The same for whatever is known of `key`: also a tombstone, an eviction record or nothing.
+    #[doc(hidden)]
+    #[inline]
+    pub fn see(&self, vnode: Vnode, key: &[u8], now: UnixMillis, visit: impl FnOnce(Sight<'_>) -> bool) {
+        let place = Place { vnode, hash: self.hash_of(key), key };
+        let mut shard = self.lock_shard(place.hash);
+        shard.see(place, now, visit);
+        self.steer(&mut shard);
     }
 
     /// Prefetches the entries of these keys, so that the reads that follow wait for memory once and not once each. It

@@ -80,6 +80,16 @@ pub struct Seen<'a> {
     at: Loc,
 }
 
+/// What a shard holds under a key, in place.
+pub enum Sight<'a> {
+    /// A value or a tombstone.
+    Held(Seen<'a>),
+    /// An eviction record, as in [`Found::Ghost`].
+    Evicted(Version),
+    /// Neither.
+    Nothing,
+}
+
 impl Seen<'_> {
     /// Whether there is a value: otherwise it is a tombstone.
     #[must_use]
@@ -212,6 +222,12 @@ impl Shard {
     /// Finds an entry for a user's read, which counts as a use, and as a hit or a miss.
     pub(super) fn look_up(&mut self, place: Place<'_>, now: UnixMillis) -> Option<Loc> {
         let found = self.find(place, now);
+        self.count_read(place, found);
+        found
+    }
+
+    #[inline]
+    fn count_read(&mut self, place: Place<'_>, found: Option<Loc>) {
         match found.filter(|at| self.is_live(*at)) {
             Some(at) => {
                 self.hits += 1;
@@ -219,7 +235,6 @@ impl Shard {
             }
             None => self.counters.misses += 1,
         }
-        found
     }
 
     /// Passes a live value to `visit` in place. It counts as a user's read if `visit` returns true.
@@ -236,6 +251,19 @@ impl Shard {
         self.hits += 1;
         self.note_use(at, place.hash, 1);
         true
+    }
+
+    /// Passes what is held to `visit` in place. It counts as a user's read if `visit` returns true.
+    #[inline]
+    pub(super) fn see(&mut self, place: Place<'_>, now: UnixMillis, visit: impl FnOnce(Sight<'_>) -> bool) {
+        let found = self.find(place, now);
+        let sight = match found {
+            Some(at) => Sight::Held(Seen { entries: &self.entries, at }),
+            None => self.eviction_record(place).map_or(Sight::Nothing, Sight::Evicted),
+        };
+        if visit(sight) {
+            self.count_read(place, found);
+        }
     }
 
     /// Prefetches the address of the vnode's table in the index.

@@ -17,7 +17,7 @@ const SIMULATED: &[&str] = &[
     "sim/",
 ];
 /// Where the simulation reaches into the product.
-const HOOKS: &[&str] = &["membership/src/hooks/", "node/src/replica/link/echo.rs"];
+const HOOKS: &[&str] = &["membership/src/hooks/", "node/peer/src/link/echo.rs"];
 
 /// What is wrong with a source.
 pub(crate) fn faults(file: &str, text: &str) -> Vec<String> {

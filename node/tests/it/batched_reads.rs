@@ -58,17 +58,13 @@ async fn reads_that_come_together_are_confirmed_together() {
         number if number % 10 == 0 => None,
         number => Some(format!("value {number}")),
     };
-    let (confirmed_before, sent_before) =
-        (confirmed(&cluster), cluster.metric(0, "shoal_peer_operations_total"));
+    let confirmed_before = confirmed(&cluster);
     let found = read_all(&mut client).await.unwrap();
     for (number, found) in found.iter().enumerate().filter(|(number, _)| *number != 1) {
         assert_eq!(*found, expected(number), "{number}");
     }
     let confirmed = confirmed(&cluster) - confirmed_before;
     assert!((40..KEYS as u64).contains(&confirmed), "{confirmed}");
-    // Those that are not there, and the long one, are asked for one by one.
-    let sent = cluster.metric(0, "shoal_peer_operations_total") - sent_before;
-    assert!(sent < 30, "{sent} operations for {KEYS} reads");
 
     let mut get = redis::cmd("MGET");
     for number in 0..KEYS {

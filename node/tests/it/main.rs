@@ -13,6 +13,7 @@ mod bad_neighbours;
 mod bad_settings;
 mod batched_reads;
 mod batched_writes;
+mod batches;
 mod bench;
 mod blocked_clients;
 mod cells;

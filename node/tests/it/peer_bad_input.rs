@@ -1,11 +1,17 @@
 //! What a node makes of peers that do not belong, or do not speak as peers do.
 
 use crate::cluster::{PATIENCE, TestCluster, eventually};
+use prost::Message as _;
+use shoal_peer::PREFACE;
 use shoal_proto::wire::replica::v1::{
     Batch, Challenge, Hello, LinkRequest, LinkResponse, Proof, Request, link_request::Body,
     link_response::Body as Answer, replica_client::ReplicaClient,
 };
-use tokio::time::timeout;
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::TcpStream,
+    time::timeout,
+};
 use tonic::{Streaming, transport::Endpoint};
 
 /// What a stranger says, in turn, and how that ends: the reason it is told, or none if the stream just ends.
@@ -132,4 +138,27 @@ async fn strangers_are_told_why_and_get_no_further() {
     })
     .await;
     assert!(cluster.held(0).len() == 1 && cluster.held(1).len() == 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn frames_of_strangers_end_their_connection_with_a_reason() {
+    let cluster = TestCluster::start(1).await;
+    let frame = |kind: u8, body: &[u8]| [PREFACE, &(body.len() as u32).to_le_bytes(), &[kind], body].concat();
+    let foreign = LinkRequest { body: Some(hello(&cluster, |hello| hello.cluster = "other".into())) };
+    for (bytes, reason) in [
+        (frame(0, &foreign.encode_to_vec()), "belongs to cluster 'other'"),
+        (frame(2, &[0; 12]), "expected a hello"),
+        ([PREFACE, &[0, 0, 0, 1, 1]].concat(), "expected a hello"),
+        (b"shoal, but no preface".to_vec(), "expected a hello"),
+    ] {
+        let (mut socket, mut answer) =
+            (TcpStream::connect(cluster.nodes[0].config.listen.grpc).await.unwrap(), Vec::new());
+        socket.write_all(&bytes).await.unwrap();
+        timeout(PATIENCE, socket.read_to_end(&mut answer)).await.unwrap().unwrap();
+        assert!(
+            answer.starts_with(PREFACE) && String::from_utf8_lossy(&answer).contains(reason),
+            "{answer:?}"
+        );
+    }
+    assert_eq!(cluster.metric(0, "shoal_peer_streams_refused_total"), 4);
 }

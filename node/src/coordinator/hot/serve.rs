@@ -2,14 +2,16 @@
 
 use super::spot::Spot;
 use crate::{
-    coordinator::{Coordinator, CoordinatorError, GetReply, RequestOptions, floor, read::ReadOutcome},
-    metrics::Operation,
+    coordinator::{
+        Coordinator, CoordinatorError, GetReply, RequestOptions, floor,
+        read::{Floor, ReadOutcome},
+    },
     mutant,
 };
 use shoal_membership::ClusterView;
 use shoal_proto::{
     copies,
-    types::{Consistency, Key},
+    types::{Consistency, Entry, Key, Value},
 };
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
@@ -20,8 +22,14 @@ use tokio::time::{Instant, timeout};
 impl Coordinator {
     /// Counts a read towards `hot_key_rate`. Frontends call it for one request in 61.
     pub fn sample_read(&self, key: &Key, options: &RequestOptions) {
-        if self.config.live.hot_key_rate() > 0 && copies::serve(self.level(Operation::Get, key, options)) {
-            self.hot.sample(key.as_bytes());
+        self.sample_key(key.as_bytes(), options.consistency);
+    }
+
+    /// The same for a key that lies elsewhere.
+    pub(crate) fn sample_key(&self, key: &[u8], level: Option<Consistency>) {
+        if self.config.live.hot_key_rate() > 0 && copies::serve(level.unwrap_or_else(|| self.read_level(key)))
+        {
+            self.hot.sample(key);
         }
     }
 
@@ -65,12 +73,36 @@ impl Coordinator {
 
     /// The spot that serves a read, if the key is hot and this node does not own it.
     #[inline]
-    pub(in crate::coordinator) fn copied_spot(&self, key: &Key, level: Consistency) -> Option<Arc<Spot>> {
-        self.hot.spot(key.as_bytes()).filter(|spot| {
+    pub(in crate::coordinator) fn copied_spot(&self, key: &[u8], level: Consistency) -> Option<Arc<Spot>> {
+        self.hot.spot(key).filter(|spot| {
             (copies::serve(level) || mutant::active("copy_at_quorum"))
-                && self.hears_of(key).is_none()
+                && !self.owns(key)
                 && !spot.is_too_large(Instant::now())
         })
+    }
+
+    fn owns(&self, key: &[u8]) -> bool {
+        let view = self.cluster.glance();
+        view.vnode_of(key).is_some_and(|vnode| view.is_owner(vnode))
+    }
+
+    /// Counts a hit of the copy, if that is valid, not under `floor`, and `suits` the caller.
+    pub(in crate::coordinator) fn use_copy(
+        &self,
+        spot: &Spot,
+        floor: Floor,
+        suits: fn(&Value) -> bool,
+    ) -> Option<Entry> {
+        let entry = spot.copy(epoch(&self.cluster.glance()), Instant::now())?;
+        if !entry.rank().is_live(self.now())
+            || !floor.is_met_by(Some(entry.rank()))
+            || !entry.value().is_some_and(suits)
+        {
+            return None;
+        }
+        spot.hits.fetch_add(1, Relaxed);
+        self.metrics.hot_copy_hits.inc();
+        Some(entry)
     }
 
     /// Answers a read from the copy, if that is valid and new enough for the caller's session.
@@ -81,13 +113,7 @@ impl Coordinator {
         level: Consistency,
         options: &RequestOptions,
     ) -> Option<GetReply> {
-        let view = self.cluster.glance();
-        let entry = spot.copy(epoch(&view), Instant::now())?;
-        if !entry.rank().is_live(self.now()) || !floor(&view, key, options).is_met_by(Some(entry.rank())) {
-            return None;
-        }
-        spot.hits.fetch_add(1, Relaxed);
-        self.metrics.hot_copy_hits.inc();
+        let entry = self.use_copy(spot, floor(&self.cluster.glance(), key.as_bytes(), options), |_| true)?;
         let read =
             ReadOutcome { entry: Some(entry), asked: 0, answered: 0, repaired: false, forgotten: false };
         Some(self.get_reply(read, level, options))
@@ -119,7 +145,7 @@ impl Coordinator {
         };
         let read = self.counted(level, read)?;
         if let (1, Some(entry)) = (read.answered, &read.entry) {
-            self.samples.read(key, entry);
+            self.samples.read(key.as_bytes(), || entry.version());
         }
         if let Some(fetch) = fetch {
             self.metrics.hot_copy_fetches.inc();

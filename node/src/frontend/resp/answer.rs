@@ -60,6 +60,11 @@ impl Answer {
         Self::of_string(reply, Self::Value)
     }
 
+    /// The string that was read, or null, as `MGET` answers.
+    pub(super) fn string_or_null(reply: Reply, _: ReplyContext) -> Self {
+        Self::Value(reply.into_value().filter(|value| value.collection().is_none()))
+    }
+
     /// What `answer` makes of the value that was read, unless that is a collection.
     pub(super) fn of_string(reply: Reply, answer: impl FnOnce(Option<Value>) -> Self) -> Self {
         match reply.into_value() {

@@ -35,10 +35,11 @@ use futures::FutureExt as _;
 use shoal_commands::program;
 use shoal_proto::types::{Databases, UnixMillis};
 use std::{
-    future::pending,
+    future::{pending, poll_fn},
     io::{self, IoSlice},
     pin::pin,
     sync::{Arc, atomic::Ordering::Relaxed},
+    task::Poll,
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, WriteHalf},
@@ -110,6 +111,20 @@ async fn push(writer: &mut (impl AsyncWrite + Unpin), output: &Output) -> io::Re
         [piece] => writer.write(piece).await,
         pieces => writer.write_vectored(pieces).await,
     }
+}
+
+/// Lets the tasks that are ready run first, without a system call. The connections of a turn then all run before any of them writes,
+/// which keeps the processor's caches warm and wakes clients less often.
+async fn after_ready_tasks() {
+    let mut has_yielded = false;
+    poll_fn(|context| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }
 
 /// Until there is news for the client; forever if it wants none.
@@ -255,11 +270,13 @@ impl<'a> Connection<'a> {
                 && self.has_nothing_to_run()
                 && self.pipeline.is_empty()
                 && self.session.news.is_none()
-                && let Some(count) =
-                    self.output.whole().and_then(|replies| writer.write(replies).now_or_never())
+                && let Some(replies) = self.output.whole()
             {
-                self.wrote(count?, writer)?;
-                self.settle(None);
+                after_ready_tasks().await;
+                if let Some(count) = writer.write(replies).now_or_never() {
+                    self.wrote(count?, writer)?;
+                    self.settle(None);
+                }
             }
             let full = self.is_full();
             let Self {
@@ -508,7 +525,10 @@ impl<'a> Connection<'a> {
                 return;
             }
         }
-        answer.write(&mut Writer::new(&mut self.output, self.session.protocol));
+        match answer {
+            Answer::Encoded(replies) if self.output.is_empty() => self.output.encoded = replies.into(),
+            answer => answer.write(&mut Writer::new(&mut self.output, self.session.protocol)),
+        }
     }
 
     /// Whether a request must wait for the end of a pause. `CLIENT` need not, which ends it, and neither does who has still to

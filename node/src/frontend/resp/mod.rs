@@ -10,7 +10,7 @@
 //! - `command` knows every command: it turns a request into a plan for the coordinator and the reply into an answer, or answers itself.
 //! - `relocate` moves a plan to the database that its connection has selected.
 //! - `pipeline` runs plans side by side and gives their answers back in order; `overlap` says which.
-//! - `run` answers reads that follow each other, where other nodes must confirm what this one holds.
+//! - `run` answers plain reads and writes that share a batch.
 //! - `series` joins changes of one counter that follow each other.
 //! - `redirects` has cluster clients ask again who owns which slots.
 //! - `pause` holds commands back as long as `CLIENT PAUSE` says.

@@ -43,9 +43,20 @@ impl Overlap {
         }
     }
 
+    /// The same after a small plain write called `name` has started, if it may start while other commands are under way.
+    #[inline]
+    pub(super) fn with_set(self, name: &'static str) -> Option<Self> {
+        let next = Write { name, variant: 0, is_plain_set: true, is_large: false };
+        matches!(self, Self::NoWrites).then_some(next).or(self.continued_by(next)).map(Self::Run)
+    }
+
+    fn continued_by(self, next: Write) -> Option<Write> {
+        matches!(self, Self::Run(last) if next.continues(last)).then_some(next)
+    }
+
     /// Whether `plan` belongs to the run that is under way.
     pub(super) fn is_continued_by(self, plan: &Plan) -> bool {
-        matches!(self, Self::Run(last) if Write::of(plan).is_some_and(|next| next.continues(last)))
+        Write::of(plan).and_then(|next| self.continued_by(next)).is_some()
     }
 
     /// The same after `plan` has started.

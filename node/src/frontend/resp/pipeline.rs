@@ -1,5 +1,9 @@
 //! Commands of one connection under way at the same time.
 
+mod runs;
+
+pub(super) use runs::Origin;
+
 use super::{
     Backend, RespFrontend,
     answer::{Answer, Gathering},
@@ -23,7 +27,7 @@ use futures::{
     stream::FuturesOrdered,
 };
 use hashbrown::HashTable;
-use shoal_proto::types::{Consistency, Key, Program, UnixMillis};
+use shoal_proto::types::{Key, Program, UnixMillis};
 use std::sync::Arc;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
@@ -38,14 +42,14 @@ pub(super) struct Pipeline<'a> {
     /// What was answered at once since the turn began.
     tally: Tally,
     running: FuturesOrdered<BoxFuture<'a, Done>>,
-    /// Reads that are to be answered together, and come after all that is running.
-    run: Option<Run>,
-    /// Values that are to be stored together, after all that is running. There are none while there is a run.
-    sets: Vec<(Command, Terms)>,
-    /// Likewise changes of one counter. There are none while there is a run or a value to store.
+    /// Plain reads and writes that share a batch, and come after all that is running.
+    run: Option<Box<Run<'a>>>,
+    /// Likewise changes of one counter. There are none while there is a run.
     series: Series,
     /// Hashes of the keys that had to be waited for since the pipeline was last empty; true where one is written.
     keys: HashTable<(u64, bool)>,
+    /// An `MGET` is among them, whose keys are not noted.
+    reads_any: bool,
     overlap: Overlap,
     /// Something about all keys is under way, or a blocking command.
     about_all: bool,
@@ -75,9 +79,9 @@ impl<'a> Pipeline<'a> {
             tally: frontend.backend.tally(),
             running: FuturesOrdered::new(),
             run: None,
-            sets: Vec::new(),
             series: Series::default(),
             keys: HashTable::new(),
+            reads_any: false,
             overlap: Overlap::NoWrites,
             about_all: false,
             admitted: 0,
@@ -87,7 +91,7 @@ impl<'a> Pipeline<'a> {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.running.is_empty() && self.run.is_none() && self.sets.is_empty() && self.series.0.is_empty()
+        self.running.is_empty() && self.run.is_none() && self.series.0.is_empty()
     }
 
     /// Whether a command about all keys is under way, or a blocking one. Nothing starts beside it.
@@ -147,39 +151,15 @@ impl<'a> Pipeline<'a> {
 
     /// Whether the key with this hash is being written, or if it is to be written, read.
     fn conflicts(&self, hash: u64, is_read: bool) -> bool {
-        self.keys.find(hash, |(other, _)| *other == hash).is_some_and(|(_, written)| *written || !is_read)
+        (self.reads_any && !is_read)
+            || self
+                .keys
+                .find(hash, |(other, _)| *other == hash)
+                .is_some_and(|(_, written)| *written || !is_read)
     }
 
     fn note_key(&mut self, hash: u64, is_written: bool) {
         self.keys.entry(hash, |(other, _)| *other == hash, |(hash, _)| *hash).insert((hash, is_written));
-    }
-
-    /// Starts a plain read that is answered together with those that follow it, if others have only to confirm what this node
-    /// holds. Nothing has happened otherwise.
-    pub(super) fn take(&mut self, key: &[u8], level: Option<Consistency>, now: UnixMillis) -> bool {
-        let hash = hash(key);
-        if !self.has_room(1) || !self.overlap.admits_reads() || self.conflicts(hash, true) {
-            return false;
-        }
-        self.end_sets();
-        self.end_series();
-        let mut run = self.run.take().unwrap_or_else(|| Run::new(self.backend, level, now));
-        let is_taken = run.take(self.backend, key, &mut self.tally);
-        self.run = Some(run).filter(|run| run.len() > 0);
-        if is_taken {
-            self.admitted += 1;
-            self.bytes += key.len();
-            self.note_key(hash, false);
-        }
-        is_taken
-    }
-
-    /// Has the reads confirmed that were taken.
-    fn end_run(&mut self) {
-        let Some(run) = self.run.take() else { return };
-        let (frontend, client, mut share) = (self.frontend, self.client, Share::of(&self.budget));
-        share.hold(run.bytes());
-        self.running.push_back(run.finish(frontend, client, share).boxed());
     }
 
     /// Starts a plan that was admitted. The answer comes back at once if neither it nor anything ahead of it is to be
@@ -191,9 +171,6 @@ impl<'a> Pipeline<'a> {
         let overlap = self.overlap.with(&plan);
         let Plan { commands, terms, .. } = plan;
         self.end_run();
-        if !matches!(commands, Commands::One(Command::Set(..))) {
-            self.end_sets();
-        }
         self.admitted += commands.len();
         let answer = match commands {
             Commands::One(command) => self.start_one(command, terms, now),
@@ -233,11 +210,10 @@ impl<'a> Pipeline<'a> {
         (self.backend, &mut self.tally)
     }
 
-    /// Ends a turn: what it has answered at once is counted, and what it has taken is confirmed.
+    /// Ends a turn: what it has answered at once is counted, and its run waits for the owners.
     pub(super) fn conclude(&mut self) {
         if !self.is_empty() {
             self.end_run();
-            self.end_sets();
             self.end_series();
         }
         self.backend.conclude(&mut self.tally);
@@ -256,14 +232,17 @@ impl<'a> Pipeline<'a> {
             }
         };
         if self.is_empty() {
-            self.keys.clear();
-            self.keys.shrink_to(limits::USUAL_RUN, |(hash, _)| *hash);
-            self.overlap = Overlap::NoWrites;
-            self.about_all = false;
-            self.admitted = 0;
-            self.bytes = 0;
+            self.forget();
         }
         answer
+    }
+
+    /// Forgets what was under way.
+    fn forget(&mut self) {
+        self.keys.clear();
+        self.keys.shrink_to(limits::USUAL_RUN, |(hash, _)| *hash);
+        (self.overlap, self.reads_any, self.about_all) = (Overlap::NoWrites, false, false);
+        (self.admitted, self.bytes) = (0, 0);
     }
 
     fn start_one(&mut self, command: Command, terms: Terms, now: UnixMillis) -> Option<Answer> {
@@ -276,7 +255,6 @@ impl<'a> Pipeline<'a> {
                 Some(answer)
             }
             Ok(result) => {
-                self.end_sets();
                 let (answer, mut share) = (terms.answer(result, now), Share::of(&self.budget));
                 self.log_reply(key, &terms, &answer);
                 share.hold(answer.value_bytes());
@@ -289,13 +267,7 @@ impl<'a> Pipeline<'a> {
                     self.admitted += limits::RESP_SLOW_WEIGHT - 1;
                 }
                 match command {
-                    Command::Set(..)
-                        if self.admitted <= limits::RESP_ORDERED_SETS
-                            && self.backend.level(&command, &terms.options) == Some(Consistency::One) =>
-                    {
-                        self.send_now(command, terms);
-                    }
-                    Command::Set(..) => self.sets.push((command, terms)),
+                    Command::Set(..) => self.send_now(command, terms),
                     Command::Perform(program, None) if self.series.takes(&program, &terms) => {
                         self.series.0.push((program, terms))
                     }
@@ -313,7 +285,6 @@ impl<'a> Pipeline<'a> {
 
     /// Sends a write to its owners before the next command starts, which this node may store at once.
     fn send_now(&mut self, command: Command, terms: Terms) {
-        self.end_sets();
         let mut sent = self.run_one(command, terms, false);
         if let Some(done) = (&mut sent).now_or_never() {
             sent = ready(done).boxed();
@@ -359,33 +330,6 @@ impl<'a> Pipeline<'a> {
             }
         };
         self.running.push_front(done);
-    }
-
-    /// Has the values stored that were gathered.
-    fn end_sets(&mut self) {
-        let mut sets = std::mem::take(&mut self.sets);
-        if sets.len() <= 1 {
-            return sets.pop().into_iter().for_each(|(command, terms)| self.execute(command, terms));
-        }
-        let (backend, share) = (self.backend, Share::of(&self.budget));
-        let mut waited = Vec::with_capacity(sets.len());
-        let commands = sets.into_iter().enumerate().map(|(place, (command, terms))| {
-            let options = terms.options;
-            waited.push(Some((self.wait_for(&command, &terms), terms)));
-            (place, command, options)
-        });
-        let mut results = backend.execute_each(commands.collect());
-        let done = async move {
-            let mut answers = vec![Answer::Nothing; waited.len()];
-            while let Some((place, result)) = results.next().await {
-                if let Some((waited, terms)) = waited[place].take() {
-                    waited.end();
-                    answers[place] = terms.answer(result, backend.now());
-                }
-            }
-            Done::Answer(Answer::Each(answers), share)
-        };
-        self.running.push_back(done.boxed());
     }
 
     #[inline]

@@ -40,6 +40,19 @@ pub(super) fn hget(buffer: &[u8]) -> Option<(Get, &[u8])> {
     Some((Get { key, end }, &buffer[field]))
 }
 
+/// The keys of the `MGET` at the front of `buffer`, and where the next request begins, if it has arrived in full and is not too
+/// long for one batch.
+pub(super) fn mget(buffer: &[u8]) -> Option<(Vec<&[u8]>, usize)> {
+    let mut at = 0;
+    let count = number(buffer, &mut at, b'*').filter(|count| (2..=limits::RESP_BATCH).contains(count))?;
+    word(buffer, &mut at).filter(|name| buffer[name.clone()].eq_ignore_ascii_case(b"MGET"))?;
+    let mut keys = Vec::with_capacity(count - 1);
+    for _ in 1..count {
+        keys.push(&buffer[word(buffer, &mut at)?]);
+    }
+    Some((keys, at))
+}
+
 /// An unconditional write.
 pub(super) struct Set {
     pub(super) name: &'static str,

@@ -1,145 +1,143 @@
-//! Plain reads that follow each other, where this node has the values and others must confirm them.
+//! Plain `GET`s and `SET`s that follow each other, or the keys of one `MGET`. They share a batch, and their replies are encoded
+//! straight from it.
 
 use super::{
-    Backend, RespFrontend,
+    RespFrontend,
     answer::Answer,
     budget::Share,
     output::Output,
     pipeline::Done,
     plan::Plan,
     slow_log::Waited,
-    writer::{Protocol, Writer},
+    writer::{HEADER_BYTES, Protocol, Writer},
 };
 use crate::{
-    coordinator::{BatchedReads, RequestOptions, ValueInfo},
-    frontend::Command,
+    coordinator::{Batch, Ending, RequestOptions},
+    frontend::{Command, Dispatcher, Reply},
     limits,
-    metrics::Tally,
 };
-use bytes::Bytes;
-use futures::{
-    FutureExt as _,
-    stream::{self, StreamExt as _},
-};
-use shoal_proto::types::{Consistency, Key, UnixMillis};
-use std::collections::BTreeSet;
-use tokio::time::Instant;
+use futures::StreamExt as _;
+use std::pin::pin;
 
-/// Reads that are answered together. Their replies are encoded before they are confirmed, and sent as they are if all of them
-/// stand; what does not is read again by itself.
-pub(super) struct Run {
-    reads: BatchedReads,
-    level: Option<Consistency>,
-    began: Instant,
-    /// A value is written alike in every version of the protocol.
-    replies: Output,
-    /// One behind another.
-    keys: Vec<u8>,
-    /// Where the key and the reply of each read end.
-    ends: Vec<(usize, usize)>,
+/// Commands that are answered together.
+pub(super) struct Run<'a> {
+    pub(super) dispatcher: &'a Dispatcher,
+    pub(super) batch: Batch,
+    pub(super) options: RequestOptions,
+    pub(super) protocol: Protocol,
+    /// The reads are those of one `MGET`.
+    pub(super) is_mget: bool,
 }
 
-impl Run {
-    /// Of reads at this level, or those that their keys are read at; none yet.
-    pub(super) fn new(backend: &dyn Backend, level: Option<Consistency>, now: UnixMillis) -> Self {
-        let (reads, began, replies) = (backend.batched_reads(now), Instant::now(), Output::default());
-        Self { reads, level, began, replies, keys: Vec::new(), ends: Vec::new() }
+impl Run<'_> {
+    /// Whether the command that was added last may still read or write its key.
+    #[inline]
+    pub(super) fn is_open(&self) -> bool {
+        self.batch.waits_for(self.batch.len() - 1) || self.batch.has_exceptions()
     }
 
-    /// Adds a read, unless others have to be asked for more than a confirmation.
-    pub(super) fn take(&mut self, backend: &dyn Backend, key: &[u8], tally: &mut Tally) -> bool {
-        if self.bytes() >= limits::RESP_CHUNK_BYTES {
-            return false;
+    /// Whether all replies are known, and few enough bytes to be encoded at once.
+    pub(super) fn is_answered(&self) -> bool {
+        let most = if self.is_mget { limits::LARGE_COMMAND_BYTES / 2 } else { 2 * limits::RESP_CHUNK_BYTES };
+        !self.batch.is_waiting() && !self.batch.has_exceptions() && self.batch.bytes() <= most
+    }
+
+    /// Writes and counts the replies of a run that [is answered](Self::is_answered).
+    pub(super) fn write(&self, output: &mut Output) {
+        output.reserve(self.batch.bytes() + 2 * HEADER_BYTES);
+        let mut writer = Writer::new(output, self.protocol);
+        if self.is_mget {
+            writer.array(self.batch.len());
         }
-        let mut writer = Writer::new(&mut self.replies, Protocol::default());
-        let write =
-            &mut |shown: ValueInfo, pieces: &mut dyn Iterator<Item = &[u8]>| writer.pieces(shown.len, pieces);
-        let is_taken = backend.take(&mut self.reads, key, self.level, tally, write);
-        if is_taken {
-            if self.ends.is_empty() {
-                // What follows is probably alike.
-                self.ends.reserve(limits::USUAL_RUN);
-                self.keys.reserve(limits::USUAL_RUN * key.len());
-                self.replies.reserve((limits::USUAL_RUN * self.replies.len()).min(limits::RESP_CHUNK_BYTES));
+        for (ending, _) in self.batch.endings() {
+            match ending {
+                Ending::Value(value) => writer.bulk(value),
+                Ending::Miss | Ending::Other => writer.null(),
+                Ending::Stored => writer.ok(),
             }
-            self.keys.extend_from_slice(key);
-            self.ends.push((self.keys.len(), self.replies.len()));
         }
-        is_taken
+        self.dispatcher.count_batch(&self.batch);
     }
 
-    pub(super) fn len(&self) -> usize {
-        self.ends.len()
-    }
-
-    /// Bytes of the replies.
-    pub(super) fn bytes(&self) -> usize {
-        self.replies.len()
-    }
-
-    /// Has the reads confirmed, and answers those that do not stand one by one. Values of these take their share, too; those that
-    /// there is no room for are postponed.
-    pub(super) async fn finish(mut self, frontend: &RespFrontend, client: u64, mut share: Share) -> Done {
-        let backend = &*frontend.backend;
-        let options = RequestOptions { consistency: self.level, ..RequestOptions::default() };
-        let left = backend.confirm(&mut self.reads, options).await;
-        let replies = std::mem::take(&mut self.replies.encoded).freeze();
-        let unconfirmed: Vec<usize> = (0..self.len()).filter(|number| !self.reads.stands(*number)).collect();
-        let mut postponed = BTreeSet::new();
-        let answer = if unconfirmed.is_empty() {
-            Answer::Encoded(replies)
-        } else {
-            let options = RequestOptions { timeout: Some(left), ..options };
-            let mut answers = self.split(&replies);
-            let read = |number| {
-                let reading = backend.execute(Command::Get(self.key(number)), options);
-                reading.map(move |result| (number, result))
+    /// Waits for the owners. Values take their share of the connection's budget.
+    pub(super) async fn finish(
+        mut self: Box<Self>,
+        frontend: &RespFrontend,
+        client: u64,
+        mut share: Share,
+    ) -> Done {
+        self.dispatcher.await_batch(&mut self.batch).await;
+        if !self.is_answered() {
+            share.clear();
+            return if self.is_mget {
+                self.leave_mget(share)
+            } else {
+                Box::pin(self.finish_each(frontend, client, share)).await
             };
-            let mut results = stream::iter(unconfirmed).map(read).buffer_unordered(limits::RESP_BATCH);
-            while let Some((number, result)) = results.next().await {
-                let answer = match result {
-                    Ok(reply) => Answer::of_string(reply, Answer::Value),
-                    Err(error) => Answer::Error(error),
-                };
-                if share.take(answer.value_bytes()) {
-                    answers[number] = answer;
-                } else {
-                    postponed.insert(number);
+        }
+        if self.batch.elapsed() >= limits::SLOW_COMMAND {
+            let commands = if self.is_mget { 1 } else { self.batch.len() };
+            (0..commands).for_each(|number| self.waited(frontend, client, number).end());
+        }
+        let mut replies = Output::default();
+        self.write(&mut replies);
+        share.hold(replies.len().saturating_sub(share.bytes()));
+        Done::Answer(Answer::Encoded(replies.encoded.freeze()), share)
+    }
+
+    /// Answers each command by itself. A read whose large value finds no room is postponed.
+    async fn finish_each(self, frontend: &RespFrontend, client: u64, mut share: Share) -> Done {
+        let mut commands: Vec<_> =
+            (0..self.batch.len()).map(|number| Some(self.waited(frontend, client, number))).collect();
+        let mut parts: Vec<_> = commands.iter().map(|_| Done::Parts(Vec::new())).collect();
+        let mut replies = pin!(self.dispatcher.replies(self.batch, self.options));
+        while let Some((number, result)) = replies.next().await {
+            let answer = match result {
+                Ok(Reply::Stored(_)) => Answer::Ok,
+                Ok(reply) => Answer::of_string(reply, Answer::Value),
+                Err(error) => Answer::Error(error),
+            };
+            let Some(waited) = commands[number].take() else { continue };
+            // A value that the batch has found is in memory already, and its key may have been written since.
+            let may_be_postponed = answer.value_bytes() > limits::BULK_BYTES;
+            let fits = !may_be_postponed || share.take(answer.value_bytes());
+            if !may_be_postponed {
+                share.hold(answer.value_bytes());
+            }
+            parts[number] = match waited.key.clone().filter(|_| !fits) {
+                Some(key) => {
+                    waited.end();
+                    Done::Postponed(Box::new(
+                        Plan::one(Command::Get(key), Answer::value).named("GET", self.options),
+                    ))
                 }
-            }
-            Answer::Each(answers)
+                None => {
+                    waited.end_with(&answer);
+                    let share = share.split(answer.value_bytes());
+                    Done::Answer(answer, share)
+                }
+            };
+        }
+        Done::Parts(parts)
+    }
+
+    /// Leaves an `MGET` to the ordinary path, which bounds large values, unless it has timed out.
+    fn leave_mget(self, share: Share) -> Done {
+        if let Some(error) = self.dispatcher.first_error(&self.batch) {
+            return Done::Answer(Answer::Error(error), share);
+        }
+        let reads = (0..self.batch.len()).map(|number| Command::Get(self.batch.owned_key(number))).collect();
+        let options = self.options.within(self.batch.left(0));
+        Done::Postponed(Box::new(Plan::many(reads, Answer::string_or_null).named("MGET", options)))
+    }
+
+    fn waited<'a>(&self, frontend: &'a RespFrontend, client: u64, number: usize) -> Waited<'a> {
+        let name = match () {
+            () if self.is_mget => "MGET",
+            () if self.batch.is_read(number) => "GET",
+            () => "SET",
         };
-        if self.began.elapsed() >= limits::SLOW_COMMAND {
-            for key in (0..self.len()).map(|number| self.key(number)) {
-                Waited { frontend, client, name: "GET", key: Some(key), began: self.began }.end();
-            }
-        }
-        match answer {
-            Answer::Each(answers) if !postponed.is_empty() => {
-                let part = |(number, answer): (usize, Answer)| {
-                    if postponed.contains(&number) {
-                        let read = Plan::one(Command::Get(self.key(number)), Answer::value);
-                        Done::Postponed(Box::new(read.named("GET", options)))
-                    } else {
-                        let share = share.split(answer.value_bytes());
-                        Done::Answer(answer, share)
-                    }
-                };
-                Done::Parts(answers.into_iter().enumerate().map(part).collect())
-            }
-            answer => Done::Answer(answer, share),
-        }
-    }
-
-    fn split(&self, replies: &Bytes) -> Vec<Answer> {
-        let starts = std::iter::once(0).chain(self.ends.iter().map(|(_, reply)| *reply));
-        let each = starts.zip(&self.ends);
-        each.map(|(start, (_, end))| Answer::Encoded(replies.slice(start..*end))).collect()
-    }
-
-    fn key(&self, number: usize) -> Key {
-        let start = number.checked_sub(1).map_or(0, |before| self.ends[before].0);
-        let key = self.keys[start..self.ends[number].0].to_vec();
-        Key::new(key).expect("a value was held under it")
+        let began = self.batch.began();
+        Waited { frontend, client, name, key: Some(self.batch.owned_key(number)), began }
     }
 }

@@ -1,11 +1,12 @@
 //! Carries published messages, which gateways receive as well as members.
 
-use super::{Lane, Lanes, Peers};
+use super::{Lane, Lanes, Peer, Peers};
 use crate::{
     limits,
-    replica::{Done, ReplicaRequest, handshake::PROTOCOL_OF_EDITS, link::Link},
+    replica::{Done, ReplicaRequest, handshake::PROTOCOL_OF_EDITS},
 };
 use shoal_membership::ClusterView;
+use shoal_peer::Link;
 use shoal_proto::types::{MessageBatch, NodeId, ReplicaAnswer, ReplicaOp};
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::oneshot, time::Instant};
@@ -16,10 +17,10 @@ const LOOK_AGAIN: Duration = Duration::from_millis(20);
 impl Peers {
     /// The members that `view` does not yet believe alive, but a new stream shows to be.
     pub(crate) fn ahead_of_gossip(&self, view: &ClusterView) -> Vec<NodeId> {
-        let lanes = self.lanes.read();
-        let doubted = lanes.iter().filter(|(node, _)| view.nodes().get(*node).is_none_or(|it| !it.live));
-        let shown =
-            doubted.filter(|(_, lanes)| lanes.operations.age().is_some_and(|age| age < limits::FRESH_STREAM));
+        let peers = self.peers.read();
+        let doubted = peers.iter().filter(|(node, _)| view.nodes().get(*node).is_none_or(|it| !it.live));
+        let shown = doubted
+            .filter(|(_, peer)| peer.lanes.operations.age().is_some_and(|age| age < limits::FRESH_STREAM));
         shown.map(|(node, _)| node.clone()).collect()
     }
 
@@ -56,14 +57,14 @@ impl Peers {
 
     /// Waits for the writes on the other link to `target`. A message often tells of one, and must not overtake it.
     fn writes_beside(&self, target: &NodeId, link: &Arc<Link>) -> Option<impl Future<Output = ()> + use<>> {
-        let lanes = self.lanes.read();
-        let Lanes { operations, bulk, .. } = lanes.get(target)?;
+        let peers = self.peers.read();
+        let Lanes { operations, bulk } = &peers.get(target)?.lanes;
         let other = if Arc::ptr_eq(link, bulk) { operations } else { bulk };
         other.writes().answered(limits::ORDER_PATIENCE)
     }
 
     fn link_for(&self, target: &NodeId, bytes: usize) -> Arc<Link> {
-        if let Some(lanes) = self.lanes.read().get(target) {
+        if let Some(Peer { lanes, .. }) = self.peers.read().get(target) {
             return if bytes > limits::BULK_BYTES { lanes.bulk.clone() } else { lanes.operations.clone() };
         }
         let open = || {

@@ -9,8 +9,8 @@ impl Peers {
     /// A peer that ran a release without atomic operations when this node last knew of it.
     #[must_use]
     pub fn without_edits(&self) -> Option<NodeId> {
-        let lanes = self.lanes.read();
-        let mut peers = lanes.iter().map(|(node, lanes)| (node, lanes.operations.protocol()));
+        let peers = self.peers.read();
+        let mut peers = peers.iter().map(|(node, peer)| (node, peer.lanes.operations.protocol()));
         let older =
             peers.find(|(node, protocol)| lacks_edits(*protocol, || self.older.lock().contains(node)));
         older.map(|(node, _)| node.clone())
@@ -27,17 +27,17 @@ impl Peers {
 
     /// Whether `target` spoke a protocol without large receipts when this node last reached it.
     pub(crate) fn lacks_large_receipts(&self, target: &NodeId) -> bool {
-        let protocol = self.lanes.read().get(target).and_then(|lanes| lanes.operations.protocol());
+        let protocol = self.peers.read().get(target).and_then(|peer| peer.lanes.operations.protocol());
         protocol.is_some_and(|protocol| protocol < PROTOCOL_OF_LARGE_RECEIPTS)
     }
 
     /// Saves which peers lack atomic operations, if that has changed.
     pub(super) fn remember_releases(&self) {
         let protocols: Vec<_> = self
-            .lanes
+            .peers
             .read()
             .iter()
-            .map(|(node, lanes)| (node.clone(), lanes.operations.protocol()))
+            .map(|(node, peer)| (node.clone(), peer.lanes.operations.protocol()))
             .collect();
         let before = self.older.lock().clone();
         let older = older_peers(&before, &protocols);

@@ -38,9 +38,7 @@ pub(super) fn getex(request: &Request, now: UnixMillis) -> Result<Plan, CommandE
 /// `MGET key...`
 pub(super) fn mget(request: &Request) -> Result<Plan, CommandError> {
     let commands = (1..request.len()).map(|at| Ok(Command::Get(Key::new(request.shared(at))?)));
-    Ok(Plan::many(commands.collect::<Result<_, CommandError>>()?, |reply, _| {
-        Answer::Value(reply.into_value().filter(|value| value.collection().is_none()))
-    }))
+    Ok(Plan::many(commands.collect::<Result<_, CommandError>>()?, Answer::string_or_null))
 }
 
 /// `SET key value [option...]`: an atomic operation if it depends on the old value.

@@ -12,6 +12,7 @@ use crate::{
         resp::{
             answer::Answer,
             command::Prepared,
+            pipeline::Origin,
             plan::Plan,
             quick::{self, Get},
             writer::Writer,
@@ -36,8 +37,8 @@ impl Connection<'_> {
         }
     }
 
-    /// Begins at `most` so many requests at the front of the input; says how many. Writes make their tags from `now`, so the node
-    /// must know the cluster's time.
+    /// Begins at `most` so many requests at the front of the input; says how many. Writes and batches need a node that
+    /// knows the cluster's time.
     pub(super) fn take_shortcuts(&mut self, most: usize, now: UnixMillis, knows_time: bool) -> usize {
         let is_watched = self.frontend.monitors.watch()
             || self.frontend.pause.may_hold()
@@ -48,18 +49,24 @@ impl Connection<'_> {
         }
         let mut begun = 0;
         while begun < most && !self.input.is_empty() && self.waiting.is_none() && !self.is_full() {
-            let Some(name) = self.get(now).or_else(|| knows_time.then(|| self.set(now))?) else { break };
+            let Some(name) = self
+                .get(now, knows_time)
+                .or_else(|| knows_time.then(|| self.set(now).or_else(|| self.mget(now)))?)
+            else {
+                break;
+            };
             self.session.command = name;
             if let Some(meter) = &mut self.meter {
                 meter.count(name);
             }
             begun += 1;
         }
+        self.pipeline.write_answered(&mut self.output);
         begun
     }
 
-    /// Begins a read whose value this node has. It answers at once if no other owner and no earlier command must be waited for.
-    fn get(&mut self, now: UnixMillis) -> Option<&'static str> {
+    /// Begins a read. It answers at once if no other owner and no earlier command must be waited for.
+    fn get(&mut self, now: UnixMillis, knows_time: bool) -> Option<&'static str> {
         let (Get { key, end }, field, name) = match quick::get(&self.input) {
             Some(get) => (get, None, "GET"),
             None => quick::hget(&self.input).map(|(get, field)| (get, Some(field), "HGET"))?,
@@ -73,34 +80,54 @@ impl Connection<'_> {
             let (backend, tally) = self.pipeline.at_once();
             backend.show_part(key, field, level, now, tally, write)
         };
-        if !is_shown && (field.is_some() || !self.pipeline.take(key, level, now)) {
+        let origin = Origin { session: &self.session, now, has_more: end < self.input.len() };
+        if !(is_shown || (field.is_none() && knows_time && self.pipeline.get(key, origin))) {
             return None;
         }
         self.input.advance(end);
         Some(name)
     }
 
-    /// Stores a value at once, or leaves its plan waiting if other owners must acknowledge it.
+    /// Stores a value at once or adds it to the run. Otherwise it leaves its plan waiting.
     fn set(&mut self, now: UnixMillis) -> Option<&'static str> {
         let identity = self.session.identity.as_ref()?;
-        if !self.pipeline.is_empty() || !identity.is_unchecked() || identity.scope() < Scope::Write {
+        if !identity.is_unchecked() || identity.scope() < Scope::Write {
             return None;
         }
         if self.written == Written::LargeValues {
             return None;
         }
-        let quick::Set { name, key, value, expiry } = quick::take_set(&mut self.input, now)?;
-        self.written = Written::value(key.as_bytes().len() + value.as_bytes().len());
+        let set = quick::take_set(&mut self.input, now)?;
+        self.written = Written::value(set.key.as_bytes().len() + set.value.as_bytes().len());
         let options = RequestOptions { consistency: self.session.consistency, ..RequestOptions::default() };
-        let (backend, tally) = self.pipeline.at_once();
-        match backend.try_set(&key, &value, expiry, &options, now, tally) {
+        let stored = self.pipeline.is_empty().then(|| {
+            let (backend, tally) = self.pipeline.at_once();
+            backend.try_set(&set.key, &set.value, set.expiry, &options, now, tally)
+        });
+        let (name, origin) =
+            (set.name, Origin { session: &self.session, now, has_more: !self.input.is_empty() });
+        match stored.flatten() {
             Some(Ok(())) => Writer::new(&mut self.output, self.session.protocol).ok(),
             Some(Err(error)) => self.write(Answer::Error(error)),
+            None if self.pipeline.set(&set, origin) => {}
             None => {
-                let plan = Plan::one(Command::Set(key, value, expiry), Answer::ok);
+                let plan = Plan::one(Command::Set(set.key, set.value, set.expiry), Answer::ok);
                 self.waiting = Some(Prepared::Plan(plan.named(name, options)));
             }
         }
         Some(name)
+    }
+
+    fn mget(&mut self, now: UnixMillis) -> Option<&'static str> {
+        let ((keys, end), identity) = quick::mget(&self.input).zip(self.session.identity.as_ref())?;
+        let origin = Origin { session: &self.session, now, has_more: false };
+        // Replies that pile up for a client are bounded one by one, on the ordinary path.
+        let is_begun = !self.is_ahead
+            && keys.iter().all(|key| self.frontend.gate.reads_freely(identity, "MGET", key))
+            && self.pipeline.mget(&keys, origin, &mut self.output);
+        is_begun.then(|| {
+            self.input.advance(end);
+            "MGET"
+        })
     }
 }

@@ -59,40 +59,15 @@ fn answers_come_in_order_whatever_order_they_are_ready_in() {
 }
 
 #[test]
-fn values_written_one_after_another_are_stored_together() {
+fn writes_leave_before_the_next_command_starts() {
     let backend = MapBackend::remote();
     let frontend = frontend(backend.clone());
     let mut pipeline = Pipeline::new(&frontend, 1);
-    for plan in [
-        Plan::one(set("r1", "one"), Answer::ok),
-        Plan::one(set("r2", "two"), Answer::ok),
-        Plan::one(get("r3"), Answer::value),
-        Plan::one(set("r4", "four"), Answer::ok),
-    ] {
-        assert_eq!(pipeline.start(plan, NOW), None);
-    }
-    assert_eq!(pipeline.len(), 2, "the last may be followed by another one");
-    pipeline.conclude();
-    assert_eq!((pipeline.len(), poll(&mut pipeline)), (3, None));
-    assert_eq!(backend.held_keys(), ["r3", "r4", "r1", "r2"]);
-    backend.release(3);
-    assert_eq!(poll(&mut pipeline), None, "both are answered together");
-    (0..3).for_each(|_| backend.release(0));
-    assert_eq!(poll(&mut pipeline), Some(Answer::Each(vec![Answer::Ok; 2])));
-    assert_eq!([poll(&mut pipeline), poll(&mut pipeline)], [Some(Answer::Value(None)), Some(Answer::Ok)]);
-    assert!(pipeline.is_empty());
-}
-
-#[test]
-fn the_first_writes_at_one_leave_before_the_next_command_starts() {
-    let backend = MapBackend::remote();
-    let frontend = frontend(backend.clone());
-    let mut pipeline = Pipeline::new(&frontend, 1);
-    let options = RequestOptions { consistency: Some(Consistency::One), ..RequestOptions::default() };
-    for count in 1..limits::RESP_ORDERED_SETS + 3 {
+    let options = RequestOptions::default();
+    for count in 1..40 {
         let set = Command::Set(Key::new(format!("r{count}")).unwrap(), value("v"), Expiry::Never);
         pipeline.start(Plan::one(set, Answer::ok).named("SET", options), NOW);
-        assert_eq!(backend.held_keys().len(), count.min(limits::RESP_ORDERED_SETS));
+        assert_eq!(backend.held_keys().len(), count);
     }
 }
 

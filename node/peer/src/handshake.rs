@@ -18,7 +18,9 @@ pub const PROTOCOL_HIGHEST: u32 = 3;
 /// The first peer protocol with atomic operations.
 pub const PROTOCOL_OF_EDITS: u32 = 2;
 /// The first peer protocol with large outputs in receipts, rounds without edits, and reports of rival rounds.
-pub(super) const PROTOCOL_OF_LARGE_RECEIPTS: u32 = 3;
+pub const PROTOCOL_OF_LARGE_RECEIPTS: u32 = 3;
+/// The first peer protocol with frames and batches.
+pub(crate) const PROTOCOL_OF_FRAMES: u32 = 3;
 /// Bytes of a nonce.
 pub const NONCE_BYTES: usize = 16;
 

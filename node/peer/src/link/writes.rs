@@ -1,5 +1,6 @@
 //! The writes of users that the peer of a link has not answered yet, so that later requests can follow them.
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use shoal_proto::types::{Cause, Key, ReplicaOp};
 use std::{
@@ -14,18 +15,18 @@ use tokio::{sync::Notify, time::timeout};
 
 /// A peer answers writes in order, so two counts tell which are pending.
 #[derive(Default)]
-pub(in crate::replica) struct PendingWrites {
+pub struct PendingWrites {
     begun: AtomicU64,
     ended: AtomicU64,
     /// Nobody waits for the peer until so many writes have ended, because a wait for them has timed out.
     overdue: AtomicU64,
     progress: Notify,
     /// How many writes each key has. Only the bulk stream counts them: the other carries too many.
-    keys: Option<Mutex<BTreeMap<Key, usize>>>,
+    keys: Option<Mutex<BTreeMap<Bytes, usize>>>,
 }
 
 /// One write, with its key if that is counted.
-pub(super) struct PendingWrite(Option<Key>);
+pub(super) struct PendingWrite(Option<Bytes>);
 
 impl PendingWrites {
     pub(super) fn new(is_bulk: bool) -> Self {
@@ -39,11 +40,16 @@ impl PendingWrites {
             ReplicaOp::WriteEach(_) => None,
             _ => return None,
         };
+        Some(self.begin_on(key))
+    }
+
+    /// A write of this key, or a batch with writes.
+    pub(super) fn begin_on(&self, key: Option<&Key>) -> PendingWrite {
         self.begun.fetch_add(1, SeqCst);
-        Some(PendingWrite(self.keys.as_ref().zip(key).map(|(keys, key)| {
-            *keys.lock().entry(key.clone()).or_default() += 1;
-            key.clone()
-        })))
+        PendingWrite(self.keys.as_ref().zip(key).map(|(keys, key)| {
+            *keys.lock().entry(key.to_bytes()).or_default() += 1;
+            key.to_bytes()
+        }))
     }
 
     /// The write was answered, or has failed.
@@ -61,27 +67,30 @@ impl PendingWrites {
     }
 
     /// Whether `op` concerns a key with a pending write.
-    pub(in crate::replica) fn precede(&self, op: &ReplicaOp) -> bool {
-        let Some(keys) = self.keys.as_ref().filter(|_| self.last().is_some()) else { return false };
+    #[must_use]
+    pub fn precede(&self, op: &ReplicaOp) -> bool {
         match op {
             ReplicaOp::Read { key, .. }
             | ReplicaOp::ReadVersion { key }
             | ReplicaOp::Inspect { key }
             | ReplicaOp::Lease(key, _)
-            | ReplicaOp::Write { key, .. } => keys.lock().contains_key(key),
+            | ReplicaOp::Write { key, .. } => self.concern(key.as_bytes()),
             ReplicaOp::Perform(program, _) | ReplicaOp::Query(program, _) => {
-                let keys = keys.lock();
-                program.keys.iter().any(|named| keys.contains_key(&named.key))
+                program.keys.iter().any(|named| self.concern(named.key.as_bytes()))
             }
             _ => false,
         }
     }
 
+    /// Whether `key` has a pending write.
+    #[must_use]
+    #[inline]
+    pub fn concern(&self, key: &[u8]) -> bool {
+        self.last().is_some() && self.keys.as_ref().is_some_and(|keys| keys.lock().contains_key(key))
+    }
+
     /// Waits for the writes that are pending now, at most for `patience`. `None` if there is nothing to wait for.
-    pub(in crate::replica) fn answered(
-        self: &Arc<Self>,
-        patience: Duration,
-    ) -> Option<impl Future<Output = ()> + Send + use<>> {
+    pub fn answered(self: &Arc<Self>, patience: Duration) -> Option<impl Future<Output = ()> + Send + use<>> {
         let last = self.last().filter(|_| self.ended.load(SeqCst) >= self.overdue.load(SeqCst))?;
         let writes = self.clone();
         Some(async move {
@@ -92,6 +101,7 @@ impl PendingWrites {
     }
 
     /// The number of the last write, if any is pending.
+    #[inline]
     fn last(&self) -> Option<u64> {
         Some(self.begun.load(SeqCst)).filter(|begun| *begun > self.ended.load(SeqCst))
     }

@@ -71,7 +71,7 @@ impl Pulse {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::replica::link::SILENCE;
+    use crate::link::SILENCE;
 
     #[test]
     fn silence_is_counted_from_the_first_request_that_is_not_answered() {

@@ -1,14 +1,16 @@
 //! Opens streams.
 
-use super::{
-    BACKOFF_HIGHEST, BACKOFF_LOWEST, CONNECT, Link, LinkError, MESSAGES_AHEAD, SPACING, TRANSPORT, rejection,
-};
+use super::{BACKOFF_HIGHEST, BACKOFF_LOWEST, CONNECT, LOG, Link, LinkError, SPACING};
 use crate::{
+    Socket,
+    handshake::{HandshakeError, Identity, NONCE_BYTES, PROTOCOL_OF_FRAMES, Proven},
     limits,
-    replica::handshake::{Identity, NONCE_BYTES, Proven},
-    tls::{self, Tls},
+    stream::{self, MESSAGES_AHEAD, Message, Reader, StreamError, Writer},
 };
-use futures::stream::{FuturesUnordered, StreamExt as _};
+use futures::{
+    future::BoxFuture,
+    stream::{FuturesUnordered, StreamExt as _},
+};
 use rand::{Rng as _, rngs::StdRng};
 use shoal_membership::{Cluster, LogGate};
 use shoal_proto::{
@@ -17,16 +19,35 @@ use shoal_proto::{
         self as wire, LinkRequest, LinkResponse, link_request, link_response, replica_client::ReplicaClient,
     },
 };
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{future::ready, pin::pin, sync::Arc};
 use tokio::{
     sync::{mpsc, watch},
     time::{Instant, sleep, sleep_until, timeout},
 };
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{
-    Streaming,
-    transport::{Channel, Endpoint},
-};
+use tonic::transport::Channel;
+
+/// Opens connections to the gRPC port of a peer (`host:port`), inside TLS where the node has it.
+pub trait Connect: Send + Sync {
+    /// A connection for frames.
+    fn socket<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Box<dyn Socket>, ConnectError>>;
+
+    /// A connection for gRPC.
+    fn channel<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Channel, ConnectError>>;
+}
+
+/// Why there is no connection.
+#[derive(Debug, thiserror::Error)]
+pub enum ConnectError {
+    /// The peer is out of reach.
+    #[error("connect: {0}")]
+    Network(String),
+    /// One side does not accept the other.
+    #[error("TLS: {0}")]
+    Tls(String),
+}
+
+type Ends = (Reader<LinkResponse>, Writer<LinkRequest>);
 
 /// Opens streams to one peer.
 pub(super) struct Dialler {
@@ -43,14 +64,14 @@ pub(super) struct Dialler {
 struct Caller {
     target: NodeId,
     identity: Identity,
-    tls: Option<Arc<Tls>>,
+    connect: Arc<dyn Connect>,
     cluster: Arc<Cluster>,
 }
 
 /// A stream on which both sides have proven themselves.
 pub(super) struct Stream {
-    pub(super) outbound: mpsc::Sender<LinkRequest>,
-    pub(super) inbound: Streaming<LinkResponse>,
+    pub(super) writer: Writer<LinkRequest>,
+    pub(super) reader: Reader<LinkResponse>,
     /// What the peer has proven.
     pub(super) proven: Proven,
     /// The peer protocol that both speak.
@@ -61,12 +82,12 @@ impl Dialler {
     pub(super) fn new(
         target: NodeId,
         identity: Identity,
-        tls: Option<Arc<Tls>>,
+        connect: Arc<dyn Connect>,
         cluster: Arc<Cluster>,
         rng: StdRng,
     ) -> Self {
         let secrets = identity.secrets.subscribe();
-        let caller = Caller { target, identity, tls, cluster };
+        let caller = Caller { target, identity, connect, cluster };
         let refusals = LogGate::new(limits::LOGGED_AGAIN);
         Self { caller, secrets, rng, earliest: Instant::now(), refusals }
     }
@@ -116,12 +137,10 @@ impl Dialler {
                     () = &mut wanted, if !is_refused => break,
                 };
                 let greeted = match connected {
-                    Ok(client) => {
+                    Ok((address, socket)) => {
                         connecting.clear();
                         secrets.mark_unchanged();
-                        let mut nonce = [0; NONCE_BYTES];
-                        rng.fill_bytes(&mut nonce);
-                        timeout(CONNECT, caller.greet(client, nonce)).await
+                        timeout(CONNECT, caller.greet(&address, socket, rng)).await
                     }
                     Err(error) => Ok(Err(error)),
                 };
@@ -139,75 +158,89 @@ impl Dialler {
 }
 
 impl Caller {
-    async fn connect(&self) -> Result<ReplicaClient<Channel>, LinkError> {
+    async fn connect(&self) -> Result<(String, Box<dyn Socket>), LinkError> {
         let view = self.cluster.view();
         let member = view.members().iter().find(|m| m.node_id == self.target).map(|m| m.peer_address.clone());
         let address = member
             .or_else(|| view.nodes().get(&self.target).map(|node| node.addresses.grpc.clone()))
             .filter(|address| !address.is_empty())
             .ok_or(LinkError::NoAddress)?;
-        let endpoint = self.endpoint(&address)?;
-        let channel = timeout(CONNECT, endpoint.connect()).await.map_err(|_| LinkError::ConnectTimeout)??;
-        Ok(ReplicaClient::new(channel)
-            .max_decoding_message_size(limits::PEER_MESSAGE_BYTES)
-            .max_encoding_message_size(limits::PEER_MESSAGE_BYTES))
+        let socket = timeout(CONNECT, self.connect.socket(&address))
+            .await
+            .map_err(|_| LinkError::ConnectTimeout)??;
+        Ok((address, socket))
     }
 
-    /// Opens a stream on which both sides prove themselves.
+    /// Opens a stream of frames, or of gRPC where frames do not arrive.
     async fn greet(
         &self,
-        mut client: ReplicaClient<Channel>,
-        nonce: [u8; NONCE_BYTES],
+        address: &str,
+        socket: Box<dyn Socket>,
+        rng: &mut StdRng,
     ) -> Result<Stream, LinkError> {
-        let view = self.cluster.view();
-        let (outbound, messages) = mpsc::channel(MESSAGES_AHEAD);
-        let cluster_id = view.record().map_or(0, |record| record.cluster_id());
+        match self.shake_hands(stream::frames(socket), rng).await {
+            Err(LinkError::Stream(StreamError::NoFrames)) => {}
+            greeted => return greeted,
+        }
+        let grpc = self.shake_hands(self.open_call(address).await?, rng).await?;
+        if grpc.protocol < PROTOCOL_OF_FRAMES {
+            return Ok(grpc);
+        }
+        // The peer may have started between the two attempts.
+        let socket = self.connect.socket(address).await?;
+        self.shake_hands(stream::frames(socket), rng).await.or_else(|error| {
+            let peer = &self.target;
+            tracing::warn!(target: LOG, %peer, %error, "peer link falls back to gRPC, which is slower: a proxy may block frames");
+            Ok(grpc)
+        })
+    }
+
+    async fn open_call(&self, address: &str) -> Result<Ends, LinkError> {
+        let mut client = ReplicaClient::new(self.connect.channel(address).await?)
+            .max_decoding_message_size(limits::PEER_MESSAGE_BYTES)
+            .max_encoding_message_size(limits::PEER_MESSAGE_BYTES);
+        let (sender, messages) = mpsc::channel(MESSAGES_AHEAD);
+        let messages = ReceiverStream::new(messages).filter_map(|message: Result<_, _>| ready(message.ok()));
+        let inbound = client.link(messages).await.map_err(StreamError::from)?.into_inner();
+        Ok(stream::grpc(inbound, sender))
+    }
+
+    /// Has both sides prove themselves.
+    async fn shake_hands(
+        &self,
+        (mut reader, mut writer): Ends,
+        rng: &mut StdRng,
+    ) -> Result<Stream, LinkError> {
+        let mut nonce = [0; NONCE_BYTES];
+        rng.fill_bytes(&mut nonce);
+        let cluster_id = self.cluster.view().record().map_or(0, |record| record.cluster_id());
         let hello = self.identity.by_now(&self.cluster).hello(&self.target, cluster_id, nonce);
-        send(&outbound, link_request::Body::Hello(hello.clone())).await?;
-        let mut inbound = client.link(ReceiverStream::new(messages)).await?.into_inner();
-        let challenge = match inbound.message().await?.and_then(|m| m.body) {
-            Some(link_response::Body::Challenge(challenge)) => challenge,
+        // If the peer has hung up, the reader tells why.
+        let _ = writer.greet(LinkRequest { body: Some(link_request::Body::Hello(hello.clone())) }).await;
+        let challenge = match reader.next().await? {
+            Message::Handshake(LinkResponse { body: Some(link_response::Body::Challenge(it)) }) => it,
             other => return Err(rejection(other)),
         };
         let (proof, proven) = self.identity.answer(&hello, &challenge)?;
         self.identity.check_incarnation(&self.cluster, &self.target, challenge.generation)?;
-        send(&outbound, link_request::Body::Proof(wire::Proof { proof: proof.into() })).await?;
-        match inbound.message().await?.and_then(|m| m.body) {
-            Some(link_response::Body::Welcome(wire::Welcome {})) => {
-                Ok(Stream { outbound, inbound, proven, protocol: challenge.protocol })
+        let proof = link_request::Body::Proof(wire::Proof { proof: proof.into() });
+        writer.greet(LinkRequest { body: Some(proof) }).await?;
+        match reader.next().await? {
+            Message::Handshake(LinkResponse { body: Some(link_response::Body::Welcome(_)) }) => {
+                reader.trust();
+                Ok(Stream { writer, reader, proven, protocol: challenge.protocol })
             }
             other => Err(rejection(other)),
         }
     }
-
-    fn endpoint(&self, address: &str) -> Result<Endpoint, LinkError> {
-        let endpoint = match &self.tls {
-            None => Endpoint::from_shared(format!("http://{address}"))?,
-            Some(tls) => {
-                Endpoint::from_shared(format!("https://{address}"))?.tls_config(tls.dialling(address))?
-            }
-        };
-        let endpoint = endpoint
-            .connect_timeout(TRANSPORT)
-            .tcp_nodelay(true)
-            .http2_keep_alive_interval(Duration::from_secs(2))
-            .keep_alive_timeout(Duration::from_secs(2))
-            .keep_alive_while_idle(true)
-            .initial_stream_window_size(4 * 1024 * 1024)
-            .initial_connection_window_size(8 * 1024 * 1024);
-        Ok(endpoint)
-    }
 }
 
-impl From<tonic::transport::Error> for LinkError {
-    fn from(error: tonic::transport::Error) -> Self {
-        match tls::fault(&error) {
-            Some(fault) => Self::Tls(fault),
-            None => Self::Connect(tls::with_causes(&error)),
+/// What a message other than the expected one means.
+pub(super) fn rejection(message: Message<LinkResponse>) -> LinkError {
+    match message {
+        Message::Handshake(LinkResponse { body: Some(link_response::Body::Rejected(it)) }) => {
+            LinkError::Rejected(it.reason)
         }
+        _ => HandshakeError::Broken("message out of order").into(),
     }
-}
-
-async fn send(outbound: &mpsc::Sender<LinkRequest>, body: link_request::Body) -> Result<(), LinkError> {
-    outbound.send(LinkRequest { body: Some(body) }).await.map_err(|_| LinkError::Closed)
 }

@@ -19,14 +19,14 @@ struct Links {
 }
 
 /// One of them, for as long as it stands.
-pub(super) struct Inbound {
+pub(crate) struct Inbound {
     number: u64,
     links: Arc<InboundLinks>,
 }
 
 impl InboundLinks {
     /// Remembers a stream of `node` until the returned value is dropped.
-    pub(super) fn begin(self: &Arc<Self>, node: NodeId) -> Inbound {
+    pub(crate) fn begin(self: &Arc<Self>, node: NodeId) -> Inbound {
         let mut links = self.links.lock();
         links.next += 1;
         let number = links.next;

@@ -34,12 +34,13 @@ impl LinkCounters {
         }
     }
 
-    pub(super) fn count_refused(&self) {
+    pub(crate) fn count_refused(&self) {
         self.refused.fetch_add(1, Relaxed);
     }
 
-    pub(super) fn count_batch(&self, operations: usize, bytes: usize) {
-        self.batches.fetch_add(1, Relaxed);
+    pub(crate) fn count_batch(&self, operations: usize, bytes: usize) {
+        // A ping has no operations.
+        self.batches.fetch_add((operations > 0).into(), Relaxed);
         self.operations.fetch_add(operations as u64, Relaxed);
         self.bytes.fetch_add(bytes as u64, Relaxed);
     }

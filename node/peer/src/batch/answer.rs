@@ -1,0 +1,158 @@
+//! What an owner answers to a batch.
+
+use super::{Unread, counted, expiry_bytes, tag_bytes};
+use crate::limits;
+use bytes::Bytes;
+use shoal_proto::types::{Tag, Version, WriteAnswer};
+
+const APART: u8 = 0;
+const ABSTAINS: u8 = 1;
+const NOTHING: u8 = 2;
+const HELD: u8 = 3;
+const WRITTEN: u8 = 4;
+
+/// The answer to one [`Op`](super::Op).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Answer<'a> {
+    /// The coordinator has to send it as a request of its own, whose answer can say more.
+    Apart,
+    /// The owner is not rebuilt and holds nothing, which proves nothing.
+    Abstains,
+    /// The owner holds nothing.
+    Nothing {
+        /// The tag of what it evicted before all owners had confirmed it.
+        evicted: Option<Tag>,
+    },
+    /// The owner holds a string or a tombstone. The bytes are empty unless the value was asked for.
+    Held(Held, &'a [u8]),
+    /// The owner has taken the write, or holds something newer.
+    Written(WriteAnswer),
+}
+
+/// What an owner holds, apart from the bytes of the value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Held {
+    /// It has the hash of the value only where the value does not come along.
+    pub version: Version,
+    /// The owner is rebuilt.
+    pub votes: bool,
+    /// It is no edit, or the owner has accepted it in a round.
+    pub vouches: bool,
+}
+
+/// The answers to a batch while more are added.
+#[derive(Debug, Default)]
+pub struct AnswersMut(Vec<u8>);
+
+/// The answers to a batch.
+#[derive(Debug, Default)]
+pub struct Answers {
+    bytes: Bytes,
+    /// Where each begins.
+    starts: Vec<u32>,
+}
+
+impl<'a> Answer<'a> {
+    #[inline]
+    fn decode(mut bytes: Unread<'a>) -> Option<Self> {
+        Some(match bytes.byte()? {
+            ABSTAINS => Self::Abstains,
+            NOTHING => Self::Nothing { evicted: bytes.tag()? },
+            HELD => {
+                let [votes, vouches] = bytes.array()?.map(|flag| flag != 0);
+                Self::Held(Held { version: read_version(&mut bytes)?, votes, vouches }, bytes.0)
+            }
+            WRITTEN => {
+                let was_live = bytes.byte()? != 0;
+                let superseded_by = if bytes.0.is_empty() { None } else { Some(read_version(&mut bytes)?) };
+                Self::Written(WriteAnswer { superseded_by, was_live })
+            }
+            _ => return None,
+        })
+    }
+}
+
+impl AnswersMut {
+    /// Adds the next answer. The bytes of a value may follow in further `pieces`.
+    #[inline]
+    pub fn push<'a>(&mut self, answer: Answer<'a>, pieces: impl IntoIterator<Item = &'a [u8]>) {
+        counted(&mut self.0, |bytes| match answer {
+            Answer::Apart => bytes.push(APART),
+            Answer::Abstains => bytes.push(ABSTAINS),
+            Answer::Nothing { evicted } => {
+                bytes.push(NOTHING);
+                bytes.extend_from_slice(&tag_bytes(evicted));
+            }
+            Answer::Held(Held { version, votes, vouches }, value) => {
+                bytes.extend_from_slice(&[HELD, votes.into(), vouches.into()]);
+                write_version(&version, bytes);
+                [value].into_iter().chain(pieces).for_each(|piece| bytes.extend_from_slice(piece));
+            }
+            Answer::Written(WriteAnswer { superseded_by, was_live }) => {
+                bytes.extend_from_slice(&[WRITTEN, was_live.into()]);
+                superseded_by.iter().for_each(|version| write_version(version, bytes));
+            }
+        });
+    }
+
+    /// Whether it takes another value.
+    #[must_use]
+    #[inline]
+    pub fn has_room(&self) -> bool {
+        self.0.len() < limits::BATCH_ANSWER_BYTES
+    }
+
+    pub(crate) fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+
+    /// Empties it for the next batch. One large answer must not keep its memory for the life of a stream.
+    pub(crate) fn clear(&mut self) {
+        self.0.clear();
+        self.0.shrink_to(limits::PEER_BATCH_BYTES);
+    }
+}
+
+impl Answers {
+    /// The answers to a batch of `len` operations.
+    pub(crate) fn new(bytes: Bytes, len: usize) -> Self {
+        let (mut starts, mut unread) = (Vec::with_capacity(len), Unread(&bytes));
+        while starts.len() < len && !unread.0.is_empty() {
+            starts.push((bytes.len() - unread.0.len()) as u32);
+            if unread.counted().is_none() {
+                break;
+            }
+        }
+        Self { bytes, starts }
+    }
+
+    /// The answer to the operation at `place`. One that is missing or malformed is [`Answer::Apart`].
+    #[must_use]
+    #[inline]
+    pub fn get(&self, place: usize) -> Answer<'_> {
+        let bytes = self.starts.get(place).and_then(|start| Unread(&self.bytes[*start as usize..]).counted());
+        bytes.map(Unread).and_then(Answer::decode).unwrap_or(Answer::Apart)
+    }
+}
+
+#[inline]
+fn write_version(version: &Version, bytes: &mut Vec<u8>) {
+    let Version { tag, touch, expires_at, touched_at, dead, value_hash } = *version;
+    let numbers =
+        [tag_bytes(Some(tag)), expiry_bytes(expires_at), tag_bytes(touched_at), value_hash.to_le_bytes()];
+    bytes.extend_from_slice(numbers.as_flattened());
+    let [low, high] = touch.to_le_bytes();
+    bytes.extend_from_slice(&[low, high, dead.into()]);
+}
+
+#[inline]
+fn read_version(bytes: &mut Unread<'_>) -> Option<Version> {
+    Some(Version {
+        tag: bytes.tag()??,
+        expires_at: bytes.expiry()?,
+        touched_at: bytes.tag()?,
+        value_hash: bytes.number()?,
+        touch: bytes.array().map(u16::from_le_bytes)?,
+        dead: bytes.byte()? != 0,
+    })
+}

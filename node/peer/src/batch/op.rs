@@ -1,0 +1,139 @@
+//! What a batch asks of an owner.
+
+use super::{Unread, counted, expiry_bytes};
+use crate::limits;
+use bytes::Bytes;
+use shoal_proto::types::{Entry, Key, MAX_KEY_BYTES, Tag, UnixMillis, Value, Vnode};
+
+const READ: u8 = 1;
+const READ_VERSION: u8 = 2;
+const WRITE: u8 = 3;
+
+/// A plain read or write of one key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Op<'a> {
+    /// The key's vnode.
+    pub vnode: Vnode,
+    /// What the coordinator believes of its owners: see [`fence`](super::fence).
+    pub fence: u64,
+    /// The key.
+    pub key: &'a [u8],
+    /// What to do.
+    pub action: Action<'a>,
+}
+
+/// What an [`Op`] does. Each counts as a use of the key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Action<'a> {
+    /// Asks for the value, and for its version without the hash.
+    Read,
+    /// Asks for the version with the hash of the value.
+    ReadVersion,
+    /// Stores a user's string.
+    Write {
+        /// When it was written.
+        tag: Tag,
+        /// When it expires.
+        expires_at: Option<UnixMillis>,
+        /// Its bytes.
+        value: &'a [u8],
+    },
+}
+
+/// The operations of a batch while more are added.
+#[derive(Debug)]
+pub(crate) struct OpsMut {
+    bytes: Vec<u8>,
+    len: usize,
+}
+
+/// The operations of a batch.
+#[derive(Debug, Clone)]
+pub struct Ops(pub(crate) Bytes);
+
+impl<'a> Op<'a> {
+    /// Bytes of its key and value.
+    #[must_use]
+    #[inline]
+    pub fn payload_bytes(&self) -> usize {
+        self.key.len() + if let Action::Write { value, .. } = self.action { value.len() } else { 0 }
+    }
+
+    #[inline]
+    fn decode(mut bytes: Unread<'a>) -> Option<Self> {
+        let (kind, vnode, fence) = (bytes.byte()?, bytes.array().map(u16::from_le_bytes)?, bytes.number()?);
+        let key = bytes.counted().filter(|key| key.len() <= MAX_KEY_BYTES)?;
+        let action = match kind {
+            READ => Action::Read,
+            READ_VERSION => Action::ReadVersion,
+            WRITE => Action::Write { tag: bytes.tag()??, expires_at: bytes.expiry()?, value: bytes.0 },
+            _ => return None,
+        };
+        Some(Self { vnode: Vnode(vnode), fence, key, action })
+    }
+}
+
+impl OpsMut {
+    pub(crate) fn with_capacity(bytes: usize) -> Self {
+        Self { bytes: Vec::with_capacity(bytes), len: 0 }
+    }
+
+    /// Adds `op`, and returns its place.
+    #[inline]
+    pub(crate) fn push(&mut self, op: &Op<'_>) -> usize {
+        counted(&mut self.bytes, |bytes| {
+            let mut head = [0; 15];
+            head[0] = match op.action {
+                Action::Read => READ,
+                Action::ReadVersion => READ_VERSION,
+                Action::Write { .. } => WRITE,
+            };
+            head[1..3].copy_from_slice(&op.vnode.0.to_le_bytes());
+            head[3..11].copy_from_slice(&op.fence.to_le_bytes());
+            head[11..].copy_from_slice(&(op.key.len() as u32).to_le_bytes());
+            bytes.extend_from_slice(&head);
+            bytes.extend_from_slice(op.key);
+            if let Action::Write { tag, expires_at, value } = op.action {
+                bytes.extend_from_slice(
+                    [tag.to_bits().to_le_bytes(), expiry_bytes(expires_at)].as_flattened(),
+                );
+                bytes.extend_from_slice(value);
+            }
+        });
+        self.len += 1;
+        self.len - 1
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(crate) fn as_bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    /// What it holds; it is empty afterwards.
+    pub(crate) fn take(&mut self) -> Ops {
+        self.len = 0;
+        Ops(std::mem::take(&mut self.bytes).into())
+    }
+}
+
+impl Ops {
+    /// Each in order, `None` for one that this release cannot read. They end at the limit, and where their lengths break.
+    #[inline]
+    pub fn iter(&self) -> impl Iterator<Item = Option<Op<'_>>> {
+        let mut unread = Unread(&self.0);
+        std::iter::from_fn(move || unread.counted()).take(limits::BATCH_OPS).map(Unread).map(Op::decode)
+    }
+
+    /// The key and the entry of one of them, if it is a write. Both share the memory of the batch.
+    #[must_use]
+    #[inline]
+    pub fn written(&self, op: &Op<'_>) -> Option<(Key, Entry)> {
+        let Action::Write { tag, expires_at, value } = op.action else { return None };
+        let (key, value) =
+            (Key::new(self.0.slice_ref(op.key)).ok()?, Value::new(self.0.slice_ref(value)).ok()?);
+        Some((key, Entry::live(tag, 0, expires_at, value)))
+    }
+}

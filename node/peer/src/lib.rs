@@ -1,0 +1,30 @@
+//! The transport between Shoal nodes.
+//!
+//! This crate is a part of `shoal-node`. Only the items that `shoal_node::replica` re-exports are a stable API.
+//!
+//! ```text
+//! coordinator -> Link -> queue -> stream ══> stream -> Server -> Handler
+//! ```
+//!
+//! - A [`Link`] carries operations to one peer, in the order in which it gets them. A [`Server`] gives them to a [`Handler`].
+//! - A plain read or write is a few bytes in a [`batch`], which all connections of a turn share. Every other operation is a
+//!   [`ReplicaRequest`] with its own callback.
+//! - A stream carries frames. Towards an older release it carries gRPC messages.
+//! - Both sides prove themselves in a [`handshake`] first.
+
+pub mod batch;
+mod counters;
+pub mod handshake;
+mod inbound;
+pub mod limits;
+mod link;
+mod request;
+mod server;
+mod stream;
+
+pub use counters::{LinkCounters, LinkCounts};
+pub use inbound::InboundLinks;
+pub use link::{Awaited, Connect, ConnectError, Landed, Link, LinkParts, PendingWrites, Resend};
+pub use request::{Done, ReplicaError, ReplicaRequest, ReplicaResult, accept_bytes, payload_bytes};
+pub use server::{Handler, Proof, Received, Server};
+pub use stream::{PREFACE, Socket};

@@ -1,0 +1,39 @@
+//! The bounds of links.
+
+use std::time::Duration;
+
+/// Requests and batches to one peer that may be queued or in flight: beyond it a write becomes a hint and a read asks elsewhere.
+pub const PEER_QUEUE: usize = 4_096;
+/// Their bytes.
+pub const PEER_QUEUE_BYTES: usize = 64 * 1024 * 1024;
+/// Requests in one message to a peer.
+pub const PEER_BATCH_OPS: usize = 256;
+/// About how many bytes of payload one message to a peer carries.
+pub const PEER_BATCH_BYTES: usize = 256 * 1024;
+/// The largest message between members: the edits of a round, its outputs, and the outputs of the round that it builds on.
+pub const PEER_MESSAGE_BYTES: usize = 31 * 1024 * 1024;
+/// Payload beyond which a request travels on the bulk stream.
+pub const BULK_BYTES: usize = 64 * 1024;
+
+/// Operations in one batch.
+pub const BATCH_OPS: usize = 1_024;
+/// Bytes of operations beyond which the next one opens another batch.
+pub const BATCH_BYTES: usize = 64 * 1024;
+/// Bytes of answers to one batch beyond which an owner adds no further values.
+pub const BATCH_ANSWER_BYTES: usize = 2 * 1024 * 1024;
+/// Writes that an older release takes with one message.
+pub const WRITES: usize = 256;
+
+/// Attempts to connect to one peer that may be under way at once on each lane.
+pub const PEER_CALLS: usize = 4;
+/// How long a peer may take to prove itself.
+pub const PEER_HANDSHAKE: Duration = Duration::from_secs(5);
+/// Peer streams that have still to prove themselves at the same time; further ones are refused and tried again.
+pub const UNPROVEN_PEERS: usize = 256;
+/// Bytes on one of them; a handshake takes less than a thousand.
+pub const UNPROVEN_PEER_BYTES: usize = 16 * 1024;
+/// How soon the same complaint is logged again.
+pub const LOGGED_AGAIN: Duration = Duration::from_secs(30);
+
+const _: () = assert!(PEER_BATCH_OPS <= PEER_QUEUE);
+const _: () = assert!(BATCH_ANSWER_BYTES + BULK_BYTES + 64 * BATCH_OPS < PEER_MESSAGE_BYTES);

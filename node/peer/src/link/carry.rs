@@ -1,0 +1,364 @@
+//! Moves operations and answers over the streams of one link, one stream after the other.
+
+use super::{
+    CONNECT, Driver, IDLE, InFlight, InFlightById, LINGER, LOG, Link, LinkError, Outgoing, QUIET, SILENCE,
+    SPACING, STALL, SWEEP, Waiter,
+    dial::{Dialler, Stream, rejection},
+    older,
+    pulse::Pulse,
+    queue::{Cargo, Queued},
+};
+use crate::{
+    Done, ReplicaError, ReplicaRequest,
+    batch::Answers,
+    handshake::Proven,
+    limits,
+    stream::{BatchHead, Message, Reader, Writer},
+};
+use futures::{
+    future::join,
+    stream::{FuturesUnordered, StreamExt as _},
+};
+use parking_lot::Mutex;
+use shoal_membership::{
+    Cluster,
+    hooks::{sometimes, witness},
+};
+use shoal_proto::{
+    types::{Phase, Refusal, ReplicaAnswer, ReplicaOp},
+    wire::replica::v1::{self as wire, LinkRequest, LinkResponse},
+};
+use std::{pin::pin, sync::atomic::Ordering, time::Duration};
+use tokio::time::{Instant, timeout};
+
+/// How long a peer has to adopt a record before it is sent again.
+const OFFER_AGAIN: Duration = Duration::from_millis(200);
+
+impl Driver {
+    /// Carries operations until the stream ends, or the last of those that took its place.
+    pub(super) async fn carry(&mut self, stream: Stream) -> LinkError {
+        *self.pulse.lock() = Pulse::default();
+        *self.link.since.lock() = Instant::now();
+        self.link.adopt(&stream);
+        self.link.up.store(true, Ordering::Release);
+        self.link.tell(&self.cluster, true);
+        tracing::debug!(target: LOG, peer = %self.link.target, "peer link up");
+        let error = self.exchange(stream).await;
+        self.link.close();
+        self.link.tell(&self.cluster, false);
+        disconnect(&self.in_flight, u64::MAX);
+        error
+    }
+
+    async fn exchange(&mut self, mut stream: Stream) -> LinkError {
+        let Self { dialler, link, cluster, outgoing, in_flight, pulse } = self;
+        let (link, cluster, in_flight, pulse) = (&**link, &**cluster, &*in_flight, &*pulse);
+        let mut broken = pin!(link.broken.notified());
+        let mut sweeping = pin!(sweep(in_flight, pulse, link, cluster));
+        // Streams that were replaced, until their last answers have come.
+        let mut past = FuturesUnordered::new();
+        loop {
+            let Stream { mut writer, reader, proven, .. } = stream;
+            let mut receiving = Box::pin(receive(reader, link, cluster, in_flight, pulse));
+            {
+                let mut transmitting = pin!(transmit(outgoing, &mut writer, in_flight, link, cluster, pulse));
+                let mut renewing = pin!(renew(dialler, &proven, link, pulse));
+                stream = loop {
+                    tokio::select! {
+                        biased;
+                        () = &mut broken => return LinkError::Broken,
+                        error = &mut receiving => return error,
+                        error = &mut transmitting => return error,
+                        () = &mut sweeping => return LinkError::Stalled,
+                        renewed = &mut renewing => match renewed {
+                            Ok(stream) => break stream,
+                            Err(error) => return error,
+                        },
+                        Some(()) = past.next(), if !past.is_empty() => {}
+                    }
+                };
+            }
+            tracing::debug!(target: LOG, peer = %link.target, "another stream takes over");
+            link.adopt(&stream);
+            pulse.lock().replaced();
+            *link.since.lock() = Instant::now();
+            // The old stream is closed for requests by now. Those that it took are still answered.
+            let last_id = outgoing.last_id;
+            past.push(async move {
+                let ended = timeout(LINGER, join(writer.close(), receiving)).await;
+                tracing::debug!(target: LOG, peer = %link.target, ?ended, "replaced peer stream ended");
+                disconnect(in_flight, last_id);
+            });
+        }
+    }
+}
+
+impl Link {
+    /// Takes operations for `stream` from now on.
+    fn adopt(&self, stream: &Stream) {
+        let has_frames = stream.writer.has_frames();
+        self.has_frames.store(has_frames, Ordering::Relaxed);
+        if self.protocol.swap(stream.protocol, Ordering::Relaxed) != stream.protocol {
+            self.protocol_changed.notify_one();
+        }
+        let mut queue = self.queue.lock();
+        queue.is_open = true;
+        queue.batch_ops = if has_frames { limits::BATCH_OPS } else { limits::WRITES };
+    }
+
+    /// Takes as much from the front of the queue as one message has room for.
+    fn take_message(&self, taken: &mut Vec<Queued>) {
+        let (mut queue, mut bytes) = (self.queue.lock(), 0);
+        while bytes < limits::PEER_BATCH_BYTES
+            && taken.len() < limits::PEER_BATCH_OPS
+            && let Some(queued) = queue.items.pop_front()
+        {
+            bytes += queued.slot.bytes;
+            if let Cargo::Batch { flight, .. } = &queued.cargo {
+                queue.last_bytes = flight.ops.as_bytes().len();
+            }
+            taken.push(queued);
+        }
+        self.is_due.store(!queue.items.is_empty(), Ordering::Relaxed);
+    }
+}
+
+/// Returns a stream to go on with once the secrets have changed, or the peer is silent on the one it has: that may be waiting
+/// out a transport's backoff. Until it could be opened the present one is good enough, unless what the peer proved on it is
+/// accepted no longer.
+async fn renew(
+    dialler: &mut Dialler,
+    proven: &Proven,
+    link: &Link,
+    pulse: &Mutex<Pulse>,
+) -> Result<Stream, LinkError> {
+    tokio::select! {
+        biased;
+        () = dialler.secrets_changed() => {}
+        () = falls_silent(link, pulse) => sometimes("silent stream replaced"),
+    }
+    let (began, identity) = (Instant::now(), dialler.identity());
+    let mut calling = pin!(dialler.call(link));
+    loop {
+        match timeout(CONNECT, &mut calling).await {
+            Ok(stream) => return Ok(stream),
+            Err(_) if !identity.accepts(proven) && began.elapsed() > LINGER => {
+                return Err(LinkError::Outlived);
+            }
+            Err(_) => {}
+        }
+    }
+}
+
+async fn falls_silent(link: &Link, pulse: &Mutex<Pulse>) {
+    // Some want a stream that do not know how this one is.
+    while !pulse.lock().is_quiet(Instant::now()) {
+        link.wanted.notified().await;
+    }
+}
+
+/// Ends the operations up to `last_id`, whose stream is gone.
+fn disconnect(in_flight: &Mutex<InFlightById>, last_id: u64) {
+    for operation in take_out(in_flight, |id, _| id <= last_id) {
+        operation.fail(ReplicaError::Disconnected);
+    }
+}
+
+/// Takes those out that are meant, in the order in which they were sent.
+fn take_out(in_flight: &Mutex<InFlightById>, is_meant: impl Fn(u64, &InFlight) -> bool) -> Vec<InFlight> {
+    let meant = |id: &u64, operation: &mut InFlight| is_meant(*id, operation);
+    let mut taken: Vec<_> = in_flight.lock().extract_if(meant).collect();
+    taken.sort_unstable_by_key(|(id, _)| *id);
+    taken.into_iter().map(|(_, operation)| operation).collect()
+}
+
+/// Takes whatever has queued into as few messages as their bounds allow, never waiting for more. Nothing is lost when it
+/// is dropped.
+async fn transmit(
+    outgoing: &mut Outgoing,
+    writer: &mut Writer<LinkRequest>,
+    in_flight: &Mutex<InFlightById>,
+    link: &Link,
+    cluster: &Cluster,
+    pulse: &Mutex<Pulse>,
+) -> LinkError {
+    let mut taken = Vec::new();
+    loop {
+        while !link.is_due() {
+            link.due.notified().await;
+        }
+        // The runtime runs a woken task next. Tasks that are ready go first, so that their operations share the message.
+        tokio::task::yield_now().await;
+        // What a silent stream is given may be lost with it: it waits for an answer, or for the next stream.
+        while pulse.lock().is_quiet(Instant::now()) {
+            link.call();
+            // In vain if there is no word by then: it is called again.
+            let _ = timeout(SPACING, link.spoken.notified()).await;
+        }
+        link.take_message(&mut taken);
+        let (now, before) = (Instant::now(), outgoing.last_id);
+        let (mut operations, mut bytes) = (0, 0);
+        for queued in taken.drain(..) {
+            let Some(sent) = outgoing.write(queued, writer, cluster, now) else { continue };
+            operations += if let Waiter::Batch(flight) = &sent.waiter { flight.ops.len() } else { 1 };
+            bytes += sent.slot.bytes;
+            in_flight.lock().insert(outgoing.last_id, sent);
+        }
+        if outgoing.last_id > before {
+            pulse.lock().asked(now);
+            link.busy.notify_one();
+            link.sent.count_batch(operations, bytes);
+            outgoing.echo.repeat_into(writer, link.target.as_str());
+        }
+        if let Err(error) = writer.flush().await {
+            return error.into();
+        }
+    }
+}
+
+impl Outgoing {
+    /// Gives `queued` the next number and writes it. `None` if it has ended instead.
+    fn write(
+        &mut self,
+        queued: Queued,
+        writer: &mut Writer<LinkRequest>,
+        cluster: &Cluster,
+        now: Instant,
+    ) -> Option<InFlight> {
+        let deadline = match &queued.cargo {
+            Cargo::Request(request) => request.deadline,
+            Cargo::Batch { opened, patience, .. } => *opened + *patience,
+        };
+        let left = deadline.saturating_duration_since(now);
+        if left.is_zero() {
+            queued.fail(ReplicaError::Timeout);
+            return None;
+        }
+        let (id, deadline_ms) =
+            (self.last_id + 1, u32::try_from(left.as_millis()).unwrap_or(u32::MAX).max(1));
+        let mut write_request = |ReplicaRequest { stamp, op, done, .. }, writer: &mut Writer<_>| {
+            let request =
+                wire::Request { id, deadline_ms, stamp: stamp.map(Into::into), op: Some(op.into()) };
+            self.echo.note(&request);
+            writer.push(request);
+            Waiter::Request(done)
+        };
+        let waiter = match queued.cargo {
+            Cargo::Request(request) => write_request(request, writer),
+            Cargo::Batch { flight, .. } if !writer.has_frames() => {
+                write_request(older::request(flight, &cluster.view(), deadline)?, writer)
+            }
+            Cargo::Batch { flight, .. } => {
+                let head = BatchHead { id, deadline_ms };
+                self.echo.note_batch(head, flight.ops.as_bytes());
+                writer.push_batch(head, flight.ops.as_bytes());
+                Waiter::Batch(flight)
+            }
+        };
+        self.last_id = id;
+        Some(InFlight { deadline, waiter, slot: queued.slot })
+    }
+}
+
+async fn receive(
+    mut reader: Reader<LinkResponse>,
+    link: &Link,
+    cluster: &Cluster,
+    in_flight: &Mutex<InFlightById>,
+    pulse: &Mutex<Pulse>,
+) -> LinkError {
+    let mut offered = None;
+    loop {
+        let mut next = reader.next().await.map(Some);
+        let now = Instant::now();
+        loop {
+            match next {
+                Ok(Some(Message::One(reply))) => {
+                    witness(cluster.glance().me().as_str(), &reply);
+                    let waiting = in_flight.lock().remove(&reply.id);
+                    if let Some(InFlight { waiter: Waiter::Request(done), slot: _slot, .. }) = waiting {
+                        let answer = decode(reply, link);
+                        if matches!(answer, ReplicaAnswer::Refused(Refusal::Behind { .. })) {
+                            offer_record(link, cluster, now, &mut offered);
+                        }
+                        done.call(Ok(answer));
+                    }
+                }
+                Ok(Some(Message::Batch(head, answers))) => {
+                    witness(cluster.glance().me().as_str(), &answers);
+                    let waiting = in_flight.lock().remove(&head.id);
+                    if let Some(InFlight { waiter: Waiter::Batch(mut flight), slot: _slot, .. }) = waiting {
+                        flight.land(Ok(Answers::new(answers, flight.ops.len())));
+                    }
+                }
+                Ok(Some(other)) => return rejection(other),
+                Ok(None) => break,
+                Err(error) => return error.into(),
+            }
+            next = reader.buffered();
+        }
+        let owes_more = !in_flight.lock().is_empty();
+        let silence = pulse.lock().heard(now, owes_more);
+        if silence > QUIET {
+            link.spoken.notify_one();
+        }
+        if silence > SILENCE {
+            link.tell(cluster, true);
+        }
+    }
+}
+
+fn decode(reply: wire::Reply, link: &Link) -> ReplicaAnswer {
+    match reply.answer.map(ReplicaAnswer::try_from) {
+        Some(Ok(answer)) => answer,
+        Some(Err(error)) => {
+            tracing::warn!(target: LOG, peer = %link.target, %error, "undecodable reply");
+            ReplicaAnswer::Refused(Refusal::Invalid(error.to_string()))
+        }
+        None => ReplicaAnswer::Refused(Refusal::Invalid("empty reply".into())),
+    }
+}
+
+/// A replica that refused because it is behind is sent the record, unless it was lately. Whatever is sent to it from here on
+/// finds it up to date.
+fn offer_record(link: &Link, cluster: &Cluster, now: Instant, offered: &mut Option<(Instant, (u64, Phase))>) {
+    if let Some(record) = cluster.view().record()
+        && offered
+            .is_none_or(|(at, number)| number != record.number() || now.duration_since(at) > OFFER_AGAIN)
+    {
+        *offered = Some((now, record.number()));
+        link.submit(ReplicaRequest {
+            stamp: None,
+            op: ReplicaOp::RingLearn(Box::new((**record).clone())),
+            deadline: now + CONNECT,
+            done: Done::new(|_| ()),
+        });
+    }
+}
+
+/// Ends operations whose deadline has passed, and pings an idle peer. Returns when the peer is to be given up.
+async fn sweep(in_flight: &Mutex<InFlightById>, pulse: &Mutex<Pulse>, link: &Link, cluster: &Cluster) {
+    let mut was_silent = false;
+    loop {
+        while !pulse.lock().owes() && timeout(IDLE, link.busy.notified()).await.is_err() {
+            link.ping(SILENCE);
+        }
+        tokio::time::sleep(SWEEP).await;
+        let now = Instant::now();
+        for late in take_out(in_flight, |_, operation| operation.deadline <= now) {
+            sometimes("request outlived its deadline");
+            pulse.lock().missed();
+            late.fail(ReplicaError::Timeout);
+        }
+        let [is_silent, has_stalled] = [SILENCE, STALL].map(|patience| pulse.lock().fails(now, patience));
+        if is_silent && !was_silent {
+            sometimes("silent peer asked last");
+            link.tell(cluster, false);
+        }
+        was_silent = is_silent;
+        if has_stalled {
+            sometimes("stalled stream given up");
+            return;
+        }
+    }
+}

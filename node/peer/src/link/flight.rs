@@ -1,0 +1,130 @@
+//! A batch on its way to one owner, and the connections that wait for its answers.
+
+use crate::{
+    ReplicaError,
+    batch::{Answer, Answers, Op, OpsMut},
+};
+use parking_lot::Mutex;
+use shoal_proto::types::{Entry, Key, NodeId, WriteAnswer};
+use smallvec::SmallVec;
+use std::{
+    sync::{Arc, OnceLock},
+    task::{Context, Poll, Waker},
+};
+
+type Outcome = Result<Answers, ReplicaError>;
+
+/// Follows up the writes of a batch that an owner did not simply store, whether or not anybody still waits for them.
+pub trait Resend: Send + Sync {
+    /// `outcome` is the owner's answer, or why there is none.
+    fn follow_up(&self, owner: &NodeId, key: Key, entry: Entry, outcome: Result<Answer<'_>, ReplicaError>);
+}
+
+/// The operations of one batch. Dropped before it has landed, it reports a broken stream.
+pub(super) struct Flight {
+    pub(super) ops: OpsMut,
+    /// Present once it has a write.
+    pub(super) resend: Option<(NodeId, Arc<dyn Resend>)>,
+    pub(super) landing: Arc<Landing>,
+}
+
+/// Where the outcome of a flight appears.
+#[derive(Default)]
+pub(super) struct Landing {
+    outcome: OnceLock<Outcome>,
+    wakers: Mutex<Vec<Waker>>,
+}
+
+/// The operations that one connection waits for, in any number of batches. `L` names an operation to the connection.
+pub struct Awaited<L>(SmallVec<[Landed<L>; 3]>);
+
+/// The operations that a connection has in one batch.
+pub struct Landed<L> {
+    landing: Arc<Landing>,
+    /// Each with its place in the batch.
+    labels: SmallVec<[(L, u16); 8]>,
+    /// The landing wakes this one already.
+    waker: Option<Waker>,
+}
+
+impl Flight {
+    pub(super) fn with_capacity(bytes: usize) -> Self {
+        Self { ops: OpsMut::with_capacity(bytes), resend: None, landing: Arc::default() }
+    }
+
+    /// Hands on the writes that need more, and wakes each waiting connection once.
+    pub(super) fn land(&mut self, outcome: Outcome) {
+        if let Some((owner, resend)) = self.resend.take() {
+            let ops = self.ops.take();
+            for (place, op) in ops.iter().enumerate() {
+                let answer = answer(&outcome, place);
+                if !matches!(answer, Ok(Answer::Written(WriteAnswer { superseded_by: None, .. })))
+                    && let Some((key, entry)) = op.as_ref().and_then(|op: &Op<'_>| ops.written(op))
+                {
+                    resend.follow_up(&owner, key, entry, answer);
+                }
+            }
+        }
+        if self.landing.outcome.set(outcome).is_ok() {
+            let wakers = std::mem::take(&mut *self.landing.wakers.lock());
+            wakers.into_iter().for_each(Waker::wake);
+        }
+    }
+}
+
+impl Drop for Flight {
+    fn drop(&mut self) {
+        self.land(Err(ReplicaError::Disconnected));
+    }
+}
+
+impl<L> Default for Awaited<L> {
+    fn default() -> Self {
+        Self(SmallVec::new())
+    }
+}
+
+impl<L> Awaited<L> {
+    #[inline]
+    pub(super) fn add(&mut self, landing: &Arc<Landing>, label: L, place: usize) {
+        let known = self.0.iter().rposition(|it| Arc::ptr_eq(&it.landing, landing));
+        let at = known.unwrap_or_else(|| {
+            self.0.push(Landed { landing: landing.clone(), labels: SmallVec::new(), waker: None });
+            self.0.len() - 1
+        });
+        self.0[at].labels.push((label, place as u16));
+    }
+
+    /// Takes out a batch that has landed.
+    pub fn try_next(&mut self) -> Option<Landed<L>> {
+        let at = self.0.iter().position(|it| it.landing.outcome.get().is_some())?;
+        Some(self.0.swap_remove(at))
+    }
+
+    /// Is ready once [`Self::try_next`] has a batch.
+    pub fn poll_landed(&mut self, context: &Context<'_>) -> Poll<()> {
+        for Landed { landing, waker, .. } in &mut self.0 {
+            if waker.as_ref().is_none_or(|waker| !waker.will_wake(context.waker())) {
+                landing.wakers.lock().push(waker.insert(context.waker().clone()).clone());
+            }
+            // After the waker is in place, so that no landing is missed.
+            if landing.outcome.get().is_some() {
+                return Poll::Ready(());
+            }
+        }
+        Poll::Pending
+    }
+}
+
+impl<L: Copy> Landed<L> {
+    /// Each operation with its answer, or why there is none.
+    pub fn answers(&self) -> impl Iterator<Item = (L, Result<Answer<'_>, ReplicaError>)> {
+        let outcome = self.landing.outcome.get().unwrap_or(&Err(ReplicaError::Disconnected));
+        self.labels.iter().map(move |(label, place)| (*label, answer(outcome, (*place).into())))
+    }
+}
+
+#[inline]
+fn answer(outcome: &Outcome, place: usize) -> Result<Answer<'_>, ReplicaError> {
+    outcome.as_ref().map(|answers| answers.get(place)).map_err(|error| *error)
+}

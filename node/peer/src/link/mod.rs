@@ -1,0 +1,328 @@
+//! One long-lived stream to one peer: connects, proves itself, carries batches, and starts over when it breaks.
+//!
+//! - `queue` holds what waits for the wire, and `flight` who waits for a batch. `older` translates a batch for an older release.
+//! - `dial` opens streams, `carry` moves operations and answers over one after the other, `pulse` tells whether the peer answers,
+//!   and `writes` which writes it has not answered yet.
+//! - What is in flight is kept per link, not per stream: when secrets change, or the peer falls silent, a new stream takes
+//!   over, and the answers of the one before still count.
+//!
+//! Large messages would delay small ones on a shared stream, so they have their own.
+//!
+//! **Rejected:** a call per operation, which costs a task and a message each time. Chunks of large values, which need buffers to
+//! assemble them, bounds on these, and rules for chunks that never arrive.
+//!
+//! **Cost:** answers return on the stream of their request, so the answer to a read of a large value delays those behind it.
+//! Requests on a key follow its large write on that stream, behind whatever else it carries. Both ends hold each value in
+//! memory as a whole.
+//!
+//! If a peer owes answers for 0.5 s, the node sends further requests over a new stream. After 1 s it asks this peer last, and
+//! after 3 s it closes the old stream. Requests on a closed stream fail, but may have been done.
+
+mod carry;
+mod dial;
+mod echo;
+mod flight;
+mod older;
+mod pulse;
+mod queue;
+mod writes;
+
+pub use dial::{Connect, ConnectError};
+pub use flight::{Awaited, Landed, Resend};
+pub use writes::PendingWrites;
+
+use crate::{
+    Done, LinkCounters, ReplicaError,
+    handshake::{HandshakeError, Identity},
+    stream::StreamError,
+};
+use dial::Dialler;
+use echo::Echo;
+use flight::Flight;
+use hashbrown::HashMap;
+use parking_lot::Mutex;
+use pulse::Pulse;
+use queue::{Outstanding, Queue, Slot};
+use rand::rngs::StdRng;
+use shoal_membership::{Cluster, LogGate};
+use shoal_proto::types::NodeId;
+use std::{
+    hash::{BuildHasherDefault, DefaultHasher},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU32, Ordering},
+    },
+    time::Duration,
+};
+use tokio::{sync::Notify, time::Instant};
+
+/// The target of log lines. Operators' filters name the node.
+const LOG: &str = "shoal_node::replica::link";
+/// How long connecting may take, and as long the handshake.
+const CONNECT: Duration = Duration::from_secs(2);
+/// The first pause after a call; doubled up to [`BACKOFF_HIGHEST`].
+const BACKOFF_LOWEST: Duration = Duration::from_millis(50);
+const BACKOFF_HIGHEST: Duration = Duration::from_secs(1);
+/// The shortest pause after a call while a stream is wanted.
+const SPACING: Duration = Duration::from_millis(150);
+/// How often expired operations are looked for.
+const SWEEP: Duration = Duration::from_millis(20);
+/// A peer that has owed an answer for this long is given nothing more on its stream: what there is to send has another opened.
+const QUIET: Duration = Duration::from_millis(500);
+/// After this long it is asked last, if it has let operations expire.
+const SILENCE: Duration = Duration::from_secs(1);
+/// After this long its stream is given up for a new one: the old one may be waiting out a transport's backoff.
+const STALL: Duration = Duration::from_secs(3);
+/// How long the answers of a stream that was replaced are waited for.
+const LINGER: Duration = Duration::from_secs(10);
+/// After this long without a request, a link asks whether its peer is still there.
+const IDLE: Duration = Duration::from_secs(2);
+
+/// What the links of a node share.
+#[derive(Clone)]
+pub struct LinkParts {
+    /// Whom the node claims to be.
+    pub identity: Identity,
+    /// Opens connections.
+    pub connect: Arc<dyn Connect>,
+    /// What the node knows of its cluster.
+    pub cluster: Arc<Cluster>,
+    /// Counts what is sent.
+    pub counters: Arc<LinkCounters>,
+    /// Is notified when a link has learned another protocol of its peer.
+    pub protocol_changed: Arc<Notify>,
+    /// Is notified when writes begin to [gather](Link::gather).
+    pub gathered: Arc<Notify>,
+}
+
+/// The handle of a link: what is queued and in flight on it.
+pub struct Link {
+    target: NodeId,
+    /// Of the links to a peer one tells the cluster whether it can be reached.
+    tells: bool,
+    // Held to add one operation. No outcome is reported under it.
+    queue: Mutex<Queue>,
+    /// Somebody waits for what is queued.
+    is_due: AtomicBool,
+    due: Notify,
+    gathered: Arc<Notify>,
+    outstanding: Arc<Outstanding>,
+    sent: Arc<LinkCounters>,
+    up: AtomicBool,
+    has_frames: AtomicBool,
+    /// The peer protocol of the last stream; 0 before the first.
+    protocol: AtomicU32,
+    protocol_changed: Arc<Notify>,
+    // Touched when the stream begins and when an operator asks.
+    since: Mutex<Instant>,
+    broken: Notify,
+    /// Something has been sent: there may be deadlines to watch.
+    busy: Notify,
+    /// A stream is wanted now, where there is none or a silent one.
+    wanted: Notify,
+    /// A peer that was silent has answered.
+    spoken: Notify,
+}
+
+/// What was sent and not answered. The order of a map of hashes is nobody's: see `carry::take_out`.
+type InFlightById = HashMap<u64, InFlight, BuildHasherDefault<DefaultHasher>>;
+
+struct InFlight {
+    deadline: Instant,
+    waiter: Waiter,
+    slot: Slot,
+}
+
+enum Waiter {
+    Request(Done),
+    Batch(Flight),
+}
+
+impl InFlight {
+    fn fail(self, error: ReplicaError) {
+        match self.waiter {
+            Waiter::Request(done) => done.call(Err(error)),
+            Waiter::Batch(mut flight) => flight.land(Err(error)),
+        }
+    }
+}
+
+impl Link {
+    /// A link to `target` and the driver that keeps it up for as long as it is polled. A link for bulk does not tell the cluster
+    /// whether its peer can be reached.
+    pub fn new(
+        target: NodeId,
+        is_bulk: bool,
+        parts: LinkParts,
+        rng: StdRng,
+    ) -> (Arc<Self>, impl Future<Output = ()> + Send + 'static) {
+        let LinkParts { identity, connect, cluster, counters, protocol_changed, gathered } = parts;
+        let writes = Arc::new(PendingWrites::new(is_bulk));
+        let link = Arc::new(Self {
+            target,
+            tells: !is_bulk,
+            queue: Mutex::default(),
+            is_due: AtomicBool::new(false),
+            due: Notify::new(),
+            gathered,
+            outstanding: Arc::new(Outstanding { writes, ..Outstanding::default() }),
+            sent: counters,
+            up: AtomicBool::new(false),
+            has_frames: AtomicBool::new(false),
+            protocol: AtomicU32::new(0),
+            protocol_changed,
+            since: Mutex::new(Instant::now()),
+            broken: Notify::new(),
+            busy: Notify::new(),
+            wanted: Notify::new(),
+            spoken: Notify::new(),
+        });
+        let driver = Driver {
+            dialler: Dialler::new(link.target.clone(), identity, connect, cluster.clone(), rng),
+            link: link.clone(),
+            cluster,
+            outgoing: Outgoing::default(),
+            in_flight: Mutex::default(),
+            pulse: Mutex::default(),
+        };
+        (link, driver.run())
+    }
+
+    /// The writes of users that the peer has not answered yet.
+    #[must_use]
+    #[inline]
+    pub fn writes(&self) -> &Arc<PendingWrites> {
+        &self.outstanding.writes
+    }
+
+    /// Whether the stream stands.
+    #[must_use]
+    #[inline]
+    pub fn is_up(&self) -> bool {
+        self.up.load(Ordering::Acquire)
+    }
+
+    /// Whether the peer answers the reads of a batch. An older release does not.
+    #[must_use]
+    #[inline]
+    pub fn takes_reads(&self) -> bool {
+        self.has_frames.load(Ordering::Relaxed)
+    }
+
+    /// The peer protocol of the last stream, if there was one.
+    #[must_use]
+    pub fn protocol(&self) -> Option<u32> {
+        Some(self.protocol.load(Ordering::Relaxed)).filter(|protocol| *protocol != 0)
+    }
+
+    /// For how long the stream has stood, if it does.
+    #[must_use]
+    pub fn age(&self) -> Option<Duration> {
+        self.is_up().then(|| self.since.lock().elapsed())
+    }
+
+    /// Requests and batches that wait for an answer or for the wire.
+    #[must_use]
+    #[inline]
+    pub fn waiting(&self) -> usize {
+        self.outstanding.operations.load(Ordering::Relaxed)
+    }
+
+    fn tell(&self, cluster: &Cluster, reachable: bool) {
+        if self.tells {
+            cluster.observe_reachable(&self.target, reachable);
+        }
+    }
+
+    /// Has the peer called soon, unless there is a stream on which it answers.
+    pub fn call(&self) {
+        self.wanted.notify_one();
+    }
+
+    /// Takes no further operations, and fails those that have reached nobody.
+    fn close(&self) {
+        self.up.store(false, Ordering::Release);
+        let mut queue = self.queue.lock();
+        queue.is_open = false;
+        let unsent = std::mem::take(&mut queue.items);
+        drop(queue);
+        unsent.into_iter().for_each(|queued| queued.fail(ReplicaError::Unreachable));
+    }
+
+    /// Drops the stream; it is opened again.
+    pub fn break_stream(&self) {
+        self.broken.notify_waiters();
+    }
+}
+
+struct Driver {
+    dialler: Dialler,
+    link: Arc<Link>,
+    cluster: Arc<Cluster>,
+    outgoing: Outgoing,
+    // Touched for an instant by the sending, the receiving and the sweeping half.
+    in_flight: Mutex<InFlightById>,
+    pulse: Mutex<Pulse>,
+}
+
+/// What outlives a stream that is replaced.
+#[derive(Default)]
+struct Outgoing {
+    /// The number of the last operation sent.
+    last_id: u64,
+    echo: Echo,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum LinkError {
+    #[error("no address known")]
+    NoAddress,
+    #[error("no connection within {CONNECT:?}")]
+    ConnectTimeout,
+    #[error(transparent)]
+    Connect(#[from] ConnectError),
+    #[error(transparent)]
+    Stream(#[from] StreamError),
+    #[error("{0}")]
+    Handshake(#[from] HandshakeError),
+    #[error("refused by peer: {0}")]
+    Rejected(String),
+    #[error("dropped on request")]
+    Broken,
+    #[error("nothing heard for {STALL:?} while operations expired")]
+    Stalled,
+    #[error("the secret that the peer had proven was dropped")]
+    Outlived,
+}
+
+impl Driver {
+    async fn run(mut self) {
+        loop {
+            let stream = self.dialler.call(&self.link).await;
+            let error = self.carry(stream).await;
+            self.dialler.log(&error);
+        }
+    }
+}
+
+impl Drop for Driver {
+    fn drop(&mut self) {
+        self.link.close();
+    }
+}
+
+impl LinkError {
+    /// Whether the peer is there and one of the two does not want the other.
+    fn is_refusal(&self) -> bool {
+        matches!(self, Self::Handshake(_) | Self::Rejected(_) | Self::Connect(ConnectError::Tls(_)))
+    }
+
+    /// Logs why there is no stream; a refusal once and then seldom, for the next attempt comes soon.
+    fn log(&self, peer: &NodeId, refusals: &mut LogGate) {
+        if !self.is_refusal() {
+            tracing::debug!(target: LOG, %peer, error = %self, "peer link down");
+        } else if let Some(held_back) = refusals.pass(Instant::now()) {
+            tracing::warn!(target: LOG, %peer, error = %self, held_back, "peer link refused");
+        }
+    }
+}

@@ -1,0 +1,245 @@
+//! What waits for the wire, in the order in which the link got it.
+//!
+//! Plain reads and writes join the batch at the end of the queue. Any other request closes that batch, so nothing overtakes it.
+
+use super::{
+    Awaited, Link,
+    flight::{Flight, Resend},
+    writes::{PendingWrite, PendingWrites},
+};
+use crate::{
+    ReplicaError, ReplicaRequest,
+    batch::{Action, Op},
+    limits, payload_bytes,
+};
+use std::{
+    collections::VecDeque,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+use tokio::time::Instant;
+
+/// Bytes that a new batch has room for at least.
+const USUAL_BYTES: usize = 512;
+/// Requests and batches that a peer may owe before it lags.
+const PROMPT: usize = 8;
+
+#[derive(Default)]
+pub(super) struct Queue {
+    pub(super) items: VecDeque<Queued>,
+    /// A stream stands.
+    pub(super) is_open: bool,
+    /// Operations in one batch on that stream.
+    pub(super) batch_ops: usize,
+    /// Bytes of the last batch. The next one is probably alike.
+    pub(super) last_bytes: usize,
+}
+
+pub(super) struct Queued {
+    pub(super) cargo: Cargo,
+    pub(super) slot: Slot,
+}
+
+pub(super) enum Cargo {
+    Request(ReplicaRequest),
+    /// It may take as long as the most patient of its operations, from when it was opened.
+    Batch {
+        flight: Flight,
+        opened: Instant,
+        patience: Duration,
+    },
+}
+
+/// Operations and bytes that wait for an answer or for the wire.
+#[derive(Default)]
+pub(super) struct Outstanding {
+    pub(super) operations: AtomicUsize,
+    pub(super) bytes: AtomicUsize,
+    pub(super) writes: Arc<PendingWrites>,
+}
+
+/// Gives its share of the bounds back when dropped.
+pub(super) struct Slot {
+    pub(super) bytes: usize,
+    write: Option<PendingWrite>,
+    outstanding: Arc<Outstanding>,
+}
+
+impl Outstanding {
+    fn slot(self: &Arc<Self>, bytes: usize) -> Result<Slot, ReplicaError> {
+        let operations = self.operations.fetch_add(1, Relaxed);
+        let queued = self.bytes.fetch_add(bytes, Relaxed);
+        let slot = Slot { bytes, write: None, outstanding: self.clone() };
+        let has_room = operations < limits::PEER_QUEUE && queued <= limits::PEER_QUEUE_BYTES;
+        if has_room { Ok(slot) } else { Err(ReplicaError::Overloaded) }
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        self.outstanding.operations.fetch_sub(1, Relaxed);
+        self.outstanding.bytes.fetch_sub(self.bytes, Relaxed);
+        if let Some(write) = self.write.take() {
+            self.outstanding.writes.end(write);
+        }
+    }
+}
+
+impl Queued {
+    pub(super) fn fail(self, error: ReplicaError) {
+        match self.cargo {
+            Cargo::Request(request) => request.done.call(Err(error)),
+            Cargo::Batch { mut flight, .. } => flight.land(Err(error)),
+        }
+    }
+}
+
+impl Link {
+    /// Sends `request`, or reports at once why not.
+    pub fn submit(&self, request: ReplicaRequest) {
+        let mut queue = self.queue.lock();
+        match self.slot(&queue, payload_bytes(&request.op)) {
+            Ok(mut slot) => {
+                slot.write = self.outstanding.writes.begin(&request.op);
+                queue.items.push_back(Queued { cargo: Cargo::Request(request), slot });
+                drop(queue);
+                self.make_due();
+            }
+            Err(error) => {
+                drop(queue);
+                request.done.call(Err(error));
+            }
+        }
+    }
+
+    /// Adds `op` to the batch that leaves once the tasks of this turn have run. Its answer comes to `awaited` under `label`.
+    ///
+    /// # Errors
+    /// When nothing is sent.
+    #[inline]
+    pub fn ask<L>(
+        &self,
+        op: &Op<'_>,
+        patience: Duration,
+        resend: &Arc<dyn Resend>,
+        (awaited, label): (&mut Awaited<L>, L),
+    ) -> Result<(), ReplicaError> {
+        self.pack(Some(op), patience, Some(resend), |flight, place| {
+            awaited.add(&flight.landing, label, place)
+        })?;
+        self.make_due();
+        Ok(())
+    }
+
+    /// Adds a write that nobody waits for. It leaves with whatever leaves next, or at [`Link::send_gathered`].
+    ///
+    /// # Errors
+    /// When nothing is sent.
+    #[inline]
+    pub fn gather(
+        &self,
+        op: &Op<'_>,
+        patience: Duration,
+        resend: &Arc<dyn Resend>,
+    ) -> Result<(), ReplicaError> {
+        self.pack(Some(op), patience, Some(resend), |_, place| {
+            if place == 0 {
+                self.gathered.notify_one();
+            }
+        })
+    }
+
+    /// Sends the writes that have gathered.
+    pub fn send_gathered(&self) {
+        if !self.queue.lock().items.is_empty() {
+            self.make_due();
+        }
+    }
+
+    /// Whether a message is about to leave, so that one more operation costs only its bytes. A peer that lags does not count.
+    #[must_use]
+    #[inline]
+    pub fn is_leaving(&self) -> bool {
+        self.is_due() && self.waiting() <= PROMPT
+    }
+
+    #[inline]
+    pub(super) fn is_due(&self) -> bool {
+        self.is_due.load(Relaxed)
+    }
+
+    /// Sends an empty batch, which the peer must answer.
+    pub(super) fn ping(&self, patience: Duration) {
+        if self.pack(None, patience, None, |_, _| ()).is_ok() {
+            self.make_due();
+        }
+    }
+
+    /// Adds `op` to the last batch, or to a new one. Tells `packed` where.
+    #[inline]
+    fn pack(
+        &self,
+        op: Option<&Op<'_>>,
+        needed: Duration,
+        resend: Option<&Arc<dyn Resend>>,
+        packed: impl FnOnce(&Flight, usize),
+    ) -> Result<(), ReplicaError> {
+        let mut queue = self.queue.lock();
+        if !queue.has_open_batch() {
+            self.open_batch(&mut queue)?;
+        }
+        let last = queue.items.back_mut().map(|Queued { cargo, slot }| (cargo, slot));
+        let Some((Cargo::Batch { flight, patience, .. }, slot)) = last else {
+            return Err(ReplicaError::Overloaded);
+        };
+        *patience = needed.max(*patience);
+        let Some(op) = op else { return Ok(()) };
+        slot.bytes += op.payload_bytes();
+        self.outstanding.bytes.fetch_add(op.payload_bytes(), Relaxed);
+        if matches!(op.action, Action::Write { .. }) && slot.write.is_none() {
+            slot.write = Some(self.outstanding.writes.begin_on(None));
+            flight.resend = resend.map(|resend| (self.target.clone(), resend.clone()));
+        }
+        let place = flight.ops.push(op);
+        packed(flight, place);
+        Ok(())
+    }
+
+    fn open_batch(&self, queue: &mut Queue) -> Result<(), ReplicaError> {
+        let slot = self.slot(queue, 0)?;
+        if !queue.items.is_empty() {
+            // A full batch need not gather any longer.
+            self.make_due();
+        }
+        let flight = Flight::with_capacity(queue.last_bytes.clamp(USUAL_BYTES, limits::BATCH_BYTES));
+        let cargo = Cargo::Batch { flight, opened: Instant::now(), patience: Duration::ZERO };
+        queue.items.push_back(Queued { cargo, slot });
+        Ok(())
+    }
+
+    fn slot(&self, queue: &Queue, bytes: usize) -> Result<Slot, ReplicaError> {
+        if queue.is_open { self.outstanding.slot(bytes) } else { Err(ReplicaError::Unreachable) }
+    }
+
+    /// Wakes the driver. It clears the flag under the queue's lock, before it takes what is there.
+    #[inline]
+    fn make_due(&self) {
+        if !self.is_due() && !self.is_due.swap(true, Relaxed) {
+            self.due.notify_one();
+        }
+    }
+}
+
+impl Queue {
+    #[inline]
+    fn has_open_batch(&self) -> bool {
+        matches!(
+            self.items.back(),
+            Some(Queued { cargo: Cargo::Batch { flight: Flight { ops, .. }, .. }, .. })
+                if ops.len() < self.batch_ops && ops.as_bytes().len() < limits::BATCH_BYTES
+        )
+    }
+}

@@ -1,0 +1,133 @@
+//! An owner's part in plain reads and writes: it answers each in place, or sends it apart.
+
+use super::{LocalReplica, local::owns};
+use crate::{
+    limits, mutant,
+    store::{Seen, Sight},
+};
+use shoal_membership::ClusterView;
+use shoal_peer::batch::{Action, Answer, AnswersMut, Held, Op, Ops, fence};
+use shoal_proto::types::{Cause, UnixMillis, Vnode, WriteAnswer};
+use smallvec::SmallVec;
+use std::sync::Arc;
+
+/// What a read wants to know of a value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Detail {
+    Value,
+    Hash,
+    Both,
+}
+
+impl LocalReplica {
+    /// Answers the operations of a peer's batch in order. A node that does not know the time answers none: all go apart.
+    pub(super) fn answer_batch(&self, ops: &Ops, answers: &mut AnswersMut) {
+        if !self.time.is_trusted() {
+            return;
+        }
+        let (view, now) = (self.cluster.view(), self.now());
+        let read_at = if mutant::active("serve_expired") { UnixMillis(0) } else { now };
+        self.share_seed(&view);
+        let mut admitted = ops.iter().map(|op| op.filter(|op| admits(&view, op)));
+        loop {
+            let next: SmallVec<[_; limits::PREFETCHED]> =
+                admitted.by_ref().take(limits::PREFETCHED).collect();
+            if next.is_empty() {
+                return;
+            }
+            self.store.prefetch(next.iter().flatten().map(|op| (op.vnode, op.key)));
+            for op in &next {
+                match op {
+                    Some(op @ Op { action: Action::Write { .. }, .. }) => {
+                        answers.push(
+                            self.write_packed(&view, ops, op, now).map_or(Answer::Apart, Answer::Written),
+                            [],
+                        );
+                    }
+                    Some(Op { vnode, key, action: Action::ReadVersion, .. }) => {
+                        self.read_in_place(&view, *vnode, key, read_at, Detail::Hash, |answer, _| {
+                            answers.push(answer, [])
+                        });
+                    }
+                    Some(Op { vnode, key, action: Action::Read, .. }) if answers.has_room() => {
+                        self.read_in_place(&view, *vnode, key, read_at, Detail::Value, |answer, seen| {
+                            answers.push(answer, seen.into_iter().flat_map(Seen::value));
+                        });
+                    }
+                    _ => answers.push(Answer::Apart, []),
+                }
+            }
+        }
+    }
+
+    /// Gives `take` this node's answer to a read of a key that it owns, and a live value where it lies. `take` runs under a shard's
+    /// lock. It counts as a user's read unless it goes apart.
+    #[inline]
+    pub(crate) fn read_in_place(
+        &self,
+        view: &ClusterView,
+        vnode: Vnode,
+        key: &[u8],
+        now: UnixMillis,
+        detail: Detail,
+        take: impl FnOnce(Answer<'_>, Option<&Seen<'_>>),
+    ) {
+        let votes = self.votes(vnode);
+        let nothing = |evicted| if votes { Answer::Nothing { evicted } } else { Answer::Abstains };
+        self.store.see(vnode, key, now, |sight| {
+            let (answer, value) = match &sight {
+                Sight::Held(seen) if !self.is_gone(view, key, seen.tag()) => {
+                    let value = Some(seen).filter(|seen| seen.is_live());
+                    if value.is_some_and(|seen| !seen.is_string() || seen.value_len() > limits::BULK_BYTES) {
+                        (Answer::Apart, None)
+                    } else {
+                        let version = if value.is_some() && detail != Detail::Value {
+                            seen.version()
+                        } else {
+                            seen.rank()
+                        };
+                        (
+                            Answer::Held(
+                                Held { version, votes, vouches: self.vouches_for(vnode, &version) },
+                                &[],
+                            ),
+                            value,
+                        )
+                    }
+                }
+                Sight::Evicted(version) if !self.is_gone(view, key, version.tag) => {
+                    match version.local_ballot() {
+                        // Its tag does not tell an edit from older versions.
+                        Some(_) => (Answer::Apart, None),
+                        None => (nothing(Some(version.revision())), None),
+                    }
+                }
+                _ => (nothing(None), None),
+            };
+            let counts = !matches!(answer, Answer::Apart);
+            take(answer, value);
+            counts
+        });
+    }
+
+    #[inline]
+    fn write_packed(
+        &self,
+        view: &Arc<ClusterView>,
+        ops: &Ops,
+        op: &Op<'_>,
+        now: UnixMillis,
+    ) -> Option<WriteAnswer> {
+        // A read under the wrong vnode only misses. A write would stay where nobody finds it.
+        let (key, entry) = ops.written(op).filter(|_| view.vnode_of(op.key) == Some(op.vnode))?;
+        self.write_copy(view, op.vnode, &key, &entry, Cause::User, now).ok()
+    }
+}
+
+/// Whether this node holds the vnode of `op`, and believes of its owners what the coordinator does.
+#[inline]
+fn admits(view: &ClusterView, op: &Op<'_>) -> bool {
+    view.record().is_some_and(|record| op.vnode.0 < record.table().vnodes())
+        && owns(view, op.vnode)
+        && op.fence == fence(view, op.vnode)
+}

@@ -1,0 +1,47 @@
+//! The links to the members of one view, by their place in the owner table. A batch finds them without a lock or a name.
+
+use super::{Lanes, Peer, Peers};
+use arc_swap::Guard;
+use shoal_membership::ClusterView;
+use shoal_proto::types::NodeId;
+use std::{collections::BTreeMap, sync::Arc};
+
+pub(crate) struct Links {
+    view: Arc<ClusterView>,
+    members: Vec<Option<Lanes>>,
+}
+
+impl Links {
+    pub(super) fn new(view: Arc<ClusterView>, peers: &BTreeMap<NodeId, Peer>) -> Arc<Self> {
+        let members =
+            view.members().iter().map(|member| Some(peers.get(&member.node_id)?.lanes.clone())).collect();
+        Arc::new(Self { view, members })
+    }
+
+    #[inline]
+    pub(crate) fn view(&self) -> &Arc<ClusterView> {
+        &self.view
+    }
+
+    /// The links to the member at `owner`, if a stream to it stands.
+    #[inline]
+    pub(crate) fn to(&self, owner: u16) -> Option<&Lanes> {
+        self.members[usize::from(owner)].as_ref().filter(|lanes| lanes.operations.is_up())
+    }
+}
+
+impl Peers {
+    /// The links to the members of `view`.
+    #[inline]
+    pub(crate) fn links_of(&self, view: &Arc<ClusterView>) -> Guard<Arc<Links>> {
+        let known = self.by_owner.load();
+        if Arc::ptr_eq(&known.view, view) {
+            return known;
+        }
+        // Stored under the lock, so that it cannot replace what knows of newer links.
+        let peers = self.peers.read();
+        let links = Links::new(view.clone(), &peers);
+        self.by_owner.store(links.clone());
+        Guard::from_inner(links)
+    }
+}
