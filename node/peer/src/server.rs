@@ -38,8 +38,8 @@ use tonic::{Status, Streaming};
 const LOG: &str = "shoal_node::replica::server";
 /// How long a stream may go on once the secret that was proven on it is dropped: peers prove another one meanwhile.
 const OUTLIVED: Duration = Duration::from_secs(10);
-/// A stream of frames ends after one to two such periods without a frame. An idle link pings far more often.
-const ABANDONED: Duration = Duration::from_secs(25);
+/// A stream of frames ends after one to two such periods without a frame. An idle link pings, and no request takes longer.
+const ABANDONED: Duration = Duration::from_secs(60);
 
 /// Serves what peers ask.
 pub trait Handler: Send + Sync + 'static {
