@@ -7,14 +7,17 @@ use crate::{
 };
 use rand::{RngExt, rngs::StdRng};
 use std::{collections::BTreeMap, ops::Range, time::Duration};
+use xxhash_rust::xxh3::xxh3_64;
 
 /// Longer than clocks differ, so that judges can tell when a lock must still be held.
 const LEASE: Duration = Duration::from_secs(3);
 const BRIEF: Duration = Duration::from_millis(400);
 /// More than the calls of a client.
 const SPACING: u64 = 10_000;
-/// An increment is the number of its call plus one of these powers of two, by which the judge tells quickly what a sum consists of.
+/// An increment is one of these powers of two plus some noise. The powers tell the judge quickly what a sum consists of.
 const POWERS: Range<u64> = 20..43;
+/// The bound of the noise. It keeps the sums of different calls apart, which the calls' numbers would not.
+const NOISE: u64 = 1 << 18;
 
 /// What clients use a key for, unless it holds a collection. They read keys of every role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -86,7 +89,8 @@ impl Hearsay {
             Action::Delete => (None, None),
         };
         // Amounts differ, so that a doubled increment does not pass for a late one.
-        let amount = number + (1 << (POWERS.start + number % (POWERS.end - POWERS.start)));
+        let noise = xxh3_64(&number.to_le_bytes()) % NOISE;
+        let amount = noise + (1 << (POWERS.start + number % (POWERS.end - POWERS.start)));
         // Locks have few different TTLs, because the judge tries only one of several equal calls in doubt.
         let brief = ttl.and(Some(BRIEF));
         let (old, lease) = (self.heard.get(&id.key).copied(), brief.unwrap_or(LEASE));

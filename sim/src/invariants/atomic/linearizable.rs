@@ -7,11 +7,13 @@
 use super::{
     Violation,
     model::{Named, State, Step},
+    sums::Sums,
     violation,
 };
 use crate::{atomic::Exchange, content::KeyId, evidence::Evidence};
 use std::{
     cell::Cell,
+    cmp::Reverse,
     collections::{BTreeMap, BTreeSet, VecDeque},
 };
 
@@ -147,19 +149,18 @@ impl Search<'_> {
             }
             let begun = self.doubtful.iter().enumerate().take_while(|step| doubts > 0 && has_begun(step));
             let unspent: Vec<_> = begun.filter(|(call, _)| !order.spent.contains(call)).collect();
-            let needed: BTreeSet<u64> =
-                open.iter().chain(&unspent).filter_map(|(_, step)| step.needs()).collect();
-            let mut amounts: Vec<u64> = unspent.iter().filter_map(|(_, step)| step.amount()).collect();
-            amounts.sort_unstable();
+            let needed = open.iter().chain(&unspent).filter_map(|(_, step)| step.needs()).collect();
             // An increment of a value can wait until a call needs the sum.
             let can_wait = |step: &Step<'_>, state| {
-                let sum = order.state.and_then(|held| held.grown_to(state));
-                sum.zip(step.amount()).is_some_and(|(sum, amount)| {
-                    let mut others = amounts.clone();
-                    others.remove(others.partition_point(|other| *other < amount));
-                    !needed.range(sum..).any(|needed| add_up_to(&others, needed - sum, doubts - 1))
-                })
+                step.amount().is_some() && order.state.is_some_and(|held| held.has_grown_to(state))
             };
+            let waiting = unspent.iter().filter_map(|(call, step)| {
+                let amount = step.amount()?;
+                step.outcomes(state, now)
+                    .any(|after| can_wait(step, after))
+                    .then_some((amount, Reverse(*call)))
+            });
+            queue.extend(self.grown(&order, waiting.collect(), &needed, doubts));
             let mut requests = Vec::new();
             for (call, step) in unspent.iter().copied() {
                 // Of equal requests the earliest stands for all.
@@ -179,13 +180,31 @@ impl Search<'_> {
         self.has_given_up.update(|before| before || !queue.is_empty());
         found.into_orders()
     }
-}
 
-/// Whether at most `count` of the ascending `amounts` add up to `sum`.
-fn add_up_to(amounts: &[u64], sum: u64, count: usize) -> bool {
-    let usable = &amounts[..amounts.partition_point(|amount| *amount <= sum)];
-    let Some((largest, rest)) = usable.split_last() else { return sum == 0 };
-    let smaller = &rest[..rest.partition_point(|amount| amount < largest)];
-    usable.iter().rev().take(count).sum::<u64>() >= sum
-        && (add_up_to(rest, sum - largest, count - 1) || add_up_to(smaller, sum, count))
+    /// The orders in which some of the `increments` take the value of `order` to a `needed` one, each with the doubts that it has
+    /// left. Increments commute, so it places them at once. Of equal ones it takes the earliest.
+    fn grown(
+        &self,
+        order: &Order,
+        mut increments: Vec<(u64, Reverse<usize>)>,
+        needed: &BTreeSet<u64>,
+        doubts: usize,
+    ) -> Vec<(Order, usize)> {
+        let Some((held, value)) = order.state.and_then(|held| Some((held, held.value?))) else {
+            return Vec::new();
+        };
+        increments.sort_unstable();
+        let amounts: Vec<u64> = increments.iter().map(|(amount, _)| *amount).collect();
+        let mut orders = Vec::new();
+        for needed in needed.range(value + 1..) {
+            let sums = Sums::find(&amounts, needed - value, doubts);
+            self.has_given_up.update(|before| before || sums.is_partial);
+            for set in sums.sets {
+                let mut next = Order { state: Some(held.with_value(*needed)), ..order.clone() };
+                next.spent.extend(set.iter().map(|place| increments[*place].1.0));
+                orders.push((next, doubts - set.len()));
+            }
+        }
+        orders
+    }
 }

@@ -25,6 +25,7 @@
 mod collections;
 mod linearizable;
 mod model;
+mod sums;
 #[cfg(test)]
 mod tests;
 

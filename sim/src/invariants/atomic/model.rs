@@ -16,15 +16,19 @@ pub(super) type State = Option<Held>;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Held {
     /// `None` for a lock whose token no client has been told.
-    value: Option<u64>,
+    pub(super) value: Option<u64>,
     /// It expires between these times.
     expiry: (SimTime, SimTime),
 }
 
 impl Held {
-    /// The value, if `other` is the same but for it.
-    pub(super) fn grown_to(self, other: State) -> Option<u64> {
-        other.filter(|other| other.expiry == self.expiry && other.value > self.value)?.value
+    /// Whether `other` is the same but for a larger value.
+    pub(super) fn has_grown_to(self, other: State) -> bool {
+        other.is_some_and(|other| other.expiry == self.expiry && other.value > self.value)
+    }
+
+    pub(super) fn with_value(self, value: u64) -> Self {
+        Self { value: Some(value), ..self }
     }
 }
 

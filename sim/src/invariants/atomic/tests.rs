@@ -94,7 +94,7 @@ fn late_increments_are_found_among_many_writes_in_doubt() {
     };
     assert_eq!(verdict(5_031, linearizable::ORDERS), None);
     assert_eq!(verdict(5_032, linearizable::ORDERS), Some(linearizable::NO_ORDER));
-    assert_eq!(verdict(5_031, 100), Some(linearizable::GAVE_UP));
+    assert_eq!(verdict(5_031, 10), Some(linearizable::GAVE_UP));
 }
 
 #[test]
@@ -110,6 +110,21 @@ fn a_doubled_increment_does_not_pass_for_a_late_one() {
         unexplained.map(|(_, verdict)| verdict)
     };
     assert_eq!([late, 2 * amount(99)].map(verdict), [None, Some(linearizable::NO_ORDER)]);
+}
+
+/// A long partition leaves many increments in doubt. The order of those that took effect must not matter.
+#[test]
+fn a_sum_of_twenty_late_increments_is_decided() {
+    let amount = |call: u64| 2 * call + (1 << (20 + call % 23));
+    let before: Vec<Call> = (1..=38).map(|call| (0..1, Add(amount(call), None), failed(true))).collect();
+    let late: u64 = (10..30).map(amount).sum();
+    let verdict = |sum| {
+        let calls = exchanges(&[&before[..], &[(4..5, Read, value(sum))]].concat());
+        let unexplained =
+            linearizable::unexplained(&evidence(Vec::new()), &calls, KeyId(1), linearizable::ORDERS);
+        unexplained.map(|(_, verdict)| verdict)
+    };
+    assert_eq!([late, late + 1].map(verdict), [None, Some(linearizable::NO_ORDER)]);
 }
 
 #[test]
