@@ -207,7 +207,7 @@ pub const RESP_QUEUED_BYTES: usize = 128 * 1024 * 1024;
 pub const RESP_BATCH: usize = 1_024;
 /// A slow program counts as so many of them: it takes long, and its answer may be large.
 pub const RESP_SLOW_WEIGHT: usize = 64;
-/// Pipelined changes of one counter that run as one atomic operation.
+/// Pipelined changes of one key that run as one atomic operation.
 pub const RESP_SERIES: usize = 48;
 /// Blocking pops of a key take turns until so many in a row have ended without finding it empty.
 pub(crate) const BLOCKED_TURNS: usize = 32;

@@ -1,7 +1,8 @@
 //! Expiries, and the four ways in which commands spell them.
 
 use crate::{ProgramError, number::integer};
-use shoal_proto::types::UnixMillis;
+use bytes::Bytes;
+use shoal_proto::types::{NamedKey, Program, UnixMillis};
 use std::time::Duration;
 
 /// When a value is to expire.
@@ -53,6 +54,26 @@ impl ExpiryCondition {
                 .later
                 .is_none_or(|later| if later { rank(new) > rank(held) } else { rank(new) < rank(held) })
     }
+}
+
+/// The command that changes the expiry of a key if `condition` holds. A removal of the expiry takes no condition.
+#[must_use]
+pub fn program(key: NamedKey, expiry: Expiry, condition: ExpiryCondition) -> Program {
+    let timed = |name: &'static str, millis: u128| {
+        let exists = condition.exists.map(|exists| if exists { "XX" } else { "NX" });
+        let later = condition.later.map(|later| if later { "GT" } else { "LT" });
+        // A later clock must not make the sum overflow.
+        let millis = millis.min(UnixMillis::MAX.0.into()).to_string();
+        let head = [name.into(), key.name.clone(), millis.into()];
+        head.into_iter().chain(exists.into_iter().chain(later).map(Bytes::from)).collect()
+    };
+    let arguments = match expiry {
+        Expiry::After(ttl) => timed("PEXPIRE", ttl.as_millis()),
+        Expiry::At(at) => timed("PEXPIREAT", at.0.into()),
+        Expiry::Never => vec!["PERSIST".into(), key.name.clone()],
+        Expiry::Keep => vec!["EXISTS".into(), key.name.clone()],
+    };
+    Program { keys: vec![key], arguments }
 }
 
 /// The unit and the origin of the number of an expiry.

@@ -13,7 +13,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command::write("PFADD", -2, Event::string("pfadd"), add)
         .doc("key [element ...]", "Adds elements to a HyperLogLog")
         .uses(KeyUse::Insert)
-        .flags(HYPERLOGLOG | DENY_OOM | FAST),
+        .flags(HYPERLOGLOG | DENY_OOM | FAST | BATCHABLE),
     Command::write("PFMERGE", -2, Event::string("pfadd"), merge)
         .doc("destkey [sourcekey ...]", "Merges HyperLogLogs")
         .across(ALL)

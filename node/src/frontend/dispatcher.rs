@@ -100,6 +100,20 @@ impl Dispatcher {
         answer
     }
 
+    /// Counts a command that has run within the atomic operation of another.
+    pub(super) fn count_joined(
+        &self,
+        command: &Command,
+        options: &RequestOptions,
+        answer: &Result<Reply, CoordinatorError>,
+        took: Duration,
+    ) {
+        if let Some((operation, level)) = command.operation().zip(self.level(command, options)) {
+            self.note(operation, answer);
+            self.requests.waited(operation, level, took);
+        }
+    }
+
     /// All but reads apart, in memory of their own: nearly everything that is waited for is a read, and this is as large as the
     /// largest that is in it.
     async fn run(&self, command: Command, options: &RequestOptions) -> Result<Reply, CoordinatorError> {

@@ -241,6 +241,15 @@ impl Command {
         }
     }
 
+    /// The new expiry and its condition, if the command changes an expiry and reads no value.
+    fn expiry_change(&self) -> Option<(Expiry, ExpiryCondition)> {
+        match *self {
+            Self::Expire(_, expiry) => Some((expiry, ExpiryCondition::default())),
+            Self::ExpireIf(_, expiry, condition) => Some((expiry, condition)),
+            _ => None,
+        }
+    }
+
     /// Bytes of its key and value.
     #[must_use]
     pub fn payload_bytes(&self) -> usize {

@@ -81,6 +81,7 @@ mod rest_bad_input;
 mod rest_client;
 mod rotation;
 mod rounds;
+mod series;
 mod sessions;
 mod sharded;
 mod smart_client;

@@ -77,6 +77,7 @@ impl Answer {
     pub(super) fn existed(reply: Reply, _: ReplyContext) -> Self {
         Self::Integer(i64::from(match reply {
             Reply::Deleted(reply) | Reply::Touched(reply) => reply.existed,
+            Reply::Performed(output) => return Self::Output(output),
             reply => reply.into_value().is_some(),
         }))
     }

@@ -402,7 +402,9 @@ impl<'a> Connection<'a> {
                     break Turn::Wait;
                 }
                 Prepared::Plan(plan) if self.admits(&plan) => {
-                    plan.commands().iter().for_each(|command| self.written.note(command));
+                    if !self.pipeline.joins_edit(&plan) {
+                        plan.commands().iter().for_each(|command| self.written.note(command));
+                    }
                     if plan.tracked {
                         self.track(&plan);
                     } else if self

@@ -44,7 +44,7 @@ pub(super) struct Pipeline<'a> {
     running: FuturesOrdered<BoxFuture<'a, Done>>,
     /// Plain reads and writes that share a batch, and come after all that is running.
     run: Option<Box<Run<'a>>>,
-    /// Likewise changes of one counter. There are none while there is a run.
+    /// Likewise changes of one key. There are none while there is a run.
     series: Series,
     /// Hashes of the keys that had to be waited for since the pipeline was last empty; true where one is written.
     keys: HashTable<(u64, bool)>,
@@ -122,8 +122,9 @@ impl<'a> Pipeline<'a> {
         };
         self.admits_in_order(plan)
             || (self.has_room(commands.len())
-                && self.overlap.admits(plan)
-                && (!commands.iter().any(conflicts) || self.continues_series(plan)))
+                && (self.joins_edit(plan)
+                    || (self.overlap.admits(plan)
+                        && (!commands.iter().any(conflicts) || self.continues_series(plan)))))
     }
 
     /// Whether `plan` may start now and overlaps nothing. A series runs in order.
@@ -138,7 +139,12 @@ impl<'a> Pipeline<'a> {
 
     fn continues_series(&self, plan: &Plan) -> bool {
         !self.series.0.is_empty()
-            && plan.program().is_some_and(|program| self.series.takes(program, &plan.terms))
+            && matches!(&plan.commands, Commands::One(it) if self.series.takes(self.backend, it, &plan.terms))
+    }
+
+    /// Whether `plan` is a change of expiry that joins the series. It then counts as a part of the edit before it.
+    pub(super) fn joins_edit(&self, plan: &Plan) -> bool {
+        plan.program().is_none() && self.continues_series(plan)
     }
 
     /// Whether so many more commands may start beside those under way.
@@ -168,7 +174,7 @@ impl<'a> Pipeline<'a> {
         if !self.continues_series(&plan) {
             self.end_series();
         }
-        let overlap = self.overlap.with(&plan);
+        let overlap = if self.joins_edit(&plan) { self.overlap } else { self.overlap.with(&plan) };
         let Plan { commands, terms, .. } = plan;
         self.end_run();
         self.admitted += commands.len();
@@ -268,8 +274,8 @@ impl<'a> Pipeline<'a> {
                 }
                 match command {
                     Command::Set(..) => self.send_now(command, terms),
-                    Command::Perform(program, None) if self.series.takes(&program, &terms) => {
-                        self.series.0.push((program, terms))
+                    command if self.series.takes(self.backend, &command, &terms) => {
+                        self.series.0.push((command, terms))
                     }
                     command => self.execute(command, terms),
                 }
@@ -342,17 +348,15 @@ impl<'a> Pipeline<'a> {
     fn perform_series(&mut self) {
         let series = std::mem::take(&mut self.series);
         let Some(joined) = series.joined() else {
-            return series
-                .0
-                .into_iter()
-                .for_each(|(alone, terms)| self.execute(Command::Perform(alone, None), terms));
+            return series.0.into_iter().for_each(|(alone, terms)| self.execute(alone, terms));
         };
         let (command, (_, terms)) = (Command::Perform(Arc::new(joined), None), &series.0[0]);
         let (backend, share, waited) =
             (self.backend, Share::of(&self.budget), self.wait_for(&command, terms));
-        let done = backend.execute(command, terms.options).map(move |result| {
+        let done = backend.execute(command, terms.options).then(async move |result| {
+            let answers = series.answers(backend, result, waited.began.elapsed()).await;
             waited.end();
-            Done::Answer(series.answers(result, backend.now()), share)
+            Done::Answer(answers, share)
         });
         self.running.push_back(done.boxed());
     }

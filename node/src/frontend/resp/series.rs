@@ -1,41 +1,95 @@
-//! Pipelined changes of one key. They run as one atomic operation, since each would wait for the round of the last.
+//! Pipelined changes of one key and of its expiry. They run as one atomic operation, since each would wait for the round of the last.
 
-use super::{answer::Answer, plan::Terms};
-use crate::{coordinator::CoordinatorError, frontend::Reply, limits};
-use shoal_commands::transaction::Bundle;
-use shoal_proto::types::{Output, Program, UnixMillis};
-use std::sync::Arc;
+use super::{Backend, answer::Answer, plan::Terms};
+use crate::{
+    coordinator::CoordinatorError,
+    frontend::{Command, Reply},
+    limits,
+};
+use shoal_commands::{expiry, transaction::Bundle};
+use shoal_proto::types::{Consistency, NamedKey, Output, Program};
+use std::time::Duration;
 
-/// Operations on one key that have not begun yet.
+/// Commands on one key that have not begun yet. The first is an atomic operation.
 #[derive(Default)]
-pub(super) struct Series(pub(super) Vec<(Arc<Program>, Terms)>);
+pub(super) struct Series(pub(super) Vec<(Command, Terms)>);
 
 impl Series {
-    /// Whether the operation may be the next one.
-    pub(super) fn takes(&self, program: &Program, terms: &Terms) -> bool {
-        terms.is_batchable
-            && program.bytes() < limits::RESP_SHARED_BYTES
-            && self.0.len() < limits::RESP_SERIES
-            && self.0.first().is_none_or(|(first, _)| first.keys == program.keys)
+    /// Whether `command` may be the next one.
+    pub(super) fn takes(&self, backend: &dyn Backend, command: &Command, terms: &Terms) -> bool {
+        self.0.len() < limits::RESP_SERIES
+            && match command {
+                Command::Perform(program, None) => {
+                    terms.is_batchable
+                        && program.bytes() < limits::RESP_SHARED_BYTES
+                        && self.key().is_none_or(|key| std::slice::from_ref(key) == program.keys)
+                }
+                _ => {
+                    self.key().is_some_and(|named| command.key() == Some(&named.key))
+                        && may_be_edit(backend, command, terms)
+                }
+            }
     }
 
     /// All of them as one program, if there are several.
     pub(super) fn joined(&self) -> Option<Program> {
         let mut bundle = (self.0.len() > 1).then(Bundle::default)?;
-        self.0.iter().try_for_each(|(program, _)| bundle.push(program))?;
+        for (command, _) in &self.0 {
+            if let Command::Perform(program, _) = command {
+                bundle.push(program)?;
+            } else {
+                let (expiry, condition) = command.expiry_change()?;
+                bundle.push(&expiry::program(self.key()?.clone(), expiry, condition))?;
+            }
+        }
         bundle.finish(&[])
     }
 
-    /// The answer to each, from the result of [`Series::joined`].
-    pub(super) fn answers(&self, result: Result<Reply, CoordinatorError>, now: UnixMillis) -> Answer {
-        let own = |place: usize| match &result {
-            Ok(Reply::Performed(Output::Array(outputs))) => {
-                Ok(Reply::Performed(outputs.get(place).cloned().unwrap_or(Output::Nil)))
+    /// The answer to each, from the result of [`Series::joined`], which `took` so long.
+    pub(super) async fn answers(
+        self,
+        backend: &dyn Backend,
+        result: Result<Reply, CoordinatorError>,
+        took: Duration,
+    ) -> Answer {
+        let mut answers = Vec::with_capacity(self.0.len());
+        for (place, (command, terms)) in self.0.into_iter().enumerate() {
+            let own = match &result {
+                Ok(Reply::Performed(Output::Array(outputs))) => {
+                    Ok(Reply::Performed(outputs.get(place).cloned().unwrap_or(Output::Nil)))
+                }
+                Err(error) if command.expiry_change().is_some() && may_spare_expiry(error) => {
+                    answers.push(terms.answer(backend.execute(command, terms.options).await, backend.now()));
+                    continue;
+                }
+                failure => failure.clone(),
+            };
+            // The joined operation has counted for the first.
+            if let Some(dispatcher) = backend.dispatcher().filter(|_| place > 0) {
+                dispatcher.count_joined(&command, &terms.options, &own, took);
             }
-            failure => failure.clone(),
-        };
-        Answer::Each(
-            self.0.iter().enumerate().map(|(place, (_, terms))| terms.answer(own(place), now)).collect(),
-        )
+            answers.push(terms.answer(own, backend.now()));
+        }
+        Answer::Each(answers)
     }
+
+    fn key(&self) -> Option<&NamedKey> {
+        if let Some((Command::Perform(first, _), _)) = self.0.first() { first.keys.first() } else { None }
+    }
+}
+
+/// Whether `command` is a change of expiry for which an edit will do. An edit reaches a quorum, and tells no outcome.
+pub(super) fn may_be_edit(backend: &dyn Backend, command: &Command, terms: &Terms) -> bool {
+    command.expiry_change().is_some()
+        && !terms.with_outcome
+        && matches!(
+            backend.level(command, &terms.options),
+            None | Some(Consistency::One | Consistency::Quorum)
+        )
+}
+
+/// Whether the series has changed nothing, for a reason that need not stop a change of expiry.
+fn may_spare_expiry(error: &CoordinatorError) -> bool {
+    use CoordinatorError::{Full, Invalid, TooLarge, Unavailable};
+    matches!(error, Full { maybe: false } | Unavailable { maybe: false, .. } | Invalid(_) | TooLarge(_))
 }

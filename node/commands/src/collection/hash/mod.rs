@@ -55,7 +55,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command::write("HSETNX", 4, Event::hash("hset"), set_new)
         .doc("key field value", "Stores a field unless it exists")
         .uses(KeyUse::Insert)
-        .flags(HASH | DENY_OOM | FAST | REPLAYABLE),
+        .flags(HASH | DENY_OOM | FAST | BATCHABLE | REPLAYABLE),
 ];
 
 fn field(workspace: &mut Workspace<'_>, arguments: &[Bytes], answer: fn(Option<&[u8]>) -> Output) -> Result {

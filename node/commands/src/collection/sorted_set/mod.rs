@@ -38,7 +38,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         .flags(SORTED_SET | DENY_OOM | FAST | BATCHABLE | REPLAYABLE),
     Command::write("ZINCRBY", 4, Event::sorted_set("zincr"), |w, a| add(w, a, true))
         .doc("key increment member", "Adds to the score of a member")
-        .flags(SORTED_SET | DENY_OOM | FAST | REPLAYABLE),
+        .flags(SORTED_SET | DENY_OOM | FAST | BATCHABLE | REPLAYABLE),
     Command::write("ZREM", -3, Event::sorted_set("zrem"), |w, a| remove(w, a, SortedSet))
         .doc(MEMBERS, "Removes members from a sorted set")
         .uses(KeyUse::Trim)
