@@ -55,6 +55,10 @@ pub const LEASE_WAITERS: usize = 16_384;
 pub const ATOMIC_QUEUE: usize = 16_384;
 /// Their bytes.
 pub const ATOMIC_QUEUE_BYTES: usize = 64 * 1024 * 1024;
+/// Locks of edits in place. Further vnodes share them.
+pub(crate) const VNODE_LOCKS: usize = 1_024;
+/// The longest string that a sole owner edits in place.
+pub(crate) const IN_PLACE_STRING_BYTES: usize = 64 * 1024;
 /// Atomic operations in one round.
 pub const ATOMIC_BATCH: usize = 256;
 /// Their bytes.
@@ -207,6 +211,8 @@ pub const RESP_QUEUED_BYTES: usize = 128 * 1024 * 1024;
 pub const RESP_BATCH: usize = 1_024;
 /// A slow program counts as so many of them: it takes long, and its answer may be large.
 pub const RESP_SLOW_WEIGHT: usize = 64;
+/// Slow programs that a connection runs in place before others have their turn.
+pub(crate) const RESP_TURN_SCRIPTS: usize = 128;
 /// Pipelined changes of one key that run as one atomic operation.
 pub const RESP_SERIES: usize = 48;
 /// Blocking pops of a key take turns until so many in a row have ended without finding it empty.

@@ -15,6 +15,7 @@ pub const SITUATIONS: &[&str] = &[
     "change of members given up",
     "crash point reached",
     "digest mismatch",
+    "edit in place",
     "edit sent as a patch",
     "expiry hid older data",
     "first phase restarted under newer generations",

@@ -40,6 +40,14 @@ impl Call {
         is_slow_as(self.command, self)
     }
 
+    /// Whether it is a known command whose arguments alone cause little work.
+    #[must_use]
+    pub fn is_small(&self) -> bool {
+        self.command.is_some()
+            && self.arguments.len() <= limits::QUICK_ARGUMENTS
+            && self.bytes() <= limits::QUICK_PAYLOAD_BYTES
+    }
+
     /// Whether it waits for an element if it finds none.
     #[must_use]
     pub fn is_blocking(&self) -> bool {

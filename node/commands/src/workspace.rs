@@ -55,6 +55,10 @@ pub struct Workspace<'a> {
     pub script_steps: usize,
     /// Ends scripts whose steps are slow: one instruction may compare megabytes.
     pub time_limit: Option<Arc<dyn TimeLimit>>,
+    /// The program runs on a thread that serves clients. It fails as soon as it [ends its round](Workspace::ends_round), and the
+    /// caller then drops its changes.
+    #[doc(hidden)]
+    pub must_be_brief: bool,
     /// Maps a script's databases to keyspaces.
     #[doc(hidden)]
     pub databases: Databases,
@@ -93,6 +97,7 @@ impl<'a> Workspace<'a> {
             ends_round: false,
             script_steps: 0,
             time_limit: None,
+            must_be_brief: false,
             databases: Databases::default(),
             restriction: None,
             work: 0,
@@ -177,7 +182,7 @@ impl<'a> Workspace<'a> {
         }
         self.work += bytes;
         self.ends_round |= self.work > limits::SHARED_ROUND_WORK_BYTES;
-        Ok(())
+        if self.ends_round && self.must_be_brief { Err(ProgramError::TooMuchWork) } else { Ok(()) }
     }
 
     /// Stores a value. One that has expired already deletes the key.
@@ -244,6 +249,13 @@ impl<'a> Workspace<'a> {
     pub fn cells(&self) -> impl Iterator<Item = (&'a NamedKey, &Cell)> {
         let each = self.keys.iter().zip(&self.cells).enumerate();
         each.filter(|(place, (named, _))| self.first_place(named) == Some(*place)).map(|(_, each)| each)
+    }
+
+    /// Takes the value of each changed key, with its place among the keys.
+    #[doc(hidden)]
+    pub fn take_changes(&mut self) -> impl Iterator<Item = (usize, Option<Item>)> {
+        let changed = self.cells.iter_mut().enumerate().filter(|(_, cell)| cell.is_changed);
+        changed.map(|(place, cell)| (place, cell.item.take()))
     }
 
     /// Whether a command that needs free memory has changed this key.

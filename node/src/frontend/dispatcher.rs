@@ -100,6 +100,27 @@ impl Dispatcher {
         answer
     }
 
+    /// Runs an atomic operation, or a change of expiry as one, if this node is the sole owner of its keys. Nothing has happened
+    /// otherwise. The caller has no other command on these keys under way.
+    pub(super) fn try_edit(
+        &self,
+        command: &Command,
+        options: &RequestOptions,
+        now: UnixMillis,
+        tally: &mut Tally,
+    ) -> Option<Result<Reply, CoordinatorError>> {
+        let (key, operation) = (command.key()?, command.operation()?);
+        let answer = match command {
+            Command::Perform(program, number) => self.coordinator.try_perform(program, *number, now),
+            _ => self.coordinator.try_expire(key, command.expiry_change()?, now),
+        };
+        let answer = answer?.map(Reply::Performed);
+        self.requests.begin(tally, key.as_bytes());
+        self.note(operation, &answer);
+        tally.answered(operation, self.level(command, options).unwrap_or(Consistency::Quorum));
+        Some(answer)
+    }
+
     /// Counts a command that has run within the atomic operation of another.
     pub(super) fn count_joined(
         &self,

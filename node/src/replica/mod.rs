@@ -3,8 +3,9 @@
 //! A coordinator hands an operation and a [`Done`] to [`Replicas::submit`] and never learns whether the copy is here or
 //! elsewhere. Plain reads and writes travel in batches instead, which `batch` answers. `local` serves operations over the store,
 //! `flush` and `listing` what is about all keys, `rounds` that by which owners come to agree; `acceptor` takes part in rounds of edits
-//! and remembers them in `promises` and `outputs`; `ledger` votes on ring records. `peers` keeps the links of [`shoal_peer`] to other
-//! nodes, and `server` answers theirs. `digests` and `plain_writes` answer the batches of older releases.
+//! and remembers them in `promises` and `outputs`; `sole_owner` edits without a round; `ledger` votes on ring records. `peers` keeps
+//! the links of [`shoal_peer`] to other nodes, and `server` answers theirs. `digests` and `plain_writes` answer the batches of
+//! older releases.
 
 mod acceptor;
 mod batch;
@@ -23,6 +24,7 @@ mod query;
 mod regions;
 mod rounds;
 mod server;
+mod sole_owner;
 pub mod stamp;
 mod vnodes;
 mod warm_up;
@@ -44,6 +46,7 @@ pub(crate) use shoal_peer::accept_bytes;
 pub use shoal_peer::{
     Done, InboundLinks, LinkCounters, LinkCounts, Proof, ReplicaError, ReplicaRequest, ReplicaResult,
 };
+pub(crate) use sole_owner::Base;
 pub use vnodes::VnodeStates;
 
 /// How two nodes prove to each other that they belong together.

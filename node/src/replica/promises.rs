@@ -2,7 +2,9 @@
 
 use super::outputs::{LargeOutputs, ReceiptRoom};
 use crate::{limits, mutant};
-use shoal_proto::types::{Accept, EditBallot, Prepare, Promise, Receipt, Tag, UnixMillis, Vnode};
+use shoal_proto::types::{
+    Accept, EditBallot, OperationNumber, Prepare, Promise, Receipt, Tag, UnixMillis, Vnode,
+};
 use std::{collections::VecDeque, sync::Arc};
 
 /// The operation of the receipt by which an owner reports its last round with another leader. Older leaders ignore it.
@@ -120,6 +122,14 @@ impl Promises {
         }
         self.bytes -= receipt.bytes();
         self.lose_receipts(vnode, Some(ballot));
+    }
+
+    /// Whether this owner has no receipt of an operation, and would still have one.
+    pub(crate) fn rules_out(&self, vnode: Vnode, number: OperationNumber) -> bool {
+        self.horizon(vnode).is_none_or(|horizon| horizon.millis() < number.issued)
+            && self
+                .since(vnode, |ballot| ballot.millis() < number.issued)
+                .all(|(_, it)| it.operation != number.id)
     }
 
     /// `promise` with the receipts that the leader needs.

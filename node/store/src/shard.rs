@@ -127,6 +127,13 @@ impl Seen<'_> {
         Version { value_hash, ..self.entries.fields(self.at).rank() }
     }
 
+    /// A copy of it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn to_entry(&self) -> Entry {
+        entry(self.entries.fields(self.at), || self.entries.value(self.at))
+    }
+
     /// Whether the value is a string. Only then are its bytes of use to readers.
     #[must_use]
     #[inline]
@@ -396,7 +403,7 @@ impl Shard {
                 let (key, entry) = match self.entries.small_string(at) {
                     Some((key, value)) => {
                         let value = || Value::new(page.copy(value)).expect("was a value when it was stored");
-                        let entry = self.held_with(at, value);
+                        let entry = entry(self.entries.fields(at), value);
                         (page.copy(key), entry)
                     }
                     None => (self.entries.key(at).into(), self.held(at)),
@@ -582,16 +589,7 @@ impl Shard {
 
     /// A copy of the entry at `at`.
     pub(super) fn held(&self, at: Loc) -> Entry {
-        self.held_with(at, || self.entries.value(at))
-    }
-
-    fn held_with(&self, at: Loc, value: impl FnOnce() -> Value) -> Entry {
-        let Fields { tag, touch, expires_at, touched_at, kind, .. } = self.entries.fields(at);
-        let entry = match kind {
-            Kind::Value => Entry::live(tag, touch, expires_at, value()),
-            Kind::Tombstone { .. } | Kind::EvictionRecord { .. } => Entry::marker(tag, touch, expires_at),
-        };
-        entry.touched_at(touched_at)
+        Seen { entries: &self.entries, at }.to_entry()
     }
 
     /// How `entry` compares with what is held.
@@ -828,6 +826,15 @@ const FIXED: u64 = (size_of::<Shard>() + (wheel::BUCKETS + TOMBSTONES + 1) * 2 *
 /// A version's place among those of its key. The deliberate bug has a tombstone outrank later changes of the expiry.
 fn order(version: Version) -> impl Ord {
     (version.tag, version.dead && fault::active("marker_beats_touch"), version)
+}
+
+fn entry(fields: Fields, value: impl FnOnce() -> Value) -> Entry {
+    let Fields { tag, touch, expires_at, touched_at, kind, .. } = fields;
+    let entry = match kind {
+        Kind::Value => Entry::live(tag, touch, expires_at, value()),
+        Kind::Tombstone { .. } | Kind::EvictionRecord { .. } => Entry::marker(tag, touch, expires_at),
+    };
+    entry.touched_at(touched_at)
 }
 
 fn new<'a>(place: Place<'a>, entry: &Entry, body: Body<'a>, spared: Spared, now: UnixMillis) -> New<'a> {

@@ -86,6 +86,7 @@ mod sessions;
 mod sharded;
 mod smart_client;
 mod snapshots;
+mod sole_owner;
 mod stampede;
 mod stranger;
 mod survey;

@@ -63,7 +63,7 @@ impl Interpreter {
     ) -> Result<Output, ProgramError> {
         meter::check_steps(workspace.script_steps)?;
         let mut interpreter = IDLE.take().map_or_else(Self::new, Ok)?;
-        meter::start(&interpreter.lua, workspace.script_steps, workspace.time_limit.clone())?;
+        meter::start(&interpreter.lua, workspace)?;
         interpreter.runs += 1;
         library::seed(&interpreter.lua, workspace.draw(usize::MAX) ^ interpreter.runs);
         let result = work(&mut interpreter, workspace);

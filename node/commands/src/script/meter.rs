@@ -7,7 +7,7 @@
 //! their thread had to wait.
 
 use super::{ProgramError, refusal};
-use crate::{TimeLimit, limits};
+use crate::{TimeLimit, Workspace, limits};
 use mlua::{HookTriggers, Lua, VmState};
 use std::{sync::Arc, time::Duration};
 
@@ -34,6 +34,7 @@ pub(super) struct Meter {
     pub(super) is_long: bool,
     memory_at_start: usize,
     time_limit: Option<Arc<dyn TimeLimit>>,
+    must_be_brief: bool,
     steps_at_last_look: usize,
 }
 
@@ -48,7 +49,7 @@ impl Meter {
         check_steps(self.steps)?;
         if self.is_long && self.steps - self.steps_at_last_look >= STRIDE {
             self.steps_at_last_look = self.steps;
-            if self.time_limit.as_ref().is_some_and(|limit| limit.is_over()) {
+            if self.must_be_brief || self.time_limit.as_ref().is_some_and(|limit| limit.is_over()) {
                 return Err(ProgramError::Script(crate::OUT_OF_TIME.into()));
             }
         }
@@ -66,10 +67,11 @@ impl Meter {
     }
 }
 
-/// Begins to count for a new script, from `steps` on.
-pub(super) fn start(lua: &Lua, steps: usize, time_limit: Option<Arc<dyn TimeLimit>>) -> mlua::Result<()> {
-    let memory_at_start = lua.used_memory();
-    lua.set_app_data(Meter { steps, memory_at_start, time_limit, ..Meter::default() });
+/// Begins to count for a new script, from the steps of those before it.
+pub(super) fn start(lua: &Lua, workspace: &Workspace<'_>) -> mlua::Result<()> {
+    let Workspace { script_steps: steps, must_be_brief, .. } = *workspace;
+    let (memory_at_start, time_limit) = (lua.used_memory(), workspace.time_limit.clone());
+    lua.set_app_data(Meter { steps, memory_at_start, time_limit, must_be_brief, ..Meter::default() });
     // The allocator refuses later than `charge`, which collects the garbage first.
     lua.set_memory_limit(memory_at_start + limits::SCRIPT_MEMORY_BYTES + limits::ATOMIC_BYTES)?;
     lua.set_global_hook(HookTriggers::new().every_nth_instruction(STRIDE as u32), |lua, _| {

@@ -1,6 +1,11 @@
 //! Queues the atomic operations that are sent to this node, and runs one round at a time on each vnode.
 
-use super::{proposal::Operation, round::Round, vnode_of};
+use super::{
+    proposal::Operation,
+    round::Round,
+    vnode_locks::{Queued, VnodeLocks},
+    vnode_of,
+};
 use crate::{
     coordinator::Hints,
     limits,
@@ -37,6 +42,7 @@ pub(in crate::coordinator) struct Leader {
     pub(super) patience: Duration,
     /// Owners that have refused a patch. The next round waits for them: while edits keep coming, a hint is always too old.
     pub(super) lagging: Mutex<BTreeMap<Vnode, BTreeSet<u16>>>,
+    pub(super) locks: Arc<VnodeLocks>,
     /// A vnode has a queue for as long as a task runs its rounds. Never held across an await.
     queues: Mutex<BTreeMap<Vnode, VecDeque<Waiting>>>,
     /// Bytes of operations that may still be queued.
@@ -49,6 +55,7 @@ struct Waiting {
     request: Forwarded,
     call: Call,
     _room: OwnedSemaphorePermit,
+    _queued: Queued,
 }
 
 /// The operations of one round.
@@ -86,7 +93,8 @@ impl Leads for Leader {
         let Ok(_room) = self.room.clone().try_acquire_many_owned(bytes as u32) else {
             return refuse(request.done, Refusal::Overloaded);
         };
-        let waiting = Waiting { call: Call::new(request.program.clone()), request, _room };
+        let _queued = self.locks.queue(vnode);
+        let waiting = Waiting { call: Call::new(request.program.clone()), request, _room, _queued };
         match self.queues.lock().entry(vnode) {
             Entry::Occupied(mut queue) => return queue.get_mut().push_back(waiting),
             Entry::Vacant(idle) => idle.insert(VecDeque::from([waiting])),
@@ -114,6 +122,7 @@ impl Leader {
             quotas: OnceLock::new(),
             patience,
             lagging: Mutex::default(),
+            locks: VnodeLocks::new(),
             queues: Mutex::default(),
             room,
             threads,

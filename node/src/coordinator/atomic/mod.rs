@@ -3,16 +3,19 @@
 //! ```text
 //! any node:            forward: to the leader, again until there is an answer
 //! first living owner:  leader: a queue per vnode -> round: Prepare -> evidence -> proposal -> Accept
+//! sole owner:          in_place: read -> run -> store, on the caller's task
 //! ```
 
 mod evidence;
 mod forward;
+mod in_place;
 mod leader;
 mod proposal;
 mod room;
 mod round;
 #[cfg(test)]
 mod tests;
+mod vnode_locks;
 
 pub(super) use forward::leaders;
 pub(super) use leader::Leader;
@@ -92,6 +95,13 @@ impl Coordinator {
         self.know_time(deadline).await?;
         if program.keys.is_empty() {
             return self.perform_here(program, deadline).await;
+        }
+        // The frontend has tried a slow program in place.
+        if self.replicas.local.owned_alone(&self.cluster.glance(), &program.keys[0].key).is_some()
+            && !program::is_slow(&program)
+            && let Some(performed) = self.try_perform(&program, number, self.now())
+        {
+            return performed;
         }
         let keys: smallvec::SmallVec<[Key; 1]> = program.keys.iter().map(|named| named.key.clone()).collect();
         let _writing = self.hot.writing(&keys);

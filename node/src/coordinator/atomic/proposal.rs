@@ -11,8 +11,8 @@ use shoal_commands::{
     program::{self, Call},
 };
 use shoal_proto::types::{
-    Databases, Decision, Entry, Key, NamedKey, OperationNumber, Output, Patch, Program, Receipt, Setback,
-    Tag, UnixMillis,
+    Databases, Decision, EditBallot, Entry, Key, NamedKey, OperationNumber, Output, Patch, Program, Receipt,
+    Setback, Tag, UnixMillis,
 };
 use smallvec::SmallVec;
 use std::{collections::BTreeSet, sync::Arc};
@@ -108,7 +108,8 @@ pub(super) fn propose(
             bases.extend(base.entry.clone().map(|entry| (key.clone(), entry)));
         }
         if cell.is_rewritten {
-            let edit = edit(evidence, base, cell.item.take(), flush_of(key));
+            let tag = base.entry.as_ref().map(|entry| entry.rank().tag);
+            let edit = edit(evidence.ballot, tag, cell.item.take(), flush_of(key));
             if let Some(base) = base.entry.as_ref().filter(|_| edit.value_size() > limits::UNPATCHED_BYTES) {
                 patches.extend(
                     Patch::between(key, base, &edit).filter(|patch| patch.bytes() < edit.value_size() / 2),
@@ -127,11 +128,10 @@ pub(super) fn propose(
 }
 
 /// The version that stands above `base` and all that owners have dropped, and below every plain write that the round has not seen.
-fn edit(evidence: &Evidence, base: &Base, item: Option<Item>, flush: Option<Tag>) -> Entry {
-    let ballot = evidence.ballot;
+pub(super) fn edit(ballot: EditBallot, base: Option<Tag>, item: Option<Item>, flush: Option<Tag>) -> Entry {
     let floor = ballot.floor.filter(|_| !mutant::active("edit_under_floor"));
     let flush = flush.filter(|_| !mutant::active("edit_under_flush"));
-    let tag = base.entry.as_ref().map(|entry| entry.rank().tag).max(floor).max(flush.and_then(Tag::next));
+    let tag = base.max(floor).max(flush.and_then(Tag::next));
     let tag = if mutant::active("edit_with_new_tag") { ballot.tag } else { tag.unwrap_or(Tag::FIRST) };
     Entry::edit(tag, ballot.tag, item.map(|item| (item.value, item.expires_at)))
 }
@@ -289,7 +289,7 @@ fn is_created((base, cell): &(Base, Cell)) -> bool {
     cell.item.is_some() && base.entry.as_ref().and_then(Entry::value).is_none()
 }
 
-fn receipt(
+pub(super) fn receipt(
     program: &Program,
     operation: u128,
     workspace: &Workspace<'_>,

@@ -62,6 +62,12 @@ impl Gate {
         Self { leader, holds: Mutex::default(), room: Arc::new(Semaphore::new(limits::ATOMIC_QUEUE_BYTES)) }
     }
 
+    /// Whether `program` would have to wait for a hold.
+    pub(in crate::coordinator) fn delays(&self, program: &Program) -> bool {
+        let has_holds = self.room.available_permits() < limits::ATOMIC_QUEUE_BYTES;
+        has_holds && held_key(&self.holds.lock(), program).is_some()
+    }
+
     /// Delays a request, grants its hold, or gives it to the leader.
     fn admit(self: &Arc<Self>, holds: &mut Holds, request: Forwarded, room: OwnedSemaphorePermit) {
         if let Some(hold) = held_key(holds, &request.program).cloned().and_then(|key| holds.get_mut(&key)) {

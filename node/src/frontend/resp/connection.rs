@@ -415,8 +415,12 @@ impl<'a> Connection<'a> {
                     {
                         self.bypass_copies(&plan);
                     }
+                    let is_slow = plan.terms.is_slow;
                     if let Some(answer) = self.pipeline.start(plan, now) {
                         self.write(answer);
+                        if is_slow && self.has_computed_enough() {
+                            break Turn::More;
+                        }
                     }
                 }
                 prepared if self.pipeline.is_empty() => self.answer(prepared),
@@ -466,6 +470,12 @@ impl<'a> Connection<'a> {
         {
             self.waiting = Some(Prepared::Refused(error.into()));
         }
+    }
+
+    /// Counts a slow program that has run in place. Returns whether others must have their turn.
+    fn has_computed_enough(&mut self) -> bool {
+        self.moved += limits::RESP_TURN_BYTES / limits::RESP_TURN_SCRIPTS;
+        self.moved >= limits::RESP_TURN_BYTES && !self.input.is_empty()
     }
 
     /// Whether a turn would only wait.

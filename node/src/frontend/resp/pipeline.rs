@@ -12,11 +12,12 @@ use super::{
     overlap::Overlap,
     plan::{Commands, Plan, Terms},
     run::Run,
-    series::Series,
+    series::{Series, may_be_edit},
     slow_log::Waited,
 };
 use crate::{
-    frontend::{Command, Waiting},
+    coordinator::CoordinatorError,
+    frontend::{Command, Reply, Waiting},
     limits,
     metrics::Tally,
     operations::ConfigChange,
@@ -253,7 +254,11 @@ impl<'a> Pipeline<'a> {
 
     fn start_one(&mut self, command: Command, terms: Terms, now: UnixMillis) -> Option<Answer> {
         let key = self.logged_key(&command);
-        match self.backend.try_execute(command, &terms.options, now, &mut self.tally) {
+        let tried = match self.try_edit(&command, &terms, now) {
+            Some(result) => Ok(result),
+            None => self.backend.try_execute(command, &terms.options, now, &mut self.tally),
+        };
+        match tried {
             Ok(result) if self.is_empty() => {
                 self.admitted = 0;
                 let answer = terms.answer(result, now);
@@ -282,6 +287,19 @@ impl<'a> Pipeline<'a> {
                 None
             }
         }
+    }
+
+    /// Has a sole owner run `command` in place, unless that would overtake the series that it continues.
+    #[inline]
+    fn try_edit(
+        &mut self,
+        command: &Command,
+        terms: &Terms,
+        now: UnixMillis,
+    ) -> Option<Result<Reply, CoordinatorError>> {
+        let is_edit = matches!(command, Command::Perform(..)) || may_be_edit(self.backend, command, terms);
+        let dispatcher = (is_edit && self.series.0.is_empty()).then(|| self.backend.dispatcher())??;
+        dispatcher.try_edit(command, &terms.options, now, &mut self.tally)
     }
 
     fn execute(&mut self, command: Command, terms: Terms) {
