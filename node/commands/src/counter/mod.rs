@@ -42,7 +42,12 @@ pub(crate) const COMMANDS: &[Command] = &[
 pub(crate) fn add(workspace: &mut Workspace<'_>, key: &[u8], amount: i64) -> Result<Output, ProgramError> {
     let count = workspace.get(key)?.map_or(Ok(0), |item| integer(item.value.as_bytes()))?;
     let count = count.checked_add(amount).ok_or(ProgramError::Overflow)?;
-    store(workspace, key, count.to_string(), Expiry::Keep)?;
+    store(
+        workspace,
+        key,
+        Bytes::copy_from_slice(itoa::Buffer::new().format(count).as_bytes()),
+        Expiry::Keep,
+    )?;
     Ok(Output::Integer(count))
 }
 

@@ -34,6 +34,9 @@ pub(super) struct Header {
 impl Header {
     pub(super) fn of(source: &[u8], kind: Kind) -> Result<Option<Self>, ProgramError> {
         let (line, _) = split(source);
+        if line.is_empty() {
+            return Ok(None);
+        }
         let line = String::from_utf8_lossy(line);
         let mut words = line.split_ascii_whitespace();
         let Some(engine) = words.next().and_then(|word| word.strip_prefix("#!")) else { return Ok(None) };

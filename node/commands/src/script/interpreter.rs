@@ -13,7 +13,7 @@ use crate::{ProgramError, Workspace, digest, limits};
 use bytes::Bytes;
 use mlua::{Function, Lua, LuaOptions, StdLib, Table, Value};
 use shoal_proto::types::Output;
-use std::{cell::Cell, collections::BTreeMap};
+use std::{cell::Cell, collections::BTreeMap, rc::Rc};
 
 thread_local! {
     /// Making a state costs as much as many runs of a small script, and a state cannot move between threads.
@@ -30,7 +30,7 @@ pub(super) struct Interpreter {
     run: Function,
     load: Function,
     /// Each source's code and digest.
-    compiled: BTreeMap<(Kind, Bytes), (Function, String)>,
+    compiled: BTreeMap<(Kind, Bytes), (Function, Rc<str>)>,
     /// The memory in use after the last collection.
     live_bytes: usize,
     /// Separates the random numbers of scripts that share a round.
@@ -113,7 +113,11 @@ impl Interpreter {
     }
 
     /// The code of `source`, and its digest.
-    pub(super) fn compile(&mut self, source: &Bytes, kind: Kind) -> Result<(Function, String), ProgramError> {
+    pub(super) fn compile(
+        &mut self,
+        source: &Bytes,
+        kind: Kind,
+    ) -> Result<(Function, Rc<str>), ProgramError> {
         // Charged even if it is compiled already, so that a script has the same steps left on every node.
         meter::charge(&self.lua, source.len())?;
         if let Some(compiled) = self.compiled.get(&(kind, source.clone())) {
@@ -127,7 +131,7 @@ impl Interpreter {
             })?;
         meter::overlook_growth(&self.lua, before);
         let place = self.compiled.entry((kind, Bytes::copy_from_slice(source)));
-        Ok(place.or_insert((function, digest(source))).clone())
+        Ok(place.or_insert((function, digest(source).into())).clone())
     }
 
     /// Runs a library, and returns its functions: in order, and under `by_name` by their names in lower case.
@@ -154,21 +158,22 @@ impl Interpreter {
     /// A script that raises an error keeps its changes, as in Redis, unless a missing command or key may be the cause.
     pub(super) fn run(&self, workspace: &mut Workspace<'_>, call: Call<'_>) -> Result<Output, ProgramError> {
         let Call { kind, name, function, keys, arguments, access } = call;
-        let (keys, arguments) = (self.strings(keys)?, self.strings(arguments)?);
         let mut bridge = Bridge { workspace, access, has_met_unknown: false };
         let (has_returned, value, line, is_resp3): Ending = self.lua.scope(|scope| {
-            let command =
-                scope.create_function_mut(|lua, (list, count, is_resp3, only_checks): Request| {
-                    meter::self_limited(lua, || {
-                        let output = if only_checks {
-                            bridge.check(lua, &list, count)
-                        } else {
-                            bridge.call(lua, &list, count)
-                        }?;
-                        let reply = convert::to_lua(&mut Tab::new(lua), &output, is_resp3)?;
-                        Ok((reply, matches!(output, Output::Error(_))))
-                    })
-                })?;
+            let command = |lua: &Lua, (list, count, is_resp3, only_checks): Request| {
+                meter::self_limited(lua, || {
+                    let output = if only_checks {
+                        bridge.check(lua, &list, count)
+                    } else {
+                        bridge.call(lua, &list, count)
+                    }?;
+                    let reply = convert::to_lua(&mut Tab::new(lua), &output, is_resp3)?;
+                    Ok((reply, matches!(output, Output::Error(_))))
+                })
+            };
+            let (command, keys, arguments) = meter::self_limited(&self.lua, || {
+                Ok((scope.create_function_mut(command)?, self.strings(keys)?, self.strings(arguments)?))
+            })?;
             self.run.call((command, function, keys, arguments, kind == Kind::Script))
         })?;
         meter::charge(&self.lua, 0)?;

@@ -102,7 +102,7 @@ fn compile(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output,
     Header::of(&arguments[1], Kind::Script)?;
     Interpreter::with(workspace, |interpreter, _| {
         let (_, digest) = interpreter.compile(&arguments[1], Kind::Script)?;
-        Ok(Output::Bulk(digest.into()))
+        Ok(Output::Bulk(digest.to_string().into()))
     })
 }
 

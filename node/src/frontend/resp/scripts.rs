@@ -5,7 +5,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use shoal_commands::digest;
 use shoal_proto::types::Output;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// No lock is held across an await.
 pub(super) struct Scripts {
@@ -48,6 +48,8 @@ pub(super) struct Cache {
 #[derive(Default)]
 struct Cached {
     sources: BTreeMap<Bytes, Bytes>,
+    /// The same sources. Finding one here is quicker than computing its digest.
+    known: BTreeSet<Bytes>,
     oldest_first: VecDeque<Bytes>,
     bytes: usize,
 }
@@ -58,17 +60,23 @@ impl Cache {
     }
 
     pub(super) fn insert(&self, source: &[u8]) {
+        if self.cached.lock().known.contains(source) {
+            return;
+        }
         let digest = Bytes::from(digest(source));
-        let Cached { sources, oldest_first, bytes } = &mut *self.cached.lock();
+        let Cached { sources, known, oldest_first, bytes } = &mut *self.cached.lock();
         sources.entry(digest).or_insert_with_key(|digest| {
             oldest_first.push_back(digest.clone());
             *bytes += ENTRY_BYTES + source.len();
-            Bytes::copy_from_slice(source)
+            let source = Bytes::copy_from_slice(source);
+            known.insert(source.clone());
+            source
         });
         while let Some(oldest) =
             oldest_first.pop_front_if(|_| sources.len() > self.most || *bytes > limits::SCRIPT_CACHE_BYTES)
         {
-            *bytes -= sources.remove(&oldest).map_or(0, |source| ENTRY_BYTES + source.len());
+            let source = sources.remove(&oldest).and_then(|source| known.take(&source));
+            *bytes -= source.map_or(0, |source| ENTRY_BYTES + source.len());
         }
     }
 

@@ -67,7 +67,11 @@ impl<'a> Packed<'a> {
     /// Takes up to `count` elements off the front, and returns their bytes.
     pub(super) fn split_off(&mut self, count: usize) -> &'a [u8] {
         let all = self.0;
-        self.take(count).for_each(drop);
+        for _ in 0..count {
+            if self.next().is_none() {
+                break;
+            }
+        }
         &all[..all.len() - self.0.len()]
     }
 
@@ -81,7 +85,8 @@ impl<'a> Packed<'a> {
 impl<'a> Iterator for Packed<'a> {
     type Item = Element<'a>;
 
-    #[inline]
+    // Inlined, a walk that drops its elements decodes no score.
+    #[inline(always)]
     fn next(&mut self) -> Option<Element<'a>> {
         let mut rest = self.0;
         let head = varint(&mut rest)?;
@@ -98,10 +103,28 @@ impl<'a> Iterator for Packed<'a> {
     }
 }
 
-#[inline]
+#[inline(always)]
 pub(super) fn varint(bytes: &mut &[u8]) -> Option<u64> {
-    match *bytes.first()? {
-        ..0x80 => bytes.split_off_first().map(|byte| (*byte).into()),
-        _ => decode_varint(bytes).ok(),
+    const MORE: u64 = 0x8080_8080_8080_8080;
+    if *bytes.first()? < 0x80 {
+        return bytes.split_off_first().map(|byte| (*byte).into());
     }
+    // Most scores end within one word, which is read without a branch for each byte.
+    let word = bytes.first_chunk().map_or(MORE, |word| u64::from_le_bytes(*word));
+    let ends = !word & MORE;
+    if ends == 0 {
+        let (number, rest) = long_varint(bytes)?;
+        *bytes = rest;
+        return Some(number);
+    }
+    *bytes = &bytes[ends.trailing_zeros() as usize / 8 + 1..];
+    let sevens = word & (ends ^ (ends - 1)) & !MORE;
+    let fourteens = sevens & 0x007f_007f_007f_007f | (sevens & 0x7f00_7f00_7f00_7f00) >> 1;
+    let halves = fourteens & 0x0000_3fff_0000_3fff | (fourteens & 0x3fff_0000_3fff_0000) >> 2;
+    Some(halves & 0x0fff_ffff | (halves >> 32) << 28)
+}
+
+#[inline(never)]
+fn long_varint(mut bytes: &[u8]) -> Option<(u64, &[u8])> {
+    Some((decode_varint(&mut bytes).ok()?, bytes))
 }

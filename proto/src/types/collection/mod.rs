@@ -93,7 +93,10 @@ impl Collection {
     /// How many fields have expired at `now`. They come first in [`Collection::by_score`].
     #[must_use]
     pub fn expired(&self, now: UnixMillis) -> usize {
-        self.by_score.partition_point(|element| !self.is_live(&element, now))
+        if self.value_type != ValueType::Hash {
+            return 0;
+        }
+        self.by_score.partition_point(|field| !outlives(&field, now))
     }
 
     /// When the last field expires, if this is a hash and all its fields do.
@@ -126,21 +129,25 @@ impl Collection {
     /// The place that an element has, or would have, in [`Collection::by_score`].
     #[must_use]
     pub fn rank(&self, name: &[u8], score: f64) -> usize {
-        self.by_score.partition_point(|other| (other.score, other.name) < (Some(score), name))
+        self.by_score.partition_point(|other| {
+            other.score < Some(score) || (other.score == Some(score) && other.name < name)
+        })
     }
 
     /// Adds an element, or replaces that of its name. Returns whether it is new.
     pub fn put(&mut self, element: Element<'_>) -> bool {
-        let is_new = !self.replace(element.name, Some(element));
-        if is_new && self.elements.len() == FEW + 1 {
-            *self = Self::of(self.value_type, self.elements.iter().collect());
-        }
-        is_new
+        !self.update(element.name, |_| Some(Some(element)))
+    }
+
+    /// Gives a member of a sorted set the score that `choose` makes of its present one. `None` changes nothing.
+    #[doc(hidden)]
+    pub fn rescore(&mut self, name: &[u8], choose: impl FnOnce(Option<f64>) -> Option<f64>) {
+        self.update(name, |old| choose(old).map(|score| Some(Element::scored(name, score))));
     }
 
     /// Removes the element of this name. Returns whether there was one.
     pub fn remove(&mut self, name: &[u8]) -> bool {
-        self.replace(name, None)
+        self.update(name, |_| Some(None))
     }
 
     /// Removes the elements at these places of [`Collection::by_score`].
@@ -233,14 +240,29 @@ impl Collection {
         (end - usize::from(found.is_some())..end, found)
     }
 
-    /// Returns whether there was an element of this name.
-    fn replace(&mut self, name: &[u8], new: Option<Element<'_>>) -> bool {
+    /// Replaces or removes the element of this name, if `choose` says so for its score. Returns whether there was one.
+    fn update<'a>(
+        &mut self,
+        name: &[u8],
+        choose: impl FnOnce(Option<f64>) -> Option<Option<Element<'a>>>,
+    ) -> bool {
         let (places, old) = self.find(name);
-        let existed = old.is_some();
-        if old == new {
-            return existed;
+        let (existed, score) = (old.is_some(), old.and_then(|old| old.score));
+        if let Some(new) = choose(score).filter(|new| *new != old) {
+            self.replace(name, places, score, new);
         }
-        if let Some(score) = old.and_then(|old| old.score) {
+        existed
+    }
+
+    /// Puts `new` at the `places` of its name, where an element with `old_score` may be.
+    fn replace(
+        &mut self,
+        name: &[u8],
+        places: Range<usize>,
+        old_score: Option<f64>,
+        new: Option<Element<'_>>,
+    ) {
+        if let Some(score) = old_score {
             let rank = self.rank(name, score);
             self.by_score.splice(rank..self.by_score.len().min(rank + 1), None);
         }
@@ -248,8 +270,11 @@ impl Collection {
             let rank = self.rank(name, score);
             self.by_score.splice(rank..rank, [Element::scored(name, score)]);
         }
+        let is_added = places.is_empty();
         self.elements.splice(places, new);
-        existed
+        if is_added && self.elements.len() == FEW + 1 {
+            *self = Self::of(self.value_type, self.elements.iter().collect());
+        }
     }
 }
 

@@ -8,7 +8,8 @@ use std::{ops::Range, sync::Arc};
 
 /// A leaf of several elements is split above this size. Tests use small nodes to get deep trees.
 const LEAF_BYTES: usize = if cfg!(test) { 24 } else { 1024 };
-const FANOUT: usize = if cfg!(test) { 4 } else { 24 };
+/// A change copies every child of the branches on its path, so a narrow tree changes faster.
+const FANOUT: usize = if cfg!(test) { 4 } else { 12 };
 
 /// Elements in a row.
 #[derive(Debug, Clone, Default)]
@@ -79,12 +80,18 @@ impl Sequence {
     pub(super) fn seek(&self, is_before: impl Fn(Element<'_>) -> bool) -> (usize, Option<Element<'_>>) {
         let (mut node, mut place) = (self, 0);
         while let Node::Branch(children) = &node.node {
-            let at = children[1..].partition_point(|child| child.get(0).is_some_and(&is_before));
+            let at = children[1..].partition_point(|child| child.first().is_some_and(&is_before));
             place += children[..at].iter().map(Self::len).sum::<usize>();
             node = &children[at];
         }
-        let before = node.packed().take_while(|element| is_before(*element));
-        before.fold((place, None), |(place, _), element| (place + 1, Some(element)))
+        let (mut rest, mut last) = (node.packed(), Packed::default());
+        loop {
+            let from = rest.clone();
+            if !rest.next().is_some_and(&is_before) {
+                return (place, last.next());
+            }
+            (place, last) = (place + 1, from);
+        }
     }
 
     /// Puts `elements` where those at `places` are.
@@ -170,6 +177,15 @@ impl Sequence {
         }
     }
 
+    #[inline]
+    fn first(&self) -> Option<Element<'_>> {
+        let mut node = self;
+        while let Node::Branch(children) = &node.node {
+            node = children.first()?;
+        }
+        node.packed().next()
+    }
+
     /// The elements from `place` to the end of its leaf.
     fn leaf_from(&self, mut place: usize) -> Packed<'_> {
         let mut node = self;
@@ -196,15 +212,21 @@ impl Sequence {
                 let (children, mut start) = (Arc::make_mut(&mut shared), places.start);
                 let first = child_with(children, &mut start);
                 let (mut left, mut new) = (places.len(), (packed, count));
+                let (mut end, mut bytes, mut memory) = (first, self.bytes, self.memory);
                 for child in &mut children[first..] {
+                    (end, bytes, memory) = (end + 1, bytes - child.bytes, memory - child.memory);
                     let removed = left.min(child.len - start);
                     child.splice_within(start..start + removed, new.0, new.1);
+                    (bytes, memory) = (bytes + child.bytes, memory + child.memory);
                     (start, left, new) = (0, left - removed, (&[][..], 0));
                     if left == 0 {
                         break;
                     }
                 }
-                Self::branch(balanced(shared))
+                match is_balanced(&shared[first.saturating_sub(1)..shared.len().min(end + 1)]) {
+                    true => Self { len, bytes, memory, node: Node::Branch(shared) },
+                    false => Self::branch(balanced(shared)),
+                }
             }
         };
     }
@@ -259,11 +281,14 @@ fn child_with(children: &[Sequence], place: &mut usize) -> usize {
     at
 }
 
+fn is_balanced(children: &[Sequence]) -> bool {
+    !children.iter().any(|child| child.is_empty() || child.is_overfull())
+        && !children.windows(2).any(|pair| pair[0].is_sparse_with(&pair[1]))
+}
+
 /// Drops empty children, splits overfull ones, and joins sparse neighbours.
 fn balanced(children: Arc<[Sequence]>) -> Arc<[Sequence]> {
-    if !children.iter().any(|child| child.is_empty() || child.is_overfull())
-        && !children.windows(2).any(|pair| pair[0].is_sparse_with(&pair[1]))
-    {
+    if is_balanced(&children) {
         return children;
     }
     let mut kept: Vec<Sequence> = Vec::with_capacity(children.len() + 1);
@@ -285,6 +310,9 @@ impl Sequence {
         let mut packed = Vec::new();
         self.pack_into(&mut packed);
         assert_eq!((Packed(&packed).checked_count(), packed.len()), (Some(self.len), self.bytes));
+        if let Node::Branch(children) = &self.node {
+            assert_eq!(self.memory, Self::branch(children.clone()).memory);
+        }
         for child in self.children() {
             assert!(!child.is_empty());
             assert_eq!(child.height() + 1, self.height());

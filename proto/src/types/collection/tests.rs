@@ -15,6 +15,20 @@ fn check(collection: &Collection, base: &Collection) {
     assert!(collection.encode().len() <= collection.size());
 }
 
+#[test]
+fn varints_of_every_length_are_read_whatever_follows_them() {
+    for number in (0..64).flat_map(|bits| [1 << bits, u64::MAX >> bits, 0x9e37_79b9_7f4a_7c15 >> bits]) {
+        for rest in [&[][..], &[0; 9], &[0xff; 9]] {
+            let mut encoded = Vec::new();
+            encode_varint(number, &mut encoded);
+            assert_eq!(varint(&mut &encoded[..encoded.len() - 1]), None);
+            encoded.extend_from_slice(rest);
+            let mut bytes = &encoded[..];
+            assert_eq!((varint(&mut bytes), bytes), (Some(number), rest));
+        }
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 

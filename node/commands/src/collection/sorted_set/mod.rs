@@ -5,7 +5,7 @@ pub(crate) mod range;
 use super::{Result, len, number, pop::End, remove, score};
 use crate::{ProgramError, Workspace, float, is, table::prelude::*, words};
 use bytes::Bytes;
-use shoal_proto::types::{Collection, Element, EventClasses, Output, ValueType::SortedSet};
+use shoal_proto::types::{Collection, EventClasses, Output, ValueType::SortedSet};
 
 const MEMBERS: &str = "key member [member ...]";
 
@@ -90,15 +90,18 @@ pub(super) fn add(workspace: &mut Workspace<'_>, arguments: &[Bytes], increments
     workspace.change(&arguments[1], SortedSet, |set| {
         let (mut counted, mut stored) = (0, None);
         for (given, name) in members {
-            let old = score_of(set, name);
-            let new = old.filter(|_| increments && !nx).map_or(given, |old| old + given);
-            if new.is_nan() {
-                return Err(ProgramError::Invalid("resulting score is not a number (NaN)"));
-            }
-            if !old.map_or(xx, |old| nx || (gt && new <= old) || (lt && new >= old)) {
-                // Adding zero stores -0 as 0.
-                counted += usize::from(set.put(Element::scored(name, new + 0.0)) || (ch && old != Some(new)));
+            set.rescore(name, |old| {
+                let new = old.filter(|_| increments && !nx).map_or(given, |old| old + given);
+                if old.map_or(xx, |old| nx || (gt && new <= old) || (lt && new >= old)) {
+                    return None;
+                }
+                counted += usize::from(old.is_none() || (ch && old != Some(new)));
                 stored = Some(new);
+                // Adding zero stores -0 as 0.
+                (!new.is_nan()).then_some(new + 0.0)
+            });
+            if stored.is_some_and(f64::is_nan) {
+                return Err(ProgramError::Invalid("resulting score is not a number (NaN)"));
             }
         }
         Ok(if increments { score(stored) } else { number(counted) })
