@@ -318,6 +318,20 @@ impl Options {
         if rng.random_ratio(1, 3) {
             self.faults.insert(FaultKind::DataCut);
         }
+        if self.stream("sole owner").random_ratio(1, 10) {
+            self.keep_one_copy();
+        }
+    }
+
+    /// Each key has a sole owner, which edits in place while owners change. No fault may cost a node its memory.
+    fn keep_one_copy(&mut self) {
+        use FaultKind::{BreakStreams, Burst, ClockSet, DataCut, Latency, LeaveAndJoin, Loss, Pause, Repeat};
+        self.replicas = 1;
+        self.mix.at_two = 0;
+        self.faults.retain(|kind| {
+            [BreakStreams, Burst, ClockSet, DataCut, Latency, Loss, Pause, Repeat].contains(kind)
+        });
+        self.faults.insert(LeaveAndJoin);
     }
 
     /// Few keys that are mostly read at ONE, several times within the life of a copy.
