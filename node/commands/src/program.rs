@@ -28,6 +28,25 @@ impl Call {
         Self { command: find(&program.arguments), program }
     }
 
+    /// Makes this a call of `command` on `key` while `work` runs. It reuses the memory of the last one, and keeps no argument.
+    pub fn reused<T>(
+        &mut self,
+        command: &'static Command,
+        key: Key,
+        rest: impl Iterator<Item = Bytes>,
+        work: impl FnOnce(&Self) -> T,
+    ) -> T {
+        self.command = Some(command);
+        let Program { keys, arguments } = Arc::make_mut(&mut self.program);
+        arguments.extend([command.name.into(), key.to_bytes()].into_iter().chain(rest));
+        keys.push(key.into());
+        let result = work(self);
+        let Program { keys, arguments } = Arc::make_mut(&mut self.program);
+        keys.clear();
+        arguments.clear();
+        result
+    }
+
     /// Runs the program. An error is an output, too, and has changed nothing.
     pub fn run(&self, workspace: &mut Workspace<'_>) -> Output {
         let command = self.command.ok_or(ProgramError::UnknownCommand);
@@ -60,6 +79,12 @@ impl Call {
             .filter(|(command, _)| command.event.is_deletion())
             .flat_map(|(_, arguments)| self.keys.iter().filter(|named| arguments[1..].contains(&named.name)))
             .map(|named| &named.key)
+    }
+}
+
+impl Default for Call {
+    fn default() -> Self {
+        Self::new(Arc::new(Program { keys: Vec::new(), arguments: Vec::new() }))
     }
 }
 

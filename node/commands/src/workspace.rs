@@ -307,6 +307,6 @@ impl<'a> Workspace<'a> {
     }
 
     fn first_place(&self, named: &NamedKey) -> Option<usize> {
-        self.keys.iter().position(|other| other.key == named.key)
+        self.keys.iter().position(|other| std::ptr::eq(other, named) || other.key == named.key)
     }
 }

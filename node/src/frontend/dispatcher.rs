@@ -15,7 +15,8 @@ use futures::{
     future::BoxFuture,
     stream::{BoxStream, StreamExt as _},
 };
-use shoal_proto::types::{Consistency, Databases, Key, Keyspace, UnixMillis, Value};
+use shoal_commands::program::Call;
+use shoal_proto::types::{Consistency, Databases, Key, Keyspace, Output, UnixMillis, Value};
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
@@ -118,6 +119,22 @@ impl Dispatcher {
         self.requests.begin(tally, key.as_bytes());
         self.note(operation, &answer);
         tally.answered(operation, self.level(command, options).unwrap_or(Consistency::Quorum));
+        Some(answer)
+    }
+
+    /// The same for an operation that needs no [`Command`].
+    pub(super) fn try_call(
+        &self,
+        call: &Call,
+        now: UnixMillis,
+        tally: &mut Tally,
+    ) -> Option<Result<Output, CoordinatorError>> {
+        let answer = self.coordinator.try_call(call, None, now)?;
+        self.requests.begin(tally, call.keys[0].key.as_bytes());
+        if let Err(error) = &answer {
+            self.requests.failed(Operation::Atomic, failure_label(error));
+        }
+        tally.answered(Operation::Atomic, Consistency::Quorum);
         Some(answer)
     }
 

@@ -27,6 +27,12 @@ use std::sync::Arc;
 type InPlace = Option<Result<Output, CoordinatorError>>;
 
 impl Coordinator {
+    /// Whether keys have one owner each. It is a quick test before [`Coordinator::try_call`].
+    #[inline]
+    pub(crate) fn has_sole_owners(&self) -> bool {
+        self.cluster.glance().owners(Vnode(0)).len() == 1
+    }
+
     /// Runs `program` as of `now`, if this node is the sole owner of its keys.
     pub(crate) fn try_perform(
         &self,
@@ -34,29 +40,29 @@ impl Coordinator {
         number: Option<OperationNumber>,
         now: UnixMillis,
     ) -> InPlace {
+        self.has_sole_owners().then(|| self.try_call(&Call::new(program.clone()), number, now))?
+    }
+
+    /// The same for a caller that has looked the command up.
+    pub(crate) fn try_call(&self, call: &Call, number: Option<OperationNumber>, now: UnixMillis) -> InPlace {
         let view = self.cluster.glance();
-        let vnode = self.replicas.local.owned_alone(&view, &program.keys.first()?.key)?;
-        let call = Call::new(program.clone());
-        if !call.is_small()
-            || !share_slot(program)
-            || !self.has_atomic_operations()
-            || self.gate.delays(program)
-        {
+        let vnode = self.replicas.local.owned_alone(&view, &call.keys.first()?.key)?;
+        if !call.is_small() || !share_slot(call) || !self.has_atomic_operations() || self.gate.delays(call) {
             return None;
         }
         let _locked = self.leader.locks.lock_idle(vnode)?;
         if number.is_some_and(|number| !self.is_first_attempt(vnode, number)) {
             return None;
         }
-        let decision = self.edit_in_place(&view, vnode, &call, number, now)?;
+        let decision = self.edit_in_place(&view, vnode, call, number, now)?;
         sometimes("edit in place");
         // It counts as a round of one operation.
         self.metrics.atomic_in_place.inc();
         self.metrics.atomic_rounds.inc();
         self.metrics.atomic_led.inc();
-        program.keys.iter().for_each(|named| self.hot.invalidate(&named.key));
-        self.replicas.local.revoke_deleted(&call);
-        self.bus.decided(&call, &decision);
+        call.keys.iter().for_each(|named| self.hot.invalidate(&named.key));
+        self.replicas.local.revoke_deleted(call);
+        self.bus.decided(call, &decision);
         Some(match decision {
             Decision::Done(output) => Ok(output),
             failed => {
@@ -142,13 +148,11 @@ impl Coordinator {
             && self.replicas.local.promises.lock().rules_out(vnode, number)
     }
 
-    /// A ballot above all that this node knows of.
+    /// A ballot above every tag that this node has seen. Where it has promised more, a round learns that.
     fn next_ballot(&self, view: &ClusterView, vnode: Vnode, now: UnixMillis) -> Option<EditBallot> {
         let local = &self.replicas.local;
-        let promised = local.ballot_to_beat(vnode);
-        promised.iter().for_each(|promised| local.clock.observe(promised.tag));
         let tag = local.clock.tick(now, writer(view, view.my_index()?, self.regions())?)?;
-        Some(EditBallot { tag, floor: promised.and_then(|promised| promised.floor) })
+        Some(EditBallot { tag, floor: local.store.edit_floor(vnode) })
     }
 }
 

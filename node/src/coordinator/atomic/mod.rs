@@ -97,7 +97,7 @@ impl Coordinator {
             return self.perform_here(program, deadline).await;
         }
         // The frontend has tried a slow program in place.
-        if self.replicas.local.owned_alone(&self.cluster.glance(), &program.keys[0].key).is_some()
+        if self.has_sole_owners()
             && !program::is_slow(&program)
             && let Some(performed) = self.try_perform(&program, number, self.now())
         {

@@ -172,6 +172,8 @@ struct Connection<'a> {
     /// It has let blocked clients try first.
     has_yielded: bool,
     written: Written,
+    /// The memory of edits that take a shortcut.
+    call: Option<program::Call>,
     /// Commands since `MULTI`.
     transaction: Transaction,
     input: BytesMut,
@@ -219,6 +221,7 @@ impl<'a> Connection<'a> {
             databases: Databases::default(),
             has_yielded: false,
             written: Written::Nothing,
+            call: None,
             transaction: Transaction::default(),
             input: BytesMut::new(),
             input_allocated: 0,

@@ -1,9 +1,19 @@
 //! Pure: recognizes the most common requests in the buffer they came in, for the shortcuts of a connection.
 
-use super::parser::{Length, length};
+use super::{
+    parser::{Length, length},
+    request::{Request, Span, Spans},
+};
 use crate::{coordinator::Expiry, limits};
 use bytes::{Buf as _, BytesMut};
-use shoal_commands::expiry::Timing;
+use shoal_commands::{
+    expiry::Timing,
+    table::{
+        self, Command, Route,
+        flags::{BLOCKING, WRITE},
+        keys::Keys,
+    },
+};
 use shoal_proto::types::{Key, MAX_KEY_BYTES, UnixMillis, Value};
 use std::ops::Range;
 
@@ -84,6 +94,32 @@ pub(super) fn take_set(buffer: &mut BytesMut, now: UnixMillis) -> Option<Set> {
     Some(Set { name, key, value: Value::new(request).expect("values may be longer than keys"), expiry })
 }
 
+/// An atomic operation on the key that follows its name, which never blocks.
+pub(super) struct Edit {
+    pub(super) row: &'static Command,
+    pub(super) key: Key,
+    pub(super) request: Request,
+}
+
+/// Takes a short one off the front of `buffer`. It leaves anything else there.
+pub(super) fn take_edit(buffer: &mut BytesMut) -> Option<Edit> {
+    let (bytes, mut at) = (&buffer[..buffer.len().min(limits::RESP_READ_BYTES)], 0);
+    let count = number(bytes, &mut at, b'*').filter(|count| (2..=SHORT).contains(count))?;
+    let name = word(bytes, &mut at)?;
+    let row = table::get(&bytes[name.clone()]).filter(|row| {
+        let has_one_key = matches!(row.keys, Keys { first: 1, last: 1, movable: None, .. });
+        row.route == Route::Atomic && row.has(WRITE) && !row.has(BLOCKING) && has_one_key && row.takes(count)
+    })?;
+    let span = |word: Range<usize>| Span { start: word.start as u32, end: word.end as u32 };
+    let mut spans = Spans::from_slice(&[span(name)]);
+    for _ in 1..count {
+        spans.push(span(word(bytes, &mut at)?));
+    }
+    let request = Request::of_row(row, buffer.split_to(at).freeze(), spans);
+    let key = Key::new(request.shared(1)).expect("the request is no longer than a key may be");
+    Some(Edit { row, key, request })
+}
+
 fn expiry_option(buffer: &[u8], at: &mut usize, now: UnixMillis) -> Option<Expiry> {
     let timing = match buffer[word(buffer, at)?] {
         [b'E' | b'e', b'X' | b'x'] => Timing::EX,
@@ -111,6 +147,7 @@ fn argument(buffer: &[u8], at: usize) -> Option<Get> {
 }
 
 /// What follows the name in each request that `buffer` begins with, as far as they are short and whole: of most commands, a key.
+/// Of a script it is the word after `numkeys`.
 pub(super) fn keys(buffer: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut at = 0;
     let requests = std::iter::from_fn(move || {
@@ -120,14 +157,16 @@ pub(super) fn keys(buffer: &[u8]) -> impl Iterator<Item = &[u8]> {
             return Some(Some(key));
         }
         let words = number(buffer, &mut at, b'*').filter(|words| *words <= SHORT)?;
-        let mut key = None;
+        let (mut key, mut key_at) = (None, 1);
         for word in 0..words {
             let len = number(buffer, &mut at, b'$')?;
             let start = at;
             at = start.checked_add(len)?.checked_add(2)?;
             let bytes = buffer.get(start..at)?;
-            if word == 1 {
+            if word == key_at {
                 key = Some(&bytes[..len]);
+            } else if word == 0 && matches!(bytes, [b'E' | b'e', b'V' | b'v', ..]) {
+                key_at = 3;
             }
         }
         Some(key)
@@ -157,6 +196,7 @@ mod tests {
     };
     use crate::frontend::Command;
     use proptest::prelude::*;
+    use shoal_proto::types::Program;
     use std::sync::Arc;
 
     fn agrees_with_parser(bytes: &[u8]) -> Result<bool, TestCaseError> {
@@ -193,6 +233,30 @@ mod tests {
                 prop_assert_eq!((plan.terms.name, plan.commands()), (name, &[Command::Set(key, value, expiry)][..]));
             } else {
                 prop_assert!(!rest.is_empty() || changed.is_some() || cut.is_some());
+            }
+            prop_assert_eq!(quick, ordinary);
+        }
+
+        #[test]
+        fn an_edit_is_taken_as_the_command_table_plans_it(
+            line in "(incr|HSET|LPOP|BLPOP|RENAME|SORT|EXPIRE|HGET|SHOAL.INCR)( [a-z0-9]{0,12}){0,8}",
+            changed in proptest::option::of((any::<prop::sample::Index>(), any::<u8>())),
+            cut in proptest::option::of(any::<prop::sample::Index>()),
+        ) {
+            let words: Vec<_> = line.split(' ').map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
+            let mut bytes = format!("*{}\r\n{}*1", words.len(), words.concat()).into_bytes();
+            changed.iter().for_each(|(at, byte)| *at.get_mut(&mut bytes) = *byte);
+            cut.iter().for_each(|at| bytes.truncate(at.index(bytes.len())));
+            let (mut quick, mut ordinary) = (BytesMut::from(&bytes[..]), BytesMut::from(&bytes[..]));
+            if let Some(Edit { row, key, request: taken }) = take_edit(&mut quick) {
+                let Ok(Some(Parsed::Request(request))) = Parser::new().next(&mut ordinary) else { panic!() };
+                let (frontend, now) = (frontend(Arc::<MapBackend>::default()), UnixMillis(1_000));
+                let mut session = Session::new(1, "".into(), "".into(), now, frontend.gate.anonymous());
+                let Prepared::Plan(plan) = prepare(&frontend, &mut session, request, now) else { panic!() };
+                let planned = Program { keys: vec![key.into()], arguments: taken.to_vec() };
+                prop_assert_eq!((plan.terms.name, plan.program()), (row.head, Some(&Arc::new(planned))));
+            } else {
+                prop_assert!(!(line.starts_with("incr") && words.len() == 2) || changed.is_some() || cut.is_some());
             }
             prop_assert_eq!(quick, ordinary);
         }
@@ -236,6 +300,7 @@ mod tests {
         ] {
             assert_eq!(told(rest), ["a", "b\n"], "{rest}");
         }
+        assert_eq!(told("*4\r\n$4\r\nEVAL\r\n$0\r\n\r\n$1\r\n1\r\n$1\r\nc\r\n"), ["a", "b\n", "c"]);
         assert_eq!(told("*2\r\n$3\r\nGET\r\n$1\r\nc\r\n"), ["a", "b\n", "c"]);
     }
 }

@@ -32,6 +32,11 @@ impl Request {
         request
     }
 
+    /// The same for a caller that has found its row.
+    pub(super) fn of_row(row: &'static Command, bytes: Bytes, spans: Spans) -> Self {
+        Self { bytes, spans, skipped: 0, command: Some(row) }
+    }
+
     #[inline]
     fn look_up(&mut self) {
         let select = |row: &'static Command| {

@@ -1,4 +1,4 @@
-//! Serves plain reads and writes straight from the input, without a request, a plan or a reply.
+//! Serves plain reads and writes, and the edits of a sole owner, straight from the input, without a plan or a reply.
 //!
 //! A shortcut gives the answer that the ordinary path would. It leaves anything unusual to that path.
 
@@ -14,13 +14,14 @@ use crate::{
             command::Prepared,
             pipeline::Origin,
             plan::Plan,
-            quick::{self, Get},
+            quick::{self, Edit, Get},
             writer::Writer,
         },
     },
     limits,
 };
 use bytes::Buf as _;
+use shoal_commands::table::flags::POPS;
 use shoal_proto::types::{Keyspace, UnixMillis};
 
 impl Connection<'_> {
@@ -49,10 +50,9 @@ impl Connection<'_> {
         }
         let mut begun = 0;
         while begun < most && !self.input.is_empty() && self.waiting.is_none() && !self.is_full() {
-            let Some(name) = self
-                .get(now, knows_time)
-                .or_else(|| knows_time.then(|| self.set(now).or_else(|| self.mget(now)))?)
-            else {
+            let Some(name) = self.get(now, knows_time).or_else(|| {
+                knows_time.then(|| self.set(now).or_else(|| self.mget(now)).or_else(|| self.edit(now)))?
+            }) else {
                 break;
             };
             self.session.command = name;
@@ -116,6 +116,31 @@ impl Connection<'_> {
             }
         }
         Some(name)
+    }
+
+    /// Has a sole owner edit a key in place. Otherwise it leaves its plan waiting.
+    fn edit(&mut self, now: UnixMillis) -> Option<&'static str> {
+        let frontend = self.frontend;
+        let dispatcher = frontend.backend.dispatcher().filter(|it| it.coordinator.has_sole_owners())?;
+        self.session.identity.as_ref().filter(|it| it.is_unchecked() && it.scope() >= Scope::Write)?;
+        if self.written != Written::Nothing || !self.pipeline.is_empty() {
+            return None;
+        }
+        let Edit { row, key, request } = quick::take_edit(&mut self.input)?;
+        let (call, (_, tally)) = (self.call.get_or_insert_default(), self.pipeline.at_once());
+        let rest = (2..request.len()).map(|at| request.shared(at));
+        let may_overtake = row.has(POPS) && frontend.counters.blocked() > 0;
+        let edited = call.reused(row, key, rest, |call| {
+            let edited = (!may_overtake).then(|| dispatcher.try_call(call, now, tally))??;
+            let answer = edited.map_or_else(Answer::Error, Answer::Output);
+            frontend.log_reply(self.session.id, row.head, Some(&call.keys[0].key), &answer);
+            Some(answer)
+        });
+        match edited {
+            Some(answer) => self.write(answer),
+            None => self.waiting = Some(self.prepare(request, now)),
+        }
+        Some(row.head)
     }
 
     fn mget(&mut self, now: UnixMillis) -> Option<&'static str> {
