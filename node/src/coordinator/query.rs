@@ -93,6 +93,10 @@ impl Coordinator {
                 may_be_large && plan.required == Consistency::Quorum.required(plan.replicas());
             return is_for_leader.then(|| self.perform_by(program.clone(), None, deadline))?.await.ok();
         }
+        if view.is_changing(plan.vnode) && level.is_quorum(plan.replicas()) {
+            // A sole owner may hold an edit that its successor never gets.
+            return None;
+        }
         let owner = plan.owners.iter().find(|owner| !is_owner && self.replicas.can_ask(&view, **owner))?;
         let question = vec![(*owner, ReplicaOp::Query(program.clone(), self.seed(self.now())))];
         let patience = deadline.min(Instant::now() + self.config.read_patience);
