@@ -2,7 +2,7 @@
 
 use crate::{
     Done, InboundLinks, LinkCounters, Socket,
-    batch::{AnswersMut, Ops},
+    batch::{AnswersMut, Ops, Source},
     handshake::{HandshakeError, Identity, NONCE_BYTES, Proven},
     limits,
     stream::{self, BatchHead, MESSAGES_AHEAD, Message, Reader, StreamError, Writer},
@@ -15,7 +15,7 @@ use shoal_membership::{
 };
 use shoal_proto::{
     convert::DecodeError,
-    types::{Fence, NodeId, Refusal, ReplicaAnswer, ReplicaOp},
+    types::{Decision, Fence, NodeId, Refusal, ReplicaAnswer, ReplicaOp},
     wire::replica::v1::{self as wire, LinkRequest, LinkResponse, link_request, link_response},
 };
 use std::{
@@ -62,7 +62,7 @@ pub struct Received<'a> {
     /// When it arrived.
     pub at: Instant,
     id: u64,
-    later: &'a mpsc::Sender<wire::Reply>,
+    later: &'a mpsc::Sender<Owed>,
 }
 
 /// Takes the streams that peers dial.
@@ -89,6 +89,9 @@ struct Session<'a, H> {
     answers: AnswersMut,
 }
 
+/// An answer that is given out of turn, with the id of its request.
+type Owed = (u64, ReplicaAnswer);
+
 type Ends = (Reader<LinkRequest>, Writer<LinkResponse>);
 
 /// Whether the peer of a call has proven itself: told to whoever bounds the call until then.
@@ -113,7 +116,7 @@ impl Received<'_> {
     #[must_use]
     pub fn answer_later(&self) -> Option<Done> {
         let (id, place) = (self.id, self.later.clone().try_reserve_owned().ok()?);
-        Some(Done::new(move |outcome| drop(outcome.map(|answer| place.send(reply(id, answer))))))
+        Some(Done::new(move |outcome| drop(outcome.map(|answer| place.send((id, answer))))))
     }
 }
 
@@ -276,7 +279,7 @@ impl<H: Handler> Session<'_, H> {
     async fn answer_all(
         &mut self,
         first: Message<LinkRequest>,
-        later: &mpsc::Sender<wire::Reply>,
+        later: &mpsc::Sender<Owed>,
     ) -> Result<(), StreamError> {
         let (at, me) = (Instant::now(), self.me);
         let is_swallowed = buggify("peer requests swallowed", me);
@@ -285,7 +288,21 @@ impl<H: Handler> Session<'_, H> {
         while let Some(message) = next {
             match message {
                 _ if is_swallowed => {}
-                Message::One(request) => self.answer(request, at, later),
+                Message::One(request) => {
+                    witness(me, &request);
+                    let head = BatchHead { id: request.id, deadline_ms: request.deadline_ms };
+                    self.answer(head, decode(request.stamp, request.op), at, later);
+                }
+                Message::Atomic(head, bytes) => {
+                    witness(me, &bytes);
+                    let op = Source::read(&bytes, &bytes).ok_or(DecodeError::Missing("a valid operation"));
+                    self.answer(
+                        head,
+                        op.map(|(program, number)| (None, ReplicaOp::Perform(program, number))),
+                        at,
+                        later,
+                    );
+                }
                 Message::Batch(head, bytes) => self.answer_batch(head, &Ops(bytes), at),
                 Message::Handshake(_) => return Err(StreamError::Malformed("a second handshake")),
             }
@@ -298,11 +315,16 @@ impl<H: Handler> Session<'_, H> {
         Ok(())
     }
 
-    fn answer(&mut self, request: wire::Request, at: Instant, later: &mpsc::Sender<wire::Reply>) {
-        witness(self.me, &request);
-        let (id, patience) = (request.id, Duration::from_millis(request.deadline_ms.into()));
+    fn answer(
+        &mut self,
+        BatchHead { id, deadline_ms }: BatchHead,
+        request: Result<(Option<Fence>, ReplicaOp), DecodeError>,
+        at: Instant,
+        later: &mpsc::Sender<Owed>,
+    ) {
+        let patience = Duration::from_millis(deadline_ms.into());
         let received = Received { peer: &self.peer, patience, at, id, later };
-        let answer = match decode(request.stamp, request.op) {
+        let answer = match request {
             _ if is_late(at, patience) => Some(ReplicaAnswer::Refused(Refusal::Late)),
             Ok((stamp, op)) => self.handler.answer(stamp.as_ref(), op, &received),
             Err(error) => Some(ReplicaAnswer::Refused(Refusal::Invalid(error.to_string()))),
@@ -320,20 +342,25 @@ impl<H: Handler> Session<'_, H> {
         self.answers.clear();
     }
 
-    async fn send_owed(
-        &mut self,
-        first: wire::Reply,
-        owed: &mut mpsc::Receiver<wire::Reply>,
-    ) -> Result<(), StreamError> {
+    async fn send_owed(&mut self, first: Owed, owed: &mut mpsc::Receiver<Owed>) -> Result<(), StreamError> {
         // Rounds that end together share a message.
         tokio::task::yield_now().await;
-        self.writer.push(first);
+        self.push_owed(first);
         while self.writer.unsent() < limits::PEER_BATCH_BYTES
             && let Ok(reply) = owed.try_recv()
         {
-            self.writer.push(reply);
+            self.push_owed(reply);
         }
         self.writer.flush().await
+    }
+
+    fn push_owed(&mut self, (id, answer): Owed) {
+        match answer {
+            ReplicaAnswer::Decision(Decision::Done(output)) if self.writer.has_frames() => {
+                self.writer.push_atomic(BatchHead { id, deadline_ms: 0 }, &output);
+            }
+            answer => self.writer.push(reply(id, answer)),
+        }
     }
 }
 

@@ -1,35 +1,76 @@
 //! This node's part in rounds of edits: it promises ballots and accepts edits.
 
-use super::{LocalReplica, flush::last_flush};
+use super::{LocalReplica, batch::admits, flush::last_flush};
 use crate::{limits, mutant, store::Found};
 use shoal_membership::{ClusterView, hooks::sometimes};
+use shoal_peer::batch::{Action, Answer, AnswersMut, Op, Ops, Packed as _, Phase};
 use shoal_proto::types::{
-    Accept, Cause, EditBallot, Entry, Fence, Key, KeyCopy, Prepare, Promise, Refusal, Tag, Trust, Version,
-    Vnode,
+    Accept, Cause, EditBallot, Entry, Fence, Key, KeyCopy, Prepare, Promise, Refusal, Tag, Trust, UnixMillis,
+    Value, Version, Vnode,
 };
 use std::sync::Arc;
 
+/// What the leader of a round believes of the owners of its vnode.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Belief<'a> {
+    /// An owner adopts what this knows better, and a refusal tells what the owner knows better.
+    Stamp(Option<&'a Fence>),
+    /// The [hash](shoal_peer::batch::fence) of a stamp. Nobody learns from it.
+    Fence(u64),
+}
+
 impl LocalReplica {
+    /// Answers a message of a round that came in a batch. A refusal goes apart.
+    pub(super) fn answer_round(
+        &self,
+        ops: &Ops,
+        op: &Op<'_>,
+        now: UnixMillis,
+        answers: &mut AnswersMut,
+    ) -> Option<()> {
+        let Action::Round(phase, message) = op.action else { return None };
+        let belief = Belief::Fence(op.fence);
+        match phase {
+            Phase::Prepare => {
+                let promise = self.prepare(belief, &ops.unpack(message)?, now).ok()?;
+                (promise_bytes(&promise) <= limits::BULK_BYTES && answers.has_room()).then_some(())?;
+                let mut packed = Vec::new();
+                promise.pack(&mut packed);
+                answers.push(Answer::Promised(&packed), []);
+            }
+            Phase::Accept => {
+                self.accept(belief, &ops.unpack(message)?, now).ok()?;
+                answers.push(Answer::Accepted, []);
+            }
+        }
+        Some(())
+    }
+
     /// Promises a ballot, and tells what this owner knows of the round's keys and operations.
-    pub(crate) fn prepare(&self, stamp: Option<&Fence>, prepare: &Prepare) -> Result<Promise, Refusal> {
+    pub(crate) fn prepare(
+        &self,
+        belief: Belief<'_>,
+        prepare: &Prepare,
+        now: UnixMillis,
+    ) -> Result<Promise, Refusal> {
         let Prepare { vnode, ballot, ref keys, .. } = *prepare;
         let _agreeing = self.agreeing.lock();
-        let view = self.admit_round(stamp, vnode, ballot, keys.iter().map(|(key, _)| key))?;
+        let view = self.admit_round(belief, vnode, ballot, keys.iter().map(|(key, _)| key))?;
         let votes = self.votes(vnode);
         let mut room = limits::ATOMIC_BYTES;
         let copies: Vec<_> =
-            keys.iter().map(|(key, known)| self.copy(&view, vnode, key, *known, &mut room)).collect();
+            keys.iter().map(|(key, known)| self.copy(&view, vnode, key, *known, now, &mut room)).collect();
         Ok(self.promises.lock().with_receipts(prepare, Promise { votes, copies, ..Promise::default() }))
     }
 
     /// Stores the entries of a round. One that a newer plain write supersedes counts as stored: it took effect just before.
-    pub(crate) fn accept(&self, stamp: Option<&Fence>, accept: &Accept) -> Result<(), Refusal> {
+    pub(crate) fn accept(&self, belief: Belief<'_>, accept: &Accept, now: UnixMillis) -> Result<(), Refusal> {
         let Accept { vnode, ballot, .. } = *accept;
         let _agreeing = self.agreeing.lock();
         let keys =
             accept.entries.iter().map(|(key, _)| key).chain(accept.patches.iter().map(|patch| &patch.key));
-        let view = self.admit_round(stamp, vnode, ballot, keys)?;
-        let (patched, now) = (self.patched(accept)?, self.now());
+        let view = self.admit_round(belief, vnode, ballot, keys)?;
+        let patched = self.patched(accept, now)?;
         if !self.store.takes_edits(vnode, accept.entries.iter().chain(&patched)) {
             return Err(Refusal::Full);
         }
@@ -48,9 +89,9 @@ impl LocalReplica {
     }
 
     /// The edits that the patches of a round stand for.
-    fn patched(&self, accept: &Accept) -> Result<Vec<(Key, Entry)>, Refusal> {
+    fn patched(&self, accept: &Accept, now: UnixMillis) -> Result<Vec<(Key, Entry)>, Refusal> {
         let edits = accept.patches.iter().map(|patch| {
-            let held = self.store.peek(accept.vnode, &patch.key, self.now());
+            let held = self.store.peek(accept.vnode, &patch.key, now);
             let base =
                 held.filter(|held| held.version() == patch.base || mutant::active("patch_any_base"))?;
             Some((patch.key.clone(), patch.apply(&base, accept.ballot.tag)?))
@@ -61,15 +102,23 @@ impl LocalReplica {
             .inspect_err(|_| sometimes("patch without its base"))
     }
 
-    /// Checks the stamp and promises the ballot. The caller holds `agreeing`, so no watermark rises and no rebuild begins meanwhile.
+    /// Checks the leader's belief and promises the ballot. The caller holds `agreeing`, so no watermark rises and no rebuild begins meanwhile.
     fn admit_round<'a>(
         &self,
-        stamp: Option<&Fence>,
+        belief: Belief<'_>,
         vnode: Vnode,
         ballot: EditBallot,
         mut keys: impl Iterator<Item = &'a Key> + Clone,
     ) -> Result<Arc<ClusterView>, Refusal> {
-        let view = self.admit_vnode(self.cluster.view(), vnode, stamp)?;
+        let view = match (belief, self.cluster.view()) {
+            (Belief::Stamp(stamp), view) => self.admit_vnode(view, vnode, stamp)?,
+            (Belief::Fence(_), _) if !self.time.is_trusted() => return Err(Refusal::Starting),
+            (Belief::Fence(fence), view) if admits(&view, vnode, fence) => {
+                self.share_seed(&view);
+                view
+            }
+            (Belief::Fence(_), _) => return Err(Refusal::Behind { epoch: 0, phase: 0 }),
+        };
         let is_foreign = |key: &Key| view.vnode_of(key.as_bytes()) != Some(vnode);
         if keys.clone().count() > limits::ATOMIC_KEYS || keys.any(is_foreign) {
             let most = limits::ATOMIC_KEYS;
@@ -90,9 +139,10 @@ impl LocalReplica {
         vnode: Vnode,
         key: &Key,
         known: Option<Version>,
+        now: UnixMillis,
         room: &mut usize,
     ) -> Option<KeyCopy> {
-        let (version, value, is_evicted) = match self.get(view, vnode, key, self.now()) {
+        let (version, value, is_evicted) = match self.get(view, vnode, key, now) {
             Found::Held(entry) => (entry.version(), entry.into_value(), false),
             Found::Ghost(version) => (version, None, true),
             Found::Nothing => return None,
@@ -153,4 +203,10 @@ impl LocalReplica {
             self.promises.lock().copy(vnode, ballot);
         }
     }
+}
+
+/// About the bytes of the values and receipts of a promise.
+fn promise_bytes(promise: &Promise) -> usize {
+    let values = promise.copies.iter().flatten().filter_map(|copy| copy.value.as_ref()).map(Value::size);
+    values.chain(promise.receipts.iter().map(|(_, receipt)| receipt.bytes())).sum()
 }

@@ -6,7 +6,7 @@ use crate::{
     store::{Seen, Sight},
 };
 use shoal_membership::ClusterView;
-use shoal_peer::batch::{Action, Answer, AnswersMut, Held, Op, Ops, fence};
+use shoal_peer::batch::{Action, Answer, AnswersMut, Held, Op, Ops, Phase, fence};
 use shoal_proto::types::{Cause, UnixMillis, Vnode, WriteAnswer};
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -21,14 +21,15 @@ pub(crate) enum Detail {
 
 impl LocalReplica {
     /// Answers the operations of a peer's batch in order. A node that does not know the time answers none: all go apart.
-    pub(super) fn answer_batch(&self, ops: &Ops, answers: &mut AnswersMut) {
+    /// So does a message of a round, unless the node `takes` it.
+    pub(super) fn answer_batch(&self, ops: &Ops, answers: &mut AnswersMut, takes: impl Fn(Phase) -> bool) {
         if !self.time.is_trusted() {
             return;
         }
         let (view, now) = (self.cluster.view(), self.now());
         let read_at = if mutant::active("serve_expired") { UnixMillis(0) } else { now };
         self.share_seed(&view);
-        let mut admitted = ops.iter().map(|op| op.filter(|op| admits(&view, op)));
+        let mut admitted = ops.iter().map(|op| op.filter(|op| admits(&view, op.vnode, op.fence)));
         loop {
             let next: SmallVec<[_; limits::PREFETCHED]> =
                 admitted.by_ref().take(limits::PREFETCHED).collect();
@@ -53,6 +54,10 @@ impl LocalReplica {
                         self.read_in_place(&view, *vnode, key, read_at, Detail::Value, |answer, seen| {
                             answers.push(answer, seen.into_iter().flat_map(Seen::value));
                         });
+                    }
+                    Some(op @ Op { action: Action::Round(phase, _), .. }) if takes(*phase) => {
+                        self.answer_round(ops, op, now, answers)
+                            .unwrap_or_else(|| answers.push(Answer::Apart, []));
                     }
                     _ => answers.push(Answer::Apart, []),
                 }
@@ -124,10 +129,10 @@ impl LocalReplica {
     }
 }
 
-/// Whether this node holds the vnode of `op`, and believes of its owners what the coordinator does.
+/// Whether this node holds `vnode`, and has the same [`fence`] for it as the coordinator.
 #[inline]
-fn admits(view: &ClusterView, op: &Op<'_>) -> bool {
-    view.record().is_some_and(|record| op.vnode.0 < record.table().vnodes())
-        && owns(view, op.vnode)
-        && op.fence == fence(view, op.vnode)
+pub(super) fn admits(view: &ClusterView, vnode: Vnode, theirs: u64) -> bool {
+    view.record().is_some_and(|record| vnode.0 < record.table().vnodes())
+        && owns(view, vnode)
+        && theirs == fence(view, vnode)
 }

@@ -1,7 +1,7 @@
 //! This node's own copy, over the store.
 
 use super::{
-    Leases, Promises,
+    Belief, Leases, Promises,
     ledger::RingLedger,
     stamp::{StampVerdict, check},
     vnodes::VnodeStates,
@@ -170,12 +170,12 @@ impl LocalReplica {
                 Ok(same) => ReplicaAnswer::DigestsCompared(same),
                 Err(refusal) => refused(refusal),
             },
-            ReplicaOp::Prepare(prepare) => {
-                self.prepare(stamp, &prepare).map_or_else(refused, ReplicaAnswer::Promise)
-            }
-            ReplicaOp::Accept(accept) => {
-                self.accept(stamp, &accept).map_or_else(refused, |()| ReplicaAnswer::Accepted)
-            }
+            ReplicaOp::Prepare(prepare) => self
+                .prepare(Belief::Stamp(stamp), &prepare, self.now())
+                .map_or_else(refused, ReplicaAnswer::Promise),
+            ReplicaOp::Accept(accept) => self
+                .accept(Belief::Stamp(stamp), &accept, self.now())
+                .map_or_else(refused, |()| ReplicaAnswer::Accepted),
             ReplicaOp::Lease(key, op) => self.lease(&key, op).map_or_else(refused, ReplicaAnswer::Lease),
             ReplicaOp::Query(program, seed) => {
                 self.query(stamp, &program, seed).map_or_else(refused, ReplicaAnswer::Decision)

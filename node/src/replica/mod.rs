@@ -29,6 +29,7 @@ pub mod stamp;
 mod vnodes;
 mod warm_up;
 
+pub(crate) use acceptor::Belief;
 pub(crate) use batch::Detail;
 pub use leases::Leases;
 pub use local::{LocalReplica, PendingHints, Reporter};

@@ -6,13 +6,13 @@ use rand::rngs::StdRng;
 use shoal_membership::hooks::buggify;
 use shoal_peer::{
     Handler, Received, Server, Socket,
-    batch::{AnswersMut, Ops},
+    batch::{AnswersMut, Ops, Phase},
 };
 use shoal_proto::{
     types::{Fence, MessageBatch, NodeId, OperationNumber, Program, Refusal, ReplicaAnswer, ReplicaOp},
     wire::replica::v1::{LinkRequest, LinkResponse, replica_server::Replica},
 };
-use std::sync::Arc;
+use std::{cell::LazyCell, sync::Arc};
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -124,7 +124,11 @@ impl Handler for Parts {
     }
 
     fn answer_batch(&self, ops: &Ops, answers: &mut AnswersMut) {
-        self.local.answer_batch(ops, answers);
+        let (allows_edits, me) = (LazyCell::new(|| self.peers.allow_edits().is_ok()), self.me.as_str());
+        self.local.answer_batch(ops, answers, |phase| match phase {
+            Phase::Prepare => *allows_edits && !buggify("prepare lost", me),
+            Phase::Accept => !buggify("accept lost", me),
+        });
     }
 }
 

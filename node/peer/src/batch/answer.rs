@@ -1,15 +1,17 @@
 //! What an owner answers to a batch.
 
-use super::{Unread, counted, expiry_bytes, tag_bytes};
+use super::{Source, Unread, counted, expiry_bytes, tag_bytes};
 use crate::limits;
 use bytes::Bytes;
-use shoal_proto::types::{Tag, Version, WriteAnswer};
+use shoal_proto::types::{Promise, ReplicaAnswer, Tag, Version, WriteAnswer};
 
 const APART: u8 = 0;
 const ABSTAINS: u8 = 1;
 const NOTHING: u8 = 2;
 const HELD: u8 = 3;
 const WRITTEN: u8 = 4;
+const PROMISED: u8 = 5;
+const ACCEPTED: u8 = 6;
 
 /// The answer to one [`Op`](super::Op).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,6 +29,10 @@ pub enum Answer<'a> {
     Held(Held, &'a [u8]),
     /// The owner has taken the write, or holds something newer.
     Written(WriteAnswer),
+    /// The owner has promised the ballot of a round. The bytes are its packed [`Promise`].
+    Promised(&'a [u8]),
+    /// The owner has accepted the edits of a round.
+    Accepted,
 }
 
 /// What an owner holds, apart from the bytes of the value.
@@ -53,6 +59,19 @@ pub struct Answers {
 }
 
 impl<'a> Answer<'a> {
+    /// What it says to a message of a round. `None` if that has to go apart.
+    #[must_use]
+    pub fn to_round(self) -> Option<ReplicaAnswer> {
+        match self {
+            Self::Accepted => Some(ReplicaAnswer::Accepted),
+            Self::Promised(promise) => {
+                let promise = Bytes::copy_from_slice(promise);
+                Source::read::<Promise>(&promise, &promise).map(ReplicaAnswer::Promise)
+            }
+            _ => None,
+        }
+    }
+
     #[inline]
     fn decode(mut bytes: Unread<'a>) -> Option<Self> {
         Some(match bytes.byte()? {
@@ -67,6 +86,8 @@ impl<'a> Answer<'a> {
                 let superseded_by = if bytes.0.is_empty() { None } else { Some(read_version(&mut bytes)?) };
                 Self::Written(WriteAnswer { superseded_by, was_live })
             }
+            PROMISED => Self::Promised(bytes.0),
+            ACCEPTED => Self::Accepted,
             _ => return None,
         })
     }
@@ -92,6 +113,11 @@ impl AnswersMut {
                 bytes.extend_from_slice(&[WRITTEN, was_live.into()]);
                 superseded_by.iter().for_each(|version| write_version(version, bytes));
             }
+            Answer::Promised(promise) => {
+                bytes.push(PROMISED);
+                bytes.extend_from_slice(promise);
+            }
+            Answer::Accepted => bytes.push(ACCEPTED),
         });
     }
 
@@ -136,7 +162,7 @@ impl Answers {
 }
 
 #[inline]
-fn write_version(version: &Version, bytes: &mut Vec<u8>) {
+pub(super) fn write_version(version: &Version, bytes: &mut Vec<u8>) {
     let Version { tag, touch, expires_at, touched_at, dead, value_hash } = *version;
     let numbers =
         [tag_bytes(Some(tag)), expiry_bytes(expires_at), tag_bytes(touched_at), value_hash.to_le_bytes()];
@@ -146,7 +172,7 @@ fn write_version(version: &Version, bytes: &mut Vec<u8>) {
 }
 
 #[inline]
-fn read_version(bytes: &mut Unread<'_>) -> Option<Version> {
+pub(super) fn read_version(bytes: &mut Unread<'_>) -> Option<Version> {
     Some(Version {
         tag: bytes.tag()??,
         expires_at: bytes.expiry()?,

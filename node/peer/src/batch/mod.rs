@@ -1,4 +1,4 @@
-//! Pure: the packed form of plain reads and writes, and of their answers.
+//! Pure: the packed form of plain reads and writes, of rounds of edits, and of their answers.
 //!
 //! A batch is a sequence of [`Op`]s, and its reply has one [`Answer`] for each, in order. Numbers are little-endian, and 0 stands
 //! for an absent tag or expiry. An owner answers [`Answer::Apart`] wherever it has more to say than an answer holds.
@@ -8,15 +8,16 @@
 //! answer  length:u32 kind:u8 body
 //! ```
 //!
-//! An owner answers `Apart` to a kind that it does not know. So a later protocol can add kinds, such as the phases of a round of
-//! edits.
+//! An owner answers `Apart` to a kind that it does not know. So a later protocol can add kinds.
 
 mod answer;
 mod op;
+mod packed;
 
 pub use answer::{Answer, Answers, AnswersMut, Held};
 pub(crate) use op::OpsMut;
-pub use op::{Action, Op, Ops};
+pub use op::{Action, Op, Ops, Phase};
+pub use packed::{Packed, Source};
 
 use shoal_membership::{ClusterView, hooks::mutant};
 use shoal_proto::types::{Tag, UnixMillis, Vnode};

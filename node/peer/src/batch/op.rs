@@ -1,6 +1,6 @@
 //! What a batch asks of an owner.
 
-use super::{Unread, counted, expiry_bytes};
+use super::{Packed, Source, Unread, counted, expiry_bytes};
 use crate::limits;
 use bytes::Bytes;
 use shoal_proto::types::{Entry, Key, MAX_KEY_BYTES, Tag, UnixMillis, Value, Vnode};
@@ -8,15 +8,17 @@ use shoal_proto::types::{Entry, Key, MAX_KEY_BYTES, Tag, UnixMillis, Value, Vnod
 const READ: u8 = 1;
 const READ_VERSION: u8 = 2;
 const WRITE: u8 = 3;
+const PREPARE: u8 = 4;
+const ACCEPT: u8 = 5;
 
-/// A plain read or write of one key.
+/// A plain read or write of one key, or a message of one round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Op<'a> {
     /// The key's vnode.
     pub vnode: Vnode,
     /// What the coordinator believes of its owners: see [`fence`](super::fence).
     pub fence: u64,
-    /// The key.
+    /// The key; of a round, the first.
     pub key: &'a [u8],
     /// What to do.
     pub action: Action<'a>,
@@ -38,6 +40,17 @@ pub enum Action<'a> {
         /// Its bytes.
         value: &'a [u8],
     },
+    /// Takes part in a round of edits. [`Ops::unpack`] reads the message.
+    Round(Phase, &'a [u8]),
+}
+
+/// The kinds of messages of a round.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Phase {
+    /// A [`Prepare`](shoal_proto::types::Prepare).
+    Prepare,
+    /// An [`Accept`](shoal_proto::types::Accept).
+    Accept,
 }
 
 /// The operations of a batch while more are added.
@@ -56,7 +69,11 @@ impl<'a> Op<'a> {
     #[must_use]
     #[inline]
     pub fn payload_bytes(&self) -> usize {
-        self.key.len() + if let Action::Write { value, .. } = self.action { value.len() } else { 0 }
+        self.key.len()
+            + match self.action {
+                Action::Write { value: body, .. } | Action::Round(_, body) => body.len(),
+                Action::Read | Action::ReadVersion => 0,
+            }
     }
 
     #[inline]
@@ -67,6 +84,8 @@ impl<'a> Op<'a> {
             READ => Action::Read,
             READ_VERSION => Action::ReadVersion,
             WRITE => Action::Write { tag: bytes.tag()??, expires_at: bytes.expiry()?, value: bytes.0 },
+            PREPARE => Action::Round(Phase::Prepare, bytes.0),
+            ACCEPT => Action::Round(Phase::Accept, bytes.0),
             _ => return None,
         };
         Some(Self { vnode: Vnode(vnode), fence, key, action })
@@ -87,6 +106,8 @@ impl OpsMut {
                 Action::Read => READ,
                 Action::ReadVersion => READ_VERSION,
                 Action::Write { .. } => WRITE,
+                Action::Round(Phase::Prepare, _) => PREPARE,
+                Action::Round(Phase::Accept, _) => ACCEPT,
             };
             head[1..3].copy_from_slice(&op.vnode.0.to_le_bytes());
             head[3..11].copy_from_slice(&op.fence.to_le_bytes());
@@ -98,6 +119,8 @@ impl OpsMut {
                     [tag.to_bits().to_le_bytes(), expiry_bytes(expires_at)].as_flattened(),
                 );
                 bytes.extend_from_slice(value);
+            } else if let Action::Round(_, message) = op.action {
+                bytes.extend_from_slice(message);
             }
         });
         self.len += 1;
@@ -125,6 +148,12 @@ impl Ops {
     pub fn iter(&self) -> impl Iterator<Item = Option<Op<'_>>> {
         let mut unread = Unread(&self.0);
         std::iter::from_fn(move || unread.counted()).take(limits::BATCH_OPS).map(Unread).map(Op::decode)
+    }
+
+    /// The message of one of them, which belongs to a round. It shares the memory of the batch.
+    #[must_use]
+    pub fn unpack<T: Packed>(&self, message: &[u8]) -> Option<T> {
+        Source::read(&self.0, message)
     }
 
     /// The key and the entry of one of them, if it is a write. Both share the memory of the batch.

@@ -10,10 +10,10 @@ use super::{
 };
 use crate::{
     Done, ReplicaError, ReplicaRequest,
-    batch::Answers,
+    batch::{Answers, Source},
     handshake::Proven,
     limits,
-    stream::{BatchHead, Message, Reader, Writer},
+    stream::{BatchHead, Message, Reader, StreamError, Writer},
 };
 use futures::{
     future::join,
@@ -25,7 +25,7 @@ use shoal_membership::{
     hooks::{sometimes, witness},
 };
 use shoal_proto::{
-    types::{Phase, Refusal, ReplicaAnswer, ReplicaOp},
+    types::{Decision, Phase, Refusal, ReplicaAnswer, ReplicaOp},
     wire::replica::v1::{self as wire, LinkRequest, LinkResponse},
 };
 use std::{pin::pin, sync::atomic::Ordering, time::Duration};
@@ -244,6 +244,12 @@ impl Outgoing {
             Waiter::Request(done)
         };
         let waiter = match queued.cargo {
+            Cargo::Request(ReplicaRequest { op: ReplicaOp::Perform(program, number), done, .. })
+                if writer.has_frames() =>
+            {
+                writer.push_atomic(BatchHead { id, deadline_ms }, &(program, number));
+                Waiter::Request(done)
+            }
             Cargo::Request(request) => write_request(request, writer),
             Cargo::Batch { flight, .. } if !writer.has_frames() => {
                 write_request(older::request(flight, &cluster.view(), deadline)?, writer)
@@ -289,6 +295,16 @@ async fn receive(
                     let waiting = in_flight.lock().remove(&head.id);
                     if let Some(InFlight { waiter: Waiter::Batch(mut flight), slot: _slot, .. }) = waiting {
                         flight.land(Ok(Answers::new(answers, flight.ops.len())));
+                    }
+                }
+                Ok(Some(Message::Atomic(head, output))) => {
+                    witness(cluster.glance().me().as_str(), &output);
+                    let Some(output) = Source::read(&output, &output) else {
+                        return StreamError::Malformed("undecodable").into();
+                    };
+                    let waiting = in_flight.lock().remove(&head.id);
+                    if let Some(InFlight { waiter: Waiter::Request(done), slot: _slot, .. }) = waiting {
+                        done.call(Ok(ReplicaAnswer::Decision(Decision::Done(output))));
                     }
                 }
                 Ok(Some(other)) => return rejection(other),

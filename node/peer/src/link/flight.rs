@@ -95,6 +95,12 @@ impl<L> Awaited<L> {
         self.0[at].labels.push((label, place as u16));
     }
 
+    /// Whether it waits for nothing.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Takes out a batch that has landed.
     pub fn try_next(&mut self) -> Option<Landed<L>> {
         let at = self.0.iter().position(|it| it.landing.outcome.get().is_some())?;
@@ -113,6 +119,14 @@ impl<L> Awaited<L> {
             }
         }
         Poll::Pending
+    }
+}
+
+impl<L> Landed<L> {
+    /// Gives `take` each operation with its answer, or why there is none.
+    pub fn take_each(self, mut take: impl FnMut(L, Result<Answer<'_>, ReplicaError>)) {
+        let outcome = self.landing.outcome.get().unwrap_or(&Err(ReplicaError::Disconnected));
+        self.labels.into_iter().for_each(|(label, place)| take(label, answer(outcome, place.into())));
     }
 }
 

@@ -134,6 +134,23 @@ impl Link {
         Ok(())
     }
 
+    /// The same for a message of a round.
+    ///
+    /// # Errors
+    /// When nothing is sent.
+    #[inline]
+    pub fn ask_for_round<L>(
+        &self,
+        op: &Op<'_>,
+        patience: Duration,
+        awaited: &mut Awaited<L>,
+        label: impl FnOnce() -> L,
+    ) -> Result<(), ReplicaError> {
+        self.pack(Some(op), patience, None, |flight, place| awaited.add(&flight.landing, label(), place))?;
+        self.make_due();
+        Ok(())
+    }
+
     /// Adds a write that nobody waits for. It leaves with whatever leaves next, or at [`Link::send_gathered`].
     ///
     /// # Errors

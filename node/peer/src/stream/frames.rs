@@ -7,10 +7,11 @@
 //! body   kind 0: LinkRequest or LinkResponse of the handshake
 //!        kind 1: Request or Reply
 //!        kind 2: id:u64 deadline_ms:u32, and a packed batch or its answers
+//!        kind 3: id:u64 deadline_ms:u32, and a packed atomic operation or its output
 //! ```
 
 use super::{BatchHead, Envelope, Message, Socket, StreamError};
-use crate::limits;
+use crate::{batch::Packed, limits};
 use bytes::{Buf as _, BufMut as _, BytesMut};
 use prost::Message as _;
 use std::io;
@@ -23,6 +24,7 @@ pub const PREFACE: &[u8] = b"shoal peer frames 1\r\n\r\n\r\n";
 const HANDSHAKE: u8 = 0;
 const ONE: u8 = 1;
 const BATCH: u8 = 2;
+const ATOMIC: u8 = 3;
 const HEAD_BYTES: usize = 5;
 const BATCH_HEAD_BYTES: usize = 12;
 /// The least room for a read.
@@ -90,8 +92,9 @@ impl FrameReader {
         Ok(Some(match kind {
             HANDSHAKE => Message::Handshake(E::decode(body).map_err(undecodable)?),
             ONE => Message::One(E::Item::decode(body).map_err(undecodable)?),
-            BATCH if len >= BATCH_HEAD_BYTES => {
-                Message::Batch(BatchHead { id: body.get_u64_le(), deadline_ms: body.get_u32_le() }, body)
+            BATCH | ATOMIC if len >= BATCH_HEAD_BYTES => {
+                let head = BatchHead { id: body.get_u64_le(), deadline_ms: body.get_u32_le() };
+                if kind == BATCH { Message::Batch(head, body) } else { Message::Atomic(head, body) }
             }
             _ => return Err(StreamError::Malformed("unknown kind")),
         }))
@@ -126,6 +129,15 @@ impl FrameWriter {
         self.buffer.put_u64_le(head.id);
         self.buffer.put_u32_le(head.deadline_ms);
         self.buffer.put_slice(bytes);
+    }
+
+    pub(super) fn push_atomic(&mut self, head: BatchHead, body: &impl Packed) {
+        let start = self.buffer.len();
+        self.begin(ATOMIC, BATCH_HEAD_BYTES);
+        (head.id, head.deadline_ms).pack(&mut self.buffer);
+        body.pack(&mut self.buffer);
+        let len = (self.buffer.len() - start - HEAD_BYTES) as u32;
+        self.buffer[start..start + 4].copy_from_slice(&len.to_le_bytes());
     }
 
     pub(super) fn unsent(&self) -> usize {

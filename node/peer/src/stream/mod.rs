@@ -4,6 +4,7 @@ mod frames;
 
 pub use frames::PREFACE;
 
+use crate::batch::Packed;
 use bytes::Bytes;
 use frames::{FrameReader, FrameWriter};
 use shoal_proto::wire::replica::v1::{self as wire, LinkRequest, LinkResponse, link_request, link_response};
@@ -40,6 +41,8 @@ pub(crate) enum Message<E: Envelope> {
     One(E::Item),
     /// Packed operations, or their answers. Only frames carry them.
     Batch(BatchHead, Bytes),
+    /// A packed atomic operation for its leader, or its output. It is no part of a batch, because its answer comes later.
+    Atomic(BatchHead, Bytes),
 }
 
 /// What a batch has beside its bytes.
@@ -159,6 +162,13 @@ impl<E: Envelope> Writer<E> {
     pub(crate) fn push_batch(&mut self, head: BatchHead, bytes: &[u8]) {
         if let Self::Frames(frames) = self {
             frames.push_batch(head, bytes);
+        }
+    }
+
+    /// Only for a writer that [has frames](Self::has_frames).
+    pub(crate) fn push_atomic(&mut self, head: BatchHead, body: &impl Packed) {
+        if let Self::Frames(frames) = self {
+            frames.push_atomic(head, body);
         }
     }
 

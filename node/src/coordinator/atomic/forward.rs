@@ -70,7 +70,9 @@ impl Forwarding<'_> {
             let has_successor =
                 reachable.iter().any(|owner| *owner != leader && !passed_over.contains(owner));
             let outcome = self.ask(&attempt, leader, has_successor).await;
-            let pause = match self.judge(outcome) {
+            let gives_up =
+                || (attempt.began + (deadline - attempt.began) / 2..deadline).contains(&Instant::now());
+            let pause = match self.judge(outcome, gives_up) {
                 Next::End(result) => return result,
                 Next::SameLeader => self.pause(tries),
                 Next::OtherLeader => {
@@ -105,7 +107,8 @@ impl Forwarding<'_> {
         timeout(patience, told).await.ok().and_then(Result::ok).unwrap_or(Err(ReplicaError::Timeout))
     }
 
-    fn judge(&mut self, outcome: ReplicaResult) -> Next {
+    /// `gives_up` says whether the request is in the second half of its time, where another attempt would end in doubt.
+    fn judge(&mut self, outcome: ReplicaResult, gives_up: impl Fn() -> bool) -> Next {
         let error = match outcome {
             Ok(ReplicaAnswer::Decision(Decision::TooOld(horizon)))
                 if !self.is_clients && !self.number.is_repeat =>
@@ -131,12 +134,13 @@ impl Forwarding<'_> {
                 }
             }
             Ok(ReplicaAnswer::Decision(decision)) => return Next::End(Ok(decision)),
-            Ok(ReplicaAnswer::Refused(Refusal::Overloaded)) | Err(ReplicaError::Overloaded) => {
-                match self.may_have_happened() {
-                    true => return Next::SameLeader,
-                    false => CoordinatorError::Overloaded("too many atomic operations wait for their leader"),
-                }
-            }
+            // The leader has not begun it, and works off a backlog.
+            Ok(ReplicaAnswer::Refused(Refusal::Late)) if !gives_up() => return Next::SameLeader,
+            Ok(ReplicaAnswer::Refused(Refusal::Overloaded | Refusal::Late))
+            | Err(ReplicaError::Overloaded) => match self.may_have_happened() {
+                true => return Next::SameLeader,
+                false => CoordinatorError::Overloaded("too many atomic operations wait for their leader"),
+            },
             Ok(ReplicaAnswer::Refused(Refusal::Invalid(why))) if !self.may_have_happened() => {
                 CoordinatorError::Invalid(why)
             }

@@ -2,15 +2,19 @@
 //!
 //! ```text
 //! any node:            forward: to the leader, again until there is an answer
-//! first living owner:  leader: a queue per vnode -> round: Prepare -> evidence -> proposal -> Accept
+//! first living owner:  leader -> queue -> driver -> courier: to the owners
+//!                      round: Prepare -> evidence -> proposal -> Accept
 //! sole owner:          in_place: read -> run -> store, on the caller's task
 //! ```
 
+mod courier;
+mod driver;
 mod evidence;
 mod forward;
 mod in_place;
 mod leader;
 mod proposal;
+mod queue;
 mod room;
 mod round;
 #[cfg(test)]

@@ -79,23 +79,24 @@ struct Draft<'a> {
 struct Misfit;
 
 /// Runs `operations`. `flush_of` tells the last flush that covers a key.
-pub(super) fn propose(
+pub(super) fn propose<'a>(
     evidence: &Evidence,
-    operations: &[Operation],
+    operations: impl IntoIterator<Item = &'a Operation, IntoIter: Clone>,
     circumstances: Circumstances,
     flush_of: impl Fn(&Key) -> Option<Tag>,
 ) -> Proposal {
+    let operations = operations.into_iter();
     let keys = vec![None; evidence.keys.len()];
     let mut draft = Draft {
         evidence,
         circumstances,
         keys,
         bytes: 0,
-        receipts: Vec::with_capacity(operations.len()),
+        receipts: Vec::new(),
         is_closed: false,
         effects: Vec::new(),
     };
-    let mut decisions: Vec<_> = operations.iter().map_while(|operation| draft.add(operation).ok()).collect();
+    let mut decisions: Vec<_> = operations.clone().map_while(|operation| draft.add(operation).ok()).collect();
     if decisions.is_empty() {
         decisions.push(Decision::Failed { why: Setback::TooLarge, maybe: false });
     }
@@ -119,7 +120,7 @@ pub(super) fn propose(
         }
     }
     // Reads take effect at the end of the round, where the version is one that owners store.
-    for (operation, decision) in operations.iter().zip(&mut decisions) {
+    for (operation, decision) in operations.zip(&mut decisions) {
         if let (Decision::Read(entry), Some(named)) = (decision, operation.program.keys.first()) {
             *entry = draft.keys[evidence.place(&named.key)].as_ref().and_then(|(base, _)| base.entry.clone());
         }

@@ -1,343 +1,336 @@
-//! Drives one round of edits over the owners of a vnode: prepare, run the operations, accept.
+//! Pure: one round of edits at its leader: prepare, run the operations, accept.
+//!
+//! The driver takes [steps](Round::next) until there is none, and again after each answer and at [`Round::wake`]. Times count from
+//! the start of the driver.
 
 use super::{
     evidence::{Evidence, UNKNOWN},
-    leader::Leader,
-    proposal::{Circumstances, Operation, Proposal, propose},
-    room::Room,
+    proposal::{Operation, Proposal},
 };
 use crate::{
-    coordinator::{plan::Plan, quorum::Goal, regions::writer},
+    coordinator::quorum::Goal,
     limits, mutant,
-    replica::{Done, Outcomes, ReplicaRequest, ReplicaResult, Replicas, accept_bytes},
+    replica::{ReplicaResult, accept_bytes},
 };
-use shoal_membership::{
-    ClusterView,
-    hooks::{crash_point, sometimes},
-};
+use shoal_commands::effect::Effect;
+use shoal_membership::hooks::sometimes;
 use shoal_proto::types::{
-    Accept, Consistency, Decision, EditBallot, Key, Owners, Patch, Prepare, Refusal, ReplicaAnswer,
-    ReplicaOp, Setback,
+    Accept, Decision, EditBallot, Entry, Key, Owners, Patch, Prepare, Refusal, ReplicaAnswer, Setback, Vnode,
 };
-use std::{sync::Arc, time::Duration};
-use tokio::time::{Instant, timeout};
+use std::{mem, sync::Arc, time::Duration};
 
 /// A phase that has its quorum waits for further owners for one part in so many of the round's time.
 const COURTESY: u32 = 8;
 
-/// One round at its leader.
-pub(super) struct Round<'a> {
-    leader: &'a Arc<Leader>,
-    view: Arc<ClusterView>,
-    plan: Plan,
-    goal: Goal,
-    me: u16,
-    /// The owners that forwarded operations. Both phases wait for them, so that their clients read their own writes at ONE.
-    /// They wait for lagging owners, too.
-    origins: Owners,
-    deadline: Instant,
-    /// An owner may hold edits of this round.
-    pub(super) has_edited: bool,
+/// What stays the same through a round.
+#[derive(Debug)]
+pub(super) struct Terms {
+    pub(super) vnode: Vnode,
+    pub(super) ballot: EditBallot,
+    pub(super) goal: Goal,
+    pub(super) me: u16,
+    /// The owners that forwarded operations. Every phase waits for them, so that their clients read their own writes at ONE.
+    /// It waits for lagging owners, too.
+    pub(super) origins: Owners,
+    /// The owners that count as dead.
+    pub(super) dead: Owners,
+    /// How long a phase waits for an owner before it asks another.
+    pub(super) patience: Duration,
+    pub(super) deadline: Duration,
 }
 
-/// The owners that one phase waits for.
+/// What a leader asks of an owner.
+#[derive(Debug, Clone)]
+pub(super) enum Message {
+    Prepare(Arc<Prepare>),
+    /// With `patched`, that travels in the place of the whole.
+    Accept {
+        whole: Arc<Accept>,
+        patched: Option<Arc<Accept>>,
+    },
+}
+
+/// What the driver has to do.
+#[derive(Debug)]
+pub(super) enum Step {
+    /// It gives the answer to [`Round::hear`]. The owner may be this node.
+    Send(u16, Message),
+    /// It runs the operations, and gives the result to [`Round::propose`].
+    Run(Evidence),
+    /// It answers the operations.
+    End(Result<Decided, Failure>),
+}
+
+/// The result of a round.
+#[derive(Debug, Default)]
+pub(super) struct Decided {
+    /// What a quorum has accepted.
+    pub(super) edits: Option<Arc<Accept>>,
+    /// Of the first operation, and of those that fit the round with it.
+    pub(super) decisions: Vec<Decision>,
+    pub(super) effects: Vec<Effect>,
+}
+
+/// Why a round has no result.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Failure {
+    pub(super) why: Setback,
+    /// An owner may hold edits of the round.
+    pub(super) maybe: bool,
+}
+
+/// One round at its leader.
+#[derive(Debug)]
+pub(super) struct Round {
+    pub(super) terms: Terms,
+    /// The operations that were attempted before.
+    repeats: Vec<Operation>,
+    stage: Stage,
+    phase: Phase,
+    /// It holds once the last phase has its quorum.
+    decided: Decided,
+    has_edited: bool,
+}
+
+#[derive(Debug)]
+enum Stage {
+    Prepare(Arc<Prepare>, Evidence),
+    Run,
+    /// Owners store plain writes that the edits build on. The patches wait for the edits.
+    Spread(Arc<Accept>, Vec<Patch>),
+    /// The edits, and the same with patches.
+    Accept(Arc<Accept>, Option<Arc<Accept>>),
+    Over(Result<(), Setback>),
+}
+
+/// Where the owners stand in one phase.
+#[derive(Debug)]
 struct Phase {
-    outcomes: Outcomes,
+    unasked: Owners,
     awaited: Owners,
+    accepted: Owners,
+    /// They lack the base of a patch.
+    lagging: Owners,
     /// Until when it waits for more than a quorum.
-    courtesy: Instant,
+    courtesy: Duration,
+    /// When the awaited owners count as silent.
+    wake: Duration,
+    is_silent: bool,
     /// What it fails with if too few owners agree.
     setback: Setback,
 }
 
-impl<'a> Round<'a> {
-    /// A round on the vnode of `key`; `None` unless this node owns that.
+impl From<Setback> for Failure {
+    fn from(why: Setback) -> Self {
+        Self { why, maybe: false }
+    }
+}
+
+impl Round {
+    /// A round whose `evidence` is the leader's own promise. `prepare` is the question for the others.
     pub(super) fn new(
-        leader: &'a Arc<Leader>,
-        view: Arc<ClusterView>,
-        key: &Key,
-        mut origins: Owners,
-        deadline: Instant,
-    ) -> Option<Self> {
-        let plan = Plan::new(&view, key, Consistency::Quorum).ok()?;
-        let me = view.my_index().filter(|me| plan.owners.contains(me))?;
-        origins.extend(leader.lagging.lock().remove(&plan.vnode).unwrap_or_default());
-        Some(Self { leader, goal: plan.write_goal(), view, plan, me, origins, deadline, has_edited: false })
+        terms: Terms,
+        prepare: Prepare,
+        evidence: Evidence,
+        repeats: Vec<Operation>,
+        now: Duration,
+    ) -> Self {
+        let mut phase = Phase::new(&terms, now);
+        phase.unasked.retain(|owner| *owner != terms.me);
+        phase.unasked.sort_by_key(|owner| !terms.origins.contains(owner));
+        let stage = Stage::Prepare(Arc::new(prepare), evidence);
+        Self { terms, repeats, stage, phase, decided: Decided::default(), has_edited: false }
     }
 
-    /// Decides the first of `operations`, and those that fit the round with it. `keys` are all of theirs, ascending.
-    pub(super) async fn run(
-        &mut self,
-        keys: Vec<Key>,
-        operations: Vec<Operation>,
-    ) -> Result<Vec<Decision>, Setback> {
-        let evidence = self.prepare(keys, &operations).await?;
-        // Both are read after the promises: these may have opened a link, or have missed a tombstone that was just dropped.
-        let Replicas { local, peers } = &self.leader.replicas;
-        let has_older_owner =
-            self.others().any(|owner| peers.lacks_large_receipts(&self.view.member(owner).node_id));
-        let dropped = local.newest_dropped(&self.view, self.plan.vnode, &evidence.keys);
-        let (vnode, ballot) = (self.plan.vnode, evidence.ballot);
-        let is_slow = operations.iter().any(|operation| operation.program.is_slow());
-        let (view, now) = (self.view.clone(), local.now());
-        let flush_of = move |key: &Key| view.record()?.settings().flush_of(key.as_bytes());
-        let raises_events = !self.leader.bus.events().is_empty();
-        let databases = local.cluster.databases();
-        let room = Room::new(local, self.leader.quotas.get());
-        let work = move |time_limit| {
-            let circumstances =
-                Circumstances { now, time_limit, raises_events, databases, room, has_older_owner, dropped };
-            propose(&evidence, &operations, circumstances, flush_of)
-        };
-        let proposal = self.leader.compute(is_slow, self.left(), work).await;
-        let Proposal { bases, edits, patches, receipts, horizon, decisions, effects } =
-            proposal.ok_or(Setback::Unavailable)?;
-        if !bases.is_empty() {
-            sometimes("base of an edit spread");
-            let bases = Arc::new(Accept {
-                vnode,
-                ballot,
-                entries: bases,
-                patches: Vec::new(),
-                receipts: Vec::new(),
-                horizon: None,
-            });
-            self.accept_here(&bases).map_err(|refusal| self.learn(refusal))?;
-            self.accept_elsewhere(&bases, Vec::new()).await?;
+    /// What to do now. Nothing follows [`Step::End`].
+    pub(super) fn next(&mut self, now: Duration) -> Option<Step> {
+        if now >= self.phase.wake {
+            self.phase.is_silent = true;
+            self.phase.wake = self.terms.wake(now);
         }
-        if !edits.is_empty() || !receipts.is_empty() {
-            let edits =
-                Arc::new(Accept { vnode, ballot, entries: edits, patches: Vec::new(), receipts, horizon });
-            let accepted = self.accept_here(&edits);
-            self.has_edited = match &accepted {
-                Err(Refusal::Outbid(_)) => false,
-                Err(Refusal::Full) => edits.entries.len() > 1,
+        match &self.stage {
+            Stage::Prepare(..) => self.prepare(now),
+            Stage::Run => None,
+            Stage::Spread(..) | Stage::Accept(..) => self.accept(now),
+            Stage::Over(result) => Some(self.end(*result)),
+        }
+    }
+
+    /// When it has a step although nobody answers.
+    pub(super) fn wake(&self) -> Option<Duration> {
+        (!matches!(self.stage, Stage::Run)).then_some(self.phase.wake)
+    }
+
+    /// Whether `message` belongs to the present phase, and `owner` has not answered it.
+    pub(super) fn awaits(&self, owner: u16, message: &Message) -> bool {
+        self.phase.awaited.contains(&owner)
+            && match (&self.stage, message) {
+                (Stage::Prepare(asked, _), Message::Prepare(prepare)) => Arc::ptr_eq(asked, prepare),
+                (Stage::Spread(asked, _) | Stage::Accept(asked, _), Message::Accept { whole, .. }) => {
+                    Arc::ptr_eq(asked, whole)
+                }
+                _ => false,
+            }
+    }
+
+    /// Takes the outcome of a message that it [awaits](Self::awaits).
+    pub(super) fn hear(&mut self, owner: u16, outcome: ReplicaResult, now: Duration) {
+        let Self { terms, phase, .. } = self;
+        phase.awaited.retain(|other| *other != owner);
+        (phase.is_silent, phase.wake) = (false, terms.wake(now));
+        if let (Stage::Accept(edits, _), true) = (&self.stage, owner == terms.me) {
+            self.has_edited |= match &outcome {
+                Ok(ReplicaAnswer::Refused(Refusal::Outbid(_))) => false,
+                Ok(ReplicaAnswer::Refused(Refusal::Full)) => edits.entries.len() > 1,
                 _ => true,
             };
-            accepted.map_err(|refusal| self.learn(refusal))?;
-            self.accept_elsewhere(&edits, patches).await?;
-            if let Some(regions) = self.leader.regions.get() {
-                edits.entries.iter().for_each(|(key, entry)| regions.copy(key, entry));
+        }
+        match (outcome, &mut self.stage) {
+            (Ok(ReplicaAnswer::Promise(promise)), Stage::Prepare(_, evidence))
+                if promise.copies.len() == evidence.keys.len() =>
+            {
+                evidence.promises.push((owner, promise));
             }
-            crash_point("decided, not answered", self.view.me().as_str()).await;
+            (Ok(ReplicaAnswer::Accepted), _) => phase.accepted.push(owner),
+            (Ok(ReplicaAnswer::Refused(refusal)), stage) if owner == terms.me => {
+                *stage = Stage::Over(Err(setback(&refusal)));
+            }
+            (Ok(ReplicaAnswer::Refused(Refusal::LacksBase)), _) if !phase.lagging.contains(&owner) => {
+                phase.lagging.push(owner);
+                phase.unasked.push(owner);
+            }
+            (Ok(ReplicaAnswer::Refused(refusal)), _) if setback(&refusal) != Setback::Unavailable => {
+                phase.setback = setback(&refusal);
+            }
+            _ => {}
         }
-        self.leader.bus.publish_effects(&effects);
-        Ok(decisions)
     }
 
-    /// A ballot above all that this node knows of, and not older than any of the operations.
-    fn ballot(&self, operations: &[Operation]) -> Option<EditBallot> {
-        let local = &self.leader.replicas.local;
-        // A tick by the wall clock would take this node's tags along, and then those of all others.
-        if !local.time.is_trusted() && !mutant::active("untrusted_ballots") {
-            return None;
-        }
-        let promised = local.ballot_to_beat(self.plan.vnode);
-        promised.iter().for_each(|promised| local.clock.observe(promised.tag));
-        let now = operations.iter().map(|operation| operation.number.issued).fold(local.now(), Ord::max);
-        let tag = local.clock.tick(now, writer(&self.view, self.me, self.leader.regions.get())?)?;
-        Some(EditBallot { tag, floor: promised.and_then(|promised| promised.floor) })
-    }
-
-    /// Gets this owner's promise. Returns it with the question for the others, which need not send what this owner holds.
-    fn prepare_here(&self, keys: Vec<Key>, operations: &[Operation]) -> Result<(Evidence, Prepare), Setback> {
-        let ballot = self.ballot(operations).ok_or(Setback::Unavailable)?;
-        let numbers = operations.iter().map(|operation| operation.number);
-        let mut prepare = Prepare {
-            vnode: self.plan.vnode,
-            ballot,
-            keys: keys.iter().map(|key| (key.clone(), None)).collect(),
-            operations: numbers.clone().map(|number| number.id).collect(),
-            issued: numbers.map(|number| number.issued).min().unwrap_or_default(),
+    /// Takes the result of [`Step::Run`]; `None` if there is none.
+    pub(super) fn propose(&mut self, proposal: Option<Proposal>, now: Duration) {
+        let Some(Proposal { bases, edits, patches, receipts, horizon, decisions, effects }) = proposal else {
+            self.stage = Stage::Over(Err(Setback::Unavailable));
+            return;
         };
-        prepare.operations.sort_unstable();
-        let own = self.leader.replicas.local.prepare(Some(&self.plan.stamp), &prepare);
-        let own = own.map_err(|refusal| self.learn(refusal))?;
-        for ((_, known), copy) in prepare.keys.iter_mut().zip(&own.copies) {
-            *known = copy.as_ref().filter(|copy| !copy.is_evicted).map(|copy| copy.version);
+        let has_edits = !edits.is_empty() || !receipts.is_empty();
+        let edits = has_edits.then(|| Arc::new(Accept { receipts, horizon, ..self.terms.accept(edits) }));
+        self.decided = Decided { edits, decisions, effects };
+        if bases.is_empty() {
+            return self.offer_edits(patches, now);
         }
-        let regions = self.leader.regions.get();
-        let with_writer = |owner: &u16| Some((*owner, writer(&self.view, *owner, regions)?));
-        let writers = self.goal.targets.iter().filter_map(with_writer).collect();
-        let (goal, promises) = (self.goal.clone(), vec![(self.me, own)]);
-        Ok((Evidence { ballot, keys, goal, promises, writers, has_regions: regions.is_some() }, prepare))
+        sometimes("base of an edit spread");
+        self.stage = Stage::Spread(Arc::new(self.terms.accept(bases)), patches);
+        self.phase = Phase::new(&self.terms, now);
+    }
+
+    fn offer_edits(&mut self, patches: Vec<Patch>, now: Duration) {
+        let accept = |edits: &Arc<Accept>| Stage::Accept(edits.clone(), patched(edits, patches));
+        self.stage = self.decided.edits.as_ref().map_or(Stage::Over(Ok(())), accept);
+        self.phase = Phase::new(&self.terms, now);
     }
 
     /// Asks as few owners as a quorum needs, and more when one is slow or the fate of an operation is in doubt.
-    async fn prepare(&self, keys: Vec<Key>, operations: &[Operation]) -> Result<Evidence, Setback> {
-        let (mut evidence, prepare) = self.prepare_here(keys, operations)?;
-        let (prepare, mut phase) = (Arc::new(prepare), self.phase());
-        let mut unasked: Owners = self.others().collect();
-        unasked.sort_by_key(|owner| !self.origins.contains(owner));
+    fn prepare(&mut self, now: Duration) -> Option<Step> {
+        let Self { terms, repeats, phase, stage: Stage::Prepare(prepare, evidence), .. } = self else {
+            return None;
+        };
+        let has_quorum = evidence.suffices(&[]) || mutant::active("edit_own_copy");
+        let is_in_doubt =
+            has_quorum && repeats.iter().any(|it| evidence.fate(&it.program, it.number) == Some(UNKNOWN));
         // A repeat may come from a silent leader, which is the first owner that this one would ask.
-        let mut is_slow = operations.iter().any(|operation| operation.number.is_repeat);
-        loop {
-            let has_quorum = evidence.suffices(&[]) || mutant::active("edit_own_copy");
-            let is_in_doubt =
-                has_quorum && operations.iter().any(|operation| is_in_doubt(&evidence, operation));
-            while let Some(owner) = unasked.first().copied()
-                && (is_slow
-                    || is_in_doubt
-                    || self.origins.contains(&owner)
-                    || !evidence.suffices(&phase.awaited))
-            {
-                unasked.remove(0);
-                phase.awaited.push(owner);
-                self.send(owner, ReplicaOp::Prepare(prepare.clone()), Done::new(phase.outcomes.of(owner)));
-            }
-            if has_quorum && !phase.waits_for(|owner| is_in_doubt || self.origins.contains(owner)) {
-                return Ok(evidence);
-            }
-            if !has_quorum && (!evidence.suffices(&phase.awaited) || phase.is_lost() || self.left().is_zero())
-            {
-                return Err(phase.setback);
-            }
-            match self.next(&mut phase, self.leader.patience).await {
-                Some((owner, Some(ReplicaAnswer::Promise(promise))))
-                    if promise.copies.len() == evidence.keys.len() =>
-                {
-                    evidence.promises.push((owner, promise));
-                }
-                Some(_) => {}
-                None => is_slow = true,
-            }
+        let asks_all = phase.is_silent || !repeats.is_empty();
+        let is_possible = evidence.suffices(&phase.awaited);
+        if let Some(owner) = phase.ask_if(|owner| asks_all || !is_possible || terms.origins.contains(&owner))
+        {
+            return Some(Step::Send(owner, Message::Prepare(prepare.clone())));
         }
+        if !has_quorum {
+            let (is_over, why) = (!is_possible || phase.is_lost() || now >= terms.deadline, phase.setback);
+            return is_over.then(|| self.end(Err(why)));
+        }
+        if phase.waits_for(now, |owner| is_in_doubt || terms.origins.contains(owner)) {
+            return None;
+        }
+        let Stage::Prepare(_, evidence) = mem::replace(&mut self.stage, Stage::Run) else { return None };
+        Some(Step::Run(evidence))
     }
 
-    fn accept_here(&self, accept: &Accept) -> Result<(), Refusal> {
-        let accepted = self.leader.replicas.local.accept(Some(&self.plan.stamp), accept);
-        // This node's own round is invalid only if an entry is larger than its memory.
-        accepted
-            .map_err(|refusal| if matches!(refusal, Refusal::Invalid(_)) { Refusal::Full } else { refusal })
-    }
-
-    /// Sends `accept` to all other owners, and waits for a quorum. `patches` stand for some of its edits until an owner refuses them.
-    async fn accept_elsewhere(&self, accept: &Arc<Accept>, patches: Vec<Patch>) -> Result<(), Setback> {
-        let offer = |phase: &mut Phase, owner, message: &Arc<Accept>| {
-            phase.awaited.push(owner);
-            let done = self.hinting(owner, accept.clone(), phase.outcomes.of(owner));
-            self.send(owner, ReplicaOp::Accept(message.clone()), done);
+    /// Has the leader accept, then all other owners, and waits for a quorum.
+    fn accept(&mut self, now: Duration) -> Option<Step> {
+        let Self { terms, phase, stage, .. } = self;
+        let (whole, patched) = match &*stage {
+            Stage::Spread(bases, _) => (bases, None),
+            Stage::Accept(edits, patched) => (edits, patched.as_ref()),
+            _ => return None,
         };
-        let (mut phase, patched) = (self.phase(), patched(accept, patches));
-        self.others().for_each(|owner| offer(&mut phase, owner, &patched));
-        // On the bulk stream it would be overtaken by whatever tells other clients of it.
-        let is_large = accept_bytes(&patched) > limits::BULK_BYTES;
-        let is_wanted = |owner: &u16| {
-            self.origins.contains(owner) || (is_large && self.leader.replicas.lives(&self.view, *owner))
-        };
-        let mut accepted = Owners::from_slice(&[self.me]);
-        loop {
-            let has_quorum =
-                self.goal.is_met(|owner| accepted.contains(&owner)) || mutant::active("decide_alone");
-            if has_quorum && !phase.waits_for(is_wanted) {
-                return Ok(());
-            }
+        let has_own = phase.accepted.contains(&terms.me);
+        if let Some(owner) = phase.ask_if(|owner| has_own || owner == terms.me) {
+            let patched = patched.filter(|_| has_own && !phase.lagging.contains(&owner)).cloned();
+            return Some(Step::Send(owner, Message::Accept { whole: whole.clone(), patched }));
+        }
+        let has_accepted = |owner| phase.accepted.contains(&owner);
+        if !terms.goal.is_met(has_accepted) && !mutant::active("decide_alone") {
             let is_possible =
-                self.goal.is_met(|owner| accepted.contains(&owner) || phase.awaited.contains(&owner));
-            if !has_quorum && (!is_possible || self.left().is_zero()) {
-                return Err(phase.setback);
-            }
-            match self.next(&mut phase, self.leader.patience).await {
-                Some((owner, Some(ReplicaAnswer::Accepted))) => accepted.push(owner),
-                Some((owner, Some(ReplicaAnswer::Refused(Refusal::LacksBase)))) => {
-                    offer(&mut phase, owner, accept)
-                }
-                None if !has_quorum && phase.is_lost() => return Err(phase.setback),
-                _ => {}
-            }
+                terms.goal.is_met(|owner| has_accepted(owner) || phase.awaited.contains(&owner));
+            let is_over = !is_possible || now >= terms.deadline || (phase.is_silent && phase.is_lost());
+            let why = phase.setback;
+            return is_over.then(|| self.end(Err(why)));
         }
-    }
-
-    /// Leaves hints if `owner` is out of reach or lags, so that its reads at ONE catch up before anti-entropy does.
-    fn hinting(
-        &self,
-        owner: u16,
-        accept: Arc<Accept>,
-        tell: impl FnOnce(ReplicaResult) + Send + 'static,
-    ) -> Done {
-        let (leader, view) = (self.leader.clone(), self.view.clone());
-        Done::new(move |outcome| {
-            let lags = matches!(outcome, Ok(ReplicaAnswer::Refused(Refusal::LacksBase)));
-            if lags {
-                leader.lagging.lock().entry(accept.vnode).or_default().insert(owner);
-            }
-            // A large edit travels on the stream for bulk, where the leader's next round overtakes it.
-            let is_overtaken = matches!(&outcome, Ok(ReplicaAnswer::Refused(Refusal::Outbid(promised)))
-                if promised.tag.writer() == accept.ballot.tag.writer());
-            if lags
-                || is_overtaken
-                || matches!(
-                    outcome,
-                    Err(_) | Ok(ReplicaAnswer::Refused(Refusal::Late | Refusal::Behind { .. }))
-                )
-            {
-                for (key, entry) in &accept.entries {
-                    leader.hints.store(&view.member(owner).node_id, key, entry);
-                }
-            }
-            tell(outcome);
-        })
-    }
-
-    /// The next owner that is heard within `patience`, with its answer unless it failed.
-    async fn next(&self, phase: &mut Phase, patience: Duration) -> Option<(u16, Option<ReplicaAnswer>)> {
-        let (owner, outcome) = timeout(patience.min(self.left()), phase.outcomes.next()).await.ok()?;
-        phase.awaited.retain(|other| *other != owner);
-        if let Ok(ReplicaAnswer::Refused(refusal)) = &outcome {
-            match self.learn(refusal.clone()) {
-                Setback::Unavailable => {}
-                setback => phase.setback = setback,
-            }
+        // On the bulk stream it would be overtaken by whatever tells other clients of it.
+        let is_large = accept_bytes(patched.unwrap_or(whole)) > limits::BULK_BYTES;
+        if phase.waits_for(now, |owner| {
+            terms.origins.contains(owner) || (is_large && !terms.dead.contains(owner))
+        }) {
+            return None;
         }
-        Some((owner, outcome.ok()))
+        let Stage::Spread(_, patches) = stage else { return Some(self.end(Ok(()))) };
+        let patches = mem::take(patches);
+        self.offer_edits(patches, now);
+        self.next(now)
     }
 
-    /// Learns what a refusal tells, so that the next round is not refused for the same reason.
-    fn learn(&self, refusal: Refusal) -> Setback {
-        let local = &self.leader.replicas.local;
-        match refusal {
-            Refusal::Outbid(promised) => {
-                sometimes("ballot of edits outbid");
-                self.leader.metrics.atomic_outbid.inc();
-                local.learn_promise(self.plan.vnode, promised);
-            }
-            Refusal::StaleStamp { .. } => local.learn(&self.view, self.plan.vnode, refusal),
-            Refusal::Behind { .. } | Refusal::Sealed { .. } => {}
-            Refusal::Full => return Setback::Full,
-            _ => return Setback::Unavailable,
-        }
-        Setback::Interrupted
+    fn end(&mut self, result: Result<(), Setback>) -> Step {
+        let failure = |why| Failure { why, maybe: self.has_edited };
+        Step::End(result.map_err(failure).map(|()| mem::take(&mut self.decided)))
+    }
+}
+
+impl Terms {
+    fn wake(&self, now: Duration) -> Duration {
+        self.deadline.min(now + self.patience)
     }
 
-    fn send(&self, owner: u16, op: ReplicaOp, done: Done) {
-        let request =
-            ReplicaRequest { stamp: Some(self.plan.stamp.clone()), op, deadline: self.deadline, done };
-        self.leader.replicas.submit(&self.view, owner, request);
-    }
-
-    fn others(&self) -> impl Iterator<Item = u16> {
-        self.goal.targets.iter().copied().filter(|owner| *owner != self.me)
-    }
-
-    fn phase(&self) -> Phase {
-        let courtesy = Instant::now() + self.left() / COURTESY;
-        Phase {
-            outcomes: Outcomes::default(),
-            awaited: Owners::new(),
-            courtesy,
-            setback: Setback::Unavailable,
-        }
-    }
-
-    fn left(&self) -> Duration {
-        self.deadline.saturating_duration_since(Instant::now())
+    fn accept(&self, entries: Vec<(Key, Entry)>) -> Accept {
+        let Self { vnode, ballot, .. } = *self;
+        Accept { vnode, ballot, entries, patches: Vec::new(), receipts: Vec::new(), horizon: None }
     }
 }
 
 impl Phase {
+    /// Nobody is asked yet. The leader comes first.
+    fn new(terms: &Terms, now: Duration) -> Self {
+        Self {
+            unasked: Owners::from_slice(&terms.goal.targets),
+            awaited: Owners::new(),
+            accepted: Owners::new(),
+            lagging: Owners::new(),
+            courtesy: now + terms.deadline.saturating_sub(now) / COURTESY,
+            wake: terms.wake(now),
+            is_silent: false,
+            setback: Setback::Unavailable,
+        }
+    }
+
+    /// The next owner, if it is to be asked now.
+    fn ask_if(&mut self, is_due: impl Fn(u16) -> bool) -> Option<u16> {
+        let owner = self.unasked.first().copied().filter(|owner| is_due(*owner))?;
+        self.awaited.push(self.unasked.remove(0));
+        Some(owner)
+    }
+
     /// Whether it waits for one of these owners although it has a quorum.
-    fn waits_for(&self, is_wanted: impl Fn(&u16) -> bool) -> bool {
-        self.awaited.iter().any(is_wanted) && Instant::now() < self.courtesy
+    fn waits_for(&self, now: Duration, is_wanted: impl Fn(&u16) -> bool) -> bool {
+        self.awaited.iter().any(is_wanted) && now < self.courtesy
     }
 
     /// Whether another round is a better bet than the owners that are still silent.
@@ -346,22 +339,28 @@ impl Phase {
     }
 }
 
-/// Whether more promises might tell what became of an earlier attempt.
-fn is_in_doubt(evidence: &Evidence, Operation { program, number }: &Operation) -> bool {
-    number.is_repeat && evidence.fate(program, *number) == Some(UNKNOWN)
+/// What a refusal means for the operations of a round.
+pub(super) fn setback(refusal: &Refusal) -> Setback {
+    match refusal {
+        Refusal::Outbid(_) | Refusal::StaleStamp { .. } | Refusal::Behind { .. } | Refusal::Sealed { .. } => {
+            Setback::Interrupted
+        }
+        Refusal::Full => Setback::Full,
+        _ => Setback::Unavailable,
+    }
 }
 
-/// `whole` with `patches` in the place of their edits.
-fn patched(whole: &Arc<Accept>, patches: Vec<Patch>) -> Arc<Accept> {
+/// `whole` with `patches` in the place of their edits; `None` without patches.
+fn patched(whole: &Accept, patches: Vec<Patch>) -> Option<Arc<Accept>> {
     if patches.is_empty() {
-        return whole.clone();
+        return None;
     }
     sometimes("edit sent as a patch");
     let others = whole.entries.iter().filter(|(key, _)| patches.iter().all(|patch| patch.key != *key));
-    Arc::new(Accept {
+    Some(Arc::new(Accept {
         entries: others.cloned().collect(),
         patches,
         receipts: whole.receipts.clone(),
-        ..**whole
-    })
+        ..*whole
+    }))
 }

@@ -79,7 +79,7 @@ impl Votes {
                 self.evicted = self.evicted.max(evicted);
                 None
             }
-            Answer::Apart | Answer::Written(_) => {
+            Answer::Apart | Answer::Written(_) | Answer::Promised(_) | Answer::Accepted => {
                 self.is_unusual = true;
                 return false;
             }

@@ -1,0 +1,264 @@
+//! The packed form of atomic operations and of the messages of their rounds.
+//!
+//! A struct is its fields in order. Bytes and lists follow their length, an option follows a flag, and a variant follows its kind.
+
+use super::{
+    Unread,
+    answer::{read_version, write_version},
+    expiry_bytes, tag_bytes,
+};
+use bytes::Bytes;
+use shoal_proto::types::{
+    Accept, Collection, EditBallot, Entry, Key, KeyCopy, NamedKey, OperationNumber, Output, Patch, Prepare,
+    Program, Promise, Receipt, Splice, Tag, UnixMillis, Value, Version, Vnode,
+};
+use smallvec::SmallVec;
+use std::sync::Arc;
+
+/// Items of a list that get room before they have arrived.
+const RESERVED: usize = 16;
+/// How deep outputs may nest. A transaction wraps those of its scripts.
+const DEPTH: usize = 2 * Output::MAX_DEPTH;
+
+/// What has a packed form.
+pub trait Packed: Sized {
+    /// Appends it.
+    fn pack(&self, bytes: &mut Vec<u8>);
+
+    /// Reads it from the front of `source`. `None` where that is malformed.
+    fn unpack(source: &mut Source<'_>) -> Option<Self>;
+}
+
+/// Packed bytes. Keys, values and arguments that are read from them share their memory.
+pub struct Source<'a> {
+    whole: &'a Bytes,
+    unread: Unread<'a>,
+}
+
+impl<'a> Source<'a> {
+    /// Reads `part` of `whole`.
+    pub(crate) fn read<T: Packed>(whole: &'a Bytes, part: &'a [u8]) -> Option<T> {
+        T::unpack(&mut Self { whole, unread: Unread(part) })
+    }
+
+    #[inline]
+    fn next<T: Packed>(&mut self) -> Option<T> {
+        T::unpack(self)
+    }
+
+    #[inline]
+    fn list<T>(&mut self, mut item: impl FnMut(&mut Self) -> Option<T>) -> Option<Vec<T>> {
+        let len = self.next::<u32>()? as usize;
+        let mut list = Vec::with_capacity(len.min(RESERVED));
+        for _ in 0..len {
+            list.push(item(self)?);
+        }
+        Some(list)
+    }
+
+    fn text(&mut self) -> Option<String> {
+        str::from_utf8(self.unread.counted()?).ok().map(Into::into)
+    }
+
+    /// An output shares no memory, because a receipt outlives its message by far.
+    fn output(&mut self, depth: usize) -> Option<Output> {
+        let items = |source: &mut Self| source.list(|source| source.output(depth.checked_sub(1)?));
+        Some(match self.unread.byte()? {
+            0 => Output::Nil,
+            1 => Output::NilArray,
+            2 => Output::Integer(self.next()?),
+            3 => Output::Bulk(Bytes::copy_from_slice(self.unread.counted()?)),
+            4 => Output::Status(self.text()?),
+            5 => Output::Error(self.text()?),
+            6 => Output::Double(self.text()?),
+            7 => Output::Array(items(self)?),
+            8 => Output::Set(items(self)?),
+            9 => Output::Map(items(self)?),
+            10 => Output::Pairs(items(self)?),
+            _ => return None,
+        })
+    }
+}
+
+#[inline]
+fn pack_bytes(part: &[u8], bytes: &mut Vec<u8>) {
+    (part.len() as u32).pack(bytes);
+    bytes.extend_from_slice(part);
+}
+
+#[inline]
+fn pack_list<T: Packed>(list: &[T], bytes: &mut Vec<u8>) {
+    (list.len() as u32).pack(bytes);
+    list.iter().for_each(|item| item.pack(bytes));
+}
+
+/// Implements [`Packed`] by two expressions.
+macro_rules! packed {
+    ($([$($generics:tt)*])? for $type:ty, |$it:ident, $bytes:ident| $pack:expr, |$source:ident| $unpack:expr) => {
+        impl$(<$($generics)*>)? Packed for $type {
+            #[inline]
+            fn pack(&self, $bytes: &mut Vec<u8>) {
+                let $it = self;
+                $pack;
+            }
+
+            #[inline]
+            fn unpack($source: &mut Source<'_>) -> Option<Self> {
+                $unpack
+            }
+        }
+    };
+}
+
+macro_rules! numbers {
+    ($($type:ty),*) => {$(packed!(
+        for $type,
+        |it, bytes| bytes.extend_from_slice(&it.to_le_bytes()),
+        |source| source.unread.array().map(Self::from_le_bytes)
+    );)*};
+}
+
+macro_rules! structs {
+    ($($type:ident { $($field:ident),* })*) => {$(packed!(
+        for $type,
+        |it, bytes| { $(it.$field.pack(bytes);)* },
+        |source| Some(Self { $($field: source.next()?),* })
+    );)*};
+}
+
+numbers!(u16, u32, u64, i64, u128);
+
+structs! {
+    Program { keys, arguments }
+    OperationNumber { id, issued, is_repeat }
+    EditBallot { tag, floor }
+    Prepare { vnode, ballot, keys, operations, issued }
+    Promise { votes, copies, receipts, horizon }
+    KeyCopy { version, value, is_evicted, is_accepted }
+    Accept { vnode, ballot, entries, patches, receipts, horizon }
+    Patch { key, base, tag, key_expiry, splices }
+    Splice { by_score, place, removed, inserted }
+    Receipt { operation, fingerprint, keys, output }
+}
+
+packed!(for bool, |it, bytes| bytes.push(u8::from(*it)), |source| Some(source.unread.byte()? != 0));
+packed!(for Vnode, |it, bytes| it.0.pack(bytes), |source| source.next().map(Self));
+packed!(for Tag, |it, bytes| it.to_bits().pack(bytes), |source| source.unread.tag()?);
+packed!(for UnixMillis, |it, bytes| it.0.pack(bytes), |source| Some(source.unread.expiry()?.unwrap_or_default()));
+packed!(for Version, |it, bytes| write_version(it, bytes), |source| read_version(&mut source.unread));
+packed!(for Bytes, |it, bytes| pack_bytes(it, bytes), |source| Some(source.whole.slice_ref(source.unread.counted()?)));
+packed!(for Key, |it, bytes| pack_bytes(it.as_bytes(), bytes), |source| Self::new(source.next::<Bytes>()?).ok());
+packed!([T: Packed] for Arc<T>, |it, bytes| T::pack(it, bytes), |source| source.next().map(Self::new));
+packed!([T: Packed] for Vec<T>, |it, bytes| pack_list(it, bytes), |source| source.list(Source::next));
+packed!(for SmallVec<[u64; 2]>, |it, bytes| pack_list(it, bytes), |source| {
+    (0..source.next::<u32>()?).map(|_| source.next::<u64>()).collect()
+});
+
+impl<A: Packed, B: Packed> Packed for (A, B) {
+    #[inline]
+    fn pack(&self, bytes: &mut Vec<u8>) {
+        self.0.pack(bytes);
+        self.1.pack(bytes);
+    }
+
+    #[inline]
+    fn unpack(source: &mut Source<'_>) -> Option<Self> {
+        Some((source.next()?, source.next()?))
+    }
+}
+
+impl<T: Packed> Packed for Option<T> {
+    #[inline]
+    fn pack(&self, bytes: &mut Vec<u8>) {
+        self.is_some().pack(bytes);
+        self.iter().for_each(|it| it.pack(bytes));
+    }
+
+    #[inline]
+    fn unpack(source: &mut Source<'_>) -> Option<Self> {
+        if source.next()? { source.next().map(Some) } else { Some(None) }
+    }
+}
+
+/// The name travels only where it differs from the key.
+impl Packed for NamedKey {
+    fn pack(&self, bytes: &mut Vec<u8>) {
+        self.key.pack(bytes);
+        (self.name != self.key.as_bytes()).then(|| self.name.clone()).pack(bytes);
+    }
+
+    fn unpack(source: &mut Source<'_>) -> Option<Self> {
+        let (key, name): (Key, Option<Bytes>) = source.next()?;
+        Some(Self { name: name.unwrap_or_else(|| key.to_bytes()), key })
+    }
+}
+
+impl Packed for Value {
+    fn pack(&self, bytes: &mut Vec<u8>) {
+        self.collection().is_some().pack(bytes);
+        match self.collection() {
+            Some(collection) => pack_bytes(&collection.encode(), bytes),
+            None => pack_bytes(self.as_bytes(), bytes),
+        }
+    }
+
+    fn unpack(source: &mut Source<'_>) -> Option<Self> {
+        match source.next::<(bool, Bytes)>()? {
+            (true, bytes) => Collection::decode(&bytes)?.try_into().ok(),
+            (false, bytes) => Self::new(bytes).ok(),
+        }
+    }
+}
+
+/// The hash of the value does not travel.
+impl Packed for Entry {
+    fn pack(&self, bytes: &mut Vec<u8>) {
+        let Version { tag, touch, expires_at, touched_at, .. } = self.rank();
+        bytes.extend_from_slice(
+            [tag_bytes(Some(tag)), tag_bytes(touched_at), expiry_bytes(expires_at)].as_flattened(),
+        );
+        touch.pack(bytes);
+        self.value().is_some().pack(bytes);
+        self.value().into_iter().for_each(|value| value.pack(bytes));
+    }
+
+    fn unpack(source: &mut Source<'_>) -> Option<Self> {
+        let (tag, touched_at, expires_at) = (source.next()?, source.unread.tag()?, source.unread.expiry()?);
+        let entry = match source.next()? {
+            (touch, Some(value)) => Self::live(tag, touch, expires_at, value),
+            (touch, None) => Self::marker(tag, touch, expires_at),
+        };
+        Some(entry.touched_at(touched_at))
+    }
+}
+
+impl Packed for Output {
+    fn pack(&self, bytes: &mut Vec<u8>) {
+        bytes.push(match self {
+            Self::Nil => 0,
+            Self::NilArray => 1,
+            Self::Integer(_) => 2,
+            Self::Bulk(_) => 3,
+            Self::Status(_) => 4,
+            Self::Error(_) => 5,
+            Self::Double(_) => 6,
+            Self::Array(_) => 7,
+            Self::Set(_) => 8,
+            Self::Map(_) => 9,
+            Self::Pairs(_) => 10,
+        });
+        match self {
+            Self::Nil | Self::NilArray => {}
+            Self::Integer(number) => number.pack(bytes),
+            Self::Bulk(content) => content.pack(bytes),
+            Self::Status(text) | Self::Error(text) | Self::Double(text) => pack_bytes(text.as_bytes(), bytes),
+            Self::Array(items) | Self::Set(items) | Self::Map(items) | Self::Pairs(items) => {
+                items.pack(bytes)
+            }
+        }
+    }
+
+    fn unpack(source: &mut Source<'_>) -> Option<Self> {
+        source.output(DEPTH)
+    }
+}

@@ -1,0 +1,190 @@
+//! Carries the messages of rounds to the owners, and their answers back.
+//!
+//! A message is a few bytes in the owner's next batch. It goes apart, as a request of its own, if it is large, if the owner runs an
+//! older release, or if the owner has more to say than a batch holds.
+
+use super::{
+    leader::{Leader, News},
+    round::Message,
+};
+use crate::{
+    limits,
+    replica::{Belief, Done, ReplicaRequest, ReplicaResult, accept_bytes},
+};
+use shoal_membership::ClusterView;
+use shoal_peer::{
+    Awaited,
+    batch::{Action, Op, Packed as _, Phase},
+};
+use shoal_proto::types::{Key, Refusal, ReplicaAnswer, ReplicaOp, UnixMillis, Vnode};
+use std::{sync::Arc, task::Context};
+use tokio::time::Instant;
+
+/// What all messages of a round carry.
+#[derive(Clone)]
+pub(super) struct Envelope {
+    pub(super) view: Arc<ClusterView>,
+    pub(super) vnode: Vnode,
+    /// What `view` says of the vnode's owners.
+    pub(super) fence: u64,
+    pub(super) deadline: Instant,
+}
+
+/// A message on its way. It may outlive its round.
+pub(super) struct Sent {
+    pub(super) envelope: Envelope,
+    pub(super) owner: u16,
+    pub(super) message: Message,
+}
+
+/// One reading of both clocks.
+#[derive(Clone, Copy)]
+pub(super) struct Now {
+    pub(super) instant: Instant,
+    pub(super) millis: UnixMillis,
+    /// `millis` is the cluster's time.
+    pub(super) is_trusted: bool,
+}
+
+/// The messages that one driver has sent.
+pub(super) struct Courier {
+    leader: Arc<Leader>,
+    batched: Awaited<Sent>,
+    /// How many are on their way apart.
+    apart: usize,
+    /// The packed form of the last message.
+    packed: Vec<u8>,
+}
+
+impl Courier {
+    pub(super) fn new(leader: Arc<Leader>) -> Self {
+        Self { leader, batched: Awaited::default(), apart: 0, packed: Vec::new() }
+    }
+
+    /// Whether every message has its outcome.
+    pub(super) fn is_idle(&self) -> bool {
+        self.apart == 0 && self.batched.is_empty()
+    }
+
+    /// Sends a message of a round whose first key is `key`. Returns its outcome if that is known at once.
+    pub(super) fn send(
+        &mut self,
+        envelope: &Envelope,
+        key: &Key,
+        owner: u16,
+        message: Message,
+        now: Now,
+    ) -> Option<ReplicaResult> {
+        let Envelope { ref view, vnode, fence, deadline } = *envelope;
+        if view.my_index() == Some(owner) {
+            return Some(Ok(self.answer_here(fence, &message, now.millis)));
+        }
+        let sent = |message| Sent { envelope: envelope.clone(), owner, message };
+        let links = self.leader.replicas.peers.links_of(view);
+        let link = links.to(owner).map(|lanes| &lanes.operations).filter(|link| link.takes_reads());
+        let Some((link, phase)) = link.and_then(|link| Some((link, self.pack(&message)?))) else {
+            self.send_apart(sent(message));
+            return None;
+        };
+        let op = Op { vnode, fence, key: key.as_bytes(), action: Action::Round(phase, &self.packed) };
+        let patience = deadline.saturating_duration_since(now.instant);
+        let error = link.ask_for_round(&op, patience, &mut self.batched, || sent(message.clone())).err()?;
+        self.follow_up(&sent(message), &Err(error));
+        Some(Err(error))
+    }
+
+    /// Whether batches have come back. If none has, the next one wakes the task.
+    pub(super) fn poll(&mut self, context: &Context<'_>) -> bool {
+        self.batched.poll_landed(context).is_ready()
+    }
+
+    /// Adds the outcomes of the batches that have come back to `heard`.
+    pub(super) fn collect(&mut self, heard: &mut Vec<(Sent, ReplicaResult)>) {
+        while let Some(landed) = self.batched.try_next() {
+            landed.take_each(|sent, answer| match answer.map(|answer| answer.to_round()).transpose() {
+                Some(outcome) => {
+                    self.follow_up(&sent, &outcome);
+                    heard.push((sent, outcome));
+                }
+                None => self.send_apart(sent),
+            });
+        }
+    }
+
+    /// A message that went apart has its outcome.
+    pub(super) fn returned(&mut self, sent: &Sent, outcome: &ReplicaResult) {
+        self.apart -= 1;
+        self.follow_up(sent, outcome);
+    }
+
+    fn answer_here(&self, fence: u64, message: &Message, now: UnixMillis) -> ReplicaAnswer {
+        let (local, belief) = (&self.leader.replicas.local, Belief::Fence(fence));
+        let answer = match message {
+            Message::Prepare(prepare) => local.prepare(belief, prepare, now).map(ReplicaAnswer::Promise),
+            Message::Accept { whole, .. } => {
+                local.accept(belief, whole, now).map(|()| ReplicaAnswer::Accepted)
+            }
+        };
+        // This node's own round is invalid only if an entry is larger than its memory.
+        answer.unwrap_or_else(|refusal| {
+            ReplicaAnswer::Refused(if matches!(refusal, Refusal::Invalid(_)) {
+                Refusal::Full
+            } else {
+                refusal
+            })
+        })
+    }
+
+    /// Packs `message`, unless it is large.
+    fn pack(&mut self, message: &Message) -> Option<Phase> {
+        self.packed.clear();
+        match message {
+            Message::Prepare(prepare) => {
+                let bytes: usize = prepare.keys.iter().map(|(key, _)| key.as_bytes().len()).sum();
+                (bytes <= limits::BULK_BYTES).then(|| prepare.pack(&mut self.packed)).map(|()| Phase::Prepare)
+            }
+            Message::Accept { whole, patched } => {
+                let accept = patched.as_ref().unwrap_or(whole);
+                (accept_bytes(accept) <= limits::BULK_BYTES)
+                    .then(|| accept.pack(&mut self.packed))
+                    .map(|()| Phase::Accept)
+            }
+        }
+    }
+
+    fn send_apart(&mut self, sent: Sent) {
+        let op = match &sent.message {
+            Message::Prepare(prepare) => ReplicaOp::Prepare(prepare.clone()),
+            Message::Accept { whole, patched } => {
+                ReplicaOp::Accept(patched.as_ref().unwrap_or(whole).clone())
+            }
+        };
+        let (Envelope { view, vnode, deadline, .. }, owner) = (sent.envelope.clone(), sent.owner);
+        let leader = self.leader.clone();
+        let done = Done::new(move |outcome| leader.tell(News::Heard(sent, outcome)));
+        self.apart += 1;
+        self.leader.replicas.submit(
+            &view,
+            owner,
+            ReplicaRequest { stamp: view.stamp(vnode), op, deadline, done },
+        );
+    }
+
+    /// Leaves hints if the owner is out of reach or lags, so that its reads at ONE catch up before anti-entropy does.
+    fn follow_up(&self, Sent { envelope, owner, message }: &Sent, outcome: &ReplicaResult) {
+        let Message::Accept { whole, .. } = message else { return };
+        match outcome {
+            Ok(ReplicaAnswer::Refused(Refusal::LacksBase)) => {
+                self.leader.inbox.lock().queue.note_lagging(envelope.vnode, *owner);
+            }
+            // What goes apart is overtaken by the leader's next round.
+            Ok(ReplicaAnswer::Refused(Refusal::Outbid(promised)))
+                if promised.tag.writer() == whole.ballot.tag.writer() => {}
+            Err(_) | Ok(ReplicaAnswer::Refused(Refusal::Late | Refusal::Behind { .. })) => {}
+            Ok(_) => return,
+        }
+        for (key, entry) in &whole.entries {
+            self.leader.hints.store(&envelope.view.member(*owner).node_id, key, entry);
+        }
+    }
+}

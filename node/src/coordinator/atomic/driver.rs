@@ -1,0 +1,415 @@
+//! The one task that drives the rounds of all vnodes that this node leads.
+//!
+//! A turn takes the answers that have come, answers the operations of the rounds that have ended, and begins a round on each vnode
+//! that has operations and none in flight. It reads the clocks twice, however many rounds it moves.
+
+use super::{
+    courier::{Courier, Envelope, Now, Sent},
+    evidence::Evidence,
+    leader::{Leader, News},
+    proposal::{Circumstances, Operation, propose},
+    queue::{Batch, Names, Waiting},
+    room::Room,
+    round::{Decided, Failure, Round, Step, Terms, setback},
+};
+use crate::{
+    coordinator::{plan::Plan, regions::writer},
+    mutant,
+    replica::{Belief, ReplicaResult, Replicas},
+};
+use shoal_membership::{
+    ClusterView,
+    hooks::{crash_point, sometimes},
+};
+use shoal_peer::batch::fence;
+use shoal_proto::types::{
+    Consistency, Decision, EditBallot, Key, Prepare, Refusal, ReplicaAnswer, Setback, Tag, UnixMillis, Vnode,
+};
+use std::{
+    future::poll_fn,
+    mem,
+    pin::{Pin, pin},
+    sync::Arc,
+    task::{Context, Poll},
+    time::Duration,
+};
+use tokio::time::{Instant, Sleep, sleep_until};
+
+/// How often a driver without rounds looks whether it can end.
+const IDLE: Duration = Duration::from_millis(100);
+
+/// The rounds in flight, and the buffers of a turn.
+pub(super) struct Driver {
+    leader: Arc<Leader>,
+    courier: Courier,
+    /// Rounds count their times from here.
+    began: Instant,
+    now: Now,
+    /// No round has to be woken before then.
+    wake: Duration,
+    /// By vnode; it grows as needed.
+    flights: Vec<Option<Box<Flight>>>,
+    ended: Vec<Ended>,
+    answered: Vec<Batch>,
+    heard: Vec<(Sent, ReplicaResult)>,
+}
+
+/// A round with its operations.
+struct Flight {
+    round: Round,
+    envelope: Envelope,
+    batch: Batch,
+    /// The operations of the batch that the round has.
+    count: usize,
+}
+
+/// A batch whose first `count` operations were in a round.
+struct Ended {
+    batch: Batch,
+    count: usize,
+    result: Result<Decided, Failure>,
+}
+
+impl Driver {
+    pub(super) fn new(leader: Arc<Leader>) -> Self {
+        let now = Now { instant: Instant::now(), millis: UnixMillis(0), is_trusted: false };
+        Self {
+            courier: Courier::new(leader.clone()),
+            leader,
+            began: now.instant,
+            now,
+            wake: IDLE,
+            flights: Vec::new(),
+            ended: Vec::new(),
+            answered: Vec::new(),
+            heard: Vec::new(),
+        }
+    }
+
+    /// Runs until it has nothing to do for a while.
+    pub(super) async fn run(mut self) {
+        let (mut timer, mut batches) = (pin!(sleep_until(self.began + self.wake)), Vec::new());
+        loop {
+            self.read_clocks();
+            self.hear_all();
+            let is_idle = self.elapsed() >= self.wake && self.wake_rounds();
+            if self.ended.iter().any(|ended| ended.result.as_ref().is_ok_and(|it| it.edits.is_some())) {
+                crash_point("decided, not answered", self.leader.replicas.local.cluster.view().me().as_str())
+                    .await;
+            }
+            self.answer_all();
+            if !self.exchange(&mut batches, is_idle) {
+                return;
+            }
+            if !batches.is_empty() {
+                // An operation takes effect after it has arrived.
+                self.read_clocks();
+                let view = self.leader.replicas.local.cluster.view();
+                batches.drain(..).for_each(|batch| self.begin(batch, &view));
+            }
+            let mut has_paused = false;
+            poll_fn(|context| match mem::replace(&mut has_paused, true) {
+                true => Poll::Ready(()),
+                false => self.pause(timer.as_mut(), context),
+            })
+            .await;
+        }
+    }
+
+    /// Lets other tasks run after every turn, and has this one woken when there is work.
+    fn pause(&mut self, mut timer: Pin<&mut Sleep>, context: &mut Context<'_>) -> Poll<()> {
+        if timer.deadline() != self.began + self.wake {
+            timer.as_mut().reset(self.began + self.wake);
+        }
+        let mut inbox = self.leader.inbox.lock();
+        let has_work = inbox.queue.is_due() || !inbox.news.is_empty() || !self.ended.is_empty();
+        inbox.waker = Some(context.waker().clone());
+        drop(inbox);
+        if has_work || self.courier.poll(context) || timer.poll(context).is_ready() {
+            context.waker().wake_by_ref();
+        }
+        Poll::Pending
+    }
+
+    fn read_clocks(&mut self) {
+        let local = &self.leader.replicas.local;
+        self.now = Now { is_trusted: local.time.is_trusted(), instant: Instant::now(), millis: local.now() };
+    }
+
+    fn elapsed(&self) -> Duration {
+        self.now.instant.saturating_duration_since(self.began)
+    }
+
+    /// Gives back the batches that are answered, and takes the next ones. False if the driver ends, which it does only if it `is_idle`.
+    fn exchange(&mut self, batches: &mut Vec<Batch>, is_idle: bool) -> bool {
+        let (mut inbox, mut expired) = (self.leader.inbox.lock(), Vec::new());
+        self.answered.drain(..).for_each(|batch| inbox.queue.put_back(batch, self.now.instant, &mut expired));
+        inbox.queue.take(batches);
+        let goes_on = !is_idle || !batches.is_empty();
+        inbox.has_driver = goes_on;
+        drop(inbox);
+        expired.into_iter().for_each(|waiting| waiting.refuse(Refusal::Late));
+        goes_on
+    }
+
+    /// Moves the rounds whose owners are silent. Returns whether nothing is in flight.
+    fn wake_rounds(&mut self) -> bool {
+        let (now, mut is_idle) = (self.elapsed(), self.courier.is_idle());
+        self.wake = now + IDLE;
+        for number in 0..self.flights.len() {
+            if let Some(flight) = self.flights[number].take() {
+                is_idle = false;
+                self.advance(flight, now);
+            }
+        }
+        is_idle
+    }
+
+    fn hear_all(&mut self) {
+        let (mut heard, now) = (mem::take(&mut self.heard), self.elapsed());
+        self.courier.collect(&mut heard);
+        let news = mem::take(&mut self.leader.inbox.lock().news);
+        for news in news {
+            match news {
+                News::Heard(sent, outcome) => {
+                    self.courier.returned(&sent, &outcome);
+                    heard.push((sent, outcome));
+                }
+                News::Proposed(vnode, proposal) => {
+                    if let Some(mut flight) = self.flight(vnode).take() {
+                        flight.round.propose(proposal, now);
+                        self.advance(flight, now);
+                    }
+                }
+            }
+        }
+        for (Sent { envelope, owner, message }, outcome) in heard.drain(..) {
+            if let Some(mut flight) =
+                self.flight(envelope.vnode).take_if(|it| it.round.awaits(owner, &message))
+            {
+                self.hear(&mut flight, owner, outcome, now);
+                self.advance(flight, now);
+            }
+        }
+        self.heard = heard;
+    }
+
+    fn hear(&self, flight: &mut Flight, owner: u16, outcome: ReplicaResult, now: Duration) {
+        if let Ok(ReplicaAnswer::Refused(refusal)) = &outcome {
+            self.learn(&flight.envelope.view, flight.envelope.vnode, refusal);
+        }
+        flight.round.hear(owner, outcome, now);
+    }
+
+    /// Learns what a refusal tells, so that the next round is not refused for the same reason.
+    fn learn(&self, view: &ClusterView, vnode: Vnode, refusal: &Refusal) {
+        let local = &self.leader.replicas.local;
+        match refusal {
+            Refusal::Outbid(promised) => {
+                sometimes("ballot of edits outbid");
+                self.leader.metrics.atomic_outbid.inc();
+                local.learn_promise(vnode, *promised);
+            }
+            Refusal::StaleStamp { .. } => local.learn(view, vnode, refusal.clone()),
+            _ => {}
+        }
+    }
+
+    /// Takes the steps of a round until it waits or ends.
+    fn advance(&mut self, mut flight: Box<Flight>, now: Duration) {
+        while let Some(step) = flight.round.next(now) {
+            match step {
+                Step::Send(owner, message) => {
+                    let key = first_key(&flight.batch.waiting);
+                    if let Some(outcome) = self.courier.send(&flight.envelope, key, owner, message, self.now)
+                    {
+                        self.hear(&mut flight, owner, outcome, now);
+                    }
+                }
+                Step::Run(evidence) => self.run_operations(&mut flight, evidence, now),
+                Step::End(result) => {
+                    return self.ended.push(Ended { count: flight.count, batch: flight.batch, result });
+                }
+            }
+        }
+        self.wake = flight.round.wake().map_or(self.wake, |wake| wake.min(self.wake));
+        let vnode = flight.envelope.vnode;
+        *self.flight(vnode) = Some(flight);
+    }
+
+    fn flight(&mut self, vnode: Vnode) -> &mut Option<Box<Flight>> {
+        let number = usize::from(vnode.0);
+        if self.flights.len() <= number {
+            self.flights.resize_with(number + 1, || None);
+        }
+        &mut self.flights[number]
+    }
+
+    fn begin(&mut self, mut batch: Batch, view: &Arc<ClusterView>) {
+        batch.refuse_late(self.now.instant);
+        let names = batch.names();
+        let (count, now) = (names.ids.len(), self.elapsed());
+        match self.promise_here(&batch, names, view, now) {
+            Ok((round, envelope)) => self.advance(Box::new(Flight { round, envelope, batch, count }), now),
+            Err(why) => self.ended.push(Ended { batch, count, result: Err(why.into()) }),
+        }
+    }
+
+    /// Draws a ballot, and gets this owner's promise for it.
+    fn promise_here(
+        &self,
+        batch: &Batch,
+        Names { keys, ids }: Names,
+        view: &Arc<ClusterView>,
+        now: Duration,
+    ) -> Result<(Round, Envelope), Setback> {
+        let Leader { replicas, regions, .. } = &*self.leader;
+        let (vnode, waiting) = (batch.vnode, &batch.waiting[..ids.len()]);
+        let deadline = waiting.iter().map(|waiting| waiting.deadline).max().ok_or(Setback::Unavailable)?;
+        let terms = self.terms(batch, waiting, view, deadline).ok_or(Setback::Unavailable)?;
+        let (ballot, envelope) =
+            (terms.ballot, Envelope { view: view.clone(), vnode, fence: fence(view, vnode), deadline });
+        let operations = batch.operations(ids.len());
+        let issued = operations.clone().map(|it| it.number.issued).min().unwrap_or_default();
+        let unknown = keys.iter().map(|key| (key.clone(), None)).collect();
+        let mut prepare = Prepare { vnode, ballot, keys: unknown, operations: ids, issued };
+        let own = replicas.local.prepare(Belief::Fence(envelope.fence), &prepare, self.now.millis);
+        let own = own.inspect_err(|refusal| self.learn(view, vnode, refusal)).map_err(|it| setback(&it))?;
+        // The others need not send what this owner holds.
+        for ((_, known), copy) in prepare.keys.iter_mut().zip(&own.copies) {
+            *known = copy.as_ref().filter(|copy| !copy.is_evicted).map(|copy| copy.version);
+        }
+        let with_writer = |owner: &u16| Some((*owner, writer(view, *owner, regions.get())?));
+        let evidence = Evidence {
+            ballot,
+            keys,
+            goal: terms.goal.clone(),
+            promises: vec![(terms.me, own)],
+            writers: terms.goal.targets.iter().filter_map(with_writer).collect(),
+            has_regions: regions.get().is_some(),
+        };
+        let repeats = operations.filter(|it| it.number.is_repeat).cloned().collect();
+        Ok((Round::new(terms, prepare, evidence, repeats, now), envelope))
+    }
+
+    /// The terms of a round for `waiting`; `None` unless this node owns their vnode and knows the time.
+    fn terms(
+        &self,
+        batch: &Batch,
+        waiting: &[Waiting],
+        view: &ClusterView,
+        deadline: Instant,
+    ) -> Option<Terms> {
+        let plan = Plan::new(view, first_key(waiting), Consistency::Quorum).ok()?;
+        let (me, goal) = (view.my_index().filter(|me| plan.owners.contains(me))?, plan.write_goal());
+        let mut origins = batch.lagging.clone();
+        for origin in waiting.iter().filter_map(|it| view.record()?.index_of(it.origin.as_ref()?)) {
+            if !origins.contains(&origin) {
+                origins.push(origin);
+            }
+        }
+        let issued = waiting.iter().map(|it| it.operation.number.issued).max()?;
+        Some(Terms {
+            vnode: batch.vnode,
+            ballot: self.ballot(view, batch.vnode, me, issued)?,
+            dead: goal
+                .targets
+                .iter()
+                .copied()
+                .filter(|owner| !self.leader.replicas.lives(view, *owner))
+                .collect(),
+            goal,
+            me,
+            origins,
+            patience: self.leader.patience,
+            deadline: deadline.saturating_duration_since(self.began),
+        })
+    }
+
+    /// A ballot above all that this node knows of, and not older than `issued`.
+    fn ballot(&self, view: &ClusterView, vnode: Vnode, me: u16, issued: UnixMillis) -> Option<EditBallot> {
+        let local = &self.leader.replicas.local;
+        // A tick by the wall clock would take this node's tags along, and then those of all others.
+        if !self.now.is_trusted && !mutant::active("untrusted_ballots") {
+            return None;
+        }
+        let promised = local.ballot_to_beat(vnode);
+        promised.iter().for_each(|promised| local.clock.observe(promised.tag));
+        let tag =
+            local.clock.tick(self.now.millis.max(issued), writer(view, me, self.leader.regions.get())?)?;
+        Some(EditBallot { tag, floor: promised.and_then(|promised| promised.floor) })
+    }
+
+    /// Runs the operations of a round: here, or on another thread if one is slow.
+    fn run_operations(&self, flight: &mut Flight, evidence: Evidence, now: Duration) {
+        let Envelope { ref view, vnode, deadline, .. } = flight.envelope;
+        let circumstances = self.circumstances(view, &flight.round.terms, &evidence.keys);
+        let operations = flight.batch.operations(flight.count);
+        if !operations.clone().any(|operation| operation.program.is_slow()) {
+            let proposal = propose(&evidence, operations, circumstances, |key| flush_of(view, key));
+            return flight.round.propose(Some(proposal), now);
+        }
+        let (leader, view) = (self.leader.clone(), view.clone());
+        let (operations, left) =
+            (Vec::from_iter(operations.cloned()), deadline.saturating_duration_since(self.now.instant));
+        let work = move |time_limit| {
+            propose(&evidence, &operations, Circumstances { time_limit, ..circumstances }, |key| {
+                flush_of(&view, key)
+            })
+        };
+        tokio::spawn(
+            async move { leader.tell(News::Proposed(vnode, leader.compute(true, left, work).await)) },
+        );
+    }
+
+    /// It is read after the promises: these may have opened a link, or have missed a tombstone that was just dropped.
+    fn circumstances(&self, view: &ClusterView, terms: &Terms, keys: &[Key]) -> Circumstances {
+        let Replicas { local, peers } = &self.leader.replicas;
+        let mut others = terms.goal.targets.iter().filter(|owner| **owner != terms.me);
+        Circumstances {
+            now: self.now.millis,
+            time_limit: None,
+            raises_events: !self.leader.bus.events().is_empty(),
+            databases: local.cluster.databases(),
+            room: Room::new(local, self.leader.quotas.get()),
+            has_older_owner: others.any(|owner| peers.lacks_large_receipts(&view.member(*owner).node_id)),
+            dropped: local.newest_dropped(view, terms.vnode, keys),
+        }
+    }
+
+    /// Answers the operations of the rounds that have ended.
+    fn answer_all(&mut self) {
+        let Leader { replicas, metrics, bus, regions, .. } = &*self.leader;
+        for Ended { mut batch, count, result } in self.ended.drain(..) {
+            let Decided { edits, decisions, effects } = result.unwrap_or_else(|Failure { why, maybe }| {
+                Decided { decisions: vec![Decision::Failed { why, maybe }; count], ..Decided::default() }
+            });
+            if let Some((regions, edits)) = regions.get().zip(edits) {
+                edits.entries.iter().for_each(|(key, entry)| regions.copy(key, entry));
+            }
+            bus.publish_effects(&effects);
+            metrics.atomic_rounds.inc_by((count > 0).into());
+            metrics.atomic_led.inc_by(decisions.len() as u64);
+            if decisions.len() > 1 {
+                sometimes("operations share a round");
+            }
+            for (waiting, decision) in batch.remove(decisions.len()).zip(decisions) {
+                let Waiting { operation: Operation { program, .. }, done, .. } = waiting;
+                replicas.local.revoke_deleted(&program);
+                bus.decided(&program, &decision);
+                done.call(Ok(ReplicaAnswer::Decision(decision)));
+            }
+            self.answered.push(batch);
+        }
+    }
+}
+
+/// A leader queues only operations with keys, and a round has an operation.
+fn first_key(waiting: &[Waiting]) -> &Key {
+    &waiting[0].operation.program.keys[0].key
+}
+
+/// The last flush that covers `key`.
+fn flush_of(view: &ClusterView, key: &Key) -> Option<Tag> {
+    view.record()?.settings().flush_of(key.as_bytes())
+}

@@ -1,0 +1,175 @@
+//! The atomic operations that wait at their leader, and the batches in which they leave for a round.
+
+use super::{proposal::Operation, vnode_locks::Queued};
+use crate::{limits, replica::Done};
+use shoal_proto::types::{Key, NodeId, Owners, Refusal, ReplicaAnswer, Vnode};
+use std::mem;
+use tokio::time::Instant;
+
+/// An operation that rounds pass over for one part in so many of its time is refused. Its coordinator would soon take the leader
+/// for dead, and could then no longer tell whether the operation has run.
+const BACKLOG: u32 = 8;
+
+/// One attempt at an operation, and who waits for it.
+pub(super) struct Waiting {
+    pub(super) operation: Operation,
+    /// Its coordinator, if that is another node.
+    pub(super) origin: Option<NodeId>,
+    pub(super) deadline: Instant,
+    pub(super) done: Done,
+    /// Its share of the queue's bound.
+    pub(super) bytes: usize,
+    /// When it is refused, once a round has ended without it.
+    pub(super) expires: Option<Instant>,
+    pub(super) _queued: Queued,
+}
+
+/// The operations of all vnodes. A vnode has one batch out at a time.
+#[derive(Default)]
+pub(super) struct Queue {
+    /// By vnode; it grows as needed.
+    lanes: Vec<Lane>,
+    /// The vnodes that have operations and no batch out.
+    due: Vec<Vnode>,
+    /// Of the operations here and in batches.
+    bytes: usize,
+}
+
+#[derive(Default)]
+struct Lane {
+    waiting: Vec<Waiting>,
+    /// It is due, or has a batch out.
+    is_busy: bool,
+    /// Owners that have refused a patch. The next round waits for them: while edits keep coming, a hint is always too old.
+    lagging: Owners,
+}
+
+/// All that waited for one vnode. Its round takes the first ones.
+pub(super) struct Batch {
+    pub(super) vnode: Vnode,
+    pub(super) waiting: Vec<Waiting>,
+    pub(super) lagging: Owners,
+    /// Of the operations that it has answered.
+    freed: usize,
+}
+
+/// What the operations of one round name.
+#[derive(Default)]
+pub(super) struct Names {
+    /// Ascending.
+    pub(super) keys: Vec<Key>,
+    /// One for each operation, ascending.
+    pub(super) ids: Vec<u128>,
+}
+
+impl Waiting {
+    pub(super) fn refuse(self, refusal: Refusal) {
+        self.done.call(Ok(ReplicaAnswer::Refused(refusal)));
+    }
+}
+
+impl Queue {
+    /// Whether it has room for an operation of so many bytes.
+    pub(super) fn takes(&self, bytes: usize) -> bool {
+        self.bytes + bytes <= limits::ATOMIC_QUEUE_BYTES
+    }
+
+    pub(super) fn push(&mut self, vnode: Vnode, waiting: Waiting) {
+        self.bytes += waiting.bytes;
+        let lane = self.lane(vnode);
+        lane.waiting.reserve_exact(lane.waiting.is_empty().into());
+        lane.waiting.push(waiting);
+        if !mem::replace(&mut lane.is_busy, true) {
+            self.due.push(vnode);
+        }
+    }
+
+    /// Whether a vnode is due.
+    pub(super) fn is_due(&self) -> bool {
+        !self.due.is_empty()
+    }
+
+    /// Adds a batch for each vnode that is due.
+    pub(super) fn take(&mut self, batches: &mut Vec<Batch>) {
+        batches.extend(self.due.drain(..).map(|vnode| {
+            let Lane { waiting, lagging, .. } = &mut self.lanes[usize::from(vnode.0)];
+            Batch { vnode, waiting: mem::take(waiting), lagging: mem::take(lagging), freed: 0 }
+        }));
+    }
+
+    /// Takes back what is left of a batch. Adds the operations that have waited too long to `expired`.
+    pub(super) fn put_back(&mut self, mut batch: Batch, now: Instant, expired: &mut Vec<Waiting>) {
+        let lane = self.lane(batch.vnode);
+        if !batch.waiting.is_empty() {
+            batch.waiting.append(&mut lane.waiting);
+            lane.waiting = batch.waiting;
+        }
+        let has_expired = |waiting: &mut Waiting| {
+            let expires = || now + waiting.deadline.saturating_duration_since(now) / BACKLOG;
+            *waiting.expires.get_or_insert_with(expires) <= now
+        };
+        expired.extend(lane.waiting.extract_if(.., has_expired).inspect(|it| batch.freed += it.bytes));
+        lane.is_busy = !lane.waiting.is_empty();
+        if lane.is_busy {
+            self.due.push(batch.vnode);
+        }
+        self.bytes -= batch.freed;
+    }
+
+    /// Has the next round of `vnode` wait for `owner`.
+    pub(super) fn note_lagging(&mut self, vnode: Vnode, owner: u16) {
+        let lagging = &mut self.lane(vnode).lagging;
+        if !lagging.contains(&owner) {
+            lagging.push(owner);
+        }
+    }
+
+    fn lane(&mut self, vnode: Vnode) -> &mut Lane {
+        let number = usize::from(vnode.0);
+        if self.lanes.len() <= number {
+            self.lanes.resize_with(number + 1, Lane::default);
+        }
+        &mut self.lanes[number]
+    }
+}
+
+impl Batch {
+    /// Refuses the operations whose time is over.
+    pub(super) fn refuse_late(&mut self, now: Instant) {
+        for late in self.waiting.extract_if(.., |waiting| waiting.deadline <= now) {
+            self.freed += late.bytes;
+            late.refuse(Refusal::Late);
+        }
+    }
+
+    /// The names of as many of the first operations as one round takes. Two attempts at one operation take a round each: the
+    /// second finds the receipt of the first.
+    pub(super) fn names(&self) -> Names {
+        let (mut names, mut key_bytes) = (Names::default(), 0);
+        for Operation { program, number } in self.operations(limits::ATOMIC_BATCH) {
+            let more_bytes: usize = program.keys.iter().map(|named| named.key.as_bytes().len()).sum();
+            let has_room = names.keys.len() + program.keys.len() <= limits::ATOMIC_KEYS
+                && key_bytes + more_bytes <= limits::ATOMIC_KEY_BYTES;
+            let (true, Err(place)) = (has_room, names.ids.binary_search(&number.id)) else { break };
+            names.ids.insert(place, number.id);
+            for named in &program.keys {
+                if let Err(place) = names.keys.binary_search(&named.key) {
+                    key_bytes += named.key.as_bytes().len();
+                    names.keys.insert(place, named.key.clone());
+                }
+            }
+        }
+        names
+    }
+
+    /// The first `count` operations.
+    pub(super) fn operations(&self, count: usize) -> impl Iterator<Item = &Operation> + Clone {
+        self.waiting.iter().take(count).map(|waiting| &waiting.operation)
+    }
+
+    /// Takes out the first `count` operations, to answer them.
+    pub(super) fn remove(&mut self, count: usize) -> impl Iterator<Item = Waiting> {
+        self.freed += self.waiting[..count].iter().map(|waiting| waiting.bytes).sum::<usize>();
+        self.waiting.drain(..count)
+    }
+}
