@@ -2,7 +2,10 @@
 
 use super::{LocalReplica, batch::admits, flush::last_flush};
 use crate::{limits, mutant, store::Found};
-use shoal_membership::{ClusterView, hooks::sometimes};
+use shoal_membership::{
+    ClusterView,
+    hooks::{buggify, sometimes},
+};
 use shoal_peer::batch::{Action, Answer, AnswersMut, Op, Ops, Packed as _, Phase};
 use shoal_proto::types::{
     Accept, Cause, EditBallot, Entry, Fence, Key, KeyCopy, Prepare, Promise, Refusal, Tag, Trust, UnixMillis,
@@ -20,17 +23,27 @@ pub(crate) enum Belief<'a> {
 }
 
 impl LocalReplica {
-    /// Answers a message of a round that came in a batch. A refusal goes apart.
+    /// Answers a message of a round that came in a batch. `None` if it has to go apart. Unless the node `takes` it, it is refused.
     pub(super) fn answer_round(
         &self,
-        ops: &Ops,
-        op: &Op<'_>,
+        view: &ClusterView,
+        (ops, op): (&Ops, &Op<'_>),
+        takes: impl Fn(Phase) -> bool,
         now: UnixMillis,
         answers: &mut AnswersMut,
     ) -> Option<()> {
         let Action::Round(phase, message) = op.action else { return None };
         let belief = Belief::Fence(op.fence);
+        let is_lost = |place| buggify(place, view.me().as_str());
         match phase {
+            Phase::Guess if is_lost("guess lost") => return None,
+            Phase::Guess => {
+                let guess = ops.unpack(message)?;
+                let answer =
+                    if takes(phase) { self.witness(belief, &guess, now) } else { self.refuse_guess(&guess) };
+                answers.push(if is_lost("answer to a guess lost") { Answer::Apart } else { answer }, []);
+            }
+            _ if !takes(phase) => return None,
             Phase::Prepare => {
                 let promise = self.prepare(belief, &ops.unpack(message)?, now).ok()?;
                 (promise_bytes(&promise) <= limits::BULK_BYTES && answers.has_room()).then_some(())?;
@@ -58,25 +71,32 @@ impl LocalReplica {
         let view = self.admit_round(belief, vnode, ballot, keys.iter().map(|(key, _)| key))?;
         let votes = self.votes(vnode);
         let mut room = limits::ATOMIC_BYTES;
-        let copies: Vec<_> =
-            keys.iter().map(|(key, known)| self.copy(&view, vnode, key, *known, now, &mut room)).collect();
+        let copies = self.copies(&view, prepare, now, &mut room).collect();
         Ok(self.promises.lock().with_receipts(prepare, Promise { votes, copies, ..Promise::default() }))
     }
 
     /// Stores the entries of a round. One that a newer plain write supersedes counts as stored: it took effect just before.
     pub(crate) fn accept(&self, belief: Belief<'_>, accept: &Accept, now: UnixMillis) -> Result<(), Refusal> {
-        let Accept { vnode, ballot, .. } = *accept;
         let _agreeing = self.agreeing.lock();
-        let keys =
-            accept.entries.iter().map(|(key, _)| key).chain(accept.patches.iter().map(|patch| &patch.key));
-        let view = self.admit_round(belief, vnode, ballot, keys)?;
+        let view = self.admit_round(belief, accept.vnode, accept.ballot, keys(accept))?;
+        self.store_round(&view, accept, now)
+    }
+
+    /// The same for a round that is [admitted](Self::admit_round).
+    pub(super) fn store_round(
+        &self,
+        view: &Arc<ClusterView>,
+        accept: &Accept,
+        now: UnixMillis,
+    ) -> Result<(), Refusal> {
+        let Accept { vnode, ballot, .. } = *accept;
         let patched = self.patched(accept, now)?;
         if !self.store.takes_edits(vnode, accept.entries.iter().chain(&patched)) {
             return Err(Refusal::Full);
         }
         for (place, (key, entry)) in accept.entries.iter().chain(&patched).enumerate() {
             let cause = if entry.rank().local_ballot().is_some() { Cause::User } else { Cause::Repair };
-            if let Err(refusal) = self.write_copy(&view, vnode, key, entry, cause, now) {
+            if let Err(refusal) = self.write_copy(view, vnode, key, entry, cause, now) {
                 if place > 0 || refusal != Refusal::Full {
                     // Some entries stand without the round.
                     self.promises.lock().copy(vnode, ballot.tag);
@@ -102,8 +122,9 @@ impl LocalReplica {
             .inspect_err(|_| sometimes("patch without its base"))
     }
 
-    /// Checks the leader's belief and promises the ballot. The caller holds `agreeing`, so no watermark rises and no rebuild begins meanwhile.
-    fn admit_round<'a>(
+    /// Checks the leader's belief and promises the ballot. The caller holds `agreeing`, so no watermark rises and no rebuild begins
+    /// meanwhile.
+    pub(super) fn admit_round<'a>(
         &self,
         belief: Belief<'_>,
         vnode: Vnode,
@@ -131,6 +152,17 @@ impl LocalReplica {
         self.ballot_to_beat(vnode);
         self.promises.lock().promise(vnode, ballot).map_err(Refusal::Outbid)?;
         Ok(view)
+    }
+
+    /// What this owner holds under the keys of a round. Values come along as far as `room` has bytes.
+    pub(super) fn copies(
+        &self,
+        view: &ClusterView,
+        prepare: &Prepare,
+        now: UnixMillis,
+        room: &mut usize,
+    ) -> impl Iterator<Item = Option<KeyCopy>> {
+        prepare.keys.iter().map(move |(key, known)| self.copy(view, prepare.vnode, key, *known, now, room))
     }
 
     fn copy(
@@ -203,6 +235,11 @@ impl LocalReplica {
             self.promises.lock().copy(vnode, ballot);
         }
     }
+}
+
+/// The keys that a round stores.
+pub(super) fn keys(accept: &Accept) -> impl Iterator<Item = &Key> + Clone {
+    accept.entries.iter().map(|(key, _)| key).chain(accept.patches.iter().map(|patch| &patch.key))
 }
 
 /// About the bytes of the values and receipts of a promise.

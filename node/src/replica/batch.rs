@@ -21,7 +21,7 @@ pub(crate) enum Detail {
 
 impl LocalReplica {
     /// Answers the operations of a peer's batch in order. A node that does not know the time answers none: all go apart.
-    /// So does a message of a round, unless the node `takes` it.
+    /// It refuses the phases of rounds that it does not take.
     pub(super) fn answer_batch(&self, ops: &Ops, answers: &mut AnswersMut, takes: impl Fn(Phase) -> bool) {
         if !self.time.is_trusted() {
             return;
@@ -29,7 +29,8 @@ impl LocalReplica {
         let (view, now) = (self.cluster.view(), self.now());
         let read_at = if mutant::active("serve_expired") { UnixMillis(0) } else { now };
         self.share_seed(&view);
-        let mut admitted = ops.iter().map(|op| op.filter(|op| admits(&view, op.vnode, op.fence)));
+        let mut admitted =
+            ops.iter().map(|op| op.filter(|op| is_round(op) || admits(&view, op.vnode, op.fence)));
         loop {
             let next: SmallVec<[_; limits::PREFETCHED]> =
                 admitted.by_ref().take(limits::PREFETCHED).collect();
@@ -55,8 +56,8 @@ impl LocalReplica {
                             answers.push(answer, seen.into_iter().flat_map(Seen::value));
                         });
                     }
-                    Some(op @ Op { action: Action::Round(phase, _), .. }) if takes(*phase) => {
-                        self.answer_round(ops, op, now, answers)
+                    Some(op) if is_round(op) => {
+                        self.answer_round(&view, (ops, op), &takes, now, answers)
                             .unwrap_or_else(|| answers.push(Answer::Apart, []));
                     }
                     _ => answers.push(Answer::Apart, []),
@@ -127,6 +128,12 @@ impl LocalReplica {
         let (key, entry) = ops.written(op).filter(|_| view.vnode_of(op.key) == Some(op.vnode))?;
         self.write_copy(view, op.vnode, &key, &entry, Cause::User, now).ok()
     }
+}
+
+/// The acceptor checks the fence of a round under its lock.
+#[inline]
+fn is_round(op: &Op<'_>) -> bool {
+    matches!(op.action, Action::Round(..))
 }
 
 /// Whether this node holds `vnode`, and has the same [`fence`] for it as the coordinator.

@@ -2,10 +2,10 @@
 //!
 //! A coordinator hands an operation and a [`Done`] to [`Replicas::submit`] and never learns whether the copy is here or
 //! elsewhere. Plain reads and writes travel in batches instead, which `batch` answers. `local` serves operations over the store,
-//! `flush` and `listing` what is about all keys, `rounds` that by which owners come to agree; `acceptor` takes part in rounds of edits
-//! and remembers them in `promises` and `outputs`; `sole_owner` edits without a round; `ledger` votes on ring records. `peers` keeps
-//! the links of [`shoal_peer`] to other nodes, and `server` answers theirs. `digests` and `plain_writes` answer the batches of
-//! older releases.
+//! `flush` and `listing` what is about all keys, `rounds` that by which owners come to agree; `acceptor` and `witness` take part in
+//! rounds of edits and remember them in `promises` and `outputs`; `sole_owner` edits without a round; `ledger` votes on
+//! ring records. `peers` keeps the links of [`shoal_peer`] to other nodes, and `server` answers theirs. `digests` and `plain_writes`
+//! answer the batches of older releases.
 
 mod acceptor;
 mod batch;
@@ -28,6 +28,7 @@ mod sole_owner;
 pub mod stamp;
 mod vnodes;
 mod warm_up;
+mod witness;
 
 pub(crate) use acceptor::Belief;
 pub(crate) use batch::Detail;
@@ -39,7 +40,7 @@ pub(crate) use peers::Links;
 pub use peers::{Peers, PeersConfig};
 pub use plain_writes::add_write;
 pub use promises::Promises;
-pub(crate) use promises::RIVAL_ROUND;
+pub(crate) use promises::{GUESSED_ROUND, RIVAL_ROUND};
 pub(crate) use regions::vnode_of_change;
 pub use server::ReplicaService;
 pub(crate) use server::{Delivers, Forwarded, Leads};

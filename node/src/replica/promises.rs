@@ -5,10 +5,16 @@ use crate::{limits, mutant};
 use shoal_proto::types::{
     Accept, EditBallot, OperationNumber, Prepare, Promise, Receipt, Tag, UnixMillis, Vnode,
 };
-use std::{collections::VecDeque, sync::Arc};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    sync::Arc,
+};
 
 /// The operation of the receipt by which an owner reports its last round with another leader. Older leaders ignore it.
 pub(crate) const RIVAL_ROUND: u128 = u128::MAX;
+/// The operation of the receipt by which an owner reports that a round's receipts came in a guess, which its leader may not have
+/// accepted. Older leaders ignore it: they never count on the leader's acceptance.
+pub(crate) const GUESSED_ROUND: u128 = u128::MAX - 1;
 
 /// Promises and receipts of the vnodes that have seen an atomic operation.
 #[derive(Debug, Default)]
@@ -26,8 +32,12 @@ struct VnodePromises {
     promised: Option<EditBallot>,
     /// The last round that this owner has taken part in.
     round: Option<Tag>,
-    /// The last one of another leader than that round's.
+    /// The last one of another leader than that round's, or the last guess that this node has abandoned.
     rival_round: Option<Tag>,
+    /// The last guess that this owner has accepted. The next one tells whether its leader has accepted it too.
+    guess: Option<Tag>,
+    /// Rounds up to this ballot may be guesses that their leader has not accepted.
+    doubted: Option<Tag>,
     /// Edits up to this ballot may have come by another way than an `Accept`.
     copied: Option<Tag>,
     /// Receipts up to this ballot may be missing.
@@ -63,6 +73,29 @@ impl Promises {
         let before = state.round.replace(ballot.tag);
         state.rival_round = before.filter(|it| it.writer() != ballot.tag.writer()).or(state.rival_round);
         Ok(())
+    }
+
+    /// Notes a round whose edits a silent owner may hold although this one lacks them.
+    pub(super) fn note_rival(&mut self, vnode: Vnode, ballot: Tag) {
+        let state = self.of(vnode);
+        state.rival_round = state.rival_round.max(Some(ballot));
+    }
+
+    /// Notes that the round of `ballot` came as a guess, whose leader had last accepted `previous`.
+    pub(super) fn note_guess(&mut self, vnode: Vnode, ballot: Tag, previous: Option<Tag>) {
+        let state = self.of(vnode);
+        state.doubted = state.doubted.max(state.guess.replace(ballot).filter(|last| Some(*last) != previous));
+    }
+
+    /// The last round whose receipts this owner has accepted.
+    pub(super) fn last_accepted(&self, vnode: Vnode) -> Option<Tag> {
+        self.get(vnode)?.receipts.back().map(|(ballot, _)| *ballot)
+    }
+
+    /// Whether this owner knows that it has accepted none of the operations of `prepare`.
+    pub(super) fn lacks_receipts(&self, prepare: &Prepare) -> bool {
+        self.horizon(prepare.vnode).is_none_or(|horizon| horizon.millis() < prepare.issued)
+            && self.of_operations(prepare).next().is_none()
     }
 
     /// Notes that an edit of this ballot comes by another way than an `Accept`, and so without its receipts.
@@ -128,7 +161,10 @@ impl Promises {
     pub(crate) fn rules_out(&self, vnode: Vnode, number: OperationNumber) -> bool {
         self.horizon(vnode).is_none_or(|horizon| horizon.millis() < number.issued)
             && self
-                .since(vnode, |ballot| ballot.millis() < number.issued)
+                .get(vnode)
+                .into_iter()
+                .flat_map(|state| state.receipts.iter().rev())
+                .take_while(|(ballot, _)| ballot.millis() >= number.issued)
                 .all(|(_, it)| it.operation != number.id)
     }
 
@@ -141,7 +177,7 @@ impl Promises {
         let of_edits = unknown_edits.flat_map(|(ballot, key)| self.of_edit(prepare.vnode, ballot, key));
         let mut room = ReceiptRoom::default();
         promise.horizon = self.horizon(prepare.vnode);
-        for (ballot, receipt) in self.of_operations(prepare).rev().chain(of_edits) {
+        for (ballot, receipt) in self.of_operations(prepare).chain(of_edits) {
             // A receipt may belong to an operation of the round and to several of its edits.
             if promise
                 .receipts
@@ -156,37 +192,31 @@ impl Promises {
                 None => promise.horizon = promise.horizon.max(Some(*ballot)),
             }
         }
-        let rival_round = self.get(prepare.vnode).and_then(|state| state.rival_round);
-        promise.receipts.extend(rival_round.filter(|ballot| ballot.millis() >= prepare.issued).map(
-            |ballot| {
-                let keys = Default::default();
-                (ballot, Arc::new(Receipt { operation: RIVAL_ROUND, fingerprint: 0, keys, output: None }))
-            },
-        ));
+        let Some(state) = self.get(prepare.vnode) else { return promise };
+        let is_guess = |ballot: &Tag| Some(*ballot) <= state.doubted || Some(*ballot) == state.guess;
+        let guesses: BTreeSet<Tag> =
+            promise.receipts.iter().map(|(ballot, _)| *ballot).filter(is_guess).collect();
+        let rival_round = state.rival_round.filter(|ballot| ballot.millis() >= prepare.issued);
+        promise.receipts.extend(guesses.into_iter().map(|ballot| report(ballot, GUESSED_ROUND)));
+        promise.receipts.extend(rival_round.map(|ballot| report(ballot, RIVAL_ROUND)));
         promise
     }
 
-    /// The receipts of the operations of `prepare`. A round's ballot is never older than its operations.
-    fn of_operations(&self, prepare: &Prepare) -> impl DoubleEndedIterator<Item = &(Tag, Arc<Receipt>)> {
-        let since = self.since(prepare.vnode, |ballot| ballot.millis() < prepare.issued);
+    /// The receipts of the operations of `prepare`, the newest first. A round's ballot is never older than its operations.
+    fn of_operations(&self, prepare: &Prepare) -> impl Iterator<Item = &(Tag, Arc<Receipt>)> {
+        let kept = self.get(prepare.vnode).into_iter().flat_map(|state| state.receipts.iter().rev());
+        let since = kept.take_while(|(ballot, _)| ballot.millis() >= prepare.issued);
         since.filter(|(_, receipt)| prepare.operations.binary_search(&receipt.operation).is_ok())
     }
 
     /// The receipts that came with an edit, by its ballot and the hash of its key.
     fn of_edit(&self, vnode: Vnode, ballot: Tag, key: u64) -> impl Iterator<Item = &(Tag, Arc<Receipt>)> {
-        let round =
-            self.since(vnode, move |other| other < ballot).take_while(move |(other, _)| *other == ballot);
-        round.filter(move |(_, receipt)| receipt.keys.contains(&key))
-    }
-
-    fn since(
-        &self,
-        vnode: Vnode,
-        is_before: impl Fn(Tag) -> bool,
-    ) -> impl DoubleEndedIterator<Item = &(Tag, Arc<Receipt>)> {
-        let kept = self.get(vnode).map(|state| &state.receipts);
-        kept.into_iter()
-            .flat_map(move |kept| kept.range(kept.partition_point(|(ballot, _)| is_before(*ballot))..))
+        let kept = self.get(vnode).map(|state| &state.receipts).into_iter();
+        let since =
+            kept.flat_map(move |kept| kept.range(kept.partition_point(|(other, _)| *other < ballot)..));
+        since
+            .take_while(move |(other, _)| *other == ballot)
+            .filter(move |(_, receipt)| receipt.keys.contains(&key))
     }
 
     fn get(&self, vnode: Vnode) -> Option<&VnodePromises> {
@@ -200,6 +230,11 @@ impl Promises {
         }
         self.vnodes[number].get_or_insert_default()
     }
+}
+
+/// A receipt that says something about the round of `ballot`.
+fn report(ballot: Tag, operation: u128) -> (Tag, Arc<Receipt>) {
+    (ballot, Arc::new(Receipt { operation, fingerprint: 0, keys: Default::default(), output: None }))
 }
 
 #[cfg(test)]
@@ -272,7 +307,7 @@ mod tests {
             issued: UnixMillis(1),
         };
         let kept = promises.of_operations(&all).map(|(_, receipt)| receipt.operation as u64);
-        assert!(kept.eq(promises.horizon(VNODE).unwrap().millis().0 + 1..=ROUNDS));
+        assert!(kept.eq((promises.horizon(VNODE).unwrap().millis().0 + 1..=ROUNDS).rev()));
         assert_eq!(
             [7, 8].map(|key| promises.of_edit(VNODE, ballot(ROUNDS - 1, 1, 0).tag, key).count()),
             [1, 0]

@@ -128,6 +128,7 @@ impl Handler for Parts {
         self.local.answer_batch(ops, answers, |phase| match phase {
             Phase::Prepare => *allows_edits && !buggify("prepare lost", me),
             Phase::Accept => !buggify("accept lost", me),
+            Phase::Guess => *allows_edits && !buggify("prepare lost", me) && !buggify("accept lost", me),
         });
     }
 }

@@ -6,7 +6,7 @@ use crate::{
     evidence::Incident,
     fault::{FaultKind, Quirk, Step},
     history::FIRST_SCRIPTED,
-    scripts::atomic::{ACCEPTS, DECISIONS, FORWARDS, Move, PREPARES},
+    scripts::atomic::{ACCEPTS, DECISIONS, FORWARDS, GUESSES, Move, PREPARES, VERDICTS},
     workload,
 };
 use futures::future::join_all;
@@ -17,6 +17,8 @@ use tokio::time::sleep;
 
 /// The mean time for which messages of rounds get lost.
 const LOSS: Duration = Duration::from_millis(500);
+/// Where they get lost. A place that stands twice is drawn twice as often.
+const PLACES: [&str; 8] = [ACCEPTS, ACCEPTS, DECISIONS, FORWARDS, PREPARES, GUESSES, VERDICTS, VERDICTS];
 
 impl Nemesis {
     /// Has owners lose single messages of rounds, beside all other faults. That leaves edits undecided and makes leaders compete.
@@ -27,7 +29,7 @@ impl Nemesis {
             let key = KeyId(rng.random_range(0..self.world.options.keys));
             let mut nodes = self.world.cluster.nodes_around(key, &mut rng);
             nodes.truncate(rng.random_range(1..=self.world.options.replicas));
-            let place = [ACCEPTS, ACCEPTS, DECISIONS, FORWARDS, PREPARES][rng.random_range(0..5)];
+            let place = PLACES[rng.random_range(0..PLACES.len())];
             let (from, how) = (self.world.journal.now(), hooks::Quirk::Percent(rng.random_range(30..=100)));
             self.world.journal.trace(&format!("{place} at {nodes:?}: {how:?}"));
             nodes.iter().for_each(|node| self.set(*node, place, Some(how)));

@@ -32,7 +32,7 @@ impl Mutant {
 }
 
 /// All of them, by the rule that each breaks.
-pub const MUTANTS: [Mutant; 83] = [
+pub const MUTANTS: [Mutant; 88] = [
     // A quorum is more than half of the owners, asked under the same generations.
     mutant("write_to_one"),
     mutant("read_from_one"),
@@ -117,6 +117,12 @@ pub const MUTANTS: [Mutant; 83] = [
     mutant("inherit_no_promises"),
     // A patch applies only to the version that it was made from.
     mutant("patch_any_base"),
+    // A witness accepts a guess before its leader, and only if it has nothing else to tell. A guess may stand at its witness alone.
+    mutant("witness_any_version"),
+    mutant("witness_any_operation"),
+    mutant("accept_own_guess_first"),
+    mutant("trust_guessed_receipt"),
+    mutant("forget_abandoned_guess"),
     // No region goes back behind what it has shown.
     mutant("late_copy_revives"),
     mutant("unguarded_comparison"),

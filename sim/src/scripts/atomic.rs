@@ -22,6 +22,10 @@ pub const DECISIONS: &str = "decision lost";
 pub const PREPARES: &str = "prepare lost";
 /// Where it loses the `Accept` of another leader.
 pub const ACCEPTS: &str = "accept lost";
+/// Where a witness loses a guess. Where it loses either phase, it refuses guesses.
+pub const GUESSES: &str = "guess lost";
+/// Where it loses its answer to one.
+pub const VERDICTS: &str = "answer to a guess lost";
 const SETTLEMENTS: &str = "settlement lost";
 const ALL: &str = Quirk::SwallowRequests.place();
 
@@ -157,6 +161,33 @@ pub(super) const SCRIPTS: &[(Script, Moves)] = &[
         let filled = (0..8).flat_map(add).collect();
         vec![filled, losing(&[B], ACCEPTS, add(0)), add(7), without_a(Typed(hash, Command::GetAll))]
     }),
+    // A witness accepts a guess before its leader, and only if it has nothing else to tell.
+    (script::<400>("guess-on-a-missed-edit", &["witness_any_version", "accept_own_guess_first"]), || {
+        vec![without_a(COUNT), call(A, COUNT)]
+    }),
+    // The second attempt finds a value, and only B and C keep its receipt. The first one reaches A when that is deleted.
+    (script::<2_000>("guess-after-its-repeat", &["witness_any_operation"]), || {
+        let held_up =
+            [vec![Move::Apply(|owners| slow(owners[A], 900))], begin(B, CREATE), ms(50), prompt(A)].concat();
+        let late = [held_up, answered(), call(C, DELETE), ms(800)].concat();
+        vec![call(A, WRITE), losing(&[A], ACCEPTS, late), call(C, Read)]
+    }),
+    // Only B accepts a guess, and A and C build another edit on its base. Then B repeats the operation, and A is silent.
+    (script::<2_000>("repeat-of-an-outranked-guess", &["trust_guessed_receipt"]), || {
+        let abandoned = losing(&[A], DECISIONS, only_b_witnesses([begin(B, COUNT), ms(50)].concat()));
+        vec![abandoned, losing(&[B], ALL, call(A, Add(2, None))), losing(&[A], ALL, answered())]
+    }),
+    // A push and a pop share a guess that only B accepts. A repeats the pop with C, and finds nothing. Then B repeats the push.
+    (script::<2_000>("repeat-beside-an-abandoned-guess", &["forget_abandoned_guess"]), || {
+        let list = |command| Typed(Collection { kind: Kind::List, width: 8 }, command);
+        let (pop, push) = (list(Command::Pop), list(Command::Add(1)));
+        let held_up =
+            vec![Move::Apply(|owners| slow(owners[B], 20)), Move::Apply(|owners| slow(owners[C], 20))];
+        let queued =
+            [held_up, begin(A, pop), ms(4), begin(B, push), ms(8), begin(A, pop), prompt(C), ms(8)].concat();
+        let abandoned = losing(&[A], DECISIONS, [queued, only_b_witnesses(ms(200))].concat());
+        vec![abandoned, prompt(B), losing(&[A], ALL, [ms(700), call(B, list(Command::GetAll))].concat())]
+    }),
 ];
 
 /// The collection that `moves` keep under their key, if they keep one.
@@ -195,6 +226,11 @@ fn call(via: usize, request: Request) -> Vec<Move> {
 /// A call that B and C serve alone.
 fn without_a(request: Request) -> Vec<Move> {
     losing(&[A], ALL, call(B, request))
+}
+
+/// B accepts guesses, and their leader hears of no witness.
+fn only_b_witnesses(moves: Vec<Move>) -> Vec<Move> {
+    losing(&[B], VERDICTS, losing(&[C], GUESSES, moves))
 }
 
 fn ms(millis: u64) -> Vec<Move> {

@@ -3,7 +3,7 @@
 use super::{Source, Unread, counted, expiry_bytes, tag_bytes};
 use crate::limits;
 use bytes::Bytes;
-use shoal_proto::types::{Promise, ReplicaAnswer, Tag, Version, WriteAnswer};
+use shoal_proto::types::{Promise, Refusal, ReplicaAnswer, Tag, Version, WriteAnswer};
 
 const APART: u8 = 0;
 const ABSTAINS: u8 = 1;
@@ -12,6 +12,7 @@ const HELD: u8 = 3;
 const WRITTEN: u8 = 4;
 const PROMISED: u8 = 5;
 const ACCEPTED: u8 = 6;
+const REFUSED: u8 = 7;
 
 /// The answer to one [`Op`](super::Op).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,6 +34,8 @@ pub enum Answer<'a> {
     Promised(&'a [u8]),
     /// The owner has accepted the edits of a round.
     Accepted,
+    /// The owner has not accepted a guess, and never will.
+    Refused,
 }
 
 /// What an owner holds, apart from the bytes of the value.
@@ -64,6 +67,7 @@ impl<'a> Answer<'a> {
     pub fn to_round(self) -> Option<ReplicaAnswer> {
         match self {
             Self::Accepted => Some(ReplicaAnswer::Accepted),
+            Self::Refused => Some(ReplicaAnswer::Refused(Refusal::LacksBase)),
             Self::Promised(promise) => {
                 let promise = Bytes::copy_from_slice(promise);
                 Source::read::<Promise>(&promise, &promise).map(ReplicaAnswer::Promise)
@@ -88,6 +92,7 @@ impl<'a> Answer<'a> {
             }
             PROMISED => Self::Promised(bytes.0),
             ACCEPTED => Self::Accepted,
+            REFUSED => Self::Refused,
             _ => return None,
         })
     }
@@ -118,6 +123,7 @@ impl AnswersMut {
                 bytes.extend_from_slice(promise);
             }
             Answer::Accepted => bytes.push(ACCEPTED),
+            Answer::Refused => bytes.push(REFUSED),
         });
     }
 

@@ -16,7 +16,7 @@ mod packed;
 
 pub use answer::{Answer, Answers, AnswersMut, Held};
 pub(crate) use op::OpsMut;
-pub use op::{Action, Op, Ops, Phase};
+pub use op::{Action, Guess, Op, Ops, Phase};
 pub use packed::{Packed, Source};
 
 use shoal_membership::{ClusterView, hooks::mutant};

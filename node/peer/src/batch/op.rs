@@ -3,13 +3,15 @@
 use super::{Packed, Source, Unread, counted, expiry_bytes};
 use crate::limits;
 use bytes::Bytes;
-use shoal_proto::types::{Entry, Key, MAX_KEY_BYTES, Tag, UnixMillis, Value, Vnode};
+use shoal_proto::types::{Accept, Entry, Key, MAX_KEY_BYTES, Prepare, Tag, UnixMillis, Value, Vnode};
+use std::sync::Arc;
 
 const READ: u8 = 1;
 const READ_VERSION: u8 = 2;
 const WRITE: u8 = 3;
 const PREPARE: u8 = 4;
 const ACCEPT: u8 = 5;
+const GUESS: u8 = 6;
 
 /// A plain read or write of one key, or a message of one round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,10 +49,23 @@ pub enum Action<'a> {
 /// The kinds of messages of a round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Phase {
-    /// A [`Prepare`](shoal_proto::types::Prepare).
+    /// A [`Prepare`].
     Prepare,
-    /// An [`Accept`](shoal_proto::types::Accept).
+    /// An [`Accept`].
     Accept,
+    /// A [`Guess`].
+    Guess,
+}
+
+/// Both phases of a round for one owner, the *witness*. The leader has run the operations on its own copies.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Guess {
+    /// It has the versions that the leader has read.
+    pub prepare: Prepare,
+    /// What the witness accepts if it holds the same; `None` if the round changes nothing.
+    pub accept: Option<Arc<Accept>>,
+    /// The last round of the vnode that the leader has accepted.
+    pub previous: Option<Tag>,
 }
 
 /// The operations of a batch while more are added.
@@ -86,6 +101,7 @@ impl<'a> Op<'a> {
             WRITE => Action::Write { tag: bytes.tag()??, expires_at: bytes.expiry()?, value: bytes.0 },
             PREPARE => Action::Round(Phase::Prepare, bytes.0),
             ACCEPT => Action::Round(Phase::Accept, bytes.0),
+            GUESS => Action::Round(Phase::Guess, bytes.0),
             _ => return None,
         };
         Some(Self { vnode: Vnode(vnode), fence, key, action })
@@ -108,6 +124,7 @@ impl OpsMut {
                 Action::Write { .. } => WRITE,
                 Action::Round(Phase::Prepare, _) => PREPARE,
                 Action::Round(Phase::Accept, _) => ACCEPT,
+                Action::Round(Phase::Guess, _) => GUESS,
             };
             head[1..3].copy_from_slice(&op.vnode.0.to_le_bytes());
             head[3..11].copy_from_slice(&op.fence.to_le_bytes());

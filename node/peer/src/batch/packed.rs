@@ -3,7 +3,7 @@
 //! A struct is its fields in order. Bytes and lists follow their length, an option follows a flag, and a variant follows its kind.
 
 use super::{
-    Unread,
+    Guess, Unread,
     answer::{read_version, write_version},
     expiry_bytes, tag_bytes,
 };
@@ -136,6 +136,7 @@ structs! {
     Promise { votes, copies, receipts, horizon }
     KeyCopy { version, value, is_evicted, is_accepted }
     Accept { vnode, ballot, entries, patches, receipts, horizon }
+    Guess { prepare, accept, previous }
     Patch { key, base, tag, key_expiry, splices }
     Splice { by_score, place, removed, inserted }
     Receipt { operation, fingerprint, keys, output }

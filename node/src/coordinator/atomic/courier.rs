@@ -1,15 +1,15 @@
 //! Carries the messages of rounds to the owners, and their answers back.
 //!
 //! A message is a few bytes in the owner's next batch. It goes apart, as a request of its own, if it is large, if the owner runs an
-//! older release, or if the owner has more to say than a batch holds.
+//! older release, or if the owner has more to say than a batch holds. A guess travels only in a batch.
 
 use super::{
     leader::{Leader, News},
     round::Message,
 };
 use crate::{
-    limits,
-    replica::{Belief, Done, ReplicaRequest, ReplicaResult, accept_bytes},
+    limits, mutant,
+    replica::{Belief, Done, ReplicaError, ReplicaRequest, ReplicaResult, accept_bytes},
 };
 use shoal_membership::ClusterView;
 use shoal_peer::{
@@ -79,12 +79,22 @@ impl Courier {
         if view.my_index() == Some(owner) {
             return Some(Ok(self.answer_here(fence, &message, now.millis)));
         }
+        if let Message::Guess(guess) = &message
+            && let Some(accept) = &guess.accept
+        {
+            if mutant::active("accept_own_guess_first") {
+                let _ = self.leader.replicas.local.accept(Belief::Fence(fence), accept, now.millis);
+            }
+            // A leader that refused the edits after its witness could not tell whether they take effect.
+            if !self.leader.replicas.local.store.takes_edits(vnode, accept.entries.iter()) {
+                return Some(Ok(ReplicaAnswer::Refused(Refusal::Full)));
+            }
+        }
         let sent = |message| Sent { envelope: envelope.clone(), owner, message };
         let links = self.leader.replicas.peers.links_of(view);
         let link = links.to(owner).map(|lanes| &lanes.operations).filter(|link| link.takes_reads());
         let Some((link, phase)) = link.and_then(|link| Some((link, self.pack(&message)?))) else {
-            self.send_apart(sent(message));
-            return None;
+            return self.send_apart(sent(message)).map(|_| Err(ReplicaError::Unreachable));
         };
         let op = Op { vnode, fence, key: key.as_bytes(), action: Action::Round(phase, &self.packed) };
         let patience = deadline.saturating_duration_since(now.instant);
@@ -106,7 +116,9 @@ impl Courier {
                     self.follow_up(&sent, &outcome);
                     heard.push((sent, outcome));
                 }
-                None => self.send_apart(sent),
+                None => {
+                    heard.extend(self.send_apart(sent).map(|sent| (sent, Err(ReplicaError::Disconnected))))
+                }
             });
         }
     }
@@ -120,6 +132,7 @@ impl Courier {
     fn answer_here(&self, fence: u64, message: &Message, now: UnixMillis) -> ReplicaAnswer {
         let (local, belief) = (&self.leader.replicas.local, Belief::Fence(fence));
         let answer = match message {
+            Message::Guess(_) => Err(Refusal::NotOwner),
             Message::Prepare(prepare) => local.prepare(belief, prepare, now).map(ReplicaAnswer::Promise),
             Message::Accept { whole, .. } => {
                 local.accept(belief, whole, now).map(|()| ReplicaAnswer::Accepted)
@@ -139,6 +152,10 @@ impl Courier {
     fn pack(&mut self, message: &Message) -> Option<Phase> {
         self.packed.clear();
         match message {
+            Message::Guess(guess) => {
+                guess.pack(&mut self.packed);
+                Some(Phase::Guess)
+            }
             Message::Prepare(prepare) => {
                 let bytes: usize = prepare.keys.iter().map(|(key, _)| key.as_bytes().len()).sum();
                 (bytes <= limits::BULK_BYTES).then(|| prepare.pack(&mut self.packed)).map(|()| Phase::Prepare)
@@ -152,8 +169,10 @@ impl Courier {
         }
     }
 
-    fn send_apart(&mut self, sent: Sent) {
+    /// Returns a message that cannot go apart.
+    fn send_apart(&mut self, sent: Sent) -> Option<Sent> {
         let op = match &sent.message {
+            Message::Guess(_) => return Some(sent),
             Message::Prepare(prepare) => ReplicaOp::Prepare(prepare.clone()),
             Message::Accept { whole, patched } => {
                 ReplicaOp::Accept(patched.as_ref().unwrap_or(whole).clone())
@@ -168,6 +187,7 @@ impl Courier {
             owner,
             ReplicaRequest { stamp: view.stamp(vnode), op, deadline, done },
         );
+        None
     }
 
     /// Leaves hints if the owner is out of reach or lags, so that its reads at ONE catch up before anti-entropy does.

@@ -13,8 +13,8 @@ use super::{
     round::{Decided, Failure, Round, Step, Terms, setback},
 };
 use crate::{
-    coordinator::{plan::Plan, regions::writer},
-    mutant,
+    coordinator::{plan::Plan, quorum::Goal, regions::writer},
+    limits, mutant,
     replica::{Belief, ReplicaResult, Replicas},
 };
 use shoal_membership::{
@@ -23,8 +23,10 @@ use shoal_membership::{
 };
 use shoal_peer::batch::fence;
 use shoal_proto::types::{
-    Consistency, Decision, EditBallot, Key, Prepare, Refusal, ReplicaAnswer, Setback, Tag, UnixMillis, Vnode,
+    Consistency, Decision, EditBallot, Key, Prepare, Promise, Refusal, ReplicaAnswer, Setback, Tag,
+    UnixMillis, Vnode,
 };
+use smallvec::SmallVec;
 use std::{
     future::poll_fn,
     mem,
@@ -105,7 +107,7 @@ impl Driver {
                 // An operation takes effect after it has arrived.
                 self.read_clocks();
                 let view = self.leader.replicas.local.cluster.view();
-                batches.drain(..).for_each(|batch| self.begin(batch, &view));
+                batches.drain(..).for_each(|batch| self.begin(batch, &view, true));
             }
             let mut has_paused = false;
             poll_fn(|context| match mem::replace(&mut has_paused, true) {
@@ -227,7 +229,16 @@ impl Driver {
                     }
                 }
                 Step::Run(evidence) => self.run_operations(&mut flight, evidence, now),
+                Step::Retry => {
+                    return self.begin(flight.batch, &self.leader.replicas.local.cluster.view(), false);
+                }
                 Step::End(result) => {
+                    if result.is_err() && flight.round.is_abandoned() {
+                        self.leader
+                            .replicas
+                            .local
+                            .abandon_guess(flight.envelope.vnode, flight.round.terms.ballot.tag);
+                    }
                     return self.ended.push(Ended { count: flight.count, batch: flight.batch, result });
                 }
             }
@@ -245,51 +256,78 @@ impl Driver {
         &mut self.flights[number]
     }
 
-    fn begin(&mut self, mut batch: Batch, view: &Arc<ClusterView>) {
+    fn begin(&mut self, mut batch: Batch, view: &Arc<ClusterView>, may_guess: bool) {
         batch.refuse_late(self.now.instant);
         let names = batch.names();
         let (count, now) = (names.ids.len(), self.elapsed());
-        match self.promise_here(&batch, names, view, now) {
-            Ok((round, envelope)) => self.advance(Box::new(Flight { round, envelope, batch, count }), now),
+        match self.promise_here(&batch, names, view, may_guess, now) {
+            Ok((round, envelope, evidence)) => {
+                let mut flight = Box::new(Flight { round, envelope, batch, count });
+                evidence.into_iter().for_each(|evidence| self.run_operations(&mut flight, evidence, now));
+                self.advance(flight, now);
+            }
             Err(why) => self.ended.push(Ended { batch, count, result: Err(why.into()) }),
         }
     }
 
-    /// Draws a ballot, and gets this owner's promise for it.
+    /// Draws a ballot, and gets this owner's promise for it. A guess comes with the evidence that its operations run on.
     fn promise_here(
         &self,
         batch: &Batch,
         Names { keys, ids }: Names,
         view: &Arc<ClusterView>,
+        may_guess: bool,
         now: Duration,
-    ) -> Result<(Round, Envelope), Setback> {
-        let Leader { replicas, regions, .. } = &*self.leader;
+    ) -> Result<(Round, Envelope, Option<Evidence>), Setback> {
+        let Leader { replicas: Replicas { local, .. }, regions, .. } = &*self.leader;
         let (vnode, waiting) = (batch.vnode, &batch.waiting[..ids.len()]);
         let deadline = waiting.iter().map(|waiting| waiting.deadline).max().ok_or(Setback::Unavailable)?;
         let terms = self.terms(batch, waiting, view, deadline).ok_or(Setback::Unavailable)?;
-        let (ballot, envelope) =
-            (terms.ballot, Envelope { view: view.clone(), vnode, fence: fence(view, vnode), deadline });
+        let envelope = Envelope { view: view.clone(), vnode, fence: fence(view, vnode), deadline };
+        let (ballot, me, belief) = (terms.ballot, terms.me, Belief::Fence(envelope.fence));
         let operations = batch.operations(ids.len());
         let issued = operations.clone().map(|it| it.number.issued).min().unwrap_or_default();
         let unknown = keys.iter().map(|key| (key.clone(), None)).collect();
         let mut prepare = Prepare { vnode, ballot, keys: unknown, operations: ids, issued };
-        let own = replicas.local.prepare(Belief::Fence(envelope.fence), &prepare, self.now.millis);
-        let own = own.inspect_err(|refusal| self.learn(view, vnode, refusal)).map_err(|it| setback(&it))?;
-        // The others need not send what this owner holds.
-        for ((_, known), copy) in prepare.keys.iter_mut().zip(&own.copies) {
-            *known = copy.as_ref().filter(|copy| !copy.is_evicted).map(|copy| copy.version);
-        }
-        let with_writer = |owner: &u16| Some((*owner, writer(view, *owner, regions.get())?));
-        let evidence = Evidence {
+        let repeats: Vec<_> = operations.clone().filter(|it| it.number.is_repeat).cloned().collect();
+        let has_regions = regions.get().is_some();
+        let evidence = |goal, own, writers| Evidence {
             ballot,
             keys,
-            goal: terms.goal.clone(),
-            promises: vec![(terms.me, own)],
-            writers: terms.goal.targets.iter().filter_map(with_writer).collect(),
-            has_regions: regions.get().is_some(),
+            goal,
+            promises: vec![(me, own)],
+            writers,
+            has_regions,
         };
-        let repeats = operations.filter(|it| it.number.is_repeat).cloned().collect();
-        Ok((Round::new(terms, prepare, evidence, repeats, now), envelope))
+
+        let witnesses = terms.witnesses();
+        // A large round would run twice.
+        let is_small = || operations.map(|it| it.program.bytes()).sum::<usize>() <= limits::BULK_BYTES;
+        if may_guess
+            && repeats.is_empty()
+            && !witnesses.is_empty()
+            && is_small()
+            && let Some((own, previous)) = local.begin_guess(belief, &prepare, self.now.millis)
+            && own
+                .copies
+                .iter()
+                .flatten()
+                .flat_map(|it| &it.value)
+                .all(|it| it.as_bytes().len() <= limits::BULK_BYTES)
+        {
+            note_versions(&mut prepare, &own);
+            // The witness makes the same promise, or none.
+            let evidence = evidence(Goal::all(&[me]), own, SmallVec::new());
+            return Ok((Round::guess(terms, prepare, previous, witnesses, now), envelope, Some(evidence)));
+        }
+
+        let own = local.prepare(belief, &prepare, self.now.millis);
+        let own = own.inspect_err(|refusal| self.learn(view, vnode, refusal)).map_err(|it| setback(&it))?;
+        note_versions(&mut prepare, &own);
+        let with_writer = |owner: &u16| Some((*owner, writer(view, *owner, regions.get())?));
+        let evidence =
+            evidence(terms.goal.clone(), own, terms.goal.targets.iter().filter_map(with_writer).collect());
+        Ok((Round::new(terms, prepare, evidence, repeats, now), envelope, None))
     }
 
     /// The terms of a round for `waiting`; `None` unless this node owns their vnode and knows the time.
@@ -401,6 +439,13 @@ impl Driver {
             }
             self.answered.push(batch);
         }
+    }
+}
+
+/// Tells the other owners what the leader holds: they need not send that.
+fn note_versions(prepare: &mut Prepare, own: &Promise) {
+    for ((_, known), copy) in prepare.keys.iter_mut().zip(&own.copies) {
+        *known = copy.as_ref().filter(|copy| !copy.is_evicted).map(|copy| copy.version);
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::{
     coordinator::quorum::Goal,
     mutant,
-    replica::{RIVAL_ROUND, is_large_output},
+    replica::{GUESSED_ROUND, RIVAL_ROUND, is_large_output},
 };
 use shoal_commands::program;
 use shoal_proto::types::{
@@ -120,9 +120,10 @@ impl Evidence {
             if receipt.fingerprint != program.fingerprint() {
                 return Some(Decision::Failed { why: Setback::Reused, maybe: false });
             }
-            // A leader accepts its round before it sends it.
+            // A leader accepts its round before it sends it, unless that is a guess.
+            let has_leader = !self.may_be_guess(*ballot, number) || mutant::active("trust_guessed_receipt");
             let is_decided = self.goal.is_met(|owner| {
-                self.writers.contains(&(owner, ballot.writer()))
+                (has_leader && self.writers.contains(&(owner, ballot.writer())))
                     || receipts_of(owner).any(|(other, _)| other == ballot)
             });
             // This round decides the edits that it builds on.
@@ -149,13 +150,22 @@ impl Evidence {
         (is_in_effect || (is_known && !self.goal.is_first_met(has_none))).then_some(UNKNOWN)
     }
 
-    /// Whether another leader may have run the operation. A silent owner may then hold an edit of it, which only a later edit
-    /// outranks.
+    /// Whether another leader or an abandoned guess may have run the operation. A silent owner may then hold an edit of it, which
+    /// only a later edit outranks.
     pub(super) fn is_contested(&self, number: OperationNumber) -> bool {
         let is_rival = |(ballot, receipt): &(Tag, Arc<Receipt>)| {
             receipt.operation == RIVAL_ROUND && ballot.millis() >= number.issued
         };
         self.receipts().any(is_rival) && !mutant::active("overlook_rival_round")
+    }
+
+    /// Whether all owners with this receipt may have it from a guess.
+    fn may_be_guess(&self, ballot: Tag, number: OperationNumber) -> bool {
+        self.promises.iter().all(|(_, promise)| {
+            let has =
+                |operation| promise.receipts.iter().any(|it| (it.0, it.1.operation) == (ballot, operation));
+            !has(number.id) || has(GUESSED_ROUND)
+        })
     }
 
     fn has_large_output_beside(&self, number: OperationNumber) -> bool {

@@ -1,5 +1,10 @@
 //! Pure: one round of edits at its leader: prepare, run the operations, accept.
 //!
+//! ```text
+//! two phases:  Prepare -> Run -> (Spread) -> Accept
+//! a guess:                Run -> Guess    -> Accept, which has its quorum once the leader has accepted
+//! ```
+//!
 //! The driver takes [steps](Round::next) until there is none, and again after each answer and at [`Round::wake`]. Times count from
 //! the start of the driver.
 
@@ -10,12 +15,14 @@ use super::{
 use crate::{
     coordinator::quorum::Goal,
     limits, mutant,
-    replica::{ReplicaResult, accept_bytes},
+    replica::{ReplicaError, ReplicaResult, accept_bytes},
 };
 use shoal_commands::effect::Effect;
 use shoal_membership::hooks::sometimes;
+use shoal_peer::batch::Guess;
 use shoal_proto::types::{
-    Accept, Decision, EditBallot, Entry, Key, Owners, Patch, Prepare, Refusal, ReplicaAnswer, Setback, Vnode,
+    Accept, Decision, EditBallot, Entry, Key, Owners, Patch, Prepare, Refusal, ReplicaAnswer, Setback, Tag,
+    Vnode,
 };
 use std::{mem, sync::Arc, time::Duration};
 
@@ -43,6 +50,7 @@ pub(super) struct Terms {
 #[derive(Debug, Clone)]
 pub(super) enum Message {
     Prepare(Arc<Prepare>),
+    Guess(Arc<Guess>),
     /// With `patched`, that travels in the place of the whole.
     Accept {
         whole: Arc<Accept>,
@@ -57,6 +65,8 @@ pub(super) enum Step {
     Send(u16, Message),
     /// It runs the operations, and gives the result to [`Round::propose`].
     Run(Evidence),
+    /// It begins a round in two phases for the same operations. No owner has accepted the guess, and none will.
+    Retry,
     /// It answers the operations.
     End(Result<Decided, Failure>),
 }
@@ -90,17 +100,22 @@ pub(super) struct Round {
     /// It holds once the last phase has its quorum.
     decided: Decided,
     has_edited: bool,
+    is_guess: bool,
 }
 
 #[derive(Debug)]
 enum Stage {
     Prepare(Arc<Prepare>, Evidence),
-    Run,
+    /// It has the question of a guess, and the last round that the leader has accepted.
+    Run(Option<(Prepare, Option<Tag>)>),
+    /// It has the edits with patches, if it has any.
+    Guess(Arc<Guess>),
     /// Owners store plain writes that the edits build on. The patches wait for the edits.
     Spread(Arc<Accept>, Vec<Patch>),
     /// The edits, and the same with patches.
     Accept(Arc<Accept>, Option<Arc<Accept>>),
     Over(Result<(), Setback>),
+    Retry,
 }
 
 /// Where the owners stand in one phase.
@@ -139,10 +154,36 @@ impl Round {
         phase.unasked.retain(|owner| *owner != terms.me);
         phase.unasked.sort_by_key(|owner| !terms.origins.contains(owner));
         let stage = Stage::Prepare(Arc::new(prepare), evidence);
-        Self { terms, repeats, stage, phase, decided: Decided::default(), has_edited: false }
+        Self { terms, repeats, stage, phase, decided: Decided::default(), has_edited: false, is_guess: false }
     }
 
-    /// What to do now. Nothing follows [`Step::End`].
+    /// A guess, which waits for what the operations [make](Self::propose) of the leader's own promise. It asks the `witnesses` in order.
+    pub(super) fn guess(
+        terms: Terms,
+        prepare: Prepare,
+        previous: Option<Tag>,
+        witnesses: Owners,
+        now: Duration,
+    ) -> Self {
+        let (stage, phase) =
+            (Stage::Run(Some((prepare, previous))), Phase { unasked: witnesses, ..Phase::new(&terms, now) });
+        Self {
+            terms,
+            repeats: Vec::new(),
+            stage,
+            phase,
+            decided: Decided::default(),
+            has_edited: false,
+            is_guess: true,
+        }
+    }
+
+    /// Whether it has failed as a guess that a witness may hold and the leader does not.
+    pub(super) fn is_abandoned(&self) -> bool {
+        self.is_guess && self.has_edited && !self.phase.accepted.contains(&self.terms.me)
+    }
+
+    /// What to do now. Nothing follows [`Step::Retry`] and [`Step::End`].
     pub(super) fn next(&mut self, now: Duration) -> Option<Step> {
         if now >= self.phase.wake {
             self.phase.is_silent = true;
@@ -150,7 +191,9 @@ impl Round {
         }
         match &self.stage {
             Stage::Prepare(..) => self.prepare(now),
-            Stage::Run => None,
+            Stage::Run(_) => None,
+            Stage::Guess(_) => self.ask_witnesses(now),
+            Stage::Retry => Some(Step::Retry),
             Stage::Spread(..) | Stage::Accept(..) => self.accept(now),
             Stage::Over(result) => Some(self.end(*result)),
         }
@@ -158,7 +201,7 @@ impl Round {
 
     /// When it has a step although nobody answers.
     pub(super) fn wake(&self) -> Option<Duration> {
-        (!matches!(self.stage, Stage::Run)).then_some(self.phase.wake)
+        (!matches!(self.stage, Stage::Run(_))).then_some(self.phase.wake)
     }
 
     /// Whether `message` belongs to the present phase, and `owner` has not answered it.
@@ -166,6 +209,7 @@ impl Round {
         self.phase.awaited.contains(&owner)
             && match (&self.stage, message) {
                 (Stage::Prepare(asked, _), Message::Prepare(prepare)) => Arc::ptr_eq(asked, prepare),
+                (Stage::Guess(asked), Message::Guess(guess)) => Arc::ptr_eq(asked, guess),
                 (Stage::Spread(asked, _) | Stage::Accept(asked, _), Message::Accept { whole, .. }) => {
                     Arc::ptr_eq(asked, whole)
                 }
@@ -192,6 +236,10 @@ impl Round {
                 evidence.promises.push((owner, promise));
             }
             (Ok(ReplicaAnswer::Accepted), _) => phase.accepted.push(owner),
+            // The next witness most likely holds the same.
+            (Ok(ReplicaAnswer::Refused(_)), Stage::Guess(_)) => phase.unasked.clear(),
+            (Err(ReplicaError::Unreachable | ReplicaError::Overloaded), _) => {}
+            (_, Stage::Guess(guess)) => self.has_edited |= guess.accept.is_some(),
             (Ok(ReplicaAnswer::Refused(refusal)), stage) if owner == terms.me => {
                 *stage = Stage::Over(Err(setback(&refusal)));
             }
@@ -215,6 +263,18 @@ impl Round {
         let has_edits = !edits.is_empty() || !receipts.is_empty();
         let edits = has_edits.then(|| Arc::new(Accept { receipts, horizon, ..self.terms.accept(edits) }));
         self.decided = Decided { edits, decisions, effects };
+        if let Stage::Run(Some((prepare, previous))) = mem::replace(&mut self.stage, Stage::Retry) {
+            let accept = self
+                .decided
+                .edits
+                .as_ref()
+                .map(|edits| patched(edits, patches).unwrap_or_else(|| edits.clone()));
+            if bases.is_empty() && accept.as_deref().map_or(0, accept_bytes) <= limits::BULK_BYTES {
+                self.stage = Stage::Guess(Arc::new(Guess { prepare, accept, previous }));
+                (self.phase.is_silent, self.phase.wake) = (false, self.terms.wake(now));
+            }
+            return;
+        }
         if bases.is_empty() {
             return self.offer_edits(patches, now);
         }
@@ -251,8 +311,44 @@ impl Round {
         if phase.waits_for(now, |owner| is_in_doubt || terms.origins.contains(owner)) {
             return None;
         }
-        let Stage::Prepare(_, evidence) = mem::replace(&mut self.stage, Stage::Run) else { return None };
+        let Stage::Prepare(_, evidence) = mem::replace(&mut self.stage, Stage::Run(None)) else {
+            return None;
+        };
         Some(Step::Run(evidence))
+    }
+
+    /// Asks one witness and those that are origins, and another when these fail or are silent. One that accepts completes a quorum.
+    fn ask_witnesses(&mut self, now: Duration) -> Option<Step> {
+        let Self { terms, phase, stage: Stage::Guess(guess), .. } = self else { return None };
+        let has_witness = !phase.accepted.is_empty();
+        let asks_more = !has_witness && (phase.awaited.is_empty() || phase.is_silent);
+        if let Some(owner) = phase.ask_if(|owner| asks_more || terms.origins.contains(&owner)) {
+            return Some(Step::Send(owner, Message::Guess(guess.clone())));
+        }
+        if has_witness && phase.waits_for(now, |owner| terms.origins.contains(owner)) {
+            return None;
+        }
+        if has_witness {
+            let (accepted, patched) = (mem::take(&mut phase.accepted), guess.accept.clone());
+            self.phase = Phase { accepted, ..Phase::new(terms, now) };
+            self.phase.unasked.retain(|owner| !self.phase.accepted.contains(owner));
+            self.stage =
+                self.decided.edits.clone().map_or(Stage::Over(Ok(())), |edits| Stage::Accept(edits, patched));
+            self.has_edited = self.decided.edits.is_some();
+            return self.next(now);
+        }
+        // Where all living owners are silent, two phases would fare no better.
+        let may_come =
+            !phase.is_silent || phase.awaited.len() + terms.dead.len() + 1 >= terms.goal.targets.len();
+        if !phase.awaited.is_empty() && may_come && now < terms.deadline {
+            return None;
+        }
+        self.has_edited |= guess.accept.is_some() && !phase.awaited.is_empty();
+        Some(match (now < terms.deadline, self.has_edited) {
+            (true, false) => Step::Retry,
+            (true, true) => self.end(Err(Setback::Interrupted)),
+            (false, _) => self.end(Err(Setback::Unavailable)),
+        })
     }
 
     /// Has the leader accept, then all other owners, and waits for a quorum.
@@ -296,6 +392,18 @@ impl Round {
 }
 
 impl Terms {
+    /// The living owners that make a quorum with the leader, the origins first. The others follow the leader in the order of members,
+    /// so that most guesses of a turn share a message.
+    pub(super) fn witnesses(&self) -> Owners {
+        let Self { goal, me, .. } = self;
+        let completes = |other: &u16| other != me && goal.is_met(|owner| owner == *me || owner == *other);
+        let living = goal.targets.iter().copied().filter(|owner| !self.dead.contains(owner));
+        let mut witnesses: Owners =
+            living.filter(|owner| goal.quorums.len() == 1 && completes(owner)).collect();
+        witnesses.sort_unstable_by_key(|owner| (!self.origins.contains(owner), owner.wrapping_sub(*me)));
+        witnesses
+    }
+
     fn wake(&self, now: Duration) -> Duration {
         self.deadline.min(now + self.patience)
     }

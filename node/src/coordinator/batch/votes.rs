@@ -79,7 +79,7 @@ impl Votes {
                 self.evicted = self.evicted.max(evicted);
                 None
             }
-            Answer::Apart | Answer::Written(_) | Answer::Promised(_) | Answer::Accepted => {
+            Answer::Apart | Answer::Written(_) | Answer::Promised(_) | Answer::Accepted | Answer::Refused => {
                 self.is_unusual = true;
                 return false;
             }

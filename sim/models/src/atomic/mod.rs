@@ -11,6 +11,7 @@
 //! The model leaves out eviction, flushes, changes of expiry and operations on several keys. It takes for granted that owners
 //! agree on what they drop, and on who they are: see [`watermark`](crate::watermark) and [`handover`](crate::handover).
 
+mod guess;
 pub mod history;
 pub mod operation;
 mod owner;

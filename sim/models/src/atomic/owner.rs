@@ -60,8 +60,8 @@ impl World {
     /// An edit comes as a hint, at any time after its leader has stored it.
     pub(super) fn hint(&self, state: &mut State, attempt: usize, to: usize) -> Option<()> {
         let Run { edit, phase, acknowledged, .. } = state.runs[attempt];
-        let edit =
-            edit.filter(|edit| phase != Phase::Spreads && acknowledged != 0 && !state.is_confirmed(*edit))?;
+        let is_stored = phase != Phase::Spreads && has(acknowledged, self.scenario.attempts[attempt].leader);
+        let edit = edit.filter(|edit| is_stored && !state.is_confirmed(*edit))?;
         let may_be_deleted = state.owners[to].held.tag == 0 && edit.tag <= state.confirmed;
         require(!may_be_deleted || !self.rule.has(Sentence::RefuseLateHints))?;
         self.admit(state, to, state.owners[to].epoch).map(|owner| owner.copy(edit))

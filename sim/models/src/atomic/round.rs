@@ -22,7 +22,7 @@ impl World {
     }
 
     /// All attempts at the operation of `attempt`.
-    fn attempts_like(&self, attempt: usize) -> impl Iterator<Item = usize> {
+    pub(super) fn attempts_like(&self, attempt: usize) -> impl Iterator<Item = usize> {
         (0..self.scenario.attempts.len())
             .filter(move |other| self.operation(*other) == self.operation(attempt))
     }
@@ -90,7 +90,14 @@ impl World {
     }
 
     /// Runs an atomic operation on `base`, and puts its answer, its edit and its receipts into `next`.
-    fn run(&self, state: &mut State, attempt: usize, base: Version, is_undecided: bool, next: &mut Run) {
+    pub(super) fn run(
+        &self,
+        state: &mut State,
+        attempt: usize,
+        base: Version,
+        is_undecided: bool,
+        next: &mut Run,
+    ) {
         let (Attempt { kind, leader, repeats }, run) = (self.scenario.attempts[attempt], state.runs[attempt]);
         let (mut value, mut is_contested) = (base.value, false);
         match self.fate(state, attempt, base) {
@@ -131,8 +138,11 @@ impl World {
         }
         for ballot in 1..=ATTEMPTS as Ballot {
             let holders = run.who(|owner| owner.receipts[usize::from(ballot)] & its != 0);
-            // A leader accepts its round before it sends it.
-            let leader = self.scenario.attempts.get(usize::from(ballot) - 1).map_or(0, |it| only(it.leader));
+            // A leader accepts its round before it sends it, unless that is a guess.
+            let witnesses = run.who(|owner| has(owner.witnessed, usize::from(ballot) - 1));
+            let is_sent = holders & !witnesses != 0 || !self.rule.has(Sentence::GuessesProveNothing);
+            let round = self.scenario.attempts.get(usize::from(ballot) - 1).filter(|_| is_sent);
+            let leader = round.map_or(0, |it| only(it.leader));
             let is_decided = self.is_quorum(attempt, run.epoch, holders | leader)
                 || !self.rule.has(Sentence::DecidedReceipts);
             if holders != 0 && (is_decided || ballot == base.ballot) {
@@ -174,8 +184,15 @@ impl World {
     pub(super) fn accept(&self, state: &mut State, attempt: usize, node: usize) -> Option<()> {
         let (leader, run) = (self.scenario.attempts[attempt].leader, state.runs[attempt]);
         require(run.has_second_phase() && run.phase != Phase::Spreads)?;
-        require(run.edit.is_none_or(|edit| !state.is_confirmed(edit)))?;
+        require(run.phase != Phase::Guesses || (node == leader && !self.rule.has(Sentence::WitnessFirst)))?;
         require(node == leader || has(run.acknowledged, leader))?;
+        self.store(state, attempt, node)
+    }
+
+    /// An owner takes the second phase.
+    pub(super) fn store(&self, state: &mut State, attempt: usize, node: usize) -> Option<()> {
+        let run = state.runs[attempt];
+        require(run.edit.is_none_or(|edit| !state.is_confirmed(edit)))?;
         let owner = self.admit(state, node, run.epoch)?;
         self.promise(owner, attempt as Ballot + 1, run.floor)?;
         run.edit.into_iter().for_each(|edit| owner.keep(edit));
@@ -200,7 +217,7 @@ impl World {
         Some(())
     }
 
-    fn is_quorum(&self, attempt: usize, epoch: u8, nodes: Nodes) -> bool {
+    pub(super) fn is_quorum(&self, attempt: usize, epoch: u8, nodes: Nodes) -> bool {
         let needs_both =
             self.rule.has(Sentence::BothQuorums) || !self.scenario.attempts[attempt].kind.is_atomic();
         if needs_both { self.owners(epoch).is_held(nodes) } else { self.owners(epoch).is_heard(nodes) }

@@ -41,11 +41,19 @@ pub enum Sentence {
     RepeatsEdit,
     /// A repeat leaves a receipt, even if it changes nothing.
     RepeatsLeaveReceipts,
+    /// A witness accepts a guess only if it holds the version that the leader has read.
+    SameVersion,
+    /// It accepts none if it has a receipt of the operation, or may have lost one.
+    NoReceipt,
+    /// The leader accepts its guess only after a witness.
+    WitnessFirst,
+    /// A receipt from a guess does not prove that the leader has accepted it.
+    GuessesProveNothing,
 }
 
 impl Sentence {
     /// All of them.
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 23] = [
         Self::KeepsTag,
         Self::Promise,
         Self::SpreadBase,
@@ -65,7 +73,15 @@ impl Sentence {
         Self::Horizon,
         Self::RepeatsEdit,
         Self::RepeatsLeaveReceipts,
+        Self::SameVersion,
+        Self::NoReceipt,
+        Self::WitnessFirst,
+        Self::GuessesProveNothing,
     ];
+
+    pub(super) fn is_about_guesses(self) -> bool {
+        matches!(self, Self::SameVersion | Self::NoReceipt | Self::WitnessFirst | Self::GuessesProveNothing)
+    }
 }
 
 /// The rule, whole or without a sentence.

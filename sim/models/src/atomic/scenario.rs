@@ -136,9 +136,14 @@ pub(super) const REPEATED_LOCK_AND_RELEASE: Scenario = Scenario {
     attempts: &[at(0, Take), at(0, SetIfNone), again(1, 1, SetIfNone)],
     ..CALM
 };
+pub(super) const REPEAT_AT_ONE_LEADER: Scenario = Scenario {
+    name: "a leader repeats its own guess",
+    attempts: &[at(0, Add), again(0, 0, Add), at(1, Add)],
+    ..CALM
+};
 
 /// Scenarios that are small enough to explore.
-pub const ALL: [Scenario; 19] = [
+pub const ALL: [Scenario; 20] = [
     LOCK_AND_WRITE,
     TWO_LEADERS,
     EDIT_AND_WRITE,
@@ -158,6 +163,7 @@ pub const ALL: [Scenario; 19] = [
     REPEAT_AND_RESTART,
     REPEATED_LOCK,
     REPEATED_LOCK_AND_RELEASE,
+    REPEAT_AT_ONE_LEADER,
 ];
 
 const STORM: Scenario = Scenario { name: "everything at once", copies: true, settles: true, ..CALM };

@@ -46,6 +46,8 @@ pub struct Owner {
     pub copied: Ballot,
     /// By the ballot that it has accepted them under.
     pub receipts: [Receipts; ATTEMPTS + 1],
+    /// The attempts that it has accepted as a witness.
+    pub(super) witnessed: Receipts,
     /// Receipts up to this ballot may be missing.
     pub horizon: Ballot,
     /// The time of expiry has come by its clock.
@@ -78,6 +80,8 @@ pub enum Phase {
     Waits,
     /// It asks what owners hold.
     Prepares,
+    /// It has run its operation on the leader's own copy, and looks for a witness.
+    Guesses,
     /// It sends a plain write.
     Spreads,
     /// It sends its edit.
@@ -99,6 +103,8 @@ pub struct Run {
     pub heard: [Option<Owner>; NODES],
     /// The plain write that it spreads.
     pub base: Option<Version>,
+    /// What its leader held, if it is a guess.
+    pub(super) read: Option<Version>,
     /// Its edit.
     pub edit: Option<Version>,
     /// The receipts that go with the edit, or alone.

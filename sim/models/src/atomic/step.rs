@@ -4,7 +4,7 @@ use super::{
     history::{Seen, Told, explains},
     operation::{FIRST, Kind, Value},
     quorum::{NEWCOMER, Nodes, Owners, has, may_change, only},
-    rule::Rule,
+    rule::{Rule, Sentence},
     scenario::Scenario,
     state::{NODES, Owner, State, Version},
 };
@@ -21,6 +21,10 @@ pub enum Step {
     Ask(usize, usize),
     /// Its leader has enough answers.
     Propose(usize),
+    /// Its leader runs it on its own copy.
+    Guess(usize),
+    /// An owner takes both phases of its guess.
+    Witness(usize, usize),
     /// Its plain write reaches an owner.
     Spread(usize, usize),
     /// Its edit reaches an owner.
@@ -110,11 +114,15 @@ impl Model for World {
     fn steps(&self) -> Vec<Step> {
         let Scenario { attempts, copies, settles, drops_receipts, restarts, replaces, .. } = self.scenario;
         let nodes = 0..if replaces { NODES } else { NEWCOMER };
+        // Guesses only lengthen the search for what goes wrong without a sentence on two phases.
+        let guesses = self.rule.without.is_none_or(Sentence::is_about_guesses);
         let mut steps =
             vec![(Step::Confirm, settles), (Step::Restart, restarts.is_some()), (Step::Change, replaces)];
         for (attempt, kind) in attempts.iter().map(|attempt| attempt.kind).enumerate() {
             steps.extend([Step::Begin, Step::Propose, Step::Answer].map(|step| (step(attempt), true)));
+            steps.push((Step::Guess(attempt), guesses && kind.is_atomic()));
             for node in nodes.clone() {
+                steps.push((Step::Witness(attempt, node), kind.is_atomic()));
                 steps.extend([Step::Ask, Step::Spread, Step::Accept].map(|step| (step(attempt, node), true)));
                 steps.extend([
                     (Step::Hint(attempt, node), copies),
@@ -139,6 +147,8 @@ impl Model for World {
             Step::Begin(attempt) => self.begin(next, attempt),
             Step::Ask(attempt, node) => self.ask(next, attempt, node),
             Step::Propose(attempt) => self.propose(next, attempt),
+            Step::Guess(attempt) => self.guess(next, attempt),
+            Step::Witness(attempt, node) => self.witness(next, attempt, node),
             Step::Spread(attempt, node) => self.spread(next, attempt, node),
             Step::Accept(attempt, node) => self.accept(next, attempt, node),
             Step::Hint(attempt, node) => self.hint(next, attempt, node),

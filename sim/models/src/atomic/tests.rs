@@ -52,6 +52,10 @@ const NEEDED: [(Sentence, Scenario); Sentence::ALL.len()] = [
     (Sentence::Horizon, scenario::REPEAT_FORGOTTEN),
     (Sentence::RepeatsEdit, scenario::REPEATED_LOCK_AND_RELEASE),
     (Sentence::RepeatsLeaveReceipts, scenario::REPEATED_LOCK),
+    (Sentence::SameVersion, scenario::TWO_LEADERS),
+    (Sentence::NoReceipt, scenario::REPEATED_LOCK),
+    (Sentence::WitnessFirst, scenario::TWO_LEADERS),
+    (Sentence::GuessesProveNothing, scenario::REPEAT_BESIDE),
 ];
 
 #[test]

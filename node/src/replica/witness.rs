@@ -1,0 +1,89 @@
+//! This node's part in a guess: a round whose leader has run the operations on its own copies, and asks one owner for both phases.
+
+use super::{Belief, LocalReplica, acceptor::keys};
+use crate::{limits, mutant};
+use shoal_membership::ClusterView;
+use shoal_peer::batch::{Answer, Guess};
+use shoal_proto::types::{EditBallot, KeyCopy, Prepare, Promise, Refusal, Tag, UnixMillis, Vnode};
+
+impl LocalReplica {
+    /// Promises the ballot of a round that this node leads. Returns the promise and the last round that this node has accepted, if
+    /// the round may be a guess.
+    pub(crate) fn begin_guess(
+        &self,
+        belief: Belief<'_>,
+        prepare: &Prepare,
+        now: UnixMillis,
+    ) -> Option<(Promise, Option<Tag>)> {
+        let _agreeing = self.agreeing.lock();
+        let named = prepare.keys.iter().map(|(key, _)| key);
+        let view = self.admit_round(belief, prepare.vnode, prepare.ballot, named).ok()?;
+        let mut room = limits::ATOMIC_BYTES;
+        let copies: Vec<_> = self.copies(&view, prepare, now, &mut room).collect();
+        let promises = self.promises.lock();
+        let is_calm =
+            self.votes(prepare.vnode) && copies.iter().all(is_calm) && promises.lacks_receipts(prepare);
+        let promise = || Promise { votes: true, copies, ..Promise::default() };
+        is_calm.then(|| (promise(), promises.last_accepted(prepare.vnode)))
+    }
+
+    /// This node has sent a guess that it will not accept. A witness may hold its edits.
+    pub(crate) fn abandon_guess(&self, vnode: Vnode, ballot: Tag) {
+        if !mutant::active("forget_abandoned_guess") {
+            self.promises.lock().note_rival(vnode, ballot);
+        }
+    }
+
+    /// Accepts a guess if this owner's promise would have told its leader nothing new.
+    pub(super) fn witness(&self, belief: Belief<'_>, guess: &Guess, now: UnixMillis) -> Answer<'static> {
+        let Guess { ref prepare, ref accept, previous } = *guess;
+        let Prepare { vnode, ballot, .. } = *prepare;
+        let _agreeing = self.agreeing.lock();
+        // The leader runs the operations of a refused guess again, so a second copy of it must not be accepted.
+        let is_first = self.promises.lock().promised(vnode).is_none_or(|promised| promised.tag < ballot.tag);
+        if !is_first && !mutant::active("break_promises") {
+            return Answer::Refused;
+        }
+        let view = self.admit_round(belief, vnode, ballot, prepare.keys.iter().map(|(key, _)| key));
+        let Some(view) = view.ok().filter(|view| self.agrees(view, prepare, now)) else {
+            return self.refuse_guess(guess);
+        };
+        let Some(accept) = accept else { return Answer::Accepted };
+        let is_read = |key| prepare.keys.binary_search_by(|(other, _)| other.cmp(key)).is_ok();
+        if (accept.vnode, accept.ballot) != (vnode, ballot) || !keys(accept).all(is_read) {
+            return Answer::Refused;
+        }
+        match self.store_round(&view, accept, now) {
+            Ok(()) => {
+                self.promises.lock().note_guess(vnode, ballot.tag, previous);
+                Answer::Accepted
+            }
+            Err(Refusal::LacksBase) => Answer::Refused,
+            Err(Refusal::Full | Refusal::Invalid(_)) if keys(accept).count() == 1 => Answer::Refused,
+            // Some edits may stand.
+            Err(_) => Answer::Apart,
+        }
+    }
+
+    /// Refuses a guess for good.
+    pub(super) fn refuse_guess(&self, Guess { prepare, .. }: &Guess) -> Answer<'static> {
+        self.learn_promise(prepare.vnode, EditBallot { floor: None, ..prepare.ballot });
+        Answer::Refused
+    }
+
+    /// Whether this owner holds the versions that the leader has read, and has nothing else to tell.
+    fn agrees(&self, view: &ClusterView, prepare: &Prepare, now: UnixMillis) -> bool {
+        let mut room = 0;
+        let mut copies = self.copies(view, prepare, now, &mut room).zip(&prepare.keys);
+        let has_versions =
+            copies.all(|(copy, (_, read))| is_calm(&copy) && copy.map(|copy| copy.version) == *read);
+        self.votes(prepare.vnode)
+            && (has_versions || mutant::active("witness_any_version"))
+            && (self.promises.lock().lacks_receipts(prepare) || mutant::active("witness_any_operation"))
+    }
+}
+
+/// Whether two such copies prove that the version is on a quorum.
+fn is_calm(copy: &Option<KeyCopy>) -> bool {
+    copy.as_ref().is_none_or(|it| !it.is_evicted && (it.is_accepted || it.version.local_ballot().is_none()))
+}
