@@ -57,6 +57,12 @@ impl<'a> Search<'a> {
         Self { coordinator, key, level, pauses: Pauses::new(Instant::now(), deadline) }
     }
 
+    /// The same for a request that `began` earlier.
+    pub(super) fn since(mut self, began: Instant) -> Self {
+        self.pauses.began = began;
+        self
+    }
+
     /// The next attempt, by what is known now.
     pub(super) fn attempt(&self) -> Result<Attempt<'a>, CoordinatorError> {
         let Pauses { began, deadline, .. } = self.pauses;

@@ -3,7 +3,7 @@
 //! A coordinator hands an operation and a [`Done`] to [`Replicas::submit`] and never learns whether the copy is here or
 //! elsewhere. Plain reads and writes travel in batches instead, which `batch` answers. `local` serves operations over the store,
 //! `flush` and `listing` what is about all keys, `rounds` that by which owners come to agree; `acceptor` and `witness` take part in
-//! rounds of edits and remember them in `promises` and `outputs`; `sole_owner` edits without a round; `ledger` votes on
+//! rounds of edits and remember them in `promises`, `receipt_log` and `outputs`; `sole_owner` edits without a round; `ledger` votes on
 //! ring records. `peers` keeps the links of [`shoal_peer`] to other nodes, and `server` answers theirs. `digests` and `plain_writes`
 //! answer the batches of older releases.
 
@@ -21,6 +21,7 @@ mod peers;
 mod plain_writes;
 mod promises;
 mod query;
+mod receipt_log;
 mod regions;
 mod rounds;
 mod server;

@@ -27,10 +27,10 @@ pub(crate) struct ReceiptRoom {
 }
 
 impl LargeOutputs {
-    /// Keeps the output of `receipt` if it is large. Returns the rest.
-    pub(super) fn keep(&mut self, ballot: Tag, receipt: &Arc<Receipt>) -> Arc<Receipt> {
+    /// Keeps the output of `receipt` if it is large, and then returns the rest.
+    pub(super) fn keep(&mut self, ballot: Tag, receipt: &Arc<Receipt>) -> Option<Arc<Receipt>> {
         if !receipt.output.as_ref().is_some_and(is_large_output) {
-            return receipt.clone();
+            return None;
         }
         let kept = self.leaders.entry(ballot.writer()).or_default();
         if kept.receipts.insert((ballot, receipt.operation), receipt.clone()).is_none() {
@@ -41,7 +41,7 @@ impl LargeOutputs {
         {
             largest.drop_oldest();
         }
-        bare(receipt)
+        Some(bare(receipt))
     }
 
     /// `receipt` with its output, if that is still kept.
@@ -136,7 +136,7 @@ mod tests {
     #[test]
     fn the_last_outputs_of_a_silent_leader_outlast_the_traffic_of_others_until_they_expire() {
         let (mut outputs, large) = (LargeOutputs::default(), receipt(&vec![0; 1 << 20].into()));
-        let bare = outputs.keep(ballot(1, 1), &large);
+        let bare = outputs.keep(ballot(1, 1), &large).unwrap();
         assert_eq!(bare.output, None);
         for round in 2..1_000 {
             outputs.keep(ballot(round, 2), &large);

@@ -52,6 +52,14 @@ struct Peer {
 }
 
 impl Lanes {
+    /// Gives `request` to the link that it belongs on.
+    pub(crate) fn submit(&self, request: ReplicaRequest) {
+        let bulky = is_background(&request.op)
+            || payload_bytes(&request.op) > limits::BULK_BYTES
+            || self.bulk.writes().precede(&request.op);
+        if bulky { self.bulk.submit(request) } else { self.operations.submit(request) }
+    }
+
     /// Whether a write of `key` is under way on the bulk stream. A batch would overtake it.
     #[inline]
     pub(crate) fn has_large_write(&self, key: &[u8]) -> bool {
@@ -126,10 +134,7 @@ impl Peers {
         let Some(Peer { lanes, .. }) = peers.get(target) else {
             return request.done.call(Err(ReplicaError::Unreachable));
         };
-        let bulky = is_background(&request.op)
-            || payload_bytes(&request.op) > limits::BULK_BYTES
-            || lanes.bulk.writes().precede(&request.op);
-        if bulky { lanes.bulk.submit(request) } else { lanes.operations.submit(request) }
+        lanes.submit(request);
     }
 
     /// Waits until the living peers have answered the writes of users that they were sent so far, at most for `patience`. `None`

@@ -1,7 +1,10 @@
 //! Pure: what an owner remembers of the rounds of edits that it took part in.
 
-use super::outputs::{LargeOutputs, ReceiptRoom};
-use crate::{limits, mutant};
+use super::{
+    outputs::{LargeOutputs, ReceiptRoom},
+    receipt_log::{Place, ReceiptLog},
+};
+use crate::mutant;
 use shoal_proto::types::{
     Accept, EditBallot, OperationNumber, Prepare, Promise, Receipt, Tag, UnixMillis, Vnode,
 };
@@ -21,9 +24,7 @@ pub(crate) const GUESSED_ROUND: u128 = u128::MAX - 1;
 pub struct Promises {
     /// By number; it grows as needed.
     vnodes: Vec<Option<Box<VnodePromises>>>,
-    /// The vnode of every receipt, the oldest first.
-    order: VecDeque<Vnode>,
-    bytes: usize,
+    log: ReceiptLog,
     large_outputs: LargeOutputs,
 }
 
@@ -42,8 +43,10 @@ struct VnodePromises {
     copied: Option<Tag>,
     /// Receipts up to this ballot may be missing.
     horizon: Option<Tag>,
+    /// The ballot of the last receipt.
+    accepted: Option<Tag>,
     /// Ascending by the ballot that they were accepted under.
-    receipts: VecDeque<(Tag, Arc<Receipt>)>,
+    receipts: VecDeque<Place>,
 }
 
 impl Promises {
@@ -89,7 +92,7 @@ impl Promises {
 
     /// The last round whose receipts this owner has accepted.
     pub(super) fn last_accepted(&self, vnode: Vnode) -> Option<Tag> {
-        self.get(vnode)?.receipts.back().map(|(ballot, _)| *ballot)
+        self.get(vnode)?.accepted
     }
 
     /// Whether this owner knows that it has accepted none of the operations of `prepare`.
@@ -123,22 +126,20 @@ impl Promises {
 
     /// Keeps the receipts of an accepted round, and drops the oldest ones beyond the bound.
     pub(super) fn keep_receipts(&mut self, accept: &Accept) {
-        self.lose_receipts(accept.vnode, accept.horizon);
         let (vnode, ballot) = (accept.vnode, accept.ballot.tag);
-        let is_duplicate = self.of(vnode).receipts.back().is_some_and(|(last, _)| *last >= ballot);
+        self.lose_receipts(vnode, accept.horizon);
+        let is_duplicate = self.of(vnode).accepted >= Some(ballot);
         if is_duplicate || mutant::active("keep_no_receipts") {
             return;
         }
         for receipt in &accept.receipts {
-            let receipt = self.large_outputs.keep(ballot, receipt);
-            self.bytes += receipt.bytes();
-            self.of(vnode).receipts.push_back((ballot, receipt));
-            self.order.push_back(vnode);
-        }
-        while self.bytes > limits::RECEIPT_BYTES
-            && let Some(vnode) = self.order.pop_front()
-        {
-            self.drop_oldest(vnode);
+            let bare = self.large_outputs.keep(ballot, receipt);
+            let place = self.log.push(vnode, ballot, bare.as_ref().unwrap_or(receipt), |(vnode, ballot)| {
+                self.vnodes[usize::from(vnode.0)].iter_mut().for_each(|state| state.drop_oldest(ballot));
+            });
+            let state = self.of(vnode);
+            state.receipts.push_back(place);
+            state.accepted = Some(ballot);
         }
     }
 
@@ -147,25 +148,10 @@ impl Promises {
         self.large_outputs.expire(now);
     }
 
-    fn drop_oldest(&mut self, vnode: Vnode) {
-        let kept = &mut self.of(vnode).receipts;
-        let Some((ballot, receipt)) = kept.pop_front() else { return };
-        if kept.len() < kept.capacity() / 4 {
-            kept.shrink_to(kept.len() * 2);
-        }
-        self.bytes -= receipt.bytes();
-        self.lose_receipts(vnode, Some(ballot));
-    }
-
     /// Whether this owner has no receipt of an operation, and would still have one.
     pub(crate) fn rules_out(&self, vnode: Vnode, number: OperationNumber) -> bool {
         self.horizon(vnode).is_none_or(|horizon| horizon.millis() < number.issued)
-            && self
-                .get(vnode)
-                .into_iter()
-                .flat_map(|state| state.receipts.iter().rev())
-                .take_while(|(ballot, _)| ballot.millis() >= number.issued)
-                .all(|(_, it)| it.operation != number.id)
+            && self.since(vnode, number.issued).all(|(_, operation)| operation != number.id)
     }
 
     /// `promise` with the receipts that the leader needs.
@@ -177,7 +163,9 @@ impl Promises {
         let of_edits = unknown_edits.flat_map(|(ballot, key)| self.of_edit(prepare.vnode, ballot, key));
         let mut room = ReceiptRoom::default();
         promise.horizon = self.horizon(prepare.vnode);
-        for (ballot, receipt) in self.of_operations(prepare).chain(of_edits) {
+        for (ballot, receipt) in self.of_operations(prepare).map(|place| self.log.get(place)).chain(of_edits)
+        {
+            let (ballot, receipt) = (&ballot, &Arc::new(receipt));
             // A receipt may belong to an operation of the round and to several of its edits.
             if promise
                 .receipts
@@ -203,20 +191,32 @@ impl Promises {
     }
 
     /// The receipts of the operations of `prepare`, the newest first. A round's ballot is never older than its operations.
-    fn of_operations(&self, prepare: &Prepare) -> impl Iterator<Item = &(Tag, Arc<Receipt>)> {
-        let kept = self.get(prepare.vnode).into_iter().flat_map(|state| state.receipts.iter().rev());
-        let since = kept.take_while(|(ballot, _)| ballot.millis() >= prepare.issued);
-        since.filter(|(_, receipt)| prepare.operations.binary_search(&receipt.operation).is_ok())
+    fn of_operations(&self, prepare: &Prepare) -> impl Iterator<Item = Place> {
+        let since = self.since(prepare.vnode, prepare.issued);
+        since
+            .filter(|(_, operation)| prepare.operations.binary_search(operation).is_ok())
+            .map(|(place, _)| place)
+    }
+
+    /// The receipts under ballots from `issued` on, the newest first, each with its operation.
+    fn since(&self, vnode: Vnode, issued: UnixMillis) -> impl Iterator<Item = (Place, u128)> {
+        let state =
+            self.get(vnode).filter(|state| state.accepted.is_some_and(|last| last.millis() >= issued));
+        state.into_iter().flat_map(|state| state.receipts.iter().rev()).map_while(move |place| {
+            let (ballot, operation) = self.log.head(*place);
+            (ballot.millis() >= issued).then_some((*place, operation))
+        })
     }
 
     /// The receipts that came with an edit, by its ballot and the hash of its key.
-    fn of_edit(&self, vnode: Vnode, ballot: Tag, key: u64) -> impl Iterator<Item = &(Tag, Arc<Receipt>)> {
+    fn of_edit(&self, vnode: Vnode, ballot: Tag, key: u64) -> impl Iterator<Item = (Tag, Receipt)> {
+        let ballot_of = |place: &Place| self.log.head(*place).0;
         let kept = self.get(vnode).map(|state| &state.receipts).into_iter();
         let since =
-            kept.flat_map(move |kept| kept.range(kept.partition_point(|(other, _)| *other < ballot)..));
-        since
-            .take_while(move |(other, _)| *other == ballot)
-            .filter(move |(_, receipt)| receipt.keys.contains(&key))
+            kept.flat_map(move |kept| kept.range(kept.partition_point(|place| ballot_of(place) < ballot)..));
+        let round =
+            since.take_while(move |place| ballot_of(place) == ballot).map(|place| self.log.get(*place));
+        round.filter(move |(_, receipt)| receipt.keys.contains(&key))
     }
 
     fn get(&self, vnode: Vnode) -> Option<&VnodePromises> {
@@ -232,6 +232,17 @@ impl Promises {
     }
 }
 
+impl VnodePromises {
+    /// The log has dropped its oldest receipt, which has this ballot.
+    fn drop_oldest(&mut self, ballot: Tag) {
+        self.receipts.pop_front();
+        if self.receipts.len() < self.receipts.capacity() / 4 {
+            self.receipts.shrink_to(self.receipts.len() * 2);
+        }
+        self.horizon = self.horizon.max(Some(ballot));
+    }
+}
+
 /// A receipt that says something about the round of `ballot`.
 fn report(ballot: Tag, operation: u128) -> (Tag, Arc<Receipt>) {
     (ballot, Arc::new(Receipt { operation, fingerprint: 0, keys: Default::default(), output: None }))
@@ -240,6 +251,7 @@ fn report(ballot: Tag, operation: u128) -> (Tag, Arc<Receipt>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits;
     use shoal_proto::types::{Output, WriterId};
 
     const VNODE: Vnode = Vnode(3);
@@ -276,8 +288,35 @@ mod tests {
     }
 
     #[test]
+    fn receipts_from_a_guess_are_marked_until_its_leader_is_known_to_have_accepted_it() {
+        let marked = |previous: Option<u64>| {
+            let mut promises = Promises::default();
+            for (round, previous) in [(1, None), (2, previous)] {
+                let (ballot, receipts) = (ballot(round, 1, 0), vec![report(Tag::FIRST, round.into()).1]);
+                let (entries, patches) = (Vec::new(), Vec::new());
+                promises.keep_receipts(&Accept {
+                    vnode: VNODE,
+                    ballot,
+                    entries,
+                    patches,
+                    receipts,
+                    horizon: None,
+                });
+                promises.note_guess(VNODE, ballot.tag, previous.map(|it| self::ballot(it, 1, 0).tag));
+            }
+            let (keys, operations, issued) = (Vec::new(), vec![1, 2], UnixMillis(1));
+            let prepare = Prepare { vnode: VNODE, ballot: ballot(3, 2, 0), keys, operations, issued };
+            let receipts = promises.with_receipts(&prepare, Promise::default()).receipts.into_iter();
+            Vec::from_iter(
+                receipts.filter(|(_, it)| it.operation == GUESSED_ROUND).map(|(it, _)| it.millis().0),
+            )
+        };
+        assert_eq!([Some(1), None].map(marked), [vec![2], vec![1, 2]]);
+    }
+
+    #[test]
     fn receipts_stay_within_their_bound_and_the_horizon_covers_all_that_are_dropped() {
-        const ROUNDS: u64 = 40_000;
+        const ROUNDS: u64 = 70_000;
         let mut promises = Promises::default();
         let output = Some(Output::Bulk(vec![0; limits::SMALL_OUTPUT_BYTES - Output::Nil.bytes()].into()));
         for round in 1..=ROUNDS {
@@ -297,7 +336,7 @@ mod tests {
                 horizon: None,
             });
         }
-        assert!(promises.bytes <= limits::RECEIPT_BYTES);
+        assert!(promises.of(VNODE).receipts.len() * limits::SMALL_OUTPUT_BYTES <= limits::RECEIPT_BYTES);
         let operations = (1..=ROUNDS.into()).collect();
         let all = Prepare {
             vnode: VNODE,
@@ -306,7 +345,7 @@ mod tests {
             operations,
             issued: UnixMillis(1),
         };
-        let kept = promises.of_operations(&all).map(|(_, receipt)| receipt.operation as u64);
+        let kept = promises.of_operations(&all).map(|place| promises.log.get(place).1.operation as u64);
         assert!(kept.eq((promises.horizon(VNODE).unwrap().millis().0 + 1..=ROUNDS).rev()));
         assert_eq!(
             [7, 8].map(|key| promises.of_edit(VNODE, ballot(ROUNDS - 1, 1, 0).tag, key).count()),

@@ -65,7 +65,7 @@ pub(super) const SCRIPTS: &[(Script, Moves)] = &[
         vec![losing(&[B], ALL, call(A, COUNT)), without_a(COUNT)]
     }),
     (script::<400>("edit-accepted-by-one", &["decide_alone"]), || {
-        vec![losing(&[B, C], ACCEPTS, call(A, COUNT)), without_a(COUNT)]
+        vec![losing(&[B, C], ACCEPTS, [call(A, COUNT), ms(20)].concat()), without_a(COUNT)]
     }),
     (script::<400>("half-an-edit", &["read_undecided_edit", "trust_undecided_edit"]), || {
         vec![call(A, COUNT), losing(&[B, C], ACCEPTS, call(A, COUNT)), call(A, Read), without_a(Read)]
@@ -73,7 +73,7 @@ pub(super) const SCRIPTS: &[(Script, Moves)] = &[
     // B leads a whole round while the `Prepare` of A is on its way.
     (script::<2_000>("overtaken-leader", &["break_promises"]), || {
         let slow = vec![Move::Apply(|owners| slow(owners[B], 300))];
-        let late = [slow, begin(A, COUNT), losing(&[C], PREPARES, ms(80)), prompt(B), answered()].concat();
+        let late = [slow, begin(A, COUNT), losing(&[C], PREPARES, ms(150)), prompt(B), answered()].concat();
         vec![losing(&[A], ALL, [begin(B, COUNT), ms(300), late, answered()].concat()), call(B, Read)]
     }),
     // An answer rests only on what every later round finds.

@@ -68,10 +68,7 @@ impl<'a> Answer<'a> {
         match self {
             Self::Accepted => Some(ReplicaAnswer::Accepted),
             Self::Refused => Some(ReplicaAnswer::Refused(Refusal::LacksBase)),
-            Self::Promised(promise) => {
-                let promise = Bytes::copy_from_slice(promise);
-                Source::read::<Promise>(&promise, &promise).map(ReplicaAnswer::Promise)
-            }
+            Self::Promised(promise) => Source::copy::<Promise>(promise).map(ReplicaAnswer::Promise),
             _ => None,
         }
     }

@@ -29,16 +29,29 @@ pub trait Packed: Sized {
     fn unpack(source: &mut Source<'_>) -> Option<Self>;
 }
 
-/// Packed bytes. Keys, values and arguments that are read from them share their memory.
+/// Packed bytes. Keys, values and arguments that are read from a message share its memory.
 pub struct Source<'a> {
-    whole: &'a Bytes,
+    whole: Option<&'a Bytes>,
     unread: Unread<'a>,
 }
 
 impl<'a> Source<'a> {
     /// Reads `part` of `whole`.
     pub(crate) fn read<T: Packed>(whole: &'a Bytes, part: &'a [u8]) -> Option<T> {
-        T::unpack(&mut Self { whole, unread: Unread(part) })
+        T::unpack(&mut Self { whole: Some(whole), unread: Unread(part) })
+    }
+
+    /// Reads from the front of `bytes`, and shares no memory with them.
+    #[inline]
+    #[must_use]
+    pub fn copy<T: Packed>(bytes: &'a [u8]) -> Option<T> {
+        T::unpack(&mut Self { whole: None, unread: Unread(bytes) })
+    }
+
+    #[inline]
+    fn bytes(&mut self) -> Option<Bytes> {
+        let part = self.unread.counted()?;
+        Some(self.whole.map_or_else(|| Bytes::copy_from_slice(part), |whole| whole.slice_ref(part)))
     }
 
     #[inline]
@@ -147,7 +160,7 @@ packed!(for Vnode, |it, bytes| it.0.pack(bytes), |source| source.next().map(Self
 packed!(for Tag, |it, bytes| it.to_bits().pack(bytes), |source| source.unread.tag()?);
 packed!(for UnixMillis, |it, bytes| it.0.pack(bytes), |source| Some(source.unread.expiry()?.unwrap_or_default()));
 packed!(for Version, |it, bytes| write_version(it, bytes), |source| read_version(&mut source.unread));
-packed!(for Bytes, |it, bytes| pack_bytes(it, bytes), |source| Some(source.whole.slice_ref(source.unread.counted()?)));
+packed!(for Bytes, |it, bytes| pack_bytes(it, bytes), |source| source.bytes());
 packed!(for Key, |it, bytes| pack_bytes(it.as_bytes(), bytes), |source| Self::new(source.next::<Bytes>()?).ok());
 packed!([T: Packed] for Arc<T>, |it, bytes| T::pack(it, bytes), |source| source.next().map(Self::new));
 packed!([T: Packed] for Vec<T>, |it, bytes| pack_list(it, bytes), |source| source.list(Source::next));

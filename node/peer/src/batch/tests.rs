@@ -1,6 +1,10 @@
 use super::*;
 use proptest::{collection::vec, option, prelude::*};
-use shoal_proto::types::{Version, WriteAnswer};
+use shoal_proto::types::{
+    Accept, Collection, EditBallot, Element, Entry, Key, KeyCopy, NamedKey, Output, Patch, Prepare, Program,
+    Promise, Receipt, Value, ValueType, Version, WriteAnswer,
+};
+use std::{fmt::Debug, sync::Arc};
 
 fn tag() -> impl Strategy<Value = Tag> {
     (1..u64::MAX).prop_map(|bits| Tag::from_bits(bits).unwrap())
@@ -68,6 +72,7 @@ proptest! {
         for (_, entry) in ops.iter().flatten().filter_map(|op| ops.written(&op)) {
             prop_assert!(entry.rank().expires_at <= Some(UnixMillis::MAX));
         }
+        drop((Source::copy::<Guess>(&bytes), Source::copy::<Promise>(&bytes), Source::copy::<Program>(&bytes)));
         let answers = Answers::new(bytes.into(), 8);
         for place in 0..9 {
             if let Answer::Held(held, _) = answers.get(place) {
@@ -91,4 +96,63 @@ fn an_unknown_kind_spoils_only_its_own_operation() {
 #[test]
 fn an_expiry_at_the_epoch_stays_in_the_past() {
     assert_eq!(Unread(&expiry_bytes(Some(UnixMillis(0)))).expiry(), Some(Some(UnixMillis(1))));
+}
+
+/// `message` arrives as it was packed, and no part of it passes for the whole.
+#[track_caller]
+fn travels<T: Packed + PartialEq + Debug>(message: T) {
+    let mut bytes = Vec::new();
+    message.pack(&mut bytes);
+    assert_eq!(Source::copy(&bytes), Some(message));
+    assert!((0..bytes.len()).all(|len| Source::copy::<T>(&bytes[..len]).is_none()));
+}
+
+#[test]
+fn atomic_operations_and_their_rounds_arrive_as_they_were_packed() {
+    let [tag, later] = [7, 9].map(|bits| Tag::from_bits(bits).unwrap());
+    let (key, ballot, vnode) =
+        (Key::new("k").unwrap(), EditBallot { tag: later, floor: Some(tag) }, Vnode(3));
+    let list = |names: &[&[u8]]| {
+        let list = Collection::of(ValueType::List, names.iter().map(|name| Element::named(name)).collect());
+        Entry::edit(tag, later, Some((list.try_into().unwrap(), Some(UnixMillis(5)))))
+    };
+    let string = Entry::live(tag, 2, None, Value::new("v").unwrap());
+    let texts = [Output::Status, Output::Error, Output::Double].map(|text| text("1".into()));
+    let leaves =
+        [&texts[..], &[Output::Nil, Output::NilArray, Output::Integer(-1), Output::Bulk("b".into())]]
+            .concat();
+    let lists = [Output::Array, Output::Set, Output::Map, Output::Pairs].map(|list| list(leaves.clone()));
+    let output = Some(Output::Array(lists.into()));
+    let receipt =
+        Arc::new(Receipt { operation: u128::MAX / 3, fingerprint: 4, keys: [1, 2, 3][..].into(), output });
+    let copy = KeyCopy {
+        version: string.version(),
+        value: string.value().cloned(),
+        is_evicted: false,
+        is_accepted: true,
+    };
+    let keys = vec![(key.clone(), Some(copy.version)), (key.clone(), None)];
+    let accept = Accept {
+        vnode,
+        ballot,
+        entries: [string, list(&[b"a"]), Entry::edit(tag, later, None)].map(|it| (key.clone(), it)).into(),
+        patches: vec![Patch::between(&key, &list(&[b"a"]), &list(&[b"a", b"b"])).unwrap()],
+        receipts: vec![receipt.clone()],
+        horizon: None,
+    };
+    let prepare = Prepare { vnode, ballot, keys, operations: vec![1, 2], issued: UnixMillis(6) };
+    travels(Guess { prepare, accept: Some(Arc::new(accept)), previous: Some(tag) });
+    travels(Promise {
+        votes: true,
+        copies: vec![Some(copy), None],
+        receipts: vec![(tag, receipt)],
+        horizon: Some(tag),
+    });
+    let keys = vec![key.clone().into(), NamedKey { name: "name".into(), key }];
+    travels(Program { keys, arguments: vec!["DEL".into(), "".into()] });
+}
+
+#[test]
+fn an_output_that_nests_without_end_is_malformed() {
+    assert_eq!(Source::copy::<Output>(&[7, 1, 0, 0, 0].repeat(100_000)), None);
 }

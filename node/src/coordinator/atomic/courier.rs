@@ -125,7 +125,7 @@ impl Courier {
 
     /// A message that went apart has its outcome.
     pub(super) fn returned(&mut self, sent: &Sent, outcome: &ReplicaResult) {
-        self.apart -= 1;
+        self.apart = self.apart.saturating_sub(1);
         self.follow_up(sent, outcome);
     }
 

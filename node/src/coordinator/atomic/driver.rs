@@ -54,6 +54,8 @@ pub(super) struct Driver {
     ended: Vec<Ended>,
     answered: Vec<Batch>,
     heard: Vec<(Sent, ReplicaResult)>,
+    /// It has left the inbox to the next driver.
+    has_retired: bool,
 }
 
 /// A round with its operations.
@@ -85,6 +87,7 @@ impl Driver {
             ended: Vec::new(),
             answered: Vec::new(),
             heard: Vec::new(),
+            has_retired: false,
         }
     }
 
@@ -100,7 +103,8 @@ impl Driver {
                     .await;
             }
             self.answer_all();
-            if !self.exchange(&mut batches, is_idle) {
+            self.exchange(&mut batches, is_idle);
+            if self.has_retired {
                 return;
             }
             if !batches.is_empty() {
@@ -142,16 +146,15 @@ impl Driver {
         self.now.instant.saturating_duration_since(self.began)
     }
 
-    /// Gives back the batches that are answered, and takes the next ones. False if the driver ends, which it does only if it `is_idle`.
-    fn exchange(&mut self, batches: &mut Vec<Batch>, is_idle: bool) -> bool {
+    /// Gives back the batches that are answered, and takes the next ones. A driver that `is_idle` retires if there is none.
+    fn exchange(&mut self, batches: &mut Vec<Batch>, is_idle: bool) {
         let (mut inbox, mut expired) = (self.leader.inbox.lock(), Vec::new());
         self.answered.drain(..).for_each(|batch| inbox.queue.put_back(batch, self.now.instant, &mut expired));
         inbox.queue.take(batches);
-        let goes_on = !is_idle || !batches.is_empty();
-        inbox.has_driver = goes_on;
+        self.has_retired = is_idle && batches.is_empty();
+        inbox.has_driver = !self.has_retired;
         drop(inbox);
         expired.into_iter().for_each(|waiting| waiting.refuse(Refusal::Late));
-        goes_on
     }
 
     /// Moves the rounds whose owners are silent. Returns whether nothing is in flight.
@@ -177,8 +180,10 @@ impl Driver {
                     self.courier.returned(&sent, &outcome);
                     heard.push((sent, outcome));
                 }
-                News::Proposed(vnode, proposal) => {
-                    if let Some(mut flight) = self.flight(vnode).take() {
+                News::Proposed(vnode, ballot, proposal) => {
+                    if let Some(mut flight) =
+                        self.flight(vnode).take_if(|it| it.round.terms.ballot.tag == ballot)
+                    {
                         flight.round.propose(proposal, now);
                         self.advance(flight, now);
                     }
@@ -387,7 +392,7 @@ impl Driver {
             let proposal = propose(&evidence, operations, circumstances, |key| flush_of(view, key));
             return flight.round.propose(Some(proposal), now);
         }
-        let (leader, view) = (self.leader.clone(), view.clone());
+        let (leader, view, ballot) = (self.leader.clone(), view.clone(), evidence.ballot.tag);
         let (operations, left) =
             (Vec::from_iter(operations.cloned()), deadline.saturating_duration_since(self.now.instant));
         let work = move |time_limit| {
@@ -395,9 +400,9 @@ impl Driver {
                 flush_of(&view, key)
             })
         };
-        tokio::spawn(
-            async move { leader.tell(News::Proposed(vnode, leader.compute(true, left, work).await)) },
-        );
+        tokio::spawn(async move {
+            leader.tell(News::Proposed(vnode, ballot, leader.compute(true, left, work).await))
+        });
     }
 
     /// It is read after the promises: these may have opened a link, or have missed a tombstone that was just dropped.
@@ -438,6 +443,16 @@ impl Driver {
                 done.call(Ok(ReplicaAnswer::Decision(decision)));
             }
             self.answered.push(batch);
+        }
+    }
+}
+
+/// A command that panics costs the operations at this leader an attempt. The next one starts another driver.
+impl Drop for Driver {
+    fn drop(&mut self) {
+        if !self.has_retired {
+            let abandoned = mem::take(&mut *self.leader.inbox.lock());
+            drop(abandoned);
         }
     }
 }

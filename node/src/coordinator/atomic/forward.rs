@@ -1,24 +1,18 @@
 //! Sends an operation to the leader of its keys, and repeats it under its number until there is an answer.
 
+use super::replies::Reply;
 use crate::{
-    coordinator::{
-        Coordinator, CoordinatorError,
-        attempt::{Attempt, Ended},
-        search::Search,
-    },
-    replica::{Done, Forwarded, ReplicaError, ReplicaRequest, ReplicaResult, Replicas},
+    coordinator::{Coordinator, CoordinatorError, attempt::Ended, search::Search},
+    replica::{Forwarded, ReplicaError, ReplicaRequest, ReplicaResult, Replicas},
 };
 use shoal_commands::program;
 use shoal_membership::{ClusterView, hooks::sometimes};
 use shoal_proto::types::{
-    Consistency, Decision, Key, OperationNumber, Owners, Program, Refusal, ReplicaAnswer, ReplicaOp, Setback,
+    Consistency, Decision, OperationNumber, Owners, Program, Refusal, ReplicaAnswer, ReplicaOp, Setback,
     UnixMillis, Vnode,
 };
 use std::{sync::Arc, time::Duration};
-use tokio::{
-    sync::oneshot,
-    time::{Instant, timeout},
-};
+use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Another owner takes over from a leader that is silent for one part in so many of the request's time.
@@ -33,6 +27,8 @@ pub(super) struct Forwarding<'a> {
     pub(super) number: OperationNumber,
     /// A client made the number, so this node must keep it.
     pub(super) is_clients: bool,
+    pub(super) began: Instant,
+    pub(super) deadline: Instant,
 }
 
 /// What follows an attempt.
@@ -50,26 +46,62 @@ pub(in crate::coordinator) fn leaders(replicas: &Replicas, view: &ClusterView, v
 }
 
 impl Forwarding<'_> {
-    /// Returns [`Decision::Done`] or [`Decision::Read`]. `key` is one of the program's.
-    pub(super) async fn run(mut self, key: &Key, deadline: Instant) -> Result<Decision, CoordinatorError> {
-        let Coordinator { replicas, metrics, .. } = self.coordinator;
-        let mut search = Search::new(self.coordinator, key, Consistency::Quorum, deadline);
+    /// Returns [`Decision::Done`] or [`Decision::Read`]. `vnode` is that of the program's keys.
+    pub(super) async fn run(
+        self,
+        view: &Arc<ClusterView>,
+        vnode: Vnode,
+    ) -> Result<Decision, CoordinatorError> {
+        let Some((leader, reply)) = self.ask_first_owner(view, vnode) else {
+            return Box::pin(self.repeat(None)).await;
+        };
+        match reply.outcome().await {
+            Ok(ReplicaAnswer::Decision(done @ Decision::Done(_))) => Ok(done),
+            outcome => Box::pin(self.repeat(Some((leader, outcome)))).await,
+        }
+    }
+
+    /// The usual attempt, which needs no plan. `None` unless the first owner lives and can be asked.
+    fn ask_first_owner(&self, view: &Arc<ClusterView>, vnode: Vnode) -> Option<(u16, Arc<Reply>)> {
+        let (leader, others) =
+            view.owners(vnode).split_first().filter(|(first, _)| view.member(**first).live)?;
+        if view.my_index() == Some(*leader) {
+            return Some((*leader, self.lead_here()));
+        }
+        let links = self.coordinator.replicas.peers.links_of(view);
+        let (lanes, can_ask) =
+            (links.to(*leader)?, |it: &u16| view.my_index() == Some(*it) || links.to(*it).is_some());
+        let (reply, request) = self.request(self.began, others.iter().any(can_ask));
+        lanes.submit(request);
+        Some((*leader, reply))
+    }
+
+    /// Goes on after the `first` attempt, if there was one.
+    async fn repeat(mut self, mut first: Option<(u16, ReplicaResult)>) -> Result<Decision, CoordinatorError> {
+        let Self { coordinator: Coordinator { replicas, metrics, .. }, deadline, .. } = self;
+        let key = self.program.keys[0].key.clone();
+        let mut search = Search::new(self.coordinator, &key, Consistency::Quorum, deadline).since(self.began);
         let (mut passed_over, mut tries) = (Owners::new(), 0);
         loop {
             let attempt = search.attempt()?;
             let mut reachable = leaders(replicas, &attempt.view, attempt.plan.vnode);
             reachable.retain(|owner| replicas.can_ask(&attempt.view, *owner));
-            let Some(leader) = reachable.iter().copied().find(|owner| !passed_over.contains(owner)) else {
-                let unavailable =
-                    |maybe| attempt.plan.unavailable(reachable.len().min(attempt.plan.required - 1), maybe);
-                let looked = search.go_on(Ended::<()>::Settled(Err(unavailable(false))), "").await;
-                looked.map_err(|_| unavailable(self.may_have_happened()))?;
-                passed_over.clear();
-                continue;
+            let mut untried = reachable.iter().copied().filter(|owner| !passed_over.contains(owner));
+            let (leader, outcome) = match (first.take(), untried.next(), untried.next()) {
+                (Some(first), ..) => first,
+                (None, Some(leader), successor) => {
+                    (leader, self.ask(&attempt.view, leader, successor.is_some()).outcome().await)
+                }
+                (None, None, _) => {
+                    let unavailable = |maybe| {
+                        attempt.plan.unavailable(reachable.len().min(attempt.plan.required - 1), maybe)
+                    };
+                    let looked = search.go_on(Ended::<()>::Settled(Err(unavailable(false))), "").await;
+                    looked.map_err(|_| unavailable(self.may_have_happened()))?;
+                    passed_over.clear();
+                    continue;
+                }
             };
-            let has_successor =
-                reachable.iter().any(|owner| *owner != leader && !passed_over.contains(owner));
-            let outcome = self.ask(&attempt, leader, has_successor).await;
             let gives_up =
                 || (attempt.began + (deadline - attempt.began) / 2..deadline).contains(&Instant::now());
             let pause = match self.judge(outcome, gives_up) {
@@ -89,22 +121,42 @@ impl Forwarding<'_> {
         }
     }
 
-    async fn ask(&self, attempt: &Attempt<'_>, leader: u16, has_successor: bool) -> ReplicaResult {
-        let (tell, told) = oneshot::channel();
-        let done = Done::new(move |outcome| drop(tell.send(outcome)));
-        let (program, number, deadline) = (self.program.clone(), self.number, attempt.deadline);
-        let mut patience = deadline.saturating_duration_since(Instant::now());
-        if attempt.view.my_index() == Some(leader) {
-            self.coordinator.leader().lead(Forwarded { program, number, origin: None, deadline, done });
-        } else {
-            if has_successor {
-                patience = patience.min(deadline.saturating_duration_since(attempt.began) / PATIENCE);
-            }
-            let request =
-                ReplicaRequest { stamp: None, op: ReplicaOp::Perform(program, number), deadline, done };
-            self.coordinator.replicas.submit(&attempt.view, leader, request);
+    fn ask(&self, view: &ClusterView, leader: u16, has_successor: bool) -> Arc<Reply> {
+        if view.my_index() == Some(leader) {
+            return self.lead_here();
         }
-        timeout(patience, told).await.ok().and_then(Result::ok).unwrap_or(Err(ReplicaError::Timeout))
+        let (reply, request) = self.request(Instant::now(), has_successor);
+        self.coordinator.replicas.submit(view, leader, request);
+        reply
+    }
+
+    fn lead_here(&self) -> Arc<Reply> {
+        let Self { coordinator, number, deadline, .. } = *self;
+        let (reply, done) = coordinator.leader.replies.expect(deadline);
+        coordinator.leader().lead(Forwarded {
+            program: self.program.clone(),
+            number,
+            origin: None,
+            deadline,
+            done,
+        });
+        reply
+    }
+
+    /// The request for another node that leads.
+    fn request(&self, now: Instant, has_successor: bool) -> (Arc<Reply>, ReplicaRequest) {
+        let Self { coordinator, number, began, deadline, .. } = *self;
+        let until = if has_successor { deadline.min(now + (deadline - began) / PATIENCE) } else { deadline };
+        let (reply, done) = coordinator.leader.replies.expect(until);
+        (
+            reply,
+            ReplicaRequest {
+                stamp: None,
+                op: ReplicaOp::Perform(self.program.clone(), number),
+                deadline,
+                done,
+            },
+        )
     }
 
     /// `gives_up` says whether the request is in the second half of its time, where another attempt would end in doubt.

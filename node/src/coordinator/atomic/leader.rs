@@ -5,6 +5,7 @@ use super::{
     driver::Driver,
     proposal::{Operation, Proposal},
     queue::{Queue, Waiting},
+    replies::Replies,
     vnode_locks::VnodeLocks,
     vnode_of,
 };
@@ -19,14 +20,14 @@ use crate::{
 };
 use parking_lot::{Mutex, MutexGuard};
 use shoal_commands::{TimeLimit, program::Call};
-use shoal_proto::types::{Refusal, ReplicaAnswer, Vnode};
+use shoal_proto::types::{Refusal, ReplicaAnswer, Tag, Vnode};
 use std::{
     mem,
     sync::{Arc, OnceLock},
     task::Waker,
     time::Duration,
 };
-use tokio::{sync::Semaphore, time::Instant};
+use tokio::{runtime::Handle, sync::Semaphore, time::Instant};
 
 /// Leads whatever it is sent. Two leaders of one vnode cost further rounds, never a wrong answer.
 pub(in crate::coordinator) struct Leader {
@@ -42,6 +43,9 @@ pub(in crate::coordinator) struct Leader {
     pub(super) locks: Arc<VnodeLocks>,
     /// Never held across an await. No operation is answered under it.
     pub(super) inbox: Mutex<Inbox>,
+    /// What this node waits for as a coordinator.
+    pub(super) replies: Arc<Replies>,
+    home: Home,
     /// Places of slow programs.
     threads: Arc<Semaphore>,
 }
@@ -62,8 +66,24 @@ pub(super) struct Inbox {
 pub(super) enum News {
     /// The outcome of a message that went apart.
     Heard(Sent, ReplicaResult),
-    /// What slow programs have made of a round; `None` if one has panicked.
-    Proposed(Vnode, Option<Proposal>),
+    /// What slow programs have made of the round with this ballot; `None` if one has panicked.
+    Proposed(Vnode, Tag, Option<Proposal>),
+}
+
+/// The node's runtime. A task that serves all callers must not run on that of one, which may stop.
+pub(super) struct Home(Option<Handle>);
+
+impl Home {
+    pub(super) fn here() -> Self {
+        Self(Handle::try_current().ok())
+    }
+
+    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        drop(match &self.0 {
+            Some(runtime) => runtime.spawn(task),
+            None => tokio::spawn(task),
+        });
+    }
 }
 
 #[derive(Debug)]
@@ -108,7 +128,7 @@ impl Leads for Leader {
         let has_driver = mem::replace(&mut inbox.has_driver, true);
         wake(inbox);
         if !has_driver {
-            tokio::spawn(Driver::new(self).run());
+            self.home.spawn(Driver::new(self.clone()).run());
         }
     }
 }
@@ -131,6 +151,8 @@ impl Leader {
             patience,
             locks: VnodeLocks::new(),
             inbox: Mutex::default(),
+            replies: Arc::new(Replies::new(Home::here())),
+            home: Home::here(),
             threads: Arc::new(Semaphore::new(limits::SLOW_PROGRAMS)),
         }
     }

@@ -15,8 +15,11 @@ mod in_place;
 mod leader;
 mod proposal;
 mod queue;
+mod replies;
 mod room;
 mod round;
+#[cfg(test)]
+mod round_tests;
 #[cfg(test)]
 mod tests;
 mod vnode_locks;
@@ -141,14 +144,15 @@ impl Coordinator {
     ) -> Result<Decision, CoordinatorError> {
         self.replicas.peers.allow_edits().map_err(CoordinatorError::Invalid)?;
         let view = self.cluster.view();
-        vnode_of(&view, &program)?;
+        let vnode = vnode_of(&view, &program)?;
         let is_clients = number.is_some();
         let number = match number {
             Some(number) => self.check_not_ahead(number.issued).map(|()| number)?,
             None => self.new_number(&view)?,
         };
-        let key = program.keys[0].key.clone();
-        Forwarding { coordinator: self, program, number, is_clients }.run(&key, deadline).await
+        Forwarding { coordinator: self, program, number, is_clients, began: Instant::now(), deadline }
+            .run(&view, vnode)
+            .await
     }
 
     /// A program without keys concerns no owner.

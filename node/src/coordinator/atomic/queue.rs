@@ -173,3 +173,67 @@ impl Batch {
         self.waiting.drain(..count)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::{super::vnode_locks::VnodeLocks, *};
+    use shoal_commands::program::Call;
+    use shoal_proto::types::{OperationNumber, Program, UnixMillis};
+    use std::{sync::Arc, time::Duration};
+
+    const VNODE: Vnode = Vnode(2);
+    const TIMEOUT: Duration = Duration::from_secs(1);
+
+    fn queue_of(ids: &[u128], now: Instant) -> Queue {
+        let mut queue = Queue::default();
+        for id in ids.iter().copied() {
+            let program = Call::new(Arc::new(Program::on(Key::new("k").unwrap(), "INCR", [])));
+            let operation = Operation {
+                program,
+                number: OperationNumber { id, issued: UnixMillis(1), is_repeat: false },
+            };
+            let (deadline, done) = (now + TIMEOUT, Done::new(drop));
+            queue.push(
+                VNODE,
+                Waiting {
+                    operation,
+                    origin: None,
+                    deadline,
+                    done,
+                    bytes: 1,
+                    expires: None,
+                    _queued: VnodeLocks::new().queue(VNODE),
+                },
+            );
+        }
+        queue
+    }
+
+    fn take(queue: &mut Queue) -> Option<Batch> {
+        let mut batches = Vec::new();
+        queue.take(&mut batches);
+        batches.pop()
+    }
+
+    #[test]
+    fn two_attempts_at_one_operation_take_a_round_each() {
+        let batch = take(&mut queue_of(&[2, 1, 2, 3], Instant::now())).unwrap();
+        assert_eq!((batch.names().ids, batch.names().keys.len()), (vec![1, 2], 1));
+    }
+
+    #[test]
+    fn a_backlog_is_refused_before_its_coordinators_give_up_and_frees_its_room() {
+        let (began, mut expired) = (Instant::now(), Vec::new());
+        let mut queue = queue_of(&Vec::from_iter(0..100), began);
+        // Each round takes one slow operation.
+        let mut now = began;
+        while let Some(mut batch) = take(&mut queue) {
+            assert!(take(&mut queue).is_none());
+            now += TIMEOUT / 100;
+            batch.remove(1).for_each(drop);
+            queue.put_back(batch, now, &mut expired);
+        }
+        assert!(now - began < TIMEOUT / 4);
+        assert_eq!((expired.len(), queue.bytes), (86, 0));
+    }
+}

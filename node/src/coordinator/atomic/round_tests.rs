@@ -1,0 +1,188 @@
+use super::{
+    evidence::Evidence,
+    proposal::Proposal,
+    round::{Failure, Message, Round, Step, Terms},
+};
+use crate::{
+    coordinator::Goal,
+    replica::{ReplicaError, ReplicaResult},
+};
+use shoal_proto::types::{
+    Decision, EditBallot, Entry, Key, Output, Owners, Prepare, Promise, Refusal, ReplicaAnswer, Setback, Tag,
+    UnixMillis, Vnode,
+};
+use std::time::Duration;
+
+const A: u16 = 0;
+const B: u16 = 1;
+const C: u16 = 2;
+const PATIENCE: Duration = Duration::from_millis(50);
+const BALLOT: EditBallot = EditBallot { tag: Tag::FIRST, floor: None };
+const ACCEPTED: ReplicaResult = Ok(ReplicaAnswer::Accepted);
+const REFUSED: ReplicaResult = Ok(ReplicaAnswer::Refused(Refusal::LacksBase));
+
+/// A round that A leads, and its time.
+struct Play(Round, Duration);
+
+fn terms(owners: u16, origins: &[u16]) -> Terms {
+    let owners: Owners = (0..owners).collect();
+    let quorum = owners.len() / 2 + 1;
+    Terms {
+        vnode: Vnode(0),
+        ballot: BALLOT,
+        goal: Goal { targets: owners.clone(), quorums: [(owners, quorum)].into_iter().collect() },
+        me: A,
+        origins: origins.into(),
+        dead: Owners::new(),
+        patience: PATIENCE,
+        deadline: 20 * PATIENCE,
+    }
+}
+
+fn prepare() -> Prepare {
+    Prepare { vnode: Vnode(0), ballot: BALLOT, keys: Vec::new(), operations: vec![1], issued: UnixMillis(1) }
+}
+
+fn promise() -> Promise {
+    Promise { votes: true, ..Promise::default() }
+}
+
+fn deletion() -> Option<Proposal> {
+    let edits = vec![(Key::new("k").unwrap(), Entry::edit(Tag::FIRST, BALLOT.tag, None))];
+    Some(Proposal { edits, decisions: vec![Decision::Done(Output::Nil)], ..Proposal::default() })
+}
+
+impl Play {
+    fn two_phases() -> Self {
+        let terms = terms(3, &[]);
+        let evidence = Evidence {
+            ballot: BALLOT,
+            keys: Vec::new(),
+            goal: terms.goal.clone(),
+            promises: vec![(A, promise())],
+            writers: Default::default(),
+            has_regions: false,
+        };
+        Self(Round::new(terms, prepare(), evidence, Vec::new(), Duration::ZERO), Duration::ZERO)
+    }
+
+    fn guess(origins: &[u16]) -> Self {
+        let terms = terms(3, origins);
+        let witnesses = terms.witnesses();
+        let mut round = Round::guess(terms, prepare(), None, witnesses, Duration::ZERO);
+        round.propose(deletion(), Duration::ZERO);
+        Self(round, Duration::ZERO)
+    }
+
+    /// The steps up to the next wait, in words. A accepts what it is sent.
+    fn steps(&mut self) -> String {
+        let mut words = Vec::new();
+        while let Some(step) = self.0.next(self.1) {
+            let is_last = matches!(step, Step::Retry | Step::End(_));
+            match step {
+                Step::Send(A, _) => self.0.hear(A, ACCEPTED, self.1),
+                Step::Run(_) => self.0.propose(deletion(), self.1),
+                _ => {}
+            }
+            let name = |owner| char::from(b'A' + owner as u8);
+            words.push(match step {
+                Step::Send(owner, Message::Prepare(_)) => format!("prepare {}", name(owner)),
+                Step::Send(owner, Message::Guess(_)) => format!("guess {}", name(owner)),
+                Step::Send(owner, Message::Accept { .. }) => format!("accept {}", name(owner)),
+                Step::Run(_) => "run".into(),
+                Step::Retry => "retry".into(),
+                Step::End(Ok(_)) => "decided".into(),
+                Step::End(Err(Failure { why, maybe })) => format!("{why:?}, maybe: {maybe}"),
+            });
+            if is_last {
+                break;
+            }
+        }
+        words.join("; ")
+    }
+
+    fn hear(&mut self, owner: u16, outcome: ReplicaResult) -> String {
+        self.0.hear(owner, outcome, self.1);
+        self.steps()
+    }
+
+    fn wait(&mut self) -> String {
+        self.1 = self.0.wake().unwrap();
+        self.steps()
+    }
+}
+
+#[test]
+fn two_phases_ask_one_owner_for_a_promise_and_another_when_that_is_silent() {
+    let mut play = Play::two_phases();
+    assert_eq!(play.steps(), "prepare B");
+    assert_eq!(play.wait(), "prepare C");
+    assert_eq!(play.hear(C, Ok(ReplicaAnswer::Promise(promise()))), "run; accept A; accept B; accept C");
+    assert_eq!(play.hear(C, ACCEPTED), "decided");
+}
+
+#[test]
+fn a_round_without_promises_has_done_nothing() {
+    let mut play = Play::two_phases();
+    assert_eq!(play.steps(), "prepare B");
+    assert_eq!(play.hear(B, Err(ReplicaError::Disconnected)), "prepare C");
+    assert_eq!(
+        play.hear(C, Ok(ReplicaAnswer::Refused(Refusal::Outbid(BALLOT)))),
+        "Interrupted, maybe: false"
+    );
+}
+
+#[test]
+fn a_guess_is_decided_after_one_round_trip() {
+    let mut play = Play::guess(&[]);
+    assert_eq!(play.steps(), "guess B");
+    assert_eq!(play.hear(B, ACCEPTED), "accept A; accept C; decided");
+
+    let mut play = Play::guess(&[C, B]);
+    assert_eq!(play.steps(), "guess B; guess C");
+    assert_eq!(play.hear(C, ACCEPTED), "");
+    assert_eq!(play.hear(B, ACCEPTED), "accept A; decided");
+}
+
+#[test]
+fn an_origin_that_refuses_a_guess_gets_the_edits_before_its_answer() {
+    let mut play = Play::guess(&[B, C]);
+    play.steps();
+    assert_eq!(play.hear(B, REFUSED), "");
+    assert_eq!(play.hear(C, ACCEPTED), "accept A; accept B");
+    assert_eq!(play.hear(B, ACCEPTED), "decided");
+}
+
+#[test]
+fn only_a_guess_that_no_owner_can_hold_runs_again() {
+    let mut play = Play::guess(&[]);
+    play.steps();
+    assert_eq!(play.hear(B, Err(ReplicaError::Unreachable)), "guess C");
+    assert_eq!(play.hear(C, REFUSED), "retry");
+
+    let mut play = Play::guess(&[]);
+    play.steps();
+    assert_eq!(play.wait(), "guess C");
+    assert_eq!(play.hear(C, REFUSED), "");
+    assert_eq!(play.wait(), "Interrupted, maybe: true");
+    assert!(play.0.is_abandoned());
+}
+
+#[test]
+fn a_leader_that_is_outbid_after_its_witness_abandons_the_guess() {
+    let mut play = Play::guess(&[]);
+    play.steps();
+    play.0.hear(B, ACCEPTED, play.1);
+    assert!(matches!(play.0.next(play.1), Some(Step::Send(A, _))));
+    play.0.hear(A, Ok(ReplicaAnswer::Refused(Refusal::Outbid(BALLOT))), play.1);
+    let failure = Failure { why: Setback::Interrupted, maybe: true };
+    assert!(matches!(play.0.next(play.1), Some(Step::End(Err(it))) if it == failure));
+    assert!(play.0.is_abandoned());
+}
+
+#[test]
+fn a_witness_completes_a_quorum() {
+    let witnesses = [1, 2, 3, 4, 5].map(|owners| terms(owners, &[]).witnesses().to_vec());
+    assert_eq!(witnesses, [vec![], vec![B], vec![B, C], vec![], vec![]]);
+    assert_eq!(Terms { dead: [B][..].into(), ..terms(3, &[]) }.witnesses()[..], [C]);
+}

@@ -1,0 +1,79 @@
+//! Pure: the receipts of all vnodes, packed one behind the other, the oldest first. Keeping and dropping one touches no other memory.
+
+use crate::limits;
+use shoal_peer::batch::{Packed as _, Source};
+use shoal_proto::types::{Receipt, Tag, Vnode};
+use std::{collections::VecDeque, iter};
+
+/// Bytes of a chunk. The largest receipt without a large output takes a few thousand.
+const CHUNK_BYTES: usize = 64 * 1024;
+/// A record is its length, its vnode, its ballot and the receipt.
+const LENGTH_BYTES: usize = 4;
+const BALLOT_AT: usize = LENGTH_BYTES + 2;
+
+/// At most [`limits::RECEIPT_BYTES`] of records. It drops a chunk at a time.
+#[derive(Debug, Default)]
+pub(super) struct ReceiptLog {
+    chunks: VecDeque<Vec<u8>>,
+    /// The number of the first chunk. It wraps.
+    first: u16,
+}
+
+/// Where a receipt begins.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Place {
+    chunk: u16,
+    offset: u16,
+}
+
+impl ReceiptLog {
+    /// Keeps a receipt. Tells `dropped` the vnode and the ballot of each that makes room, the oldest first.
+    pub(super) fn push(
+        &mut self,
+        vnode: Vnode,
+        ballot: Tag,
+        receipt: &Receipt,
+        dropped: impl FnMut((Vnode, Tag)),
+    ) -> Place {
+        // Its memory exceeds its packed form.
+        if self.chunks.back().is_none_or(|chunk| chunk.len() + BALLOT_AT + receipt.bytes() >= CHUNK_BYTES) {
+            let is_full = (self.chunks.len() + 1) * CHUNK_BYTES > limits::RECEIPT_BYTES;
+            let mut chunk =
+                self.chunks.pop_front_if(|_| is_full).unwrap_or_else(|| Vec::with_capacity(CHUNK_BYTES));
+            records(&chunk).for_each(dropped);
+            chunk.clear();
+            self.first = self.first.wrapping_add(is_full.into());
+            self.chunks.push_back(chunk);
+        }
+        let last = self.chunks.len() - 1;
+        let chunk = &mut self.chunks[last];
+        let offset = chunk.len();
+        (0_u32, (vnode, ballot)).pack(chunk);
+        receipt.pack(chunk);
+        let len = (chunk.len() - offset) as u32;
+        chunk[offset..][..LENGTH_BYTES].copy_from_slice(&len.to_le_bytes());
+        Place { chunk: self.first.wrapping_add(last as u16), offset: offset as u16 }
+    }
+
+    /// The ballot and the operation of a receipt that it has not dropped.
+    pub(super) fn head(&self, place: Place) -> (Tag, u128) {
+        Source::copy(self.at(place)).expect("a record begins with these")
+    }
+
+    /// The ballot and the rest of one.
+    pub(super) fn get(&self, place: Place) -> (Tag, Receipt) {
+        Source::copy(self.at(place)).expect("it was packed here")
+    }
+
+    fn at(&self, Place { chunk, offset }: Place) -> &[u8] {
+        &self.chunks[usize::from(chunk.wrapping_sub(self.first))][usize::from(offset) + BALLOT_AT..]
+    }
+}
+
+fn records(mut chunk: &[u8]) -> impl Iterator<Item = (Vnode, Tag)> {
+    iter::from_fn(move || {
+        let (len, record): (u32, _) = Source::copy(chunk)?;
+        chunk = &chunk[len as usize..];
+        Some(record)
+    })
+}
