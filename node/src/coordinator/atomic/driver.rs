@@ -6,7 +6,7 @@
 use super::{
     courier::{Courier, Envelope, Now, Sent},
     evidence::Evidence,
-    leader::{Leader, News},
+    leader::{Allowance, Leader, News},
     proposal::{Circumstances, Operation, propose},
     queue::{Batch, Names, Waiting},
     room::Room,
@@ -17,6 +17,7 @@ use crate::{
     limits, mutant,
     replica::{Belief, ReplicaResult, Replicas},
 };
+use shoal_commands::TimeLimit;
 use shoal_membership::{
     ClusterView,
     hooks::{crash_point, sometimes},
@@ -39,6 +40,8 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 /// How often a driver without rounds looks whether it can end.
 const IDLE: Duration = Duration::from_millis(100);
+/// How long the scripts of one turn may run on the driver's thread. Further ones get other threads.
+const TURN: Duration = Duration::from_millis(4);
 
 /// The rounds in flight, and the buffers of a turn.
 pub(super) struct Driver {
@@ -49,6 +52,8 @@ pub(super) struct Driver {
     now: Now,
     /// No round has to be woken before then.
     wake: Duration,
+    /// The time that this turn has for scripts, once it has one.
+    turn: Option<Arc<dyn TimeLimit>>,
     /// By vnode; it grows as needed.
     flights: Vec<Option<Box<Flight>>>,
     ended: Vec<Ended>,
@@ -83,6 +88,7 @@ impl Driver {
             began: now.instant,
             now,
             wake: IDLE,
+            turn: None,
             flights: Vec::new(),
             ended: Vec::new(),
             answered: Vec::new(),
@@ -95,6 +101,7 @@ impl Driver {
     pub(super) async fn run(mut self) {
         let (mut timer, mut batches) = (pin!(sleep_until(self.began + self.wake)), Vec::new());
         loop {
+            self.turn = None;
             self.read_clocks();
             self.hear_all();
             let is_idle = self.elapsed() >= self.wake && self.wake_rounds();
@@ -107,12 +114,7 @@ impl Driver {
             if self.has_retired {
                 return;
             }
-            if !batches.is_empty() {
-                // An operation takes effect after it has arrived.
-                self.read_clocks();
-                let view = self.leader.replicas.local.cluster.view();
-                batches.drain(..).for_each(|batch| self.begin(batch, &view, true));
-            }
+            self.begin_all(&mut batches);
             let mut has_paused = false;
             poll_fn(|context| match mem::replace(&mut has_paused, true) {
                 true => Poll::Ready(()),
@@ -261,6 +263,20 @@ impl Driver {
         &mut self.flights[number]
     }
 
+    fn begin_all(&mut self, batches: &mut Vec<Batch>) {
+        if batches.is_empty() {
+            return;
+        }
+        // An operation takes effect after it has arrived.
+        self.read_clocks();
+        let (view, mut batches) = (self.leader.replicas.local.cluster.view(), batches.drain(..));
+        while let Some(next) = batches.as_slice().chunks(limits::PREFETCHED).next() {
+            let keys = next.iter().map(|batch| (batch.vnode, first_key(&batch.waiting).as_bytes()));
+            self.leader.replicas.local.store.prefetch(keys);
+            batches.by_ref().take(limits::PREFETCHED).for_each(|batch| self.begin(batch, &view, true));
+        }
+    }
+
     fn begin(&mut self, mut batch: Batch, view: &Arc<ClusterView>, may_guess: bool) {
         batch.refuse_late(self.now.instant);
         let names = batch.names();
@@ -383,15 +399,22 @@ impl Driver {
         Some(EditBallot { tag, floor: promised.and_then(|promised| promised.floor) })
     }
 
-    /// Runs the operations of a round: here, or on another thread if one is slow.
-    fn run_operations(&self, flight: &mut Flight, evidence: Evidence, now: Duration) {
+    /// Runs the operations of a round: here, or on another thread if they take long.
+    fn run_operations(&mut self, flight: &mut Flight, evidence: Evidence, now: Duration) {
         let Envelope { ref view, vnode, deadline, .. } = flight.envelope;
-        let circumstances = self.circumstances(view, &flight.round.terms, &evidence.keys);
         let operations = flight.batch.operations(flight.count);
-        if !operations.clone().any(|operation| operation.program.is_slow()) {
-            let proposal = propose(&evidence, operations, circumstances, |key| flush_of(view, key));
-            return flight.round.propose(Some(proposal), now);
+        let mut slow = operations.clone().filter(|it| it.program.is_slow()).peekable();
+        let time_limit =
+            slow.peek().map(|_| self.turn.get_or_insert_with(|| Allowance::from_now(TURN)).clone());
+        let circumstances = || self.circumstances(view, &flight.round.terms, &evidence.keys);
+        if slow.all(|it| it.program.is_small()) {
+            let brief = Circumstances { time_limit, must_be_brief: true, ..circumstances() };
+            let proposal = propose(&evidence, operations.clone(), brief, |key| flush_of(view, key));
+            if !proposal.decisions.is_empty() {
+                return flight.round.propose(Some(proposal), now);
+            }
         }
+        let circumstances = circumstances();
         let (leader, view, ballot) = (self.leader.clone(), view.clone(), evidence.ballot.tag);
         let (operations, left) =
             (Vec::from_iter(operations.cloned()), deadline.saturating_duration_since(self.now.instant));
@@ -406,16 +429,17 @@ impl Driver {
     }
 
     /// It is read after the promises: these may have opened a link, or have missed a tombstone that was just dropped.
-    fn circumstances(&self, view: &ClusterView, terms: &Terms, keys: &[Key]) -> Circumstances {
+    fn circumstances(&self, view: &Arc<ClusterView>, terms: &Terms, keys: &[Key]) -> Circumstances {
         let Replicas { local, peers } = &self.leader.replicas;
-        let mut others = terms.goal.targets.iter().filter(|owner| **owner != terms.me);
+        let links = peers.links_of(view);
         Circumstances {
             now: self.now.millis,
             time_limit: None,
+            must_be_brief: false,
             raises_events: !self.leader.bus.events().is_empty(),
             databases: local.cluster.databases(),
             room: Room::new(local, self.leader.quotas.get()),
-            has_older_owner: others.any(|owner| peers.lacks_large_receipts(&view.member(*owner).node_id)),
+            has_older_owner: terms.goal.targets.iter().any(|owner| links.lacks_large_receipts(*owner)),
             dropped: local.newest_dropped(view, terms.vnode, keys),
         }
     }

@@ -86,10 +86,17 @@ impl Home {
     }
 }
 
+/// The time that slow programs may take.
 #[derive(Debug)]
-struct Allowance {
+pub(super) struct Allowance {
     began: Instant,
     time: Duration,
+}
+
+impl Allowance {
+    pub(super) fn from_now(time: Duration) -> Arc<dyn TimeLimit> {
+        Arc::new(Self { began: Instant::now(), time })
+    }
 }
 
 impl TimeLimit for Allowance {
@@ -175,9 +182,9 @@ impl Leader {
             return Some(work(None));
         }
         let place = self.threads.clone().acquire_owned().await.ok()?;
-        let limit = Allowance { began: Instant::now(), time: patience / limits::SCRIPT_TIME_DIVISOR };
+        let limit = Allowance::from_now(patience / limits::SCRIPT_TIME_DIVISOR);
         #[cfg_attr(madsim, expect(deprecated, reason = "the simulator runs it as a task"))]
-        let done = tokio::task::spawn_blocking(move || (work(Some(Arc::new(limit))), place));
+        let done = tokio::task::spawn_blocking(move || (work(Some(limit)), place));
         done.await.ok().map(|(result, _)| result)
     }
 }

@@ -29,6 +29,8 @@ pub(super) struct Operation {
 pub(super) struct Circumstances {
     pub(super) now: UnixMillis,
     pub(super) time_limit: Option<Arc<dyn TimeLimit>>,
+    /// The operations run on the driver's thread. The round ends before a slow one that takes long, or comes after the time limit.
+    pub(super) must_be_brief: bool,
     pub(super) raises_events: bool,
     pub(super) databases: Databases,
     pub(super) room: Option<Room>,
@@ -56,7 +58,8 @@ pub(super) struct Proposal {
     pub(super) receipts: Vec<Arc<Receipt>>,
     /// Receipts up to this ballot may be missing from them.
     pub(super) horizon: Option<Tag>,
-    /// The answers once a quorum has accepted the edits: of the first operation, and of those that fit the round with it.
+    /// The answers once a quorum has accepted the edits: of the first operation, and of those that fit the round with it. There
+    /// is none if the first was not brief.
     pub(super) decisions: Vec<Decision>,
     /// What the leader then publishes.
     pub(super) effects: Vec<Effect>,
@@ -97,7 +100,7 @@ pub(super) fn propose<'a>(
         effects: Vec::new(),
     };
     let mut decisions: Vec<_> = operations.clone().map_while(|operation| draft.add(operation).ok()).collect();
-    if decisions.is_empty() {
+    if decisions.is_empty() && !draft.is_closed {
         decisions.push(Decision::Failed { why: Setback::TooLarge, maybe: false });
     }
     let horizon = draft.carry_receipts();
@@ -140,6 +143,9 @@ pub(super) fn edit(ballot: EditBallot, base: Option<Tag>, item: Option<Item>, fl
 impl Draft<'_> {
     /// Runs an operation on what the earlier ones have left, unless it has run before.
     fn add(&mut self, Operation { program, number }: &Operation) -> Result<Decision, Misfit> {
+        let Circumstances { must_be_brief, ref time_limit, .. } = self.circumstances;
+        let must_be_brief = must_be_brief && program.is_slow();
+        self.is_closed |= must_be_brief && time_limit.as_ref().is_some_and(|limit| limit.is_over());
         if self.is_closed {
             return Err(Misfit);
         }
@@ -163,6 +169,7 @@ impl Draft<'_> {
         let ballot = self.evidence.ballot.tag;
         let mut workspace = Workspace::new(&program.keys, now, ballot, |_| cells.next().unwrap_or_default());
         workspace.time_limit = time_limit.clone();
+        workspace.must_be_brief = must_be_brief;
         workspace.raises_events = raises_events;
         workspace.databases = databases;
         workspace.dropped = self.circumstances.dropped;
@@ -172,6 +179,10 @@ impl Draft<'_> {
             Some(room) => room.run(&mut workspace, call),
             None => call(&mut workspace),
         });
+        if must_be_brief && workspace.ends_round() {
+            self.is_closed = true;
+            return Err(Misfit);
+        }
         let output = if let Decision::Done(output) = &decision { Some(output) } else { None };
         let has_changed = workspace.cells().any(|(_, cell)| cell.is_changed);
         if output.is_some() && !has_changed && found.iter().any(is_created) {

@@ -1,7 +1,7 @@
 //! Knows which peers run an older release, also while they are down and after this node has restarted.
 
 use super::Peers;
-use crate::replica::handshake::{PROTOCOL_OF_EDITS, PROTOCOL_OF_LARGE_RECEIPTS};
+use crate::replica::handshake::PROTOCOL_OF_EDITS;
 use shoal_proto::types::NodeId;
 use std::collections::BTreeSet;
 
@@ -23,12 +23,6 @@ impl Peers {
                 "atomic operations begin when every member is upgraded; {node} runs an older release"
             ))
         })
-    }
-
-    /// Whether `target` spoke a protocol without large receipts when this node last reached it.
-    pub(crate) fn lacks_large_receipts(&self, target: &NodeId) -> bool {
-        let protocol = self.peers.read().get(target).and_then(|peer| peer.lanes.operations.protocol());
-        protocol.is_some_and(|protocol| protocol < PROTOCOL_OF_LARGE_RECEIPTS)
     }
 
     /// Saves which peers lack atomic operations, if that has changed.
