@@ -293,8 +293,13 @@ async fn receive(
                 Ok(Some(Message::Batch(head, answers))) => {
                     witness(cluster.glance().me().as_str(), &answers);
                     let waiting = in_flight.lock().remove(&head.id);
-                    if let Some(InFlight { waiter: Waiter::Batch(mut flight), slot: _slot, .. }) = waiting {
-                        flight.land(Ok(Answers::new(answers, flight.ops.len())));
+                    if let Some(InFlight { waiter: Waiter::Batch(mut flight), slot: _slot, deadline }) =
+                        waiting
+                    {
+                        // The owner was too busy for it: its writes become hints, not further requests.
+                        let is_dropped = answers.is_empty() && deadline <= now;
+                        let answers = Answers::new(answers, flight.ops.len());
+                        flight.land(if is_dropped { Err(ReplicaError::Timeout) } else { Ok(answers) });
                     }
                 }
                 Ok(Some(Message::Atomic(head, output))) => {

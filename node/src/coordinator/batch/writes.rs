@@ -88,7 +88,10 @@ impl Coordinator {
         let is_owner = view.is_owner(vnode);
         let others = || owners.iter().filter_map(|owner| batch.links.to(*owner));
         let required = level.required(owners.len());
+        // Its keyspace event depends on what it has replaced, and a batch over gRPC does not tell.
+        let has_expired = matches!(expiry, Expiry::At(at) if at <= now);
         if expiry == Expiry::Keep
+            || has_expired
             || is_large(key, value)
             || usize::from(is_owner) + others().count() < required
             || others().any(|lanes| lanes.has_large_write(key.as_bytes()))

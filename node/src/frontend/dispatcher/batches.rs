@@ -13,7 +13,7 @@ use futures::{
     stream::{self, FuturesUnordered, StreamExt as _},
 };
 use shoal_proto::types::{Consistency, Key, UnixMillis, Value};
-use tokio::time::Instant;
+use std::time::Duration;
 
 /// The requests of a batch that have not been answered yet.
 struct Unanswered {
@@ -115,9 +115,7 @@ impl Dispatcher {
         let options = RequestOptions::default();
         let error =
             (0..batch.len()).find_map(|number| self.coordinator.got(batch, number, &options).ok()?.err())?;
-        self.note(Operation::Get, &Err(error.clone()));
-        self.requests.waited(Operation::Get, batch.level(0), batch.elapsed());
-        Some(error)
+        self.count((Operation::Get, batch.level(0)), batch.elapsed(), Err(error)).err()
     }
 
     /// Counts the requests of a batch that has answered them all.
@@ -144,15 +142,15 @@ impl Dispatcher {
         self.unanswered(batch, requests).into_stream()
     }
 
-    /// Counts a request that has left its batch and has ended apart.
-    fn count_apart(
+    /// Counts a request that has ended by itself, in its batch or apart.
+    fn count(
         &self,
-        operation: Operation,
-        (level, began): (Consistency, Instant),
+        (operation, level): (Operation, Consistency),
+        waited: Duration,
         result: Result<Reply, CoordinatorError>,
     ) -> Result<Reply, CoordinatorError> {
         self.note(operation, &result);
-        self.requests.waited(operation, level, began.elapsed());
+        self.requests.waited(operation, level, waited);
         result
     }
 }
@@ -185,7 +183,7 @@ impl Unanswered {
         let (place, options) = requests[number].take_if(|_| !batch.waits_for(number))?;
         let (operation, level) =
             (if batch.is_read(number) { Operation::Get } else { Operation::Set }, batch.level(number));
-        let (coordinator, since) = (&dispatcher.coordinator, (level, batch.began()));
+        let (coordinator, kind, began) = (&dispatcher.coordinator, (operation, level), batch.began());
         let ended = if operation == Operation::Get {
             coordinator.got(batch, number, &options).map(|result| result.map(Reply::Value)).map_err(|left| {
                 let (coordinator, key) = (coordinator.clone(), batch.owned_key(number));
@@ -201,16 +199,12 @@ impl Unanswered {
             )
         };
         match ended {
-            Ok(result) => {
-                dispatcher.note(operation, &result);
-                dispatcher.requests.waited(operation, level, batch.elapsed());
-                Some((place, result))
-            }
+            Ok(result) => Some((place, dispatcher.count(kind, batch.elapsed(), result))),
             Err(running) => {
                 let dispatcher = dispatcher.clone();
                 apart.push(
                     running
-                        .map(move |result| (place, dispatcher.count_apart(operation, since, result)))
+                        .map(move |result| (place, dispatcher.count(kind, began.elapsed(), result)))
                         .boxed(),
                 );
                 None

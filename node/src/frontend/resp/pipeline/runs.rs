@@ -1,4 +1,4 @@
-//! Adds plain reads and writes to the run of a pipeline. Where a method returns false, nothing has happened.
+//! Adds plain reads and writes to the run of a pipeline. Where a method returns false, the ordinary path runs the command.
 
 use super::{Pipeline, hash};
 use crate::{
