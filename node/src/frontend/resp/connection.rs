@@ -9,6 +9,7 @@ use super::{
     clients::{Holding, Present},
     command::{self, CommandError, Context, Prepared},
     command_stats::Meter,
+    hold::Hold,
     monitor,
     news::News,
     output::Output,
@@ -180,6 +181,7 @@ struct Connection<'a> {
     /// The largest capacity that `input` has had since it was allocated.
     input_allocated: usize,
     output: Output,
+    hold: Hold,
     /// The client may be sending all it has before it reads: until it has taken all replies, these pile up.
     is_ahead: bool,
     /// An answer for which there is no room among them, and its bytes.
@@ -226,6 +228,7 @@ impl<'a> Connection<'a> {
             input: BytesMut::new(),
             input_allocated: 0,
             output: Output::default(),
+            hold: Hold::Off,
             is_ahead: false,
             kept: None,
             mail: 0,
@@ -281,7 +284,7 @@ impl<'a> Connection<'a> {
                     self.settle(None);
                 }
             }
-            let full = self.is_full();
+            let (full, held_until) = (self.is_full(), self.held_until());
             let Self {
                 frontend,
                 session,
@@ -309,13 +312,16 @@ impl<'a> Connection<'a> {
                 Awaited::Nothing => false,
                 // Who has still to authenticate is told when that took too long.
                 Awaited::Request => prove_by.is_none(),
-                Awaited::Reader => true,
+                Awaited::Reader => held_until.is_none(),
             };
             tokio::select! {
                 biased;
                 ending = &mut let_go => return Ok(ending),
                 answer = pipeline.next(), if !full && !pipeline.is_empty() => self.put(answer),
-                count = push(writer, output), if unflushed || !output.is_empty() => self.wrote(count?, writer)?,
+                count = push(writer, output), if unflushed || (!output.is_empty() && held_until.is_none()) => {
+                    self.wrote(count?, writer)?;
+                }
+                () = until(held_until), if held_until.is_some() => self.hold = Hold::Off,
                 () = frontend.pause.over(), if *paused => {}
                 () = std::future::ready(()), if turn == Turn::More => tokio::task::yield_now().await,
                 () = &mut shutdown, if !stopping => self.stopping = Some(Ending::Shutdown),
@@ -324,6 +330,7 @@ impl<'a> Connection<'a> {
                     count => {
                         self.moved(count);
                         self.frontend.counters.bytes_read.fetch_add(count as u64, Relaxed);
+                        self.hold = Hold::after_read(idle && self.output.is_empty());
                         self.prefetch();
                         // News that is older than a request precedes its answer.
                         self.tell_news();
@@ -510,6 +517,12 @@ impl<'a> Connection<'a> {
             Writer::new(&mut self.output, session.protocol).error(&format!("MOVED {slot} {address}"));
         }
         elsewhere.is_some()
+    }
+
+    /// Until when the replies that are known wait for those behind them, if they do.
+    fn held_until(&mut self) -> Option<Instant> {
+        let is_rest_near = !self.pipeline.is_empty() && !self.pipeline.is_about_all();
+        self.output.whole().filter(|_| is_rest_near).and_then(|_| self.hold.deadline())
     }
 
     /// Whether the client must take replies before anything more is run.
@@ -826,6 +839,8 @@ impl<'a> Connection<'a> {
 mod ahead_tests;
 #[cfg(test)]
 mod auth_tests;
+#[cfg(test)]
+mod hold_tests;
 #[cfg(test)]
 mod order_tests;
 #[cfg(test)]

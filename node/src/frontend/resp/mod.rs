@@ -33,6 +33,7 @@ mod connection;
 mod explanation;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzzing;
+mod hold;
 mod inline;
 mod mailbox;
 mod monitor;
