@@ -25,7 +25,12 @@ impl Route {
     /// The route of a request on `key` at `level`.
     #[inline]
     pub(super) fn new(view: &ClusterView, access: Access, key: &[u8], level: Consistency) -> Self {
-        let Some(vnode) = view.vnode_of(key) else { return Self::Apart };
+        view.vnode_of(key).map_or(Self::Apart, |vnode| Self::within(view, access, vnode, level))
+    }
+
+    /// The same for a key of `vnode`.
+    #[inline]
+    pub(super) fn within(view: &ClusterView, access: Access, vnode: Vnode, level: Consistency) -> Self {
         let owners = view.owners(vnode);
         // Such a write first asks a quorum which version it holds.
         let has_two_phases = access == Access::Write && level.is_linearizable();
@@ -43,12 +48,6 @@ impl Route {
         } else {
             Self::Owners(vnode)
         }
-    }
-
-    /// The key's vnode, unless the request goes apart.
-    #[inline]
-    pub(super) fn vnode(self) -> Option<Vnode> {
-        if let Self::Here(vnode) | Self::Owners(vnode) = self { Some(vnode) } else { None }
     }
 }
 

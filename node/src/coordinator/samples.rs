@@ -29,6 +29,7 @@ pub(super) type Taken = (mpsc::Receiver<ReadSample>, mpsc::Receiver<WriteSample>
 pub(super) struct Samples {
     /// Of reads one in so many; 0 takes none.
     reads_in: u32,
+    /// Requests until the next sample.
     reads: AtomicU32,
     writes: AtomicU32,
     read_queue: mpsc::Sender<ReadSample>,
@@ -69,9 +70,13 @@ impl Samples {
     }
 }
 
-/// The first, and then each one that comes after so many.
-fn is_next(count: &AtomicU32, one_in: u32) -> bool {
-    count.fetch_add(1, Relaxed).is_multiple_of(one_in)
+/// The first, and then each one that comes after so many. Threads may count a request twice or not at all: a locked instruction
+/// would cost each read more than that is worth.
+#[inline]
+fn is_next(left: &AtomicU32, one_in: u32) -> bool {
+    let before = left.load(Relaxed);
+    left.store(before.checked_sub(1).unwrap_or(one_in - 1), Relaxed);
+    before == 0
 }
 
 #[cfg(test)]

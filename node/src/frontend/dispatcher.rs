@@ -401,10 +401,10 @@ impl Backend for Dispatcher {
         tally: &mut Tally,
     ) -> Result<Result<Reply, CoordinatorError>, Command> {
         let (Some(operation), Some(key)) = (command.operation(), command.key()) else { return Err(command) };
-        if tally.is_sample_due() && operation == Operation::Get {
-            self.coordinator.sample_read(key, options);
+        match operation {
+            Operation::Get => self.begin_read(key.as_bytes(), options.consistency, tally),
+            _ => self.requests.begin(tally, key.as_bytes()),
         }
-        self.requests.begin(tally, key.as_bytes());
         let coordinator = &self.coordinator;
         let done = match &command {
             Command::Get(key) => coordinator.try_get(key, options, now).map(|r| r.map(Reply::Value)),

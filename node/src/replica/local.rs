@@ -232,9 +232,16 @@ impl LocalReplica {
 
     /// Has the memory fetched in which keys are found: see [`Store::prefetch`].
     pub fn prefetch<'a>(&self, view: &ClusterView, keys: impl Iterator<Item = &'a [u8]>) {
-        self.store.prefetch(
-            keys.filter_map(|key| Some((view.vnode_of(key).filter(|vnode| view.is_owner(*vnode))?, key))),
-        );
+        self.prefetch_placed(view, keys.filter_map(|key| Some((view.vnode_of(key)?, key))));
+    }
+
+    /// The same for keys whose vnodes are known.
+    pub(crate) fn prefetch_placed<'a>(
+        &self,
+        view: &ClusterView,
+        keys: impl Iterator<Item = (Vnode, &'a [u8])>,
+    ) {
+        self.store.prefetch(keys.filter(|(vnode, _)| view.is_owner(*vnode)));
     }
 
     /// What the store charges for an entry.

@@ -105,7 +105,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 const CLEARED_AT_ONCE: usize = 256;
 
 /// Keys that one prefetch takes without an allocation.
-const USUAL_PREFETCH: usize = 16;
+const USUAL_PREFETCH: usize = 32;
 
 /// How often a thread tries a shard's lock before it sleeps.
 const TRIES: u32 = 24;

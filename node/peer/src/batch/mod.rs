@@ -21,15 +21,15 @@ pub use packed::{Packed, Source};
 
 use shoal_membership::{ClusterView, hooks::mutant};
 use shoal_proto::types::{Tag, UnixMillis, Vnode};
-use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// One number for the [stamp](ClusterView::stamp) of a vnode. Nodes with the same number believe the same of its owners.
 #[must_use]
 #[inline]
 pub fn fence(view: &ClusterView, vnode: Vnode) -> u64 {
     let Some(record) = view.record() else { return 0 };
-    let mix = |hash, number: u64| xxh3_64_with_seed(&number.to_le_bytes(), hash);
-    let of_ring = mix(record.phase().number().into(), record.epoch());
+    // Both nodes compute it for every operation. Each step is a bijection, so one number that differs always shows.
+    let mix = |hash: u64, number: u64| (hash ^ number).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(31);
+    let of_ring = mix(mix(0, record.epoch()), record.phase().number().into());
     let of = |holders: &[u16]| holders.iter().map(|owner| view.member(*owner).generation).fold(of_ring, mix);
     match () {
         () if mutant::active("ignore_stamp_generations") => of_ring,

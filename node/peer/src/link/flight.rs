@@ -42,7 +42,7 @@ pub struct Awaited<L>(SmallVec<[Landed<L>; 3]>);
 pub struct Landed<L> {
     landing: Arc<Landing>,
     /// Each with its place in the batch.
-    labels: SmallVec<[(L, u16); 8]>,
+    labels: SmallVec<[(L, u16); 16]>,
     /// The landing wakes this one already.
     waker: Option<Waker>,
 }

@@ -64,6 +64,8 @@ pub(super) struct Outstanding {
 /// Gives its share of the bounds back when dropped.
 pub(super) struct Slot {
     pub(super) bytes: usize,
+    /// Those that count against the bound. A batch takes them in steps, because each step is a locked instruction.
+    counted: usize,
     write: Option<PendingWrite>,
     outstanding: Arc<Outstanding>,
 }
@@ -72,16 +74,29 @@ impl Outstanding {
     fn slot(self: &Arc<Self>, bytes: usize) -> Result<Slot, ReplicaError> {
         let operations = self.operations.fetch_add(1, Relaxed);
         let queued = self.bytes.fetch_add(bytes, Relaxed);
-        let slot = Slot { bytes, write: None, outstanding: self.clone() };
+        let slot = Slot { bytes, counted: bytes, write: None, outstanding: self.clone() };
         let has_room = operations < limits::PEER_QUEUE && queued <= limits::PEER_QUEUE_BYTES;
         if has_room { Ok(slot) } else { Err(ReplicaError::Overloaded) }
+    }
+}
+
+impl Slot {
+    #[inline]
+    fn grow(&mut self, bytes: usize) {
+        self.bytes += bytes;
+        if self.bytes > self.counted {
+            let counted = self.bytes.next_multiple_of(USUAL_BYTES);
+            self.outstanding
+                .bytes
+                .fetch_add(counted - std::mem::replace(&mut self.counted, counted), Relaxed);
+        }
     }
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
         self.outstanding.operations.fetch_sub(1, Relaxed);
-        self.outstanding.bytes.fetch_sub(self.bytes, Relaxed);
+        self.outstanding.bytes.fetch_sub(self.counted, Relaxed);
         if let Some(write) = self.write.take() {
             self.outstanding.writes.end(write);
         }
@@ -214,8 +229,7 @@ impl Link {
         };
         *patience = needed.max(*patience);
         let Some(op) = op else { return Ok(()) };
-        slot.bytes += op.payload_bytes();
-        self.outstanding.bytes.fetch_add(op.payload_bytes(), Relaxed);
+        slot.grow(op.payload_bytes());
         if matches!(op.action, Action::Write { .. }) && slot.write.is_none() {
             slot.write = Some(self.outstanding.writes.begin_on(None));
             flight.resend = resend.map(|resend| (self.target.clone(), resend.clone()));

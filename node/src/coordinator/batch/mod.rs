@@ -24,7 +24,7 @@ use reads::Read;
 use shoal_membership::hooks::{crash_point, sometimes};
 use shoal_peer::Awaited;
 use shoal_proto::types::{Consistency, Key, UnixMillis};
-use std::{future::poll_fn, ops::Range, sync::Arc, time::Duration};
+use std::{future::poll_fn, sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout};
 use writes::Write;
 
@@ -51,7 +51,7 @@ pub(crate) struct Batch {
 }
 
 struct Request {
-    key: Range<usize>,
+    key: Span,
     level: Consistency,
     /// Counted from the beginning of the batch.
     patience: Duration,
@@ -59,6 +59,20 @@ struct Request {
     unheard: u8,
     status: Status,
     kind: Kind,
+}
+
+/// Where a key or a value lies among the bytes of its batch. Small requests keep a turn's batches in the processor's cache.
+#[derive(Clone, Copy, Default)]
+struct Span {
+    start: u32,
+    end: u32,
+}
+
+impl Span {
+    #[inline]
+    fn of(self, bytes: &[u8]) -> &[u8] {
+        &bytes[self.start as usize..self.end as usize]
+    }
 }
 
 enum Kind {
@@ -132,7 +146,7 @@ impl Batch {
     }
 
     pub(crate) fn owned_key(&self, number: usize) -> Key {
-        Key::new(self.bytes[self.requests[number].key.clone()].to_vec()).expect("only valid keys are added")
+        Key::new(self.requests[number].key.of(&self.bytes).to_vec()).expect("only valid keys are added")
     }
 
     pub(crate) fn level(&self, number: usize) -> Consistency {
@@ -278,8 +292,8 @@ impl RequestOptions {
 
 /// Appends `pieces`, and returns where they lie.
 #[inline]
-fn append<'a>(bytes: &mut Vec<u8>, pieces: impl IntoIterator<Item = &'a [u8]>) -> Range<usize> {
-    let start = bytes.len();
+fn append<'a>(bytes: &mut Vec<u8>, pieces: impl IntoIterator<Item = &'a [u8]>) -> Span {
+    let start = bytes.len() as u32;
     pieces.into_iter().for_each(|piece| bytes.extend_from_slice(piece));
-    start..bytes.len()
+    Span { start, end: bytes.len() as u32 }
 }

@@ -1,7 +1,7 @@
 //! The reads of a batch: whom each asks, and what it makes of the answers.
 
 use super::{
-    Asked, Batch, Kind, Status, append,
+    Asked, Batch, Kind, Span, Status, append,
     votes::{Verdict, Votes},
 };
 use crate::{
@@ -17,7 +17,7 @@ use crate::{
 use shoal_membership::hooks::sometimes;
 use shoal_peer::batch::{Action, Answer, Op, fence};
 use shoal_proto::types::{Entry, Key, MAX_KEY_BYTES, Value, Version, Vnode};
-use std::{ops::Range, time::Duration};
+use std::time::Duration;
 
 pub(super) struct Read {
     vnode: Vnode,
@@ -28,7 +28,7 @@ pub(super) struct Read {
     /// When the owners that it has asked count as slow, from the beginning of the batch.
     pub(super) hedge_at: Duration,
     votes: Votes,
-    value: Range<usize>,
+    value: Span,
 }
 
 /// What came of the attempt to ask one more owner.
@@ -42,12 +42,12 @@ enum Next {
 
 impl Read {
     fn new(vnode: Vnode, votes: Votes) -> Self {
-        Self { vnode, asked: 0, owed_values: 0, hedge_at: Duration::MAX, votes, value: 0..0 }
+        Self { vnode, asked: 0, owed_values: 0, hedge_at: Duration::MAX, votes, value: Span::default() }
     }
 
     #[inline]
     pub(super) fn value<'a>(&self, bytes: &'a [u8]) -> Option<&'a [u8]> {
-        self.votes.found().filter(|version| !version.dead).map(|_| &bytes[self.value.clone()])
+        self.votes.found().filter(|version| !version.dead).map(|_| self.value.of(bytes))
     }
 }
 
@@ -64,12 +64,30 @@ impl Batch {
 impl Coordinator {
     /// Adds a read. False if it has to go apart at once: then nothing has happened.
     pub(crate) fn add_get(&self, batch: &mut Batch, key: &[u8], options: &RequestOptions) -> bool {
+        batch.links.view().vnode_of(key).is_some_and(|vnode| self.add_read(batch, vnode, key, options))
+    }
+
+    /// The same for many keys, whose memory it prefetches. False once one has to go apart: then those before it are added.
+    pub(crate) fn add_gets(&self, batch: &mut Batch, keys: &[&[u8]], options: &RequestOptions) -> bool {
+        keys.chunks(limits::PREFETCHED).all(|keys| {
+            let (view, mut vnodes) = (batch.links.view(), [Vnode(0); limits::PREFETCHED]);
+            for (vnode, key) in vnodes.iter_mut().zip(keys) {
+                let Some(found) = view.vnode_of(key) else { return false };
+                *vnode = found;
+            }
+            let mut placed = vnodes.iter().copied().zip(keys.iter().copied());
+            self.replicas.local.prefetch_placed(view, placed.clone());
+            placed.all(|(vnode, key)| self.add_read(batch, vnode, key, options))
+        })
+    }
+
+    fn add_read(&self, batch: &mut Batch, vnode: Vnode, key: &[u8], options: &RequestOptions) -> bool {
         let view = batch.links.view();
         let level = options.consistency.unwrap_or_else(|| self.level_by(view, Operation::Get, key));
-        let route = Route::new(view, Access::Read, key, level);
-        let Some(vnode) = route.vnode().filter(|_| !batch.is_full() && key.len() <= MAX_KEY_BYTES) else {
+        let route = Route::within(view, Access::Read, vnode, level);
+        if route == Route::Apart || batch.is_full() || key.len() > MAX_KEY_BYTES {
             return false;
-        };
+        }
         let (owners, floor) = (view.owners(vnode), floor(view, key, options));
         let is_binding = level.is_quorum(owners.len()) && route != Route::Here(vnode);
         let mut read = Read::new(vnode, Votes::new(level.required(owners.len()) as u8, is_binding, floor));
@@ -153,7 +171,7 @@ impl Coordinator {
         let Batch { links, requests, bytes, awaited, elapsed, .. } = batch;
         let (request, view) = (&mut requests[number], links.view());
         let Kind::Read(read) = &mut request.kind else { return Next::Nobody };
-        let (key, vnode) = (&bytes[request.key.clone()], read.vnode);
+        let (key, vnode) = (request.key.of(bytes), read.vnode);
         let with_value = read.votes.needs_value() && (is_hedge || read.owed_values == 0);
         let action = if with_value { Action::Read } else { Action::ReadVersion };
         let (op, asked) = (
@@ -219,7 +237,7 @@ impl Coordinator {
             sometimes("read confirmed in a batch");
             self.metrics.confirmed_reads.inc(request.level);
         } else if read.votes.answered == 1 && batch.links.view().owners(read.vnode).len() > 1 {
-            self.samples.read(&batch.bytes[request.key.clone()], || Version {
+            self.samples.read(request.key.of(&batch.bytes), || Version {
                 value_hash: read.value(&batch.bytes).map_or(0, Value::hash_of),
                 ..version
             });

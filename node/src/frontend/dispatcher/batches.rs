@@ -87,6 +87,21 @@ impl Dispatcher {
         is_added
     }
 
+    /// The same for the keys of an `MGET`. The batch is of no use if it returns false.
+    pub(in crate::frontend) fn add_gets(
+        &self,
+        batch: &mut Batch,
+        keys: &[&[u8]],
+        options: &RequestOptions,
+        tally: &mut Tally,
+    ) -> bool {
+        let is_added = self.coordinator.add_gets(batch, keys, options);
+        if is_added {
+            keys.iter().for_each(|key| self.begin_read(key, options.consistency, tally));
+        }
+        is_added
+    }
+
     /// The same for a write.
     #[inline]
     pub(in crate::frontend) fn add_set(

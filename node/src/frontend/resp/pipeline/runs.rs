@@ -22,14 +22,13 @@ pub(in crate::frontend::resp) struct Origin<'a> {
 impl<'a> Pipeline<'a> {
     #[inline]
     pub(in crate::frontend::resp) fn get(&mut self, key: &[u8], origin: Origin<'_>) -> bool {
-        let hash = hash(key);
-        let is_admitted =
-            self.overlap.admits_reads() && (self.overlap == Overlap::NoWrites || !self.conflicts(hash, true));
+        let is_admitted = self.overlap.admits_reads()
+            && (self.overlap == Overlap::NoWrites || !self.conflicts(hash(key), true));
         is_admitted
             && self.add(origin, |run, pipeline| {
                 let is_added = run.dispatcher.add_get(&mut run.batch, key, &run.options, &mut pipeline.tally);
                 if is_added && run.is_open() {
-                    pipeline.note_key(hash, false);
+                    pipeline.note_key(hash(key), false);
                 }
                 is_added.then_some(key.len())
             })
@@ -65,14 +64,8 @@ impl<'a> Pipeline<'a> {
         }
         let Some(mut run) = self.new_run(origin, keys.len()) else { return false };
         run.is_mget = true;
-        for keys in keys.chunks(limits::PREFETCHED) {
-            self.backend.prefetch(&mut keys.iter().copied());
-            if !keys
-                .iter()
-                .all(|key| run.dispatcher.add_get(&mut run.batch, key, &run.options, &mut self.tally))
-            {
-                return false;
-            }
+        if !run.dispatcher.add_gets(&mut run.batch, keys, &run.options, &mut self.tally) {
+            return false;
         }
         self.end_series();
         self.end_run();
