@@ -70,6 +70,8 @@ fn touch(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, P
     if is_changed && expires_at != expiry(number(2)?) {
         expires_at = expiry(number(2)?);
         workspace.set(key, Item { value: value.clone(), expires_at })?;
+    } else if is_changed && expires_at.is_some() && number(5)? == 0 {
+        workspace.report(key, &["expire"]);
     }
     let (value, revision) =
         if number(5)? == 0 { Default::default() } else { (value, workspace.revision(key)?) };
