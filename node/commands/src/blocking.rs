@@ -4,7 +4,7 @@ use crate::{
     ProgramError, number,
     table::{
         self, Command,
-        flags::{BLOCKING, Flags, LIST, MOVES, POPS},
+        flags::{BLOCKING, Flags, LIST, MOVES, POPS, STREAM},
         keys::{BUT_LAST, COUNTED_BY_SECOND},
     },
 };
@@ -22,16 +22,20 @@ pub enum Form {
     Move,
 }
 
-/// The type of value that a command waits for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// What a command waits for. An attempt that finds nothing speaks for all clients that want the same of a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Wanted {
     /// A list.
     List,
     /// A sorted set.
     SortedSet,
+    /// New entries for the consumer group with this hash.
+    Group(u64),
+    /// The entries after the id that the client with this number has read.
+    Entries(u64),
 }
 
-/// `None` unless `program` is a blocking command.
+/// `None` unless `program` is a blocking pop or move.
 #[must_use]
 pub fn of(program: &Program) -> Option<(Form, Wanted)> {
     describe(table::find(&program.arguments)?, BLOCKING)
@@ -47,7 +51,7 @@ pub fn of_any_pop(program: &Program) -> Option<(Form, Wanted)> {
 #[must_use]
 pub fn describe(command: &Command, flag: Flags) -> Option<(Form, Wanted)> {
     let form = match () {
-        () if !command.has(flag) => return None,
+        () if !command.has(flag) || command.has(STREAM) => return None,
         () if command.has(MOVES) => Form::Move,
         () if command.keys.movable.is_some() => Form::CountedPop,
         () => Form::Pop,

@@ -12,7 +12,7 @@ use crate::{
     words,
 };
 use bytes::Bytes;
-use shoal_proto::types::{Collection, MAX_ELEMENTS, Output, Value};
+use shoal_proto::types::{Collection, MAX_ELEMENTS, Output, Value, ValueType};
 use std::time::Duration;
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -127,7 +127,10 @@ fn restore_collection(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Res
     let sent = Collection::decode(&arguments[3])
         .filter(|it| it.elements().len() <= MAX_ELEMENTS)
         .ok_or(BAD_FORMAT)?;
-    let decoded = rdb::validated(sent.value_type(), sent.elements().iter().collect());
+    let decoded = match sent.value_type() {
+        ValueType::Stream => rdb::validated_stream(sent),
+        value_type => rdb::validated(value_type, sent.elements().iter().collect()),
+    };
     store(workspace, &arguments[1], decoded, expiry(&arguments[2], true)?)
 }
 

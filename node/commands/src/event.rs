@@ -69,6 +69,10 @@ impl Event {
         Self { class: Class::SORTED_SET, name: Name::Fixed(name) }
     }
 
+    pub(crate) const fn stream(name: &'static str) -> Self {
+        Self { class: Class::STREAM, name: Name::Fixed(name) }
+    }
+
     pub(crate) const fn chosen(class: Class, choose: fn(&Cause<'_>) -> &'static str) -> Self {
         Self { class, name: Name::Chosen(choose) }
     }
@@ -225,6 +229,19 @@ mod tests {
     }
 
     #[test]
+    fn streams_raise_the_events_of_redis() {
+        check(&[
+            ("XADD a MAXLEN 0 1 f v", "xadd a, xtrim a"),
+            ("XGROUP CREATE a g 0", "xgroup-create a"),
+            ("XADD a 2 f v", "xadd a"),
+            ("XREADGROUP GROUP g c STREAMS a >", "xgroup-createconsumer a"),
+            ("XCLAIM a g c 0 2", ""),
+            ("XACK a g 2", ""),
+            ("XDEL a 1", ""),
+        ]);
+    }
+
+    #[test]
     fn fields_that_expire_raise_the_events_of_redis() {
         check(&[
             ("HSETEX a PX 1 FIELDS 1 f 1", "hset a, hexpire a"),
@@ -247,6 +264,7 @@ mod tests {
             ("SET a x PXAT 999", "set a, expire a"),
             ("SET a x PXAT 999", "set a, expire a"),
             ("SET a x KEEPTTL", "set a"),
+            ("SHOAL.TOUCH a 999 0 999 0", "expire a"),
             ("SETBIT a 1 1", ""),
             ("BITFIELD a SET u1 1 1", ""),
             ("GETEX a PERSIST", "persist a"),

@@ -43,6 +43,7 @@ pub mod replace;
 #[cfg(not(madsim))]
 mod script;
 mod server;
+pub mod stream;
 mod string;
 pub mod table;
 pub mod testing;

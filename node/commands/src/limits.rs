@@ -18,6 +18,12 @@ pub const PROGRAM_WORK_BYTES: usize = 256 * 1024 * 1024;
 pub const SHARED_ROUND_WORK_BYTES: usize = 256 * 1024;
 /// The work of one element of a collection, beside its bytes.
 pub const ELEMENT_WORK_BYTES: usize = 96;
+/// The work of finding or changing one record of a stream, such as a pending entry.
+pub(crate) const STREAM_RECORD_WORK_BYTES: usize = 1024;
+/// Bytes of a stream beyond which it takes no entry. The rest of a value's room is for the consumers that drain it.
+pub(crate) const STREAM_BYTES: usize = 7 * 1024 * 1024;
+/// `XREADGROUP` delivers no further entry after this much work, so that its output fits an atomic operation.
+pub(crate) const STREAM_READ_WORK_BYTES: usize = 16 * 1024 * 1024;
 /// A program with more arguments is slow.
 pub const QUICK_ARGUMENTS: usize = 256;
 /// So is one that restores more bytes.

@@ -109,6 +109,7 @@ fn collection_encoding(collection: &Collection) -> &'static str {
     let is_packed =
         collection.is_small() && elements.iter().all(|it| it.name.len().max(it.value.len()) <= 64);
     match collection.value_type() {
+        ValueType::Stream => "stream",
         ValueType::List if collection.size() <= 8192 => "listpack",
         ValueType::List => "quicklist",
         ValueType::Set if elements.len() <= 512 && elements.iter().all(|it| integer(it.name).is_ok()) => {

@@ -73,6 +73,12 @@ impl Call {
         self.command.is_some_and(|command| command.has(BLOCKING))
     }
 
+    /// Whether its command changes no key, whatever it finds.
+    #[must_use]
+    pub fn only_reads(&self) -> bool {
+        self.command.is_some_and(|command| command.has(READ_ONLY))
+    }
+
     /// The keys that its commands delete by name. Those of scripts are unknown.
     pub fn deleted_keys(&self) -> impl Iterator<Item = &Key> {
         calls(self.command, self)

@@ -1,8 +1,10 @@
 //! The keys of one program, as it reads and changes them.
 
-use crate::{ProgramError, acl::Restriction, demand::Demand, effect::Effects, event::Change, limits};
+use crate::{ProgramError, acl::Restriction, demand::Demand, effect::Effects, event::Change, limits, stream};
 use bytes::Bytes;
-use shoal_proto::types::{Databases, MAX_VALUE_BYTES, NamedKey, Tag, UnixMillis, Value, ValueTooLong};
+use shoal_proto::types::{
+    Databases, MAX_VALUE_BYTES, NamedKey, Tag, UnixMillis, Value, ValueTooLong, ValueType,
+};
 use smallvec::SmallVec;
 use std::{fmt, sync::Arc, time::Duration};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -74,6 +76,9 @@ pub struct Workspace<'a> {
     /// The newest change of any key in the vnode that has left no trace.
     #[doc(hidden)]
     pub dropped: Option<Tag>,
+    /// An owner runs a release that cannot store a stream.
+    #[doc(hidden)]
+    pub lacks_streams: bool,
     /// Commands add keyspace events to the effects.
     #[doc(hidden)]
     pub raises_events: bool,
@@ -105,6 +110,7 @@ impl<'a> Workspace<'a> {
             effects: Effects::default(),
             demand: Demand::default(),
             dropped: None,
+            lacks_streams: false,
             raises_events: false,
             changes: Vec::new(),
         }
@@ -187,6 +193,9 @@ impl<'a> Workspace<'a> {
 
     /// Stores a value. One that has expired already deletes the key.
     pub fn set(&mut self, name: &[u8], item: Item) -> Result<(), ProgramError> {
+        if self.lacks_streams && item.value.value_type() == ValueType::Stream {
+            return Err(ProgramError::Invalid(stream::OLD_MEMBER));
+        }
         let expires_at = item.expires_at.map(|at| at.min(UnixMillis::MAX));
         let is_live = expires_at.is_none_or(|at| at > self.now);
         self.replace(name, is_live.then_some(Item { expires_at, ..item })).map(drop)

@@ -19,6 +19,8 @@ pub const PROTOCOL_HIGHEST: u32 = 3;
 pub const PROTOCOL_OF_EDITS: u32 = 2;
 /// The first peer protocol with large outputs in receipts, rounds without edits, and reports of rival rounds.
 pub const PROTOCOL_OF_LARGE_RECEIPTS: u32 = 3;
+/// The first peer protocol whose nodes store streams.
+pub const PROTOCOL_OF_STREAMS: u32 = 3;
 /// The first peer protocol with frames and batches.
 pub(crate) const PROTOCOL_OF_FRAMES: u32 = 3;
 /// Bytes of a nonce.

@@ -197,6 +197,9 @@ impl Reply {
     }
 }
 
+/// Why REST and gRPC cannot return a stream.
+const STREAM_NEEDS_RESP: &str = "wrong type: the key holds a stream; read it with XRANGE over RESP";
+
 /// Why a read of a string fails on `value`, if that is a collection.
 #[inline]
 fn wrong_type(value: Option<&Value>) -> Option<String> {

@@ -14,7 +14,7 @@ impl Bus {
             Decision::Done(Output::Nil | Output::NilArray | Output::Error(_)) if program.is_blocking() => {
                 self.await_keys(&program.keys)
             }
-            Decision::Done(_) => self.wake(&program.keys),
+            Decision::Done(_) if !program.only_reads() => self.wake(&program.keys),
             _ => {}
         }
     }

@@ -10,6 +10,7 @@ import sys
 import servers
 
 NO_PATTERNS = "Shoal has no patterns in BY and GET, which name further keys in Redis"
+ONLY_REDIS = "Shoal has the options of streams that Redis and Valkey share"
 STATED = {
     ("client|tracking", "tokens"): "Shoal refuses NOLOOP and REDIRECT",
     ("cluster|slot-stats", "tokens"): "Shoal has one metric, KEY-COUNT",
@@ -18,6 +19,10 @@ STATED = {
     ("hotkeys|get", "tokens"): "Shoal takes COUNT",
     ("sort", "key specifications"): NO_PATTERNS,
     ("sort_ro", "key specifications"): NO_PATTERNS,
+    ("xadd", "tokens"): ONLY_REDIS,
+    ("xreadgroup", "key specifications"): "it changes the stream, so its user needs write access",
+    ("xreadgroup", "tokens"): ONLY_REDIS,
+    ("xtrim", "tokens"): ONLY_REDIS,
     ("zscan", "tokens"): "Shoal takes NOSCORES, as Valkey does",
 }
 

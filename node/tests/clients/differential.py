@@ -39,6 +39,7 @@ READS = {
     "+set": ["SMEMBERS key"],
     "+zset": ["ZRANGE key 0 -1 WITHSCORES"],
     "+list": ["LRANGE key 0 -1"],
+    "+stream": ["XRANGE key - +", "XINFO GROUPS key", "XPENDING key g - + 999"],
 }
 UNORDERED = re.compile("HGETALL|HKEYS|HVALS|.RAND.*|.SCAN|SMEMBERS|SPOP|SDIFF|SINTER|SUNION")
 DOUBLES = re.compile("B?Z|GEO|EVAL")
@@ -60,7 +61,9 @@ def is_error(reply):
 
 
 def in_order(command, reply):
-    """Sorts a reply whose order Redis leaves open."""
+    """Sorts a reply whose order Redis leaves open, and leaves out idle times."""
+    if command[0] == "XPENDING" and len(command) > 3 and isinstance(reply, list):
+        return [reply[0], *(entry[:3] + entry[4:] for entry in reply[1:])]
     if not UNORDERED.fullmatch(command[0]) or not isinstance(reply, list):
         return reply
     if command[0].endswith("SCAN"):

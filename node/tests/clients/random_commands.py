@@ -44,6 +44,12 @@ WORDS = {
     "north": [n / 7 for n in range(-595, 605)],
     "length": [0, 900, 5000, 9000, 30000] * 4 + [-1, "x"],
     "measure": ["km", "KM", "mi", "mi", "m", "ft"] * 3 + ["x"],
+    "id": [f"{millis}-{sequence}" for millis in (1, 2, 5, 9) for sequence in (0, 1)] * 3 + [0, 2, 7, "0-1", "-", "1-x", ""],
+    "new": ["1-*", "2-*", "5-*", "9-*", "9-*", "9-*", "9-*", "5-1", 7, 0, "0-*", "x-*"],
+    "edge": ["-", "+", 2, 5, "(2", "(2-0", "(5-1", "9-0"] * 3 + ["(-", "(0-0", "x"],
+    "group": ["g"] * 6 + ["h"],
+    "consumer": ["c", "d", ""],
+    "idle": [0, 0, 0, 10**9, -1, "x"],
     "numbers": ["return {redis.call('echo', ARGV[1] * 1.5), redis.call('echo', ARGV[1] / 3)}"],
     "factor": [0, "-0", 2, "0.1", "1e-6", "1e15", "2e18", "1e19", "1e300", "inf"],
 }
@@ -64,6 +70,9 @@ PHRASES = {
     "scanning": ["MATCH name", "MATCH [a-c1]*", "NOVALUES", "x"],
     "centre": ["FROMMEMBER name", "FROMLONLAT east north"],
     "shape": ["BYRADIUS length measure", "BYBOX length length measure"],
+    "trimming": ["MAXLEN count", "MAXLEN = count", "MINID id", "NOMKSTREAM", "LIMIT count"],
+    "counting": ["COUNT count", "COUNT count", "BLOCK 1", "x"],
+    "claiming": ["FORCE", "JUSTID", "RETRYCOUNT count", "LASTID id", "TIME 0 JUSTID", "x"],
     "searching": ["DESC", "COUNT count", "WITHDIST", "WITHHASH", "WITHCOORD"],
 }
 # A command may end before each comma. `data` and `item` are a value and a name that may be large. Counts of 999 take all elements.
@@ -124,10 +133,21 @@ GEOHASH key , name , name; GEOPOS key , name , name; GEOSEARCH key centre shape 
 GEOSEARCHSTORE key key centre shape , searching; GEORADIUS key east north length measure ASC , searching , STORE key
 GEORADIUSBYMEMBER_RO key name length measure ASC , searching
 """
+STREAMS = """XADD key new name data , name value; XADD key trimming new name value; XADD key new name; XLEN key; XDEL key id , id
+XRANGE key edge edge , COUNT count; XREVRANGE key edge edge , COUNT count; XTRIM key trimming , trimming; XINFO GROUPS key
+XSETID key id , ENTRIESADDED 999 , MAXDELETEDID id; XREAD STREAMS key id; XREAD counting STREAMS key key id id; XREAD STREAMS key $
+XGROUP CREATE key group id , MKSTREAM; XGROUP CREATE key group $ , ENTRIESREAD count; XGROUP SETID key group id; XGROUP DESTROY key h
+XGROUP CREATECONSUMER key group consumer; XGROUP DELCONSUMER key group consumer; XACK key group id , id; XPENDING key group
+"""
+GROUPS = """XREADGROUP GROUP group consumer counting STREAMS key >; XREADGROUP GROUP group consumer STREAMS key id; XACK key group id
+XREADGROUP GROUP group consumer COUNT 1 NOACK STREAMS key >; XREADGROUP GROUP g consumer COUNT 2 STREAMS key >; XINFO GROUPS key
+XCLAIM key group consumer idle id , id , claiming; XAUTOCLAIM key group consumer idle edge , COUNT count , JUSTID; XDEL key id
+XPENDING key group; XPENDING key group edge edge count , consumer; XADD key new name value; XTRIM key MAXLEN count
+"""
 SKETCHES = "PFADD key , item , east; PFCOUNT key , key; PFMERGE key , key , key"
 
 HASH = "HSET key name data name value , name value"
-# Each family has its commands, one that fills a key, and an element of a long collection.
+# Each family has its commands, those that fill a key, and an element of a long collection.
 FAMILIES = {
     "strings": (STRINGS, "SET key data", ""),
     "counters": (COUNTERS, "SET key number", ""),
@@ -139,6 +159,8 @@ FAMILIES = {
     "names": (NAMES, "ZADD key 0 item 0 name , 0 name 0 name", "0 east"),
     "lists": (LISTS, "RPUSH key item name , name name", "name"),
     "places": (PLACES, "GEOADD key" + " east north name" * 3, ""),
+    "streams": (STREAMS, "XADD key new name data", "name value"),
+    "groups": (GROUPS, "XGROUP CREATE key g 0 MKSTREAM & " + " & ".join(f"XADD key {at}-* a value" for at in "11225"), ""),
     "sketches": (SKETCHES, "PFADD key name name", "east north"),
 }
 OTHER_TYPES = ["SET key value", "SADD key a 1", "RPUSH key 2 1", "HSET key a 1"]
@@ -202,12 +224,12 @@ class Author:
         """Mostly with the family's type. Beyond 128 elements both servers keep a collection in another form."""
         long = self.filling.replace(" ,", "") + f" {self.element}" * 140
         [pattern] = self.random.choices([self.filling, long, self.random.choice(OTHER_TYPES)], [8, 1, 1])
-        return self.words(pattern.replace("key", key))
+        return [self.words(part.replace("key", key)) for part in pattern.split(" & ")]
 
     def command(self, form, has_one_slot):
         while True:
             [text] = self.random.choices([self.commands, ANY_TYPE, None], [14, 3, 3])
-            command = self.words(self.random.choice(patterns(text))) if text else self.fill("key")
+            command = self.words(self.random.choice(patterns(text))) if text else self.random.choice(self.fill("key"))
             spans_slots = command[0] in ONE_SLOT and not has_one_slot
             if not spans_slots and not (form == "script" and command[0] in ("EVAL", "MOVE")):
                 return command
@@ -215,7 +237,7 @@ class Author:
     def sequence(self, nodes, length):
         random = self.random
         is_quorum, has_one_slot, home = random.random() < 0.4, random.random() < 0.7, random.randrange(nodes)
-        steps = [Step("pipeline", home, [self.fill(key) for key in KEYS[: random.randint(1, 3)]])]
+        steps = [Step("pipeline", home, [command for key in KEYS[: random.randint(1, 3)] for command in self.fill(key)])]
         for _ in range(length):
             forms = [("pipeline", 1), ("pipeline", 8), ("MULTI", 4), ("script", 3)]
             [(form, most)] = random.choices(forms, [5, 2, 2, 2 * has_one_slot])

@@ -14,7 +14,7 @@ readonly HERE=$PWD/node/tests/clients OUT=$PWD/target/clients/redis
 readonly NODES=3 ZONES=(default) MEMORY=256MiB
 readonly FIRST=${FIRST:-26800}
 readonly UNITS=(
-    unit/type/{string,incr,hash,set,zset,list,list-2}
+    unit/type/{string,incr,hash,set,zset,list,list-2,stream,stream-cgroups}
     unit/{bitops,bitfield,sort,geo,hyperloglog,expire,keyspace,scan,other,protocol,quit,multi,scripting,pubsub,pubsubshard}
 )
 # The suite cannot report their failure: 36 need DEBUG PROTOCOL and break its parser, one needs a replica and passes regardless.

@@ -3,13 +3,13 @@
 # Commands that only prepare Redis's insides, with the answer that stands in. Outside a test, their error would end the unit.
 set ::preparations {
     {^config get (hash|hll|list|z?set)-} {threshold 0}
-    {^config set (hash|hll|list|z?set)-} OK
+    {^config set (hash|hll|list|stream|z?set)-} OK
     {^debug (quicklist-packed-threshold|set-disable-deny-scripts)} OK
 }
 
 # These tests expect one thread to serve all connections in order, and a push to serve blocked clients before it answers. Shoal
 # promises neither, nor an order of keyspace events, so their commands keep a distance.
-set ::racing {without arguments|multiple blocked|^(Linked|Circular|Self-referential|Keyspace notifications:) }
+set ::racing {without arguments|multiple blocked|XREAD: key type changed|^(Linked|Circular|Self-referential|Keyspace notifications:) }
 
 rename ::redis::__dispatch__raw__ ::redis::send_command
 proc ::redis::__dispatch__raw__ {id method argv} {

@@ -12,7 +12,7 @@ async fn start() -> TestCluster {
 }
 
 /// Has a new client of node 0 send `commands`, and waits until the last of them blocks. The task returns their answers.
-async fn block(cluster: &TestCluster, commands: &str) -> JoinHandle<String> {
+pub(crate) async fn block(cluster: &TestCluster, commands: &str) -> JoinHandle<String> {
     let blocked = || cluster.metric(0, "shoal_resp_blocked_clients");
     let (mut client, commands, before) = (cluster.connect(0).await, commands.to_owned(), blocked());
     let answers = tokio::spawn(async move { ask(&mut client, &commands).await });

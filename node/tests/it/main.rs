@@ -89,6 +89,7 @@ mod snapshots;
 mod sole_owner;
 mod stampede;
 mod stranger;
+mod streams;
 mod survey;
 mod tls;
 mod touch;

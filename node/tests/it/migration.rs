@@ -159,6 +159,13 @@ async fn describe(client: &Client, key: &str) -> Option<(String, Expiry)> {
         "zset" => {
             format!("{:?}", ask::<Vec<(String, f64)>>(client, &format!("ZRANGE {key} 0 -1 WITHSCORES")).await)
         }
+        "stream" => {
+            let entries: redis::Value = ask(client, &format!("XRANGE {key} - +")).await;
+            format!(
+                "{entries:?} {:?}",
+                send::<redis::Value>(client, &format!("XPENDING {key} group"), b"").await.ok()
+            )
+        }
         _ => return None,
     };
     Some((format!("{kind} {value}"), expiry(client, key).await))
@@ -233,11 +240,7 @@ async fn an_import_follows_a_secured_redis_through_faults() {
     assert_equal(source, &target).await;
     let report: serde_json::Value = serde_json::from_str(&import.stdout()).unwrap();
     assert_eq!(report["snapshots"], 1);
-    assert_eq!(report["skipped"].as_object().unwrap().len(), 2, "{report}");
-    assert_eq!(
-        report["skipped"]["streams"]["examples"],
-        serde_json::json!([{"database": 0, "key": "events"}])
-    );
+    assert_eq!(report["skipped"].as_object().unwrap().len(), 1, "{report}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -403,7 +406,7 @@ async fn a_backup_carries_everything_to_a_cluster_of_another_size() {
     assert!(shoal(&old, &format!("import {file}"), 2).await.stderr.contains("checksum"));
     assert_eq!(ask::<u32>(&from, "DBSIZE").await, 0);
     fs::write(&file, REDIS_8).unwrap();
-    assert_eq!(shoal(&old, &format!("import {file}"), 1).await.json()["keys"], 17);
+    assert_eq!(shoal(&old, &format!("import {file}"), 1).await.json()["keys"], 18);
     assert!(shoal(&old, &format!("export {file}"), 1).await.text().contains("expiries of fields"));
 
     // How the memcached frontend stores flags.
@@ -412,7 +415,7 @@ async fn a_backup_carries_everything_to_a_cluster_of_another_size() {
     send::<()>(&from, "RPUSH largest ?", &vec![b'x'; MAX_VALUE_BYTES - 16]).await.unwrap();
     shoal(&old, "namespace set session: --read quorum", 0).await;
     shoal(&old, &format!("backup {file}"), 0).await;
-    assert_eq!(shoal(&new, &format!("restore {file}"), 0).await.json()["keys"], 20);
+    assert_eq!(shoal(&new, &format!("restore {file}"), 0).await.json()["keys"], 21);
     for line in ["LLEN largest", "DEL largest", "HPEXPIRETIME large-expiring FIELDS 3 a b c"] {
         assert_eq!(ask::<redis::Value>(&to, line).await, ask::<redis::Value>(&from, line).await);
     }

@@ -3,7 +3,7 @@
 use crc::{CRC_64_REDIS, Crc};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use shoal_node::rdb::{self, Format, RdbError, Reader, Record, Unsupported, Writer};
-use shoal_proto::types::{Element, MAX_ELEMENTS, UnixMillis, Value, ValueType};
+use shoal_proto::types::{Element, Key, MAX_ELEMENTS, Output, Program, UnixMillis, Value, ValueType};
 use std::{collections::BTreeSet, io::Cursor};
 
 pub(crate) const REDIS_8: &[u8] = include_bytes!("../migration/redis-8.8.rdb");
@@ -13,7 +13,7 @@ const COMMON: &str = "0 int8 until 4000000000123: -7; 0 int16: -300; 0 int32: 70
     0 list: list 0 12 -1 127 -4096 4096 -70000 9000000 -5000000000 a x70 x300 b x5000 x16378 x20000; \
     0 set16: set -2 1; 0 set32: set -70000 1; 0 set64: set -5000000000 1; 0 set: set 1 a; 0 large-set: set a x70; \
     0 zset: zset 3@2 a@-inf b@0.1; 0 large-zset: zset a@0.1 x70@inf; 0 hash: hash 2 a=1; 0 large-hash: hash a=x70";
-const STREAM: &str = "0 stream: streams";
+const STREAM: &str = "0 stream: stream 1-1 a b 2-1 a b, pending from 1-1";
 const SAMPLES: [(&[u8], &[&str]); 4] = [
     (include_bytes!("../migration/redis-6.2.rdb"), &[COMMON, LASTING, STREAM]),
     (include_bytes!("../migration/redis-7.0.rdb"), &[COMMON, LASTING, STREAM, "library"]),
@@ -53,7 +53,24 @@ fn text(bytes: &[u8]) -> String {
     }
 }
 
+/// The words of the reply to a command on `value`, which it calls `k`.
+fn inspect(value: &Value, name: &'static str, rest: &'static str) -> Vec<String> {
+    fn words(output: Output) -> Vec<String> {
+        match output {
+            Output::Array(parts) => parts.into_iter().flat_map(words).collect(),
+            Output::Bulk(bytes) => vec![text(&bytes)],
+            _ => Vec::new(),
+        }
+    }
+    let program = Program::on(Key::new("k").unwrap(), name, rest.split(' ').map(Into::into));
+    words(shoal_commands::program::inspect(&program, [Some(value.clone())], NOW, 1))
+}
+
 fn describe(value: &Value) -> String {
+    if value.value_type() == ValueType::Stream {
+        let (entries, pending) = (inspect(value, "XRANGE", "- 2"), inspect(value, "XPENDING", "group"));
+        return format!("stream {}, pending from {}", entries.join(" "), pending[0]);
+    }
     let Some(collection) = value.collection() else { return text(value.as_bytes()) };
     let element = |it: Element<'_>| {
         let value = if it.value.is_empty() { String::new() } else { format!("={}", text(it.value)) };
@@ -177,7 +194,7 @@ fn files_and_payloads_keep_what_their_format_can_hold() {
             assert_eq!(describe(&restored), describe(&value));
         }
         writer.finish().unwrap();
-        check(&file, &[COMMON, hashes]);
+        check(&file, &[COMMON, hashes, STREAM]);
     }
 }
 

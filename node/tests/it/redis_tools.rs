@@ -38,8 +38,8 @@ async fn redis_cli_sets_gets_and_sees_errors() {
         let said = run("redis-cli", cluster.resp(node), &arguments).await;
         assert_eq!(said, expected, "{arguments:?}");
     }
-    let said = run("redis-cli", cluster.resp(0), &["XLEN", "n"]).await;
-    assert!(said.starts_with("ERR 'XLEN' works on streams"), "{said}");
+    let said = run("redis-cli", cluster.resp(0), &["LCS", "n", "m"]).await;
+    assert!(said.starts_with("ERR 'LCS' computes from whole values"), "{said}");
     let said = run("redis-cli", cluster.resp(0), &["CLUSTER", "INFO"]).await;
     assert!(said.contains("cluster_state:ok") && said.contains("cluster_slots_assigned:16384"), "{said}");
 }

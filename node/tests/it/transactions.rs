@@ -23,7 +23,7 @@ async fn a_library_has_commands_run_together_and_none_of_those_that_are_refused(
     let told: Vec<String> = pipe.query_async(&mut client).await.unwrap();
     assert_eq!(told, keys);
     let refused =
-        redis::pipe().atomic().set("other", 1).cmd("XLEN").arg("key 1").query_async::<()>(&mut client).await;
+        redis::pipe().atomic().set("other", 1).cmd("LCS").arg("key 1").query_async::<()>(&mut client).await;
     let error = refused.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Server(ServerErrorKind::ExecAbort), "{error}");
     for node in 0..3 {

@@ -89,6 +89,27 @@ async fn nodes_are_upgraded_one_after_another_and_back_again_under_load() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the releases in SHOAL_RELEASED"]
+async fn streams_begin_when_the_last_member_is_upgraded() {
+    let folder = tempfile::tempdir().unwrap();
+    let (old, new) = (command_of(RELEASE_WITH_EDITS, &folder), PathBuf::from(shoal().get_program()));
+    let mut processes = Processes::start_by(&old, 2, 0, ["--request-timeout", "20s"]);
+    processes.all_ready().await;
+    restart(&mut processes, 0, &new).await;
+    let mut client = connect(processes.listen[0].resp).await;
+    let refusal = databases::ask(&mut client, "XADD s 1 f v").await;
+    assert!(refusal.starts_with("streams begin when every member is upgraded; "), "{refusal}");
+    // Either node leads some of these keys.
+    for key in 0..16 {
+        let script = format!("EVAL redis.call('XADD',KEYS[1],1,'f','v') 1 {key}");
+        assert_ne!(databases::ask(&mut client, &script).await, "nil");
+        databases::check(&mut client, &format!("CL ALL EXISTS {key}"), "0").await;
+    }
+    restart(&mut processes, 1, &new).await;
+    databases::check(&mut client, "XADD s 1 f v; CL ALL XLEN s", "1-0; 1").await;
+}
+
 async fn loads_whichever_release_owns_the_key(node: SocketAddr, prefix: &str) {
     let client = Client::connect(&[node.to_string()], patient()).await.unwrap();
     for key in (0..8).map(|n| Key::new(format!("{prefix} {n}")).unwrap()) {

@@ -1,7 +1,7 @@
 -- One transaction of changes across slots to the ARGV[1] keys of fill.lua. Most of them show if they are lost or repeated.
 local turn = redis.call('INCR', 'turns')
 math.randomseed(turn)
-local kinds = {hash = 0, list = 1, set = 2, zset = 3, sketch = 4, counter = 5, text = 6}
+local kinds = {hash = 0, list = 1, set = 2, zset = 3, sketch = 4, counter = 5, text = 6, stream = 7}
 local function fill(word)
     if word == 'n' then return turn end
     local keys = math.random(2) == 1 and 100 or ARGV[1]
@@ -17,6 +17,8 @@ local lines = {
     'INCR $counter', 'DECRBY $counter 7', 'SET $counter $n KEEPTTL', 'MSETNX $counter 1 $text 2',
     'APPEND $text $n', 'SETBIT $text 77 1', 'SET $text $n XX EX 3000', 'MSET $text a $text b',
     'RENAME $text $text', 'BITOP XOR $text $text $text',
+    'XADD $stream * turn $n', 'XADD $stream MAXLEN ~ 3 * turn $n', 'XTRIM $stream MAXLEN 2',
+    'XREADGROUP GROUP group consumer0 COUNT 1 STREAMS $stream >', 'XGROUP DELCONSUMER $stream group consumer0',
     'DEL $any $any', 'EXPIRE $any 4000', 'PERSIST $any', 'MOVE $any 1', 'COPY $any $any DB 2 REPLACE',
 }
 redis.call('RPUSH', 'journal', turn)

@@ -28,7 +28,7 @@ static PREFIXES: [[u8; PREFIX_BYTES]; DATABASES - 1] = {
 };
 
 /// The number that a Redis client selects.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Database(u8);
 
 impl Database {

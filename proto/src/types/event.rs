@@ -29,6 +29,8 @@ impl EventClasses {
     pub const SORTED_SET: Self = Self(1 << 5);
     /// Keys that expire.
     pub const EXPIRED: Self = Self(1 << 6);
+    /// Commands for streams.
+    pub const STREAM: Self = Self(1 << 8);
     /// Every class: the letter `A`.
     pub const ALL: Self = Self((1 << 10) - 1);
     /// A channel for each key.

@@ -31,11 +31,14 @@ pub enum ValueType {
     SortedSet = 3,
     /// Items in the order in which they are put.
     List = 4,
+    /// Entries in the order of their ids, and the consumer groups that read them.
+    Stream = 5,
 }
 
 impl ValueType {
     /// All types.
-    pub const ALL: &[Self] = &[Self::String, Self::Hash, Self::Set, Self::SortedSet, Self::List];
+    pub const ALL: &[Self] =
+        &[Self::String, Self::Hash, Self::Set, Self::SortedSet, Self::List, Self::Stream];
 
     /// The type with this number.
     #[must_use]
@@ -52,6 +55,7 @@ impl ValueType {
             Self::Set => "set",
             Self::SortedSet => "zset",
             Self::List => "list",
+            Self::Stream => "stream",
         }
     }
 }

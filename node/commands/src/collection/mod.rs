@@ -75,7 +75,7 @@ impl Workspace<'_> {
         }
     }
 
-    fn charge_elements(&mut self, count: usize) -> Result<()> {
+    pub(crate) fn charge_elements(&mut self, count: usize) -> Result<()> {
         self.charge(count.saturating_mul(limits::ELEMENT_WORK_BYTES))
     }
 
@@ -120,11 +120,11 @@ fn operand<'a>(words: &mut impl Iterator<Item = &'a [u8]>) -> Result<&'a [u8]> {
     words.next().ok_or(ProgramError::Syntax)
 }
 
-fn number(count: usize) -> Output {
+pub(crate) fn number(count: usize) -> Output {
     Output::Integer(count as i64)
 }
 
-fn bulk(bytes: &[u8]) -> Output {
+pub(crate) fn bulk(bytes: &[u8]) -> Output {
     Output::Bulk(Bytes::copy_from_slice(bytes))
 }
 

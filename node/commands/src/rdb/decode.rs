@@ -6,7 +6,7 @@ use super::{
     input::{Input, Result},
     instant, kind,
     packed::{Entries, Packing},
-    skip,
+    skip, stream,
 };
 use shoal_proto::types::{Value, ValueType};
 use std::str::FromStr;
@@ -19,6 +19,9 @@ pub(super) fn value(input: &mut Input<'_>, kind: u8) -> Result<Decoded> {
     if kind == kind::STRING {
         let string = Value::new(input.string()?).ok();
         return Ok(string.filter(|_| !input.is_skipping()).ok_or(Unsupported::TooLarge));
+    }
+    if let Some(place) = kind::STREAMS.iter().position(|stream| *stream == kind) {
+        return stream::decode(input, place + 1);
     }
     let Some((value_type, packing)) = layout(kind) else { return skip::value(input, kind).map(Err) };
     let mut decoder = Decoder { kind, value_type, earliest: 0, elements: Elements::default() };

@@ -1,6 +1,7 @@
 //! Builds a collection of elements that nobody has checked.
 
 use super::{Decoded, RdbError, Unsupported, input::Result};
+use crate::stream::Stream;
 use shoal_proto::types::{Collection, Element, MAX_ELEMENTS, MAX_VALUE_BYTES, UnixMillis, Value, ValueType};
 
 /// Elements as they are read. It stops growing beyond the limits of a value.
@@ -49,6 +50,15 @@ pub(crate) fn validated(value_type: ValueType, elements: Vec<Element<'_>>) -> Re
         return Ok(Err(Unsupported::Empty));
     }
     Ok(Value::try_from(Collection::of(value_type, elements)).or(Err(Unsupported::TooLarge)))
+}
+
+/// The same for the records of a stream.
+pub(crate) fn validated_stream(records: Collection) -> Result<Decoded> {
+    let Stream(records) =
+        Some(Stream(records)).filter(Stream::is_valid).ok_or(RdbError::Damaged("stream"))?;
+    // Only a hash has an expiry of its own, and a copy leaves it behind.
+    let copy = Collection::of(ValueType::Stream, records.elements().iter().collect());
+    Ok(Value::try_from(copy).or(Err(Unsupported::TooLarge)))
 }
 
 fn repeats_a_name(elements: &[Element<'_>]) -> bool {

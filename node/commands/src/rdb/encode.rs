@@ -1,14 +1,15 @@
 //! Writes values.
 
-use super::kind;
+use super::{kind, stream};
+use crate::stream::Stream;
 use shoal_proto::types::{Collection, UnixMillis, Value, ValueType};
 use std::str::FromStr;
 
-/// The server that is to read a file or a payload. The formats differ in how fields of hashes expire.
+/// The server that is to read a file or a payload. The formats differ in how fields of hashes expire, and in streams.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Format {
-    /// Redis from 5 on, and Valkey. Fields lose their expiry.
+    /// Redis from 5 on, and Valkey. Fields lose their expiry, and streams the counts behind their lag.
     Portable,
     /// Redis from 7.4 on.
     Redis74,
@@ -68,6 +69,8 @@ pub(super) fn record(out: &mut Vec<u8>, key: Option<&[u8]>, value: &Value, forma
         (ValueType::List, _) => kind::LIST,
         (ValueType::Set, _) => kind::SET,
         (ValueType::SortedSet, _) => kind::SORTED_SET,
+        (ValueType::Stream, Format::Portable) => kind::STREAMS[0],
+        (ValueType::Stream, _) => kind::WRITTEN_STREAM,
         _ => kind::STRING,
     };
     out.push(kind);
@@ -75,6 +78,10 @@ pub(super) fn record(out: &mut Vec<u8>, key: Option<&[u8]>, value: &Value, forma
         string(out, key);
     }
     match value.collection() {
+        Some(records) if kind::STREAMS.contains(&kind) => {
+            let revision = if kind == kind::WRITTEN_STREAM { stream::ACTIVE_TIMES } else { 1 };
+            stream::encode(out, &Stream(records.clone()), revision);
+        }
         Some(collection) => elements(out, collection, kind, now),
         None => string(out, value.as_bytes()),
     }

@@ -29,6 +29,8 @@ pub(super) const EXPIRING_HASH_LISTPACK: u8 = 25;
 pub(super) const ARRAY: u8 = 28;
 /// Each revision adds to the one before.
 pub(super) const STREAMS: [u8; 5] = [15, 19, 21, 26, 27];
+/// The last revision that Redis and Valkey share.
+pub(super) const WRITTEN_STREAM: u8 = STREAMS[2];
 
 pub(super) const ENTERPRISE_IDLE_TIME: u8 = 107;
 pub(super) const ENTERPRISE_SLOT: u8 = 121;

@@ -11,15 +11,16 @@ mod input;
 mod kind;
 mod packed;
 mod skip;
+mod stream;
 
 pub use check::{check, verify};
-pub(crate) use elements::validated;
+pub(crate) use elements::{validated, validated_stream};
 pub use encode::{Format, has_expiring_fields};
 pub use file::{Reader, Record, Writer};
 
 use crc::{CRC_64_REDIS, Crc, Table};
 use input::Input;
-use shoal_proto::types::{UnixMillis, Value};
+use shoal_proto::types::{UnixMillis, Value, ValueType};
 use std::io;
 
 static CHECKSUM: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS);
@@ -67,7 +68,7 @@ impl From<io::Error> for RdbError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Unsupported {
-    /// A stream.
+    /// A stream, in releases that had none.
     #[error("streams")]
     Stream,
     /// An array of Redis 8.8.
@@ -87,7 +88,7 @@ pub enum Unsupported {
 /// A value, or why Shoal cannot hold it.
 pub type Decoded = Result<Value, Unsupported>;
 
-/// The payload of `DUMP`: a type, the value, a version and a checksum. Only expiring fields need a recent format.
+/// The payload of `DUMP`: a type, the value, a version and a checksum. Only expiring fields and streams need a recent format.
 #[must_use]
 pub fn to_payload(value: &Value, now: UnixMillis) -> Vec<u8> {
     payload(value, Format::Valkey9, now)
@@ -95,7 +96,12 @@ pub fn to_payload(value: &Value, now: UnixMillis) -> Vec<u8> {
 
 /// A payload of [`to_payload`] in another format; `None` if it is the same there.
 pub fn convert_payload(original: &[u8], format: Format) -> Option<Vec<u8>> {
-    if format == Format::Valkey9 || original.first() != Some(&kind::VALKEY_EXPIRING_HASH) {
+    let differs = match *original.first()? {
+        kind::VALKEY_EXPIRING_HASH => format != Format::Valkey9,
+        kind::WRITTEN_STREAM => format == Format::Portable,
+        _ => false,
+    };
+    if !differs {
         return None;
     }
     // It keeps the fields that have expired since, lest the hash be empty.
@@ -103,10 +109,16 @@ pub fn convert_payload(original: &[u8], format: Format) -> Option<Vec<u8>> {
 }
 
 fn payload(value: &Value, format: Format, now: UnixMillis) -> Vec<u8> {
-    let format = if has_expiring_fields(value, now) { format } else { Format::Portable };
+    /// Redis from 7.2 on and every Valkey read the streams of this version.
+    const VERSION_OF_STREAMS: u16 = 11;
+    let version = match value.value_type() {
+        ValueType::Stream => format.version().min(VERSION_OF_STREAMS),
+        _ if has_expiring_fields(value, now) => format.version(),
+        _ => Format::Portable.version(),
+    };
     let mut payload = Vec::with_capacity(value.size() + 16);
     encode::record(&mut payload, None, value, format, now);
-    payload.extend(format.version().to_le_bytes());
+    payload.extend(version.to_le_bytes());
     let checksum = CHECKSUM.checksum(&payload);
     payload.extend(checksum.to_le_bytes());
     payload

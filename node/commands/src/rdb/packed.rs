@@ -131,6 +131,49 @@ impl<'a> Entries<'a> {
     }
 }
 
+/// A listpack while it is written.
+#[derive(Default)]
+pub(super) struct Listpack {
+    entries: Vec<u8>,
+    len: usize,
+}
+
+impl Listpack {
+    pub(super) fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(super) fn integer(&mut self, number: i64) {
+        match number {
+            0..0x80 => self.push(&[number as u8], &[]),
+            _ => self.push(&[0xf4], &number.to_le_bytes()),
+        }
+    }
+
+    pub(super) fn string(&mut self, bytes: &[u8]) {
+        let [a, b, c, d] = (bytes.len() as u32).to_le_bytes();
+        match bytes.len() {
+            ..0x40 => self.push(&[0x80 | a], bytes),
+            0x40..0x1000 => self.push(&[0xe0 | b, a], bytes),
+            _ => self.push(&[0xf0, a, b, c, d], bytes),
+        }
+    }
+
+    pub(super) fn finish(self) -> Vec<u8> {
+        let (bytes, count) = (self.entries.len() as u32 + 7, u16::try_from(self.len).unwrap_or(u16::MAX));
+        [&bytes.to_le_bytes()[..], &count.to_le_bytes(), &self.entries, &[END]].concat()
+    }
+
+    /// The entry's own length follows it, in the widths that all releases read.
+    fn push(&mut self, head: &[u8], body: &[u8]) {
+        let len = head.len() + body.len();
+        let width = 1 + [128, 16_383, 2_097_151].into_iter().filter(|bound| len >= *bound).count();
+        let digit = |place: usize| (len >> (7 * place)) as u8 & 0x7f | u8::from(place + 1 < width) << 7;
+        self.entries.extend(head.iter().chain(body).copied().chain((0..width).rev().map(digit)));
+        self.len += 1;
+    }
+}
+
 fn little_endian(bytes: &[u8]) -> u64 {
     bytes.iter().rfold(0, |number, byte| number << 8 | u64::from(*byte))
 }

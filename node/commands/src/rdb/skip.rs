@@ -6,15 +6,11 @@ use super::{
     kind,
 };
 
-const STREAM_ID_BYTES: u64 = 16;
-const TIME_BYTES: u64 = 8;
-
 pub(super) fn value(input: &mut Input<'_>, kind: u8) -> Result<Unsupported> {
-    match (kind, kind::STREAMS.iter().position(|stream| *stream == kind)) {
-        (_, Some(place)) => stream(input, place + 1).map(|()| Unsupported::Stream),
-        (kind::MODULE, _) => module(input).map(|()| Unsupported::Module),
-        (kind::CANDIDATE_MODULE, _) => Err(RdbError::OpaqueModule),
-        (kind::ARRAY, _) => array(input).map(|()| Unsupported::Array),
+    match kind {
+        kind::MODULE => module(input).map(|()| Unsupported::Module),
+        kind::CANDIDATE_MODULE => Err(RdbError::OpaqueModule),
+        kind::ARRAY => array(input).map(|()| Unsupported::Array),
         _ => Err(RdbError::Unknown(kind)),
     }
 }
@@ -50,37 +46,6 @@ fn module_data(input: &mut Input<'_>) -> Result {
             _ => return Err(RdbError::Damaged("data of a module")),
         }
     }
-}
-
-fn stream(input: &mut Input<'_>, revision: usize) -> Result {
-    input.each(|node| node.string().and_then(|_| node.string()).map(drop))?;
-    // Its length and last id; later also its first and last deleted id, and a count of additions.
-    input.skip_numbers(if revision >= 2 { 8 } else { 3 })?;
-    input.each(|input| consumer_group(input, revision))?;
-    if revision >= 4 {
-        // Two settings, the ids that each idempotent producer has used, and two counters.
-        input.skip_numbers(2)?;
-        input.each(|producer| {
-            producer.string()?;
-            producer.each(|id| id.string().and_then(|_| id.skip_numbers(2)))
-        })?;
-        input.skip_numbers(2)?;
-    }
-    Ok(())
-}
-
-fn consumer_group(input: &mut Input<'_>, revision: usize) -> Result {
-    let ids = |input: &mut Input<'_>| input.each(|id| id.skip(STREAM_ID_BYTES));
-    input.string()?;
-    input.skip_numbers(if revision >= 2 { 3 } else { 2 })?;
-    input
-        .each(|pending| pending.skip(STREAM_ID_BYTES + TIME_BYTES).and_then(|()| pending.skip_numbers(1)))?;
-    input.each(|consumer| {
-        consumer.string()?;
-        consumer.skip(if revision >= 3 { 2 * TIME_BYTES } else { TIME_BYTES })?;
-        ids(consumer)
-    })?;
-    if revision >= 5 { ids(input) } else { Ok(()) }
 }
 
 fn array(input: &mut Input<'_>) -> Result {

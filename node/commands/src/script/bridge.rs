@@ -7,6 +7,7 @@ use super::{
 };
 use crate::{
     ProgramError, Workspace, derived, flag, program,
+    stream::read,
     table::{
         self, Command,
         flags::{NO_SCRIPT, SCRIPT_CODE},
@@ -29,7 +30,13 @@ pub(super) struct Bridge<'a, 'keys> {
 
 impl Bridge<'_, '_> {
     /// Runs the command in the first `count` places of `list`. Fails when `redis.pcall` must not hide the error.
-    pub(super) fn call(&mut self, lua: &Lua, list: &Table, count: usize) -> mlua::Result<Output> {
+    pub(super) fn call(
+        &mut self,
+        lua: &Lua,
+        list: &Table,
+        count: usize,
+        is_resp3: bool,
+    ) -> mlua::Result<Output> {
         let arguments = match arguments(lua, list, count)? {
             Ok(arguments) => arguments,
             Err(why) => return Ok(why.into()),
@@ -43,6 +50,7 @@ impl Bridge<'_, '_> {
         meter::charge(lua, std::mem::take(&mut self.workspace.work) / BYTES_PER_STEP)?;
         match result {
             Err(ProgramError::UndeclaredKey) => Err(self.refuse_undeclared(lua, &arguments)),
+            Ok(output) if is_resp3 && command.is_some_and(read::is_read) => Ok(read::in_resp3(output)),
             result => Ok(result.unwrap_or_else(Output::from)),
         }
     }

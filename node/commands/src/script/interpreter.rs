@@ -165,7 +165,7 @@ impl Interpreter {
                     let output = if only_checks {
                         bridge.check(lua, &list, count)
                     } else {
-                        bridge.call(lua, &list, count)
+                        bridge.call(lua, &list, count, is_resp3)
                     }?;
                     let reply = convert::to_lua(&mut Tab::new(lua), &output, is_resp3)?;
                     Ok((reply, matches!(output, Output::Error(_))))

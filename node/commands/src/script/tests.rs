@@ -122,7 +122,7 @@ fn a_script_that_reaches_beyond_its_keys_changes_nothing() {
     );
     is_undone("redis.call('del', 'tagged')", "pass every key in KEYS");
     is_undone("redis.pcall('get', '{other}k') return 1", "pass every key in KEYS");
-    is_undone("redis.call('xlen', KEYS[2], 0)", "no 'xlen'");
+    is_undone("redis.call('lcs', KEYS[2], 0)", "no 'lcs'");
 }
 
 #[test]

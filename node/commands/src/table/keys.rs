@@ -1,6 +1,6 @@
 //! Which arguments of a command are keys, and how it uses them.
 
-use crate::{is, number::integer};
+use crate::{is, number::integer, stream::read::Read};
 use bytes::Bytes;
 
 /// The keys of a command as Redis describes them. The last one is counted from the end when negative.
@@ -25,6 +25,8 @@ pub enum Movable {
     PairsCountedAt(usize),
     /// One follows one of these words among the options, which begin at this place.
     StoredFrom(usize, &'static [&'static str]),
+    /// They follow `STREAMS`, which stands at this place or later. As many ids follow them.
+    StreamsFrom(usize),
 }
 
 /// The use of a key, after the key specifications of Redis. It decides which patterns of an ACL user admit the key.
@@ -143,6 +145,7 @@ impl Keys {
                 let stores = |at: &usize| words.iter().any(|word| is(&arguments[at - 1], word));
                 (from + 1..len).rfind(stores).map(|at| at..at + 1)
             }
+            Movable::StreamsFrom(_) => Read::parse(arguments).ok().map(|read| read.places()),
         });
         fixed.chain(movable.unwrap_or_default().step_by(width))
     }

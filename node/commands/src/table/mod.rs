@@ -15,7 +15,7 @@ pub use category::Category;
 pub use route::{Handler, Plain, Route, Subscription};
 pub use row::Command;
 
-use crate::{collection, server};
+use crate::{collection, server, stream};
 use bytes::Bytes;
 use directory::Directory;
 use std::sync::LazyLock;
@@ -62,6 +62,11 @@ const FAMILIES: &[&[Command]] = &[
     collection::sorted_set::COMMANDS,
     collection::sorted_set::range::COMMANDS,
     collection::typed::COMMANDS,
+    stream::entries::COMMANDS,
+    stream::groups::COMMANDS,
+    stream::info::COMMANDS,
+    stream::pending::COMMANDS,
+    stream::read::COMMANDS,
     server::COMMANDS,
     server::acl::COMMANDS,
     server::cluster::COMMANDS,

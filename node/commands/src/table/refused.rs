@@ -2,7 +2,6 @@
 
 use crate::table::prelude::*;
 
-const STREAMS: &str = "works on streams, which this store does not have";
 const COMPUTING: &str = "computes from whole values; read them, and compute in the client";
 const REPLICATION: &str = "is about a leader and its replicas, and there are none: a level (CL) says how many owners of the key \
     take part before a command is answered";
@@ -13,21 +12,6 @@ const OPERATION: &str = "would let any client disturb the node, and is not offer
 const SENTINEL: &str = "is for watching over leaders, and there are none: any node serves any key";
 
 pub(crate) const COMMANDS: &[Command] = &[
-    Command::refused("XACK", STREAMS),
-    Command::refused("XADD", STREAMS),
-    Command::refused("XAUTOCLAIM", STREAMS),
-    Command::refused("XCLAIM", STREAMS),
-    Command::refused("XDEL", STREAMS),
-    Command::refused("XGROUP", STREAMS).flags(FIRST_ARGUMENT_RULES),
-    Command::refused("XINFO", STREAMS).flags(FIRST_ARGUMENT_RULES),
-    Command::refused("XLEN", STREAMS),
-    Command::refused("XPENDING", STREAMS),
-    Command::refused("XRANGE", STREAMS),
-    Command::refused("XREAD", STREAMS),
-    Command::refused("XREADGROUP", STREAMS),
-    Command::refused("XREVRANGE", STREAMS),
-    Command::refused("XSETID", STREAMS),
-    Command::refused("XTRIM", STREAMS),
     Command::refused("LCS", COMPUTING),
     Command::refused("FAILOVER", REPLICATION),
     Command::refused("PSYNC", REPLICATION),

@@ -6,6 +6,8 @@
 use std::iter::Peekable;
 
 const KEYS: [&str; 6] = ["key", "newkey", "source", "sourcekey", "destination", "destkey"];
+/// Tokens without capitals.
+const SIGNS: [&str; 4] = ["*", "$", "=", "~"];
 
 /// An argument as Redis describes it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -99,7 +101,9 @@ fn attach_tokens(sequence: Vec<Argument>) -> Vec<Argument> {
 fn word(word: &'static str) -> Argument {
     let name = word.to_ascii_lowercase();
     match word {
-        _ if name != word => Argument { token: Some(word), ..Argument::new(name, Kind::Token) },
+        _ if name != word || SIGNS.contains(&word) => {
+            Argument { token: Some(word), ..Argument::new(name, Kind::Token) }
+        }
         _ if KEYS.contains(&word) => Argument::new(name, Kind::Key),
         _ => Argument::new(name, Kind::Text),
     }

@@ -46,7 +46,7 @@ fn every_offered_row_is_complete() {
         }
         assert_ne!(row.has(WRITE), row.has(READ_ONLY), "{name} reads or writes");
         let has_type =
-            row.has(KEYSPACE | STRING | BITMAP | HYPERLOGLOG | HASH | LIST | SET | SORTED_SET | GEO);
+            row.has(KEYSPACE | STRING | BITMAP | HYPERLOGLOG | HASH | LIST | SET | SORTED_SET | GEO | STREAM);
         assert!(has_type || !row.subcommand.is_empty(), "{name} lacks the category of its type");
         let writes = [0, 1].into_iter().any(|place| row.declared_use(place).writes());
         assert_eq!(writes, row.has(WRITE), "{name} uses its keys against its flags");
@@ -82,8 +82,8 @@ fn manual_table() -> String {
     let mut groups = BTreeMap::<_, [Vec<_>; 2]>::new();
     for row in offered() {
         use Handler::{Copy, Eval, EvalSha, FCall, Move};
-        let is_atomic =
-            matches!(row.route, Route::Atomic | Route::Node(Copy | Eval | EvalSha | FCall | Move));
+        let route = row.select(b"CREATE").route;
+        let is_atomic = matches!(route, Route::Atomic | Route::Node(Copy | Eval | EvalSha | FCall | Move));
         groups.entry(row.group_name()).or_default()[usize::from(is_atomic)].push(format!("`{}`", row.name));
     }
     let line = |(group, [plain, atomic]): (&str, [Vec<String>; 2])| {

@@ -32,7 +32,9 @@ use crate::{limits, quota::Quotas, replica::Leads};
 use forward::Forwarding;
 use shoal_commands::{Cell, OUT_OF_TIME, Workspace, derived, program};
 use shoal_membership::{ClusterView, ring};
-use shoal_proto::types::{Consistency, Decision, Entry, Key, OperationNumber, Output, Program, Vnode};
+use shoal_proto::types::{
+    Consistency, Decision, Entry, Key, NodeId, OperationNumber, Output, Program, Vnode,
+};
 use std::sync::Arc;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -81,6 +83,11 @@ impl Coordinator {
     #[must_use]
     pub fn has_atomic_operations(&self) -> bool {
         self.replicas.peers.without_edits().is_none()
+    }
+
+    /// A member that runs a release without streams.
+    pub(crate) fn without_streams(&self) -> Option<NodeId> {
+        self.replicas.peers.without_streams()
     }
 
     /// Holds the scripts that this node leads to `quotas` from now on.

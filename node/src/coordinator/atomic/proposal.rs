@@ -172,6 +172,7 @@ impl Draft<'_> {
         workspace.must_be_brief = must_be_brief;
         workspace.raises_events = raises_events;
         workspace.databases = databases;
+        workspace.lacks_streams = self.circumstances.has_older_owner;
         workspace.dropped = self.circumstances.dropped;
         let call = |workspace: &mut Workspace<'_>| Decision::Done(program.run(workspace));
         let decision = fate.unwrap_or_else(|| match &mut self.circumstances.room {

@@ -8,7 +8,7 @@ use super::{
 use crate::{
     auth::Scope,
     coordinator::{CoordinatorError, GetReply},
-    frontend::{Backend as _, error_map},
+    frontend::{Backend as _, STREAM_NEEDS_RESP, error_map},
     limits,
 };
 use bytes::Bytes;
@@ -58,6 +58,9 @@ impl GrpcFrontend {
         let answer = match query {
             Query::Whole(_) => {
                 let GetReply { value, outcome } = call.get(key, None).await?;
+                if value.as_ref().is_some_and(|value| value.value_type() == ValueType::Stream) {
+                    return Err(Fault { field: "key", why: STREAM_NEEDS_RESP.into() }.into());
+                }
                 let answer = value.map(|value| whole(&value, self.dispatcher.now()));
                 return Ok(wire::Reply { outcome: Some(outcome.into()), ..self.reply(answer) });
             }

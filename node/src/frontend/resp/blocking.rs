@@ -1,5 +1,7 @@
 //! Runs a blocking command: it tries, waits to be woken, and tries again. Each attempt is an atomic operation.
 
+mod streams;
+
 use super::{
     RespFrontend,
     answer::Answer,
@@ -18,23 +20,37 @@ use shoal_proto::types::{Database, Keyspace, Output, Program};
 use std::{ops::Range, sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout};
 
+type Performed = Result<Reply, CoordinatorError>;
+
 /// A blocking command.
 #[derive(Debug)]
 pub(super) struct Blocking {
     /// The names of the keys that it takes from.
     pub(super) sources: Vec<Bytes>,
-    /// One program for each of them.
+    /// One program for each of them, unless they are streams of one slot.
     pub(super) each: Vec<Arc<Program>>,
     /// One for all, if there are several and they share a slot.
     pub(super) whole: Option<Arc<Program>>,
     /// Where the keys of the programs lie.
     pub(super) keyspace: Keyspace,
     pub(super) demand: Demand,
-    /// It has a destination, whose type may be wrong.
-    pub(super) is_move: bool,
+    pub(super) kind: Kind,
     /// `None` waits for ever.
     pub(super) timeout: Option<Duration>,
     pub(super) terms: Terms,
+}
+
+/// What a blocking command does with its keys.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// Takes from the first that has an element.
+    Pop,
+    /// The same, for a destination.
+    Move,
+    /// Reads from all streams that have entries.
+    Read,
+    /// The same for a consumer group.
+    ReadGroup,
 }
 
 impl Blocking {
@@ -51,8 +67,9 @@ impl Blocking {
     ) -> impl Future<Output = Answer> + Send {
         let mut waiter = frontend.waiters.enter(Some(client), self.demand, std::mem::take(&mut self.sources));
         async move {
+            let served = self.serve(frontend, &mut waiter).await;
             let context = || ReplyContext { now: frontend.backend.now(), protocol: self.terms.protocol };
-            match self.serve(frontend, &mut waiter).await {
+            match served {
                 Ok(answer) => answer,
                 Err(_) if self.terms.mute => Answer::Nothing,
                 Err(Unblocked::Closed) => Answer::Nothing,
@@ -63,10 +80,20 @@ impl Blocking {
     }
 
     /// Never abandons an attempt, which may have taken an element.
-    async fn serve(&self, frontend: &RespFrontend, waiter: &mut Waiter<'_>) -> Result<Answer, Unblocked> {
+    async fn serve(&mut self, frontend: &RespFrontend, waiter: &mut Waiter<'_>) -> Result<Answer, Unblocked> {
         let deadline = self.timeout.and_then(|timeout| Instant::now().checked_add(timeout));
+        if self.kind == Kind::Read
+            && let Err(result) = self.fix_ids(frontend).await
+        {
+            return Ok(self.terms.answer(*result, frontend.backend.now()));
+        }
         loop {
-            if let Some(answer) = self.try_keys(frontend, waiter, deadline).await {
+            let result = match self.kind {
+                Kind::Pop | Kind::Move => self.try_keys(frontend, waiter, deadline).await,
+                Kind::Read | Kind::ReadGroup => self.try_streams(frontend, waiter).await,
+            };
+            if let Some(result) = result {
+                let answer = self.terms.answer(result, frontend.backend.now());
                 return Ok(answer);
             }
             if let Some(why) = waiter.unblocked() {
@@ -87,9 +114,8 @@ impl Blocking {
         frontend: &RespFrontend,
         waiter: &Waiter<'_>,
         deadline: Option<Instant>,
-    ) -> Option<Answer> {
-        let must_stop =
-            || waiter.has_waited() && (waiter.unblocked().is_some() || frontend.pause.holds(true));
+    ) -> Option<Performed> {
+        let must_stop = || self.must_stop(frontend, waiter);
         if let Some(whole) = self.whole.as_ref().filter(|_| !must_stop() && waiter.is_first()) {
             match self.attempt(frontend, waiter, whole, 0..self.each.len()).await {
                 // That key hides those behind it.
@@ -107,38 +133,52 @@ impl Blocking {
             };
             if may_try
                 && !must_stop()
-                && let Ok(answer) = self.attempt(frontend, waiter, program, place..place + 1).await
+                && let Ok(result) = self.attempt(frontend, waiter, program, place..place + 1).await
             {
-                return Some(answer);
+                return Some(result);
             }
         }
         None
     }
 
-    /// Runs `program`, which takes from the sources at `places`. As in Redis, a key that gets another type meanwhile ends no wait.
+    /// Whether a client that has waited may try no more for now.
+    fn must_stop(&self, frontend: &RespFrontend, waiter: &Waiter<'_>) -> bool {
+        waiter.has_waited() && (waiter.unblocked().is_some() || frontend.pause.holds(self.kind != Kind::Read))
+    }
+
+    /// Runs `program`, which takes from the sources at `places`. As in Redis, a key that gets another type meanwhile ends no wait
+    /// of a pop or of `XREAD`.
     async fn attempt(
         &self,
         frontend: &RespFrontend,
         waiter: &Waiter<'_>,
         program: &Arc<Program>,
         places: Range<usize>,
-    ) -> Result<Answer, Found> {
-        let (backend, fail) = (&frontend.backend, waiter.begin_attempt(places));
-        let result = match self.relocated(program, backend.databases().keyspace(self.demand.0)) {
-            Ok(program) => backend.execute(Command::Perform(program, None), self.terms.options).await,
-            Err(error) => Err(error),
-        };
+    ) -> Result<Performed, Found> {
+        let fail = waiter.begin_attempt(places);
+        let result = self.perform(frontend, program).await;
         let found = match &result {
             Ok(Reply::Performed(Output::Nil | Output::NilArray)) => Found::Nothing,
             Ok(Reply::Performed(Output::Error(text)))
-                if waiter.has_waited() && !self.is_move && text.starts_with("WRONGTYPE") =>
+                if waiter.has_waited()
+                    && matches!(self.kind, Kind::Pop | Kind::Read)
+                    && text.starts_with("WRONGTYPE") =>
             {
                 Found::WrongType
             }
-            _ => return Ok(self.terms.answer(result, backend.now())),
+            _ => return Ok(result),
         };
         fail(found);
         Err(found)
+    }
+
+    async fn perform(
+        &self,
+        RespFrontend { backend, .. }: &RespFrontend,
+        program: &Arc<Program>,
+    ) -> Performed {
+        let program = self.relocated(program, backend.databases().keyspace(self.demand.0))?;
+        backend.execute(Command::Perform(program, None), self.terms.options).await
     }
 
     /// `program` on the keys of `keyspace`, which `SWAPDB` may have given to the client's database meanwhile.

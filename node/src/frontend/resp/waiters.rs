@@ -48,7 +48,7 @@ pub(super) struct Waiters {
 #[derive(Default)]
 struct Table {
     /// By the name that clients call the key.
-    queues: BTreeMap<Bytes, Vec<(Demand, Queue)>>,
+    queues: BTreeMap<Bytes, BTreeMap<Demand, Queue>>,
     clients: BTreeMap<u64, Arc<Signal>>,
     last_ticket: u64,
 }
@@ -111,9 +111,8 @@ impl Waiters {
         table
             .queues
             .get(name)
-            .into_iter()
-            .flatten()
-            .any(|(it, queue)| *it == demand && !queue.blocked.is_empty())
+            .and_then(|queues| queues.get(&demand))
+            .is_some_and(|queue| !queue.blocked.is_empty())
     }
 
     /// The stored key may have elements now. Clients of all databases try, since a swap may be under way.
@@ -143,21 +142,17 @@ impl Waiters {
 impl Table {
     /// The queue of a key; a new one if it has none.
     fn queue(&mut self, name: &Bytes, demand: Demand) -> &mut Queue {
-        let queues = self.queues.entry(name.clone()).or_default();
-        let place = queues.iter().position(|(it, _)| *it == demand).unwrap_or_else(|| {
-            queues.push((demand, Queue::default()));
-            queues.len() - 1
-        });
-        &mut queues[place].1
+        self.queues.entry(name.clone()).or_default().entry(demand).or_default()
     }
 
     fn leave(&mut self, name: &Bytes, demand: Demand, ticket: u64) {
-        self.queue(name, demand).leave(ticket);
-        let is_unused = self.queues.get_mut(name).is_some_and(|queues| {
-            queues.retain(|(_, queue)| !queue.all.is_empty());
-            queues.is_empty()
-        });
-        if is_unused {
+        let Some(queues) = self.queues.get_mut(name) else { return };
+        let queue = queues.entry(demand).or_default();
+        queue.leave(ticket);
+        if queue.all.is_empty() {
+            queues.remove(&demand);
+        }
+        if queues.is_empty() {
             self.queues.remove(name);
         }
     }
@@ -227,6 +222,11 @@ impl Signal {
 }
 
 impl Waiter<'_> {
+    /// How many keys the client waits on.
+    pub(super) fn keys(&self) -> usize {
+        self.names.len()
+    }
+
     /// Whether the client may try all its keys at once.
     pub(super) fn is_first(&self) -> bool {
         let mut table = self.waiters.table.lock();

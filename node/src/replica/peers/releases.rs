@@ -2,6 +2,7 @@
 
 use super::Peers;
 use crate::replica::handshake::PROTOCOL_OF_EDITS;
+use shoal_peer::handshake::PROTOCOL_OF_STREAMS;
 use shoal_proto::types::NodeId;
 use std::collections::BTreeSet;
 
@@ -23,6 +24,14 @@ impl Peers {
                 "atomic operations begin when every member is upgraded; {node} runs an older release"
             ))
         })
+    }
+
+    /// A peer that ran a release without streams when this node last reached it.
+    pub(crate) fn without_streams(&self) -> Option<NodeId> {
+        let peers = self.peers.read();
+        let mut protocols =
+            peers.iter().filter_map(|(node, peer)| Some((node, peer.lanes.operations.protocol()?)));
+        protocols.find(|(_, protocol)| *protocol < PROTOCOL_OF_STREAMS).map(|(node, _)| node.clone())
     }
 
     /// Saves which peers lack atomic operations, if that has changed.

@@ -67,7 +67,7 @@ level() {
 }
 
 refusal() {
-    expect_like "ERR 'XLEN' works on streams*" cli XLEN cli:n
+    expect_like "ERR 'LCS' computes from whole values*" cli LCS cli:n cli:m
     expect PONG cli PING
 }
 

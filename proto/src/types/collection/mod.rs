@@ -1,7 +1,7 @@
-//! Hashes, sets, sorted sets and lists.
+//! Hashes, sets, sorted sets, lists and streams.
 //!
-//! All four are a row of [`Element`]s. A list keeps them as its user puts them. The others keep a few in order of arrival, and
-//! many by the hashes of their names. A second row has the elements with a score in the order of that score.
+//! Each is a row of [`Element`]s. Lists and streams keep them as their commands put them. The others keep a few in order of
+//! arrival, and many by the hashes of their names. A second row has the elements with a score in the order of that score.
 
 mod difference;
 mod element;
@@ -26,7 +26,7 @@ const FEW: usize = if cfg!(test) { 8 } else { 128 };
 /// The encoded type, key expiry and length take at most this.
 const HEADER_BYTES: usize = 12;
 
-/// A hash, a set, a sorted set or a list. A clone is cheap, and shares memory until one of the two changes.
+/// A hash, a set, a sorted set, a list or a stream. A clone is cheap, and shares memory until one of the two changes.
 #[derive(Debug, Clone)]
 pub struct Collection {
     value_type: ValueType,
@@ -47,7 +47,7 @@ impl Collection {
     #[must_use]
     pub fn of(value_type: ValueType, mut elements: Vec<Element<'_>>) -> Self {
         let mut collection = Self::new(value_type);
-        if value_type != ValueType::List && elements.len() > FEW {
+        if !matches!(value_type, ValueType::List | ValueType::Stream) && elements.len() > FEW {
             elements.sort_by_cached_key(|element| order(element.name));
         }
         collection.elements.splice(0..0, elements.iter().copied());
@@ -60,7 +60,7 @@ impl Collection {
         collection
     }
 
-    /// Which of the four it is.
+    /// Its type.
     #[must_use]
     pub fn value_type(&self) -> ValueType {
         self.value_type
@@ -106,7 +106,7 @@ impl Collection {
         Some(UnixMillis(self.by_score.get(last)?.score? as u64).min(UnixMillis::MAX))
     }
 
-    /// The element of this name, expired or not. Like all methods that take a name, it is not for lists.
+    /// The element of this name, expired or not. Like all methods that take a name, it is not for lists and streams.
     #[must_use]
     pub fn get(&self, name: &[u8]) -> Option<Element<'_>> {
         self.find(name).1
@@ -162,6 +162,16 @@ impl Collection {
     /// Puts `items` where those at `places` of a list are.
     pub fn splice<'a>(&mut self, places: Range<usize>, items: impl IntoIterator<Item = &'a [u8]>) {
         self.elements.splice(places, items.into_iter().map(Element::named));
+    }
+
+    /// Puts `records` where those at `places` of a stream are.
+    #[doc(hidden)]
+    pub fn splice_elements<'a>(
+        &mut self,
+        places: Range<usize>,
+        records: impl IntoIterator<Item = Element<'a>>,
+    ) {
+        self.elements.splice(places, records);
     }
 
     /// The places of about `count` elements from `cursor` on, and the next cursor; 0 is the first and follows the last. A walk

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     coordinator::{ExistedReply, GetReply, Outcome},
-    frontend::{buffers::Buffers, wrong_type},
+    frontend::{STREAM_NEEDS_RESP, buffers::Buffers, wrong_type},
 };
 use axum::{
     body::Body,
@@ -80,6 +80,9 @@ pub(super) fn value(
     let Some(value) = reply.value else { return Err(Problem::miss().with_headers(headers)) };
     let collection = value.collection().map(|collection| (collection, now()));
     if let Some((collection, now)) = collection {
+        if collection.value_type() == ValueType::Stream {
+            return Err(Problem::new(INAPPLICABLE, STREAM_NEEDS_RESP));
+        }
         if matches!(format, Format::Bytes) {
             only_string(Some(&value))?;
         }

@@ -4,7 +4,7 @@ use super::{Prepared, Row, atomic::share_slot, error::CommandError};
 use crate::{
     frontend::resp::{
         RespFrontend,
-        blocking::Blocking,
+        blocking::{Blocking, Kind},
         plan::{Plan, Terms},
         session::Session,
         transaction::Phase,
@@ -50,7 +50,7 @@ pub(super) fn prepare(
         whole,
         keyspace: session.keyspace,
         demand: (session.database, wanted),
-        is_move: form == Form::Move,
+        kind: if form == Form::Move { Kind::Move } else { Kind::Pop },
         timeout: form.timeout(program)?,
         terms: Terms { mute: session.is_mute(), protocol: session.protocol, ..plan.terms.clone() },
     }))))

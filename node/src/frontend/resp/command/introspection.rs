@@ -148,6 +148,8 @@ struct KeySpecification {
     /// The last key counts from the first, or from the end if it is negative. `None` if the first argument counts the keys.
     last: Option<i64>,
     step: i64,
+    /// Only the first of so many equal parts of the arguments has keys; 0 if all have.
+    parts: i64,
 }
 
 impl KeySpecification {
@@ -160,9 +162,16 @@ impl KeySpecification {
             keyword: None,
             last: Some(if last < 0 { last } else { last - from }),
             step,
+            parts: 0,
         };
-        let counted =
-            |at: usize, step| Self { key_use: others, from: at as i64, keyword: None, last: None, step };
+        let counted = |at: usize, step| Self {
+            key_use: others,
+            from: at as i64,
+            keyword: None,
+            last: None,
+            step,
+            parts: 0,
+        };
         let mut all = match () {
             () if step == 0 => Vec::new(),
             () if own == others || first == last => vec![range(own, first, last)],
@@ -178,6 +187,9 @@ impl KeySpecification {
                     last: Some(0),
                     ..counted(at, 1)
                 }));
+            }
+            Some(Movable::StreamsFrom(at)) => {
+                all.push(Self { keyword: Some("STREAMS"), last: Some(-1), parts: 2, ..counted(at, 1) });
             }
         }
         all
@@ -210,9 +222,12 @@ impl KeySpecification {
         }
         let step = ("keystep", self.step);
         match self.last {
-            Some(last) => {
-                search(writer, ["find_keys", "range"], None, &[("lastkey", last), step, ("limit", 0)])
-            }
+            Some(last) => search(
+                writer,
+                ["find_keys", "range"],
+                None,
+                &[("lastkey", last), step, ("limit", self.parts)],
+            ),
             None => search(writer, ["find_keys", "keynum"], None, &[("keynumidx", 0), ("firstkey", 1), step]),
         }
     }

@@ -25,6 +25,7 @@ mod pubsub;
 mod script;
 mod server;
 mod slots;
+mod stream;
 mod string;
 mod transaction;
 
@@ -44,7 +45,7 @@ use shoal_commands::{
     is, number, program,
     table::{
         self, Handler, Route,
-        flags::{BATCHABLE, CROSSES_SLOTS, NO_AUTH, SECRET},
+        flags::{BATCHABLE, CROSSES_SLOTS, NO_AUTH, SECRET, STREAM},
     },
 };
 use shoal_proto::types::{Keyspace, UnixMillis};
@@ -121,6 +122,11 @@ fn try_prepare(
     }
     if session.keyspace != Keyspace::FIRST && !is_placed {
         plan.relocate(session.keyspace)?;
+    }
+    if row.has(STREAM)
+        && let Some(blocking) = stream::prepare(frontend, session, row, &mut plan)?
+    {
+        return Ok(blocking);
     }
     if let Some(program) = plan.program() {
         let shares_slot = atomic::share_slot(frontend, &program.keys);

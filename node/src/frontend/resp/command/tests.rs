@@ -196,7 +196,10 @@ fn commands_that_are_not_offered_say_why_whatever_their_arguments() {
     assert_eq!(refusal("CONFIG REWRITE"), "ERR The server is running without a config file");
     assert_eq!(refusal("CONFIG FOO"), "ERR unknown subcommand 'FOO'. Try CONFIG HELP.");
     assert_eq!(refusal("SHOAL.EXEC 0"), "ERR unknown command 'SHOAL.EXEC', with args beginning with: '0' ");
-    assert_eq!(refusal("XLEN k"), "ERR 'XLEN' works on streams, which this store does not have");
+    assert_eq!(
+        refusal("LCS a b"),
+        "ERR 'LCS' computes from whole values; read them, and compute in the client"
+    );
 }
 
 #[test]
@@ -513,7 +516,7 @@ fn a_scan_is_read_as_redis_reads_it() {
         ("scan 17 match a* count 100", scan(17, 100, glob("a*"))),
         ("SCAN 0 COUNT 99999999999", scan(0, u32::MAX, KeyFilter::All)),
         ("SCAN 0 TYPE STRING MATCH *", scan(0, 10, KeyFilter::Typed(ValueType::String, Some("*".into())))),
-        ("SCAN 0 MATCH * TYPE stream", scan(0, 10, KeyFilter::Nothing)),
+        ("SCAN 0 MATCH * TYPE array", scan(0, 10, KeyFilter::Nothing)),
     ] {
         assert_eq!(asked(line), expected, "{line}");
     }

@@ -21,10 +21,14 @@ use crate::{
             request::Request,
             session::Session,
             transaction::{Phase, Question, Transaction},
+            writer::Protocol,
         },
     },
 };
-use shoal_commands::table::flags::{NOT_IN_MULTI, UNQUEUED};
+use shoal_commands::{
+    stream::read,
+    table::flags::{NOT_IN_MULTI, UNQUEUED},
+};
 use shoal_proto::types::{Output, Program, UnixMillis};
 use std::sync::Arc;
 use step::Step;
@@ -140,6 +144,11 @@ pub(in crate::frontend::resp) fn tell_output(
     let mut output = context.transaction.outputs.pop_front().flatten();
     if name_and_key(request).0 == dump::NAME {
         output = output.map(|it| dump::in_format(it, context.frontend.live.dump_format()));
+    }
+    if context.writer.protocol() == Protocol::Resp3
+        && matches!(name_and_key(request).0, "XREAD" | "XREADGROUP")
+    {
+        output = output.map(read::in_resp3);
     }
     output.map_or(Answer::NULL, Answer::Output).write(&mut context.writer);
     Ok(())

@@ -439,14 +439,14 @@ async fn commands_describe_themselves() {
          $12 begin_search *4 $4 type $5 index $4 spec *2 $5 index :1 \
          $9 find_keys *4 $4 type $5 range $4 spec *6 $7 lastkey :0 $7 keystep :1 $5 limit :0 *0 "
         .replace(' ', "\r\n");
-    assert_eq!(transcript("COMMAND INFO get xlen", 2).await, format!("*2\r\n{get}*-1\r\n"));
+    assert_eq!(transcript("COMMAND INFO get lcs", 2).await, format!("*2\r\n{get}*-1\r\n"));
     let sets = transcript("COMMAND INFO mset", 3).await;
     let range = "%3 $7 lastkey :-1 $7 keystep :2 $5 limit :0 *0 ".replace(' ', "\r\n");
     assert!(sets.contains("~3\r\n+@write\r\n+@string\r\n+@slow\r\n") && sets.ends_with(&range), "{sets}");
     let documented = "%1\r\n$3\r\nttl\r\n%3\r\n$7\r\nsummary\r\n$46\r\nReturns how long a key has to live, in seconds\r\n\
          $5\r\ngroup\r\n$7\r\ngeneric\r\n$9\r\narguments\r\n*1\r\n%2\r\n$4\r\nname\r\n$3\r\nkey\r\n$4\r\ntype\r\n$3\r\nkey\r\n";
     assert_eq!(transcript("COMMAND DOCS TTL", 3).await, documented);
-    assert_eq!(transcript("COMMAND DOCS nobody xlen", 3).await, "%0\r\n");
+    assert_eq!(transcript("COMMAND DOCS nobody lcs", 3).await, "%0\r\n");
     assert_eq!(transcript("COMMAND GETKEYS MSET a 1 b 2", 2).await, "*2\r\n$1\r\na\r\n$1\r\nb\r\n");
     assert_eq!(transcript("COMMAND GETKEYS CL QUORUM GET a", 2).await, "*1\r\n$1\r\na\r\n");
     assert_eq!(transcript("COMMAND GETKEYS CL QUORUM", 2).await, "-ERR The command has no key arguments\r\n");

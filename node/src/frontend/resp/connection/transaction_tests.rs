@@ -59,7 +59,7 @@ async fn nothing_takes_effect_of_a_transaction_with_a_command_that_is_refused() 
         ("NOPE x", "unknown command 'NOPE', with args beginning with: 'x' "),
         ("GET", "wrong number of arguments for 'get' command"),
         ("RENAME a", "wrong number of arguments for 'rename' command"),
-        ("XLEN s", "'XLEN' works on streams, which this store does not have"),
+        ("LCS a b", "'LCS' computes from whole values; read them, and compute in the client"),
         ("DISCARD x", "wrong number of arguments for 'discard' command"),
         ("DEBUG SLEEP 0", "Command not allowed inside a transaction"),
         ("CLIENT REPLY OFF", "Command not allowed inside a transaction"),
