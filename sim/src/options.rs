@@ -328,10 +328,8 @@ impl Options {
         use FaultKind::{BreakStreams, Burst, ClockSet, DataCut, Latency, LeaveAndJoin, Loss, Pause, Repeat};
         self.replicas = 1;
         self.mix.at_two = 0;
-        self.faults.retain(|kind| {
-            [BreakStreams, Burst, ClockSet, DataCut, Latency, Loss, Pause, Repeat].contains(kind)
-        });
-        self.faults.insert(LeaveAndJoin);
+        self.faults.retain(|kind| [Burst, ClockSet, DataCut, Loss, Repeat].contains(kind));
+        self.faults.extend([BreakStreams, Latency, LeaveAndJoin, Pause]);
     }
 
     /// Few keys that are mostly read at ONE, several times within the life of a copy.
