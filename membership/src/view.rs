@@ -5,7 +5,9 @@ use crate::node_info::NodeInfo;
 use crate::ring;
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
-use shoal_proto::types::{Databases, Fence, Generations, NodeId, Owners, RingRecord, Tag, Vnode, WriterId};
+use shoal_proto::types::{
+    Databases, Fence, Generations, Keyspace, NodeId, Owners, RingRecord, Tag, Vnode, WriterId,
+};
 use std::{
     collections::BTreeMap,
     collections::BTreeSet,
@@ -89,7 +91,21 @@ impl ClusterView {
     /// The vnode of a key; `None` before there is a ring.
     #[must_use]
     pub fn vnode_of(&self, key: &[u8]) -> Option<Vnode> {
-        Some(ring::vnode_of(key, self.record.as_ref()?.table().vnodes()))
+        Some(ring::vnode_of_slot(self.slot_of(key), self.record.as_ref()?.table().vnodes()))
+    }
+
+    /// The hash slot of a key: that of its database if this has a single one, else [its own](ring::slot).
+    #[must_use]
+    #[inline]
+    pub fn slot_of(&self, key: &[u8]) -> u16 {
+        self.single_slot(Keyspace::of(key)).unwrap_or_else(|| ring::slot(key))
+    }
+
+    /// The slot of a single-slot database.
+    #[must_use]
+    #[inline]
+    pub fn single_slot(&self, keyspace: Keyspace) -> Option<u16> {
+        self.record.as_ref()?.settings().single_slots().get(keyspace)
     }
 
     /// The members that are worth asking.
@@ -197,6 +213,8 @@ pub struct Cluster {
     newest: ArcSwap<ClusterView>,
     /// The bits of the newest record's [`Databases`].
     databases: AtomicU64,
+    /// A bit for each of its keyspaces that has a single slot.
+    single_slots: AtomicU64,
     views: watch::Sender<Arc<ClusterView>>,
     key_rates: KeyRates,
 }
@@ -236,6 +254,7 @@ impl Cluster {
             facts: Mutex::new(facts),
             newest: ArcSwap::new(view),
             databases: AtomicU64::default(),
+            single_slots: AtomicU64::default(),
             views,
             key_rates: KeyRates::default(),
         }
@@ -257,6 +276,12 @@ impl Cluster {
     #[must_use]
     pub fn databases(&self) -> Databases {
         Databases::from_bits(self.databases.load(Relaxed))
+    }
+
+    /// Whether `keyspace` is that of a single-slot database. It costs one load, too.
+    #[must_use]
+    pub fn is_single_slot(&self, keyspace: Keyspace) -> bool {
+        self.single_slots.load(Relaxed) >> keyspace.index() & 1 == 1
     }
 
     /// The most read keys of all nodes.
@@ -307,6 +332,8 @@ impl Cluster {
             }
             let held = facts.view().held_vnodes();
             self.databases.store(record.settings().databases().to_bits(), Relaxed);
+            let single = record.settings().single_slots().iter().map(|(keyspace, _)| 1 << keyspace.index());
+            self.single_slots.store(single.sum(), Relaxed);
             facts.record = Some(record);
             if facts.view().my_vnodes().iter().any(|vnode| held.binary_search(vnode).is_err()) {
                 // What it has yet to take over was not meant when it said "ready".

@@ -15,6 +15,7 @@ pub use shoal_store::limits::{
     STORE_SHARD_BYTES_MAX, STORE_SHARD_BYTES_MIN, STORE_SHARDS, TAG_BUCKET,
 };
 
+pub(crate) use shoal_commands::limits::{ROUND_KEY_BYTES, ROUND_KEYS};
 pub(crate) use shoal_peer::limits::PEER_MESSAGE_BYTES;
 pub use shoal_peer::limits::{
     BULK_BYTES, LOGGED_AGAIN, PEER_BATCH_BYTES, PEER_BATCH_OPS, PEER_CALLS, PEER_HANDSHAKE, PEER_QUEUE,
@@ -88,8 +89,10 @@ pub const SENT_RECEIPT_BYTES: usize = 1024 * 1024;
 pub const SCRIPT_TIME_DIVISOR: u32 = 5;
 /// A script that runs out of time runs once more, with this many times the timeout.
 pub(crate) const SCRIPT_EXTENSION: u32 = 5;
-/// Keys such as `{key}:old` that a script may use without declaring them. Each costs a round.
+/// Keys such as `{key}:old` that a leader of peer protocol 2 lets a script use without declaring them. Each costs a round.
 pub const SCRIPT_DERIVED_KEYS: usize = 8;
+/// Scripts of which a leader remembers that they use undeclared keys.
+pub(crate) const REHEARSED_SCRIPTS: usize = 1_024;
 /// Scripts that a node keeps from `EVAL`.
 pub const SCRIPTS: usize = 500;
 /// Bytes of those, and of the scripts that it keeps from `SCRIPT LOAD`.

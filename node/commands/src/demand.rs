@@ -16,7 +16,7 @@ pub struct Demand {
     exemption: Exemption,
     /// The running command needs free memory for the keys that it changes.
     is_growing: bool,
-    /// The places of such keys.
+    /// The places of such keys, ascending.
     places: SmallVec<[usize; 2]>,
 }
 
@@ -63,14 +63,16 @@ impl Demand {
     }
 
     pub(crate) fn note_change(&mut self, place: usize) {
-        if self.is_growing && !self.needs_room(place) {
-            self.places.push(place);
+        if self.is_growing
+            && let Err(at) = self.places.binary_search(&place)
+        {
+            self.places.insert(at, place);
         }
     }
 
     /// Whether the program may change its key at `place` only while there is free memory.
     pub(crate) fn needs_room(&self, place: usize) -> bool {
-        self.places.contains(&place)
+        self.places.binary_search(&place).is_ok()
     }
 }
 

@@ -5,8 +5,14 @@ use std::ops::RangeInclusive;
 
 /// Redis's error for a command on a value of another type.
 pub const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
-/// Redis's error for keys that one atomic operation cannot take.
-pub const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot";
+/// Redis's error for keys that one atomic operation cannot take, and the remedies.
+pub const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot: give them one {tag}, or use a \
+    single-slot database ('shoal database set N --single-slot')";
+/// The error of a script that lists the keys of an ordinary database.
+pub const NOT_ONE_SLOT: ProgramError = ProgramError::Invalid(
+    "This command works on all hash slots, and a script on one: send it from the client, or use a single-slot database \
+     ('shoal database set N --single-slot')",
+);
 /// The error of a script that its leader has stopped. Its coordinator may run it again.
 pub const OUT_OF_TIME: &str = "ERR Script exceeded the limit of its time and changed nothing";
 /// Why a reply is refused. A client that left a longer one unread would lose its connection.
@@ -67,8 +73,11 @@ pub enum ProgramError {
     /// A script cannot run or must end. The text begins with a code.
     #[error("{0}")]
     Script(String),
-    /// The program has not declared the key.
-    #[error("ERR Script attempted to access a key that it has not declared: pass every key in KEYS")]
+    /// The program has not declared the key, and it lies in another slot.
+    #[error(
+        "ERR Script attempted to access a key that it has not declared, in another hash slot: give all its keys one {{tag}}, \
+         or use a single-slot database ('shoal database set N --single-slot')"
+    )]
     UndeclaredKey,
 }
 

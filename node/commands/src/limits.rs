@@ -8,8 +8,12 @@ pub const LOCK_MS: u64 = 3_650 * 24 * 60 * 60 * 1_000;
 pub const RATE_MS: u64 = LOCK_MS;
 /// The largest rate and the largest burst.
 pub const RATE_UNITS: u64 = 1_000_000_000_000;
-/// Keys of one atomic operation, and of one round.
+/// Keys of a round that several operations share, of a blocking command, of `WATCH`, and of a command on several slots.
 pub const ATOMIC_KEYS: usize = 256;
+/// Keys of one atomic operation, declared or not. Job queues move a thousand jobs in a script, each with several keys.
+pub const ROUND_KEYS: usize = 16_384;
+/// Their bytes.
+pub const ROUND_KEY_BYTES: usize = 1024 * 1024;
 /// Bytes of the arguments of an atomic operation, of its output, and of the values of one round.
 pub const ATOMIC_BYTES: usize = 9 * 1024 * 1024;
 /// Bytes of values that the commands of one atomic operation copy or scan.

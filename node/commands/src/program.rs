@@ -4,10 +4,16 @@ use crate::{
     Cell, Item, ProgramError, TOO_MUCH, Workspace, acl, event, limits,
     table::{self, Command, flags::*},
     transaction,
+    undeclared::{Search, Slot},
 };
 use bytes::Bytes;
-use shoal_proto::types::{Key, NamedKey, Output, Program, Tag, UnixMillis, Value};
-use std::{collections::BTreeSet, ops::Deref, sync::Arc};
+use shoal_proto::types::{Databases, Key, NamedKey, Output, Program, Tag, UnixMillis, Value};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Deref,
+    sync::{Arc, OnceLock},
+};
+use xxhash_rust::xxh3::xxh3_64;
 
 /// The row of a command that a leader can run.
 fn find(arguments: &[Bytes]) -> Option<&'static Command> {
@@ -19,13 +25,14 @@ fn find(arguments: &[Bytes]) -> Option<&'static Command> {
 pub struct Call {
     program: Arc<Program>,
     command: Option<&'static Command>,
+    search: Option<Arc<Search>>,
 }
 
 impl Call {
     /// Looks up the command of `program`.
     #[must_use]
     pub fn new(program: Arc<Program>) -> Self {
-        Self { command: find(&program.arguments), program }
+        Self { command: find(&program.arguments), program, search: None }
     }
 
     /// Makes this a call of `command` on `key` while `work` runs. It reuses the memory of the last one, and keeps no argument.
@@ -49,8 +56,84 @@ impl Call {
 
     /// Runs the program. An error is an output, too, and has changed nothing.
     pub fn run(&self, workspace: &mut Workspace<'_>) -> Output {
+        let Some(search) = &self.search else { return self.output(workspace) };
+        workspace.begin_search(search);
+        let output = self.output(workspace);
+        // A run that was cut short is repeated in the same round.
+        let is_whole = !(workspace.must_be_brief && workspace.ends_round());
+        if let Some(findings) = workspace.findings.as_ref().filter(|it| is_whole && it.is_void()) {
+            search.missed.get_or_init(|| (findings.named(), workspace.now()));
+        }
+        output
+    }
+
+    fn output(&self, workspace: &mut Workspace<'_>) -> Output {
         let command = self.command.ok_or(ProgramError::UnknownCommand);
         command.and_then(|command| run(command, workspace, &self.arguments)).unwrap_or_else(Output::from)
+    }
+
+    /// Whether it may use keys that it has not declared.
+    #[must_use]
+    #[inline]
+    pub fn finds_keys(&self) -> bool {
+        calls(self.command, self).any(|(command, arguments)| finds_keys(command, arguments))
+    }
+
+    /// A hash of each of its scripts, and of the name of each other command that finds keys.
+    pub fn codes(&self) -> impl Iterator<Item = u64> {
+        let finders = calls(self.command, self).filter(|(command, arguments)| finds_keys(command, arguments));
+        finders.map(|(command, arguments)| {
+            let code = acl::unrestricted(arguments).get(usize::from(command.has(SCRIPTING)));
+            code.map_or(0, |code| xxh3_64(code))
+        })
+    }
+
+    /// Lets it find keys in `slot` during one round, in which it may be the first. Adds the keys that its last round has lacked,
+    /// and returns whether there are any.
+    pub fn search_in(&mut self, slot: Arc<dyn Slot>, seed: u64, is_first: bool) -> bool {
+        let last = self.search.take();
+        let missed = last.as_ref().and_then(|last| last.missed.get()).filter(|(keys, _)| !keys.is_empty());
+        let had_missed = last.as_ref().is_some_and(|last| last.has_missed);
+        let time = last.as_ref().and_then(|last| last.time);
+        let time = time.or(missed.filter(|_| had_missed).map(|(_, time)| *time));
+        if let Some((keys, _)) = missed {
+            Arc::make_mut(&mut self.program).widen(keys.iter().cloned());
+        }
+        let has_missed = had_missed || missed.is_some();
+        self.search =
+            Some(Arc::new(Search { slot, seed, time, has_missed, is_first, missed: OnceLock::new() }));
+        missed.is_some()
+    }
+
+    /// Runs it on the leader's copy and on what earlier rehearsals have `changed`, and adds the keys that it finds. Returns whether
+    /// it has run to its end, which a long one does not.
+    pub fn rehearse(
+        &mut self,
+        slot: &dyn Slot,
+        changed: &mut BTreeMap<Key, Cell>,
+        now: UnixMillis,
+        databases: Databases,
+    ) -> bool {
+        if !self.is_small() {
+            return false;
+        }
+        let cell =
+            |named: &NamedKey| changed.get(&named.key).cloned().unwrap_or_else(|| slot.read(&named.key, now));
+        let mut workspace = Workspace::new(&self.program.keys, now, Tag::FIRST, cell);
+        (workspace.must_be_brief, workspace.databases) = (true, databases);
+        self.search.iter().for_each(|search| workspace.begin_search(search));
+        workspace.findings.get_or_insert_default().earlier = std::mem::take(changed);
+        self.output(&mut workspace);
+        *changed = std::mem::take(&mut workspace.findings.get_or_insert_default().earlier);
+        for (named, cell) in workspace.all_cells().filter(|(_, cell)| cell.is_changed) {
+            changed.insert(named.key.clone(), Cell { is_changed: false, ..cell.clone() });
+        }
+        let (is_whole, findings) = (!workspace.ends_round(), workspace.findings.take());
+        drop(workspace);
+        if let Some(findings) = findings.filter(|it| it.is_void() && !it.keys.is_empty()) {
+            Arc::make_mut(&mut self.program).widen(findings.named());
+        }
+        is_whole
     }
 
     /// Whether it may compute for milliseconds.
@@ -176,6 +259,14 @@ pub fn argument_error(command: &Command, arguments: &[Bytes], now: UnixMillis) -
     error.filter(|error| *error != ProgramError::UndeclaredKey)
 }
 
+/// Whether `command` may use keys that its arguments do not declare.
+#[must_use]
+#[inline]
+pub fn finds_keys(command: &Command, arguments: &[Bytes]) -> bool {
+    command.has(SCRIPTING | LISTS)
+        || (command.has(PATTERNS) && arguments.iter().skip(2).any(|argument| argument.contains(&b'*')))
+}
+
 fn is_read(command: &Command) -> bool {
     command.runs_in_programs() && !command.may_write()
 }
@@ -222,8 +313,9 @@ pub fn is_slow(program: &Program) -> bool {
 pub fn is_slow_as(command: Option<&'static Command>, program: &Program) -> bool {
     let is_large = || program.bytes() > limits::QUICK_PAYLOAD_BYTES;
     program.arguments.len() > limits::QUICK_ARGUMENTS
-        || calls(command, program)
-            .any(|(command, _)| command.has(COMPUTES) || (command.has(DECODES) && is_large()))
+        || calls(command, program).any(|(command, arguments)| {
+            command.has(COMPUTES) || (command.has(DECODES) && is_large()) || finds_keys(command, arguments)
+        })
 }
 
 /// Whether a client may cache what `program` returns: it runs a read or a script.

@@ -1,11 +1,12 @@
 //! Transactions: a command that runs others, unless a watched key has changed.
 
 use crate::{
-    OUT_OF_TIME, ProgramError, Workspace, is, limits, number::integer, program::call, table::prelude::*,
-    touch::rank,
+    OUT_OF_TIME, ProgramError, Workspace, is, limits, number::integer, places::FEW, program::call,
+    table::prelude::*, touch::rank,
 };
 use bytes::Bytes;
 use shoal_proto::types::{NamedKey, Output, Program, Tag};
+use std::collections::BTreeMap;
 
 const WATCH: &str = "SHOAL.WATCH";
 const EXEC: &str = "SHOAL.EXEC";
@@ -56,14 +57,29 @@ pub fn watched(keys: Vec<NamedKey>, outputs: &[Output]) -> Option<Vec<Watched>> 
 }
 
 /// Joins programs into one. It answers an array of their outputs, or nil if a watched key has changed.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Bundle {
     keys: Vec<NamedKey>,
+    /// The places of all but the first few, by name.
+    places: BTreeMap<Bytes, usize>,
+    most_keys: usize,
     /// Of each command the number of its arguments, and these.
     commands: Vec<Bytes>,
 }
 
+impl Default for Bundle {
+    fn default() -> Self {
+        Self::up_to(limits::ATOMIC_KEYS)
+    }
+}
+
 impl Bundle {
+    /// A bundle that takes so many keys.
+    #[must_use]
+    pub fn up_to(most_keys: usize) -> Self {
+        Self { keys: Vec::new(), places: BTreeMap::new(), most_keys, commands: Vec::new() }
+    }
+
     /// Appends a program. `None` if there are too many keys, or if one name would mean two of them.
     pub fn push(&mut self, program: &Program) -> Option<()> {
         program.keys.iter().try_for_each(|named| self.declare(named))?;
@@ -86,14 +102,20 @@ impl Bundle {
             arguments.extend(state.map(text));
         }
         arguments.append(&mut self.commands);
-        Some(Program { keys: self.keys, arguments }).filter(|program| program.bytes() <= limits::ATOMIC_BYTES)
+        let key_bytes: usize = self.keys.iter().map(|named| named.key.as_bytes().len()).sum();
+        Some(Program { keys: self.keys, arguments })
+            .filter(|program| program.bytes() <= limits::ATOMIC_BYTES && key_bytes <= limits::ROUND_KEY_BYTES)
     }
 
     fn declare(&mut self, named: &NamedKey) -> Option<()> {
-        match self.keys.iter().find(|other| other.name == named.name) {
-            Some(other) => (other == named).then_some(()),
-            None => (self.keys.len() < limits::ATOMIC_KEYS).then(|| self.keys.push(named.clone())),
+        let early = self.keys.iter().take(FEW).position(|other| other.name == named.name);
+        if let Some(place) = early.or_else(|| self.places.get(&named.name).copied()) {
+            return (self.keys[place] == *named).then_some(());
         }
+        if self.keys.len() >= FEW {
+            self.places.insert(named.name.clone(), self.keys.len());
+        }
+        (self.keys.len() < self.most_keys).then(|| self.keys.push(named.clone()))
     }
 }
 

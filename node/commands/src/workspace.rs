@@ -1,6 +1,16 @@
 //! The keys of one program, as it reads and changes them.
 
-use crate::{ProgramError, acl::Restriction, demand::Demand, effect::Effects, event::Change, limits, stream};
+use crate::{
+    NOT_ONE_SLOT, ProgramError,
+    acl::Restriction,
+    demand::Demand,
+    effect::Effects,
+    event::Change,
+    limits,
+    places::Places,
+    stream,
+    undeclared::{Findings, Search, Slot},
+};
 use bytes::Bytes;
 use shoal_proto::types::{
     Databases, MAX_VALUE_BYTES, NamedKey, Tag, UnixMillis, Value, ValueTooLong, ValueType,
@@ -48,8 +58,10 @@ pub trait TimeLimit: fmt::Debug + Send + Sync {
 #[derive(Debug, Clone)]
 pub struct Workspace<'a> {
     keys: &'a [NamedKey],
-    /// Parallel to the keys. Of several names for one key, all use the cell of the first.
+    places: Option<Box<Places<'a>>>,
+    /// Parallel to the keys, and then to the undeclared ones. Of several names for one key, all use the cell of the first.
     cells: SmallVec<[Cell; 1]>,
+    pub(crate) findings: Option<Box<Findings>>,
     now: UnixMillis,
     ballot: Tag,
     ends_round: bool,
@@ -96,7 +108,9 @@ impl<'a> Workspace<'a> {
     ) -> Self {
         Self {
             keys,
+            places: Places::of(keys),
             cells: keys.iter().map(cell).collect(),
+            findings: None,
             now,
             ballot,
             ends_round: false,
@@ -144,10 +158,11 @@ impl<'a> Workspace<'a> {
         }
     }
 
-    /// A number under `bound`, by chance. The ballot seeds it.
+    /// A number under `bound`, by chance. The ballot seeds it, unless the program may have to run again for its keys.
     pub fn draw(&mut self, bound: usize) -> usize {
         self.draws += 1;
-        (xxh3_64_with_seed(&self.draws.to_le_bytes(), self.ballot.to_bits()) % bound as u64) as usize
+        let seed = self.search().map_or(self.ballot.to_bits(), |search| search.seed);
+        (xxh3_64_with_seed(&self.draws.to_le_bytes(), seed) % bound as u64) as usize
     }
 
     /// The bytes of a key's value; none if it has no value.
@@ -260,6 +275,61 @@ impl<'a> Workspace<'a> {
         each.filter(|(place, (named, _))| self.first_place(named) == Some(*place)).map(|(_, each)| each)
     }
 
+    /// Whether the program has used keys that its round lacks. The caller then drops its changes and its output.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_void(&self) -> bool {
+        self.findings.as_ref().is_some_and(|findings| findings.is_void())
+    }
+
+    /// The name of the first key that a program without keys has wanted.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn wanted_key(&self) -> Option<&Bytes> {
+        self.findings.as_ref()?.wanted.as_ref()
+    }
+
+    /// Lets the program find undeclared keys.
+    pub(crate) fn begin_search(&mut self, search: &Arc<Search>) {
+        self.now = search.time.unwrap_or(self.now);
+        self.findings.get_or_insert_default().search = Some(search.clone());
+    }
+
+    pub(crate) fn search(&self) -> Option<&Search> {
+        self.findings.as_ref()?.search.as_deref()
+    }
+
+    /// Makes a key usable that the program may not have declared.
+    pub(crate) fn reach(&mut self, name: &[u8]) -> Result<(), ProgramError> {
+        if self.find(name).is_none() {
+            let cell = self.findings.get_or_insert_default().add(self.keys, name, self.now)?;
+            self.cells.push(cell);
+        }
+        Ok(())
+    }
+
+    /// The leader's copy of the slot, for a program that lists keys.
+    pub(crate) fn whole_slot(&mut self) -> Result<Arc<dyn Slot>, ProgramError> {
+        let findings = self.findings.get_or_insert_default();
+        let Some(search) = &findings.search else {
+            findings.wanted.get_or_insert_default();
+            return Err(NOT_ONE_SLOT);
+        };
+        findings.is_early |= !search.is_first;
+        Ok(search.slot.clone())
+    }
+
+    /// The cell of a key that the program has declared or reached.
+    pub(crate) fn known(&self, name: &[u8]) -> Option<&Cell> {
+        self.find(name).map(|place| &self.cells[place])
+    }
+
+    /// [`Workspace::cells`], and those of the undeclared keys.
+    pub(crate) fn all_cells(&self) -> impl Iterator<Item = (&NamedKey, &Cell)> {
+        let found = self.found().iter().map(|(named, _)| named).zip(&self.cells[self.keys.len()..]);
+        found.chain(self.cells().map(|(named, cell)| (named as &NamedKey, cell)))
+    }
+
     /// Takes the value of each changed key, with its place among the keys.
     #[doc(hidden)]
     pub fn take_changes(&mut self) -> impl Iterator<Item = (usize, Option<Item>)> {
@@ -281,6 +351,8 @@ impl<'a> Workspace<'a> {
         let (before, effects) = (self.cells.clone(), self.effects.list.len());
         step(self).inspect_err(|_| {
             self.cells = before;
+            let reached = self.found()[self.cells.len() - self.keys.len()..].to_vec();
+            self.cells.extend(reached.into_iter().map(|(_, cell)| cell));
             self.effects.list.truncate(effects);
         })
     }
@@ -288,7 +360,7 @@ impl<'a> Workspace<'a> {
     /// The running command's change of a key, if commands raise events.
     pub(crate) fn change_of(&mut self, name: &[u8]) -> Option<&mut Change<'a>> {
         let place = self.raises_events.then(|| self.place(name).ok())??;
-        let (key, expiry) = (&self.keys[place], self.cells[place].item.as_ref().map(|it| it.expires_at));
+        let (key, expiry) = (self.keys.get(place)?, self.cells[place].item.as_ref().map(|it| it.expires_at));
         if !self.changes.iter().any(|change| change.key == key) {
             self.changes.push(Change::none(key, expiry));
         }
@@ -308,14 +380,30 @@ impl<'a> Workspace<'a> {
     }
 
     fn place(&self, name: &[u8]) -> Result<usize, ProgramError> {
-        let named = self.keys.iter().find(|named| named.name == name);
-        if let Some((restriction, named)) = self.restriction.as_ref().zip(named) {
+        let place = self.find(name).ok_or(ProgramError::UndeclaredKey)?;
+        if let Some(restriction) = &self.restriction {
+            let named = self.keys.get(place).unwrap_or_else(|| &self.found()[place - self.keys.len()].0);
             restriction.check_key(&named.key)?;
         }
-        named.and_then(|named| self.first_place(named)).ok_or(ProgramError::UndeclaredKey)
+        Ok(place)
+    }
+
+    fn find(&self, name: &[u8]) -> Option<usize> {
+        let declared = match &self.places {
+            Some(places) => places.of_name(name),
+            None => self.keys.iter().find(|named| named.name == name).and_then(|it| self.first_place(it)),
+        };
+        declared.or_else(|| Some(self.keys.len() + self.findings.as_ref()?.places.get(name)?))
     }
 
     fn first_place(&self, named: &NamedKey) -> Option<usize> {
-        self.keys.iter().position(|other| std::ptr::eq(other, named) || other.key == named.key)
+        match &self.places {
+            Some(places) => places.of_key(named),
+            None => self.keys.iter().position(|other| std::ptr::eq(other, named) || other.key == named.key),
+        }
+    }
+
+    fn found(&self) -> &[(NamedKey, Cell)] {
+        self.findings.as_ref().map_or(&[], |findings| &findings.keys)
     }
 }

@@ -237,6 +237,9 @@ impl Dispatcher {
             Command::Slot { slot, limit } => {
                 scanner.slot_keys_in(keyspace, slot, limit, options).await.map(Reply::Slot)
             }
+            Command::Perform(program, number) => {
+                self.coordinator.perform_in(keyspace, program, number, options).await.map(Reply::Performed)
+            }
             _ => Err(CoordinatorError::Invalid("the command lists no keys".into())),
         }
     }

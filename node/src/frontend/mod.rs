@@ -129,7 +129,7 @@ pub enum Command {
         /// How many at most; all are counted.
         limit: u32,
     },
-    /// Run one of the listings above in this keyspace instead of the first.
+    /// Run one of the listings above, or a program without keys, in this keyspace instead of the first.
     ListIn(Keyspace, Box<Command>),
 }
 
@@ -317,8 +317,8 @@ impl Command {
             | Self::CountSlots(_)
             | Self::Keys(_)
             | Self::RandomKey
-            | Self::ListIn(..)
             | Self::Slot { .. } => true,
+            Self::ListIn(_, command) => command.is_read(),
             Self::Set(..)
             | Self::Perform(..)
             | Self::Lease(..)

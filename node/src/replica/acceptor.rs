@@ -141,8 +141,8 @@ impl LocalReplica {
             (Belief::Fence(_), _) => return Err(Refusal::Behind { epoch: 0, phase: 0 }),
         };
         let is_foreign = |key: &Key| view.vnode_of(key.as_bytes()) != Some(vnode);
-        if keys.clone().count() > limits::ATOMIC_KEYS || keys.any(is_foreign) {
-            let most = limits::ATOMIC_KEYS;
+        if keys.clone().count() > limits::ROUND_KEYS || keys.any(is_foreign) {
+            let most = limits::ROUND_KEYS;
             return Err(Refusal::Invalid(format!("a round has at most {most} keys, all of its vnode")));
         }
         if self.vnodes.trust(vnode) == Trust::Starting {

@@ -33,7 +33,7 @@ async fn a_faulty_command_is_answered_precisely_and_the_connection_goes_on() {
         ),
         (&[b"SETEX", b"k", b"-5", b"v"], "-ERR invalid expire time in 'setex' command"),
         (&[b"EXPIRE", b"k", b"9223372036854775807"], "-ERR invalid expire time in 'expire' command"),
-        (&[b"RENAMENX", b"a", b"b"], "-CROSSSLOT Keys in request don't hash to the same slot"),
+        (&[b"RENAMENX", b"a", b"b"], &format!("-{}", shoal_commands::CROSS_SLOT)),
         (&[b"CL", b"SEVERAL"], level),
         (&[b"CL", b"SEVERAL", b"GET", b"k"], level),
         (&[b"CL", b"ONE", b"PING"], "-ERR 'PING' takes no consistency level"),

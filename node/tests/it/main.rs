@@ -95,6 +95,7 @@ mod tls;
 mod touch;
 mod tracking;
 mod transactions;
+mod undeclared_keys;
 mod unproven_peers;
 mod upgrades;
 mod users;

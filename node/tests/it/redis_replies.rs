@@ -23,13 +23,14 @@ fn shown(reply: &Value) -> String {
 async fn keys_of_several_slots_and_bad_arguments_are_answered_as_by_redis() {
     let cluster = TestCluster::start_with(1, |config| config.request_timeout = Duration::from_secs(20)).await;
     let client = cluster.connect(0).await;
+    let cross_slot = shoal_commands::CROSS_SLOT.trim_start_matches("CROSSSLOT ");
     for (line, expected) in [
         ("GETEX a EX -1", "nil"),
         ("MSETEX 3 a 1 b 2 a 3 EXAT 4000000000", "1"),
         ("MGET a b", "[3 2]"),
         ("EXPIRETIME b", "4000000000"),
         ("MSETEX 2 a 1 {a}2 2 NX", "0"),
-        ("MSETEX 2 a 1 b 2 XX", "Keys in request don't hash to the same slot"),
+        ("MSETEX 2 a 1 b 2 XX", cross_slot),
         ("COMMAND GETKEYS MSETEX 2 a 1 b 2 EX 9", "[a b]"),
         ("GETEX a EX -1", "invalid expire time in 'getex' command"),
         ("SET a v IFNE 1", "OK"),
@@ -37,7 +38,7 @@ async fn keys_of_several_slots_and_bad_arguments_are_answered_as_by_redis() {
         ("DELEX a IFDEQ f7042be43fb80714", "1"),
         ("LMPOP 2 a LEFT", "syntax error"),
         ("BZMPOP 1 3 a b MIN COUNT 1", "syntax error"),
-        ("LMPOP 2 a b LEFT", "Keys in request don't hash to the same slot"),
+        ("LMPOP 2 a b LEFT", cross_slot),
         ("MULTI", "OK"),
         ("BLMPOP 1 2 a LEFT", "QUEUED"),
         ("EXEC", "syntax error"),

@@ -140,13 +140,11 @@ async fn much_work_takes_a_round_and_takes_effect_once() {
     let client = &mut Raw::connect(cluster.resp(0)).await;
     let long =
         "local n = redis.call('INCR', KEYS[1]) redis.call('PUBLISH', 'c', n) for i = 1, 1e5 do end return n";
-    let derived = "return redis.call('INCR', '{' .. KEYS[1] .. '}:more')";
     let subscriber = &mut Raw::connect(cluster.resp(0)).await;
     pipeline(subscriber, "SUBSCRIBE c").await;
     for (lines, answers, rounds) in [
         (format!("INCR n; {}; INCR n", eval(long, "n")), "1, 2, 3", 1),
         (format!("MULTI; INCR n; {}; EXEC", eval(long, "n")), "OK, QUEUED, QUEUED, 4 5", 1),
-        (format!("{0}; {0}", eval(derived, "n")), "1, 2", 4),
         ("APPEND s ab; SETRANGE s 1000000 c; APPEND s d".into(), "2, 1000001, 1000002", 2),
     ] {
         let before = cluster.edits(0).1;

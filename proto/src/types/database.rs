@@ -37,6 +37,12 @@ impl Database {
         number.try_into().ok().filter(|number| usize::from(*number) < DATABASES).map(Self)
     }
 
+    /// The inverse of [`Database::new`].
+    #[must_use]
+    pub fn number(self) -> u8 {
+        self.0
+    }
+
     /// All databases, in order.
     pub fn all() -> impl Iterator<Item = Self> {
         (0..DATABASES as u8).map(Self)

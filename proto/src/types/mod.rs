@@ -19,6 +19,7 @@ mod report;
 mod ring;
 mod session;
 mod settings;
+mod single_slot;
 mod snapshot;
 mod stamp;
 mod time;
@@ -55,6 +56,8 @@ pub use session::{InvalidSession, Seen, Session};
 pub use settings::{
     InvalidNamespace, MAX_NAMESPACES, MAX_PREFIX_BYTES, Namespace, NamespaceLevels, Settings,
 };
+#[doc(hidden)]
+pub use single_slot::SingleSlots;
 pub use snapshot::{SnapshotHead, SnapshotPage};
 pub use stamp::{Fence, Generations};
 pub use time::UnixMillis;

@@ -50,17 +50,29 @@ impl Program {
     /// At least the bytes that it takes on the wire.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        self.parts().map(|part| ENVELOPE_BYTES + part.len()).sum()
+        self.parts(&self.keys).map(|part| ENVELOPE_BYTES + part.len()).sum()
     }
 
-    /// Tells a repeat of this program from another program under the same number.
+    /// Tells a repeat of this program from another program under the same number. Keys that a leader has found do not count.
     #[must_use]
     pub fn fingerprint(&self) -> u64 {
-        self.parts().fold(0, |hash, part| xxh3_64_with_seed(part, hash))
+        self.parts(self.declared()).fold(0, |hash, part| xxh3_64_with_seed(part, hash))
     }
 
-    fn parts(&self) -> impl Iterator<Item = &[u8]> {
-        let keys = self.keys.iter().flat_map(|named| [&named.name[..], named.key.as_bytes()]);
+    /// Adds keys that the program uses without having declared them. A repeat of its first key marks where they begin.
+    #[doc(hidden)]
+    pub fn widen(&mut self, found: impl IntoIterator<Item = NamedKey>) {
+        let mark = self.keys.first().filter(|_| self.declared().len() == self.keys.len()).cloned();
+        self.keys.extend(mark.into_iter().chain(found));
+    }
+
+    fn declared(&self) -> &[NamedKey] {
+        let mark = self.keys.iter().skip(1).position(|named| *named == self.keys[0]);
+        mark.map_or(&self.keys, |before| &self.keys[..=before])
+    }
+
+    fn parts<'a>(&'a self, keys: &'a [NamedKey]) -> impl Iterator<Item = &'a [u8]> {
+        let keys = keys.iter().flat_map(|named| [&named.name[..], named.key.as_bytes()]);
         keys.chain(self.arguments.iter().map(|argument| &argument[..]))
     }
 }
@@ -178,4 +190,22 @@ pub enum Setback {
     Full,
     /// Its values or its output do not fit one message.
     TooLarge,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn found_keys_leave_the_fingerprint_alone_and_declared_ones_do_not() {
+        let key = |name: &'static str| Key::new(name).unwrap();
+        let program = Program::on(key("a"), "EVAL", []);
+        let (mut wider, mut other) = (program.clone(), program.clone());
+        for found in ["b", "c"] {
+            wider.widen([key(found).into()]);
+            assert_eq!(wider.fingerprint(), program.fingerprint());
+        }
+        other.keys.push(key("b").into());
+        assert_ne!(other.fingerprint(), program.fingerprint());
+    }
 }

@@ -1,4 +1,6 @@
-use super::{ClusterConfig, Consistency, DATABASES, Database, Databases, Keyspace, Tag};
+use super::{
+    ClusterConfig, Consistency, DATABASES, Database, Databases, Keyspace, SingleSlots, Tag, single_slot,
+};
 use bytes::Bytes;
 use std::sync::Arc;
 
@@ -23,6 +25,8 @@ pub struct Settings {
     databases: Databases,
     last_swap: Option<Tag>,
     config: Arc<ClusterConfig>,
+    /// What the configuration says of them, since every request asks.
+    single_slots: SingleSlots,
 }
 
 /// What holds for all keys that begin alike.
@@ -139,7 +143,28 @@ impl Settings {
     /// These settings with another such configuration.
     #[must_use]
     pub fn with_config(self, config: impl Into<Arc<ClusterConfig>>) -> Self {
-        Self { config: config.into(), ..self }
+        let config = config.into();
+        Self { single_slots: SingleSlots::of(&config), config, ..self }
+    }
+
+    /// The keyspaces of single-slot databases.
+    #[doc(hidden)]
+    #[must_use]
+    #[inline]
+    pub fn single_slots(&self) -> &SingleSlots {
+        &self.single_slots
+    }
+
+    /// These settings with all keys of `keyspace` in `slot`, or each in its own again, unless a later `version` has decided that.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_single_slot(&self, keyspace: Keyspace, slot: Option<u16>, version: u64) -> Self {
+        if single_slot::entry(&self.config, keyspace) >= Some((version, slot)) {
+            return self.clone();
+        }
+        let mut config = self.config().clone();
+        single_slot::set_entry(&mut config, keyspace, (version, slot));
+        self.clone().with_config(config)
     }
 
     /// The tag of the last swap of databases.
@@ -154,7 +179,8 @@ impl Settings {
         &self.namespaces
     }
 
-    /// What the longest prefix of `key` says for which `level` finds something said. Levels hold in every keyspace.
+    /// What the longest prefix of `key` says for which `level` finds something said. Levels hold in every keyspace. Without
+    /// one, a single-slot database is linearizable.
     #[must_use]
     pub fn level_of(
         &self,
@@ -163,7 +189,10 @@ impl Settings {
     ) -> Option<Consistency> {
         // Of prefixes of one key the longer sorts behind the shorter.
         let of_key = self.namespaces.iter().filter(|n| Keyspace::name_of(key).starts_with(&n.prefix));
-        of_key.rev().find_map(|namespace| level(&namespace.levels))
+        of_key.rev().find_map(|namespace| level(&namespace.levels)).or_else(|| {
+            let all = self.single_slots.get(Keyspace::of(key)).map(|_| Consistency::Linearizable);
+            level(&NamespaceLevels { read: all, write: all, delete: all })
+        })
     }
 
     /// The tag of the last flush that was about `key`: all at or under it is gone. `None` if there was none.
@@ -216,14 +245,16 @@ impl Settings {
         self.with_partial_flush(&keyspace.prefix().into(), tag)
     }
 
-    /// What all regions have in common: the hash seed, the flushes and the databases.
+    /// What all regions have in common: the hash seed, the flushes, and the databases with their slots.
     #[must_use]
     pub fn shared(&self) -> Self {
         let unflushed = Self::founding(self.hash_seed).with_databases(self.databases, self.last_swap);
-        unflushed.with_flushes_of(self).expect("these flushes fit the settings that they come from")
+        let shared =
+            unflushed.with_flushes_of(self).expect("these flushes fit the settings that they come from");
+        shared.with_single_slots_of(self, 0)
     }
 
-    /// These settings with the flushes of another region.
+    /// These settings with the flushes and the single-slot databases of another region.
     ///
     /// # Errors
     /// When both together have too many prefixes.
@@ -237,7 +268,17 @@ impl Settings {
                 merged = merged.with_partial_flush(&prefix, tag)?;
             }
         }
-        Ok(merged)
+        // Version 0 is a choice at founding. It comes without a flush, so it would hide the keys of this region.
+        Ok(merged.with_single_slots_of(other, 1))
+    }
+
+    fn with_single_slots_of(self, other: &Self, least_version: u64) -> Self {
+        Keyspace::all().fold(self, |ours, keyspace| match single_slot::entry(&other.config, keyspace) {
+            Some((version, slot)) if version >= least_version => {
+                ours.with_single_slot(keyspace, slot, version)
+            }
+            _ => ours,
+        })
     }
 
     /// These settings after the swap that `tag` names. Only a tag above the last one swaps, so a repeat changes nothing.

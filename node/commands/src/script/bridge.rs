@@ -6,12 +6,13 @@ use super::{
     refusal,
 };
 use crate::{
-    ProgramError, Workspace, derived, flag, program,
+    NOT_ONE_SLOT, ProgramError, Workspace, flag, program,
     stream::read,
     table::{
         self, Command,
-        flags::{NO_SCRIPT, SCRIPT_CODE},
+        flags::{LISTS, NO_SCRIPT, PUBSUB, SCRIPT_CODE},
     },
+    undeclared,
 };
 use bytes::Bytes;
 use mlua::{Lua, Table, Value};
@@ -42,14 +43,15 @@ impl Bridge<'_, '_> {
             Err(why) => return Ok(why.into()),
         };
         let command = table::find(&arguments);
-        if let Some(Command { name, .. }) = command.filter(|command| command.spans_keyspace()) {
-            let why = "works on all hash slots, and a script only on the keys that it declares: send it from the client";
+        if let Some(Command { name, .. }) = command.filter(|it| it.spans_keyspace() && !it.has(LISTS)) {
+            let why = "works on all hash slots, and a script on one: send it from the client";
             return Err(meter::stop(lua, refusal(format!("'{name}' {why}"))));
         }
         let result = self.run(command, &arguments);
         meter::charge(lua, std::mem::take(&mut self.workspace.work) / BYTES_PER_STEP)?;
         match result {
-            Err(ProgramError::UndeclaredKey) => Err(self.refuse_undeclared(lua, &arguments)),
+            Err(ProgramError::UndeclaredKey) => Err(self.refuse_other_slot()),
+            Err(why) if why == undeclared::TOO_MANY || why == NOT_ONE_SLOT => Err(meter::stop(lua, why)),
             Ok(output) if is_resp3 && command.is_some_and(read::is_read) => Ok(read::in_resp3(output)),
             result => Ok(result.unwrap_or_else(Output::from)),
         }
@@ -71,18 +73,18 @@ impl Bridge<'_, '_> {
     }
 
     /// Lua's own `pcall` may catch this error: scripts for Redis Cluster so leave the keys of other slots to their client.
-    fn refuse_undeclared(&mut self, lua: &Lua, arguments: &[Bytes]) -> mlua::Error {
+    fn refuse_other_slot(&mut self) -> mlua::Error {
         self.has_met_unknown = true;
-        let is_declared = |name: &[u8]| self.workspace.item(name).is_ok();
-        match arguments
-            .iter()
-            .find(|name| derived::origin(name).is_some_and(is_declared) && !is_declared(name))
-        {
-            Some(name) => {
-                meter::stop(lua, ProgramError::Script([derived::MISSING, &hex::encode(name)].concat()))
-            }
-            None => mlua::Error::runtime(ProgramError::UndeclaredKey.to_string().trim_start_matches("ERR ")),
-        }
+        mlua::Error::runtime(ProgramError::UndeclaredKey.to_string().trim_start_matches("ERR "))
+    }
+
+    /// Leaves a key of another slot to the command, which may first find that the argument is no key.
+    fn reach_keys(&mut self, command: &Command, arguments: &[Bytes]) -> Result<(), ProgramError> {
+        let mut names = command.keys_in(arguments).filter(|_| !command.has(PUBSUB));
+        names.try_for_each(|name| match self.workspace.reach(name) {
+            Err(ProgramError::UndeclaredKey) => Ok(()),
+            reached => reached,
+        })
     }
 
     fn run(&mut self, command: Option<&Command>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
@@ -103,6 +105,7 @@ impl Bridge<'_, '_> {
         } else if command.may_write() && self.access == Access::Read {
             Err(refusal("Write commands are not allowed from read-only scripts."))
         } else {
+            self.reach_keys(command, arguments)?;
             let result = program::run(command, self.workspace, arguments);
             self.has_met_unknown |= result.is_err() && command.has(SCRIPT_CODE);
             result

@@ -33,7 +33,7 @@ pub(super) struct Interpreter {
     compiled: BTreeMap<(Kind, Bytes), (Function, Rc<str>)>,
     /// The memory in use after the last collection.
     live_bytes: usize,
-    /// Separates the random numbers of scripts that share a round.
+    /// Separates the random numbers of scripts that share a ballot, unless they have seeds of their own.
     runs: usize,
     lua: Lua,
 }
@@ -65,7 +65,8 @@ impl Interpreter {
         let mut interpreter = IDLE.take().map_or_else(Self::new, Ok)?;
         meter::start(&interpreter.lua, workspace)?;
         interpreter.runs += 1;
-        library::seed(&interpreter.lua, workspace.draw(usize::MAX) ^ interpreter.runs);
+        let salt = if workspace.search().is_some() { 0 } else { interpreter.runs };
+        library::seed(&interpreter.lua, workspace.draw(usize::MAX) ^ salt);
         let result = work(&mut interpreter, workspace);
         let meter = meter::finish(&interpreter.lua);
         workspace.script_steps = meter.steps;

@@ -1,9 +1,9 @@
 mod cost;
 
-use crate::{derived, testing::Keyspace};
+use crate::testing::Keyspace;
 use bytes::Bytes;
 use proptest::prelude::*;
-use shoal_proto::types::{Key, NamedKey, Output, Program, UnixMillis};
+use shoal_proto::types::{Key, Output, Program, UnixMillis};
 
 fn shown(output: &Output) -> String {
     match output {
@@ -120,27 +120,14 @@ fn a_script_that_reaches_beyond_its_keys_changes_nothing() {
         "for _, key in ipairs(redis.call('keys', '*')) do redis.call('del', key) end",
         "all hash slots",
     );
-    is_undone("redis.call('del', 'tagged')", "pass every key in KEYS");
-    is_undone("redis.pcall('get', '{other}k') return 1", "pass every key in KEYS");
+    is_undone("redis.call('del', 'tagged')", "one {tag}");
+    is_undone("redis.pcall('get', '{other}k') return 1", "one {tag}");
     is_undone("redis.call('lcs', KEYS[2], 0)", "no 'lcs'");
 }
 
 #[test]
 fn a_script_may_catch_the_refusal_of_a_key() {
     assert_eq!(eval("return pcall(redis.call, 'del', 'other') or redis.call('incr', 'k')"), ":1");
-}
-
-#[test]
-fn a_script_runs_again_with_a_key_that_it_derives() {
-    let source =
-        "local count = redis.call('incr', 'k') pcall(redis.call, 'rename', 'k', '{k}old') return count";
-    let named = NamedKey { name: "k".into(), key: Key::new("database:k").unwrap() };
-    let program =
-        Program { keys: vec![named], arguments: ["EVAL", source, "1", "k"].map(Bytes::from).into() };
-    let mut keyspace = keyspace();
-    let wider = derived::widened(&program, &keyspace.run(&program)).unwrap();
-    assert_eq!(keyspace.run(&wider), Output::Integer(1));
-    assert!(keyspace.items.into_keys().eq([Key::new("database:{k}old").unwrap()]));
 }
 
 #[test]

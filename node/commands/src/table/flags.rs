@@ -116,6 +116,10 @@ flags! {
     COMPUTES,
     /// The same, if its arguments are large.
     DECODES,
+    /// Its code lists the keys of a single-slot database.
+    LISTS,
+    /// An argument with a `*` names further keys.
+    PATTERNS,
 }
 
 /// Redis serves it while loading, and on a stale replica.

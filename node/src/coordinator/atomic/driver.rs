@@ -279,6 +279,7 @@ impl Driver {
 
     fn begin(&mut self, mut batch: Batch, view: &Arc<ClusterView>, may_guess: bool) {
         batch.refuse_late(self.now.instant);
+        self.leader.discover(&mut batch, view, self.now.millis);
         let names = batch.names();
         let (count, now) = (names.ids.len(), self.elapsed());
         match self.promise_here(&batch, names, view, may_guess, now) {

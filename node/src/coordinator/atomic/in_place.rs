@@ -15,7 +15,7 @@ use crate::{
     limits,
     replica::Base,
 };
-use shoal_commands::{Cell, Item, Workspace, derived, expiry, program::Call};
+use shoal_commands::{Cell, Item, Workspace, expiry, program::Call};
 use shoal_membership::{ClusterView, hooks::sometimes};
 use shoal_proto::types::{
     Decision, EditBallot, Entry, Key, OperationNumber, Output, Program, Tag, UnixMillis, Vnode,
@@ -47,14 +47,25 @@ impl Coordinator {
     pub(crate) fn try_call(&self, call: &Call, number: Option<OperationNumber>, now: UnixMillis) -> InPlace {
         let view = self.cluster.glance();
         let vnode = self.replicas.local.owned_alone(&view, &call.keys.first()?.key)?;
-        if !call.is_small() || !share_slot(call) || !self.has_atomic_operations() || self.gate.delays(call) {
+        if !call.is_small()
+            || !share_slot(&view, call)
+            || !self.has_atomic_operations()
+            || self.gate.delays(call)
+        {
             return None;
         }
         let _locked = self.leader.locks.lock_idle(vnode)?;
         if number.is_some_and(|number| !self.is_first_attempt(vnode, number)) {
             return None;
         }
-        let decision = self.edit_in_place(&view, vnode, call, number, now)?;
+        let wider;
+        let (call, decision) = match self.edit_in_place(&view, vnode, call, number, now) {
+            Some(decision) => (call, decision),
+            None => {
+                wider = self.leader.widened(call, vnode, &view, now)?;
+                (&wider, self.edit_in_place(&view, vnode, &wider, number, now)?)
+            }
+        };
         sometimes("edit in place");
         // It counts as a round of one operation.
         self.metrics.atomic_in_place.inc();
@@ -116,7 +127,7 @@ impl Coordinator {
             Some(mut room) => room.run(&mut workspace, run),
             None => run(&mut workspace),
         };
-        if needs_round(call, &workspace, &decision) {
+        if needs_round(&workspace, &decision) {
             return None;
         }
         let receipt = match (number, &decision) {
@@ -161,12 +172,10 @@ fn cell(entry: Entry) -> Cell {
     Cell { item: entry.into_value().map(|value| Item { value, expires_at }), revision, ..Cell::default() }
 }
 
-/// Whether the program was stopped for its work, asks for a further key, or exceeds what a round takes.
-fn needs_round(program: &Program, workspace: &Workspace<'_>, decision: &Decision) -> bool {
+/// Whether the program was stopped for its work, has lacked keys, or exceeds what a round takes.
+fn needs_round(workspace: &Workspace<'_>, decision: &Decision) -> bool {
     let Decision::Done(output) = decision else { return workspace.ends_round() };
     let changed = workspace.cells().filter(|(_, cell)| cell.is_changed);
     let bytes: usize = changed.filter_map(|(_, cell)| Some(cell.item.as_ref()?.value.size())).sum();
-    workspace.ends_round()
-        || bytes.max(output.bytes()) > limits::ATOMIC_BYTES
-        || derived::widened(program, output).is_some()
+    workspace.ends_round() || workspace.is_void() || bytes.max(output.bytes()) > limits::ATOMIC_BYTES
 }

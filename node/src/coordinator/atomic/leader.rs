@@ -2,6 +2,7 @@
 
 use super::{
     courier::Sent,
+    discovery::Discovery,
     driver::Driver,
     proposal::{Operation, Proposal},
     queue::{Queue, Waiting},
@@ -41,6 +42,7 @@ pub(in crate::coordinator) struct Leader {
     /// How long a round waits for an owner before it asks another.
     pub(super) patience: Duration,
     pub(super) locks: Arc<VnodeLocks>,
+    pub(super) discovery: Discovery,
     /// Never held across an await. No operation is answered under it.
     pub(super) inbox: Mutex<Inbox>,
     /// What this node waits for as a coordinator.
@@ -157,6 +159,7 @@ impl Leader {
             quotas: OnceLock::new(),
             patience,
             locks: VnodeLocks::new(),
+            discovery: Discovery::default(),
             inbox: Mutex::default(),
             replies: Arc::new(Replies::new(Home::here())),
             home: Home::here(),

@@ -2,12 +2,13 @@
 //!
 //! ```text
 //! any node:            forward: to the leader, again until there is an answer
-//! first living owner:  leader -> queue -> driver -> courier: to the owners
+//! first living owner:  leader -> queue -> discovery -> driver -> courier: to the owners
 //!                      round: Prepare -> evidence -> proposal -> Accept
 //! sole owner:          in_place: read -> run -> store, on the caller's task
 //! ```
 
 mod courier;
+mod discovery;
 mod driver;
 mod evidence;
 mod forward;
@@ -30,12 +31,12 @@ pub(super) use leader::Leader;
 use super::{Coordinator, CoordinatorError, RequestOptions};
 use crate::{limits, quota::Quotas, replica::Leads};
 use forward::Forwarding;
-use shoal_commands::{Cell, OUT_OF_TIME, Workspace, derived, program};
-use shoal_membership::{ClusterView, ring};
+use shoal_commands::{Cell, OUT_OF_TIME, Workspace, program, undeclared};
+use shoal_membership::ClusterView;
 use shoal_proto::types::{
-    Consistency, Decision, Entry, Key, NodeId, OperationNumber, Output, Program, Vnode,
+    Consistency, Decision, Entry, Key, Keyspace, NamedKey, NodeId, OperationNumber, Output, Program, Vnode,
 };
-use std::sync::Arc;
+use std::{ops::ControlFlow, sync::Arc};
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -51,11 +52,25 @@ impl Coordinator {
     /// when owners no longer remember operations as old as `number`. An error of the program itself is an [`Output`].
     pub async fn perform(
         &self,
+        program: Arc<Program>,
+        number: Option<OperationNumber>,
+        options: &RequestOptions,
+    ) -> Result<Output, CoordinatorError> {
+        self.perform_in(Keyspace::FIRST, program, number, options).await
+    }
+
+    /// The same, where a program without keys finds them in `keyspace`.
+    pub(crate) async fn perform_in(
+        &self,
+        keyspace: Keyspace,
         mut program: Arc<Program>,
         number: Option<OperationNumber>,
         options: &RequestOptions,
     ) -> Result<Output, CoordinatorError> {
-        if !share_slot(&program) && program::crosses_slots(&program) {
+        if program.keys.len() > 1
+            && !share_slot(&self.cluster.glance(), &program)
+            && program::crosses_slots(&program)
+        {
             return Box::pin(self.perform_across(&program, self.deadline(options))).await;
         }
         let (mut deadline, most_keys) =
@@ -63,14 +78,28 @@ impl Coordinator {
         // A longer timeout for every script would delay the change of leader for the many that are short.
         let mut may_extend = number.is_none() && options.timeout.is_none();
         let performed = loop {
-            let performed = self.perform_by(program.clone(), number, deadline).await;
+            let performed = match program.keys.is_empty() {
+                true => match Box::pin(self.perform_here(keyspace, program.clone(), deadline)).await {
+                    Ok(ControlFlow::Continue(first)) => {
+                        Arc::make_mut(&mut program).keys.push(first);
+                        continue;
+                    }
+                    Ok(ControlFlow::Break(output)) => Ok(output),
+                    Err(error) => Err(error),
+                },
+                false => self.perform_by(program.clone(), number, deadline).await,
+            };
             if may_extend && matches!(&performed, Ok(Output::Error(why)) if why == OUT_OF_TIME) {
                 let timeout = self.config.live.request_timeout() * limits::SCRIPT_EXTENSION;
                 (deadline, may_extend) =
                     (self.deadline(&RequestOptions { timeout: Some(timeout), ..*options }), false);
                 continue;
             }
-            match performed.as_ref().ok().and_then(|output| derived::widened(&program, output)) {
+            match performed
+                .as_ref()
+                .ok()
+                .and_then(|output| undeclared::asked_by_older_leader(&program, output))
+            {
                 // A caller's number stands for one program.
                 Some(wider) if number.is_none() && wider.keys.len() <= most_keys => program = Arc::new(wider),
                 _ => break performed,
@@ -90,6 +119,11 @@ impl Coordinator {
         self.replicas.peers.without_streams()
     }
 
+    /// How many keys an atomic operation may have.
+    pub(crate) fn most_keys(&self) -> usize {
+        discovery::most_keys(&self.replicas)
+    }
+
     /// Holds the scripts that this node leads to `quotas` from now on.
     pub(crate) fn enforce_quotas(&self, quotas: Arc<Quotas>) {
         self.leader.quotas.get_or_init(|| quotas);
@@ -107,9 +141,6 @@ impl Coordinator {
         deadline: Instant,
     ) -> Result<Output, CoordinatorError> {
         self.know_time(deadline).await?;
-        if program.keys.is_empty() {
-            return self.perform_here(program, deadline).await;
-        }
         // The frontend has tried a slow program in place.
         if self.has_sole_owners()
             && !program::is_slow(&program)
@@ -152,6 +183,11 @@ impl Coordinator {
         self.replicas.peers.allow_edits().map_err(CoordinatorError::Invalid)?;
         let view = self.cluster.view();
         let vnode = vnode_of(&view, &program)?;
+        if program.keys.len() > limits::ATOMIC_KEYS && program.keys.len() > self.most_keys() {
+            return Err(CoordinatorError::TooLarge(
+                "an atomic operation takes at most 256 keys until every member is upgraded",
+            ));
+        }
         let is_clients = number.is_some();
         let number = match number {
             Some(number) => self.check_not_ahead(number.issued).map(|()| number)?,
@@ -162,25 +198,31 @@ impl Coordinator {
             .await
     }
 
-    /// A program without keys concerns no owner.
+    /// A program without keys concerns no owner, unless it wants a key: it then goes on in the slot of the first.
     async fn perform_here(
         &self,
+        keyspace: Keyspace,
         program: Arc<Program>,
         deadline: Instant,
-    ) -> Result<Output, CoordinatorError> {
+    ) -> Result<ControlFlow<Output, NamedKey>, CoordinatorError> {
+        self.know_time(deadline).await?;
         let (now, ballot) = (self.now(), self.new_tag(&self.cluster.view(), None)?);
         let left = deadline.saturating_duration_since(Instant::now());
         let call = program::Call::new(program);
         let output = self.leader.compute(call.is_slow(), left, move |time_limit| {
             let mut workspace = Workspace::new(&[], now, ballot, |_| Cell::default());
             workspace.time_limit = time_limit;
-            (call.run(&mut workspace), workspace.effects.list)
+            (call.run(&mut workspace), workspace.wanted_key().cloned(), workspace.effects.list)
         });
         let output = tokio::time::timeout(left, output).await;
-        let (output, effects) =
+        let (output, wanted, effects) =
             output.ok().flatten().ok_or(CoordinatorError::Overloaded("too many scripts are running"))?;
+        if let Some(name) = wanted {
+            let key = keyspace.key(&name).map_err(|why| CoordinatorError::Invalid(why.to_string()))?;
+            return Ok(ControlFlow::Continue(NamedKey { name, key }));
+        }
         self.bus.publish_effects(&effects);
-        Ok(output)
+        Ok(ControlFlow::Break(output))
     }
 
     /// A tag is unique within one start of a node; the name and the generation tell starts apart.
@@ -196,25 +238,25 @@ impl Coordinator {
 /// The vnode of the keys of `program`, if one round can run it.
 fn vnode_of(view: &ClusterView, program: &Program) -> Result<Vnode, CoordinatorError> {
     let mut keys = program.keys.iter().map(|named| named.key.as_bytes());
-    if keys.len() > limits::ATOMIC_KEYS
-        || keys.clone().map(<[u8]>::len).sum::<usize>() > limits::ATOMIC_KEY_BYTES
+    if keys.len() > limits::ROUND_KEYS
+        || keys.clone().map(<[u8]>::len).sum::<usize>() > limits::ROUND_KEY_BYTES
     {
         return Err(CoordinatorError::TooLarge(
-            "an atomic operation takes at most 256 keys of 512 KiB together",
+            "an atomic operation takes at most 16,384 keys of 1 MiB together",
         ));
     }
     if program.bytes() > limits::ATOMIC_BYTES {
         return Err(TOO_LARGE);
     }
     match keys.next() {
-        Some(first) if share_slot(program) => view.vnode_of(first).ok_or(CoordinatorError::NotReady),
+        Some(first) if share_slot(view, program) => view.vnode_of(first).ok_or(CoordinatorError::NotReady),
         _ => Err(CoordinatorError::Invalid("an atomic operation takes keys of one hash slot".into())),
     }
 }
 
-fn share_slot(program: &Program) -> bool {
+fn share_slot(view: &ClusterView, program: &Program) -> bool {
     program
         .keys
         .windows(2)
-        .all(|pair| ring::slot(pair[0].key.as_bytes()) == ring::slot(pair[1].key.as_bytes()))
+        .all(|pair| view.slot_of(pair[0].key.as_bytes()) == view.slot_of(pair[1].key.as_bytes()))
 }

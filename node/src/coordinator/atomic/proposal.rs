@@ -59,7 +59,7 @@ pub(super) struct Proposal {
     /// Receipts up to this ballot may be missing from them.
     pub(super) horizon: Option<Tag>,
     /// The answers once a quorum has accepted the edits: of the first operation, and of those that fit the round with it. There
-    /// is none if the first was not brief.
+    /// is none if the first was not brief, or has lacked keys.
     pub(super) decisions: Vec<Decision>,
     /// What the leader then publishes.
     pub(super) effects: Vec<Effect>,
@@ -180,7 +180,7 @@ impl Draft<'_> {
             Some(room) => room.run(&mut workspace, call),
             None => call(&mut workspace),
         });
-        if must_be_brief && workspace.ends_round() {
+        if workspace.is_void() || (must_be_brief && workspace.ends_round()) {
             self.is_closed = true;
             return Err(Misfit);
         }

@@ -150,6 +150,7 @@ impl Batch {
             let more_bytes: usize = program.keys.iter().map(|named| named.key.as_bytes().len()).sum();
             let has_room = names.keys.len() + program.keys.len() <= limits::ATOMIC_KEYS
                 && key_bytes + more_bytes <= limits::ATOMIC_KEY_BYTES;
+            let has_room = has_room || names.ids.is_empty();
             let (true, Err(place)) = (has_room, names.ids.binary_search(&number.id)) else { break };
             names.ids.insert(place, number.id);
             for named in &program.keys {

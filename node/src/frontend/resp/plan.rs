@@ -102,7 +102,13 @@ impl Plan {
 
     /// Its program, if it is an atomic operation.
     pub(super) fn program(&self) -> Option<&Arc<Program>> {
-        if let Commands::One(Command::Perform(program, _)) = &self.commands { Some(program) } else { None }
+        match &self.commands {
+            Commands::One(Command::Perform(program, _)) => Some(program),
+            Commands::One(Command::ListIn(_, inner)) if let Command::Perform(program, _) = &**inner => {
+                Some(program)
+            }
+            _ => None,
+        }
     }
 
     /// Its program, if it is an atomic operation or a query.

@@ -48,6 +48,10 @@ fn relocate(command: &mut Command, to: Keyspace, moved: impl Fn(&Key) -> MovedKe
         | Command::Lease(key, _)
         | Command::Explain(key)
         | Command::Usage(key) => *key = moved(key)?,
+        // A script may use keys although it declares none.
+        Command::Perform(program, _) if program.keys.is_empty() => {
+            *command = Command::ListIn(to, Box::new(command.clone()));
+        }
         Command::Perform(program, _) | Command::Query(program) => {
             for named in &mut Arc::make_mut(program).keys {
                 named.key = moved(&named.key)?;

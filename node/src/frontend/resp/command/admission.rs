@@ -14,10 +14,7 @@ use crate::{
         },
     },
 };
-use shoal_commands::{
-    acl,
-    table::flags::{NO_AUTH, SCRIPTING},
-};
+use shoal_commands::{acl, program, table::flags::NO_AUTH};
 use std::sync::Arc;
 
 /// Checks the command, the keys and the channels of a request.
@@ -25,12 +22,12 @@ pub(super) fn check(permissions: &Permissions, row: Row, request: &Request) -> R
     if row.has(NO_AUTH) { Ok(()) } else { permissions.check_request(row, &request.to_vec()) }
 }
 
-/// Restricts what the arguments of a request do not show: the calls of a script, the keys in a listing, and the keys of a
+/// Restricts what the arguments of a request do not show: the calls of a script, the patterns of `SORT`, the keys in a listing, and the keys of a
 /// command whose row names none.
 pub(super) fn confine(identity: &Identity, row: Row, plan: &mut Plan) -> Result<(), Violation> {
     let Some(permissions) = identity.restrictions() else { return Ok(()) };
     match &mut plan.commands {
-        Commands::One(Command::Perform(script, _)) if row.has(SCRIPTING) => {
+        Commands::One(Command::Perform(script, _)) if program::finds_keys(row, &script.arguments) => {
             acl::restrict(Arc::make_mut(script), identity.name(), permissions);
         }
         _ if row.keys.is_none() => {

@@ -9,7 +9,10 @@ use crate::{
     },
 };
 use bytes::Bytes;
-use shoal_commands::{Item, program::evaluate};
+use shoal_commands::{
+    Item,
+    program::{evaluate, finds_keys},
+};
 use shoal_proto::types::{Key, NamedKey, Output, Program};
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -18,9 +21,12 @@ pub(super) fn perform(row: Row, request: &Request) -> Result<Plan, CommandError>
     Ok(Plan::one(Command::Perform(Arc::new(of_request(row, request)?), None), Answer::performed))
 }
 
-/// Runs the request on the values that plain reads of its keys find.
+/// Runs the request on the values that plain reads of its keys find. Only a leader finds undeclared keys.
 pub(super) fn query(row: Row, request: &Request) -> Result<Plan, CommandError> {
-    Ok(Plan::one(Command::Query(Arc::new(of_request(row, request)?)), Answer::performed))
+    let program = Arc::new(of_request(row, request)?);
+    let needs_leader = finds_keys(row, &program.arguments);
+    let command = if needs_leader { Command::Perform(program, None) } else { Command::Query(program) };
+    Ok(Plan::one(command, Answer::performed))
 }
 
 /// Runs the request on the value and the expiry that a plain read of its key finds.

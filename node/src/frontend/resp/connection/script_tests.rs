@@ -37,7 +37,7 @@ async fn a_node_knows_the_scripts_that_it_was_sent() {
 #[tokio::test]
 async fn a_script_takes_keys_of_one_slot_in_the_selected_database() {
     pipelined(&[
-        ("EVAL return 2 a bb", "-CROSSSLOT Keys in request don't hash to the same slot"),
+        ("EVAL return 2 a bb", &format!("-{}", shoal_commands::CROSS_SLOT)),
         ("EVAL return 2 a", "-ERR Number of keys can't be greater than number of args"),
         ("EVAL return -1", "-ERR Number of keys can't be negative"),
         ("COMMAND GETKEYS EVAL return 1 a b", "*1\r\n$1\r\na"),

@@ -150,11 +150,14 @@ async fn commands_on_one_slot_are_one_operation_unless_they_need_more_than_a_quo
 #[tokio::test]
 async fn reads_of_one_slot_that_exceed_one_operation_are_refused() {
     let mut client = Client::connect(&frontend(Arc::default()));
-    let keys: String = (100..357).map(|key| format!(" {key}")).collect();
+    let exists = |keys: std::ops::Range<usize>| {
+        format!("EXISTS{}", String::from_iter(keys.map(|key| format!(" {key:04x}"))))
+    };
+    let (some, rest) = (&exists(0..9_000), &exists(9_000..crate::limits::ROUND_KEYS + 1));
     let refusal = "-EXECABORT Transaction discarded because of: reads in one hash slot must fit one";
-    transact(&mut client, &[&format!("EXISTS{keys}")], refusal).await;
+    transact(&mut client, &[some, rest], refusal).await;
     client.until("\r\n").await;
-    transact(&mut client, &[&format!("EXISTS{keys}"), "GET elsewhere"], "*2\r\n:0\r\n$-1\r\n").await;
+    transact(&mut client, &[some, "GET elsewhere"], "*2\r\n:0\r\n$-1\r\n").await;
 }
 
 #[tokio::test]

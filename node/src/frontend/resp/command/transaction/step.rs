@@ -13,10 +13,14 @@ use crate::{
             transaction::Transaction,
         },
     },
+    limits,
 };
 use shoal_commands::{
     program,
-    table::{self, flags::AFTER_COMMIT},
+    table::{
+        self,
+        flags::{AFTER_COMMIT, LISTS},
+    },
     transaction::{Bundle, Watched},
 };
 use shoal_proto::types::{Consistency, Key, Keyspace, NamedKey, Program};
@@ -24,8 +28,8 @@ use std::sync::Arc;
 
 const OLD_MEMBER: &str = "atomic operations begin when every member is upgraded";
 const UNGUARDED: &str = "after WATCH, each command must name keys, all or none of them in the watched hash slot, and those in \
-                         it must fit one atomic operation: no CL, at most 256 keys and 9 MiB";
-const TOO_MANY_READS: &str = "reads in one hash slot must fit one atomic operation, at most 256 keys and 9 MiB; \
+                         it must fit one atomic operation: no CL, at most 16,384 keys and 9 MiB";
+const TOO_MANY_READS: &str = "reads in one hash slot must fit one atomic operation, at most 16,384 keys and 9 MiB; \
                               send more without MULTI";
 
 /// What the atomic operation of a transaction covers.
@@ -82,7 +86,11 @@ fn bundle<'a>(
 ) -> Option<(Option<Program>, Step)> {
     let slot_of = |named: &NamedKey| frontend.info.key_slot(named.key.as_bytes());
     let mut slot = watched.first().map(|first| slot_of(&first.named));
-    let (mut bundle, mut step) = (Bundle::default(), Step { is_required: slot.is_some(), ..Step::default() });
+    let most_keys = frontend.backend.dispatcher().map_or(limits::ROUND_KEYS, |it| it.coordinator.most_keys());
+    let mut bundle = Bundle::up_to(most_keys);
+    let mut step = Step { is_required: slot.is_some(), ..Step::default() };
+    // A script finds its keys in the database of the operation's first key.
+    let watches_elsewhere = watched.iter().any(|it| Keyspace::of(it.named.key.as_bytes()) != keyspace);
     let mut fits = true;
     for (request, prepared) in commands {
         let plan = if let Prepared::Plan(plan) = &prepared { Some(plan) } else { None };
@@ -92,9 +100,11 @@ fn bundle<'a>(
         let foreign = program.keys.iter().filter(|named| Some(slot_of(named)) != slot).count();
         let is_covered = foreign == 0
             && (own.is_some()
-                || table::find(&program.arguments).is_some_and(table::Command::runs_in_programs));
+                || table::find(&program.arguments).is_some_and(|it| it.runs_in_programs() && !it.has(LISTS)));
         let is_elsewhere = foreign > 0 && foreign == program.keys.len() && !watched.is_empty();
-        let is_later = matches!(prepared, Prepared::Refused(_)) || request.has(AFTER_COMMIT);
+        let is_later = matches!(prepared, Prepared::Refused(_))
+            || request.has(AFTER_COMMIT)
+            || (watches_elsewhere && own.is_some_and(|it| it.keys.is_empty()));
         match () {
             () if is_later || is_elsewhere => step.covers.push(false),
             () if is_covered => {
@@ -130,7 +140,7 @@ impl Step {
         self.may_write |= !program::is_read_only(program);
         for command in plan.commands() {
             match command {
-                Command::Perform(..) => self.is_required = true,
+                Command::Perform(..) | Command::ListIn(..) => self.is_required = true,
                 Command::Get(_) => self.reads += 1,
                 Command::Query(query) => self.reads += query.keys.len(),
                 _ => self.writes += 1,

@@ -1,0 +1,174 @@
+//! Finds the undeclared keys of operations in the leader's own store, before a round reads its keys.
+//!
+//! A run that lacks keys is void, and leaves its operation to the next round, which has them. To spare that round, the leader
+//! remembers such scripts and rehearses them: it runs the batch on its own copies, and keeps only the names of the keys.
+
+use super::{leader::Leader, proposal::Operation, queue::Batch};
+use crate::{
+    limits,
+    replica::{LocalReplica, Replicas},
+};
+use parking_lot::Mutex;
+use shoal_commands::{
+    Cell, Item, ProgramError,
+    program::Call,
+    undeclared::{Page, Slot},
+};
+use shoal_membership::{ClusterView, hooks::sometimes};
+use shoal_proto::types::{Key, Keyspace, Trust, UnixMillis, Vnode};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::Arc,
+    time::Duration,
+};
+use tokio::time::Instant;
+
+/// How long the rehearsal of one batch may keep the driver from other vnodes.
+const REHEARSAL: Duration = Duration::from_millis(4);
+/// A cursor leaves out so many bits of a hash, because Lua's numbers have only 53.
+const CURSOR_SHIFT: u32 = 12;
+/// What a small entry takes in a page of the store.
+const SMALL_ENTRY_BYTES: usize = 100;
+
+/// The [codes](Call::codes) of the scripts that have lacked keys at this leader.
+#[derive(Default)]
+pub(super) struct Discovery(Mutex<BTreeSet<u64>>);
+
+impl Leader {
+    /// Gives the first operations of `batch` the keys that they have lacked, and those that they are about to use.
+    #[inline]
+    pub(super) fn discover(&self, batch: &mut Batch, view: &Arc<ClusterView>, now: UnixMillis) {
+        if batch.operations(limits::ATOMIC_BATCH).any(|operation| operation.program.finds_keys()) {
+            self.widen(batch, view, now);
+        }
+    }
+
+    fn widen(&self, batch: &mut Batch, view: &Arc<ClusterView>, now: UnixMillis) {
+        let mut rehearsed = 0;
+        for (place, waiting) in batch.waiting.iter_mut().take(limits::ATOMIC_BATCH).enumerate() {
+            let Operation { program, number } = &mut waiting.operation;
+            if !program.finds_keys() {
+                continue;
+            }
+            let seed = (number.id >> 64) as u64 ^ number.id as u64;
+            let has_lacked = program.search_in(self.slot(program, batch.vnode, view), seed, place == 0);
+            let mut known = self.discovery.0.lock();
+            if has_lacked {
+                sometimes("operation lacked keys");
+                if known.len() >= limits::REHEARSED_SCRIPTS {
+                    known.clear();
+                }
+                known.extend(program.codes());
+            }
+            if !known.is_empty() && program.codes().any(|code| known.contains(&code)) {
+                rehearsed = place + 1;
+            }
+        }
+        let (began, mut changed) = (Instant::now(), BTreeMap::new());
+        for waiting in &mut batch.waiting[..rehearsed] {
+            let program = &mut waiting.operation.program;
+            let slot = self.slot(program, batch.vnode, view);
+            let is_brief =
+                program.rehearse(&*slot, &mut changed, now, self.replicas.local.cluster.databases());
+            if !is_brief || changed.len() > limits::ATOMIC_KEYS || began.elapsed() > REHEARSAL {
+                break;
+            }
+        }
+    }
+
+    /// `call` with the undeclared keys that it would use now, for a sole owner. `None` if it has none, or takes long.
+    pub(super) fn widened(
+        &self,
+        call: &Call,
+        vnode: Vnode,
+        view: &Arc<ClusterView>,
+        now: UnixMillis,
+    ) -> Option<Call> {
+        let (mut wider, local) = (call.finds_keys().then(|| call.clone())?, &self.replicas.local);
+        let slot = self.slot(call, vnode, view);
+        wider.search_in(slot.clone(), local.clock.ticks(), true);
+        wider.rehearse(&*slot, &mut BTreeMap::new(), now, local.cluster.databases()).then_some(wider)
+    }
+
+    fn slot(&self, call: &Call, vnode: Vnode, view: &Arc<ClusterView>) -> Arc<dyn Slot> {
+        let first = call.keys.first().map_or(&[][..], |named| named.key.as_bytes());
+        Arc::new(OwnCopy {
+            replicas: self.replicas.clone(),
+            view: view.clone(),
+            vnode,
+            slot: view.slot_of(first),
+            keyspace: Keyspace::of(first),
+        })
+    }
+}
+
+/// How many keys a round may have. An owner of peer protocol 2 refuses more than [`limits::ATOMIC_KEYS`].
+pub(super) fn most_keys(replicas: &Replicas) -> usize {
+    if replicas.peers.without_streams().is_some() { limits::ATOMIC_KEYS } else { limits::ROUND_KEYS }
+}
+
+/// This node's copy of one slot.
+struct OwnCopy {
+    replicas: Replicas,
+    view: Arc<ClusterView>,
+    vnode: Vnode,
+    slot: u16,
+    keyspace: Keyspace,
+}
+
+impl Slot for OwnCopy {
+    fn contains(&self, key: &Key) -> bool {
+        self.view.slot_of(key.as_bytes()) == self.slot
+    }
+
+    fn read(&self, key: &Key, now: UnixMillis) -> Cell {
+        let held = self.replicas.local.store.peek(self.vnode, key, now);
+        let Some(entry) = held.filter(|entry| !self.view.flushes(key.as_bytes(), entry.rank().tag)) else {
+            return Cell::default();
+        };
+        let (revision, expires_at) = (Some(entry.rank().revision()), entry.key_expiry());
+        Cell { item: entry.into_value().map(|value| Item { value, expires_at }), revision, ..Cell::default() }
+    }
+
+    fn most_keys(&self) -> usize {
+        most_keys(&self.replicas)
+    }
+
+    fn list(&self, cursor: u64, count: usize, now: UnixMillis) -> Result<Page, ProgramError> {
+        let LocalReplica { store, vnodes, .. } = &*self.replicas.local;
+        if self.view.single_slot(self.keyspace).is_none() {
+            return Err(shoal_commands::NOT_ONE_SLOT);
+        }
+        if vnodes.trust(self.vnode) != Trust::Ready {
+            return Err(ProgramError::Coded("TRYAGAIN the leader of this database is still rebuilding it"));
+        }
+        let position = |key: &Key| store.hash(key) >> CURSOR_SHIFT;
+        let (mut after, mut page) = ((cursor << CURSOR_SHIFT).checked_sub(1), Vec::new());
+        let (mut seen, mut last) = (0, cursor);
+        loop {
+            let (entries, next) = store.scan(self.vnode, after, count * SMALL_ENTRY_BYTES, now);
+            for (key, entry) in entries {
+                // A page ends only between two positions.
+                let here = position(&key);
+                if seen >= count && here != last {
+                    return Ok((page, here));
+                }
+                (seen, last) = (seen + 1, here);
+                let is_listed = Keyspace::of(key.as_bytes()) == self.keyspace
+                    && !self.view.flushes(key.as_bytes(), entry.rank().tag);
+                page.extend(entry.value().filter(|_| is_listed).map(|value| (key, value.value_type())));
+            }
+            after = next;
+            if after.is_none() {
+                return Ok((page, 0));
+            }
+        }
+    }
+}
+
+impl fmt::Debug for OwnCopy {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_tuple("OwnCopy").field(&self.slot).finish()
+    }
+}
