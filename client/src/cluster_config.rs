@@ -1,4 +1,4 @@
-//! Settings and quotas of the whole cluster.
+//! Settings, quotas and single-slot databases of the whole cluster.
 
 use crate::{
     Client, ClientError,
@@ -6,8 +6,11 @@ use crate::{
 };
 use bytes::Bytes;
 use shoal_proto::{
-    types::Quota,
-    wire::admin::v1::{self as admin, change_config_request::Change, config_client::ConfigClient},
+    types::{Database, Quota},
+    wire::admin::v1::{
+        self as admin, change_config_request::Change, config_client::ConfigClient,
+        databases_client::DatabasesClient,
+    },
 };
 
 /// The run-time settings of the node that answers, and the cluster's quotas.
@@ -44,6 +47,20 @@ pub struct QuotaUsage {
     pub bytes: u64,
     /// Requests per second, refused ones included.
     pub requests: u64,
+}
+
+/// A database whose keys all share a hash slot.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SingleSlotDatabase {
+    /// The number that Redis clients select.
+    pub database: u32,
+    /// The slot of its keys.
+    pub slot: u32,
+    /// The nodes that hold it, the living ones first. The first leads.
+    pub owners: Vec<String>,
+    /// `None` if the leader does not answer.
+    pub keys: Option<u64>,
 }
 
 /// A change that the members have agreed on.
@@ -99,6 +116,48 @@ impl Client {
     pub async fn set_quota(&self, prefix: &[u8], quota: Quota) -> Result<Configured, ClientError> {
         let (prefix, [bytes, requests]) = (Bytes::copy_from_slice(prefix), quota.limits());
         self.change_config(Change::Quota(admin::Quota { prefix, bytes, requests })).await
+    }
+
+    /// Lists the single-slot databases.
+    ///
+    /// # Errors
+    /// When no node answers.
+    pub async fn single_slot_databases(&self) -> Result<Vec<SingleSlotDatabase>, ClientError> {
+        let request = self.request(admin::ListDatabasesRequest {});
+        let listed = self.over_channel(async |channel| {
+            match DatabasesClient::new(channel).list_databases(request).await {
+                // An older release has none.
+                Err(status) if status.code() == tonic::Code::Unimplemented => Ok(Vec::new()),
+                answer => Ok(answer?.into_inner().databases),
+            }
+        });
+        let each = |admin::SingleSlotDatabase { database, slot, owners, keys }| SingleSlotDatabase {
+            database,
+            slot,
+            owners,
+            keys,
+        };
+        Ok(listed.await?.into_iter().map(each).collect())
+    }
+
+    /// Makes `database` a single-slot database, or an ordinary one again.
+    ///
+    /// # Errors
+    /// When it has keys, when a node runs an older release or may do so, and when no majority agrees in time.
+    pub async fn set_single_slot(
+        &self,
+        database: Database,
+        single_slot: bool,
+    ) -> Result<Configured, ClientError> {
+        let deadline_ms = shortly_before(self.shared.config.timeout);
+        let request =
+            admin::SetDatabaseRequest { database: database.number().into(), single_slot, deadline_ms };
+        let answer = self.over_channel(async |channel| {
+            DatabasesClient::new(channel).set_database(self.request(request)).await
+        });
+        let admin::ChangeConfigResponse { epoch, adopted, members } =
+            answer.await.map_err(undecided)?.into_inner();
+        Ok(Configured { epoch, adopted, members })
     }
 
     async fn change_config(&self, change: Change) -> Result<Configured, ClientError> {

@@ -88,7 +88,7 @@ pub use answers::{Deleted, Found, Stored, Touched};
 pub use atomic::{Admission, Expected, FencingToken, RateLimit, Revision, Versioned};
 pub use cells::Cells;
 pub use client::Client;
-pub use cluster_config::{Configuration, Configured, QuotaUsage, Setting};
+pub use cluster_config::{Configuration, Configured, QuotaUsage, Setting, SingleSlotDatabase};
 pub use config::{CallOptions, ClientConfig, Routing};
 pub use error::ClientError;
 pub use explain::{Explanation, Held, OwnerCopy};

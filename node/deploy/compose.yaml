@@ -25,6 +25,8 @@ x-settings: &settings
   SHOAL_GRPC: 0.0.0.0:7381
   SHOAL_GOSSIP: 0.0.0.0:7382
   SHOAL_SNAPSHOT_DIR: /var/lib/shoal/snapshot
+  # Databases that behave as one Redis server, such as 0. It counts when the cluster is founded.
+  SHOAL_SINGLE_SLOT_DATABASES:
 
 services:
   shoal-1:

@@ -7,7 +7,7 @@ pub use shoal_proto::types::{
 };
 
 use futures::{future::BoxFuture, stream::BoxStream};
-use shoal_proto::types::{Namespace, NodeId};
+use shoal_proto::types::{Database, Namespace, NodeId};
 use std::collections::BTreeMap;
 
 /// A run of hash slots with the same owners.
@@ -119,6 +119,20 @@ pub enum StopRisk {
     Alone(u32),
 }
 
+/// A database whose keys all share a hash slot.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SingleSlotDatabase {
+    /// The number that Redis clients select.
+    pub database: Database,
+    /// The slot of its keys.
+    pub slot: u16,
+    /// The living ones first. The first leads.
+    pub owners: Vec<NodeId>,
+    /// `None` if the leader does not answer.
+    pub keys: Option<u64>,
+}
+
 /// Read-only facts for the frontends.
 pub trait ClusterInfo: Send + Sync + 'static {
     /// This node.
@@ -167,6 +181,10 @@ pub trait ClusterInfo: Send + Sync + 'static {
     /// The other regions as this node sees them.
     fn regions(&self) -> Vec<RegionStatus> {
         Vec::new()
+    }
+    /// The single-slot databases, in the order of their numbers.
+    fn single_slot_databases(&self) -> BoxFuture<'_, Vec<SingleSlotDatabase>> {
+        Box::pin(async { Vec::new() })
     }
     /// Why this node should not be stopped now; `None` if nothing would be lost.
     fn stop_risk(&self) -> Option<StopRisk>;

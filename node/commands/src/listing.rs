@@ -25,8 +25,16 @@ pub(crate) fn keys(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result
 
 /// `DBSIZE`
 pub(crate) fn count(workspace: &mut Workspace<'_>, _: &[Bytes]) -> Result {
-    let mut count = 0;
-    walk(workspace, |_| count += 1).map(|()| Output::Integer(count))
+    let (slot, now) = (workspace.whole_slot()?, workspace.now());
+    let Some(stored) = slot.size() else {
+        let mut count = 0;
+        return walk(workspace, |_| count += 1).map(|()| Output::Integer(count));
+    };
+    let changed = workspace.all_cells().filter(|(_, cell)| cell.is_changed);
+    let growth = changed.map(|(named, cell)| {
+        i64::from(cell.item.is_some()) - i64::from(slot.read(&named.key, now).item.is_some())
+    });
+    Ok(Output::Integer(stored as i64 + growth.sum::<i64>()))
 }
 
 /// `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`

@@ -23,6 +23,9 @@ pub trait Slot: fmt::Debug + Send + Sync {
     /// How many keys a round may have.
     fn most_keys(&self) -> usize;
 
+    /// How many keys its single-slot database has, if they are too many to walk over.
+    fn size(&self) -> Option<u64>;
+
     /// About `count` keys from `cursor` on, and the next cursor, which is 0 at the end.
     ///
     /// # Errors

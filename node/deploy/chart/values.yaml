@@ -16,7 +16,7 @@ resources:
   requests: { cpu: 500m }
   limits: { memory: 2Gi }
 
-# Any settings of shoal.toml, such as `write_consistency: QUORUM`. A change restarts one pod at a time.
+# Any settings of shoal.toml, such as `write_consistency: QUORUM` or `single_slot_databases: [0]`. A change restarts one pod at a time.
 settings: {}
 
 # A Secret with the keys `secret`, `password` and `tokens` (the files of SECURITY.md), and `metrics-token` for the

@@ -24,6 +24,7 @@ use shoal_membership::{
     Env,
     gossip::{Gossip, GossipSettings},
 };
+use shoal_proto::types::Database;
 
 /// The server as a library call.
 pub struct Node;
@@ -39,6 +40,8 @@ pub struct StartOptions {
     pub regions: Option<RegionConfig>,
     /// Takes the place of [`NodeConfig::eviction_policy`], and has more choices.
     pub memory_policy: Option<MemoryPolicy>,
+    /// The single-slot databases, if this node founds a cluster.
+    pub single_slot_databases: Vec<Database>,
 }
 
 impl StartOptions {
@@ -46,6 +49,12 @@ impl StartOptions {
     #[must_use]
     pub fn first_members(self, first_members: Option<usize>) -> Self {
         Self { first_members, ..self }
+    }
+
+    /// Founding a cluster with these single-slot databases.
+    #[must_use]
+    pub fn single_slot_databases(self, single_slot_databases: Vec<Database>) -> Self {
+        Self { single_slot_databases, ..self }
     }
 
     /// As one of several regions.

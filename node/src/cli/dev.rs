@@ -9,6 +9,7 @@ use clap::Args;
 use rand::{TryRng as _, rngs::SysRng};
 use shoal_membership::{Secrets, config::GossipConfig};
 use shoal_node::{RunningNode, region::RegionConfig};
+use shoal_proto::types::Database;
 use std::{collections::BTreeMap, path::Path, process::ExitCode, time::Duration};
 use tokio::{
     net::TcpListener,
@@ -39,6 +40,10 @@ pub(crate) struct Dev {
     /// How long a message takes from one region to another, up to 400ms
     #[arg(long, default_value = "40ms", value_name = "TIME", value_parser = distance)]
     distance: Duration,
+    /// Have these databases behave as one Redis server; without numbers, database 0
+    #[arg(long, value_name = "N,...", num_args = 0..=1, default_missing_value = "0", value_delimiter = ',')]
+    #[arg(value_parser = settings::read::<Database>)]
+    single_slot: Vec<Database>,
     /// What to log
     #[arg(long, default_value = "warn", value_name = "LEVEL", value_parser = settings::read::<LogFilter>)]
     log: LogFilter,
@@ -60,6 +65,7 @@ impl Dev {
             let config = RegionConfig::new(name.into(), others, Secrets::new([&region_secret]));
             for index in region * self.nodes..(region + 1) * self.nodes {
                 let mut setup = setup(index, self.nodes, directory.path(), &secret)?;
+                setup.options.single_slot_databases.clone_from(&self.single_slot);
                 if self.regions > 1 {
                     setup.options.regions = Some(config.clone());
                     setup.node.vnodes = REGION_VNODES;

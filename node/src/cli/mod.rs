@@ -5,6 +5,7 @@ mod cells;
 mod check_config;
 mod config;
 mod content;
+mod database;
 mod dev;
 mod explain;
 mod flush;
@@ -80,6 +81,9 @@ enum Command {
     Flush(flush::Flush),
     /// Show or change the levels of requests that name none, by how keys begin
     Namespace(namespace::NamespaceCommand),
+    /// Show or choose the databases that behave as one Redis server
+    #[command(subcommand)]
+    Database(database::DatabaseCommand),
     /// Show or change settings on all nodes at once
     #[command(subcommand)]
     Config(config::ConfigCommand),
@@ -147,6 +151,7 @@ impl Cli {
             Command::Scan(command) => command.run().await,
             Command::Flush(command) => command.run().await,
             Command::Namespace(command) => command.run().await,
+            Command::Database(command) => command.run().await,
             Command::Config(command) => command.run().await,
             Command::Quota(command) => command.run().await,
             Command::Import(command) => command.run().await,

@@ -53,6 +53,22 @@ impl Remote {
         Ok(Self { client, options: CallOptions { consistency, ..CallOptions::default() } })
     }
 
+    /// Lists the single-slot databases.
+    pub(crate) async fn single_slot_databases(
+        &self,
+    ) -> anyhow::Result<Vec<shoal_client::SingleSlotDatabase>> {
+        Ok(self.client.single_slot_databases().await?)
+    }
+
+    /// Makes a database a single-slot one, or an ordinary one again.
+    pub(crate) async fn set_single_slot(
+        &self,
+        database: shoal_proto::types::Database,
+        single_slot: bool,
+    ) -> anyhow::Result<shoal_client::Configured> {
+        Ok(self.client.set_single_slot(database, single_slot).await?)
+    }
+
     /// Reads a value of any type.
     ///
     /// # Errors

@@ -1,4 +1,5 @@
 use super::{
+    database,
     key_commands::Target,
     namespace, output,
     regions::{self, Region},
@@ -42,6 +43,8 @@ struct Cluster<'a> {
     /// The other regions as it sees them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     regions: Vec<Region>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    single_slot_databases: Vec<database::Described>,
 }
 
 #[derive(Serialize)]
@@ -102,10 +105,18 @@ struct LocalReport {
 
 impl Status {
     pub(crate) async fn run(self) -> anyhow::Result<ExitCode> {
-        let (status, activity) = Remote::connect(&self.target, None).await?.status_and_activity().await?;
+        let remote = Remote::connect(&self.target, None).await?;
+        let (status, activity) = remote.status_and_activity().await?;
+        let single_slot_databases = database::list(&remote).await?;
         let workers = activity.workers.into_iter().map(Worker::from).collect();
         let regions = activity.regions.into_iter().map(Region::from).collect();
-        let cluster = Cluster { notice: activity.notice, workers, regions, ..Cluster::from(&status) };
+        let cluster = Cluster {
+            notice: activity.notice,
+            workers,
+            regions,
+            single_slot_databases,
+            ..Cluster::from(&status)
+        };
         if self.target.json {
             output::json(&cluster)?
         } else if self.workers {
@@ -133,6 +144,7 @@ impl<'a> From<&'a shoal_client::Status> for Cluster<'a> {
             notice: None,
             workers: Vec::new(),
             regions: Vec::new(),
+            single_slot_databases: Vec::new(),
         }
     }
 }
@@ -233,6 +245,7 @@ impl Cluster<'_> {
             "RESP",
         ];
         output::table(&headings, &self.nodes.iter().map(Node::row).collect::<Vec<_>>())?;
+        database::print(&self.single_slot_databases)?;
         regions::print(&self.regions)?;
         namespace::print(&self.namespaces)
     }

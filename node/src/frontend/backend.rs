@@ -6,7 +6,7 @@ use crate::{
     metrics::Tally,
 };
 use futures::{future::BoxFuture, stream::BoxStream};
-use shoal_proto::types::{Consistency, Databases, Key, UnixMillis, Value};
+use shoal_proto::types::{Consistency, Databases, Key, Keyspace, UnixMillis, Value};
 use std::time::Duration;
 
 /// What runs the commands of a frontend and counts them: a [`Dispatcher`], or something that stands for one in a test.
@@ -39,6 +39,11 @@ pub trait Backend: Send + Sync + 'static {
     /// Which keyspace each database names.
     fn databases(&self) -> Databases {
         Databases::default()
+    }
+
+    /// The slot of all keys of `keyspace`, if it is that of a single-slot database.
+    fn single_slot(&self, _keyspace: Keyspace) -> Option<u16> {
+        None
     }
 
     /// Counts what one connection is answered at once.

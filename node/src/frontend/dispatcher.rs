@@ -296,6 +296,10 @@ impl Backend for Dispatcher {
         self.coordinator.databases()
     }
 
+    fn single_slot(&self, keyspace: Keyspace) -> Option<u16> {
+        self.coordinator.single_slot(keyspace)
+    }
+
     fn tally(&self) -> Tally {
         self.requests.tally()
     }

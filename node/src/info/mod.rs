@@ -1,12 +1,14 @@
 //! [`ClusterInfo`] over the parts of a running node.
 
+mod databases;
 mod scrape;
 mod survey;
 
 use crate::{
     admin::{
         ClusterInfo, ClusterStatus, HotKey, HotSpot, NodeAddress, NodeReport, NodeStats, NodeStatus,
-        PeerLink, RegionStatus, SlotRange, StopRisk, Topology, TopologyNode, WorkerStatus,
+        PeerLink, RegionStatus, SingleSlotDatabase, SlotRange, StopRisk, Topology, TopologyNode,
+        WorkerStatus,
     },
     coordinator::{Hints, HotSpots},
     frontend::resp::RespCounters,
@@ -247,6 +249,10 @@ impl ClusterInfo for NodeFacts {
             nodes,
             namespaces: record.map(|r| r.settings().namespaces().to_vec()).unwrap_or_default(),
         }
+    }
+
+    fn single_slot_databases(&self) -> BoxFuture<'_, Vec<SingleSlotDatabase>> {
+        self.databases().boxed()
     }
 
     fn survey(&self) -> BoxFuture<'_, BTreeMap<NodeId, NodeReport>> {

@@ -11,6 +11,7 @@ use crate::{
     runtime_config::RuntimeConfig,
 };
 use bytes::Bytes;
+use shoal_peer::handshake::{PROTOCOL_OF_EDITS, PROTOCOL_OF_STREAMS};
 use shoal_proto::types::{ClusterConfig, MAX_PREFIX_BYTES, NamespaceLevels, NodeId, Quota, RingRecord};
 use std::sync::Arc;
 use tokio::time::Instant;
@@ -73,18 +74,37 @@ impl Agreement {
         node: &NodeId,
         options: &RequestOptions,
     ) -> Result<(), CoordinatorError> {
-        if node == self.cluster.view().me() {
+        let is_upgraded = self.protocol(node, options).await?.is_none_or(|it| it >= PROTOCOL_OF_EDITS);
+        if is_upgraded { Ok(()) } else { Err(older_release(node)) }
+    }
+
+    /// Fails unless `node` is known to look for the keys of a single-slot database in its slot.
+    pub(super) async fn check_single_slots(
+        &self,
+        node: &NodeId,
+        options: &RequestOptions,
+    ) -> Result<(), CoordinatorError> {
+        if self.protocol(node, options).await?.is_none_or(|it| it >= PROTOCOL_OF_STREAMS) {
             return Ok(());
         }
-        match self.replicas.peers.is_upgraded(node, patience(options) / 2).await {
-            Some(true) => Ok(()),
-            Some(false) => Err(older_release(node)),
-            None => {
-                let why =
-                    format!("nothing was changed: {node} does not answer, and may run an older release");
-                Err(CoordinatorError::Unfinished { why, maybe: false })
-            }
+        Err(CoordinatorError::Invalid(format!(
+            "{node} runs an older release, which has no single-slot databases: upgrade it first"
+        )))
+    }
+
+    /// The peer protocol that `node` speaks; `None` for this node.
+    async fn protocol(
+        &self,
+        node: &NodeId,
+        options: &RequestOptions,
+    ) -> Result<Option<u32>, CoordinatorError> {
+        if node == self.cluster.view().me() {
+            return Ok(None);
         }
+        self.replicas.peers.protocol(node, patience(options) / 2).await.map(Some).ok_or_else(|| {
+            let why = format!("nothing was changed: {node} does not answer, and may run an older release");
+            CoordinatorError::Unfinished { why, maybe: false }
+        })
     }
 }
 

@@ -43,6 +43,12 @@ impl Keyspaces {
                 "databases cannot be swapped in a cluster with regions".into(),
             ));
         }
+        let is_single = |database| self.cluster.is_single_slot(self.cluster.databases().keyspace(database));
+        if is_single(a) != is_single(b) {
+            return Err(CoordinatorError::Invalid(
+                "a single-slot database can be swapped only with another one".into(),
+            ));
+        }
         self.check_databases()?;
         let _place = self.flush_place()?;
         let deadline = Instant::now() + patience(options);

@@ -1,6 +1,6 @@
 //! Pure: what the nodes' knowledge of one key comes to.
 
-use shoal_membership::{ClusterView, ring};
+use shoal_membership::ClusterView;
 use shoal_proto::types::{
     CopyState, Inspection, Key, NodeId, Phase, Tag, Trust, UnixMillis, ValueType, Version, Vnode,
 };
@@ -115,7 +115,7 @@ pub(super) fn assemble(
     mark_newest(&mut owners);
     let silent = told.iter().filter(|(_, told)| told.is_err()).map(|(node, _)| node.clone());
     Some(Explanation {
-        slot: ring::slot(key.as_bytes()),
+        slot: view.slot_of(key.as_bytes()),
         vnode,
         epoch: record.epoch(),
         phase: record.phase(),

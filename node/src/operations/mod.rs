@@ -1,6 +1,6 @@
 //! Requests about the cluster or about many keys. No consistency level applies to them.
 //!
-//! - `members`, `config`, `namespace`, `flush` and `databases` change the ring record through `agreement`.
+//! - `members`, `config`, `namespace`, `flush`, `databases` and `single_slot` change the ring record through `agreement`.
 //! - `scan` and `explain` ask owners what they hold; `cursor` and `explanation` decide for them.
 
 mod agreement;
@@ -13,6 +13,7 @@ mod flush;
 mod members;
 mod namespace;
 mod scan;
+mod single_slot;
 mod slots;
 
 pub(crate) use config::{ConfigChange, ConfigEditor};

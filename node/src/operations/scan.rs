@@ -89,12 +89,14 @@ struct Page {
 
 impl Page {
     /// Adds another owner's page that has the same beginning. The shorter one ends both.
-    fn merge(&mut self, other: Self, view: &ClusterView) {
+    fn merge(&mut self, other: Self, view: &ClusterView, keyspace: Keyspace) {
         self.end = self.end.min(other.end);
         self.keys.extend(other.keys);
         self.keys.sort_unstable();
         self.keys.dedup();
-        self.keys.retain(|key| view.vnode_of(key.as_bytes()) <= Some(self.end.0));
+        let vnodes = view.record().map_or(1, |record| record.table().vnodes());
+        let slot = |name: &Key| view.single_slot(keyspace).unwrap_or_else(|| ring::slot(name.as_bytes()));
+        self.keys.retain(|name| ring::vnode_of_slot(slot(name), vnodes) <= self.end.0);
     }
 }
 
@@ -138,6 +140,10 @@ impl Scanner {
         slots: &Slots,
         options: &RequestOptions,
     ) -> Result<ScanReply, CoordinatorError> {
+        // The names of its keys do not tell the slot of a single-slot database.
+        let single = self.cluster.glance().single_slot(keyspace);
+        let narrowed = single.map(|slot| Slots::from_iter(slots.contains(slot).then_some(slot..=slot)));
+        let slots = narrowed.as_ref().unwrap_or(slots);
         let unknown = || CoordinatorError::Invalid("invalid cursor".into());
         let glob = match &request.filter {
             KeyFilter::Glob(pattern) | KeyFilter::Typed(_, Some(pattern)) => Some(pattern_of(pattern)?),
@@ -171,7 +177,7 @@ impl Scanner {
             bytes += page.iter().map(|key| key.as_bytes().len()).sum::<usize>();
             keys.extend(page.into_iter().filter(|key| match (&request.filter, &glob) {
                 (KeyFilter::Nothing, _) => false,
-                _ if !slots.contains(ring::slot(key.as_bytes())) => false,
+                _ if single.is_none() && !slots.contains(ring::slot(key.as_bytes())) => false,
                 (_, Some(glob)) => glob.is_match(key.as_bytes()),
                 (_, None) => true,
             }));
@@ -228,7 +234,10 @@ impl Scanner {
         let mut step = ScanRequest { count: limits::SCAN_KEYS, ..ScanRequest::default() };
         while Instant::now() < until {
             let page = self.scan_slots(keyspace, &step, slots, &at_one(options)).await?;
-            page.keys.iter().for_each(|key| *counts.entry(ring::slot(key.as_bytes())).or_default() += 1);
+            let single = self.cluster.glance().single_slot(keyspace);
+            for key in &page.keys {
+                *counts.entry(single.unwrap_or_else(|| ring::slot(key.as_bytes()))).or_default() += 1;
+            }
             step.cursor = page.cursor;
             if step.cursor == 0 {
                 return Ok(counts.into_iter().collect());
@@ -345,7 +354,7 @@ impl Scanner {
             while answered < required {
                 let other = others.next().ok_or_else(|| too_few(view, cursor.vnode, level, answered))?;
                 if let Some(more) = self.list(view, *other, listed, cursor.vnode, after).await {
-                    page.merge(more, view);
+                    page.merge(more, view, listed.keyspace);
                     answered += 1;
                 }
             }

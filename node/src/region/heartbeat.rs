@@ -15,6 +15,8 @@ use std::{convert::Infallible, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 use xxhash_rust::xxh3::xxh3_64;
 
+const OTHER_SLOTS: &str = "the regions differ in their single-slot databases: if that lasts, upgrade the other region, or \
+    run 'shoal database set' there";
 const EVERY: Duration = Duration::from_millis(500);
 /// Regions whose times differ by less leave them alone.
 const TOLERATED_US: i64 = 50_000;
@@ -45,7 +47,12 @@ impl Regions {
             if u128::from(ahead_us.unsigned_abs()) > limits::REGION_CLOCK_OFFSET.as_micros() {
                 return Err(format!("the regions' clocks differ by {} ms", ahead_us.unsigned_abs() / 1_000));
             }
-            self.adopt_flushes(&settings.ok_or(UNEXPECTED)?).await?;
+            let settings = settings.ok_or(UNEXPECTED)?;
+            self.adopt_flushes(&settings).await?;
+            let view = self.replicas.local.cluster.view();
+            if view.record().is_some_and(|ours| ours.settings().single_slots() != settings.single_slots()) {
+                return Err(OTHER_SLOTS.into());
+            }
             link.stats.lock().cluster_id = theirs.cluster_id;
             if std::mem::replace(&mut *link.session.lock(), Ok(session.clone())).is_err() {
                 tracing::info!(region = link.name, "linked to a region");

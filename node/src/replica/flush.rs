@@ -120,6 +120,15 @@ impl LocalReplica {
         }
     }
 
+    /// Whether its store holds nothing that the newest record has flushed.
+    pub(crate) fn is_swept(&self) -> bool {
+        self.swept() >= last_flush(&self.cluster.glance())
+    }
+
+    fn is_misplaced(&self, vnode: Vnode, key: &Key) -> bool {
+        self.cluster.glance().vnode_of(key.as_bytes()) != Some(vnode)
+    }
+
     async fn drop_flushed(&self, view: &ClusterView) {
         let vnodes = view.record().map_or(0, |record| record.table().vnodes());
         let mut looked_through = 0;
@@ -130,7 +139,8 @@ impl LocalReplica {
                 let (page, next) = self.store.scan(vnode, after, limits::FLUSH_PAGE_BYTES, self.now());
                 for (key, entry) in &page {
                     let tag = entry.rank().tag;
-                    if self.is_gone(view, key.as_bytes(), tag) {
+                    // A write may have come just before its database changed its slots.
+                    if self.is_gone(view, key.as_bytes(), tag) || self.is_misplaced(vnode, key) {
                         self.store.forget(vnode, key, tag);
                     }
                 }

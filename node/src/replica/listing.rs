@@ -2,7 +2,6 @@
 
 use super::LocalReplica;
 use crate::limits;
-use shoal_membership::ring;
 use shoal_proto::types::{Key, KeyListing, KeysPage, Keyspace, PullCursor, Refusal, Value, Vnode};
 
 /// What a small entry takes in a page of the store.
@@ -95,7 +94,10 @@ impl Pages<'_> {
     fn wants(&self, key: &Key, value: &Value) -> bool {
         Keyspace::of(key.as_bytes()) == self.listing.keyspace
             && self.listing.value_type.is_none_or(|wanted| wanted == value.value_type())
-            && self.listing.slot.is_none_or(|slot| ring::slot(key.as_bytes()) == slot)
+            && self
+                .listing
+                .slot
+                .is_none_or(|slot| self.replica.cluster.glance().slot_of(key.as_bytes()) == slot)
     }
 }
 

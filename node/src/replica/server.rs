@@ -2,6 +2,7 @@
 
 use super::{Done, InboundLinks, LocalReplica, Peers, Proof, handshake::Identity};
 use crate::limits;
+use bytes::Bytes;
 use rand::rngs::StdRng;
 use shoal_membership::hooks::buggify;
 use shoal_peer::{
@@ -9,7 +10,10 @@ use shoal_peer::{
     batch::{AnswersMut, Ops, Phase},
 };
 use shoal_proto::{
-    types::{Fence, MessageBatch, NodeId, OperationNumber, Program, Refusal, ReplicaAnswer, ReplicaOp},
+    types::{
+        Decision, Fence, MessageBatch, NodeId, OperationNumber, Output, Program, Refusal, ReplicaAnswer,
+        ReplicaOp,
+    },
     wire::replica::v1::{LinkRequest, LinkResponse, replica_server::Replica},
 };
 use std::{cell::LazyCell, sync::Arc};
@@ -91,6 +95,21 @@ impl ReplicaService {
     }
 }
 
+/// Asks a node how many keys it holds of each keyspace.
+pub(crate) const KEYSPACE_SIZES: &str = "SIZES";
+
+impl Parts {
+    /// See [`Peers::ask`].
+    fn answer_question(&self, question: &[Bytes]) -> Output {
+        match question {
+            [name] if name == KEYSPACE_SIZES => Output::Array(
+                self.local.store.keyspace_sizes().map(|it| Output::Integer(it.entries as i64)).into(),
+            ),
+            _ => Output::Nil,
+        }
+    }
+}
+
 impl Handler for Parts {
     fn connected(&self, peer: &NodeId) {
         // Who can reach this node can mostly be reached.
@@ -101,6 +120,9 @@ impl Handler for Parts {
         let refuse = |refusal| Some(ReplicaAnswer::Refused(refusal));
         match (op, &self.leader) {
             (op, _) if is_lost(&op, self.me.as_str()) => None,
+            (ReplicaOp::Perform(question, _), _) if question.keys.is_empty() => {
+                Some(ReplicaAnswer::Decision(Decision::Done(self.answer_question(&question.arguments))))
+            }
             // The caller may never have met the older member.
             (ReplicaOp::Perform(..) | ReplicaOp::Prepare(_), _)
                 if let Err(why) = self.peers.allow_edits() =>

@@ -14,8 +14,8 @@ use shoal_membership::{
     ring::{self, change, table},
 };
 use shoal_proto::types::{
-    Ballot, InvalidNodeId, InvalidRecord, Member, NodeId, Phase, ReplicaAnswer, ReplicaOp, RingRecord,
-    Settings, WriterId,
+    Ballot, Database, InvalidNodeId, InvalidRecord, Member, NodeId, Phase, ReplicaAnswer, ReplicaOp,
+    RingRecord, Settings, WriterId,
 };
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{
@@ -71,6 +71,8 @@ pub struct RingAgent {
     first_members: Option<usize>,
     /// What a new cluster takes from other regions, once they have been asked.
     shared: Option<watch::Receiver<Option<Settings>>>,
+    /// The single-slot databases of a new cluster.
+    single_slots: Vec<Database>,
     began: Instant,
     lull: Lull,
     /// Since when a seat has been free for this node.
@@ -107,6 +109,7 @@ impl RingAgent {
             seeds,
             first_members: None,
             shared: None,
+            single_slots: Vec::new(),
             began: Instant::now(),
             lull: Lull::default(),
             seat: None,
@@ -125,6 +128,11 @@ impl RingAgent {
     /// The same, for a cluster that shares settings with other regions.
     pub(crate) fn sharing(self, shared: Option<watch::Receiver<Option<Settings>>>) -> Self {
         Self { shared, ..self }
+    }
+
+    /// The same, for a cluster that is founded with these single-slot databases.
+    pub(crate) fn with_single_slots(self, single_slots: Vec<Database>) -> Self {
+        Self { single_slots, ..self }
     }
 
     /// Runs until shutdown.
@@ -358,7 +366,14 @@ impl RingAgent {
         let table = table::found(&members, self.settings.replicas, self.settings.vnodes)?;
         let cluster_id = self.rng.next_u64().max(1);
         let shared = self.shared.as_ref().and_then(|shared| shared.borrow().clone());
-        let settings = shared.unwrap_or_else(|| Settings::founding(self.rng.next_u64()));
+        let mut settings = shared.unwrap_or_else(|| Settings::founding(self.rng.next_u64()));
+        for database in &self.single_slots {
+            let keyspace = settings.databases().keyspace(*database);
+            if settings.single_slots().get(keyspace).is_none() {
+                let slot = super::choose_slot(keyspace, &settings, self.shared.is_none().then_some(&table));
+                settings = settings.with_single_slot(keyspace, Some(slot), 0);
+            }
+        }
         Ok(RingRecord::new(cluster_id, 1, Phase::New, members, table, settings)?)
     }
 }

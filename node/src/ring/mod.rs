@@ -8,12 +8,14 @@ mod editor;
 mod election;
 mod founding;
 mod handover;
+mod single_slots;
 
 pub use crate::replica::ledger::{LearnError, RingLedger};
 pub use absence::{AbsencePatience, Absences};
 pub use agent::{RingAgent, RingSettings};
 pub use editor::{EditError, RingEditor};
 pub use handover::Handovers;
+pub(crate) use single_slots::choose_slot;
 
 use crate::replica::{ReplicaResult, Replicas};
 use shoal_membership::ClusterView;

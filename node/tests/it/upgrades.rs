@@ -7,7 +7,7 @@ mod rolling;
 mod stored;
 
 use crate::{
-    child::shoal,
+    child::{run, shoal},
     cluster::{connect, eventually, patient},
     databases::{self, connect_at_all},
     load::{Cell, Load},
@@ -91,7 +91,7 @@ async fn nodes_are_upgraded_one_after_another_and_back_again_under_load() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs the releases in SHOAL_RELEASED"]
-async fn streams_begin_when_the_last_member_is_upgraded() {
+async fn streams_and_single_slot_databases_begin_when_the_last_member_is_upgraded() {
     let folder = tempfile::tempdir().unwrap();
     let (old, new) = (command_of(RELEASE_WITH_EDITS, &folder), PathBuf::from(shoal().get_program()));
     let mut processes = Processes::start_by(&old, 2, 0, ["--request-timeout", "20s"]);
@@ -106,8 +106,16 @@ async fn streams_begin_when_the_last_member_is_upgraded() {
         assert_ne!(databases::ask(&mut client, &script).await, "nil");
         databases::check(&mut client, &format!("CL ALL EXISTS {key}"), "0").await;
     }
+    let set = ["database", "set", "1", "--single-slot", "--node", &processes.listen[0].grpc.to_string()];
+    let refusal = run(&set, b"").await.stderr;
+    assert!(refusal.contains("runs an older release, which has no single-slot databases"), "{refusal}");
+    for key in 0..16 {
+        let derived = format!("EVAL return(redis.call('INCR','{{'..KEYS[1]..'}}more')) 1 {key}");
+        databases::check(&mut client, &derived, "1").await;
+    }
     restart(&mut processes, 1, &new).await;
     databases::check(&mut client, "XADD s 1 f v; CL ALL XLEN s", "1-0; 1").await;
+    assert_eq!(run(&set, b"").await.code, Some(0));
 }
 
 async fn loads_whichever_release_owns_the_key(node: SocketAddr, prefix: &str) {

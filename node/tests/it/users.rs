@@ -83,7 +83,7 @@ async fn rules_hold_at_once_on_every_node_and_in_scripts_and_transactions() {
         ("SET log 1 GET", "'log' key"),
         ("DEL {shop:a}ro", "ro' key"),
         ("FLUSHALL", "'*' key"),
-        ("RPUSH shop:sorted 1; SORT shop:sorted BY {shop:sorted}w*", "w1' key"),
+        ("RPUSH shop:s 1; SORT shop:s BY {shop:s}w*; DEL shop:s", "w1' key"),
         ("ACL SETUSER shop ~*", "'acl|setuser' command"),
         ("PUBLISH news x", "'news' channel"),
         ("MULTI; SET shop:a 9; GET other; EXEC", "Transaction discarded"),

@@ -4,6 +4,7 @@ use super::{
     Name, PIPE,
     cluster::{Cluster, ClusterOptions, Request, Scan},
     connection::Reply,
+    load::SINGLE_SLOT,
     namespace,
     report::Progress,
 };
@@ -110,16 +111,22 @@ impl Backup {
     }
 
     async fn write(&self, sink: &mut dyn Write, format: Format, progress: &Progress) -> Result<()> {
-        let (_, status, mut cluster) = self.cluster.connect().await?;
+        let (remote, status, mut cluster) = self.cluster.connect().await?;
         let mut writer = Writer::new(sink, format);
         status
             .namespaces
             .iter()
             .filter_map(namespace::encode)
             .for_each(|it| writer.auxiliary(namespace::FIELD, &it));
+        let single =
+            Vec::from_iter(remote.single_slot_databases().await?.iter().map(|it| it.database.into()));
+        single
+            .iter()
+            .for_each(|database: &u64| writer.auxiliary(SINGLE_SLOT, database.to_string().as_bytes()));
         let mut exporter = Exporter { writer, format, progress };
         for database in 0..DATABASES as u64 {
-            exporter.database(&mut cluster, database, status.vnodes.try_into()?).await?;
+            let vnodes = if single.contains(&database) { 1 } else { status.vnodes.try_into()? };
+            exporter.database(&mut cluster, database, vnodes).await?;
         }
         Ok(exporter.writer.finish()?)
     }

@@ -65,7 +65,7 @@ impl Import {
         let work = async {
             match source {
                 Some(source) => self.replicate(source, &mut cluster, &run).await,
-                None => run.load(&self.source, &mut cluster).await.map(drop),
+                None => run.load(&self.source, None, &mut cluster).await.map(drop),
             }
         };
         run.supervise("imported", Box::pin(work)).await
@@ -101,7 +101,7 @@ impl Restore {
     pub(crate) async fn run(self) -> Result<ExitCode> {
         let (run, mut cluster) = Run::begin(&self.cluster).await?;
         let work = async {
-            for field in run.load(&self.file, &mut cluster).await?.namespaces {
+            for field in run.load(&self.file, Some(&run.remote), &mut cluster).await?.namespaces {
                 let (prefix, levels) =
                     namespace::decode(&field).context("a namespace in the file is damaged")?;
                 run.remote.set_namespace(prefix, levels).await.context("cannot restore a namespace")?;
@@ -144,11 +144,11 @@ impl Run {
         Ok((Self { remote, before, as_json: options.target.json, progress, stop }, cluster))
     }
 
-    async fn load(&self, path: &Path, cluster: &mut Cluster) -> Result<Loaded> {
+    async fn load(&self, path: &Path, settings: Option<&Remote>, cluster: &mut Cluster) -> Result<Loaded> {
         let title =
             if path == Path::new(PIPE) { "standard input".into() } else { path.display().to_string() };
         let file = open(path).await.with_context(|| format!("cannot open the file {title}"))?;
-        let loaded = load(file, &title, None, cluster, &self.progress).await?;
+        let loaded = load(file, &title, None, settings, cluster, &self.progress).await?;
         // A replica may keep its primary's snapshot as the base, which then lacks the mark.
         if loaded.is_log_base || title.ends_with(".base.rdb") {
             self.progress.report().skip(LATER_WRITES, None);

@@ -7,6 +7,7 @@ use super::{
     report::Progress,
     write::{Write, Writes},
 };
+use crate::cli::remote::Remote;
 use anyhow::{Context as _, Result};
 use shoal_node::{
     limits,
@@ -24,6 +25,14 @@ use std::{
 use tokio::sync::mpsc;
 
 pub(super) const FAR_DATABASE: &str = "databases beyond 15";
+/// The auxiliary field that names a single-slot database. It precedes all keys.
+pub(super) const SINGLE_SLOT: &[u8] = b"shoal-single-slot";
+
+/// What the decoder hands over.
+enum Step {
+    SingleSlot(Database),
+    Write(Writes),
+}
 
 /// What a file has beside the keys that were written.
 #[derive(Default)]
@@ -37,11 +46,13 @@ pub(super) struct Loaded {
     pub(super) is_log_base: bool,
 }
 
-/// Writes nothing unless the whole file can be read. `only` names the one database to take.
+/// Writes nothing unless the whole file can be read. `only` names the one database to take. With `settings`, databases become
+/// single-slot ones as the file says.
 pub(super) async fn load(
     file: File,
     title: &str,
     only: Option<u64>,
+    settings: Option<&Remote>,
     cluster: &mut Cluster,
     progress: &Arc<Progress>,
 ) -> Result<Loaded> {
@@ -49,7 +60,18 @@ pub(super) async fn load(
     let decoder =
         Decoder { only, now: cluster.now().await?, progress: progress.clone(), loaded: Loaded::default() };
     let decoding = tokio::task::spawn_blocking(move || decoder.run(file, &sender));
-    while let Some(writes) = batches.recv().await {
+    while let Some(step) = batches.recv().await {
+        let writes = match (step, settings) {
+            (Step::Write(writes), _) => writes,
+            (Step::SingleSlot(database), Some(remote)) => {
+                remote
+                    .set_single_slot(database, true)
+                    .await
+                    .context("cannot restore a single-slot database")?;
+                continue;
+            }
+            (Step::SingleSlot(_), None) => continue,
+        };
         let (count, failures) = (writes.len(), writes.send(cluster).await?);
         let mut report = progress.report();
         report.keys += count - failures.refused.len();
@@ -66,18 +88,24 @@ struct Decoder {
 }
 
 impl Decoder {
-    fn run(mut self, file: File, batches: &mpsc::Sender<Writes>) -> Result<Loaded> {
+    fn run(mut self, file: File, batches: &mpsc::Sender<Step>) -> Result<Loaded> {
         let mut file = BufReader::new(file);
         rdb::check(&mut file)?;
         file.rewind()?;
         let (mut reader, mut writes) = (Reader::new(&mut file)?, Writes::default());
         while let Some(record) = reader.record()? {
+            if let Record::Auxiliary(name, value) = &record
+                && name[..] == *SINGLE_SLOT
+            {
+                let database = parse::<u8>(value).and_then(Database::new);
+                batches.blocking_send(Step::SingleSlot(database.context("it names an unknown database")?))?;
+            }
             self.take(record, &mut writes);
             if writes.is_full() {
-                batches.blocking_send(mem::take(&mut writes))?;
+                batches.blocking_send(Step::Write(mem::take(&mut writes)))?;
             }
         }
-        batches.blocking_send(writes)?;
+        batches.blocking_send(Step::Write(writes))?;
         Ok(self.loaded)
     }
 

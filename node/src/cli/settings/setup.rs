@@ -173,6 +173,7 @@ impl Setup {
                 .unwrap_or_else(|| PathBuf::from("shoal-state").join(directory)),
             options: StartOptions::default()
                 .first_members(settings.first_members.0)
+                .single_slot_databases(settings.single_slot_databases.0.clone())
                 .memory_policy(settings.eviction_policy.0),
             snapshot_dir: settings.snapshot_dir.0.clone(),
             log: settings.log.0.clone(),

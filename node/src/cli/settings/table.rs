@@ -14,7 +14,7 @@ use shoal_node::{
     region::OnGap,
     store::MemoryPolicy,
 };
-use shoal_proto::types::{Consistency, EventClasses, NodeId};
+use shoal_proto::types::{Consistency, Database, EventClasses, NodeId};
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 /// The row of the setting with this name.
@@ -81,6 +81,8 @@ settings! {
     replicas: usize = "3", "N" => node.replicas;
     /// Vnodes, a power of two, when this node founds a cluster
     vnodes: u16 = "1024", "V" => node.vnodes;
+    /// Databases that behave as one Redis server, when this node founds a cluster
+    single_slot_databases: Vec<Database> = "", "N,...";
     /// Level of reads that name none
     read_consistency: Consistency = "ONE", "LEVEL" => node.read_consistency;
     /// Level of writes that name none

@@ -1,7 +1,7 @@
 use super::units::{ByteSize, HostName, HostPort, LogFilter, Name};
 use serde::de::{self, Deserialize, Deserializer, Error as _, SeqAccess, Visitor};
 use shoal_node::{config::OnLoss, rdb::Format, store::MemoryPolicy};
-use shoal_proto::types::{Consistency, EventClasses, NodeId};
+use shoal_proto::types::{Consistency, Database, EventClasses, NodeId};
 use std::{fmt, net::SocketAddr, path::PathBuf, str::FromStr, time::Duration};
 
 /// A value that is read from text wherever it stands, so that `replicas = 3`, `SHOAL_REPLICAS=3` and `--replicas 3`
@@ -39,6 +39,19 @@ impl FromText for Vec<HostPort> {
     fn from_text(text: &str) -> Result<Self, String> {
         let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
         parts.map(HostPort::from_text).collect()
+    }
+}
+
+impl FromText for Database {
+    fn from_text(text: &str) -> Result<Self, String> {
+        let number = text.trim().parse::<u8>().ok();
+        number.and_then(Self::new).ok_or_else(|| "expected the number of a database, 0 to 15".into())
+    }
+}
+
+impl FromText for Vec<Database> {
+    fn from_text(text: &str) -> Result<Self, String> {
+        text.split(',').filter(|part| !part.trim().is_empty()).map(Database::from_text).collect()
     }
 }
 

@@ -28,6 +28,8 @@ use tokio::time::Instant;
 const REHEARSAL: Duration = Duration::from_millis(4);
 /// A cursor leaves out so many bits of a hash, because Lua's numbers have only 53.
 const CURSOR_SHIFT: u32 = 12;
+/// `DBSIZE` walks over so many keys. The count of the store includes those that have just expired.
+const WALKED_KEYS: u64 = 1_000;
 /// What a small entry takes in a page of the store.
 const SMALL_ENTRY_BYTES: usize = 100;
 
@@ -133,6 +135,15 @@ impl Slot for OwnCopy {
 
     fn most_keys(&self) -> usize {
         most_keys(&self.replicas)
+    }
+
+    fn size(&self) -> Option<u64> {
+        let local = &self.replicas.local;
+        let is_counted = self.view.single_slot(self.keyspace).is_some()
+            && local.vnodes.trust(self.vnode) == Trust::Ready
+            && local.is_swept();
+        Some(local.store.keyspace_sizes()[self.keyspace.index()].entries)
+            .filter(|keys| is_counted && *keys > WALKED_KEYS)
     }
 
     fn list(&self, cursor: u64, count: usize, now: UnixMillis) -> Result<Page, ProgramError> {

@@ -119,6 +119,12 @@ impl Coordinator {
         self.replicas.peers.without_streams()
     }
 
+    /// The slot of a single-slot database. Connections ask at every turn.
+    #[inline]
+    pub(crate) fn single_slot(&self, keyspace: Keyspace) -> Option<u16> {
+        self.cluster.is_single_slot(keyspace).then(|| self.cluster.glance().single_slot(keyspace))?
+    }
+
     /// How many keys an atomic operation may have.
     pub(crate) fn most_keys(&self) -> usize {
         discovery::most_keys(&self.replicas)

@@ -9,6 +9,7 @@ mod caller;
 mod collections;
 mod config;
 mod copies;
+mod databases;
 mod deadline;
 mod explain;
 #[cfg(any(test, fuzzing))]

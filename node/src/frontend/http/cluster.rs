@@ -44,8 +44,17 @@ pub(super) fn routes(info: Arc<dyn ClusterInfo>) -> Vec<Served> {
 async fn cluster(State(info): State<Arc<dyn ClusterInfo>>) -> ([(HeaderName, HeaderValue); 2], Bytes) {
     let mut reports = info.survey().await;
     let regions = info.regions().into_iter().map(Region::from).collect();
-    let document =
-        Document { regions, ..Document::new(info.status(), info.hot_spots(&reports), &mut reports) };
+    let databases = info.single_slot_databases().await.into_iter().map(|it| Database {
+        database: it.database.number(),
+        slot: it.slot,
+        owners: it.owners.iter().map(ToString::to_string).collect(),
+        keys: it.keys,
+    });
+    let document = Document {
+        regions,
+        single_slot_databases: databases.collect(),
+        ..Document::new(info.status(), info.hot_spots(&reports), &mut reports)
+    };
     let headers = [
         (header::CONTENT_TYPE, HeaderValue::from_static("application/json")),
         (header::CACHE_CONTROL, HeaderValue::from_static("no-store")),
@@ -70,6 +79,19 @@ struct Document {
     /// The other regions as the answering node sees them; absent without any.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     regions: Vec<Region>,
+    /// Absent without any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    single_slot_databases: Vec<Database>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Database {
+    database: u8,
+    slot: u16,
+    /// The living ones first. The first leads.
+    owners: Vec<String>,
+    /// `None` if the leader does not answer.
+    keys: Option<u64>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -175,6 +197,7 @@ impl Document {
         Self {
             nodes: nodes.collect(),
             regions: Vec::new(),
+            single_slot_databases: Vec::new(),
             hot_spots: hot_spots.into_iter().map(Spot::from).collect(),
             cluster: status.cluster,
             cluster_id: format!("{:016x}", status.cluster_id),

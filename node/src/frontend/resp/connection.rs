@@ -472,7 +472,7 @@ impl<'a> Connection<'a> {
     /// Looks up the keyspace of the selected database, also for a command that waits.
     fn follow_swaps(&mut self) {
         let (selected, databases) = (self.session.database, self.frontend.backend.databases());
-        self.session.select(selected, databases);
+        self.session.select(selected, databases, &*self.frontend.backend);
         let before = std::mem::replace(&mut self.databases, databases);
         if before != databases
             && let Some(Prepared::Plan(plan)) = &mut self.waiting

@@ -90,6 +90,7 @@ use parking_lot::Mutex;
 use pause::Pause;
 use redirects::Redirects;
 use scripts::Scripts;
+use shoal_proto::types::Keyspace;
 use since_reset::SinceReset;
 use slow_log::SlowLog;
 use std::{
@@ -262,6 +263,11 @@ impl RespFrontend {
                 self.waiters.poll();
             }
         }
+    }
+
+    /// The hash slot of a stored key.
+    fn slot_of(&self, key: &[u8]) -> u16 {
+        self.backend.single_slot(Keyspace::of(key)).unwrap_or_else(|| self.info.key_slot(key))
     }
 
     /// A place for one more connection; `None` when all are taken.

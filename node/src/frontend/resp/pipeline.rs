@@ -366,6 +366,11 @@ impl<'a> Pipeline<'a> {
     fn perform_series(&mut self) {
         let series = std::mem::take(&mut self.series);
         let Some(joined) = series.joined() else {
+            if series.is_ordered() {
+                let share = Share::of(&self.budget);
+                let done = series.one_by_one(self.backend).map(|answers| Done::Answer(answers, share));
+                return self.running.push_back(done.boxed());
+            }
             return series.0.into_iter().for_each(|(alone, terms)| self.execute(alone, terms));
         };
         let (command, (_, terms)) = (Command::Perform(Arc::new(joined), None), &series.0[0]);

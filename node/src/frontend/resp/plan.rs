@@ -37,6 +37,8 @@ pub(super) struct Terms {
     pub(super) mute: bool,
     /// The operation may join its neighbours on the same key.
     pub(super) is_batchable: bool,
+    /// It is an operation in a single-slot database: it overlaps nothing, and may join any neighbours.
+    pub(super) is_ordered: bool,
     /// The program may compute for milliseconds.
     pub(super) is_slow: bool,
     /// The command's name.
@@ -88,6 +90,7 @@ impl Plan {
             with_outcome: false,
             mute: false,
             is_batchable: false,
+            is_ordered: false,
             is_slow: false,
             name: "",
         };

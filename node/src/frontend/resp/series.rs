@@ -1,4 +1,5 @@
 //! Pipelined changes of one key and of its expiry. They run as one atomic operation, since each would wait for the round of the last.
+//! In a single-slot database, any commands do.
 
 use super::{Backend, answer::Answer, plan::Terms};
 use crate::{
@@ -7,10 +8,10 @@ use crate::{
     limits,
 };
 use shoal_commands::{expiry, transaction::Bundle};
-use shoal_proto::types::{Consistency, NamedKey, Output, Program};
+use shoal_proto::types::{Consistency, Keyspace, NamedKey, Output, Program};
 use std::time::Duration;
 
-/// Commands on one key that have not begun yet. The first is an atomic operation.
+/// Commands that have not begun yet. The first is an atomic operation.
 #[derive(Default)]
 pub(super) struct Series(pub(super) Vec<(Command, Terms)>);
 
@@ -19,6 +20,12 @@ impl Series {
     pub(super) fn takes(&self, backend: &dyn Backend, command: &Command, terms: &Terms) -> bool {
         self.0.len() < limits::RESP_SERIES
             && match command {
+                Command::Perform(program, None) if terms.is_ordered => {
+                    let keyspace = |named: &NamedKey| Keyspace::of(named.key.as_bytes());
+                    let first = self.key().or(program.keys.first()).map(keyspace);
+                    program.bytes() < limits::RESP_SHARED_BYTES
+                        && program.keys.iter().all(|named| Some(keyspace(named)) == first)
+                }
                 Command::Perform(program, None) => {
                     terms.is_batchable
                         && program.bytes() < limits::RESP_SHARED_BYTES
@@ -33,7 +40,7 @@ impl Series {
 
     /// All of them as one program, if there are several.
     pub(super) fn joined(&self) -> Option<Program> {
-        let mut bundle = (self.0.len() > 1).then(Bundle::default)?;
+        let mut bundle = (self.0.len() > 1).then(|| Bundle::up_to(limits::ROUND_KEYS))?;
         for (command, _) in &self.0 {
             if let Command::Perform(program, _) = command {
                 bundle.push(program)?;
@@ -52,6 +59,9 @@ impl Series {
         result: Result<Reply, CoordinatorError>,
         took: Duration,
     ) -> Answer {
+        if self.is_ordered() && may_spare_some(&result) {
+            return self.one_by_one(backend).await;
+        }
         let mut answers = Vec::with_capacity(self.0.len());
         for (place, (command, terms)) in self.0.into_iter().enumerate() {
             let own = match &result {
@@ -69,6 +79,20 @@ impl Series {
                 dispatcher.count_joined(&command, &terms.options, &own, took);
             }
             answers.push(terms.answer(own, backend.now()));
+        }
+        Answer::Each(answers)
+    }
+
+    /// Whether it has several commands of a single-slot database.
+    pub(super) fn is_ordered(&self) -> bool {
+        matches!(&self.0[..], [(_, terms), _, ..] if terms.is_ordered)
+    }
+
+    /// Runs each command after the last has its answer.
+    pub(super) async fn one_by_one(self, backend: &dyn Backend) -> Answer {
+        let mut answers = Vec::with_capacity(self.0.len());
+        for (command, terms) in self.0 {
+            answers.push(terms.answer(backend.execute(command, terms.options).await, backend.now()));
         }
         Answer::Each(answers)
     }
@@ -92,4 +116,10 @@ pub(super) fn may_be_edit(backend: &dyn Backend, command: &Command, terms: &Term
 fn may_spare_expiry(error: &CoordinatorError) -> bool {
     use CoordinatorError::{Full, Invalid, TooLarge, Unavailable};
     matches!(error, Full { maybe: false } | Unavailable { maybe: false, .. } | Invalid(_) | TooLarge(_))
+}
+
+/// Whether the series has changed nothing, for a reason that need not stop each of its commands.
+fn may_spare_some(result: &Result<Reply, CoordinatorError>) -> bool {
+    use CoordinatorError::{Full, TooLarge};
+    matches!(result, Ok(Reply::Performed(Output::Error(_))) | Err(Full { maybe: false } | TooLarge(_)))
 }

@@ -1,4 +1,5 @@
 use super::{
+    Backend,
     news::News,
     subscriptions::{Counts, Kind},
     tracking::{Mode, Tracking},
@@ -29,6 +30,8 @@ pub(super) struct Session {
     pub(super) database: Database,
     /// The keys that this database names. The connection looks them up at every turn, since any client may swap databases.
     pub(super) keyspace: Keyspace,
+    /// They share a slot, and commands on them run in order at its leader.
+    pub(super) is_single_slot: bool,
     /// How replies are encoded.
     pub(super) protocol: Protocol,
     /// The level of commands that name none; `None` leaves it to the node.
@@ -103,6 +106,7 @@ impl Session {
             identity,
             database: Database::default(),
             keyspace: Keyspace::FIRST,
+            is_single_slot: false,
             protocol: Protocol::default(),
             consistency: None,
             with_outcome: false,
@@ -139,8 +143,9 @@ impl Session {
     }
 
     /// Its commands act on `database` from now on.
-    pub(super) fn select(&mut self, database: Database, databases: Databases) {
+    pub(super) fn select(&mut self, database: Database, databases: Databases, backend: &dyn Backend) {
         (self.database, self.keyspace) = (database, databases.keyspace(database));
+        self.is_single_slot = backend.single_slot(self.keyspace).is_some();
     }
 
     /// A command begins.
@@ -191,6 +196,7 @@ impl Session {
             && !self.only_listens()
             && !self.with_outcome
             && !self.closing
+            && !self.is_single_slot
             && self.transaction == Phase::None
     }
 

@@ -1,13 +1,16 @@
-//! Carries published messages, which gateways receive as well as members.
+//! Carries published messages and questions, which gateways receive as well as members.
 
 use super::{Lane, Lanes, Peer, Peers};
 use crate::{
     limits,
     replica::{Done, ReplicaRequest, handshake::PROTOCOL_OF_EDITS},
 };
+use bytes::Bytes;
 use shoal_membership::ClusterView;
-use shoal_peer::Link;
-use shoal_proto::types::{MessageBatch, NodeId, ReplicaAnswer, ReplicaOp};
+use shoal_peer::{Link, handshake::PROTOCOL_OF_STREAMS};
+use shoal_proto::types::{
+    Decision, MessageBatch, NodeId, OperationNumber, Output, Program, ReplicaAnswer, ReplicaOp, UnixMillis,
+};
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::oneshot, time::Instant};
 
@@ -45,14 +48,56 @@ impl Peers {
         matches!(told.await, Ok(Ok(ReplicaAnswer::Accepted)))
     }
 
-    /// Whether a member or a gateway runs a later release than the first. `None` if no stream to it has stood by then.
-    pub(crate) async fn is_upgraded(&self, target: &NodeId, patience: Duration) -> Option<bool> {
+    /// The peer protocol of a member or a gateway. `None` if no stream to it has stood by then.
+    pub(crate) async fn protocol(&self, target: &NodeId, patience: Duration) -> Option<u32> {
         let (link, deadline) = (self.link_for(target, 0), Instant::now() + patience);
         while link.protocol().is_none() && Instant::now() < deadline {
             link.call();
             tokio::time::sleep(LOOK_AGAIN).await;
         }
-        link.protocol().map(|protocol| protocol >= PROTOCOL_OF_EDITS)
+        link.protocol()
+    }
+
+    /// Asks a member or a gateway about itself. The question leaves at once if a stream stands, and waits only for a first one.
+    ///
+    /// It travels as an atomic operation without keys. An older release is not asked.
+    pub(crate) fn ask(
+        &self,
+        target: &NodeId,
+        question: Vec<Bytes>,
+        patience: Duration,
+    ) -> impl Future<Output = Option<Output>> + Send + use<> {
+        let program = Arc::new(Program { keys: Vec::new(), arguments: question });
+        let (link, deadline) = (self.link_for(target, program.bytes()), Instant::now() + patience);
+        let (tell, told) = oneshot::channel();
+        let done = Done::new(move |outcome| drop(tell.send(outcome)));
+        let op =
+            ReplicaOp::Perform(program, OperationNumber { id: 0, issued: UnixMillis(1), is_repeat: false });
+        let mut request = Some(ReplicaRequest { stamp: None, op, deadline, done });
+        let mut submit = move |link: &Arc<Link>| match link.protocol() {
+            Some(protocol) => {
+                if let Some(request) = request.take().filter(|_| protocol >= PROTOCOL_OF_STREAMS) {
+                    link.submit(request);
+                }
+                true
+            }
+            None => false,
+        };
+        let mut is_sent = submit(&link);
+        let answer = async move {
+            while !is_sent {
+                link.call();
+                tokio::time::sleep(LOOK_AGAIN).await;
+                is_sent = submit(&link);
+            }
+            told.await
+        };
+        async move {
+            match tokio::time::timeout(patience, answer).await {
+                Ok(Ok(Ok(ReplicaAnswer::Decision(Decision::Done(output))))) => Some(output),
+                _ => None,
+            }
+        }
     }
 
     /// Waits for the writes on the other link to `target`. A message often tells of one, and must not overtake it.

@@ -257,3 +257,16 @@ async fn every_kind_of_change_crosses() {
     .await;
     assert!(eu.try_ask::<()>("SWAPDB 0 1").await.unwrap_err().to_string().contains("with regions"));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_single_slot_database_holds_in_every_region() {
+    let mut regions = [Region::new(1, SMALL), Region::new(1, SMALL)];
+    let _cut = link(&mut regions).await;
+    let node = regions[0].listen[0].grpc.to_string();
+    let said = run(&["database", "set", "0", "--single-slot", "--node", &node], b"").await;
+    assert_eq!(said.code, Some(0), "{}", said.stderr);
+    regions[0].run("MSETNX a 1 b 2").await;
+    regions[1].shows("GET b", Some("2")).await;
+    regions[1].run("RENAME b c").await;
+    regions[0].shows("GET c", Some("2")).await;
+}

@@ -120,7 +120,8 @@ impl<'a> Replica<'a> {
             // A snapshot does not tell which keys were deleted.
             self.flush(None, None).await?;
         }
-        let loaded = load(snapshot, "its snapshot", source.database, &mut self.cluster, progress).await?;
+        let loaded =
+            load(snapshot, "its snapshot", source.database, None, &mut self.cluster, progress).await?;
         self.backlog = Backlog::default();
         self.backlog.unsupported = loaded.unsupported;
         progress.report().snapshots += 1;

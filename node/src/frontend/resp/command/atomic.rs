@@ -71,6 +71,6 @@ pub(super) fn program(
 
 /// Whether one atomic operation can take all `keys`.
 pub(super) fn share_slot(frontend: &RespFrontend, keys: &[NamedKey]) -> bool {
-    let slot = |named: &NamedKey| frontend.info.key_slot(named.key.as_bytes());
+    let slot = |named: &NamedKey| frontend.slot_of(named.key.as_bytes());
     keys.windows(2).all(|pair| slot(&pair[0]) == slot(&pair[1]))
 }

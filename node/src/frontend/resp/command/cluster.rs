@@ -58,7 +58,10 @@ pub(super) fn cluster(context: &mut Context<'_>, request: &Request) -> Result<()
         ("INFO", 2) => writer.text(&summary(info)),
         ("MYID", 2) => writer.bulk(info.me().redis_id.as_bytes()),
         ("LINKS", 2) => links(info, context.frontend.backend.now(), writer),
-        ("KEYSLOT", 3) => writer.integer(i64::from(info.key_slot(request.argument(2)))),
+        ("KEYSLOT", 3) => {
+            let single = context.frontend.backend.single_slot(context.session.keyspace);
+            writer.integer(single.unwrap_or_else(|| info.key_slot(request.argument(2))).into());
+        }
         _ => return Err(CommandError::arity(request)),
     }
     Ok(())

@@ -27,7 +27,8 @@ pub(super) fn quit(context: &mut Context<'_>, _: &Request) -> Result<(), Command
 pub(super) fn reset(context: &mut Context<'_>, _: &Request) -> Result<(), CommandError> {
     context.frontend.subscriptions.remove_all(context.session.id);
     context.session.reset();
-    context.session.select(Database::default(), context.frontend.backend.databases());
+    let backend = &*context.frontend.backend;
+    context.session.select(Database::default(), backend.databases(), backend);
     context.transaction.clear();
     context.session.identity = context.frontend.gate.anonymous();
     context.writer.set_protocol(context.session.protocol);

@@ -16,7 +16,7 @@ pub(super) fn select(context: &mut Context<'_>, request: &Request) -> Result<(),
         // A member of an older release would flush this database together with database 0.
         return Err(CommandError::Database);
     }
-    context.session.select(database, backend.databases());
+    context.session.select(database, backend.databases(), &**backend);
     context.writer.ok();
     Ok(())
 }

@@ -24,6 +24,7 @@ mod object;
 mod pubsub;
 mod script;
 mod server;
+mod single_slot;
 mod slots;
 mod stream;
 mod string;
@@ -116,6 +117,9 @@ fn try_prepare(
             Handled::ChangeUsers(change) => return Ok(Prepared::ChangeUsers(Box::new(change))),
         },
     };
+    if session.is_single_slot && single_slot::lead(frontend, session, (row, &request), &options, &mut plan)? {
+        is_placed = false;
+    }
     if let Some(identity) = session.identity.as_ref().filter(|it| !it.is_unchecked()) {
         admission::confine(identity, row, &mut plan)
             .map_err(|it| admission::deny(frontend, session, identity, it))?;
@@ -149,6 +153,7 @@ fn try_prepare(
     }
     plan.terms.with_outcome = session.with_outcome && row.route.takes_level();
     plan.terms.is_batchable = row.has(BATCHABLE);
+    plan.terms.is_ordered = session.is_single_slot && plan.program().is_some();
     plan.terms.is_slow = plan.any_program().is_some_and(|program| program::is_slow_as(Some(row), program));
     Ok(Prepared::Plan(plan.named(row.head, options)))
 }

@@ -13,6 +13,7 @@ impl Connection<'_> {
     pub(super) fn admits(&self, plan: &Plan) -> bool {
         match self.session.transaction {
             Phase::Running => self.pipeline.admits_in_order(plan),
+            _ if plan.terms.is_ordered => self.pipeline.admits_in_order(plan),
             _ => self.pipeline.admits(plan),
         }
     }

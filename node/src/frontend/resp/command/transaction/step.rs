@@ -84,7 +84,7 @@ fn bundle<'a>(
     commands: impl Iterator<Item = (&'a Request, Prepared)>,
     watched: &[Watched],
 ) -> Option<(Option<Program>, Step)> {
-    let slot_of = |named: &NamedKey| frontend.info.key_slot(named.key.as_bytes());
+    let slot_of = |named: &NamedKey| frontend.slot_of(named.key.as_bytes());
     let mut slot = watched.first().map(|first| slot_of(&first.named));
     let most_keys = frontend.backend.dispatcher().map_or(limits::ROUND_KEYS, |it| it.coordinator.most_keys());
     let mut bundle = Bundle::up_to(most_keys);

@@ -1,0 +1,84 @@
+//! Has the leader of a single-slot database run every command on its keys, so that each is atomic and all have one order.
+
+use super::{Row, atomic, error::CommandError, slots::is_cluster_client};
+use crate::{
+    coordinator::RequestOptions,
+    frontend::{
+        Command,
+        resp::{
+            RespFrontend,
+            answer::Answer,
+            plan::{Commands, Plan},
+            request::Request,
+            session::Session,
+        },
+    },
+    limits,
+};
+use shoal_commands::table::flags::LISTS;
+use shoal_proto::types::{Consistency, Key, Program};
+use std::sync::Arc;
+
+/// Makes an atomic operation of `plan`, whose keys are still those that the client names. Returns whether it has replaced it.
+pub(super) fn lead(
+    frontend: &RespFrontend,
+    session: &Session,
+    (row, request): (Row, &Request),
+    options: &RequestOptions,
+    plan: &mut Plan,
+) -> Result<bool, CommandError> {
+    if let Commands::One(Command::Perform(program, _)) = &mut plan.commands {
+        if program.keys.is_empty() {
+            anchor(Arc::make_mut(program))?;
+        }
+        return Ok(false);
+    }
+    if !row.runs_in_programs() || session.with_outcome || !wants_order(frontend, session, row, options, plan)?
+    {
+        return Ok(false);
+    }
+    let arguments = request.to_vec();
+    let places = row.keys.places(&arguments);
+    let mut program = atomic::program(arguments, places)?;
+    if program.keys.is_empty() {
+        anchor(&mut program)?;
+    }
+    let key_bytes: usize =
+        program.keys.iter().map(|it| it.name.len() + session.keyspace.prefix().len()).sum();
+    // A larger command takes its keys one by one.
+    let fits = program.keys.len() <= limits::ROUND_KEYS
+        && key_bytes <= limits::ROUND_KEY_BYTES
+        && program.bytes() <= limits::ATOMIC_BYTES - limits::ROUND_KEY_BYTES / 4;
+    if fits {
+        *plan = Plan::one(Command::Perform(Arc::new(program), None), Answer::performed);
+    }
+    Ok(fits)
+}
+
+/// A program finds its leader by its first key. Any will do.
+fn anchor(program: &mut Program) -> Result<(), CommandError> {
+    program.keys.push(Key::new("")?.into());
+    Ok(())
+}
+
+/// A request keeps its plain path if it names another level than `LINEARIZABLE`, or its namespace one that is no quorum.
+fn wants_order(
+    frontend: &RespFrontend,
+    session: &Session,
+    row: Row,
+    options: &RequestOptions,
+    plan: &Plan,
+) -> Result<bool, CommandError> {
+    if let Some(level) = options.consistency {
+        return Ok(level == Consistency::Linearizable);
+    }
+    if row.has(LISTS) {
+        return Ok(!is_cluster_client(session));
+    }
+    let (Some(dispatcher), Some(first)) = (frontend.backend.dispatcher(), plan.commands().first()) else {
+        return Ok(false);
+    };
+    let Some((operation, name)) = first.operation().zip(first.key()) else { return Ok(false) };
+    let level = dispatcher.coordinator.level(operation, &session.keyspace.key(name.as_bytes())?, options);
+    Ok(matches!(level, Consistency::Quorum | Consistency::Linearizable))
+}

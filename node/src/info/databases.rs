@@ -1,0 +1,42 @@
+//! Describes the single-slot databases. Their leaders tell their sizes.
+
+use super::NodeFacts;
+use crate::{admin::SingleSlotDatabase, replica::KEYSPACE_SIZES};
+use futures::future::join_all;
+use shoal_membership::ring;
+use shoal_proto::types::{Database, Keyspace, NodeId, Output};
+use std::time::Duration;
+
+/// How long a leader has to answer.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+impl NodeFacts {
+    pub(super) async fn databases(&self) -> Vec<SingleSlotDatabase> {
+        let view = self.parts.cluster.view();
+        let described = Database::all().filter_map(|database| {
+            let (record, view) = (view.record()?, &view);
+            let keyspace = record.settings().databases().keyspace(database);
+            let slot = view.single_slot(keyspace)?;
+            let mut owners = view.owners(ring::vnode_of_slot(slot, record.table().vnodes())).to_vec();
+            owners.sort_by_key(|owner| !view.member(*owner).live);
+            let owners = Vec::from_iter(owners.into_iter().map(|owner| view.member(owner).node_id.clone()));
+            let leader = owners.first()?.clone();
+            Some(async move {
+                SingleSlotDatabase { database, slot, owners, keys: self.keys_at(&leader, keyspace).await }
+            })
+        });
+        join_all(described).await
+    }
+
+    async fn keys_at(&self, node: &NodeId, keyspace: Keyspace) -> Option<u64> {
+        if node == self.parts.cluster.view().me() {
+            return Some(self.parts.local.store.keyspace_sizes()[keyspace.index()].entries);
+        }
+        let Output::Array(sizes) = self.parts.peers.ask(node, vec![KEYSPACE_SIZES.into()], PATIENCE).await?
+        else {
+            return None;
+        };
+        let Output::Integer(keys) = sizes.get(keyspace.index())? else { return None };
+        u64::try_from(*keys).ok()
+    }
+}
