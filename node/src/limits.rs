@@ -97,8 +97,12 @@ pub(crate) const REHEARSED_SCRIPTS: usize = 1_024;
 pub const SCRIPTS: usize = 500;
 /// Bytes of those, and of the scripts that it keeps from `SCRIPT LOAD`.
 pub(crate) const SCRIPT_CACHE_BYTES: usize = 32 * 1024 * 1024;
-/// Libraries of functions on a node.
+/// Scripts in one answer to another node.
+pub(crate) const SENT_SCRIPTS: usize = 64;
+/// Libraries of functions in a cluster.
 pub const LIBRARIES: usize = 128;
+/// Their bytes. Every copy of the ring record carries them.
+pub(crate) const LIBRARY_BYTES: usize = 4 * 1024 * 1024;
 
 /// gRPC connections served at once, those of peers among them; further ones are closed.
 pub const GRPC_CLIENTS: usize = 4_096;

@@ -13,7 +13,6 @@ use std::{
     ops::Deref,
     sync::{Arc, OnceLock},
 };
-use xxhash_rust::xxh3::xxh3_64;
 
 /// The row of a command that a leader can run.
 fn find(arguments: &[Bytes]) -> Option<&'static Command> {
@@ -26,13 +25,14 @@ pub struct Call {
     program: Arc<Program>,
     command: Option<&'static Command>,
     search: Option<Arc<Search>>,
+    familiar_bytes: usize,
 }
 
 impl Call {
     /// Looks up the command of `program`.
     #[must_use]
     pub fn new(program: Arc<Program>) -> Self {
-        Self { command: find(&program.arguments), program, search: None }
+        Self { command: find(&program.arguments), program, search: None, familiar_bytes: 0 }
     }
 
     /// Makes this a call of `command` on `key` while `work` runs. It reuses the memory of the last one, and keeps no argument.
@@ -79,13 +79,17 @@ impl Call {
         calls(self.command, self).any(|(command, arguments)| finds_keys(command, arguments))
     }
 
-    /// A hash of each of its scripts, and of the name of each other command that finds keys.
-    pub fn codes(&self) -> impl Iterator<Item = u64> {
+    /// Each of its scripts, and the name of each other command that finds keys.
+    pub fn codes(&self) -> impl Iterator<Item = &Bytes> {
         let finders = calls(self.command, self).filter(|(command, arguments)| finds_keys(command, arguments));
-        finders.map(|(command, arguments)| {
-            let code = acl::unrestricted(arguments).get(usize::from(command.has(SCRIPTING)));
-            code.map_or(0, |code| xxh3_64(code))
+        finders.filter_map(|(command, arguments)| {
+            acl::unrestricted(arguments).get(usize::from(command.has(SCRIPTING)))
         })
+    }
+
+    /// Notes that its leader has run so many bytes of its [codes](Self::codes) before. They do not keep it from being small.
+    pub fn set_familiar(&mut self, bytes: usize) {
+        self.familiar_bytes = bytes;
     }
 
     /// Lets it find keys in `slot` during one round, in which it may be the first. Adds the keys that its last round has lacked,
@@ -147,7 +151,7 @@ impl Call {
     pub fn is_small(&self) -> bool {
         self.command.is_some()
             && self.arguments.len() <= limits::QUICK_ARGUMENTS
-            && self.bytes() <= limits::QUICK_PAYLOAD_BYTES
+            && self.bytes() <= limits::QUICK_PAYLOAD_BYTES + self.familiar_bytes
     }
 
     /// Whether it waits for an element if it finds none.

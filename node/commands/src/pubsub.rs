@@ -21,7 +21,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         .code(|w, a| publish(w, a, MessageKind::Plain))
         .channels(Channels::First)
         .flags(PUBSUB | ANY_TIME | FAST | MAY_WRITE | AFTER_COMMIT),
-    Command::container("PUBSUB", "Describes the subscriptions on this node", SUBCOMMANDS).group("pubsub"),
+    Command::container("PUBSUB", "Describes the subscriptions", SUBCOMMANDS).group("pubsub"),
     Command::node("PUNSUBSCRIBE", -1, Handler::Unsubscribe(Subscription::Pattern))
         .doc("[pattern ...]", "Ends subscriptions to patterns")
         .flags(PUBSUB | NO_SCRIPT | ANY_TIME | FOR_SUBSCRIBERS),

@@ -1,4 +1,4 @@
-//! Applies the cluster's settings, users and quotas to the parts of a node.
+//! Applies the cluster's settings, users, quotas and libraries to the parts of a node.
 
 use super::core::Core;
 use crate::frontend::resp::RespFrontend;
@@ -12,6 +12,7 @@ pub(super) fn follow(core: &Core, resp: &Arc<RespFrontend>) {
         live.follow_cluster(&config.settings);
         auth.follow_cluster(config);
         if let Some(resp) = resp.upgrade() {
+            resp.follow_libraries(config);
             resp.close_revoked();
         }
     }));

@@ -109,6 +109,7 @@ impl Node {
             Worker::new("load", info.clone().watch(core.shutdown.clone())),
             Worker::new("idle-clients", services.resp.clone().sweep(ended())),
             Worker::new("redirects", services.resp.clone().follow_owners(ended())),
+            Worker::new("scripts", services.resp.clone().inherit_scripts(ended())),
             Worker::new("database-swaps", services.resp.clone().follow_swaps(ended())),
         ]);
         let workers = workers.into_iter().map(|worker| core.workers.start(worker)).collect();

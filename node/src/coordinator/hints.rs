@@ -71,6 +71,10 @@ impl Hints {
         Self { targets: Mutex::default(), bytes_per_target, bytes, window, metrics }
     }
 
+    pub(super) fn has_any(&self, target: &NodeId) -> bool {
+        self.targets.lock().get(target).is_some_and(|target| !target.hints.is_empty())
+    }
+
     /// Keeps `entry` for `target`, unless it keeps something newer. False when that would exceed the bound: it is dropped and
     /// counted, and read repair must find it.
     pub fn store(&self, target: &NodeId, key: &Key, entry: &Entry) -> bool {

@@ -9,6 +9,7 @@
 //! - `atomic` has one owner lead the operations that read and change keys in one step.
 //! - `lease` lets one caller load a missing value.
 //! - `query` reads parts of values, and `cross_slot` combines keys of several slots.
+//! - `confirm` counts the owners that hold all earlier writes.
 //! - `hot` finds hot keys, and answers their reads from short-lived copies.
 //! - `read_sampling` follows up a sample of requests once they are answered.
 
@@ -17,6 +18,7 @@ mod atomic;
 mod attempt;
 mod batch;
 mod compare;
+mod confirm;
 mod cross_slot;
 mod deprecated;
 mod expire;

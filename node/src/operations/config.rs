@@ -1,4 +1,4 @@
-//! Changes the settings, users and quotas of the whole cluster.
+//! Changes the settings, users, quotas and libraries of the whole cluster.
 
 use super::{
     agreement::{Agreement, patience},
@@ -16,6 +16,9 @@ use shoal_proto::types::{ClusterConfig, MAX_PREFIX_BYTES, NamespaceLevels, NodeI
 use std::sync::Arc;
 use tokio::time::Instant;
 
+/// Begins the name of a library among the settings of the ring record.
+pub(crate) const LIBRARY: &str = "library.";
+
 /// One change. To apply it a second time changes nothing more.
 #[derive(Debug, Clone)]
 pub(crate) enum ConfigChange {
@@ -29,6 +32,9 @@ pub(crate) enum ConfigChange {
     },
     DeleteUsers(Vec<String>),
     Quota(Bytes, Quota),
+    /// Stores or deletes a library of functions.
+    Library(String, Option<String>),
+    FlushLibraries,
 }
 
 /// Changes the [`ClusterConfig`] in the ring record.
@@ -140,6 +146,11 @@ impl ConfigChange {
                     users.insert(name.clone(), user.rules());
                 }
             }
+            Self::Library(name, Some(stored)) => {
+                drop(settings.insert([LIBRARY, name].concat(), stored.clone()))
+            }
+            Self::Library(name, None) => drop(settings.remove(&[LIBRARY, name].concat())),
+            Self::FlushLibraries => settings.retain(|name, _| !name.starts_with(LIBRARY)),
             Self::DeleteUsers(names) => users.retain(|name, _| !names.contains(name)),
             Self::Quota(prefix, quota) => {
                 quotas.insert(prefix.clone(), *quota);
@@ -155,10 +166,14 @@ pub(super) fn default_levels(config: &ClusterConfig) -> NamespaceLevels {
     NamespaceLevels { read: level("read_consistency"), write: level("write_consistency"), delete: None }
 }
 
-fn check_bounds(ClusterConfig { users, quotas, .. }: &ClusterConfig) -> Result<(), String> {
+fn check_bounds(ClusterConfig { settings, users, quotas, .. }: &ClusterConfig) -> Result<(), String> {
     let largest = quotas.values().flat_map(|quota| quota.limits()).max();
     if users.iter().map(|(name, rules)| name.len() + rules.len()).sum::<usize>() > limits::ACL_BYTES {
         Err(format!("the names and rules of all users take at most {} bytes", limits::ACL_BYTES))
+    } else if settings.iter().map(|(name, text)| name.len() + text.len()).sum::<usize>()
+        > limits::LIBRARY_BYTES
+    {
+        Err(format!("all libraries take at most {} bytes", limits::LIBRARY_BYTES))
     } else if quotas.len() > limits::QUOTAS {
         Err(format!("a cluster has at most {} quotas", limits::QUOTAS))
     } else if quotas.keys().any(|prefix| prefix.len() > MAX_PREFIX_BYTES) {

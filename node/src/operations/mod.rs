@@ -16,7 +16,7 @@ mod scan;
 mod single_slot;
 mod slots;
 
-pub(crate) use config::{ConfigChange, ConfigEditor};
+pub(crate) use config::{ConfigChange, ConfigEditor, LIBRARY};
 pub use explain::Explainer;
 pub use explanation::{Explanation, Held, OwnerCopy};
 pub use flush::{FlushReply, Keyspaces};

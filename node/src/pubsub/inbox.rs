@@ -2,7 +2,8 @@
 
 use super::Bus;
 use crate::{limits, replica::Delivers};
-use shoal_proto::types::{EventClasses, MessageBatch, NodeId};
+use bytes::Bytes;
+use shoal_proto::types::{EventClasses, MessageBatch, NodeId, Output};
 use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed};
 use tokio::time::Instant;
 
@@ -43,6 +44,10 @@ impl Delivers for Bus {
                 self.deliver(message);
             }
         }
+    }
+
+    fn answer(&self, question: &[Bytes]) -> Output {
+        self.audience.get().map_or(Output::Nil, |audience| audience.answer(question))
     }
 }
 

@@ -11,15 +11,18 @@ mod relay;
 mod wake;
 
 use crate::{metrics::Metrics, replica::Peers, runtime_config::RuntimeConfig};
+use bytes::Bytes;
+use futures::future::join_all;
 use inbox::Inbox;
 use outbox::Outbox;
 use parking_lot::Mutex;
 use shoal_commands::effect::Effect;
 use shoal_membership::Cluster;
-use shoal_proto::types::{Message, MessageKind};
+use shoal_proto::types::{Message, MessageKind, NodeId, Output};
 use std::{
     collections::BTreeSet,
     sync::{Arc, OnceLock, atomic::AtomicU32},
+    time::Duration,
 };
 use tokio::sync::Notify;
 
@@ -27,6 +30,11 @@ use tokio::sync::Notify;
 pub(crate) trait Audience: Send + Sync {
     /// Returns how many subscriptions have received `message`. It may run under a lock of the store.
     fn deliver(&self, message: &Message) -> usize;
+
+    /// Answers what another node [asks](Bus::ask_all) about them.
+    fn answer(&self, _question: &[Bytes]) -> Output {
+        Output::Nil
+    }
 }
 
 /// This node's end of the cluster's message bus.
@@ -94,6 +102,34 @@ impl Bus {
         self.metrics.pubsub_published.inc();
         self.queue(Some(message));
         self.deliver(message)
+    }
+
+    /// Asks the other living nodes about their clients. The questions leave at once, so they precede later messages.
+    pub(crate) fn ask_all(
+        &self,
+        question: &[Bytes],
+        patience: Duration,
+    ) -> impl Future<Output = Vec<Output>> + Send + use<> {
+        let ask = |peer: &NodeId| self.peers.ask(peer, question.to_vec(), patience);
+        let answers = join_all(self.living_peers().iter().map(ask).collect::<Vec<_>>());
+        async { answers.await.into_iter().flatten().collect() }
+    }
+
+    /// Asks one of them.
+    pub(crate) async fn ask(
+        &self,
+        peer: &NodeId,
+        question: Vec<Bytes>,
+        patience: Duration,
+    ) -> Option<Output> {
+        self.peers.ask(peer, question, patience).await
+    }
+
+    /// The other nodes that seem to live, gateways included.
+    pub(crate) fn living_peers(&self) -> BTreeSet<NodeId> {
+        let view = self.cluster.glance();
+        let living = view.nodes().values().filter(|node| node.live && node.node_id != *view.me());
+        living.map(|node| node.node_id.clone()).chain(self.peers.ahead_of_gossip(&view)).collect()
     }
 
     /// Publishes the effects of programs whose round is decided.

@@ -44,7 +44,7 @@ pub use promises::Promises;
 pub(crate) use promises::{GUESSED_ROUND, RIVAL_ROUND};
 pub(crate) use regions::vnode_of_change;
 pub use server::ReplicaService;
-pub(crate) use server::{Delivers, Forwarded, KEYSPACE_SIZES, Leads};
+pub(crate) use server::{CONFIRM, Confirms, Delivers, Forwarded, KEYSPACE_SIZES, Leads};
 pub(crate) use shoal_peer::accept_bytes;
 pub use shoal_peer::{
     Done, InboundLinks, LinkCounters, LinkCounts, Proof, ReplicaError, ReplicaRequest, ReplicaResult,

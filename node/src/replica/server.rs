@@ -3,6 +3,7 @@
 use super::{Done, InboundLinks, LocalReplica, Peers, Proof, handshake::Identity};
 use crate::limits;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use rand::rngs::StdRng;
 use shoal_membership::hooks::buggify;
 use shoal_peer::{
@@ -37,12 +38,16 @@ struct Parts {
     peers: Arc<Peers>,
     leader: Option<Arc<dyn Leads>>,
     bus: Option<Arc<dyn Delivers>>,
+    confirmer: Option<Arc<dyn Confirms>>,
 }
 
 /// Gives published messages to this node's clients.
 pub(crate) trait Delivers: Send + Sync {
     /// Waits for no client.
     fn receive(&self, peer: &NodeId, batch: &MessageBatch);
+
+    /// Answers the question of a peer about them.
+    fn answer(&self, question: &[Bytes]) -> Output;
 }
 
 /// Leads atomic operations. It lies with the coordinator, of which a replica knows no more than this.
@@ -74,7 +79,7 @@ impl ReplicaService {
     ) -> Self {
         let (me, cluster) = (identity.node_id.clone(), local.cluster.clone());
         let server = Arc::new(Server::new(identity, cluster, inbound, peers.counters(), rng, shutdown));
-        Self { server, parts: Parts { me, local, peers, leader: None, bus: None } }
+        Self { server, parts: Parts { me, local, peers, leader: None, bus: None, confirmer: None } }
     }
 
     /// The same service, which gives forwarded atomic operations to `leader`.
@@ -89,6 +94,12 @@ impl ReplicaService {
         self
     }
 
+    /// The same service, which lets `confirmer` tell who holds this node's writes.
+    pub(crate) fn with_confirmer(mut self, confirmer: Arc<dyn Confirms>) -> Self {
+        self.parts.confirmer = Some(confirmer);
+        self
+    }
+
     /// Serves a connection that speaks frames, until it ends.
     pub(crate) async fn serve_frames(self, socket: impl Socket) {
         self.server.serve_frames(Box::new(socket), &self.parts).await;
@@ -98,15 +109,32 @@ impl ReplicaService {
 /// Asks a node how many keys it holds of each keyspace.
 pub(crate) const KEYSPACE_SIZES: &str = "SIZES";
 
+/// Asks a node which members hold all the writes that it has sent.
+pub(crate) const CONFIRM: &str = "CONFIRM";
+
+/// Answers [`CONFIRM`]. It lies with the coordinator.
+pub(crate) trait Confirms: Send + Sync {
+    fn confirm(self: Arc<Self>) -> BoxFuture<'static, Output>;
+}
+
 impl Parts {
     /// See [`Peers::ask`].
-    fn answer_question(&self, question: &[Bytes]) -> Output {
-        match question {
-            [name] if name == KEYSPACE_SIZES => Output::Array(
+    fn answer_question(&self, question: &[Bytes], received: &Received<'_>) -> Option<ReplicaAnswer> {
+        let answer = |output| ReplicaAnswer::Decision(Decision::Done(output));
+        Some(answer(match (question, &self.confirmer) {
+            ([name], _) if name == KEYSPACE_SIZES => Output::Array(
                 self.local.store.keyspace_sizes().map(|it| Output::Integer(it.entries as i64)).into(),
             ),
-            _ => Output::Nil,
-        }
+            ([name], Some(confirmer)) if name == CONFIRM => {
+                let Some(done) = received.answer_later() else {
+                    return Some(ReplicaAnswer::Refused(Refusal::Overloaded));
+                };
+                let confirmed = confirmer.clone().confirm();
+                tokio::spawn(async move { done.call(Ok(answer(confirmed.await))) });
+                return None;
+            }
+            _ => self.bus.as_ref().map_or(Output::Nil, |bus| bus.answer(question)),
+        }))
     }
 }
 
@@ -121,7 +149,7 @@ impl Handler for Parts {
         match (op, &self.leader) {
             (op, _) if is_lost(&op, self.me.as_str()) => None,
             (ReplicaOp::Perform(question, _), _) if question.keys.is_empty() => {
-                Some(ReplicaAnswer::Decision(Decision::Done(self.answer_question(&question.arguments))))
+                self.answer_question(&question.arguments, received)
             }
             // The caller may never have met the older member.
             (ReplicaOp::Perform(..) | ReplicaOp::Prepare(_), _)

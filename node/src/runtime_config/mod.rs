@@ -124,6 +124,11 @@ impl RuntimeConfig {
         self.memory_policy
     }
 
+    /// Whether `PUBLISH` and `PUBSUB` count the subscribers of all nodes, in every database.
+    pub(crate) fn cluster_pubsub(&self) -> bool {
+        self.values.cluster_pubsub.load(Relaxed) != 0
+    }
+
     /// How `DUMP` writes hashes with expiring fields.
     pub(crate) fn dump_format(&self) -> Format {
         Format::ALL[self.values.dump_format.load(Relaxed) as usize]

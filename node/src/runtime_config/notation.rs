@@ -34,6 +34,8 @@ pub(super) enum Notation {
     Events,
     /// The name of a [`Format`].
     Format,
+    /// `true` or `false`.
+    Switch,
 }
 
 impl Notation {
@@ -54,6 +56,7 @@ impl Notation {
             Self::Events => {
                 text.parse().map(|it: EventClasses| it.to_bits().into()).map_err(|_| EventClasses::EXPECTED)
             }
+            Self::Switch => text.parse::<bool>().map(u64::from).map_err(|_| "expected true or false"),
             Self::Format => text.parse().map(|format: Format| format as u64),
             Self::Level => {
                 text.parse::<Consistency>().map(|level| level as u64).map_err(|_| Consistency::EXPECTED)
@@ -76,6 +79,7 @@ impl Notation {
             Self::OutputLimit => format!("{NORMAL} {value} 0 0"),
             Self::Level => Consistency::LEVELS[value as usize].name().into(),
             Self::Events => EventClasses::from_bits(value as u32).to_string(),
+            Self::Switch => (value != 0).to_string(),
             Self::Format => Format::ALL[value as usize].name().into(),
             Self::Log => LOG_LEVELS[value as usize].into(),
         }

@@ -119,11 +119,12 @@ impl Interpreter {
         source: &Bytes,
         kind: Kind,
     ) -> Result<(Function, Rc<str>), ProgramError> {
-        // Charged even if it is compiled already, so that a script has the same steps left on every node.
-        meter::charge(&self.lua, source.len())?;
         if let Some(compiled) = self.compiled.get(&(kind, source.clone())) {
+            // A script has the same steps left on every node.
+            meter::spare(&self.lua, source.len());
             return Ok(compiled.clone());
         }
+        meter::charge(&self.lua, source.len())?;
         let ((_, code), before) = (header::split(source), self.lua.used_memory());
         let function =
             library::compile(&self.lua, code, kind.file(), self.globals.clone()).map_err(|why| {

@@ -32,6 +32,8 @@ pub(super) struct Meter {
     /// Why the script must end and change nothing. Every further charge fails, so `pcall` cannot go on.
     pub(super) stopped: Option<ProgramError>,
     pub(super) is_long: bool,
+    /// Steps that count toward the limit, but have taken no time.
+    spared: usize,
     memory_at_start: usize,
     time_limit: Option<Arc<dyn TimeLimit>>,
     must_be_brief: bool,
@@ -42,7 +44,8 @@ impl Meter {
     /// Counts `steps` while the script holds `bytes`.
     fn count(&mut self, steps: usize, bytes: usize) -> Result<(), ProgramError> {
         self.steps = self.steps.saturating_add(steps);
-        self.is_long |= self.steps.saturating_add(bytes / BYTES_PER_STEP) > limits::SCRIPT_SHARED_STEPS;
+        self.is_long |=
+            (self.steps - self.spared).saturating_add(bytes / BYTES_PER_STEP) > limits::SCRIPT_SHARED_STEPS;
         if bytes > limits::SCRIPT_MEMORY_BYTES {
             return Err(out_of_memory());
         }
@@ -85,7 +88,7 @@ pub(super) fn finish(lua: &Lua) -> Meter {
     lua.gc_stop();
     let meter: Meter = lua.remove_app_data().unwrap_or_default();
     let steps = meter.steps.saturating_add(meter.held_bytes(lua) / BYTES_PER_STEP);
-    Meter { steps, is_long: meter.is_long || steps > limits::SCRIPT_SHARED_STEPS, ..meter }
+    Meter { steps, is_long: meter.is_long || steps - meter.spared > limits::SCRIPT_SHARED_STEPS, ..meter }
 }
 
 /// How long the scripts of this round have run.
@@ -116,6 +119,14 @@ pub(super) fn charge(lua: &Lua, mut steps: usize) -> mlua::Result<()> {
         }
     }
     meter.stopped.as_ref().map_or(Ok(()), |why| Err(mlua::Error::runtime(why)))
+}
+
+/// Counts the steps of work that an earlier script has done.
+pub(super) fn spare(lua: &Lua, steps: usize) {
+    if let Some(mut meter) = lua.app_data_mut::<Meter>() {
+        meter.steps += steps;
+        meter.spared += steps;
+    }
 }
 
 /// Runs Rust code that charges for what it allocates, without the allocator's limit. Under a limit mlua guards each allocation

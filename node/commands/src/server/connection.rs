@@ -40,6 +40,13 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command::node("SHOAL.OUTCOME", -1, Handler::Outcome)
         .doc("[ON | OFF]", "Returns or sets whether replies carry their outcome")
         .flags(CONNECTION | FAST | ANY_TIME),
+    Command::node("WAIT", 3, Handler::Wait)
+        .doc(
+            "numreplicas timeout",
+            "Waits until so many other owners hold all earlier writes, and counts them",
+        )
+        .flags(CONNECTION | BLOCKING)
+        .group("generic"),
 ];
 
 const CLIENT: &[Command] = &[

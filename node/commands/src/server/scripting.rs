@@ -1,10 +1,10 @@
-//! Commands that manage the scripts and libraries of a node.
+//! Commands that manage the scripts and libraries of the cluster.
 
 use crate::table::prelude::*;
 
 pub(crate) const COMMANDS: &[Command] = &[
-    Command::container("FUNCTION", "Manages this node's libraries", FUNCTION).group("scripting"),
-    Command::container("SCRIPT", "Manages this node's scripts", SCRIPT).group("scripting"),
+    Command::container("FUNCTION", "Manages the cluster's libraries", FUNCTION).group("scripting"),
+    Command::container("SCRIPT", "Manages the cluster's scripts", SCRIPT).group("scripting"),
 ];
 
 const FUNCTION: &[Command] = &[
@@ -21,14 +21,14 @@ const FUNCTION: &[Command] = &[
         .doc("[LIBRARYNAME pattern] [WITHCODE]", "Describes the libraries")
         .flags(SCRIPTING | NO_SCRIPT),
     Command::node("FUNCTION|LOAD", -3, Handler::Function)
-        .doc("[REPLACE] code", "Keeps a library on this node until it stops")
+        .doc("[REPLACE] code", "Keeps a library on all nodes")
         .flags(SCRIPTING | WRITE | DENY_OOM | NO_SCRIPT),
     Command::help("FUNCTION|HELP").flags(SCRIPTING),
 ];
 
 const SCRIPT: &[Command] = &[
     Command::node("SCRIPT|EXISTS", -3, Handler::Script)
-        .doc("sha1 [sha1 ...]", "Checks which scripts this node has")
+        .doc("sha1 [sha1 ...]", "Checks which scripts the cluster has")
         .flags(SCRIPTING | NO_SCRIPT),
     Command::node("SCRIPT|FLUSH", -2, Handler::Script)
         .doc("[ASYNC | SYNC]", "Drops all scripts")
@@ -37,7 +37,7 @@ const SCRIPT: &[Command] = &[
         .doc("", "Returns NOTBUSY: a script ends at its limits")
         .flags(SCRIPTING | NO_SCRIPT | ALLOW_BUSY),
     Command::node("SCRIPT|LOAD", 3, Handler::Script)
-        .doc("script", "Keeps a script on this node, and returns its SHA-1")
+        .doc("script", "Keeps a script on all nodes, and returns its SHA-1")
         .flags(SCRIPTING | NO_SCRIPT | STALE),
     Command::help("SCRIPT|HELP").flags(SCRIPTING),
 ];

@@ -19,7 +19,6 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command::refused("REPLICAOF", REPLICATION),
     Command::refused("SLAVEOF", REPLICATION),
     Command::refused("SYNC", REPLICATION),
-    Command::refused("WAIT", REPLICATION),
     Command::refused("WAITAOF", REPLICATION),
     Command::refused("BGREWRITEAOF", PERSISTENCE),
     Command::refused("BGSAVE", PERSISTENCE),

@@ -117,6 +117,7 @@ pub enum Handler {
     SwapDb,
     Unsubscribe(Subscription),
     Unwatch,
+    Wait,
     Watch,
 }
 

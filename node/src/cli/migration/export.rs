@@ -4,7 +4,7 @@ use super::{
     Name, PIPE,
     cluster::{Cluster, ClusterOptions, Request, Scan},
     connection::Reply,
-    load::SINGLE_SLOT,
+    load::{LIBRARY, SINGLE_SLOT},
     namespace,
     report::Progress,
 };
@@ -123,6 +123,9 @@ impl Backup {
         single
             .iter()
             .for_each(|database: &u64| writer.auxiliary(SINGLE_SLOT, database.to_string().as_bytes()));
+        for library in cluster.ask(0, &[b"FUNCTION", b"LIST", b"WITHCODE"]).await?.items()? {
+            writer.auxiliary(LIBRARY, &library.items()?.last().context("a library has no code")?.text()?);
+        }
         let mut exporter = Exporter { writer, format, progress };
         for database in 0..DATABASES as u64 {
             let vnodes = if single.contains(&database) { 1 } else { status.vnodes.try_into()? };

@@ -101,7 +101,12 @@ impl Restore {
     pub(crate) async fn run(self) -> Result<ExitCode> {
         let (run, mut cluster) = Run::begin(&self.cluster).await?;
         let work = async {
-            for field in run.load(&self.file, Some(&run.remote), &mut cluster).await?.namespaces {
+            let loaded = run.load(&self.file, Some(&run.remote), &mut cluster).await?;
+            for source in &loaded.libraries {
+                let command: [&[u8]; _] = [b"FUNCTION", b"LOAD", b"REPLACE", source];
+                cluster.ask(0, &command).await.context("cannot restore a library of functions")?;
+            }
+            for field in loaded.namespaces {
                 let (prefix, levels) =
                     namespace::decode(&field).context("a namespace in the file is damaged")?;
                 run.remote.set_namespace(prefix, levels).await.context("cannot restore a namespace")?;

@@ -27,6 +27,8 @@ use tokio::sync::mpsc;
 pub(super) const FAR_DATABASE: &str = "databases beyond 15";
 /// The auxiliary field that names a single-slot database. It precedes all keys.
 pub(super) const SINGLE_SLOT: &[u8] = b"shoal-single-slot";
+/// The one that holds the source of a library of functions.
+pub(super) const LIBRARY: &[u8] = b"shoal-library";
 
 /// What the decoder hands over.
 enum Step {
@@ -40,6 +42,7 @@ pub(super) struct Loaded {
     /// Keys that Shoal cannot hold.
     pub(super) unsupported: BTreeSet<Name>,
     pub(super) namespaces: Vec<Vec<u8>>,
+    pub(super) libraries: Vec<Vec<u8>>,
     /// The database in which a replication stream goes on.
     pub(super) selected: u64,
     /// It is the beginning of an append-only log, whose other files have the later writes.
@@ -117,6 +120,9 @@ impl Decoder {
                 b"aof-base" | b"aof-preamble" => self.loaded.is_log_base |= value == b"1",
                 namespace::FIELD if self.loaded.namespaces.len() < MAX_NAMESPACES => {
                     self.loaded.namespaces.push(value)
+                }
+                LIBRARY if self.loaded.libraries.len() < limits::LIBRARIES => {
+                    self.loaded.libraries.push(value)
                 }
                 _ => {}
             },

@@ -115,6 +115,8 @@ settings! {
     client_memory: ByteSize = "256MiB", "SIZE" => clients.client_memory;
     /// Keyspace events that the whole cluster publishes, in Redis's letters, such as Egx [default: none]
     notify_keyspace_events: EventClasses = "", "LETTERS";
+    /// PUBLISH and PUBSUB count the subscribers of all nodes in every database, as in a single-slot one
+    cluster_pubsub: bool = "false", "BOOL";
     /// How DUMP writes hashes with expiring fields: for valkey 9, for redis 7.4, or portable, which drops their expiries
     dump_format: Format = "valkey", "FORMAT";
     /// Let RESP clients keep all others of the node waiting with DEBUG SLEEP, to test how they bear it

@@ -23,6 +23,7 @@ use std::{
     time::Duration,
 };
 use tokio::time::Instant;
+use xxhash_rust::xxh3::xxh3_64;
 
 /// How long the rehearsal of one batch may keep the driver from other vnodes.
 const REHEARSAL: Duration = Duration::from_millis(4);
@@ -33,9 +34,28 @@ const WALKED_KEYS: u64 = 1_000;
 /// What a small entry takes in a page of the store.
 const SMALL_ENTRY_BYTES: usize = 100;
 
-/// The [codes](Call::codes) of the scripts that have lacked keys at this leader.
+/// Hashes of the [codes](Call::codes) of the scripts that have lacked keys at this leader.
 #[derive(Default)]
 pub(super) struct Discovery(Mutex<BTreeSet<u64>>);
+
+impl Discovery {
+    fn remember(&self, call: &Call) {
+        let mut known = self.0.lock();
+        if known.len() >= limits::REHEARSED_SCRIPTS {
+            known.clear();
+        }
+        known.extend(call.codes().map(|code| xxh3_64(code)));
+    }
+
+    /// Whether `call` has such a script. The scripts of job queues are long, and would each take a thread if they were not familiar.
+    fn recognize(&self, call: &mut Call) -> bool {
+        let known = self.0.lock();
+        let familiar = call.codes().filter(|code| !known.is_empty() && known.contains(&xxh3_64(code)));
+        let bytes = familiar.map(|code| code.len()).sum();
+        call.set_familiar(bytes);
+        bytes > 0
+    }
+}
 
 impl Leader {
     /// Gives the first operations of `batch` the keys that they have lacked, and those that they are about to use.
@@ -55,15 +75,11 @@ impl Leader {
             }
             let seed = (number.id >> 64) as u64 ^ number.id as u64;
             let has_lacked = program.search_in(self.slot(program, batch.vnode, view), seed, place == 0);
-            let mut known = self.discovery.0.lock();
             if has_lacked {
                 sometimes("operation lacked keys");
-                if known.len() >= limits::REHEARSED_SCRIPTS {
-                    known.clear();
-                }
-                known.extend(program.codes());
+                self.discovery.remember(program);
             }
-            if !known.is_empty() && program.codes().any(|code| known.contains(&code)) {
+            if self.discovery.recognize(program) {
                 rehearsed = place + 1;
             }
         }

@@ -1,6 +1,7 @@
 //! One client: bytes from the socket to the pipeline and back.
 
 mod order;
+mod remote;
 mod shortcuts;
 
 use super::{
@@ -395,6 +396,7 @@ impl<'a> Connection<'a> {
                 break Turn::Wait;
             }
             let prepared = match self.waiting.take() {
+                Some(Prepared::Fetched(request)) => self.prepare_fetched(request, now),
                 Some(prepared) => prepared,
                 None => match self.next_request(now) {
                     Some(prepared) => {
@@ -565,7 +567,7 @@ impl<'a> Connection<'a> {
         let is_write = || match prepared {
             Prepared::Plan(plan) => !plan.commands().iter().all(Command::is_read),
             Prepared::Blocking(_) => true,
-            Prepared::ChangeUsers(_) | Prepared::Local(..) | Prepared::Refused(_) => false,
+            _ => false,
         };
         self.frontend.pause.may_hold()
             && self.session.command != "CLIENT"
@@ -672,6 +674,7 @@ impl<'a> Connection<'a> {
         Some(match parsed {
             Ok(request) if self.session.only_listens() => command::check_subscribed(&request)
                 .map_or_else(Prepared::Refused, |()| self.prepare(request, now)),
+            Ok(request) if self.lacks_script(&request) => Prepared::Lacking(request),
             Ok(request) => self.prepare(request, now),
             Err(error) => Prepared::Refused(error),
         })
@@ -701,6 +704,7 @@ impl<'a> Connection<'a> {
         let parsed = self.parse()?;
         self.session.begin_within();
         let prepared = match parsed {
+            Ok(request) if self.lacks_script(&request) => Prepared::Lacking(request),
             Ok(request) => command::prepare_within(self.frontend, &mut self.session, request, now),
             Err(error) => Prepared::Refused(error),
         };
@@ -771,8 +775,12 @@ impl<'a> Connection<'a> {
                 self.present.agree(context.session);
                 return self.pipeline.block(*blocking);
             }
-            Prepared::ChangeUsers(change) => return self.pipeline.change_users(*change, mute),
-            Prepared::Plan(_) => Ok(()),
+            Prepared::ChangeUsers(change) => {
+                return self.pipeline.run_alone(self.frontend.change_users(*change), mute);
+            }
+            Prepared::Async(handler, request) => return self.begin_async(handler, request),
+            Prepared::Lacking(request) => return self.fetch_script(request),
+            Prepared::Plan(_) | Prepared::Fetched(_) => Ok(()),
         };
         let mut ending = Ending::Left;
         if let Err(error) = result {

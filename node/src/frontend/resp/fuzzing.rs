@@ -53,9 +53,9 @@ pub fn commands(data: &[u8]) {
                 assert!(!plan.commands().is_empty());
                 continue;
             }
-            Prepared::Blocking(_) | Prepared::ChangeUsers(_) => continue,
             Prepared::Local(handler, request) => handler(&mut context, &request),
             Prepared::Refused(error) => Err(error),
+            _ => continue,
         };
         if let Err(error) = answered {
             context.writer.error(&error.text());

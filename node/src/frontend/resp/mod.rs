@@ -35,6 +35,7 @@ mod explanation;
 pub(crate) mod fuzzing;
 mod hold;
 mod inline;
+mod libraries;
 mod mailbox;
 mod monitor;
 mod news;
@@ -46,6 +47,7 @@ mod patience;
 mod pause;
 mod pipeline;
 mod plan;
+mod questions;
 mod quick;
 mod redirects;
 mod relocate;
@@ -85,6 +87,7 @@ use clients::Clients;
 use command_log::CommandLog;
 use command_stats::CommandStats;
 use futures::StreamExt as _;
+use libraries::Libraries;
 use monitor::Monitors;
 use parking_lot::Mutex;
 use pause::Pause;
@@ -128,7 +131,8 @@ pub struct RespFrontend {
     rates: Mutex<[Load; 3]>,
     pause: Pause,
     redirects: Redirects,
-    scripts: Scripts,
+    scripts: Arc<Scripts>,
+    libraries: Mutex<Libraries>,
     /// What the counters of `INFO` were when they were reset.
     reset: Mutex<SinceReset>,
     /// [`limits::RESP_STALL`], or less in a test.
@@ -202,7 +206,8 @@ impl RespFrontend {
             rates: Mutex::default(),
             pause: Pause::default(),
             redirects: Redirects::default(),
-            scripts: Scripts::default(),
+            scripts: Arc::default(),
+            libraries: Mutex::default(),
             reset: Mutex::default(),
             stall: limits::RESP_STALL,
             unproven_patience: limits::UNPROVEN_PATIENCE,

@@ -20,7 +20,6 @@ use crate::{
     frontend::{Command, Reply, Waiting},
     limits,
     metrics::Tally,
-    operations::ConfigChange,
 };
 use futures::{
     FutureExt as _, StreamExt as _,
@@ -204,12 +203,12 @@ impl<'a> Pipeline<'a> {
         self.running.push_back(answer.map(|answer| Done::Answer(answer, share)).boxed());
     }
 
-    /// Starts a change of users. Only while nothing is under way.
-    pub(super) fn change_users(&mut self, change: ConfigChange, is_mute: bool) {
+    /// Starts a request that nothing overlaps. Only while nothing is under way.
+    pub(super) fn run_alone(&mut self, answer: impl Future<Output = Answer> + Send + 'a, is_mute: bool) {
         self.about_all = true;
         let share = Share::of(&self.budget);
         let done = move |answer| Done::Answer(if is_mute { Answer::Nothing } else { answer }, share);
-        self.running.push_back(self.frontend.change_users(change).map(done).boxed());
+        self.running.push_back(answer.map(done).boxed());
     }
 
     /// What answers at once, and what counts it. Only while nothing is under way.

@@ -1,11 +1,24 @@
-//! The scripts and libraries that clients have sent to this node.
+//! The scripts that this node knows. A loaded one goes to every node, and a node that lacks one asks the others.
 
+use super::{
+    RespFrontend,
+    questions::{name, strings},
+};
 use crate::limits;
 use bytes::Bytes;
+use futures::StreamExt as _;
 use parking_lot::Mutex;
 use shoal_commands::digest;
-use shoal_proto::types::Output;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use shoal_proto::types::NodeId;
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    ops::Bound::{Excluded, Unbounded},
+    sync::Arc,
+};
+
+const DIGEST_BYTES: usize = 40;
+/// One node might have just started, too.
+const DONORS: usize = 2;
 
 /// No lock is held across an await.
 pub(super) struct Scripts {
@@ -13,23 +26,23 @@ pub(super) struct Scripts {
     pub(super) loaded: Cache,
     /// By `EVAL`.
     pub(super) evaluated: Cache,
-    pub(super) libraries: Mutex<Libraries>,
 }
 
 impl Default for Scripts {
     fn default() -> Self {
-        Self {
-            loaded: Cache::new(usize::MAX),
-            evaluated: Cache::new(limits::SCRIPTS),
-            libraries: Mutex::default(),
-        }
+        Self { loaded: Cache::new(usize::MAX), evaluated: Cache::new(limits::SCRIPTS) }
     }
 }
 
 impl Scripts {
+    /// A script counts twice if it was both loaded and evaluated.
+    pub(super) fn count(&self) -> usize {
+        [&self.loaded, &self.evaluated].iter().map(|cache| cache.cached.lock().sources.len()).sum()
+    }
+
     /// The script with this digest, in any case.
     pub(super) fn source(&self, digest: &[u8]) -> Option<Bytes> {
-        let digest = <[u8; 40]>::try_from(digest).ok()?.map(|digit| digit.to_ascii_lowercase());
+        let digest = <[u8; DIGEST_BYTES]>::try_from(digest).ok()?.map(|digit| digit.to_ascii_lowercase());
         [&self.loaded, &self.evaluated]
             .iter()
             .find_map(|cache| cache.cached.lock().sources.get(&digest[..]).cloned())
@@ -80,67 +93,64 @@ impl Cache {
         }
     }
 
+    /// The first sources whose digests follow `after`.
+    pub(super) fn page(&self, after: &Bytes) -> Vec<Bytes> {
+        let cached = self.cached.lock();
+        let rest = cached.sources.range::<Bytes, _>((Excluded(after), Unbounded));
+        rest.take(limits::SENT_SCRIPTS).map(|(_, source)| source.clone()).collect()
+    }
+
     pub(super) fn clear(&self) {
         *self.cached.lock() = Cached::default();
     }
 }
 
-pub(super) struct Library {
-    pub(super) name: Bytes,
-    pub(super) source: Bytes,
-    /// The name, description and flags of each function, by its name in lower case.
-    pub(super) functions: BTreeMap<Vec<u8>, [Output; 3]>,
-}
+impl RespFrontend {
+    /// Keeps the scripts with these digests that any other node has.
+    pub(super) async fn fetch_scripts(&self, digests: Vec<Bytes>) {
+        let digests =
+            digests.into_iter().filter(|it| it.len() == DIGEST_BYTES && self.scripts.source(it).is_none());
+        for digests in Vec::from_iter(digests.take(limits::SCRIPTS)).chunks(limits::SENT_SCRIPTS) {
+            let question = [&[name::SCRIPTS.into()], digests].concat();
+            let answers = self.ask_others(&question, self.live.request_timeout()).await;
+            answers.into_iter().flat_map(strings).for_each(|source| self.scripts.evaluated.insert(&source));
+        }
+    }
 
-impl Library {
-    /// Reads the output of `SHOAL.LIBRARY`.
-    pub(super) fn of(source: &[u8], output: &Output) -> Option<Self> {
-        use Output::{Array, Bulk};
-        let Array(parts) = output else { return None };
-        let [Bulk(name), Array(functions)] = &parts[..] else { return None };
-        let function = |function: &Output| {
-            let Array(parts) = function else { return None };
-            let Bulk(name) = parts.first()? else { return None };
-            Some((name.to_ascii_lowercase(), parts.clone().try_into().ok()?))
+    /// Takes over the loaded scripts of two other nodes, so that they outlive a rolling restart. Then it rests until `shutdown`.
+    pub(crate) async fn inherit_scripts(self: Arc<Self>, shutdown: impl Future<Output = ()>) {
+        let inherit = async {
+            let (mut donors, mut topologies) = (BTreeSet::new(), self.info.topologies());
+            while donors.len() < DONORS && topologies.next().await.is_some() {
+                for peer in self.bus.iter().flat_map(|bus| bus.living_peers()) {
+                    if donors.len() < DONORS
+                        && !donors.contains(&peer)
+                        && self.copy_scripts(&peer).await.is_some()
+                    {
+                        donors.insert(peer);
+                    }
+                }
+            }
+            std::future::pending().await
         };
-        let functions = functions.iter().map(function).collect::<Option<_>>()?;
-        Some(Self { name: name.clone(), source: Bytes::copy_from_slice(source), functions })
-    }
-}
-
-/// Libraries by their names. None is dropped for room, since clients do not load them again.
-#[derive(Default)]
-pub(super) struct Libraries(pub(super) BTreeMap<Bytes, Library>);
-
-/// Why a library is not added.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum Conflict {
-    #[error("ERR Library '{}' already exists", .0.escape_ascii())]
-    Library(Bytes),
-    #[error("ERR Function {} already exists", .0.escape_ascii())]
-    Function(Vec<u8>),
-    #[error("ERR a node keeps at most {} libraries", limits::LIBRARIES)]
-    Full,
-}
-
-impl Libraries {
-    pub(super) fn insert(&mut self, library: Library, may_replace: bool) -> Result<(), Conflict> {
-        match self.0.contains_key(&library.name) {
-            true if !may_replace => return Err(Conflict::Library(library.name)),
-            false if self.0.len() >= limits::LIBRARIES => return Err(Conflict::Full),
-            _ => {}
+        tokio::select! {
+            biased;
+            () = shutdown => {}
+            () = inherit => {}
         }
-        let is_taken = |name: &&Vec<u8>| self.owner(name).is_some_and(|owner| owner.name != library.name);
-        if let Some(name) = library.functions.keys().find(is_taken) {
-            return Err(Conflict::Function(name.clone()));
-        }
-        self.0.insert(library.name.clone(), library);
-        Ok(())
     }
 
-    /// The library of a function, whose name is in lower case.
-    pub(super) fn owner(&self, function: &[u8]) -> Option<&Library> {
-        self.0.values().find(|library| library.functions.contains_key(function))
+    async fn copy_scripts(&self, peer: &NodeId) -> Option<()> {
+        let mut after = Bytes::new();
+        loop {
+            let question = vec![name::LOADED_SCRIPTS.into(), after];
+            let page = self.bus.as_ref()?.ask(peer, question, limits::PUBSUB_PATIENCE).await?;
+            let last = strings(page)
+                .inspect(|source| self.scripts.loaded.insert(source))
+                .fold(None, |_, it| Some(it));
+            let Some(last) = last else { return Some(()) };
+            after = digest(&last).into();
+        }
     }
 }
 
@@ -170,18 +180,5 @@ mod tests {
             ["0", "1", "2", "newest"].map(|source| has(source.as_bytes())),
             [false, false, true, true]
         );
-    }
-
-    #[test]
-    fn a_full_node_replaces_libraries_and_adds_none() {
-        let mut libraries = Libraries::default();
-        let library = |n: usize| Library {
-            name: n.to_string().into(),
-            source: Bytes::new(),
-            functions: BTreeMap::new(),
-        };
-        (0..limits::LIBRARIES).for_each(|n| libraries.insert(library(n), false).unwrap());
-        assert!(matches!(libraries.insert(library(limits::LIBRARIES), true), Err(Conflict::Full)));
-        assert!(libraries.insert(library(0), true).is_ok());
     }
 }

@@ -134,22 +134,36 @@ impl Subscriptions {
         self.table.read().topics[kind as usize].get(name).map_or(0, |topic| topic.subscribers.len())
     }
 
+    /// How many subscriptions a message on a channel of this kind would reach.
+    pub(super) fn receivers(&self, kind: Kind, channel: &[u8]) -> usize {
+        let mut count = 0;
+        self.visit(kind, channel, |topic, _| count += topic.subscribers.len());
+        count
+    }
+
     /// Queues `message` for each subscription that it matches, and counts these.
     pub(super) fn deliver(&self, message: &Message) -> usize {
-        let [channels, patterns, shard_channels] = &self.table.read().topics;
-        let tell = |topic: &Topic, pattern| {
-            topic.subscribers.values().for_each(|news| news.message(message, pattern));
-            topic.subscribers.len()
-        };
-        let exactly =
-            |topics: &BTreeMap<Bytes, Topic>| topics.get(&message.channel).map_or(0, |it| tell(it, None));
-        if message.kind == MessageKind::Sharded {
-            return exactly(shard_channels);
+        let (mut count, is_sharded) = (0, message.kind == MessageKind::Sharded);
+        self.visit(
+            if is_sharded { Kind::ShardChannel } else { Kind::Channel },
+            &message.channel,
+            |topic, pattern| {
+                topic.subscribers.values().for_each(|news| news.message(message, pattern));
+                count += topic.subscribers.len();
+            },
+        );
+        count
+    }
+
+    /// Shows the topics that `channel` matches, a pattern with its name.
+    fn visit(&self, kind: Kind, channel: &[u8], mut visit: impl FnMut(&Topic, Option<&Bytes>)) {
+        let topics = &self.table.read().topics;
+        topics[kind as usize].get(channel).into_iter().for_each(|topic| visit(topic, None));
+        for (name, topic) in topics[Kind::Pattern as usize].iter().take_while(|_| kind == Kind::Channel) {
+            if topic.pattern.as_ref().is_some_and(|pattern| pattern.is_match(channel)) {
+                visit(topic, Some(name));
+            }
         }
-        let matching = patterns
-            .iter()
-            .filter(|(_, topic)| topic.pattern.as_ref().is_some_and(|it| it.is_match(&message.channel)));
-        exactly(channels) + matching.map(|(name, topic)| tell(topic, Some(name))).sum::<usize>()
     }
 }
 

@@ -263,6 +263,9 @@ impl Backend for MapBackend {
         command: Command,
         options: RequestOptions,
     ) -> BoxFuture<'_, Result<Reply, CoordinatorError>> {
+        if matches!(&command, Command::Perform(program, _) if program.keys.is_empty()) {
+            return futures::future::ready(self.run(command)).boxed();
+        }
         let (go, gone) = oneshot::channel();
         self.held.lock().push((command.clone(), options, go));
         async move {

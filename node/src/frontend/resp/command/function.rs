@@ -1,67 +1,71 @@
 //! `FCALL` and `FUNCTION`.
 
-use super::{Context, error::CommandError, is, script, transaction::ask};
+use super::{Context, error::CommandError, is, script};
 use crate::{
     frontend::resp::{
-        RespFrontend, answer::Answer, plan::Plan, request::Request, scripts::Library, writer::Writer,
+        RespFrontend,
+        answer::Answer,
+        libraries::{Conflict, Library},
+        plan::Plan,
+        request::Request,
+        writer::Writer,
     },
     operations::Glob,
 };
 use bytes::Bytes;
-use shoal_proto::types::Program;
+use shoal_proto::types::Output;
 
 /// `FCALL function numkeys key... argument...`, and `FCALL_RO`
 pub(super) fn call(frontend: &RespFrontend, request: &Request) -> Result<Plan, CommandError> {
     let name = request.argument(1).to_ascii_lowercase();
-    let source = frontend.scripts.libraries.lock().owner(&name).map(|library| library.source.clone());
+    let source = frontend.libraries.lock().owner(&name).map(|library| library.source.clone());
     let source = source.ok_or(CommandError::NotOffered("Function not found"))?;
     script::plan(request, [request.shared(0), source, request.shared(1)])
 }
 
-/// `FUNCTION LOAD | LIST | DELETE | FLUSH | KILL`
-pub(super) fn function(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
-    let libraries = &context.frontend.scripts.libraries;
-    match (request.subcommand(), request.len()) {
-        ("LOAD", 3) => load(context, script::source(request, 2)?, false),
-        ("LOAD", 4) if is(request.argument(2), "REPLACE") => load(context, script::source(request, 3)?, true),
+/// `FUNCTION LOAD | DELETE | FLUSH | KILL`
+pub(super) async fn function(frontend: &RespFrontend, request: Request) -> Result<Answer, CommandError> {
+    let done = |changed: Result<(), _>| changed.map_or_else(Answer::Error, |()| Answer::Ok);
+    Ok(match (request.subcommand(), request.len()) {
+        ("LOAD", 3) => load(frontend, script::source(&request, 2)?, false).await,
+        ("LOAD", 4) if is(request.argument(2), "REPLACE") => {
+            load(frontend, script::source(&request, 3)?, true).await
+        }
         ("LOAD", 4) => return Err(CommandError::unrecognized(request.argument(2))),
-        ("LIST", _) => list(context, request)?,
         ("DELETE", 3) => {
-            libraries
-                .lock()
-                .0
-                .remove(request.argument(2))
-                .ok_or(CommandError::NotOffered("Library not found"))?;
-            context.writer.ok();
+            let checked = frontend.libraries.lock().check_delete(request.argument(2));
+            match checked {
+                Ok(()) => done(frontend.change_library(Some(request.shared(2)), None).await),
+                Err(conflict) => refusal(&conflict),
+            }
         }
-        ("FLUSH", _) if script::is_flush(request) => {
-            libraries.lock().0.clear();
-            context.writer.ok();
-        }
+        ("FLUSH", _) if script::is_flush(&request) => done(frontend.change_library(None, None).await),
         ("FLUSH", _) => {
             return Err(CommandError::NotOffered("FUNCTION FLUSH only supports SYNC|ASYNC option"));
         }
         ("KILL", 2) => return Err(CommandError::NotBusy),
-        _ => return Err(CommandError::arity(request)),
+        _ => return Err(CommandError::arity(&request)),
+    })
+}
+
+async fn load(frontend: &RespFrontend, source: Bytes, may_replace: bool) -> Answer {
+    let answer = script::check(frontend, "SHOAL.LIBRARY", &source).await;
+    let library = if let Answer::Output(output) = &answer { Library::of(&source, output) } else { None };
+    let Some(library) = library else { return answer };
+    if let Err(conflict) = frontend.libraries.lock().check_load(&library, may_replace) {
+        return refusal(&conflict);
     }
-    Ok(())
+    let name = library.name.clone();
+    let changed = frontend.change_library(Some(name.clone()), Some(library)).await;
+    changed.map_or_else(Answer::Error, |()| Answer::Output(Output::Bulk(name)))
 }
 
-fn load(context: &mut Context<'_>, source: Bytes, may_replace: bool) {
-    let check = Program { keys: Vec::new(), arguments: vec!["SHOAL.LIBRARY".into(), source.clone()] };
-    ask(context, "FUNCTION", check, move |context, answer| {
-        let Context { frontend, writer, .. } = context;
-        let library = if let Answer::Output(output) = &answer { Library::of(&source, output) } else { None };
-        let Some(library) = library else { return answer.write(writer) };
-        let name = library.name.clone();
-        match frontend.scripts.libraries.lock().insert(library, may_replace) {
-            Ok(()) => writer.bulk(&name),
-            Err(conflict) => writer.error(&conflict.to_string()),
-        }
-    });
+fn refusal(conflict: &Conflict) -> Answer {
+    Answer::Output(Output::Error(conflict.to_string()))
 }
 
-fn list(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
+/// `FUNCTION LIST [LIBRARYNAME pattern] [WITHCODE]`
+pub(super) fn list(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
     let (mut pattern, mut with_code, mut options) = (&b"*"[..], false, request.arguments().skip(2));
     while let Some(option) = options.next() {
         if is(option, "LIBRARYNAME") {
@@ -73,8 +77,9 @@ fn list(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError
             return Err(CommandError::unrecognized(option));
         }
     }
-    let (pattern, libraries) = (Glob::new(pattern), context.frontend.scripts.libraries.lock());
-    let chosen: Vec<_> = libraries.0.values().filter(|library| pattern.is_match(&library.name)).collect();
+    let (pattern, libraries) = (Glob::new(pattern), context.frontend.libraries.lock());
+    let chosen: Vec<_> =
+        libraries.by_name.values().filter(|library| pattern.is_match(&library.name)).collect();
     context.writer.array(chosen.len());
     chosen.iter().for_each(|library| describe(library, with_code, &mut context.writer));
     Ok(())
@@ -87,10 +92,10 @@ fn describe(library: &Library, with_code: bool, writer: &mut Writer<'_>) {
     }
     writer.array(library.functions.len());
     for function in library.functions.values() {
-        writer.map(function.len());
-        for (field, value) in ["name", "description", "flags"].into_iter().zip(function) {
+        writer.map(3);
+        for (field, value) in ["name", "description", "flags"].into_iter().zip(function.fields()) {
             writer.bulk(field.as_bytes());
-            Answer::Output(value.clone()).write(writer);
+            Answer::Output(value).write(writer);
         }
     }
     if with_code {

@@ -2,20 +2,36 @@
 
 use super::{
     Context, Row, acl, atomic, client, cluster, config, connection, consistency, database, diagnosis, dump,
-    error::CommandError, function, hello, introspection, key, keyspace, lease, object, pubsub, script,
+    error::CommandError, find, function, hello, introspection, key, keyspace, lease, object, pubsub, script,
     server, slots, string, transaction,
 };
 use crate::{
-    frontend::resp::{RespFrontend, plan::Plan, request::Request, session::Session},
+    frontend::resp::{RespFrontend, answer::Answer, plan::Plan, request::Request, session::Session},
     operations::ConfigChange,
 };
 use shoal_commands::table::{
     Handler, Plain, Route,
     Subscription::{Channel, Pattern, ShardChannel},
 };
-use shoal_proto::types::{MessageKind, UnixMillis};
+use shoal_proto::types::{Keyspace, MessageKind, UnixMillis};
+use std::pin::Pin;
 
 pub(in crate::frontend::resp) type LocalHandler = fn(&mut Context<'_>, &Request) -> Result<(), CommandError>;
+
+/// Answers a request for which other nodes must be asked.
+pub(in crate::frontend::resp) type AsyncHandler =
+    for<'a> fn(
+        &'a RespFrontend,
+        Request,
+        Caller,
+    ) -> Pin<Box<dyn Future<Output = Result<Answer, CommandError>> + Send + 'a>>;
+
+/// What an [`AsyncHandler`] knows of its connection.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::frontend::resp) struct Caller {
+    pub(in crate::frontend::resp) keyspace: Keyspace,
+    pub(in crate::frontend::resp) is_in_transaction: bool,
+}
 
 /// The outcome of a handler.
 pub(super) enum Handled {
@@ -25,6 +41,8 @@ pub(super) enum Handled {
     Placed(Plan),
     /// The connection replies at the request's turn.
     Local(LocalHandler),
+    /// The same, with the help of other nodes.
+    Async(AsyncHandler),
     /// The cluster must agree on this.
     ChangeUsers(ConfigChange),
 }
@@ -86,7 +104,7 @@ fn node(
     session: &Session,
     request: &Request,
 ) -> Result<Handled, CommandError> {
-    use Handled::{ChangeUsers, Local, Placed, Plan};
+    use Handled::{Async, ChangeUsers, Local, Placed, Plan};
     Ok(match handler {
         Handler::Accept => Local(cluster::accepted),
         Handler::Acl => Local(acl::acl),
@@ -98,6 +116,9 @@ fn node(
         Handler::Config => Local(config::config),
         Handler::Copy => Placed(database::copy(frontend, session, request)?),
         Handler::CountKeysInSlot => Plan(cluster::count_keys(request)?),
+        Handler::DbSize if session.is_single_slot && !slots::is_cluster_client(session) => {
+            Plan(atomic::perform(find(request)?, request)?)
+        }
         Handler::DbSize => slots::dbsize(frontend, session).map_or(Local(server::dbsize), Plan),
         // It begins before its turn, and then waits for the end of its pause like any other command.
         Handler::Debug => diagnosis::debug(frontend, request).map(|()| Local(cluster::accepted))?,
@@ -111,7 +132,8 @@ fn node(
         Handler::FlushAll => Plan(keyspace::flush_all(request)?),
         Handler::FlushDb => Plan(keyspace::flush_database(request)?),
         Handler::Frequency => Plan(object::frequency(request)?),
-        Handler::Function => Local(function::function),
+        Handler::Function if request.subcommand() == "LIST" => Local(function::list),
+        Handler::Function => Async(|f, r, _| Box::pin(function::function(f, r))),
         Handler::Hello => Local(hello::hello),
         Handler::HotKeys => Local(diagnosis::hot_keys),
         Handler::Info => Local(server::info),
@@ -126,7 +148,16 @@ fn node(
         Handler::Multi => Local(transaction::multi),
         Handler::Outcome => Local(consistency::outcome),
         Handler::Ping => Local(connection::ping),
-        Handler::PubSub => Local(pubsub::pubsub),
+        Handler::PubSub if pubsub::counts_cluster(frontend, session) => {
+            Async(|f, r, _| Box::pin(pubsub::describe_cluster(f, r)))
+        }
+        Handler::PubSub => Local(pubsub::describe_node),
+        Handler::SPublish if pubsub::counts_cluster(frontend, session) => {
+            Async(|f, r, _| Box::pin(pubsub::publish_counted(f, r, MessageKind::Sharded)))
+        }
+        Handler::Publish if pubsub::counts_cluster(frontend, session) => {
+            Async(|f, r, _| Box::pin(pubsub::publish_counted(f, r, MessageKind::Plain)))
+        }
         Handler::SPublish => Local(|c, r| pubsub::publish(c, r, MessageKind::Sharded)),
         Handler::Publish => Local(|c, r| pubsub::publish(c, r, MessageKind::Plain)),
         Handler::Quit => Local(connection::quit),
@@ -136,7 +167,7 @@ fn node(
         Handler::Reset => Local(connection::reset),
         Handler::Role => Local(server::role),
         Handler::Scan => Placed(slots::scan(frontend, session, request)?),
-        Handler::Script => Local(script::script),
+        Handler::Script => Async(|f, r, _| Box::pin(script::script(f, r))),
         Handler::Select => Local(database::select),
         Handler::SetUser => ChangeUsers(acl::set_user(&frontend.gate.auth, request)?),
         Handler::SlotStats => Plan(slots::stats(&*frontend.info, request)?),
@@ -149,6 +180,7 @@ fn node(
         Handler::Unsubscribe(Pattern) => Local(|c, r| pubsub::unsubscribe(c, r, Pattern)),
         Handler::Unsubscribe(ShardChannel) => Local(|c, r| pubsub::unsubscribe(c, r, ShardChannel)),
         Handler::Unwatch => Local(transaction::unwatch),
+        Handler::Wait => Async(|f, r, caller| Box::pin(server::wait(f, r, caller))),
         Handler::Watch => Local(transaction::watch),
     })
 }

@@ -33,6 +33,7 @@ mod transaction;
 pub(super) use admission::charge;
 pub(super) use cluster::told_ranges;
 pub(super) use error::CommandError;
+pub(super) use handlers::{AsyncHandler, Caller};
 pub(super) use pubsub::{check_subscribed, is_subscription};
 pub(super) use transaction::{prepare_asking, prepare_within, read_at_quorum, tell_output};
 
@@ -65,6 +66,12 @@ pub(super) enum Prepared {
     ChangeUsers(Box<ConfigChange>),
     /// Let the connection answer, once everything before it has been.
     Local(LocalHandler, Request),
+    /// The same, with the help of other nodes.
+    Async(AsyncHandler, Request),
+    /// Ask the other nodes for the script of this request, once everything before it has been answered.
+    Lacking(Request),
+    /// Prepare this request, for whose script they have been asked.
+    Fetched(Request),
     /// Answer this error, once everything before it has been.
     Refused(CommandError),
 }
@@ -114,6 +121,7 @@ fn try_prepare(
                 plan
             }
             Handled::Local(reply) => return Ok(Prepared::Local(reply, request)),
+            Handled::Async(reply) => return Ok(Prepared::Async(reply, request)),
             Handled::ChangeUsers(change) => return Ok(Prepared::ChangeUsers(Box::new(change))),
         },
     };

@@ -1,17 +1,25 @@
-//! Publish and subscribe. As in Redis Cluster, messages reach every node, and counts cover this node only.
+//! Publish and subscribe. Messages reach every node. Counts cover this node as in Redis Cluster, or the whole cluster.
 
-use super::{Context, error::CommandError, find};
+use super::{Context, error::CommandError, find, slots::is_cluster_client};
 use crate::{
     frontend::resp::{
+        RespFrontend,
+        answer::Answer,
+        questions::{self, name},
         request::Request,
+        session::Session,
         subscriptions::Kind::{self, Channel, Pattern, ShardChannel},
         transaction::Phase,
     },
     limits,
-    operations::Glob,
 };
+use bytes::Bytes;
 use shoal_commands::table::flags::{FOR_SUBSCRIBERS, PUBSUB};
-use shoal_proto::types::MessageKind;
+use shoal_proto::types::{MessageKind, Output};
+use std::collections::BTreeSet;
+
+/// A publisher waits for a silent node for one part in so many of the request timeout.
+const PATIENCE: u32 = 4;
 
 /// Refuses a request whose answer a subscriber in RESP2 could not tell from a message.
 #[cold]
@@ -33,6 +41,31 @@ pub(super) fn publish(
     let message = shoal_commands::pubsub::message(kind, request.argument(1), request.argument(2))?;
     context.writer.integer(context.frontend.publish(&message) as i64);
     Ok(())
+}
+
+/// Whether counts cover the whole cluster. A cluster client adds up those of all nodes.
+pub(super) fn counts_cluster(frontend: &RespFrontend, session: &Session) -> bool {
+    (session.is_single_slot || frontend.live.cluster_pubsub())
+        && !is_cluster_client(session)
+        && !session.reads_replicas
+}
+
+/// Each node counts before it gets the message, upon which a subscriber may leave.
+pub(super) async fn publish_counted(
+    frontend: &RespFrontend,
+    request: Request,
+    kind: MessageKind,
+) -> Result<Answer, CommandError> {
+    let message = shoal_commands::pubsub::message(kind, request.argument(1), request.argument(2))?;
+    let kind = if kind == MessageKind::Sharded { ShardChannel } else { Channel };
+    let question = questions::about(name::RECEIVERS, kind, [message.channel.clone()]);
+    let others = frontend.ask_others(&question, frontend.live.request_timeout() / PATIENCE);
+    let here = frontend.publish(&message) as i64;
+    Ok(Answer::Integer(here + others.await.iter().map(count).sum::<i64>()))
+}
+
+fn count(answer: &Output) -> i64 {
+    if let Output::Integer(count) = answer { *count } else { 0 }
 }
 
 pub(super) fn subscribe(
@@ -91,32 +124,55 @@ fn confirm(
     writer.integer(if kind == ShardChannel { shard_channels } else { channels + patterns } as i64);
 }
 
-pub(super) fn pubsub(
-    Context { frontend, writer, .. }: &mut Context<'_>,
-    request: &Request,
-) -> Result<(), CommandError> {
+/// `PUBSUB` about this node
+pub(super) fn describe_node(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
+    let answer = context.frontend.ask_here(&question(request)?);
+    Answer::Output(merge(request, vec![answer])).write(&mut context.writer);
+    Ok(())
+}
+
+/// `PUBSUB` about all nodes that answer
+pub(super) async fn describe_cluster(
+    frontend: &RespFrontend,
+    request: Request,
+) -> Result<Answer, CommandError> {
+    let question = question(&request)?;
+    if question.iter().map(|part| part.len() + size_of::<Bytes>()).sum::<usize>() > limits::ATOMIC_BYTES {
+        return Err(CommandError::NotOffered("the channels exceed 9 MiB: ask for fewer"));
+    }
+    Ok(Answer::Output(merge(&request, frontend.ask_all(&question).await)))
+}
+
+fn question(request: &Request) -> Result<Vec<Bytes>, CommandError> {
     let sub = request.subcommand();
     let kind = if sub.starts_with("SHARD") { ShardChannel } else { Channel };
-    match (sub.trim_start_matches("SHARD"), request.len()) {
+    Ok(match (sub.trim_start_matches("SHARD"), request.len()) {
         ("CHANNELS", 3) if request.argument(2).len() > limits::SCAN_PATTERN_BYTES => {
             return Err(CommandError::NotOffered("the pattern exceeds 1024 bytes"));
         }
-        ("CHANNELS", 2 | 3) => {
-            let (mut names, pattern) =
-                (frontend.subscriptions.names(kind), request.arguments().nth(2).map(Glob::new));
-            names.retain(|name| pattern.as_ref().is_none_or(|pattern| pattern.is_match(name)));
-            writer.array(names.len());
-            names.iter().for_each(|name| writer.bulk(name));
-        }
-        ("NUMSUB", len) => {
-            writer.array(2 * (len - 2));
-            for name in request.arguments().skip(2) {
-                writer.bulk(name);
-                writer.integer(frontend.subscriptions.subscribers(kind, name) as i64);
-            }
-        }
-        ("NUMPAT", 2) => writer.integer(frontend.subscriptions.count(Pattern) as i64),
+        ("CHANNELS", 3) => questions::about(name::TOPICS, kind, [request.shared(2)]),
+        ("CHANNELS", 2) => questions::about(name::TOPICS, kind, ["*".into()]),
+        ("NUMPAT", 2) => questions::about(name::TOPICS, Pattern, ["*".into()]),
+        ("NUMSUB", len) => questions::about(name::SUBSCRIBERS, kind, (2..len).map(|at| request.shared(at))),
         _ => return Err(CommandError::arity(request)),
+    })
+}
+
+/// The reply that the answers of some nodes make.
+fn merge(request: &Request, answers: Vec<Output>) -> Output {
+    if let Some(error) = answers.iter().find(|answer| matches!(answer, Output::Error(_))) {
+        return error.clone();
     }
-    Ok(())
+    if request.subcommand().ends_with("NUMSUB") {
+        let answers = Vec::from_iter(answers.into_iter().map(questions::parts));
+        let sum = |at: usize| answers.iter().filter_map(|counts| counts.get(at - 2)).map(count).sum();
+        let pairs =
+            (2..request.len()).flat_map(|at| [Output::Bulk(request.shared(at)), Output::Integer(sum(at))]);
+        return Output::Array(pairs.collect());
+    }
+    let names = BTreeSet::from_iter(answers.into_iter().flat_map(questions::strings));
+    match request.subcommand() {
+        "NUMPAT" => Output::Integer(names.len() as i64),
+        _ => Output::Array(names.into_iter().map(Output::Bulk).collect()),
+    }
 }

@@ -1,10 +1,11 @@
 //! `EVAL`, `EVALSHA` and `SCRIPT`.
 
-use super::{Context, atomic, error::CommandError, is, number::integer, transaction::ask};
+use super::{atomic, error::CommandError, is, number::integer};
 use crate::{
+    coordinator::RequestOptions,
     frontend::{
-        Command,
-        resp::{RespFrontend, answer::Answer, plan::Plan, request::Request},
+        Command, Reply,
+        resp::{RespFrontend, answer::Answer, plan::Plan, questions::name, request::Request},
     },
     limits,
 };
@@ -51,28 +52,29 @@ pub(super) fn source(request: &Request, place: usize) -> Result<Bytes, CommandEr
 }
 
 /// `SCRIPT LOAD | EXISTS | FLUSH | KILL`
-pub(super) fn script(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
-    let Context { frontend, writer, .. } = context;
+pub(super) async fn script(frontend: &RespFrontend, request: Request) -> Result<Answer, CommandError> {
     match (request.subcommand(), request.len()) {
-        ("LOAD", 3) => load(context, source(request, 2)?),
-        ("EXISTS", 3..) => {
-            writer.array(request.len() - 2);
-            for digest in request.arguments().skip(2) {
-                writer.integer(frontend.scripts.source(digest).is_some().into());
+        ("LOAD", 3) => {
+            let source = source(&request, 2)?;
+            let answer = check(frontend, "SHOAL.COMPILE", &source).await;
+            if matches!(answer, Answer::Output(Output::Bulk(_))) {
+                frontend.ask_all(&[name::KEEP_SCRIPT.into(), source]).await;
             }
+            Ok(answer)
         }
-        ("FLUSH", _) if is_flush(request) => {
-            frontend.scripts.loaded.clear();
-            frontend.scripts.evaluated.clear();
-            writer.ok();
+        ("EXISTS", 3..) => {
+            frontend.fetch_scripts(request.to_vec().split_off(2)).await;
+            let exists = |digest| Output::Integer(frontend.scripts.source(digest).is_some().into());
+            Ok(Answer::Output(Output::Array(request.arguments().skip(2).map(exists).collect())))
         }
-        ("FLUSH", _) => {
-            return Err(CommandError::NotOffered("SCRIPT FLUSH only support SYNC|ASYNC option"));
+        ("FLUSH", _) if is_flush(&request) => {
+            frontend.ask_all(&[name::FLUSH_SCRIPTS.into()]).await;
+            Ok(Answer::Ok)
         }
-        ("KILL", 2) => return Err(CommandError::NotBusy),
-        _ => return Err(CommandError::arity(request)),
+        ("FLUSH", _) => Err(CommandError::NotOffered("SCRIPT FLUSH only support SYNC|ASYNC option")),
+        ("KILL", 2) => Err(CommandError::NotBusy),
+        _ => Err(CommandError::arity(&request)),
     }
-    Ok(())
 }
 
 /// Whether at most `ASYNC` or `SYNC` follows `FLUSH`.
@@ -80,13 +82,12 @@ pub(super) fn is_flush(request: &Request) -> bool {
     request.len() <= 3 && request.arguments().skip(2).all(|mode| is(mode, "ASYNC") || is(mode, "SYNC"))
 }
 
-/// A program compiles the script, since that may take too long for a thread that serves clients.
-fn load(context: &mut Context<'_>, source: Bytes) {
-    let check = Program { keys: Vec::new(), arguments: vec!["SHOAL.COMPILE".into(), source.clone()] };
-    ask(context, "SCRIPT", check, move |context, answer| {
-        if matches!(answer, Answer::Output(Output::Bulk(_))) {
-            context.frontend.scripts.loaded.insert(&source);
-        }
-        answer.write(&mut context.writer);
-    });
+/// Has the program `command` compile `source`, since that may take too long for a thread that serves clients.
+pub(super) async fn check(frontend: &RespFrontend, command: &'static str, source: &Bytes) -> Answer {
+    let program = Arc::new(Program { keys: Vec::new(), arguments: vec![command.into(), source.clone()] });
+    match frontend.backend.execute(Command::Perform(program, None), RequestOptions::default()).await {
+        Ok(Reply::Performed(output)) => Answer::Output(output),
+        Ok(_) => Answer::NULL,
+        Err(error) => Answer::Error(error),
+    }
 }

@@ -1,13 +1,14 @@
 //! Commands about the node.
 
-use super::{Context, error::CommandError, is, slots};
+use super::{Caller, Context, error::CommandError, is, number::integer, slots};
 use crate::{
     admin::{ClusterStatus, NodeStats},
-    frontend::resp::{RespFrontend, request::Request, subscriptions::Kind},
+    frontend::resp::{RespFrontend, answer::Answer, request::Request, subscriptions::Kind},
+    limits,
 };
 use shoal_commands::REDIS_VERSION;
 use shoal_proto::types::{DATABASES, Database, KeyspaceSize};
-use std::fmt::Write as _;
+use std::{fmt::Write as _, time::Duration};
 
 /// `DBSIZE`
 pub(super) fn dbsize(context: &mut Context<'_>, _: &Request) -> Result<(), CommandError> {
@@ -23,6 +24,24 @@ pub(super) fn role(context: &mut Context<'_>, _: &Request) -> Result<(), Command
     context.writer.integer(0);
     context.writer.array(0);
     Ok(())
+}
+
+/// `WAIT numreplicas timeout`. Within a transaction it counts once.
+pub(super) async fn wait(
+    frontend: &RespFrontend,
+    request: Request,
+    caller: Caller,
+) -> Result<Answer, CommandError> {
+    let (wanted, millis) = (integer(request.argument(1))?, integer(request.argument(2))?);
+    let patience = match u64::try_from(millis).map_err(|_| CommandError::NotOffered("timeout is negative"))? {
+        _ if caller.is_in_transaction => Duration::ZERO,
+        0 => limits::REQUEST_TIMEOUT,
+        millis => Duration::from_millis(millis).min(limits::REQUEST_TIMEOUT),
+    };
+    let Some(dispatcher) = frontend.backend.dispatcher() else { return Ok(Answer::Integer(0)) };
+    let copies =
+        dispatcher.coordinator.await_copies(caller.keyspace, wanted.try_into().unwrap_or(0), patience);
+    Ok(Answer::Integer(copies.await as i64))
 }
 
 /// `INFO [section...]`
@@ -118,6 +137,7 @@ fn memory_lines(Facts { frontend, stats, .. }: &Facts<'_>) -> Lines {
         ("maxmemory", stats.max_bytes.to_string()),
         ("maxmemory_human", human(stats.max_bytes)),
         ("maxmemory_policy", frontend.live.redis_policy().into()),
+        ("number_of_cached_scripts", frontend.scripts.count().to_string()),
     ];
     if let Some(values) = frontend.info.value_bytes() {
         lines.push(("used_memory_dataset", values.to_string()));

@@ -31,12 +31,15 @@ impl Connection<'_> {
                         && !self.pipeline.continues_run(plan)
                 }
                 Prepared::Blocking(_) => true,
-                Prepared::Local(_, request) => {
+                Prepared::Local(_, request) | Prepared::Async(_, request) => {
                     !matches!(self.session.transaction, Phase::Queueing(_))
                         && request.has(PUBSUB)
                         && request.has(MAY_WRITE)
                 }
-                Prepared::ChangeUsers(_) | Prepared::Refused(_) => false,
+                Prepared::ChangeUsers(_)
+                | Prepared::Lacking(_)
+                | Prepared::Fetched(_)
+                | Prepared::Refused(_) => false,
             };
         if !is_held_back || !self.pipeline.is_empty() {
             return is_held_back;

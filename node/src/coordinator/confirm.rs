@@ -1,0 +1,90 @@
+//! Counts the owners that hold all earlier writes, for `WAIT`.
+//!
+//! A write leaves its coordinator, and an edit its leader. So every living member asks each other one a question, which follows all
+//! that it has sent. A member holds everything if it answers them all, none keeps a hint for it, and it has nothing left to rebuild.
+
+use super::{Coordinator, RequestOptions, order_patience};
+use crate::replica::{CONFIRM, Confirms};
+use futures::{
+    FutureExt as _,
+    future::{BoxFuture, join_all},
+};
+use shoal_membership::{ClusterView, ring};
+use shoal_proto::types::{Keyspace, NodeId, Output, Vnode};
+use std::{sync::Arc, time::Duration};
+use tokio::time::{Instant, sleep};
+
+/// The pause between two counts.
+const PAUSE: Duration = Duration::from_millis(20);
+
+impl Coordinator {
+    /// How many owners beside one hold the earlier writes of `keyspace`, in the vnode that has the fewest. It counts again until they are
+    /// `wanted`, or all, or `patience` is over.
+    pub(crate) async fn await_copies(&self, keyspace: Keyspace, wanted: usize, patience: Duration) -> usize {
+        let deadline = Instant::now() + patience;
+        loop {
+            let view = self.cluster.view();
+            let Some(table) = view.record().map(|record| record.table()) else { return 0 };
+            let holders = self.holders(&view).await;
+            let count = |vnode| view.owners(vnode).iter().filter(|owner| holders.contains(owner)).count();
+            let owners = match view.single_slot(keyspace) {
+                Some(slot) => count(ring::vnode_of_slot(slot, table.vnodes())),
+                None => (0..table.vnodes()).map(Vnode).map(count).min().unwrap_or(0),
+            };
+            if owners > wanted || owners == table.replicas() || Instant::now() + PAUSE > deadline {
+                return owners.saturating_sub(1);
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// The members that hold what any living member has sent.
+    async fn holders(&self, view: &ClusterView) -> Vec<u16> {
+        let patience = 2 * self.confirmation_patience();
+        let asked = others(view).map(|node| self.replicas.peers.ask(node, vec![CONFIRM.into()], patience));
+        let (mut lists, own) = futures::join!(join_all(Vec::from_iter(asked)), self.confirmed());
+        lists.push(Some(own));
+        let holds = |member: &u16| {
+            let node = &view.member(*member).node_id;
+            let name = Output::Bulk(node.as_str().to_owned().into());
+            view.nodes().get(node).is_some_and(|node| node.ready)
+                && lists
+                    .iter()
+                    .flatten()
+                    .all(|list| matches!(list, Output::Array(all) if all.contains(&name)))
+        };
+        view.living().into_iter().filter(holds).collect()
+    }
+
+    /// The names of this node and of the members that hold all that it has sent.
+    async fn confirmed(&self) -> Output {
+        if let Some(answered) = self.await_writes() {
+            answered.await;
+        }
+        let (view, patience) = (self.cluster.view(), self.confirmation_patience());
+        let asked = others(&view).map(|node| {
+            let answer = self.replicas.peers.ask(node, Vec::new(), patience);
+            answer.map(move |answer| answer.filter(|_| !self.hints.has_any(node)).map(|_| node))
+        });
+        let names = join_all(Vec::from_iter(asked)).await.into_iter().flatten().chain([view.me()]);
+        Output::Array(names.map(|node| Output::Bulk(node.as_str().to_owned().into())).collect())
+    }
+
+    fn confirmation_patience(&self) -> Duration {
+        order_patience(self.patience(&RequestOptions::default()))
+    }
+}
+
+impl Confirms for Coordinator {
+    fn confirm(self: Arc<Self>) -> BoxFuture<'static, Output> {
+        async move { self.confirmed().await }.boxed()
+    }
+}
+
+/// The living members beside this node.
+fn others(view: &ClusterView) -> impl Iterator<Item = &NodeId> {
+    view.members()
+        .iter()
+        .filter(|member| member.live && member.node_id != *view.me())
+        .map(|member| &member.node_id)
+}
