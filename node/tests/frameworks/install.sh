@@ -82,7 +82,9 @@ for suite; do
         locks | replays) once requirements quick ;;
         symfony) once debian_source symfony ;&
         laravel) once php ;;
-        javascript | next) once javascript ;;
+        javascript | next | bullmq) once javascript ;;
+        celery | rq) once requirements quick; once requirements queues ;;
+        sidekiq) once debian ruby ruby-sidekiq ;;
         rails) once rails ;;
     esac
 done

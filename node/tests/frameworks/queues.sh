@@ -1,0 +1,106 @@
+#!/usr/bin/env bash
+# Runs job queues, unchanged, on a single-slot database of three real nodes, and fails if a job is lost.
+#
+#   queues.sh [--quick | QUEUE...]      celery, rq, bullmq, sidekiq; --quick is bullmq
+#
+# JOBS       jobs for each queue; 200 by default
+# KILL       nodes that get SIGKILL in turn and come back empty, such as "1 2 0". Programs connect to node 0.
+# SHOAL      the command; without it, it is built
+# REFERENCE  a redis-server or valkey-server that takes the place of the cluster
+#
+# Without KILL a job must also run only once. Libraries and logs are below target/frameworks.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
+readonly HERE=$PWD/node/tests/frameworks OUT=$PWD/target/frameworks
+readonly NODES=3 ZONES=(default) MEMORY=256MiB FIRST=26000 JOBS=${JOBS:-200}
+# How many seconds may pass without a finished job. Celery looks for unacknowledged ones every 100 s.
+readonly PATIENCE=150
+
+case ${1:-} in
+    --quick) queues=(bullmq) ;;
+    '') queues=(celery rq bullmq sidekiq) ;;
+    *) queues=("$@") ;;
+esac
+read -ra victims <<<"${KILL:-}"
+
+if [[ -z ${HAS_OWN_NETWORK:-} ]]; then
+    "$HERE/install.sh" "${queues[@]}"
+    if [[ -z ${SHOAL:-}${REFERENCE:-} ]]; then CARGO_TARGET_DIR=target cargo build --locked --bin shoal; fi
+    if unshare -n true 2>/dev/null; then way=-n; else way=-rn; fi
+    HAS_OWN_NETWORK=1 SHOAL=${SHOAL:-target/debug/shoal} exec unshare "$way" "$HERE/queues.sh" "$@"
+fi
+ip link set lo up
+source benches/lib/cluster.sh
+export URL=redis://127.0.0.1:$FIRST DONE=$WORK/done NODE_PATH=$OUT/node_modules PYTHONPYCACHEPREFIX=$OUT/bytecode
+
+serve() {
+    # On a busy machine a debug build needs more than the default. A dead leader costs a quarter of it.
+    start_node "$1" --single-slot-databases 0 --eviction-policy volatile-lru --request-timeout 10s
+}
+
+program() {
+    case $1 in
+        celery | rq) "$OUT/venv/bin/python" "$HERE/queues/$1_app.py" "${@:2}" ;;
+        bullmq) node "$HERE/queues/$1_app.js" "${@:2}" ;;
+        sidekiq) ruby "$HERE/queues/$1_app.rb" "${@:2}" ;;
+        *) fail "there is no queue $1" ;;
+    esac &>>"$OUT/$1.log" </dev/null
+}
+
+finished() {
+    sort -u "$DONE" | wc -l
+}
+
+# Waits until so many jobs have finished, or none does any more.
+await() {
+    local count last=-1 since
+    while count=$(finished) && ((count < $1)); do
+        if ((count > last)); then last=$count since=$SECONDS; fi
+        if ((SECONDS - since > PATIENCE)); then return 1; fi
+        sleep 0.2
+    done
+}
+
+# The processor time of the servers in hundredths of a second.
+ticks() {
+    local pid
+    for pid in "${started[@]:0:servers}"; do cat "/proc/$pid/stat"; done | awk '{ sum += $14 + $15 } END { print sum }'
+}
+
+run() {
+    local name=$1 turn=0 victim began before worker producer runs
+    redis-cli -p "$FIRST" FLUSHALL >/dev/null
+    truncate -s 0 "$DONE" "$OUT/$name.log"
+    program "$name" work &
+    worker=$!
+    program "$name" produce "$JOBS" &
+    producer=$!
+    started[servers]=$worker started[servers + 1]=$producer
+    await 1 || fail "$name runs no job: $(tail -n 20 "$OUT/$name.log")"
+    began=$(date +%s%3N) before=$(ticks)
+    for victim in "${victims[@]}"; do
+        await $((JOBS * ++turn / (${#victims[@]} + 1))) || break
+        end "${started[victim]}"
+        sleep 1
+        serve "$victim"
+        ready "$victim"
+    done
+    await "$JOBS" || fail "$name has run $(finished) of $JOBS jobs: $(tail -n 20 "$OUT/$name.log")"
+    runs=$(wc -l <"$DONE")
+    printf '%-8s %d jobs in %d runs, %d a second' "$name" "$JOBS" "$runs" $((1000 * JOBS / ($(date +%s%3N) - began + 1)))
+    if [[ -z ${KILL:-} ]]; then echo ", servers $((10 * ($(ticks) - before))) ms"; else echo; fi
+    wait "$producer" || fail "the producer of $name has failed: $(tail -n 20 "$OUT/$name.log")"
+    [[ -n ${KILL:-} || $runs -eq $JOBS ]] || fail "$name has run jobs twice"
+    end "$worker"
+}
+
+if [[ -n ${REFERENCE:-} ]]; then
+    "$REFERENCE" --port "$FIRST" --save '' &>/dev/null &
+    started=($!) servers=1
+    until redis-cli -p "$FIRST" PING &>/dev/null; do sleep 0.1; done
+else
+    servers=$NODES
+    for ((i = 0; i < NODES; i++)); do serve "$i"; done
+    for ((i = 0; i < NODES; i++)); do ready "$i"; done
+fi
+for name in "${queues[@]}"; do run "$name"; done

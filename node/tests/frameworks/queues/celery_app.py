@@ -1,0 +1,24 @@
+"""celery_app.py work | produce COUNT: Celery with Redis as its broker and its store of results."""
+
+import os
+import sys
+
+from celery import Celery
+from common import URL, finish, persist
+
+app = Celery("celery_app", broker=URL, backend=URL)
+app.conf.update(
+    task_acks_late=True,
+    broker_transport_options={"visibility_timeout": 10},
+    broker_connection_max_retries=None,
+    result_backend_always_retry=True,
+)
+task = app.task(name="finish")(finish)
+
+if __name__ == "__main__" and sys.argv[1] == "work":
+    os.environ["C_FORCE_ROOT"] = "true"
+    app.worker_main(["worker", "--concurrency", "2", "--without-mingle", "--without-gossip"])
+elif __name__ == "__main__":
+    for number in range(int(sys.argv[2])):
+        result = persist(task.delay, number)
+    assert result.get(timeout=600) == number
