@@ -6,6 +6,9 @@ import time
 from collections.abc import Callable
 from typing import Any
 
+from kombu.exceptions import OperationalError
+from redis import RedisError
+
 URL = os.environ["URL"]
 
 
@@ -21,6 +24,6 @@ def persist(enqueue: Callable[..., Any], *arguments: object) -> Any:
     while True:
         try:
             return enqueue(*arguments)
-        except Exception as error:
+        except (RedisError, OperationalError) as error:
             print(error, file=sys.stderr)
             time.sleep(0.1)
