@@ -19,10 +19,16 @@ use shoal_membership::{
 };
 use shoal_proto::{
     convert::DecodeError,
-    types::{Cause, EditBallot, RebuildState, SnapshotHead, SnapshotPage, Tag, UnixMillis, Vnode, WriterId},
-    wire::snapshot::v1 as wire,
+    types::{
+        Cause, EditBallot, Promise, RebuildState, SnapshotHead, SnapshotPage, Tag, UnixMillis, Vnode,
+        WriterId,
+    },
+    wire::{replica::v1 as replica, snapshot::v1 as wire},
 };
-use std::io::{self, BufReader, Read, Write};
+use std::{
+    collections::BTreeMap,
+    io::{self, BufReader, Read, Write},
+};
 use xxhash_rust::xxh3::Xxh3Default;
 
 /// A snapshot that cannot be used. The node starts empty then.
@@ -48,10 +54,19 @@ pub(crate) enum SnapshotError {
     Memory,
 }
 
+/// A field that follows those of a page. The page's type is released, and older releases skip the field.
+#[derive(Message)]
+struct Appendix {
+    /// What the owner would tell a rebuild of the vnode's last transaction.
+    #[prost(message, optional, tag = "100")]
+    transaction: Option<replica::Promise>,
+}
+
 /// What a node takes up with the memory it has taken back.
 pub(crate) struct Resumed {
     head: SnapshotHead,
     vnodes: Vec<(Vnode, RebuildState)>,
+    transactions: BTreeMap<Vnode, Promise>,
     /// How many entries there were.
     pub(crate) entries: u64,
 }
@@ -61,7 +76,7 @@ pub(crate) fn save(replica: &LocalReplica, file: &dyn SnapshotFile) -> io::Resul
     let mut checksum = 0;
     file.write(&mut |file| {
         let mut out = Hashed { inner: file, hash: Xxh3Default::new() };
-        write(&mut out, &wire::Head::from(head(replica)))?;
+        write(&mut out, &wire::Head::from(head(replica)).encode_to_vec())?;
         for vnode in replica.cluster.view().held_vnodes() {
             if replica.vnodes.trust(vnode) != Trust::Starting {
                 save_vnode(replica, vnode, &mut out)?;
@@ -84,13 +99,15 @@ fn head(replica: &LocalReplica) -> SnapshotHead {
 fn save_vnode(replica: &LocalReplica, vnode: Vnode, out: &mut impl Write) -> io::Result<()> {
     let state = replica.rebuild_state(vnode);
     let released = state.regions.as_ref().map_or(state.settled, |marks| marks.released.min(state.settled));
-    let mut page = SnapshotPage { vnode, state: Some(state), entries: Vec::new(), ghosts: Vec::new() };
+    let page = SnapshotPage { vnode, state: Some(state), entries: Vec::new(), ghosts: Vec::new() };
+    let appendix = Appendix { transaction: Some(replica.save_transaction(vnode).into()) };
+    write(out, &[wire::Page::from(page).encode_to_vec(), appendix.encode_to_vec()].concat())?;
+    let page = SnapshotPage { vnode, state: None, entries: Vec::new(), ghosts: Vec::new() };
     let mut after = None;
     loop {
         let (entries, next) =
             replica.store.scan(vnode, after, limits::REBUILD_PAGE_BYTES as usize, replica.now());
-        write(out, &wire::Page::from(SnapshotPage { entries, ..page }))?;
-        page = SnapshotPage { vnode, state: None, entries: Vec::new(), ghosts: Vec::new() };
+        write(out, &wire::Page::from(SnapshotPage { entries, ..page.clone() }).encode_to_vec())?;
         after = next;
         if after.is_none() {
             break;
@@ -102,7 +119,7 @@ fn save_vnode(replica: &LocalReplica, vnode: Vnode, out: &mut impl Write) -> io:
             replica.store.list(vnode, released, through, after, limits::ROUND_PAGE, replica.now());
         let ghosts = listed.into_iter().filter(|listed| listed.ghost).collect::<Vec<_>>();
         if !ghosts.is_empty() {
-            write(out, &wire::Page::from(SnapshotPage { ghosts, ..page.clone() }))?;
+            write(out, &wire::Page::from(SnapshotPage { ghosts, ..page.clone() }).encode_to_vec())?;
         }
         after = next;
         if after.is_none() {
@@ -125,14 +142,19 @@ pub(crate) fn load(
         return Err(SnapshotError::Damaged);
     }
     let mut file = BufReader::with_capacity(1 << 20, open()?);
-    let head = SnapshotHead::try_from(read::<wire::Head>(&mut file)?.ok_or(SnapshotError::Damaged)?)?;
+    let head =
+        SnapshotHead::try_from(wire::Head::decode(&*read(&mut file)?.ok_or(SnapshotError::Damaged)?)?)?;
     let now_ms = i128::from(clock.wall().0) - i128::from(head.wall_ahead_us / 1_000);
     if now_ms < i128::from(head.at.0) {
         return Err(SnapshotError::Clock);
     }
-    let mut resumed = Resumed { head, vnodes: Vec::new(), entries: 0 };
-    while let Some(page) = read::<wire::Page>(&mut file)? {
-        resumed.take(page.try_into()?, store)?;
+    let mut resumed = Resumed { head, vnodes: Vec::new(), transactions: BTreeMap::new(), entries: 0 };
+    while let Some(bytes) = read(&mut file)? {
+        let page = SnapshotPage::try_from(wire::Page::decode(&*bytes)?)?;
+        if let Some(transaction) = Appendix::decode(&*bytes)?.transaction {
+            resumed.transactions.insert(page.vnode, transaction.try_into()?);
+        }
+        resumed.take(page, store)?;
     }
     // Last, as of a rebuild: nothing is taken there any more.
     for (vnode, state) in &resumed.vnodes {
@@ -183,6 +205,7 @@ impl Resumed {
                 *vnode,
                 EditBallot { tag, floor: state.promised.and_then(|promised| promised.floor) },
             );
+            local.inherit_transaction(*vnode, self.transactions.get(vnode));
         }
     }
 
@@ -219,15 +242,14 @@ impl<W: Write> Write for Hashed<W> {
     }
 }
 
-fn write(out: &mut impl Write, message: &impl Message) -> io::Result<()> {
-    let bytes = message.encode_to_vec();
+fn write(out: &mut impl Write, bytes: &[u8]) -> io::Result<()> {
     let len = u32::try_from(bytes.len()).map_err(io::Error::other)?;
     out.write_all(&len.to_le_bytes())?;
-    out.write_all(&bytes)
+    out.write_all(bytes)
 }
 
 /// The next message; `None` at the end.
-fn read<M: Message + Default>(file: &mut impl Read) -> Result<Option<M>, SnapshotError> {
+fn read(file: &mut impl Read) -> Result<Option<Vec<u8>>, SnapshotError> {
     let mut len = [0; 4];
     match file.read_exact(&mut len) {
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
@@ -239,5 +261,5 @@ fn read<M: Message + Default>(file: &mut impl Read) -> Result<Option<M>, Snapsho
     }
     let mut bytes = vec![0; len];
     file.read_exact(&mut bytes)?;
-    Ok(Some(M::decode(bytes.as_slice())?))
+    Ok(Some(bytes))
 }

@@ -2,14 +2,22 @@
 
 use crate::{
     config::{ClientGrants, ListenAddresses, NodeConfig},
-    coordinator::Outcome,
+    coordinator::{Hints, Outcome},
+    replica::{Leases, LocalReplica, VnodeStates, ledger::RingLedger},
     runtime_config::RuntimeConfig,
+    store::{EvictionPolicy, Store, StoreConfig},
 };
-use shoal_membership::{Addresses, Cluster, ClusterView, NodeInfo};
+use shoal_membership::{
+    Addresses, Cluster, ClusterTime, ClusterView, NodeInfo,
+    cluster_time::Judgement,
+    env::{ManualClock, MemoryState},
+};
 use shoal_proto::types::{
-    Consistency, Handover, Member, NodeId, OwnerTable, Phase, RingRecord, Settings, WriterId,
+    Consistency, Handover, Member, NodeId, NodeState, OwnerTable, Phase, RingRecord, Settings, Trust,
+    UnixMillis, Vnode, WriterId,
 };
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
+use tokio::sync::watch;
 
 /// Of an answer at ONE that nothing is to be said of.
 pub(crate) fn outcome() -> Outcome {
@@ -93,6 +101,33 @@ pub(crate) fn with_generation(
     let cluster = cluster_of(nodes, replicas, vnodes);
     cluster.observe_generation(&NodeId::new(node).unwrap(), generation);
     cluster.view()
+}
+
+/// The copies of one of three owners of the only vnode. It is rebuilt, and its clock stands still.
+pub(crate) fn replica(max_bytes: u64, now: UnixMillis) -> LocalReplica {
+    let (cluster, vnodes) = (Arc::new(cluster_of(3, 3, 1)), Arc::new(VnodeStates::new(1)));
+    let (state, file) = (NodeState::new(node_id(0), 1), Arc::new(MemoryState::default()));
+    let ring = RingLedger::new(state, file, cluster.clone(), Arc::default(), Vec::new(), 1, vnodes.clone());
+    let time = ClusterTime::new(Arc::new(ManualClock::new(now)));
+    time.follow(Judgement::Found(time.supposed_ahead_us()));
+    vnodes.raise(Vnode(0), Trust::Ready);
+    let (policy, marker_life) = (EvictionPolicy::default(), Duration::from_secs(60));
+    let store =
+        Store::new(StoreConfig { max_bytes, policy, vnodes: 1, seed: 1, marker_life, marker_share: 0.1 });
+    LocalReplica {
+        cluster,
+        store: Arc::new(store),
+        vnodes,
+        clock: Arc::default(),
+        time: Arc::new(time),
+        ring: Arc::new(ring.unwrap()),
+        hints: Arc::new(Hints::new(0, 0, Duration::ZERO, Arc::default())),
+        swept: watch::Sender::new(0),
+        agreeing: Default::default(),
+        promises: Default::default(),
+        leases: Leases::new(Arc::new(live())),
+        reporter: Default::default(),
+    }
 }
 
 /// The settings of a node alone.

@@ -12,6 +12,7 @@
 //! - `cluster` and `session` are the joints with the product: real nodes, the real client. With the feature `client` the
 //!   latter is there in plain builds, too, for whoever breaks real processes and has the same judges.
 //! - [`calls`] draws what clients ask for; [`atomic`] turns that into counters, locks, compare-and-set and collections.
+//!   [`transfers`] has the calls on several keys.
 //! - [`scenario`] fixes by hand what seeds leave to chance; [`scripts`] do so for deliberate bugs.
 //! - `workload` and `nemesis` drive them; `run` strings the phases together.
 //! - [`history`] and [`snapshot`] are the evidence, [`invariants`] judge it, [`report`] and [`timeline`] tell.
@@ -89,6 +90,7 @@ pub mod scripts;
 pub mod skew;
 pub mod snapshot;
 pub mod timeline;
+pub mod transfers;
 
 pub use shoal_models::{handover, model, watermark};
 

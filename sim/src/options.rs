@@ -21,6 +21,8 @@ pub const HOT_SEEDS: std::ops::Range<u64> = 7_000_000..8_000_000;
 
 /// Seeds from this one on draw short runs of counters, locks, compare-and-set and collections, in every profile.
 pub const FIRST_ATOMIC_SEED: u64 = 10_000_000;
+/// These seeds draw such runs with [operations on several keys](crate::transfers) instead.
+pub const TRANSFER_SEEDS: std::ops::Range<u64> = 20_000_000..30_000_000;
 /// These seeds draw runs of [regions](crate::regions) instead.
 pub const REGION_SEEDS: std::ops::Range<u64> = 30_000_000..40_000_000;
 
@@ -304,7 +306,12 @@ impl Options {
     /// Few keys that change often, and faults in close succession.
     fn contend(&mut self) {
         let mut rng = self.stream("atomic");
-        self.keys = rng.random_range(1..=6);
+        let has_transfers = TRANSFER_SEEDS.contains(&self.seed);
+        if has_transfers && self.nodes >= 5 && rng.random_ratio(1, 3) {
+            // With five owners, not only the leader stages a transaction.
+            self.replicas = 5;
+        }
+        self.keys = if has_transfers { 1 } else { rng.random_range(1..=6) };
         self.nodes = self.nodes.min(self.replicas + 2);
         self.skews = Skew::draw_all(self.nodes, &mut rng);
         self.vnodes = 8;

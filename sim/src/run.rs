@@ -18,7 +18,7 @@ use crate::{
     invariants::{self, Violation},
     journal::Journal,
     nemesis::Nemesis,
-    options::Options,
+    options::{Options, TRANSFER_SEEDS},
     report::Report,
     scenario::Scenario,
     scripts::{
@@ -26,8 +26,9 @@ use crate::{
         leases,
     },
     snapshot::Snapshot,
+    transfers::{Call, Habits},
     watch::Watch,
-    workload::{self, Callers, World},
+    workload::{self, Callers, World, transfers::Ledger},
 };
 use futures::future::join_all;
 use madsim::runtime::Runtime;
@@ -54,6 +55,8 @@ const CONVERGENCE_POLL: Duration = Duration::from_millis(500);
 const TASKS_LIMIT: Duration = Duration::from_secs(30);
 /// Whatever is not done by then hangs.
 const RUN_LIMIT: Duration = Duration::from_secs(600);
+/// No other client has a number from here on.
+const FIRST_AUDITOR: u16 = 60_000;
 /// The network once everything is healed.
 const PERFECT: Weather = Weather { loss_percent: 0, latency_min_ms: 1, latency_max_ms: 3, spikes: false };
 
@@ -105,7 +108,11 @@ async fn run(scenario: Scenario, atomic: Option<Vec<Move>>, loads: Option<Vec<le
     set_weather(options.weather);
     let cluster = Arc::new(Cluster::boot(&options, journal.epoch()));
     let (watch, _watching) = Watch::start(cluster.clone(), journal.clone());
-    let mut phases = Phases { scenario, atomic, options, cluster, journal, watch, violations: Vec::new() };
+    let is_scripted = atomic.iter().flatten().any(|next| matches!(next, Move::Call(..)));
+    let habits = (atomic.is_some() && TRANSFER_SEEDS.contains(&options.seed)).then(|| Habits::of(&options));
+    let ledger = is_scripted.then(Habits::default).or(habits).map(Ledger::new);
+    let mut phases =
+        Phases { scenario, atomic, ledger, options, cluster, journal, watch, violations: Vec::new() };
 
     if !phases.cluster.await_ready(BOOT_LIMIT).await {
         phases.object("boot", format!("nodes {:?} never became ready", phases.cluster.unready()));
@@ -140,6 +147,7 @@ struct Phases {
     scenario: Scenario,
     /// The moves of a run with atomic operations.
     atomic: Option<Vec<Move>>,
+    ledger: Option<Arc<Ledger>>,
     options: Arc<Options>,
     cluster: Arc<Cluster>,
     journal: Arc<Journal>,
@@ -224,8 +232,22 @@ impl Phases {
         if self.options.rounds_alone {
             workload::read_all_owners(&self.world()).await;
         }
+        if let Some(ledger) = self.ledger.clone() {
+            return self.audit(&ledger).await;
+        }
         for operation in workload::check_service(&self.world()).await {
             self.object("service", format!("with all nodes back, {operation}"));
+        }
+    }
+
+    /// Audits the accounts through every node.
+    async fn audit(&mut self, ledger: &Arc<Ledger>) {
+        self.journal.trace(&"audit");
+        for (client, node) in (FIRST_AUDITOR..).zip(0..self.cluster.size()) {
+            let audit = workload::transfers::begin(&self.world(), ledger, client, node, Call::Audit);
+            if !audit.await.unwrap_or_default() {
+                self.object("service", format!("with all nodes back, an audit through node {node} fails"));
+            }
         }
     }
 
@@ -263,9 +285,15 @@ impl Phases {
         let evicts = self.options.evicts();
         let evidence = Evidence { history, incidents, changes, tenures, peaks, evicts, at_heal, converged };
         let mut violations = self.violations;
-        let (found, checked) = match self.atomic {
-            Some(_) => (invariants::atomic::check_all(&evidence, &exchanges), invariants::atomic::COUNT),
-            None => (invariants::check_all(&evidence), invariants::binding(&evidence).count()),
+        let (found, checked) = match (self.ledger, self.atomic) {
+            (Some(ledger), _) => (
+                invariants::transfers::check_all(&evidence, &ledger.records.lock()),
+                invariants::transfers::COUNT,
+            ),
+            (None, Some(_)) => {
+                (invariants::atomic::check_all(&evidence, &exchanges), invariants::atomic::COUNT)
+            }
+            (None, None) => (invariants::check_all(&evidence), invariants::binding(&evidence).count()),
         };
         violations.extend(found);
         violations.extend(self.scenario.judges.iter().flat_map(|judge| judge(&evidence)));
@@ -286,6 +314,7 @@ impl Phases {
             journal: self.journal.clone(),
             budget: Arc::new(AtomicU32::new(self.options.operations)),
             hearsay: collections.map(|collections| Arc::new(Hearsay::new(collections).into())),
+            ledger: self.ledger.clone(),
             pressed: Arc::default(),
             calls: self.scenario.calls,
         }

@@ -10,6 +10,7 @@ pub mod atomic;
 mod hot;
 pub mod leases;
 pub mod regions;
+mod transfers;
 
 use crate::{
     content::KeyId,
@@ -129,7 +130,7 @@ pub const SCRIPTS: &[Script] = &[
         catches: &["keep_generation", "vote_when_empty", "rebuild_from_one", "resume_again"],
         cluster: |options| Options { request_timeout: Duration::from_secs(3), ..calm(options) },
         steps: || {
-            let restart = [vec![Step::Kill(1), Step::Start(1)], ms(3_000), read(1)].concat();
+            let restart = [vec![Step::Kill(1), Step::Start(1)], ms(3_000), read(1), read(1)].concat();
             vec![
                 vec![Step::Stop(1), Step::Start(1), Step::AwaitReady(REBUILD)],
                 unheard_by(&[2], write(0)),
@@ -325,7 +326,7 @@ pub const SCRIPTS: &[Script] = &[
 pub fn all() -> impl Iterator<Item = &'static Script> {
     SCRIPTS
         .iter()
-        .chain(atomic::SCRIPTS.iter().map(|(script, _)| script))
+        .chain(atomic::SCRIPTS.iter().chain(transfers::SCRIPTS).map(|(script, _)| script))
         .chain(leases::SCRIPTS.iter().map(|(script, _)| script))
         .chain(regions::SCRIPTS.iter().map(|(script, _)| script))
         .chain(hot::SCRIPTS)

@@ -3,6 +3,7 @@
 pub(crate) mod atomic;
 pub(crate) mod loaders;
 mod resp;
+pub(crate) mod transfers;
 
 use crate::{
     atomic::calls::Hearsay,
@@ -61,6 +62,8 @@ pub(crate) struct World {
     pub(crate) calls: Option<Calls>,
     /// What clients have heard, if their calls are atomic operations.
     pub(crate) hearsay: Option<Arc<parking_lot::Mutex<Hearsay>>>,
+    /// The calls on several keys, if the run makes such.
+    pub(crate) ledger: Option<Arc<transfers::Ledger>>,
     /// Calls that faults made.
     pub(crate) pressed: Arc<Mutex<Vec<JoinHandle<()>>>>,
 }
@@ -122,6 +125,9 @@ impl Callers {
 
 /// Starts all clients. Each returns once the calls of the run are used up.
 pub(crate) fn start(world: &World) -> Vec<JoinHandle<()>> {
+    if let Some(ledger) = &world.ledger {
+        return transfers::start(world, ledger);
+    }
     let start = |number| {
         let client = Client { access: world.options.access, ..Client::new(number, world.clone()) };
         machine(number).spawn(async move { Box::pin(client.work()).await })

@@ -2,7 +2,7 @@
 #![cfg(not(madsim))]
 
 use shoal_sim::{
-    options::{FIRST_ATOMIC_SEED, HOT_SEEDS, Profile, REGION_SEEDS},
+    options::{FIRST_ATOMIC_SEED, HOT_SEEDS, Profile, REGION_SEEDS, TRANSFER_SEEDS},
     runner::{Batch, Plan, build, try_scripts},
     scripts,
 };
@@ -34,13 +34,14 @@ fn clusters_keep_their_promises_under_faults() {
     let plan = Plan { seeds: 1..=seeds, profile: Profile::Ci, mutant: None, jobs: 2 };
     let mut batch = plan.run(&simulation, || {});
     batch.merge(plan.run_these(FIRST_ATOMIC_SEED..FIRST_ATOMIC_SEED + ATOMIC_SEEDS, &simulation, || {}));
+    batch.merge(plan.run_these(TRANSFER_SEEDS.take(ATOMIC_SEEDS as usize), &simulation, || {}));
     batch.merge(plan.run_these(HOT_SEEDS.take(HOT_RUNS), &simulation, || {}));
     if wanted.is_none() {
         batch.merge(plan.run_these(RARE.iter().copied(), &simulation, || {}));
         let mut next = seeds + 1;
         while batch.is_good() && !batch.never_met().is_empty() && next <= SEEDS_MAX {
             let more = (next..next + MORE).filter(|seed| !RARE.contains(seed));
-            let more = more.flat_map(|seed| [seed, FIRST_ATOMIC_SEED + seed]);
+            let more = more.flat_map(|seed| [seed, FIRST_ATOMIC_SEED + seed, TRANSFER_SEEDS.start + seed]);
             batch.merge(plan.run_these(more, &simulation, || {}));
             next += MORE;
         }

@@ -52,6 +52,8 @@ pub const SITUATIONS: &[&str] = &[
     "stale stamp refused",
     "stalled stream given up",
     "superseded",
+    "transaction finished by a later round",
+    "unfinished transaction inherited",
     "vote of an empty owner not counted",
     "write came after its time was sealed",
     "write refused before it is trusted",

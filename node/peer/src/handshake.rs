@@ -21,6 +21,8 @@ pub const PROTOCOL_OF_EDITS: u32 = 2;
 pub const PROTOCOL_OF_LARGE_RECEIPTS: u32 = 3;
 /// The first peer protocol whose nodes store streams.
 pub const PROTOCOL_OF_STREAMS: u32 = 3;
+/// The first protocol whose hints hold only decided edits.
+pub const PROTOCOL_OF_DECIDED_HINTS: u32 = 3;
 /// The first peer protocol with frames and batches.
 pub(crate) const PROTOCOL_OF_FRAMES: u32 = 3;
 /// Bytes of a nonce.

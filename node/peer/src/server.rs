@@ -57,6 +57,8 @@ pub trait Handler: Send + Sync + 'static {
 pub struct Received<'a> {
     /// Its coordinator.
     pub peer: &'a NodeId,
+    /// The protocol of its stream.
+    pub protocol: u32,
     /// How long the coordinator still waited when it sent the request.
     pub patience: Duration,
     /// When it arrived.
@@ -84,6 +86,7 @@ struct Session<'a, H> {
     handler: &'a H,
     me: &'a str,
     peer: NodeId,
+    protocol: u32,
     reader: Reader<LinkRequest>,
     writer: Writer<LinkResponse>,
     answers: AnswersMut,
@@ -175,23 +178,24 @@ impl Server {
     }
 
     async fn serve(&self, mut ends: Ends, handler: &impl Handler, proof: Proof, place: OwnedSemaphorePermit) {
-        let (peer, proven) = match timeout(limits::PEER_HANDSHAKE, self.shake_hands(&mut ends, &proof)).await
-        {
-            Ok(Ok(accepted)) => accepted,
-            Ok(Err(error)) => {
-                if let Some(held_back) = self.refused() {
-                    tracing::warn!(target: LOG, %error, held_back, "peer refused");
+        let (peer, protocol, proven) =
+            match timeout(limits::PEER_HANDSHAKE, self.shake_hands(&mut ends, &proof)).await {
+                Ok(Ok(accepted)) => accepted,
+                Ok(Err(error)) => {
+                    if let Some(held_back) = self.refused() {
+                        tracing::warn!(target: LOG, %error, held_back, "peer refused");
+                    }
+                    let rejected =
+                        link_response::Body::Rejected(wire::Rejected { reason: error.to_string() });
+                    return drop(greet(&mut ends.1, rejected).await);
                 }
-                let rejected = link_response::Body::Rejected(wire::Rejected { reason: error.to_string() });
-                return drop(greet(&mut ends.1, rejected).await);
-            }
-            Err(_) => {
-                if let Some(held_back) = self.refused() {
-                    tracing::warn!(target: LOG, held_back, "peer did not prove itself in time");
+                Err(_) => {
+                    if let Some(held_back) = self.refused() {
+                        tracing::warn!(target: LOG, held_back, "peer did not prove itself in time");
+                    }
+                    return;
                 }
-                return;
-            }
-        };
+            };
         drop(place);
         tracing::debug!(target: LOG, %peer, "peer connected");
         handler.connected(&peer);
@@ -208,8 +212,15 @@ impl Server {
         let ((reader, writer), me) = (ends, self.identity.node_id.as_str());
         // HTTP/2 has pings of its own.
         let (has_frames, is_heard) = (writer.has_frames(), AtomicBool::new(false));
-        let session =
-            Session { handler, me, peer: peer.clone(), reader, writer, answers: AnswersMut::default() };
+        let session = Session {
+            handler,
+            me,
+            peer: peer.clone(),
+            protocol,
+            reader,
+            writer,
+            answers: AnswersMut::default(),
+        };
         tokio::select! {
             biased;
             _ = session.run(closing, &is_heard) => {}
@@ -221,7 +232,7 @@ impl Server {
         &self,
         (reader, writer): &mut Ends,
         given: &Proof,
-    ) -> Result<(NodeId, Proven), HandshakeError> {
+    ) -> Result<(NodeId, u32, Proven), HandshakeError> {
         let Some(link_request::Body::Hello(hello)) = next(reader).await else {
             return Err(HandshakeError::Broken("expected a hello"));
         };
@@ -240,7 +251,7 @@ impl Server {
         given.give();
         reader.trust();
         greet(writer, link_response::Body::Welcome(wire::Welcome {})).await?;
-        Ok((peer, proven))
+        Ok((peer, challenge.protocol, proven))
     }
 }
 
@@ -323,7 +334,7 @@ impl<H: Handler> Session<'_, H> {
         later: &mpsc::Sender<Owed>,
     ) {
         let patience = Duration::from_millis(deadline_ms.into());
-        let received = Received { peer: &self.peer, patience, at, id, later };
+        let received = Received { peer: &self.peer, protocol: self.protocol, patience, at, id, later };
         let answer = match request {
             _ if is_late(at, patience) => Some(ReplicaAnswer::Refused(Refusal::Late)),
             Ok((stamp, op)) => self.handler.answer(stamp.as_ref(), op, &received),

@@ -18,8 +18,8 @@ use futures::{StreamExt as _, future::join_all, stream};
 use pace::Pace;
 use shoal_membership::{Cluster, ClusterView, hooks::sometimes};
 use shoal_proto::types::{
-    Fence, Listed, Listing, NodeId, PullCursor, RebuildPage, RebuildState, RebuildStates, Refusal,
-    ReplicaAnswer, ReplicaOp, Tag, Vnode,
+    EditBallot, Fence, Listed, Listing, NodeId, Prepare, PullCursor, RebuildPage, RebuildState,
+    RebuildStates, Refusal, ReplicaAnswer, ReplicaOp, Tag, UnixMillis, Vnode,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -125,6 +125,7 @@ impl Rebuild {
             if !mutant::active("keep_what_others_forgot") {
                 self.replicas.local.store.clear_vnode(vnode);
             }
+            self.replicas.local.forget_transaction(vnode);
             self.pulled.remove(&vnode);
             self.hopeful.remove(&vnode);
             tokio::task::yield_now().await;
@@ -314,8 +315,11 @@ impl Rebuild {
             let reached = after.map_or(vnodes.len(), |cursor| vnodes.partition_point(|v| *v < cursor.vnode));
             // After the entries: what was evicted since is among them.
             for told in told[ended..reached.max(ended)].chunks(limits::ROUND_IN_FLIGHT) {
-                let pulled =
-                    join_all(told.iter().map(|(vnode, _)| self.pull_eviction_records(source, *vnode))).await;
+                let pull_rest = async |(vnode, _): &Confirmed| {
+                    self.pull_eviction_records(source, *vnode).await?;
+                    self.pull_transaction(source, *vnode).await
+                };
+                let pulled = join_all(told.iter().map(pull_rest)).await;
                 for ((vnode, confirmed), _) in told.iter().zip(pulled).filter(|(_, pulled)| pulled.is_some())
                 {
                     // Up to there it held everything, and so does this node now. It must know: owners that are not asked
@@ -356,6 +360,25 @@ impl Rebuild {
                 return Some(());
             }
         }
+    }
+
+    /// Takes over what `source` knows of the last transaction of a vnode. This node may have helped to decide or to overtake it.
+    async fn pull_transaction(&self, source: &NodeId, vnode: Vnode) -> Option<()> {
+        let local = &self.replicas.local;
+        if !local.has_promised(vnode) {
+            return Some(());
+        }
+        // An older release takes the inquiry for a round, and refuses its ballot.
+        let (ballot, issued) = (EditBallot { tag: Tag::FIRST, floor: None }, UnixMillis(0));
+        let inquiry = Prepare { vnode, ballot, keys: Vec::new(), operations: Vec::new(), issued };
+        match self.ask(source, self.cluster.view().stamp(vnode), ReplicaOp::Prepare(inquiry.into())).await? {
+            ReplicaAnswer::Promise(told) => local.inherit_transaction(vnode, Some(&told)),
+            ReplicaAnswer::Refused(Refusal::Outbid(_) | Refusal::Invalid(_)) => {
+                local.inherit_transaction(vnode, None)
+            }
+            _ => return None,
+        }
+        Some(())
     }
 
     fn take_over(&self, page: RebuildPage) {

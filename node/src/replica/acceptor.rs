@@ -1,6 +1,6 @@
 //! This node's part in rounds of edits: it promises ballots and accepts edits.
 
-use super::{LocalReplica, batch::admits, flush::last_flush};
+use super::{LocalReplica, Mark, batch::admits, flush::last_flush};
 use crate::{limits, mutant, store::Found};
 use shoal_membership::{
     ClusterView,
@@ -59,15 +59,19 @@ impl LocalReplica {
         Some(())
     }
 
-    /// Promises a ballot, and tells what this owner knows of the round's keys and operations.
+    /// Promises a ballot, and tells what this owner knows of the round's keys and operations. Without operations it is an
+    /// [inquiry](Self::inquire), and promises nothing.
     pub(crate) fn prepare(
         &self,
         belief: Belief<'_>,
         prepare: &Prepare,
         now: UnixMillis,
     ) -> Result<Promise, Refusal> {
-        let Prepare { vnode, ballot, ref keys, .. } = *prepare;
+        let Prepare { vnode, ballot, ref keys, ref operations, .. } = *prepare;
         let _agreeing = self.agreeing.lock();
+        if operations.is_empty() {
+            return self.admit_belief(belief, vnode).map(|_| self.inquire(vnode));
+        }
         let view = self.admit_round(belief, vnode, ballot, keys.iter().map(|(key, _)| key))?;
         let votes = self.votes(vnode);
         let mut room = limits::ATOMIC_BYTES;
@@ -91,12 +95,19 @@ impl LocalReplica {
     ) -> Result<(), Refusal> {
         let Accept { vnode, ballot, .. } = *accept;
         let patched = self.patched(accept, now)?;
+        if Mark::Staged.is_on(accept) {
+            return self.stage(accept, patched);
+        }
+        if Mark::Committed.is_on(accept) {
+            self.commit(view, accept, &patched, now)?;
+            let is_lost = buggify("answer to a commit lost", view.me().as_str());
+            return if is_lost { Err(Refusal::Starting) } else { Ok(()) };
+        }
         if !self.store.takes_edits(vnode, accept.entries.iter().chain(&patched)) {
             return Err(Refusal::Full);
         }
         for (place, (key, entry)) in accept.entries.iter().chain(&patched).enumerate() {
-            let cause = if entry.rank().local_ballot().is_some() { Cause::User } else { Cause::Repair };
-            if let Err(refusal) = self.write_copy(view, vnode, key, entry, cause, now) {
+            if let Err(refusal) = self.write_copy(view, vnode, key, entry, cause(entry), now) {
                 if place > 0 || refusal != Refusal::Full {
                     // Some entries stand without the round.
                     self.promises.lock().copy(vnode, ballot.tag);
@@ -104,7 +115,13 @@ impl LocalReplica {
                 return Err(refusal);
             }
         }
-        self.promises.lock().keep_receipts(accept);
+        let mut promises = self.promises.lock();
+        promises.keep_receipts(accept);
+        // A transaction may follow its bases under the same ballot.
+        let is_edit = |(_, entry): &(Key, Entry)| cause(entry) == Cause::User;
+        if !accept.receipts.is_empty() || accept.entries.iter().chain(&patched).any(is_edit) {
+            promises.transactions.clear(vnode, ballot.tag);
+        }
         Ok(())
     }
 
@@ -131,15 +148,7 @@ impl LocalReplica {
         ballot: EditBallot,
         mut keys: impl Iterator<Item = &'a Key> + Clone,
     ) -> Result<Arc<ClusterView>, Refusal> {
-        let view = match (belief, self.cluster.view()) {
-            (Belief::Stamp(stamp), view) => self.admit_vnode(view, vnode, stamp)?,
-            (Belief::Fence(_), _) if !self.time.is_trusted() => return Err(Refusal::Starting),
-            (Belief::Fence(fence), view) if admits(&view, vnode, fence) => {
-                self.share_seed(&view);
-                view
-            }
-            (Belief::Fence(_), _) => return Err(Refusal::Behind { epoch: 0, phase: 0 }),
-        };
+        let view = self.admit_belief(belief, vnode)?;
         let is_foreign = |key: &Key| view.vnode_of(key.as_bytes()) != Some(vnode);
         if keys.clone().count() > limits::ROUND_KEYS || keys.any(is_foreign) {
             let most = limits::ROUND_KEYS;
@@ -152,6 +161,18 @@ impl LocalReplica {
         self.ballot_to_beat(vnode);
         self.promises.lock().promise(vnode, ballot).map_err(Refusal::Outbid)?;
         Ok(view)
+    }
+
+    fn admit_belief(&self, belief: Belief<'_>, vnode: Vnode) -> Result<Arc<ClusterView>, Refusal> {
+        match (belief, self.cluster.view()) {
+            (Belief::Stamp(stamp), view) => self.admit_vnode(view, vnode, stamp),
+            (Belief::Fence(_), _) if !self.time.is_trusted() => Err(Refusal::Starting),
+            (Belief::Fence(fence), view) if admits(&view, vnode, fence) => {
+                self.share_seed(&view);
+                Ok(view)
+            }
+            (Belief::Fence(_), _) => Err(Refusal::Behind { epoch: 0, phase: 0 }),
+        }
     }
 
     /// What this owner holds under the keys of a round. Values come along as far as `room` has bytes.
@@ -224,6 +245,11 @@ impl LocalReplica {
         self.promises.lock().copy(vnode, promised.tag);
     }
 
+    /// Whether this owner knows of a round on `vnode`.
+    pub(crate) fn has_promised(&self, vnode: Vnode) -> bool {
+        self.promises.lock().promised(vnode).is_some()
+    }
+
     /// Whether `version` is an edit that this owner has accepted. Ask after reading the version.
     pub(super) fn has_accepted(&self, vnode: Vnode, version: &Version) -> bool {
         version.ballot().is_some_and(|ballot| self.promises.lock().has_accepted(vnode, ballot))
@@ -232,7 +258,9 @@ impl LocalReplica {
     /// Call before storing a version that comes by another way than an `Accept`.
     pub(crate) fn note_copy(&self, vnode: Vnode, version: &Version) {
         if let Some(ballot) = version.local_ballot() {
-            self.promises.lock().copy(vnode, ballot);
+            let mut promises = self.promises.lock();
+            promises.copy(vnode, ballot);
+            promises.transactions.overtake(vnode, ballot);
         }
     }
 }
@@ -240,6 +268,11 @@ impl LocalReplica {
 /// The keys that a round stores.
 pub(super) fn keys(accept: &Accept) -> impl Iterator<Item = &Key> + Clone {
     accept.entries.iter().map(|(key, _)| key).chain(accept.patches.iter().map(|patch| &patch.key))
+}
+
+/// Why a round stores `entry`: it is one of its edits, or a base.
+pub(super) fn cause(entry: &Entry) -> Cause {
+    if entry.rank().local_ballot().is_some() { Cause::User } else { Cause::Repair }
 }
 
 /// About the bytes of the values and receipts of a promise.

@@ -390,6 +390,14 @@ impl LocalReplica {
         self.write(&view, vnode, key, entry, cause, self.now())
     }
 
+    /// Takes a hint that holds no undecided edit. A quorum has the receipts of a decided one, so this owner's horizon stays.
+    pub(super) fn take_decided_hint(&self, key: &Key, stamp: Option<&Fence>, entry: &Entry) -> ReplicaAnswer {
+        let written = self
+            .admit(key, stamp)
+            .and_then(|(view, vnode)| self.write_copy(&view, vnode, key, entry, Cause::Hint, self.now()));
+        written.map_or_else(ReplicaAnswer::Refused, ReplicaAnswer::Write)
+    }
+
     /// Takes a write that was planned by `view`, unless more is known of the owners before it is stored.
     ///
     /// # Errors

@@ -3,9 +3,9 @@
 //! A coordinator hands an operation and a [`Done`] to [`Replicas::submit`] and never learns whether the copy is here or
 //! elsewhere. Plain reads and writes travel in batches instead, which `batch` answers. `local` serves operations over the store,
 //! `flush` and `listing` what is about all keys, `rounds` that by which owners come to agree; `acceptor` and `witness` take part in
-//! rounds of edits and remember them in `promises`, `receipt_log` and `outputs`; `sole_owner` edits without a round; `ledger` votes on
-//! ring records. `peers` keeps the links of [`shoal_peer`] to other nodes, and `server` answers theirs. `digests` and `plain_writes`
-//! answer the batches of older releases.
+//! rounds of edits and remember them in `promises`, `receipt_log` and `outputs`; `staging` and `transactions` keep those on several
+//! keys whole; `sole_owner` edits without a round; `ledger` votes on ring records. `peers` keeps the links of [`shoal_peer`] to
+//! other nodes, and `server` answers theirs. `digests` and `plain_writes` answer the batches of older releases.
 
 mod acceptor;
 mod batch;
@@ -15,6 +15,7 @@ mod leases;
 pub(crate) mod ledger;
 mod listing;
 mod local;
+mod marks;
 mod outcomes;
 mod outputs;
 mod peers;
@@ -23,10 +24,14 @@ mod promises;
 mod query;
 mod receipt_log;
 mod regions;
+#[cfg(test)]
+mod round_tests;
 mod rounds;
 mod server;
 mod sole_owner;
+mod staging;
 pub mod stamp;
+mod transactions;
 mod vnodes;
 mod warm_up;
 mod witness;
@@ -35,13 +40,14 @@ pub(crate) use acceptor::Belief;
 pub(crate) use batch::Detail;
 pub use leases::Leases;
 pub use local::{LocalReplica, PendingHints, Reporter};
+pub(crate) use marks::{COMMITTED_KEY, Mark};
 pub use outcomes::Outcomes;
 pub(crate) use outputs::{ReceiptRoom, is_large_output};
 pub(crate) use peers::Links;
 pub use peers::{Peers, PeersConfig};
 pub use plain_writes::add_write;
 pub use promises::Promises;
-pub(crate) use promises::{GUESSED_ROUND, RIVAL_ROUND};
+pub(crate) use promises::precedes;
 pub(crate) use regions::vnode_of_change;
 pub use server::ReplicaService;
 pub(crate) use server::{CONFIRM, Confirms, Delivers, Forwarded, KEYSPACE_SIZES, Leads};
@@ -50,6 +56,8 @@ pub use shoal_peer::{
     Done, InboundLinks, LinkCounters, LinkCounts, Proof, ReplicaError, ReplicaRequest, ReplicaResult,
 };
 pub(crate) use sole_owner::Base;
+pub(crate) use staging::contents;
+pub(crate) use transactions::last_transaction;
 pub use vnodes::VnodeStates;
 
 /// How two nodes prove to each other that they belong together.

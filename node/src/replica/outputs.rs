@@ -100,7 +100,7 @@ pub(crate) fn is_large_output(output: &Output) -> bool {
     output.bytes() > limits::SMALL_OUTPUT_BYTES
 }
 
-fn bare(receipt: &Receipt) -> Arc<Receipt> {
+pub(super) fn bare(receipt: &Receipt) -> Arc<Receipt> {
     let Receipt { operation, fingerprint, ref keys, .. } = *receipt;
     Arc::new(Receipt { operation, fingerprint, keys: keys.clone(), output: None })
 }

@@ -1,8 +1,10 @@
 //! Pure: what an owner remembers of the rounds of edits that it took part in.
 
 use super::{
+    Mark,
     outputs::{LargeOutputs, ReceiptRoom},
     receipt_log::{Place, ReceiptLog},
+    transactions::Transactions,
 };
 use crate::mutant;
 use shoal_proto::types::{
@@ -13,12 +15,6 @@ use std::{
     sync::Arc,
 };
 
-/// The operation of the receipt by which an owner reports its last round with another leader. Older leaders ignore it.
-pub(crate) const RIVAL_ROUND: u128 = u128::MAX;
-/// The operation of the receipt by which an owner reports that a round's receipts came in a guess, which its leader may not have
-/// accepted. Older leaders ignore it: they never count on the leader's acceptance.
-pub(crate) const GUESSED_ROUND: u128 = u128::MAX - 1;
-
 /// Promises and receipts of the vnodes that have seen an atomic operation.
 #[derive(Debug, Default)]
 pub struct Promises {
@@ -26,6 +22,7 @@ pub struct Promises {
     vnodes: Vec<Option<Box<VnodePromises>>>,
     log: ReceiptLog,
     large_outputs: LargeOutputs,
+    pub(super) transactions: Transactions,
 }
 
 #[derive(Debug, Default)]
@@ -97,8 +94,7 @@ impl Promises {
 
     /// Whether this owner knows that it has accepted none of the operations of `prepare`.
     pub(super) fn lacks_receipts(&self, prepare: &Prepare) -> bool {
-        self.horizon(prepare.vnode).is_none_or(|horizon| horizon.millis() < prepare.issued)
-            && self.of_operations(prepare).next().is_none()
+        precedes(self.horizon(prepare.vnode), prepare.issued) && self.of_operations(prepare).next().is_none()
     }
 
     /// Notes that an edit of this ballot comes by another way than an `Accept`, and so without its receipts.
@@ -132,7 +128,7 @@ impl Promises {
         if is_duplicate || mutant::active("keep_no_receipts") {
             return;
         }
-        for receipt in &accept.receipts {
+        for receipt in accept.receipts.iter().filter(|receipt| Mark::of(receipt).is_none()) {
             let bare = self.large_outputs.keep(ballot, receipt);
             let place = self.log.push(vnode, ballot, bare.as_ref().unwrap_or(receipt), |(vnode, ballot)| {
                 self.vnodes[usize::from(vnode.0)].iter_mut().for_each(|state| state.drop_oldest(ballot));
@@ -150,7 +146,7 @@ impl Promises {
 
     /// Whether this owner has no receipt of an operation, and would still have one.
     pub(crate) fn rules_out(&self, vnode: Vnode, number: OperationNumber) -> bool {
-        self.horizon(vnode).is_none_or(|horizon| horizon.millis() < number.issued)
+        precedes(self.horizon(vnode), number.issued)
             && self.since(vnode, number.issued).all(|(_, operation)| operation != number.id)
     }
 
@@ -180,13 +176,15 @@ impl Promises {
                 None => promise.horizon = promise.horizon.max(Some(*ballot)),
             }
         }
+        let (last, mark) = self.transactions.mark(prepare.vnode);
         let Some(state) = self.get(prepare.vnode) else { return promise };
         let is_guess = |ballot: &Tag| Some(*ballot) <= state.doubted || Some(*ballot) == state.guess;
         let guesses: BTreeSet<Tag> =
             promise.receipts.iter().map(|(ballot, _)| *ballot).filter(is_guess).collect();
         let rival_round = state.rival_round.filter(|ballot| ballot.millis() >= prepare.issued);
-        promise.receipts.extend(guesses.into_iter().map(|ballot| report(ballot, GUESSED_ROUND)));
-        promise.receipts.extend(rival_round.map(|ballot| report(ballot, RIVAL_ROUND)));
+        promise.receipts.extend(guesses.into_iter().map(|ballot| Mark::Guessed.on(ballot)));
+        promise.receipts.extend(rival_round.map(|ballot| Mark::Rival.on(ballot)));
+        promise.receipts.push(mark.on(last));
         promise
     }
 
@@ -208,15 +206,26 @@ impl Promises {
         })
     }
 
+    /// The receipts of a round with their outputs, and its ballot if some may be missing.
+    pub(super) fn of_round(&self, vnode: Vnode, ballot: Tag) -> (Vec<Arc<Receipt>>, Option<Tag>) {
+        let whole = |(_, receipt)| self.large_outputs.whole(ballot, &Arc::new(receipt)).clone();
+        (
+            self.under(vnode, ballot).map(whole).collect(),
+            Some(ballot).filter(|it| Some(*it) <= self.horizon(vnode)),
+        )
+    }
+
     /// The receipts that came with an edit, by its ballot and the hash of its key.
     fn of_edit(&self, vnode: Vnode, ballot: Tag, key: u64) -> impl Iterator<Item = (Tag, Receipt)> {
+        self.under(vnode, ballot).filter(move |(_, receipt)| receipt.keys.contains(&key))
+    }
+
+    fn under(&self, vnode: Vnode, ballot: Tag) -> impl Iterator<Item = (Tag, Receipt)> {
         let ballot_of = |place: &Place| self.log.head(*place).0;
         let kept = self.get(vnode).map(|state| &state.receipts).into_iter();
         let since =
             kept.flat_map(move |kept| kept.range(kept.partition_point(|place| ballot_of(place) < ballot)..));
-        let round =
-            since.take_while(move |place| ballot_of(place) == ballot).map(|place| self.log.get(*place));
-        round.filter(move |(_, receipt)| receipt.keys.contains(&key))
+        since.take_while(move |place| ballot_of(place) == ballot).map(|place| self.log.get(*place))
     }
 
     fn get(&self, vnode: Vnode) -> Option<&VnodePromises> {
@@ -243,9 +252,9 @@ impl VnodePromises {
     }
 }
 
-/// A receipt that says something about the round of `ballot`.
-fn report(ballot: Tag, operation: u128) -> (Tag, Arc<Receipt>) {
-    (ballot, Arc::new(Receipt { operation, fingerprint: 0, keys: Default::default(), output: None }))
+/// Whether the rounds up to `ballot` are too old to have run an operation that was `issued` then.
+pub(crate) fn precedes(ballot: Option<Tag>, issued: UnixMillis) -> bool {
+    ballot.is_none_or(|ballot| ballot.millis() < issued)
 }
 
 #[cfg(test)]
@@ -281,10 +290,9 @@ mod tests {
         let reported = [20, 21].map(|issued| {
             let (keys, operations, issued) = (Vec::new(), vec![1], UnixMillis(issued));
             let prepare = Prepare { vnode: VNODE, ballot: ballot(40, 2, 0), keys, operations, issued };
-            let receipts = promises.with_receipts(&prepare, Promise::default()).receipts;
-            receipts.iter().map(|(ballot, receipt)| (*ballot, receipt.operation)).collect::<Vec<_>>()
+            Vec::from_iter(Mark::Rival.ballots(&promises.with_receipts(&prepare, Promise::default())))
         });
-        assert_eq!(reported, [vec![(ballot(20, 1, 0).tag, RIVAL_ROUND)], vec![]]);
+        assert_eq!(reported, [vec![ballot(20, 1, 0).tag], vec![]]);
     }
 
     #[test]
@@ -292,7 +300,9 @@ mod tests {
         let marked = |previous: Option<u64>| {
             let mut promises = Promises::default();
             for (round, previous) in [(1, None), (2, previous)] {
-                let (ballot, receipts) = (ballot(round, 1, 0), vec![report(Tag::FIRST, round.into()).1]);
+                let receipt =
+                    Receipt { operation: round.into(), fingerprint: 0, keys: [7][..].into(), output: None };
+                let (ballot, receipts) = (ballot(round, 1, 0), vec![Arc::new(receipt)]);
                 let (entries, patches) = (Vec::new(), Vec::new());
                 promises.keep_receipts(&Accept {
                     vnode: VNODE,
@@ -306,10 +316,8 @@ mod tests {
             }
             let (keys, operations, issued) = (Vec::new(), vec![1, 2], UnixMillis(1));
             let prepare = Prepare { vnode: VNODE, ballot: ballot(3, 2, 0), keys, operations, issued };
-            let receipts = promises.with_receipts(&prepare, Promise::default()).receipts.into_iter();
-            Vec::from_iter(
-                receipts.filter(|(_, it)| it.operation == GUESSED_ROUND).map(|(it, _)| it.millis().0),
-            )
+            let promise = promises.with_receipts(&prepare, Promise::default());
+            Vec::from_iter(Mark::Guessed.ballots(&promise).map(|ballot| ballot.millis().0))
         };
         assert_eq!([Some(1), None].map(marked), [vec![2], vec![1, 2]]);
     }

@@ -50,6 +50,7 @@ impl LocalReplica {
             RoundAction::Confirm => refused,
             RoundAction::Settle if buggify("settlement lost", self.cluster.view().me().as_str()) => refused,
             RoundAction::Settle => {
+                self.settle_transactions(vnode, through);
                 self.store.settle(vnode, through);
                 RoundState { took_part: true, ..refused }
             }
@@ -124,6 +125,7 @@ impl LocalReplica {
     /// Takes over up to where co-owners have sealed and settled a vnode: before the first write of it is taken, and once
     /// more before this owner votes.
     pub fn adopt_watermarks(&self, vnode: Vnode, sealed: Option<Tag>, settled: Option<Tag>) {
+        settled.into_iter().for_each(|through| self.settle_transactions(vnode, through));
         self.store.adopt(vnode, Watermarks { sealed, confirmed: settled, settled });
     }
 

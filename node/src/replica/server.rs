@@ -9,11 +9,12 @@ use shoal_membership::hooks::buggify;
 use shoal_peer::{
     Handler, Received, Server, Socket,
     batch::{AnswersMut, Ops, Phase},
+    handshake::PROTOCOL_OF_DECIDED_HINTS,
 };
 use shoal_proto::{
     types::{
-        Decision, Fence, MessageBatch, NodeId, OperationNumber, Output, Program, Refusal, ReplicaAnswer,
-        ReplicaOp,
+        Cause, Decision, Fence, MessageBatch, NodeId, OperationNumber, Output, Program, Refusal,
+        ReplicaAnswer, ReplicaOp,
     },
     wire::replica::v1::{LinkRequest, LinkResponse, replica_server::Replica},
 };
@@ -146,6 +147,7 @@ impl Handler for Parts {
 
     fn answer(&self, stamp: Option<&Fence>, op: ReplicaOp, received: &Received<'_>) -> Option<ReplicaAnswer> {
         let refuse = |refusal| Some(ReplicaAnswer::Refused(refusal));
+        let hints_are_decided = received.protocol >= PROTOCOL_OF_DECIDED_HINTS;
         match (op, &self.leader) {
             (op, _) if is_lost(&op, self.me.as_str()) => None,
             (ReplicaOp::Perform(question, _), _) if question.keys.is_empty() => {
@@ -168,6 +170,15 @@ impl Handler for Parts {
             (ReplicaOp::Publish(batch), _) => {
                 self.bus.iter().for_each(|bus| bus.receive(received.peer, &batch));
                 Some(ReplicaAnswer::Accepted)
+            }
+            (ReplicaOp::Write { key, entry, cause: Cause::Hint }, _) if hints_are_decided => {
+                Some(self.local.take_decided_hint(&key, stamp, &entry))
+            }
+            // This node would pass an undecided edit on as a decided one.
+            (ReplicaOp::KeepHint { entry, .. }, _)
+                if !hints_are_decided && entry.rank().local_ballot().is_some() =>
+            {
+                refuse(Refusal::Full)
             }
             (op, _) => Some(self.local.handle(stamp, op)),
         }

@@ -75,7 +75,10 @@ impl LocalReplica {
             return None;
         }
         self.ballot_to_beat(vnode);
-        self.promises.lock().promise(vnode, ballot).ok()?;
+        let mut promises = self.promises.lock();
+        // The owner before it may have left a transaction, which only a round finishes.
+        promises.transactions.unfinished(vnode).is_none().then(|| promises.promise(vnode, ballot).ok())??;
+        drop(promises);
         if !self.store.takes_edits(vnode, edits.iter()) {
             return full(false);
         }

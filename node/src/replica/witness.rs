@@ -7,24 +7,28 @@ use shoal_peer::batch::{Answer, Guess};
 use shoal_proto::types::{EditBallot, KeyCopy, Prepare, Promise, Refusal, Tag, UnixMillis, Vnode};
 
 impl LocalReplica {
-    /// Promises the ballot of a round that this node leads. Returns the promise and the last round that this node has accepted, if
-    /// the round may be a guess.
+    /// Promises the ballot of a round that this node leads. If the round may be a guess, it returns the promise with
+    /// [`Guess::previous`] and [`Guess::cleared`].
     pub(crate) fn begin_guess(
         &self,
         belief: Belief<'_>,
         prepare: &Prepare,
         now: UnixMillis,
-    ) -> Option<(Promise, Option<Tag>)> {
+    ) -> Option<(Promise, [Option<Tag>; 2])> {
         let _agreeing = self.agreeing.lock();
         let named = prepare.keys.iter().map(|(key, _)| key);
         let view = self.admit_round(belief, prepare.vnode, prepare.ballot, named).ok()?;
         let mut room = limits::ATOMIC_BYTES;
         let copies: Vec<_> = self.copies(&view, prepare, now, &mut room).collect();
         let promises = self.promises.lock();
-        let is_calm =
-            self.votes(prepare.vnode) && copies.iter().all(is_calm) && promises.lacks_receipts(prepare);
+        let is_calm = self.votes(prepare.vnode)
+            && copies.iter().all(is_calm)
+            && promises.lacks_receipts(prepare)
+            && promises.transactions.unfinished(prepare.vnode).is_none();
         let promise = || Promise { votes: true, copies, ..Promise::default() };
-        is_calm.then(|| (promise(), promises.last_accepted(prepare.vnode)))
+        is_calm.then(|| {
+            (promise(), [promises.last_accepted(prepare.vnode), promises.transactions.cleared(prepare.vnode)])
+        })
     }
 
     /// This node has sent a guess that it will not accept. A witness may hold its edits.
@@ -36,7 +40,7 @@ impl LocalReplica {
 
     /// Accepts a guess if this owner's promise would have told its leader nothing new.
     pub(super) fn witness(&self, belief: Belief<'_>, guess: &Guess, now: UnixMillis) -> Answer<'static> {
-        let Guess { ref prepare, ref accept, previous } = *guess;
+        let Guess { ref prepare, ref accept, previous, cleared } = *guess;
         let Prepare { vnode, ballot, .. } = *prepare;
         let _agreeing = self.agreeing.lock();
         // The leader runs the operations of a refused guess again, so a second copy of it must not be accepted.
@@ -45,6 +49,7 @@ impl LocalReplica {
             return Answer::Refused;
         }
         let view = self.admit_round(belief, vnode, ballot, prepare.keys.iter().map(|(key, _)| key));
+        view.iter().zip(cleared).for_each(|(_, through)| self.clear_transactions(vnode, through));
         let Some(view) = view.ok().filter(|view| self.agrees(view, prepare, now)) else {
             return self.refuse_guess(guess);
         };
@@ -77,9 +82,12 @@ impl LocalReplica {
         let mut copies = self.copies(view, prepare, now, &mut room).zip(&prepare.keys);
         let has_versions =
             copies.all(|(copy, (_, read))| is_calm(&copy) && copy.map(|copy| copy.version) == *read);
+        let promises = self.promises.lock();
         self.votes(prepare.vnode)
+            && (promises.transactions.unfinished(prepare.vnode).is_none()
+                || mutant::active("witness_any_transaction"))
             && (has_versions || mutant::active("witness_any_version"))
-            && (self.promises.lock().lacks_receipts(prepare) || mutant::active("witness_any_operation"))
+            && (promises.lacks_receipts(prepare) || mutant::active("witness_any_operation"))
     }
 }
 

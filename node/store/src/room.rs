@@ -16,6 +16,12 @@ impl Store {
         !self.can_fill_up() || self.lock_shard(self.hash(key)).admits_growth(bytes, may_use_reserve)
     }
 
+    /// Whether `entry` is small enough for its shard.
+    #[doc(hidden)]
+    pub fn can_hold(&self, key: &Key, entry: &Entry) -> bool {
+        super::weight(key, entry) <= self.lock_shard(self.hash(key)).room_when_empty()
+    }
+
     /// Whether this owner has room for all entries of a round. Ask before storing the first: half of a move would lose an element.
     #[doc(hidden)]
     pub fn takes_edits<'a>(&self, vnode: Vnode, mut entries: impl Iterator<Item = &'a (Key, Entry)>) -> bool {

@@ -1,6 +1,10 @@
 //! Pipelines of plain reads and writes on a cluster with more nodes than copies.
 
-use crate::cluster::{PATIENCE, TestCluster, ask, at, connect_by, eventually, owners};
+use crate::{
+    cluster::{PATIENCE, TestCluster, ask, at, connect_by, eventually, owners},
+    raw::Raw,
+    series::{pipeline, reply},
+};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use redis::Value;
 use shoal_proto::types::{self, Cause, Consistency, Entry, Key, WriterId};
@@ -134,9 +138,9 @@ async fn proxy(listener: TcpListener, node: SocketAddr) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_behind_a_proxy_that_refuses_frames_fall_back_to_grpc() {
-    let mut cluster = TestCluster::prepare(2, |config| config.request_timeout = PATIENCE);
+async fn behind_proxies(replicas: usize) -> TestCluster {
+    let mut cluster =
+        TestCluster::prepare(2, |config| (config.request_timeout, config.replicas) = (PATIENCE, replicas));
     for node in 0..2 {
         let (listener, config) =
             (TcpListener::bind("127.0.0.1:0").await.unwrap(), &mut cluster.nodes[node].config);
@@ -145,6 +149,26 @@ async fn nodes_behind_a_proxy_that_refuses_frames_fall_back_to_grpc() {
         cluster.start_node(node).await;
     }
     cluster.wait_known().await;
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_write_that_has_expired_raises_an_event_for_the_value_that_it_ends_elsewhere() {
+    let cluster = behind_proxies(1).await;
+    let (client, subscriber) =
+        (&mut Raw::connect(cluster.resp(0)).await, &mut Raw::connect(cluster.resp(0)).await);
+    pipeline(client, "CONFIG SET notify-keyspace-events Eg").await;
+    pipeline(subscriber, "SUBSCRIBE __keyevent@0__:del").await;
+    for key in 0..16 {
+        pipeline(client, &format!("SET missing{key} v PXAT 1; SET k{key} v; SET k{key} v PXAT 1")).await;
+        let event = reply(subscriber).await;
+        assert!(event.contains(&format!("k{key}")), "{event}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nodes_behind_a_proxy_that_refuses_frames_fall_back_to_grpc() {
+    let cluster = behind_proxies(2).await;
     let (writer, reader) = (cluster.connect(0).await, cluster.connect(1).await);
     ask::<()>(&writer, "CL ALL SET k v").await.unwrap();
     assert_eq!(cluster.held(1).len(), 1);

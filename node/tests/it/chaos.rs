@@ -8,6 +8,8 @@
 //! SHOAL_CHAOS_SEED=7 cargo test -p shoal-node --test it -- chaos --ignored --nocapture
 //! ```
 
+mod transfers;
+
 use crate::{
     child::{self, Process},
     cluster::{at, connect, eventually},

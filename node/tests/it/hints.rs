@@ -64,3 +64,17 @@ async fn a_node_that_stops_leaves_its_hints_to_another_one() {
         (told(1, "shoal_hints_replayed_total").await, told(1, "shoal_hints_expired_total").await);
     assert!(taken + refused >= KEYS, "{taken} taken, {refused} refused");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_writes_of_a_batch_that_times_out_become_hints() {
+    const WRITES: u64 = 20;
+    let processes = Processes::start();
+    processes.all_ready().await;
+    processes.connected(0).await;
+    let (mut client, mut writes) = (connect(processes.listen[0].resp).await, redis::pipe());
+    let count = async |name| metric(&http_get(processes.listen[0].http, "/metrics").await.1, name);
+    (0..WRITES).for_each(|key| _ = writes.set(key, key));
+    processes.running[2].signal("STOP");
+    writes.exec_async(&mut client).await.unwrap();
+    eventually("hints are kept", async || count("shoal_hints_stored_total").await >= WRITES).await;
+}

@@ -1,13 +1,14 @@
 //! The only owner of a key edits it in place.
 
 use crate::{
-    cluster::{TestCluster, eventually},
+    cluster::{TestCluster, ask, eventually},
     raw::Raw,
     series::{pipeline, reply},
 };
 use futures::future::join_all;
+use shoal_membership::ring::change;
 use shoal_node::coordinator::{CoordinatorError, RequestOptions};
-use shoal_proto::types::{Key, OperationNumber, Output, Program};
+use shoal_proto::types::{Key, Member, OperationNumber, Output, Program, WriterId};
 use std::{
     sync::{
         Arc,
@@ -15,6 +16,7 @@ use std::{
     },
     time::Duration,
 };
+use tokio::time::timeout;
 
 /// One member, and further nodes that own nothing yet.
 async fn start(nodes: usize, replicas: usize) -> TestCluster {
@@ -198,4 +200,26 @@ async fn a_numbered_operation_leaves_a_receipt() {
         assert!(matches!(add("2", first).await, Err(CoordinatorError::Invalid(_))));
     }
     assert!((1..=3).contains(&cluster.edits(0).0));
+}
+
+/// An edit that only the old owner holds may be lost with the change.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_query_at_quorum_needs_the_next_owner_too() {
+    let mut cluster = start(3, 1).await;
+    let (record, gateway) = (cluster.node(0).local().ring.record().unwrap(), cluster.connect(2).await);
+    let node_id = cluster.nodes[1].config.node_id.clone();
+    let joiner = Member { node_id, writer_id: WriterId::member(9).unwrap(), ..record.members()[0].clone() };
+    let joining = change::join(&record, joiner, 1).unwrap();
+    let view = cluster.node(0).local().cluster.view();
+    let moves = |key: &String| joining.holders(view.vnode_of(key.as_bytes()).unwrap()).len() == 2;
+    let key = (0..).map(|number| format!("h{number}")).find(moves).unwrap();
+    ask::<()>(&gateway, &format!("HSET {key} field 1")).await.unwrap();
+    cluster.kill_node(1).await;
+    for node in [0, 2] {
+        cluster.node(node).local().ring.learn(joining.clone()).unwrap();
+    }
+    assert_eq!(ask(&gateway, &format!("CL ONE HGET {key} field")).await, Ok(1));
+    let query = format!("CL QUORUM HGET {key} field");
+    let answer = timeout(Duration::from_millis(500), ask::<u64>(&gateway, &query)).await;
+    assert!(!matches!(answer, Ok(Ok(_))), "{answer:?}");
 }

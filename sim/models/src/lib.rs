@@ -16,4 +16,5 @@ pub mod model;
 pub mod regions;
 #[cfg(test)]
 mod testing;
+pub mod transactions;
 pub mod watermark;

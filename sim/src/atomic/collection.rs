@@ -107,12 +107,9 @@ impl Collection {
     /// What the answer to `command` says.
     #[must_use]
     pub fn reply(self, command: Command, output: Output) -> Reply {
-        const DOUBTS: [&str; 2] = ["may still take effect", "may have taken effect"];
         let has_counts = matches!(self.kind, Kind::Hash | Kind::SortedSet);
         match (command, output) {
-            (_, Output::Error(error)) => {
-                Reply::Failed { maybe: DOUBTS.iter().any(|doubt| error.contains(doubt)), error }
-            }
+            (_, Output::Error(error)) => Reply::Failed { maybe: is_in_doubt(&error), error },
             (_, Output::Array(items)) => {
                 let members = items.chunks(1 + usize::from(has_counts));
                 Reply::Members(members.map(|it| (self.member(&it[0]), it.get(1).map_or(1, number))).collect())
@@ -134,6 +131,11 @@ impl Collection {
         let member = number(name);
         if *name == Output::Bulk(self.name(member).into()) { member } else { DAMAGED }
     }
+}
+
+/// Whether a command that has failed with `error` may take effect.
+pub(crate) fn is_in_doubt(error: &str) -> bool {
+    ["may still take effect", "may have taken effect"].iter().any(|doubt| error.contains(doubt))
 }
 
 fn number(output: &Output) -> u64 {

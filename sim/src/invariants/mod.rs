@@ -26,6 +26,7 @@ pub mod sessions;
 pub mod settled;
 #[cfg(test)]
 pub(crate) mod testing;
+pub mod transfers;
 mod violation;
 
 pub use violation::Violation;

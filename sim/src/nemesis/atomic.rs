@@ -6,10 +6,10 @@ use crate::{
     evidence::Incident,
     fault::{FaultKind, Quirk, Step},
     history::FIRST_SCRIPTED,
-    scripts::atomic::{ACCEPTS, DECISIONS, FORWARDS, GUESSES, Move, PREPARES, VERDICTS},
+    scripts::atomic::{ACCEPTS, COMMITS, DECISIONS, FORWARDS, GUESSES, Move, PREPARES, VERDICTS},
     workload,
 };
-use futures::future::join_all;
+use futures::{FutureExt as _, future::join_all};
 use rand::RngExt;
 use shoal_membership::hooks;
 use std::time::Duration;
@@ -29,7 +29,10 @@ impl Nemesis {
             let key = KeyId(rng.random_range(0..self.world.options.keys));
             let mut nodes = self.world.cluster.nodes_around(key, &mut rng);
             nodes.truncate(rng.random_range(1..=self.world.options.replicas));
-            let place = PLACES[rng.random_range(0..PLACES.len())];
+            let place = match PLACES[rng.random_range(0..PLACES.len())] {
+                VERDICTS if self.world.ledger.is_some() => COMMITS,
+                place => place,
+            };
             let (from, how) = (self.world.journal.now(), hooks::Quirk::Percent(rng.random_range(30..=100)));
             self.world.journal.trace(&format!("{place} at {nodes:?}: {how:?}"));
             nodes.iter().for_each(|node| self.set(*node, place, Some(how)));
@@ -54,8 +57,13 @@ impl Nemesis {
         let mut calls = Vec::new();
         for (client, next) in (FIRST_SCRIPTED..).zip(moves) {
             match next {
-                Move::Begin(via, request) => {
-                    calls.push(workload::atomic::begin(&self.world, client, owners[via], request))
+                Move::Begin(via, request) => calls.push(
+                    workload::atomic::begin(&self.world, client, owners[via], request).map(drop).boxed(),
+                ),
+                Move::Call(via, call) => {
+                    let begin =
+                        |ledger| workload::transfers::begin(&self.world, ledger, client, owners[via], call);
+                    calls.extend(self.world.ledger.as_ref().map(|ledger| begin(ledger).map(drop).boxed()));
                 }
                 Move::AwaitLast => drop(join_all(calls.pop()).await),
                 Move::Wait(millis) => sleep(Duration::from_millis(millis)).await,

@@ -32,7 +32,7 @@ impl Mutant {
 }
 
 /// All of them, by the rule that each breaks.
-pub const MUTANTS: [Mutant; 88] = [
+pub const MUTANTS: [Mutant; 99] = [
     // A quorum is more than half of the owners, asked under the same generations.
     mutant("write_to_one"),
     mutant("read_from_one"),
@@ -104,6 +104,7 @@ pub const MUTANTS: [Mutant; 88] = [
     mutant("read_undecided_edit"),
     mutant("trust_undecided_edit"),
     mutant("trust_copied_edit"),
+    mutant("hint_undecided_edits"),
     mutant("forget_expired_edit"),
     // An edit ranks above all that is gone, and below every write that it has not seen.
     mutant("edit_with_new_tag"),
@@ -123,6 +124,17 @@ pub const MUTANTS: [Mutant; 88] = [
     mutant("accept_own_guess_first"),
     mutant("trust_guessed_receipt"),
     mutant("forget_abandoned_guess"),
+    // An operation on several keys takes effect whole or not at all.
+    mutant("store_undecided_transaction"),
+    mutant("commit_before_decided"),
+    mutant("trust_one_commit"),
+    mutant("overlook_staged"),
+    mutant("witness_any_transaction"),
+    mutant("finish_overtaken_transaction"),
+    mutant("finish_under_old_ballot"),
+    mutant("finish_under_floor"),
+    mutant("inherit_no_transaction"),
+    mutant("stage_without_tombstones"),
     // No region goes back behind what it has shown.
     mutant("late_copy_revives"),
     mutant("unguarded_comparison"),

@@ -11,6 +11,7 @@ use crate::{
     content::KeyId,
     fault::{How, Quirk, Step},
     options::Options,
+    transfers::Call,
 };
 use std::{collections::BTreeMap, time::Duration};
 
@@ -26,12 +27,14 @@ pub const ACCEPTS: &str = "accept lost";
 pub const GUESSES: &str = "guess lost";
 /// Where it loses its answer to one.
 pub const VERDICTS: &str = "answer to a guess lost";
-const SETTLEMENTS: &str = "settlement lost";
-const ALL: &str = Quirk::SwallowRequests.place();
+/// Where an owner commits a transaction, and does not say so.
+pub const COMMITS: &str = "answer to a commit lost";
+pub(super) const SETTLEMENTS: &str = "settlement lost";
+pub(super) const ALL: &str = Quirk::SwallowRequests.place();
 
-const A: usize = 0;
-const B: usize = 1;
-const C: usize = 2;
+pub(super) const A: usize = 0;
+pub(super) const B: usize = 1;
+pub(super) const C: usize = 2;
 const COUNT: Request = Add(1, None);
 const CREATE: Request = Swap { old: None, new: Some(200), ttl: None };
 const WRITE: Request = Write(Some(100), None);
@@ -43,6 +46,8 @@ const DELETE: Request = Write(None, None);
 pub enum Move {
     /// A new client sends a request to this owner.
     Begin(usize, Request),
+    /// The same with a call on several keys.
+    Call(usize, Call),
     /// Waits for the latest request that was not waited for.
     AwaitLast,
     /// Waits until every node is ready.
@@ -57,7 +62,7 @@ pub enum Move {
     Apply(fn(&[usize]) -> Step),
 }
 
-type Moves = fn() -> Vec<Vec<Move>>;
+pub(super) type Moves = fn() -> Vec<Vec<Move>>;
 
 pub(super) const SCRIPTS: &[(Script, Moves)] = &[
     // Both phases of a round need a quorum, and owners keep their promises.
@@ -86,7 +91,7 @@ pub(super) const SCRIPTS: &[(Script, Moves)] = &[
     }),
     // A and B each hold an edit alone. A hint brings the older one to C, which has promised the newer one.
     (
-        Script { cluster: with_hints, ..script::<400>("hint-of-an-outbid-edit", &["trust_copied_edit"]) },
+        Script { cluster: with_hints, ..script::<400>("hint-of-an-outbid-edit", &["hint_undecided_edits"]) },
         || {
             let cut = vec![Move::Apply(|owners| Step::Cut { from: owners[B], to: owners[C] })];
             let mend = vec![Move::Apply(|owners| Step::Mend { from: owners[B], to: owners[C] })];
@@ -97,6 +102,15 @@ pub(super) const SCRIPTS: &[(Script, Moves)] = &[
             vec![call(A, COUNT), losing(&[A], ALL, hinted), mend, ms(500), call(B, Read)]
         },
     ),
+    // B and A each hold an edit alone. Anti-entropy brings the older one to C, which has promised the newer one.
+    (script::<400>("copy-of-an-outbid-edit", &["trust_copied_edit"]), || {
+        let alone = |leader, others: [usize; 2], request| {
+            let unaccepted = losing(&others, ACCEPTS, losing(&others[..1], PREPARES, call(leader, request)));
+            losing(&others, FORWARDS, unaccepted)
+        };
+        let both = [alone(B, [A, C], Add(2, None)), ms(1_400), alone(A, [B, C], COUNT)].concat();
+        vec![call(A, COUNT), both, ms(1_300), without_a(Read), call(A, Read)]
+    }),
     // An edit ranks above all that is gone, and below every write that it has not seen.
     (script::<400>("write-after-an-edit", &["edit_with_new_tag"]), || {
         vec![leap(), losing(&[C], ALL, call(A, COUNT)), call(C, WRITE), call(B, Read)]
@@ -203,10 +217,14 @@ pub fn collections(moves: &[Move]) -> BTreeMap<KeyId, Collection> {
 /// The moves of `script`, if it is one of these.
 #[must_use]
 pub fn moves(script: &Script) -> Option<Vec<Move>> {
-    SCRIPTS.iter().find(|(other, _)| other.name == script.name).map(|(_, moves)| moves().concat())
+    let mut all = SCRIPTS.iter().chain(super::transfers::SCRIPTS);
+    all.find(|(other, _)| other.name == script.name).map(|(_, moves)| moves().concat())
 }
 
-const fn script<const TIMEOUT_MS: u64>(name: &'static str, catches: &'static [&'static str]) -> Script {
+pub(super) const fn script<const TIMEOUT_MS: u64>(
+    name: &'static str,
+    catches: &'static [&'static str],
+) -> Script {
     let cluster = |options| Options { request_timeout: Duration::from_millis(TIMEOUT_MS), ..calm(options) };
     Script { name, catches, cluster, steps: Vec::new }
 }
@@ -215,7 +233,7 @@ fn begin(via: usize, request: Request) -> Vec<Move> {
     vec![Move::Begin(via, request)]
 }
 
-fn answered() -> Vec<Move> {
+pub(super) fn answered() -> Vec<Move> {
     vec![Move::AwaitLast, Move::Wait(5)]
 }
 
@@ -233,11 +251,11 @@ fn only_b_witnesses(moves: Vec<Move>) -> Vec<Move> {
     losing(&[B], VERDICTS, losing(&[C], GUESSES, moves))
 }
 
-fn ms(millis: u64) -> Vec<Move> {
+pub(super) fn ms(millis: u64) -> Vec<Move> {
     vec![Move::Wait(millis)]
 }
 
-fn losing(owners: &[usize], place: &'static str, moves: Vec<Move>) -> Vec<Move> {
+pub(super) fn losing(owners: &[usize], place: &'static str, moves: Vec<Move>) -> Vec<Move> {
     let begin = owners.iter().map(|owner| Move::Lose(*owner, place));
     begin.chain(moves).chain(owners.iter().map(|owner| Move::Behave(*owner, place))).collect()
 }

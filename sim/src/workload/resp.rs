@@ -26,19 +26,35 @@ pub(super) async fn request(
     level: Consistency,
     request_timeout: Duration,
 ) -> Reply {
+    match exchange(address, &[format!("CL {level} {}", collection.line(key, command))], request_timeout).await
+    {
+        Ok(output) => collection.reply(command, output),
+        Err((maybe, error)) => Reply::Failed { maybe, error },
+    }
+}
+
+/// Sends commands, one to a line, and returns the last answer. An error tells whether they were sent.
+pub(super) async fn exchange(
+    address: SocketAddr,
+    lines: &[String],
+    patience: Duration,
+) -> Result<Output, (bool, String)> {
     let mut is_sent = false;
     let call = async {
         let mut stream = TcpStream::connect(address).await?;
         is_sent = true;
-        stream.write_all(format!("CL {level} {}\r\n", collection.line(key, command)).as_bytes()).await?;
+        stream.write_all((lines.join("\r\n") + "\r\n").as_bytes()).await?;
         stream.flush().await?;
-        read(&mut BufReader::new(stream)).await
+        let mut stream = BufReader::new(stream);
+        for _ in 1..lines.len() {
+            read(&mut stream).await?;
+        }
+        read(&mut stream).await
     };
-    let answer = timeout(request_timeout + GRACE, call).await;
-    match answer.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
-        Ok(output) => collection.reply(command, output),
-        Err(error) => Reply::Failed { maybe: is_sent, error: error.to_string() },
-    }
+    let answer = timeout(patience + GRACE, call).await;
+    answer
+        .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+        .map_err(|error| (is_sent, error.to_string()))
 }
 
 /// Sends any command as one line.
@@ -58,7 +74,7 @@ async fn read(stream: &mut BufReader<TcpStream>) -> io::Result<Output> {
         (b'+', _) => Output::Status(line.to_owned()),
         (b'-', _) => Output::Error(line.to_owned()),
         (b':', Ok(number)) => Output::Integer(number),
-        (b'$', Ok(-1)) => Output::Nil,
+        (b'$' | b'*', Ok(-1)) => Output::Nil,
         (b'$', Ok(length @ 0..)) => {
             let mut bytes = vec![0; length as usize];
             stream.read_exact(&mut bytes).await?;

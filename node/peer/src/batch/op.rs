@@ -66,6 +66,8 @@ pub struct Guess {
     pub accept: Option<Arc<Accept>>,
     /// The last round of the vnode that the leader has accepted.
     pub previous: Option<Tag>,
+    /// The leader knows that every transaction up to this ballot is finished, or will never take effect.
+    pub cleared: Option<Tag>,
 }
 
 /// The operations of a batch while more are added.

@@ -149,7 +149,7 @@ structs! {
     Promise { votes, copies, receipts, horizon }
     KeyCopy { version, value, is_evicted, is_accepted }
     Accept { vnode, ballot, entries, patches, receipts, horizon }
-    Guess { prepare, accept, previous }
+    Guess { prepare, accept, previous, cleared }
     Patch { key, base, tag, key_expiry, splices }
     Splice { by_score, place, removed, inserted }
     Receipt { operation, fingerprint, keys, output }

@@ -141,7 +141,7 @@ fn atomic_operations_and_their_rounds_arrive_as_they_were_packed() {
         horizon: None,
     };
     let prepare = Prepare { vnode, ballot, keys, operations: vec![1, 2], issued: UnixMillis(6) };
-    travels(Guess { prepare, accept: Some(Arc::new(accept)), previous: Some(tag) });
+    travels(Guess { prepare, accept: Some(Arc::new(accept)), previous: Some(tag), cleared: Some(later) });
     travels(Promise {
         votes: true,
         copies: vec![Some(copy), None],

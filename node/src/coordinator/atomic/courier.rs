@@ -5,6 +5,7 @@
 
 use super::{
     leader::{Leader, News},
+    offer::Offer,
     round::Message,
 };
 use crate::{
@@ -16,7 +17,7 @@ use shoal_peer::{
     Awaited,
     batch::{Action, Op, Packed as _, Phase},
 };
-use shoal_proto::types::{Key, Refusal, ReplicaAnswer, ReplicaOp, UnixMillis, Vnode};
+use shoal_proto::types::{Accept, Key, NodeId, Refusal, ReplicaAnswer, ReplicaOp, Tag, UnixMillis, Vnode};
 use std::{sync::Arc, task::Context};
 use tokio::time::Instant;
 
@@ -54,11 +55,13 @@ pub(super) struct Courier {
     apart: usize,
     /// The packed form of the last message.
     packed: Vec<u8>,
+    /// What owners have missed of rounds that may not have ended.
+    missed: Vec<(NodeId, Arc<Accept>)>,
 }
 
 impl Courier {
     pub(super) fn new(leader: Arc<Leader>) -> Self {
-        Self { leader, batched: Awaited::default(), apart: 0, packed: Vec::new() }
+        Self { leader, batched: Awaited::default(), apart: 0, packed: Vec::new(), missed: Vec::new() }
     }
 
     /// Whether every message has its outcome.
@@ -129,13 +132,25 @@ impl Courier {
         self.follow_up(sent, outcome);
     }
 
+    /// Leaves hints of what owners have missed, so that their reads at ONE catch up before anti-entropy does. `is_decided` is
+    /// `None` while a round is in flight. Hints have no receipts, so they must not spread undecided edits.
+    pub(super) fn leave_hints(&mut self, is_decided: impl Fn(Vnode, Tag) -> Option<bool>) {
+        self.missed.retain(|(owner, accept)| {
+            let is_decided = is_decided(accept.vnode, accept.ballot.tag);
+            if is_decided == Some(true) {
+                accept.entries.iter().for_each(|(key, entry)| _ = self.leader.hints.store(owner, key, entry));
+            }
+            is_decided.is_none()
+        });
+    }
+
     fn answer_here(&self, fence: u64, message: &Message, now: UnixMillis) -> ReplicaAnswer {
         let (local, belief) = (&self.leader.replicas.local, Belief::Fence(fence));
         let answer = match message {
             Message::Guess(_) => Err(Refusal::NotOwner),
             Message::Prepare(prepare) => local.prepare(belief, prepare, now).map(ReplicaAnswer::Promise),
-            Message::Accept { whole, .. } => {
-                local.accept(belief, whole, now).map(|()| ReplicaAnswer::Accepted)
+            Message::Accept(offer) => {
+                local.accept(belief, &offer.whole, now).map(|()| ReplicaAnswer::Accepted)
             }
         };
         // This node's own round is invalid only if an entry is larger than its memory.
@@ -160,8 +175,8 @@ impl Courier {
                 let bytes: usize = prepare.keys.iter().map(|(key, _)| key.as_bytes().len()).sum();
                 (bytes <= limits::BULK_BYTES).then(|| prepare.pack(&mut self.packed)).map(|()| Phase::Prepare)
             }
-            Message::Accept { whole, patched } => {
-                let accept = patched.as_ref().unwrap_or(whole);
+            Message::Accept(offer) => {
+                let accept = offer.sent();
                 (accept_bytes(accept) <= limits::BULK_BYTES)
                     .then(|| accept.pack(&mut self.packed))
                     .map(|()| Phase::Accept)
@@ -174,9 +189,7 @@ impl Courier {
         let op = match &sent.message {
             Message::Guess(_) => return Some(sent),
             Message::Prepare(prepare) => ReplicaOp::Prepare(prepare.clone()),
-            Message::Accept { whole, patched } => {
-                ReplicaOp::Accept(patched.as_ref().unwrap_or(whole).clone())
-            }
+            Message::Accept(offer) => ReplicaOp::Accept(offer.sent().clone()),
         };
         let (Envelope { view, vnode, deadline, .. }, owner) = (sent.envelope.clone(), sent.owner);
         let leader = self.leader.clone();
@@ -190,9 +203,9 @@ impl Courier {
         None
     }
 
-    /// Leaves hints if the owner is out of reach or lags, so that its reads at ONE catch up before anti-entropy does.
-    fn follow_up(&self, Sent { envelope, owner, message }: &Sent, outcome: &ReplicaResult) {
-        let Message::Accept { whole, .. } = message else { return };
+    /// Notes what an owner has missed because it is out of reach or lags.
+    fn follow_up(&mut self, Sent { envelope, owner, message }: &Sent, outcome: &ReplicaResult) {
+        let Message::Accept(Offer { whole, .. }) = message else { return };
         match outcome {
             Ok(ReplicaAnswer::Refused(Refusal::LacksBase)) => {
                 self.leader.inbox.lock().queue.note_lagging(envelope.vnode, *owner);
@@ -203,8 +216,6 @@ impl Courier {
             Err(_) | Ok(ReplicaAnswer::Refused(Refusal::Late | Refusal::Behind { .. })) => {}
             Ok(_) => return,
         }
-        for (key, entry) in &whole.entries {
-            self.leader.hints.store(&envelope.view.member(*owner).node_id, key, entry);
-        }
+        self.missed.push((envelope.view.member(*owner).node_id.clone(), whole.clone()));
     }
 }

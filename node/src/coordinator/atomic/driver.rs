@@ -7,28 +7,30 @@ use super::{
     courier::{Courier, Envelope, Now, Sent},
     evidence::Evidence,
     leader::{Allowance, Leader, News},
+    phase::Terms,
     proposal::{Circumstances, Operation, propose},
     queue::{Batch, Names, Waiting},
     room::Room,
-    round::{Decided, Failure, Round, Step, Terms, setback},
+    round::{Decided, Failure, Round, Step, setback},
 };
 use crate::{
     coordinator::{plan::Plan, quorum::Goal, regions::writer},
     limits, mutant,
     replica::{Belief, ReplicaResult, Replicas},
 };
-use shoal_commands::TimeLimit;
+use shoal_commands::{TimeLimit, program::is_read_only};
 use shoal_membership::{
     ClusterView,
     hooks::{crash_point, sometimes},
 };
-use shoal_peer::batch::fence;
+use shoal_peer::batch::{Guess, fence};
 use shoal_proto::types::{
     Consistency, Decision, EditBallot, Key, Prepare, Promise, Refusal, ReplicaAnswer, Setback, Tag,
     UnixMillis, Vnode,
 };
 use smallvec::SmallVec;
 use std::{
+    collections::BTreeMap,
     future::poll_fn,
     mem,
     pin::{Pin, pin},
@@ -56,6 +58,8 @@ pub(super) struct Driver {
     turn: Option<Arc<dyn TimeLimit>>,
     /// By vnode; it grows as needed.
     flights: Vec<Option<Box<Flight>>>,
+    /// The ballot of the last round of a vnode that has failed.
+    failed: BTreeMap<Vnode, Tag>,
     ended: Vec<Ended>,
     answered: Vec<Batch>,
     heard: Vec<(Sent, ReplicaResult)>,
@@ -90,6 +94,7 @@ impl Driver {
             wake: IDLE,
             turn: None,
             flights: Vec::new(),
+            failed: BTreeMap::new(),
             ended: Vec::new(),
             answered: Vec::new(),
             heard: Vec::new(),
@@ -109,6 +114,7 @@ impl Driver {
                 crash_point("decided, not answered", self.leader.replicas.local.cluster.view().me().as_str())
                     .await;
             }
+            self.leave_hints();
             self.answer_all();
             self.exchange(&mut batches, is_idle);
             if self.has_retired {
@@ -240,12 +246,7 @@ impl Driver {
                     return self.begin(flight.batch, &self.leader.replicas.local.cluster.view(), false);
                 }
                 Step::End(result) => {
-                    if result.is_err() && flight.round.is_abandoned() {
-                        self.leader
-                            .replicas
-                            .local
-                            .abandon_guess(flight.envelope.vnode, flight.round.terms.ballot.tag);
-                    }
+                    self.conclude(&flight.round, result.is_ok());
                     return self.ended.push(Ended { count: flight.count, batch: flight.batch, result });
                 }
             }
@@ -253,6 +254,26 @@ impl Driver {
         self.wake = flight.round.wake().map_or(self.wake, |wake| wake.min(self.wake));
         let vnode = flight.envelope.vnode;
         *self.flight(vnode) = Some(flight);
+    }
+
+    /// Notes how a round has ended.
+    fn conclude(&mut self, round: &Round, is_decided: bool) {
+        let (local, Terms { vnode, ballot, .. }) = (&self.leader.replicas.local, &round.terms);
+        round.cleared().into_iter().for_each(|through| local.clear_transactions(*vnode, through));
+        if !is_decided && !mutant::active("hint_undecided_edits") {
+            self.failed.insert(*vnode, ballot.tag);
+        }
+        if !is_decided && round.is_abandoned() {
+            local.abandon_guess(*vnode, ballot.tag);
+        }
+    }
+
+    fn leave_hints(&mut self) {
+        self.courier.leave_hints(|vnode, ballot| {
+            let flight = self.flights.get(usize::from(vnode.0)).and_then(Option::as_ref);
+            let has_ended = flight.is_none_or(|flight| flight.round.terms.ballot.tag != ballot);
+            has_ended.then(|| self.failed.get(&vnode) < Some(&ballot))
+        });
     }
 
     fn flight(&mut self, vnode: Vnode) -> &mut Option<Box<Flight>> {
@@ -324,12 +345,15 @@ impl Driver {
 
         let witnesses = terms.witnesses();
         // A large round would run twice.
-        let is_small = || operations.map(|it| it.program.bytes()).sum::<usize>() <= limits::BULK_BYTES;
+        let is_small =
+            || operations.clone().map(|it| it.program.bytes()).sum::<usize>() <= limits::BULK_BYTES;
+        let may_be_transaction = |it: &Operation| it.program.keys.len() > 1 && !is_read_only(&it.program);
         if may_guess
             && repeats.is_empty()
             && !witnesses.is_empty()
             && is_small()
-            && let Some((own, previous)) = local.begin_guess(belief, &prepare, self.now.millis)
+            && !operations.clone().any(may_be_transaction)
+            && let Some((own, [previous, cleared])) = local.begin_guess(belief, &prepare, self.now.millis)
             && own
                 .copies
                 .iter()
@@ -340,7 +364,8 @@ impl Driver {
             note_versions(&mut prepare, &own);
             // The witness makes the same promise, or none.
             let evidence = evidence(Goal::all(&[me]), own, SmallVec::new());
-            return Ok((Round::guess(terms, prepare, previous, witnesses, now), envelope, Some(evidence)));
+            let guess = Guess { prepare, accept: None, previous, cleared };
+            return Ok((Round::guess(terms, guess, witnesses, now), envelope, Some(evidence)));
         }
 
         let own = local.prepare(belief, &prepare, self.now.millis);
@@ -453,7 +478,8 @@ impl Driver {
                 Decided { decisions: vec![Decision::Failed { why, maybe }; count], ..Decided::default() }
             });
             if let Some((regions, edits)) = regions.get().zip(edits) {
-                edits.entries.iter().for_each(|(key, entry)| regions.copy(key, entry));
+                let own = edits.entries.iter().filter(|(_, entry)| entry.rank().local_ballot().is_some());
+                own.for_each(|(key, entry)| regions.copy(key, entry));
             }
             bus.publish_effects(&effects);
             metrics.atomic_rounds.inc_by((count > 0).into());

@@ -3,7 +3,7 @@
 use crate::{
     coordinator::quorum::Goal,
     mutant,
-    replica::{GUESSED_ROUND, RIVAL_ROUND, is_large_output},
+    replica::{COMMITTED_KEY, Mark, is_large_output, last_transaction, precedes},
 };
 use shoal_commands::program;
 use shoal_proto::types::{
@@ -48,6 +48,15 @@ pub(super) struct Base {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct ValueLeftOut;
 
+/// What the promises say of the newest transaction of the vnode.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum LastTransaction {
+    /// It is finished, or will never take effect. It has its ballot if an owner does not know that yet.
+    Over(Option<Tag>),
+    /// It may be decided, and a later round could miss it. The round has to finish it before it reads any key.
+    Unfinished { ballot: Tag, holder: u16 },
+}
+
 /// The answer where owners cannot tell what became of an operation.
 pub(super) const UNKNOWN: Decision = Decision::Failed { why: Setback::Unknown, maybe: true };
 
@@ -58,6 +67,30 @@ impl Evidence {
             awaited.contains(&owner) || self.promise(owner).is_some_and(|promise| promise.votes || !must_vote)
         };
         self.goal.is_met(|owner| counts(owner, false)) && self.goal.is_first_met(|owner| counts(owner, true))
+    }
+
+    /// Every round that has reached an owner under a larger ballot has finished a transaction before, or has ruled it out.
+    pub(super) fn last_transaction(&self) -> LastTransaction {
+        let marks = self.promises.iter().filter_map(|(owner, it)| Some((last_transaction(it)?, *owner)));
+        let held = marks.clone().filter(|((_, mark), _)| *mark != Mark::Cleared);
+        // The leader's promise is the first, and its copy the nearest.
+        let Some(((ballot, _), holder)) = held.rev().max_by_key(|((ballot, _), _)| *ballot) else {
+            return LastTransaction::Over(None);
+        };
+        let has_committed = |owner| marks.clone().any(|it| it == ((ballot, Mark::Committed), owner));
+        let is_cleared = marks.clone().any(|((through, mark), _)| mark == Mark::Cleared && through >= ballot);
+        // An older release does not tell of its rounds, whose edits the transaction would undo.
+        let has_older_owner = marks.clone().count() < self.promises.len();
+        let is_over = (is_cleared && !mutant::active("finish_overtaken_transaction"))
+            || self.goal.is_met(has_committed)
+            || has_older_owner
+            || (self.goal.targets.iter().any(|it| has_committed(*it)) && mutant::active("trust_one_commit"))
+            || (!self.goal.targets.iter().any(|it| has_committed(*it)) && mutant::active("overlook_staged"));
+        if is_over {
+            LastTransaction::Over(Some(ballot))
+        } else {
+            LastTransaction::Unfinished { ballot, holder }
+        }
     }
 
     /// The place of a key of the round.
@@ -122,10 +155,11 @@ impl Evidence {
             }
             // A leader accepts its round before it sends it, unless that is a guess.
             let has_leader = !self.may_be_guess(*ballot, number) || mutant::active("trust_guessed_receipt");
-            let is_decided = self.goal.is_met(|owner| {
-                (has_leader && self.writers.contains(&(owner, ballot.writer())))
-                    || receipts_of(owner).any(|(other, _)| other == ballot)
-            });
+            let is_decided = receipt.keys.contains(&COMMITTED_KEY)
+                || self.goal.is_met(|owner| {
+                    (has_leader && self.writers.contains(&(owner, ballot.writer())))
+                        || receipts_of(owner).any(|(other, _)| other == ballot)
+                });
             // This round decides the edits that it builds on.
             let is_base = |hash: &u64| {
                 let mut keys = program.keys.iter().filter(|named| Receipt::hash(&named.key) == *hash);
@@ -142,29 +176,47 @@ impl Evidence {
             // That may have filled the promises. Its operation ends in this round, and leaves room in the next.
             return Some(Decision::Failed { why: Setback::Interrupted, maybe: true });
         }
-        if let Some(horizon) = self.horizon().map(Tag::millis).filter(|horizon| number.issued <= *horizon) {
-            return Some(Decision::TooOld(horizon));
-        }
         let has_none =
             |owner| self.promise(owner).is_some_and(|it| it.votes) && receipts_of(owner).next().is_none();
+        if let Some(horizon) = self.horizon().map(Tag::millis).filter(|horizon| number.issued <= *horizon)
+            && !self.is_ruled_out(program, number, has_none)
+        {
+            return Some(Decision::TooOld(horizon));
+        }
         (is_in_effect || (is_known && !self.goal.is_first_met(has_none))).then_some(UNKNOWN)
+    }
+
+    /// Whether the owners that would have a receipt of the operation, and have none, are a quorum and hold all its newer bases.
+    /// The horizon of another owner does not matter then.
+    fn is_ruled_out(
+        &self,
+        program: &Program,
+        number: OperationNumber,
+        has_none: impl Fn(u16) -> bool,
+    ) -> bool {
+        let is_older = |ballot| precedes(ballot, number.issued);
+        let is_sure = |owner| has_none(owner) && self.promise(owner).is_some_and(|it| is_older(it.horizon));
+        let is_vouched = |place: usize| {
+            let holds =
+                |it: &Promise| it.copies[place].as_ref().map(|copy| copy.version) == self.newest(place);
+            is_older(self.base_ballot(place))
+                || self.promises.iter().any(|(owner, it)| is_sure(*owner) && holds(it))
+        };
+        self.goal.is_met(is_sure) && program.keys.iter().all(|named| is_vouched(self.place(&named.key)))
     }
 
     /// Whether another leader or an abandoned guess may have run the operation. A silent owner may then hold an edit of it, which
     /// only a later edit outranks.
     pub(super) fn is_contested(&self, number: OperationNumber) -> bool {
-        let is_rival = |(ballot, receipt): &(Tag, Arc<Receipt>)| {
-            receipt.operation == RIVAL_ROUND && ballot.millis() >= number.issued
-        };
-        self.receipts().any(is_rival) && !mutant::active("overlook_rival_round")
+        let mut rivals = self.promises.iter().flat_map(|(_, promise)| Mark::Rival.ballots(promise));
+        rivals.any(|ballot| ballot.millis() >= number.issued) && !mutant::active("overlook_rival_round")
     }
 
     /// Whether all owners with this receipt may have it from a guess.
     fn may_be_guess(&self, ballot: Tag, number: OperationNumber) -> bool {
         self.promises.iter().all(|(_, promise)| {
-            let has =
-                |operation| promise.receipts.iter().any(|it| (it.0, it.1.operation) == (ballot, operation));
-            !has(number.id) || has(GUESSED_ROUND)
+            promise.receipts.iter().all(|it| (it.0, it.1.operation) != (ballot, number.id))
+                || Mark::Guessed.ballots(promise).any(|guessed| guessed == ballot)
         })
     }
 

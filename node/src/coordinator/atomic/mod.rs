@@ -3,7 +3,7 @@
 //! ```text
 //! any node:            forward: to the leader, again until there is an answer
 //! first living owner:  leader -> queue -> discovery -> driver -> courier: to the owners
-//!                      round: Prepare -> evidence -> proposal -> Accept
+//!                      round: Prepare -> evidence -> proposal -> offer: Accept
 //! sole owner:          in_place: read -> run -> store, on the caller's task
 //! ```
 
@@ -14,6 +14,8 @@ mod evidence;
 mod forward;
 mod in_place;
 mod leader;
+mod offer;
+mod phase;
 mod proposal;
 mod queue;
 mod replies;

@@ -4,7 +4,10 @@ use super::{
     evidence::{Base, Evidence, UNKNOWN},
     room::Room,
 };
-use crate::{limits, mutant, replica::ReceiptRoom};
+use crate::{
+    limits, mutant,
+    replica::{COMMITTED_KEY, ReceiptRoom},
+};
 use shoal_commands::{
     Cell, Item, TimeLimit, Workspace,
     effect::Effect,
@@ -34,7 +37,7 @@ pub(super) struct Circumstances {
     pub(super) raises_events: bool,
     pub(super) databases: Databases,
     pub(super) room: Option<Room>,
-    /// An owner runs a release that neither reports rival rounds nor takes large outputs.
+    /// An owner runs a release that knows no rival rounds, large outputs or transactions.
     pub(super) has_older_owner: bool,
     /// The newest change in the vnode of which the leader has dropped every trace.
     pub(super) dropped: Option<Tag>,
@@ -58,6 +61,8 @@ pub(super) struct Proposal {
     pub(super) receipts: Vec<Arc<Receipt>>,
     /// Receipts up to this ballot may be missing from them.
     pub(super) horizon: Option<Tag>,
+    /// An operation on several keys has changed one. Owners have to stage the edits, so that all take effect or none.
+    pub(super) is_transaction: bool,
     /// The answers once a quorum has accepted the edits: of the first operation, and of those that fit the round with it. There
     /// is none if the first was not brief, or has lacked keys.
     pub(super) decisions: Vec<Decision>,
@@ -75,6 +80,7 @@ struct Draft<'a> {
     bytes: usize,
     receipts: Vec<Arc<Receipt>>,
     is_closed: bool,
+    is_transaction: bool,
     effects: Vec<Effect>,
 }
 
@@ -97,6 +103,7 @@ pub(super) fn propose<'a>(
         bytes: 0,
         receipts: Vec::new(),
         is_closed: false,
+        is_transaction: false,
         effects: Vec::new(),
     };
     let mut decisions: Vec<_> = operations.clone().map_while(|operation| draft.add(operation).ok()).collect();
@@ -128,7 +135,11 @@ pub(super) fn propose<'a>(
             *entry = draft.keys[evidence.place(&named.key)].as_ref().and_then(|(base, _)| base.entry.clone());
         }
     }
-    Proposal { bases, edits, patches, receipts: draft.receipts, horizon, decisions, effects: draft.effects }
+    let Draft { mut receipts, is_transaction, effects, .. } = draft;
+    if is_transaction {
+        receipts.iter_mut().for_each(|receipt| Arc::make_mut(receipt).keys.push(COMMITTED_KEY));
+    }
+    Proposal { bases, edits, patches, receipts, horizon, is_transaction, decisions, effects }
 }
 
 /// The version that stands above `base` and all that owners have dropped, and below every plain write that the round has not seen.
@@ -138,6 +149,21 @@ pub(super) fn edit(ballot: EditBallot, base: Option<Tag>, item: Option<Item>, fl
     let tag = base.max(floor).max(flush.and_then(Tag::next));
     let tag = if mutant::active("edit_with_new_tag") { ballot.tag } else { tag.unwrap_or(Tag::FIRST) };
     Entry::edit(tag, ballot.tag, item.map(|item| (item.value, item.expires_at)))
+}
+
+/// An entry of an unfinished transaction, as the round of `ballot` proposes it. A silent owner may hold an undecided edit of a round
+/// in between, which must not outrank it.
+pub(super) fn renewed(entry: Entry, ballot: EditBallot) -> Entry {
+    let Some(old) = entry.rank().local_ballot() else { return entry };
+    let tag = if mutant::active("finish_under_old_ballot") { old } else { ballot.tag };
+    let floor = ballot.floor.filter(|_| !mutant::active("finish_under_floor"));
+    let (base, expires_at) = (entry.rank().tag, entry.key_expiry());
+    edit(
+        EditBallot { tag, floor },
+        Some(base),
+        entry.into_value().map(|value| Item { value, expires_at }),
+        None,
+    )
 }
 
 impl Draft<'_> {
@@ -198,6 +224,10 @@ impl Draft<'_> {
             let output = output.filter(|output| self.circumstances.keeps(output));
             self.receipts.push(receipt(program, number.id, &workspace, output));
         }
+        self.is_transaction |= has_changed
+            && workspace.cells().nth(1).is_some()
+            && !self.circumstances.has_older_owner
+            && !mutant::active("store_undecided_transaction");
         for (named, used) in program.keys.iter().zip(found) {
             self.keys[self.evidence.place(&named.key)] = Some(used);
         }
@@ -283,7 +313,9 @@ impl Draft<'_> {
         let (whole, bare): (Vec<_>, Vec<_>) = evidence.receipts().partition(|(_, it)| it.output.is_some());
         for (ballot, receipt) in whole.into_iter().chain(bare) {
             let is_built_on = |key: &u64| edits.contains(&(*ballot, *key));
-            if !receipt.keys.iter().any(is_built_on) || !carried.insert(receipt.operation) {
+            // A quorum has the receipts of a finished transaction.
+            let is_needed = receipt.keys.iter().any(is_built_on) && !receipt.keys.contains(&COMMITTED_KEY);
+            if !is_needed || !carried.insert(receipt.operation) {
                 continue;
             }
             let is_whole = receipt.keys.iter().all(is_built_on);

@@ -1,61 +1,37 @@
 //! Pure: one round of edits at its leader: prepare, run the operations, accept.
 //!
 //! ```text
-//! two phases:  Prepare -> Run -> (Spread) -> Accept
-//! a guess:                Run -> Guess    -> Accept, which has its quorum once the leader has accepted
+//! two phases:     Prepare -> Run -> (Spread) -> Accept
+//! a guess:                   Run -> Guess    -> Accept, which has its quorum once the leader has accepted
+//! a transaction:  Prepare -> Run -> (Spread) -> Stage -> Accept, which commits it
+//! finishing one:  Prepare -> Fetch           -> Stage -> Accept; the operations wait for the next round
 //! ```
 //!
 //! The driver takes [steps](Round::next) until there is none, and again after each answer and at [`Round::wake`]. Times count from
 //! the start of the driver.
 
 use super::{
-    evidence::{Evidence, UNKNOWN},
-    proposal::{Operation, Proposal},
+    evidence::{Evidence, LastTransaction, UNKNOWN},
+    offer::Offer,
+    phase::{Phase, Terms},
+    proposal::{Operation, Proposal, renewed},
 };
 use crate::{
-    coordinator::quorum::Goal,
     limits, mutant,
-    replica::{ReplicaError, ReplicaResult, accept_bytes},
+    replica::{Mark, ReplicaError, ReplicaResult, accept_bytes, contents},
 };
 use shoal_commands::effect::Effect;
 use shoal_membership::hooks::sometimes;
 use shoal_peer::batch::Guess;
-use shoal_proto::types::{
-    Accept, Decision, EditBallot, Entry, Key, Owners, Patch, Prepare, Refusal, ReplicaAnswer, Setback, Tag,
-    Vnode,
-};
+use shoal_proto::types::{Accept, Decision, Owners, Prepare, Refusal, ReplicaAnswer, Setback, Tag};
 use std::{mem, sync::Arc, time::Duration};
-
-/// A phase that has its quorum waits for further owners for one part in so many of the round's time.
-const COURTESY: u32 = 8;
-
-/// What stays the same through a round.
-#[derive(Debug)]
-pub(super) struct Terms {
-    pub(super) vnode: Vnode,
-    pub(super) ballot: EditBallot,
-    pub(super) goal: Goal,
-    pub(super) me: u16,
-    /// The owners that forwarded operations. Every phase waits for them, so that their clients read their own writes at ONE.
-    /// It waits for lagging owners, too.
-    pub(super) origins: Owners,
-    /// The owners that count as dead.
-    pub(super) dead: Owners,
-    /// How long a phase waits for an owner before it asks another.
-    pub(super) patience: Duration,
-    pub(super) deadline: Duration,
-}
 
 /// What a leader asks of an owner.
 #[derive(Debug, Clone)]
 pub(super) enum Message {
     Prepare(Arc<Prepare>),
     Guess(Arc<Guess>),
-    /// With `patched`, that travels in the place of the whole.
-    Accept {
-        whole: Arc<Accept>,
-        patched: Option<Arc<Accept>>,
-    },
+    Accept(Offer),
 }
 
 /// What the driver has to do.
@@ -76,7 +52,7 @@ pub(super) enum Step {
 pub(super) struct Decided {
     /// What a quorum has accepted.
     pub(super) edits: Option<Arc<Accept>>,
-    /// Of the first operation, and of those that fit the round with it.
+    /// Of the first operation, and of those that fit the round with it. A round that has finished another's transaction has none.
     pub(super) decisions: Vec<Decision>,
     pub(super) effects: Vec<Effect>,
 }
@@ -100,39 +76,40 @@ pub(super) struct Round {
     /// It holds once the last phase has its quorum.
     decided: Decided,
     has_edited: bool,
-    is_guess: bool,
+    kind: Kind,
+    /// See [`Round::cleared`].
+    cleared: Option<Tag>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    /// Owners store its edits when they accept them.
+    Direct,
+    Guess,
+    /// It counts the owners that have no room for it.
+    Transaction {
+        full: usize,
+    },
+    /// It proposes the transaction of an earlier round again.
+    Finishing,
 }
 
 #[derive(Debug)]
 enum Stage {
     Prepare(Arc<Prepare>, Evidence),
-    /// It has the question of a guess, and the last round that the leader has accepted.
-    Run(Option<(Prepare, Option<Tag>)>),
+    /// An owner sends the unfinished transaction of this ballot.
+    Fetch(Arc<Prepare>, Tag),
+    /// It has the question of a guess.
+    Run(Option<Guess>),
     /// It has the edits with patches, if it has any.
-    Guess(Arc<Guess>),
-    /// Owners store plain writes that the edits build on. The patches wait for the edits.
-    Spread(Arc<Accept>, Vec<Patch>),
-    /// The edits, and the same with patches.
-    Accept(Arc<Accept>, Option<Arc<Accept>>),
+    Guess(Arc<Guess>, Option<Offer>),
+    /// Owners store plain writes that the edits build on. The edits follow.
+    Spread(Offer, Option<Offer>),
+    /// Owners stage a transaction. The commit follows.
+    Staging(Offer, Offer),
+    Accept(Offer),
     Over(Result<(), Setback>),
     Retry,
-}
-
-/// Where the owners stand in one phase.
-#[derive(Debug)]
-struct Phase {
-    unasked: Owners,
-    awaited: Owners,
-    accepted: Owners,
-    /// They lack the base of a patch.
-    lagging: Owners,
-    /// Until when it waits for more than a quorum.
-    courtesy: Duration,
-    /// When the awaited owners count as silent.
-    wake: Duration,
-    is_silent: bool,
-    /// What it fails with if too few owners agree.
-    setback: Setback,
 }
 
 impl From<Setback> for Failure {
@@ -153,34 +130,28 @@ impl Round {
         let mut phase = Phase::new(&terms, now);
         phase.unasked.retain(|owner| *owner != terms.me);
         phase.unasked.sort_by_key(|owner| !terms.origins.contains(owner));
-        let stage = Stage::Prepare(Arc::new(prepare), evidence);
-        Self { terms, repeats, stage, phase, decided: Decided::default(), has_edited: false, is_guess: false }
+        Self { repeats, ..Self::at(terms, Stage::Prepare(Arc::new(prepare), evidence), phase, Kind::Direct) }
     }
 
     /// A guess, which waits for what the operations [make](Self::propose) of the leader's own promise. It asks the `witnesses` in order.
-    pub(super) fn guess(
-        terms: Terms,
-        prepare: Prepare,
-        previous: Option<Tag>,
-        witnesses: Owners,
-        now: Duration,
-    ) -> Self {
-        let (stage, phase) =
-            (Stage::Run(Some((prepare, previous))), Phase { unasked: witnesses, ..Phase::new(&terms, now) });
-        Self {
-            terms,
-            repeats: Vec::new(),
-            stage,
-            phase,
-            decided: Decided::default(),
-            has_edited: false,
-            is_guess: true,
-        }
+    pub(super) fn guess(terms: Terms, guess: Guess, witnesses: Owners, now: Duration) -> Self {
+        let phase = Phase { unasked: witnesses, ..Phase::new(&terms, now) };
+        Self::at(terms, Stage::Run(Some(guess)), phase, Kind::Guess)
+    }
+
+    fn at(terms: Terms, stage: Stage, phase: Phase, kind: Kind) -> Self {
+        let (repeats, decided) = (Vec::new(), Decided::default());
+        Self { terms, repeats, stage, phase, decided, has_edited: false, kind, cleared: None }
     }
 
     /// Whether it has failed as a guess that a witness may hold and the leader does not.
     pub(super) fn is_abandoned(&self) -> bool {
-        self.is_guess && self.has_edited && !self.phase.accepted.contains(&self.terms.me)
+        self.kind == Kind::Guess && self.has_edited && !self.phase.accepted.contains(&self.terms.me)
+    }
+
+    /// The round has shown that every transaction up to this ballot is finished, or will never take effect.
+    pub(super) fn cleared(&self) -> Option<Tag> {
+        self.cleared
     }
 
     /// What to do now. Nothing follows [`Step::Retry`] and [`Step::End`].
@@ -191,10 +162,11 @@ impl Round {
         }
         match &self.stage {
             Stage::Prepare(..) => self.prepare(now),
+            Stage::Fetch(..) => self.fetch(now),
             Stage::Run(_) => None,
-            Stage::Guess(_) => self.ask_witnesses(now),
+            Stage::Guess(..) => self.ask_witnesses(now),
             Stage::Retry => Some(Step::Retry),
-            Stage::Spread(..) | Stage::Accept(..) => self.accept(now),
+            Stage::Spread(..) | Stage::Staging(..) | Stage::Accept(_) => self.accept(now),
             Stage::Over(result) => Some(self.end(*result)),
         }
     }
@@ -208,11 +180,14 @@ impl Round {
     pub(super) fn awaits(&self, owner: u16, message: &Message) -> bool {
         self.phase.awaited.contains(&owner)
             && match (&self.stage, message) {
-                (Stage::Prepare(asked, _), Message::Prepare(prepare)) => Arc::ptr_eq(asked, prepare),
-                (Stage::Guess(asked), Message::Guess(guess)) => Arc::ptr_eq(asked, guess),
-                (Stage::Spread(asked, _) | Stage::Accept(asked, _), Message::Accept { whole, .. }) => {
-                    Arc::ptr_eq(asked, whole)
+                (Stage::Prepare(asked, _) | Stage::Fetch(asked, _), Message::Prepare(prepare)) => {
+                    Arc::ptr_eq(asked, prepare)
                 }
+                (Stage::Guess(asked, _), Message::Guess(guess)) => Arc::ptr_eq(asked, guess),
+                (
+                    Stage::Spread(asked, _) | Stage::Staging(asked, _) | Stage::Accept(asked),
+                    Message::Accept(offer),
+                ) => Arc::ptr_eq(&asked.whole, &offer.whole),
                 _ => false,
             }
     }
@@ -222,12 +197,17 @@ impl Round {
         let Self { terms, phase, .. } = self;
         phase.awaited.retain(|other| *other != owner);
         (phase.is_silent, phase.wake) = (false, terms.wake(now));
-        if let (Stage::Accept(edits, _), true) = (&self.stage, owner == terms.me) {
-            self.has_edited |= match &outcome {
-                Ok(ReplicaAnswer::Refused(Refusal::Outbid(_))) => false,
-                Ok(ReplicaAnswer::Refused(Refusal::Full)) => edits.entries.len() > 1,
-                _ => true,
-            };
+        let is_full = matches!(outcome, Ok(ReplicaAnswer::Refused(Refusal::Full)));
+        match (&self.stage, &mut self.kind, owner == terms.me) {
+            (Stage::Staging(..), _, true) => {
+                self.has_edited |= matches!(outcome, Ok(ReplicaAnswer::Accepted))
+            }
+            (Stage::Accept(_), Kind::Transaction { full }, false) => *full += usize::from(is_full),
+            (Stage::Accept(edits), _, true) if is_full => self.has_edited |= edits.whole.entries.len() > 1,
+            (Stage::Accept(_), _, true) => {
+                self.has_edited |= !matches!(outcome, Ok(ReplicaAnswer::Refused(Refusal::Outbid(_))));
+            }
+            _ => {}
         }
         match (outcome, &mut self.stage) {
             (Ok(ReplicaAnswer::Promise(promise)), Stage::Prepare(_, evidence))
@@ -235,11 +215,16 @@ impl Round {
             {
                 evidence.promises.push((owner, promise));
             }
+            (Ok(ReplicaAnswer::Promise(promise)), Stage::Fetch(_, ballot)) => {
+                if let Some(unfinished) = contents(&promise).filter(|it| it.ballot.tag == *ballot) {
+                    self.finish(unfinished, now);
+                }
+            }
             (Ok(ReplicaAnswer::Accepted), _) => phase.accepted.push(owner),
             // The next witness most likely holds the same.
-            (Ok(ReplicaAnswer::Refused(_)), Stage::Guess(_)) => phase.unasked.clear(),
+            (Ok(ReplicaAnswer::Refused(_)), Stage::Guess(..)) => phase.unasked.clear(),
             (Err(ReplicaError::Unreachable | ReplicaError::Overloaded), _) => {}
-            (_, Stage::Guess(guess)) => self.has_edited |= guess.accept.is_some(),
+            (_, Stage::Guess(guess, _)) => self.has_edited |= guess.accept.is_some(),
             (Ok(ReplicaAnswer::Refused(refusal)), stage) if owner == terms.me => {
                 *stage = Stage::Over(Err(setback(&refusal)));
             }
@@ -256,37 +241,52 @@ impl Round {
 
     /// Takes the result of [`Step::Run`]; `None` if there is none.
     pub(super) fn propose(&mut self, proposal: Option<Proposal>, now: Duration) {
-        let Some(Proposal { bases, edits, patches, receipts, horizon, decisions, effects }) = proposal else {
+        let Some(Proposal { bases, edits, patches, receipts, horizon, is_transaction, decisions, effects }) =
+            proposal
+        else {
             self.stage = Stage::Over(Err(Setback::Unavailable));
             return;
         };
         let has_edits = !edits.is_empty() || !receipts.is_empty();
         let edits = has_edits.then(|| Arc::new(Accept { receipts, horizon, ..self.terms.accept(edits) }));
+        let offer = edits.clone().map(|edits| Offer::new(edits, patches));
         self.decided = Decided { edits, decisions, effects };
-        if let Stage::Run(Some((prepare, previous))) = mem::replace(&mut self.stage, Stage::Retry) {
-            let accept = self
-                .decided
-                .edits
-                .as_ref()
-                .map(|edits| patched(edits, patches).unwrap_or_else(|| edits.clone()));
-            if bases.is_empty() && accept.as_deref().map_or(0, accept_bytes) <= limits::BULK_BYTES {
-                self.stage = Stage::Guess(Arc::new(Guess { prepare, accept, previous }));
+        if let Stage::Run(Some(guess)) = mem::replace(&mut self.stage, Stage::Retry) {
+            let accept = offer.as_ref().map(|offer| offer.sent().clone());
+            let is_small = accept.as_deref().map_or(0, accept_bytes) <= limits::BULK_BYTES;
+            if bases.is_empty() && is_small && !is_transaction {
+                self.stage = Stage::Guess(Arc::new(Guess { accept, ..guess }), offer);
                 (self.phase.is_silent, self.phase.wake) = (false, self.terms.wake(now));
             }
             return;
         }
+        if is_transaction {
+            self.kind = Kind::Transaction { full: 0 };
+        }
         if bases.is_empty() {
-            return self.offer_edits(patches, now);
+            return self.offer_edits(offer, now);
         }
         sometimes("base of an edit spread");
-        self.stage = Stage::Spread(Arc::new(self.terms.accept(bases)), patches);
+        self.stage = Stage::Spread(Offer::new(Arc::new(self.terms.accept(bases)), Vec::new()), offer);
         self.phase = Phase::new(&self.terms, now);
     }
 
-    fn offer_edits(&mut self, patches: Vec<Patch>, now: Duration) {
-        let accept = |edits: &Arc<Accept>| Stage::Accept(edits.clone(), patched(edits, patches));
-        self.stage = self.decided.edits.as_ref().map_or(Stage::Over(Ok(())), accept);
+    /// Proposes an unfinished transaction under this round's ballot.
+    fn finish(&mut self, Accept { entries, receipts, horizon, .. }: Accept, now: Duration) {
+        sometimes("transaction finished by a later round");
+        let entries = entries.into_iter().map(|(key, entry)| (key, renewed(entry, self.terms.ballot)));
+        let edits = Arc::new(Accept { receipts, horizon, ..self.terms.accept(entries.collect()) });
+        (self.kind, self.decided.edits) = (Kind::Finishing, Some(edits.clone()));
+        self.offer_edits(Some(Offer::new(edits, Vec::new()).marked(Mark::Finishing)), now);
+    }
+
+    fn offer_edits(&mut self, offer: Option<Offer>, now: Duration) {
         self.phase = Phase::new(&self.terms, now);
+        self.stage = match offer {
+            None => Stage::Over(Ok(())),
+            Some(offer) if self.kind == Kind::Direct => Stage::Accept(offer),
+            Some(offer) => Stage::Staging(offer.marked(Mark::Staged), offer.marked(Mark::Committed)),
+        };
     }
 
     /// Asks as few owners as a quorum needs, and more when one is slow or the fate of an operation is in doubt.
@@ -295,8 +295,10 @@ impl Round {
             return None;
         };
         let has_quorum = evidence.suffices(&[]) || mutant::active("edit_own_copy");
-        let is_in_doubt =
-            has_quorum && repeats.iter().any(|it| evidence.fate(&it.program, it.number) == Some(UNKNOWN));
+        let has_no_answer = |it: &Operation| {
+            matches!(evidence.fate(&it.program, it.number), Some(UNKNOWN | Decision::TooOld(_)))
+        };
+        let is_in_doubt = has_quorum && repeats.iter().any(has_no_answer);
         // A repeat may come from a silent leader, which is the first owner that this one would ask.
         let asks_all = phase.is_silent || !repeats.is_empty();
         let is_possible = evidence.suffices(&phase.awaited);
@@ -311,15 +313,32 @@ impl Round {
         if phase.waits_for(now, |owner| is_in_doubt || terms.origins.contains(owner)) {
             return None;
         }
-        let Stage::Prepare(_, evidence) = mem::replace(&mut self.stage, Stage::Run(None)) else {
+        let Stage::Prepare(prepare, evidence) = mem::replace(&mut self.stage, Stage::Run(None)) else {
             return None;
         };
+        match evidence.last_transaction() {
+            LastTransaction::Over(ballot) => self.cleared = ballot,
+            LastTransaction::Unfinished { ballot, holder } => {
+                let inquiry = Prepare { keys: Vec::new(), operations: Vec::new(), ..*prepare };
+                self.stage = Stage::Fetch(Arc::new(inquiry), ballot);
+                self.phase = Phase { unasked: Owners::from_slice(&[holder]), ..Phase::new(&self.terms, now) };
+                return self.fetch(now);
+            }
+        }
         Some(Step::Run(evidence))
+    }
+
+    fn fetch(&mut self, now: Duration) -> Option<Step> {
+        let Self { terms, phase, stage: Stage::Fetch(inquiry, _), .. } = self else { return None };
+        if let Some(holder) = phase.ask_if(|_| true) {
+            return Some(Step::Send(holder, Message::Prepare(inquiry.clone())));
+        }
+        (phase.awaited.is_empty() || now >= terms.deadline).then(|| self.end(Err(Setback::Interrupted)))
     }
 
     /// Asks one witness and those that are origins, and another when these fail or are silent. One that accepts completes a quorum.
     fn ask_witnesses(&mut self, now: Duration) -> Option<Step> {
-        let Self { terms, phase, stage: Stage::Guess(guess), .. } = self else { return None };
+        let Self { terms, phase, stage: Stage::Guess(guess, offer), .. } = self else { return None };
         let has_witness = !phase.accepted.is_empty();
         let asks_more = !has_witness && (phase.awaited.is_empty() || phase.is_silent);
         if let Some(owner) = phase.ask_if(|owner| asks_more || terms.origins.contains(&owner)) {
@@ -329,11 +348,10 @@ impl Round {
             return None;
         }
         if has_witness {
-            let (accepted, patched) = (mem::take(&mut phase.accepted), guess.accept.clone());
+            let (accepted, offer) = (mem::take(&mut phase.accepted), offer.take());
             self.phase = Phase { accepted, ..Phase::new(terms, now) };
             self.phase.unasked.retain(|owner| !self.phase.accepted.contains(owner));
-            self.stage =
-                self.decided.edits.clone().map_or(Stage::Over(Ok(())), |edits| Stage::Accept(edits, patched));
+            self.stage = offer.map_or(Stage::Over(Ok(())), Stage::Accept);
             self.has_edited = self.decided.edits.is_some();
             return self.next(now);
         }
@@ -352,98 +370,75 @@ impl Round {
     }
 
     /// Has the leader accept, then all other owners, and waits for a quorum.
+    ///
+    /// Where two owners are a quorum, only the leader stages a transaction. Another owner decides it by accepting, so that one
+    /// commits at once, and the leader after it.
     fn accept(&mut self, now: Duration) -> Option<Step> {
+        let is_staged_alone = self.is_transaction() && self.terms.takes_two();
         let Self { terms, phase, stage, .. } = self;
-        let (whole, patched) = match &*stage {
-            Stage::Spread(bases, _) => (bases, None),
-            Stage::Accept(edits, patched) => (edits, patched.as_ref()),
-            _ => return None,
+        let (Stage::Spread(offer, _) | Stage::Staging(offer, _) | Stage::Accept(offer)) = &*stage else {
+            return None;
         };
         let has_own = phase.accepted.contains(&terms.me);
-        if let Some(owner) = phase.ask_if(|owner| has_own || owner == terms.me) {
-            let patched = patched.filter(|_| has_own && !phase.lagging.contains(&owner)).cloned();
-            return Some(Step::Send(owner, Message::Accept { whole: whole.clone(), patched }));
+        let commits_last = is_staged_alone && matches!(stage, Stage::Accept(_));
+        if is_staged_alone && has_own && matches!(stage, Stage::Staging(..)) {
+            return self.go_on(now);
+        }
+        let is_decided = !phase.accepted.is_empty() || mutant::active("commit_before_decided");
+        let is_due =
+            |owner| if owner == terms.me { !commits_last || is_decided } else { commits_last || has_own };
+        if let Some(owner) = phase.ask_if(is_due) {
+            let lags = phase.lagging.contains(&owner);
+            return Some(Step::Send(
+                owner,
+                Message::Accept(if lags { offer.without_patches() } else { offer.clone() }),
+            ));
         }
         let has_accepted = |owner| phase.accepted.contains(&owner);
         if !terms.goal.is_met(has_accepted) && !mutant::active("decide_alone") {
-            let is_possible =
-                terms.goal.is_met(|owner| has_accepted(owner) || phase.awaited.contains(&owner));
-            let is_over = !is_possible || now >= terms.deadline || (phase.is_silent && phase.is_lost());
+            let may_accept =
+                |owner| owner == terms.me || has_accepted(owner) || phase.awaited.contains(&owner);
+            let is_over = !terms.goal.is_met(may_accept)
+                || now >= terms.deadline
+                || (phase.is_silent && phase.is_lost());
             let why = phase.setback;
             return is_over.then(|| self.end(Err(why)));
         }
         // On the bulk stream it would be overtaken by whatever tells other clients of it.
-        let is_large = accept_bytes(patched.unwrap_or(whole)) > limits::BULK_BYTES;
+        let is_large = accept_bytes(offer.sent()) > limits::BULK_BYTES;
         if phase.waits_for(now, |owner| {
             terms.origins.contains(owner) || (is_large && !terms.dead.contains(owner))
         }) {
             return None;
         }
-        let Stage::Spread(_, patches) = stage else { return Some(self.end(Ok(()))) };
-        let patches = mem::take(patches);
-        self.offer_edits(patches, now);
+        self.go_on(now)
+    }
+
+    /// Enough owners have accepted the offer of this stage.
+    fn go_on(&mut self, now: Duration) -> Option<Step> {
+        match mem::replace(&mut self.stage, Stage::Over(Ok(()))) {
+            Stage::Spread(_, edits) => self.offer_edits(edits, now),
+            Stage::Staging(_, commit) => {
+                (self.stage, self.phase) = (Stage::Accept(commit), Phase::new(&self.terms, now));
+            }
+            _ => {}
+        }
         self.next(now)
     }
 
+    fn is_transaction(&self) -> bool {
+        matches!(self.kind, Kind::Transaction { .. } | Kind::Finishing)
+    }
+
     fn end(&mut self, result: Result<(), Setback>) -> Step {
-        let failure = |why| Failure { why, maybe: self.has_edited };
-        Step::End(result.map_err(failure).map(|()| mem::take(&mut self.decided)))
-    }
-}
-
-impl Terms {
-    /// The living owners that make a quorum with the leader, the origins first. The others follow the leader in the order of members,
-    /// so that most guesses of a turn share a message.
-    pub(super) fn witnesses(&self) -> Owners {
-        let Self { goal, me, .. } = self;
-        let completes = |other: &u16| other != me && goal.is_met(|owner| owner == *me || owner == *other);
-        let living = goal.targets.iter().copied().filter(|owner| !self.dead.contains(owner));
-        let mut witnesses: Owners =
-            living.filter(|owner| goal.quorums.len() == 1 && completes(owner)).collect();
-        witnesses.sort_unstable_by_key(|owner| (!self.origins.contains(owner), owner.wrapping_sub(*me)));
-        witnesses
-    }
-
-    fn wake(&self, now: Duration) -> Duration {
-        self.deadline.min(now + self.patience)
-    }
-
-    fn accept(&self, entries: Vec<(Key, Entry)>) -> Accept {
-        let Self { vnode, ballot, .. } = *self;
-        Accept { vnode, ballot, entries, patches: Vec::new(), receipts: Vec::new(), horizon: None }
-    }
-}
-
-impl Phase {
-    /// Nobody is asked yet. The leader comes first.
-    fn new(terms: &Terms, now: Duration) -> Self {
-        Self {
-            unasked: Owners::from_slice(&terms.goal.targets),
-            awaited: Owners::new(),
-            accepted: Owners::new(),
-            lagging: Owners::new(),
-            courtesy: now + terms.deadline.saturating_sub(now) / COURTESY,
-            wake: terms.wake(now),
-            is_silent: false,
-            setback: Setback::Unavailable,
+        let others = self.terms.goal.targets.len() - 1;
+        // Only the leader holds it, and gives it up.
+        let is_refused = self.terms.takes_two() && self.kind == Kind::Transaction { full: others };
+        if is_refused || (self.is_transaction() && result.is_ok()) {
+            self.cleared = Some(self.terms.ballot.tag);
         }
-    }
-
-    /// The next owner, if it is to be asked now.
-    fn ask_if(&mut self, is_due: impl Fn(u16) -> bool) -> Option<u16> {
-        let owner = self.unasked.first().copied().filter(|owner| is_due(*owner))?;
-        self.awaited.push(self.unasked.remove(0));
-        Some(owner)
-    }
-
-    /// Whether it waits for one of these owners although it has a quorum.
-    fn waits_for(&self, now: Duration, is_wanted: impl Fn(&u16) -> bool) -> bool {
-        self.awaited.iter().any(is_wanted) && now < self.courtesy
-    }
-
-    /// Whether another round is a better bet than the owners that are still silent.
-    fn is_lost(&self) -> bool {
-        self.setback == Setback::Interrupted
+        let maybe = self.has_edited && !is_refused && self.kind != Kind::Finishing;
+        Step::End(result.map_err(|why| Failure { why, maybe }).map(|()| mem::take(&mut self.decided)))
     }
 }
 
@@ -456,19 +451,4 @@ pub(super) fn setback(refusal: &Refusal) -> Setback {
         Refusal::Full => Setback::Full,
         _ => Setback::Unavailable,
     }
-}
-
-/// `whole` with `patches` in the place of their edits; `None` without patches.
-fn patched(whole: &Accept, patches: Vec<Patch>) -> Option<Arc<Accept>> {
-    if patches.is_empty() {
-        return None;
-    }
-    sometimes("edit sent as a patch");
-    let others = whole.entries.iter().filter(|(key, _)| patches.iter().all(|patch| patch.key != *key));
-    Some(Arc::new(Accept {
-        entries: others.cloned().collect(),
-        patches,
-        receipts: whole.receipts.clone(),
-        ..*whole
-    }))
 }

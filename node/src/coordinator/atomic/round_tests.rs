@@ -1,12 +1,14 @@
 use super::{
     evidence::Evidence,
+    phase::Terms,
     proposal::Proposal,
-    round::{Failure, Message, Round, Step, Terms},
+    round::{Failure, Message, Round, Step},
 };
 use crate::{
     coordinator::Goal,
-    replica::{ReplicaError, ReplicaResult},
+    replica::{Mark, ReplicaError, ReplicaResult},
 };
+use shoal_peer::batch::Guess;
 use shoal_proto::types::{
     Decision, EditBallot, Entry, Key, Output, Owners, Prepare, Promise, Refusal, ReplicaAnswer, Setback, Tag,
     UnixMillis, Vnode,
@@ -22,7 +24,10 @@ const ACCEPTED: ReplicaResult = Ok(ReplicaAnswer::Accepted);
 const REFUSED: ReplicaResult = Ok(ReplicaAnswer::Refused(Refusal::LacksBase));
 
 /// A round that A leads, and its time.
-struct Play(Round, Duration);
+struct Play(Round, Duration, Run);
+
+/// What its operations propose.
+type Run = fn() -> Option<Proposal>;
 
 fn terms(owners: u16, origins: &[u16]) -> Terms {
     let owners: Owners = (0..owners).collect();
@@ -52,26 +57,40 @@ fn deletion() -> Option<Proposal> {
     Some(Proposal { edits, decisions: vec![Decision::Done(Output::Nil)], ..Proposal::default() })
 }
 
+fn transaction() -> Option<Proposal> {
+    deletion().map(|proposal| Proposal { is_transaction: true, ..proposal })
+}
+
+/// A promise whose last transaction has this mark.
+fn marked(mark: Mark) -> Promise {
+    Promise { receipts: vec![mark.on(Tag::FIRST)], ..promise() }
+}
+
 impl Play {
     fn two_phases() -> Self {
-        let terms = terms(3, &[]);
+        Self::among(3, promise(), deletion)
+    }
+
+    fn among(owners: u16, own: Promise, run: Run) -> Self {
+        let terms = terms(owners, &[]);
         let evidence = Evidence {
             ballot: BALLOT,
             keys: Vec::new(),
             goal: terms.goal.clone(),
-            promises: vec![(A, promise())],
+            promises: vec![(A, own)],
             writers: Default::default(),
             has_regions: false,
         };
-        Self(Round::new(terms, prepare(), evidence, Vec::new(), Duration::ZERO), Duration::ZERO)
+        Self(Round::new(terms, prepare(), evidence, Vec::new(), Duration::ZERO), Duration::ZERO, run)
     }
 
     fn guess(origins: &[u16]) -> Self {
         let terms = terms(3, origins);
         let witnesses = terms.witnesses();
-        let mut round = Round::guess(terms, prepare(), None, witnesses, Duration::ZERO);
+        let guess = Guess { prepare: prepare(), accept: None, previous: None, cleared: None };
+        let mut round = Round::guess(terms, guess, witnesses, Duration::ZERO);
         round.propose(deletion(), Duration::ZERO);
-        Self(round, Duration::ZERO)
+        Self(round, Duration::ZERO, deletion)
     }
 
     /// The steps up to the next wait, in words. A accepts what it is sent.
@@ -80,15 +99,18 @@ impl Play {
         while let Some(step) = self.0.next(self.1) {
             let is_last = matches!(step, Step::Retry | Step::End(_));
             match step {
-                Step::Send(A, _) => self.0.hear(A, ACCEPTED, self.1),
-                Step::Run(_) => self.0.propose(deletion(), self.1),
+                Step::Send(A, Message::Accept(_)) => self.0.hear(A, ACCEPTED, self.1),
+                Step::Run(_) => self.0.propose(self.2(), self.1),
                 _ => {}
             }
             let name = |owner| char::from(b'A' + owner as u8);
             words.push(match step {
                 Step::Send(owner, Message::Prepare(_)) => format!("prepare {}", name(owner)),
                 Step::Send(owner, Message::Guess(_)) => format!("guess {}", name(owner)),
-                Step::Send(owner, Message::Accept { .. }) => format!("accept {}", name(owner)),
+                Step::Send(owner, Message::Accept(offer)) if Mark::Staged.is_on(&offer.whole) => {
+                    format!("stage {}", name(owner))
+                }
+                Step::Send(owner, Message::Accept(_)) => format!("accept {}", name(owner)),
                 Step::Run(_) => "run".into(),
                 Step::Retry => "retry".into(),
                 Step::End(Ok(_)) => "decided".into(),
@@ -185,4 +207,53 @@ fn a_witness_completes_a_quorum() {
     let witnesses = [1, 2, 3, 4, 5].map(|owners| terms(owners, &[]).witnesses().to_vec());
     assert_eq!(witnesses, [vec![], vec![B], vec![B, C], vec![], vec![]]);
     assert_eq!(Terms { dead: [B][..].into(), ..terms(3, &[]) }.witnesses()[..], [C]);
+}
+
+#[test]
+fn the_leader_of_three_commits_a_transaction_after_another_owner() {
+    let staged = || {
+        let mut play = Play::among(3, promise(), transaction);
+        play.steps();
+        assert_eq!(play.hear(B, Ok(ReplicaAnswer::Promise(promise()))), "run; stage A; accept B; accept C");
+        play
+    };
+    let full = || Ok(ReplicaAnswer::Refused(Refusal::Full));
+    for (of_c, end, cleared) in [
+        (ACCEPTED, "accept A; decided", Some(BALLOT.tag)),
+        (full(), "Full, maybe: false", Some(BALLOT.tag)),
+        (Err(ReplicaError::Disconnected), "Full, maybe: true", None),
+    ] {
+        let mut play = staged();
+        assert_eq!(play.hear(B, full()), "");
+        assert_eq!((play.hear(C, of_c).as_str(), play.0.cleared()), (end, cleared));
+    }
+}
+
+#[test]
+fn three_of_five_owners_stage_a_transaction_before_any_commits_it() {
+    let mut play = Play::among(5, promise(), transaction);
+    assert_eq!(play.steps(), "prepare B; prepare C");
+    play.hear(B, Ok(ReplicaAnswer::Promise(promise())));
+    assert_eq!(
+        play.hear(C, Ok(ReplicaAnswer::Promise(promise()))),
+        "run; stage A; stage B; stage C; stage D; stage E"
+    );
+    assert_eq!(play.hear(B, ACCEPTED), "");
+    assert_eq!(play.hear(C, ACCEPTED), "accept A; accept B; accept C; accept D; accept E");
+}
+
+#[test]
+fn no_operation_runs_while_a_transaction_may_be_unfinished() {
+    let runs = "run; accept A; accept B; accept C";
+    for (own, other, steps) in [
+        (Mark::Staged, marked(Mark::Committed), "prepare A"),
+        (Mark::Committed, marked(Mark::Committed), runs),
+        (Mark::Staged, marked(Mark::Cleared), runs),
+        // An older release.
+        (Mark::Staged, promise(), runs),
+    ] {
+        let mut play = Play::among(3, marked(own), deletion);
+        play.steps();
+        assert_eq!(play.hear(B, Ok(ReplicaAnswer::Promise(other))), steps, "{own:?}");
+    }
 }

@@ -2,7 +2,7 @@ use super::{
     evidence::{Evidence, UNKNOWN},
     proposal::{Circumstances, Operation, Proposal, propose},
 };
-use crate::{coordinator::Goal, replica::RIVAL_ROUND};
+use crate::{coordinator::Goal, replica::Mark};
 use shoal_commands::{
     TimeLimit,
     program::Call,
@@ -110,8 +110,7 @@ fn calm() -> Circumstances {
 
 /// `promise` of an owner that has taken part in a round of another leader since the operations were issued.
 fn contested(mut promise: Promise) -> Promise {
-    let receipt = Receipt { operation: RIVAL_ROUND, fingerprint: 0, keys: Default::default(), output: None };
-    promise.receipts.push((tag(ISSUED), Arc::new(receipt)));
+    promise.receipts.push(Mark::Rival.on(tag(ISSUED)));
     promise
 }
 
@@ -263,6 +262,21 @@ fn a_receipt_at_one_owner_beside_its_leader_is_decided() {
         let mut evidence = evidence(&[with_receipt(later.clone(), &["a"]), later.clone()]);
         evidence.writers.push((leader, tag(60).writer()));
         assert_eq!(propose(&evidence, &[repeat(add(1))], calm(), |_| None).decisions, [decision]);
+    }
+}
+
+#[test]
+fn a_restarted_owner_stops_a_repeat_only_if_the_round_needs_it() {
+    let (old, new) = (holding(&edit(20, 30, "5")), holding(&edit(20, 60, "6")));
+    let restarted = |promise: &Promise| Promise { horizon: Some(tag(60)), ..promise.clone() };
+    let too_old = Decision::TooOld(UnixMillis(60));
+    for (promises, decision) in [
+        (vec![old.clone(), restarted(&old)], too_old.clone()),
+        (vec![old.clone(), restarted(&old), old.clone()], count(6)),
+        // Its edit may be that of the first attempt.
+        (vec![old.clone(), restarted(&new), old.clone()], too_old),
+    ] {
+        assert_eq!(round(&promises, &[repeat(add(1))]).decisions, [decision]);
     }
 }
 

@@ -49,8 +49,7 @@ impl Shard {
         }
         let len = new.fields.header_len(false) + new.key.len() + new.body.bytes.len();
         let shelved = new.body.shelved_bytes();
-        let remains = self.fixed + self.policy.bytes() + self.entries.index_bytes();
-        let limit = self.limits.bytes.saturating_sub(remains);
+        let limit = self.room_when_empty();
         if self.spared == Spared::None && class::cost_at_most(len) + shelved <= limit {
             return None;
         }
@@ -72,6 +71,12 @@ impl Shard {
                 Allowance::Granted => true,
             };
         (!self.counted(is_taken)).then_some(PutOutcome::Full { bytes, limit: self.limits.bytes })
+    }
+
+    /// The bytes that it could give to one entry.
+    #[inline]
+    pub(crate) fn room_when_empty(&self) -> u64 {
+        self.limits.bytes.saturating_sub(self.fixed + self.policy.bytes() + self.entries.index_bytes())
     }
 
     /// Whether this owner takes an entry that the leader of a round has admitted.

@@ -20,6 +20,7 @@ const STORED: usize = 100;
 const PACE: Duration = Duration::from_millis(20);
 
 /// The client of one node. In each round it writes, at ONE and at QUORUM, a new key and the number of the round.
+/// It also counts, pushes and transfers.
 struct Client {
     /// Whoever restarts the node holds the lock, as a balancer takes a node out of service.
     connection: Mutex<MultiplexedConnection>,
@@ -96,6 +97,7 @@ async fn work(i: usize, clients: &[Client]) {
         for level in ["ONE", "QUORUM"] {
             exchange(&mut connection, level, i, round, clients).await;
         }
+        edit(&mut connection, i, round).await;
         clients[i].round.set(round);
         drop(connection);
         tokio::time::sleep(PACE).await;
@@ -136,6 +138,24 @@ async fn exchange(
             "{context}: {read:?} of node {writer}, not {possible:?}"
         );
     }
+}
+
+/// Counts, pushes and transfers on keys that only this client changes, and checks that each edit has counted once. The clients'
+/// keys have different leaders.
+async fn edit(connection: &mut MultiplexedConnection, i: usize, round: usize) {
+    let [count, list, from, to] = ["count", "list", "from", "to"].map(|name| format!("{{edits {i}}}{name}"));
+    let context = |error| panic!("round {round} of edits through node {i}: {error}");
+    let single: (i64, i64) =
+        redis::pipe().incr(count, 1).rpush(list, round).query_async(connection).await.unwrap_or_else(context);
+    let transfer: (i64, i64) = redis::pipe()
+        .atomic()
+        .decr(from, 1)
+        .incr(to, 1)
+        .query_async(connection)
+        .await
+        .unwrap_or_else(context);
+    let round = round as i64;
+    assert_eq!([single, transfer], [(round, round), (-round, round)], "through node {i}");
 }
 
 fn pipeline(level: &str) -> redis::Pipeline {

@@ -15,7 +15,7 @@
 //! - a value expires up to 2 s early or late, and a plain read misses it if its expiry is put off just then;
 //! - any call misses a value where nodes evict.
 //!
-//! These runs leave out operations on several keys, Lua, changes of the expiry of plain writes, expiry of collections and
+//! These runs leave out [operations on several keys](super::transfers), Lua, changes of the expiry of plain writes, expiry of collections and
 //! fields, and reads of collections at ONE. The timeline shows atomic operations as writes. Their scripts are in
 //! `sim/src/scripts/atomic.rs`.
 //!

@@ -1,0 +1,101 @@
+//! Pure: the terms of a round, and where its owners stand in one phase.
+
+use crate::coordinator::quorum::Goal;
+use shoal_proto::types::{Accept, EditBallot, Entry, Key, Owners, Setback, Vnode};
+use std::time::Duration;
+
+/// A phase that has its quorum waits for further owners for one part in so many of the round's time.
+const COURTESY: u32 = 8;
+
+/// What stays the same through a round.
+#[derive(Debug)]
+pub(super) struct Terms {
+    pub(super) vnode: Vnode,
+    pub(super) ballot: EditBallot,
+    pub(super) goal: Goal,
+    pub(super) me: u16,
+    /// The owners that forwarded operations. Every phase waits for them, so that their clients read their own writes at ONE.
+    /// It waits for lagging owners, too.
+    pub(super) origins: Owners,
+    /// The owners that count as dead.
+    pub(super) dead: Owners,
+    /// How long a phase waits for an owner before it asks another.
+    pub(super) patience: Duration,
+    pub(super) deadline: Duration,
+}
+
+/// Where the owners stand in one phase.
+#[derive(Debug)]
+pub(super) struct Phase {
+    pub(super) unasked: Owners,
+    pub(super) awaited: Owners,
+    pub(super) accepted: Owners,
+    /// They lack the base of a patch.
+    pub(super) lagging: Owners,
+    /// Until when it waits for more than a quorum.
+    pub(super) courtesy: Duration,
+    /// When the awaited owners count as silent.
+    pub(super) wake: Duration,
+    pub(super) is_silent: bool,
+    /// What it fails with if too few owners agree.
+    pub(super) setback: Setback,
+}
+
+impl Terms {
+    /// The living owners that make a quorum with the leader, the origins first. The others follow the leader in the order of members,
+    /// so that most guesses of a turn share a message.
+    pub(super) fn witnesses(&self) -> Owners {
+        let Self { goal, me, .. } = self;
+        let is_witness = |owner: &u16| owner != me && !self.dead.contains(owner) && self.takes_two();
+        let mut witnesses: Owners = goal.targets.iter().copied().filter(is_witness).collect();
+        witnesses.sort_unstable_by_key(|owner| (!self.origins.contains(owner), owner.wrapping_sub(*me)));
+        witnesses
+    }
+
+    /// Whether the leader and any other owner make a quorum.
+    pub(super) fn takes_two(&self) -> bool {
+        matches!(self.goal.quorums[..], [(_, 2)])
+    }
+
+    pub(super) fn wake(&self, now: Duration) -> Duration {
+        self.deadline.min(now + self.patience)
+    }
+
+    pub(super) fn accept(&self, entries: Vec<(Key, Entry)>) -> Accept {
+        let Self { vnode, ballot, .. } = *self;
+        Accept { vnode, ballot, entries, patches: Vec::new(), receipts: Vec::new(), horizon: None }
+    }
+}
+
+impl Phase {
+    /// Nobody is asked yet.
+    pub(super) fn new(terms: &Terms, now: Duration) -> Self {
+        Self {
+            unasked: Owners::from_slice(&terms.goal.targets),
+            awaited: Owners::new(),
+            accepted: Owners::new(),
+            lagging: Owners::new(),
+            courtesy: now + terms.deadline.saturating_sub(now) / COURTESY,
+            wake: terms.wake(now),
+            is_silent: false,
+            setback: Setback::Unavailable,
+        }
+    }
+
+    /// The first owner that is to be asked now.
+    pub(super) fn ask_if(&mut self, is_due: impl Fn(u16) -> bool) -> Option<u16> {
+        let owner = self.unasked.remove(self.unasked.iter().position(|owner| is_due(*owner))?);
+        self.awaited.push(owner);
+        Some(owner)
+    }
+
+    /// Whether it waits for one of these owners although it has a quorum.
+    pub(super) fn waits_for(&self, now: Duration, is_wanted: impl Fn(&u16) -> bool) -> bool {
+        self.awaited.iter().any(is_wanted) && now < self.courtesy
+    }
+
+    /// Whether another round is a better bet than the owners that are still silent.
+    pub(super) fn is_lost(&self) -> bool {
+        self.setback == Setback::Interrupted
+    }
+}

@@ -1,0 +1,146 @@
+//! One owner's part in rounds, message by message.
+
+use super::{Belief, LocalReplica, Mark, contents, last_transaction};
+use crate::{snapshot, test_support};
+use shoal_membership::env::{ManualClock, MemorySnapshot};
+use shoal_peer::batch::{Answer, Guess, fence};
+use shoal_proto::types::{
+    Accept, Cause, EditBallot, Entry, Key, Prepare, Promise, Refusal, ReplicaOp, Settings, Tag, UnixMillis,
+    Value, Vnode, WriterId,
+};
+use std::sync::Arc;
+
+const VNODE: Vnode = Vnode(0);
+const NOW: UnixMillis = UnixMillis(1_000);
+const MEMORY: u64 = 1 << 20;
+
+struct Owner(LocalReplica);
+
+fn tag(millis: u64) -> Tag {
+    Tag::from_ticks(Tag::first_tick(UnixMillis(millis)), WriterId::member(2).unwrap()).unwrap()
+}
+
+fn key(name: &'static str) -> Key {
+    Key::new(name).unwrap()
+}
+
+fn edit(ballot: u64, bytes: usize) -> Entry {
+    Entry::edit(tag(1), tag(ballot), Some((Value::new(vec![b'v'; bytes]).unwrap(), None)))
+}
+
+fn prepare(ballot: u64) -> Prepare {
+    let ballot = EditBallot { tag: tag(ballot), floor: None };
+    Prepare { vnode: VNODE, ballot, keys: vec![(key("a"), None)], operations: vec![1], issued: UnixMillis(1) }
+}
+
+/// Edits of "a", and of "b" with so many bytes.
+fn transaction(ballot: u64, bytes: usize, marks: &[Mark]) -> Accept {
+    let entries = vec![(key("a"), edit(ballot, 1)), (key("b"), edit(ballot, bytes))];
+    let (ballot, receipts) = (prepare(ballot).ballot, marks.iter().map(|mark| mark.receipt(None)).collect());
+    Accept { vnode: VNODE, ballot, entries, patches: Vec::new(), receipts, horizon: None }
+}
+
+impl Owner {
+    fn new() -> Self {
+        Self(test_support::replica(MEMORY, NOW))
+    }
+
+    fn belief(&self) -> Belief<'static> {
+        Belief::Fence(fence(&self.0.cluster.view(), VNODE))
+    }
+
+    fn accept(&self, accept: &Accept) -> Result<(), Refusal> {
+        self.0.accept(self.belief(), accept, NOW)
+    }
+
+    fn promise(&self, ballot: u64) -> Promise {
+        self.0.prepare(self.belief(), &prepare(ballot), NOW).unwrap()
+    }
+
+    fn write(&self, name: &'static str, entry: &Entry) {
+        self.0.write_copy(&self.0.cluster.view(), VNODE, &key(name), entry, Cause::User, NOW).unwrap();
+    }
+
+    fn held(&self) -> [Option<Entry>; 2] {
+        ["a", "b"].map(|name| self.0.store.peek(VNODE, &key(name), NOW))
+    }
+
+    fn handed_over(&self) -> Vec<Entry> {
+        contents(&self.0.inquire(VNODE)).unwrap().entries.into_iter().map(|(_, entry)| entry).collect()
+    }
+}
+
+#[test]
+fn a_refused_guess_is_never_accepted_later() {
+    let (owner, base) = (Owner::new(), Entry::live(tag(1), 0, None, Value::new("base").unwrap()));
+    let guess = |ballot| {
+        let prepare = Prepare { keys: vec![(key("a"), Some(base.version()))], ..prepare(ballot) };
+        let accept = Accept { entries: vec![(key("a"), edit(ballot, 1))], ..transaction(ballot, 1, &[]) };
+        let guess = Guess { prepare, accept: Some(Arc::new(accept)), previous: None, cleared: None };
+        owner.0.witness(owner.belief(), &guess, NOW)
+    };
+    assert_eq!(guess(10), Answer::Refused);
+    owner.write("a", &base);
+    assert_eq!([guess(10), guess(11)], [Answer::Refused, Answer::Accepted]);
+}
+
+#[test]
+fn only_a_copy_that_may_be_undecided_raises_the_horizon() {
+    let owner = Owner::new();
+    let stamp = owner.0.cluster.view().stamp(VNODE);
+    owner.0.take_decided_hint(&key("a"), stamp.as_ref(), &edit(10, 1));
+    assert_eq!((owner.promise(11).horizon, &owner.held()[0]), (None, &Some(edit(10, 1))));
+    let _ = owner
+        .0
+        .handle(stamp.as_ref(), ReplicaOp::Write { key: key("a"), entry: edit(12, 1), cause: Cause::Round });
+    assert_eq!(owner.promise(13).horizon, Some(tag(12)));
+}
+
+#[test]
+fn a_transaction_reaches_the_store_whole_and_only_with_its_commit() {
+    let owner = Owner::new();
+    for mark in [Mark::Staged, Mark::Committed] {
+        assert_eq!(owner.accept(&transaction(10, MEMORY as usize, &[mark])), Err(Refusal::Full));
+    }
+    owner.accept(&transaction(11, 1, &[Mark::Staged])).unwrap();
+    assert_eq!(owner.held(), [None, None]);
+    owner.accept(&transaction(11, 1, &[Mark::Committed])).unwrap();
+    assert_eq!(owner.held(), [Some(edit(11, 1)), Some(edit(11, 1))]);
+    assert_eq!(last_transaction(&owner.promise(12)), Some((tag(11), Mark::Committed)));
+
+    // A value that does not fit counts as evicted, or no later round could begin.
+    owner.accept(&transaction(13, MEMORY as usize, &[Mark::Finishing, Mark::Committed])).unwrap();
+    assert_eq!(owner.held(), [Some(edit(13, 1)), None]);
+}
+
+#[test]
+fn an_owner_hands_over_nothing_that_was_deleted_or_flushed_since() {
+    let (owner, deletion) = (Owner::new(), Entry::tombstone(tag(20)));
+    owner.accept(&transaction(10, 1, &[Mark::Staged])).unwrap();
+    owner.write("a", &deletion);
+    assert_eq!(owner.handed_over(), [deletion.clone(), edit(10, 1)]);
+    let flushed = Settings::new(tag(5).to_bits(), 0, Vec::new()).unwrap();
+    owner.0.cluster.publish_record(Arc::new(owner.0.cluster.view().record().unwrap().with_settings(flushed)));
+    assert_eq!(owner.handed_over(), [deletion, Entry::tombstone(Tag::FIRST)]);
+}
+
+#[test]
+fn a_snapshot_keeps_the_last_round() {
+    for (marks, kept) in
+        [(&[Mark::Staged][..], Mark::Staged), (&[Mark::Committed], Mark::Staged), (&[], Mark::Cleared)]
+    {
+        let (before, after, file) = (Owner::new(), Owner::new(), MemorySnapshot::default());
+        before.accept(&transaction(10, 1, marks)).unwrap();
+        before.promise(20);
+        let checksum = snapshot::save(&before.0, &file).unwrap();
+        let resumed = snapshot::load(&file, checksum, &ManualClock::new(NOW), &after.0.store).unwrap();
+        resumed.restore_promises(&after.0);
+        assert_eq!(
+            (last_transaction(&after.promise(30)), after.held()),
+            (Some((tag(10), kept)), before.held())
+        );
+        if kept == Mark::Staged {
+            assert_eq!(after.handed_over(), [edit(10, 1), edit(10, 1)]);
+        }
+    }
+}

@@ -1,0 +1,183 @@
+//! This node's part in [transactions](super::transactions): it stages and commits them, and hands unfinished ones over.
+
+use super::{
+    LocalReplica, Mark,
+    acceptor::cause,
+    outputs::{bare, is_large_output},
+    transactions::{Unfinished, last_transaction},
+};
+use crate::{limits, mutant, store::Found};
+use bytes::Bytes;
+use prost::Message as _;
+use shoal_membership::{ClusterView, hooks::sometimes};
+use shoal_proto::{
+    types::{Accept, Entry, Key, Output, Promise, Receipt, Refusal, Tag, UnixMillis, Vnode},
+    wire::replica::v1 as wire,
+};
+use std::sync::Arc;
+
+impl LocalReplica {
+    /// Keeps a transaction beside the store. `patched` has the edits that its patches stand for.
+    pub(super) fn stage(&self, accept: &Accept, patched: Vec<(Key, Entry)>) -> Result<(), Refusal> {
+        self.admit_transaction(accept, &patched)?;
+        let entries = accept.entries.iter().cloned().chain(patched).collect();
+        let receipts = accept.receipts.iter().filter(|it| Mark::of(it).is_none()).cloned().collect();
+        let accept = Arc::new(Accept { entries, patches: Vec::new(), receipts, ..*accept });
+        self.promises.lock().transactions.keep(Unfinished { accept, is_committed: false });
+        Ok(())
+    }
+
+    /// Stores all entries of a transaction, or none. A refusal that asks for a newer fence comes after all are stored.
+    pub(super) fn commit(
+        &self,
+        view: &Arc<ClusterView>,
+        accept: &Accept,
+        patched: &[(Key, Entry)],
+        now: UnixMillis,
+    ) -> Result<(), Refusal> {
+        self.admit_transaction(accept, patched)?;
+        let (mut entries, mut result) = (Vec::new(), Ok(()));
+        for (key, entry) in accept.entries.iter().chain(patched) {
+            match self.write_copy(view, accept.vnode, key, entry, cause(entry), now) {
+                Ok(_) => {}
+                // Only a transaction that is being finished gets here. The older value must not outlive it.
+                Err(Refusal::Full | Refusal::Invalid(_)) => {
+                    self.store.put_eviction_record(accept.vnode, self.store.hash(key), entry.rank(), now);
+                }
+                Err(refusal) => result = Err(refusal),
+            }
+            // The key shares the memory of its message.
+            entries.extend(Key::new(Bytes::copy_from_slice(key.as_bytes())).map(|key| (key, nothing())));
+        }
+        let kept = Arc::new(Accept { entries, patches: Vec::new(), receipts: Vec::new(), ..*accept });
+        let mut promises = self.promises.lock();
+        promises.keep_receipts(accept);
+        promises.transactions.keep(Unfinished { accept: kept, is_committed: true });
+        result
+    }
+
+    /// Checks for room, unless a quorum may have agreed to the transaction: a refusal would then stop all edits of the vnode.
+    fn admit_transaction(&self, accept: &Accept, patched: &[(Key, Entry)]) -> Result<(), Refusal> {
+        let mut entries = accept.entries.iter().chain(patched);
+        let is_admitted = Mark::Finishing.is_on(accept)
+            || self.promises.lock().transactions.mark(accept.vnode).0 == accept.ballot.tag
+            || (self.store.takes_edits(accept.vnode, entries.clone())
+                && entries.all(|(key, entry)| self.store.can_hold(key, entry)));
+        if is_admitted { Ok(()) } else { Err(Refusal::Full) }
+    }
+
+    /// The answer to a `Prepare` without operations: the mark of the last transaction, with its contents if it is unfinished.
+    pub(super) fn inquire(&self, vnode: Vnode) -> Promise {
+        self.hand_over(vnode, |receipt| receipt)
+    }
+
+    /// The same for a snapshot. Its pages have no room for large outputs, and no coordinator waits through a restart.
+    pub(crate) fn save_transaction(&self, vnode: Vnode) -> Promise {
+        let _agreeing = self.agreeing.lock();
+        self.hand_over(
+            vnode,
+            |it| if it.output.as_ref().is_some_and(is_large_output) { bare(&it) } else { it },
+        )
+    }
+
+    fn hand_over(&self, vnode: Vnode, sent: impl Fn(Arc<Receipt>) -> Arc<Receipt>) -> Promise {
+        let promises = self.promises.lock();
+        let (ballot, mark) = promises.transactions.mark(vnode);
+        let unfinished =
+            promises.transactions.unfinished(vnode).map(|Unfinished { accept, is_committed }| {
+                let (receipts, horizon) = if *is_committed {
+                    promises.of_round(vnode, ballot)
+                } else {
+                    (accept.receipts.clone(), None)
+                };
+                (accept.clone(), receipts, horizon)
+            });
+        drop(promises);
+        let contents = unfinished.map(|(accept, receipts, horizon)| {
+            let (receipts, horizon) = (receipts.into_iter().map(sent).collect(), horizon.max(accept.horizon));
+            let accept = Accept { receipts, horizon, ..self.as_it_stands(&accept) };
+            Output::Bulk(wire::Accept::from(&accept).encode_to_vec().into())
+        });
+        Promise { receipts: vec![(ballot, mark.receipt(contents))], ..Promise::default() }
+    }
+
+    /// `accept` without the entries that a write or a flush has replaced since. They must not return when a later round raises them
+    /// to its floor.
+    fn as_it_stands(&self, accept: &Accept) -> Accept {
+        let (view, now, mut room) = (self.cluster.view(), self.now(), limits::SENT_RECEIPT_BYTES);
+        let mut newest = |key: &Key, entry: &Entry| {
+            let held = match self.store.look(accept.vnode, key, now) {
+                Found::Held(held) => Some(held),
+                Found::Ghost(version) => Entry::from_parts(version.expired(), None),
+                Found::Nothing => None,
+            };
+            let Some(held) = held.filter(|held| held.rank() > entry.rank()) else {
+                return Some(entry.clone());
+            };
+            match held.rank().local_ballot() {
+                // The edit of another round travels only with its receipts.
+                Some(ballot) => Some(if ballot == accept.ballot.tag { held } else { entry.clone() }),
+                // A plain write reaches the other owners by itself, too.
+                None => room.checked_sub(held.value_size()).map(|left| room = left).map(|()| held),
+            }
+        };
+        let entries = accept.entries.iter().map(|(key, entry)| {
+            let newest = newest(key, entry).filter(|it| !self.is_gone(&view, key.as_bytes(), it.rank().tag));
+            (key.clone(), newest.unwrap_or_else(nothing))
+        });
+        Accept { entries: entries.collect(), ..accept.clone() }
+    }
+
+    /// Takes over an answer to an [inquiry](Self::inquire). Without one, the owner that was asked knows no transactions.
+    pub(crate) fn inherit_transaction(&self, vnode: Vnode, told: Option<&Promise>) {
+        if mutant::active("inherit_no_transaction") {
+            return;
+        }
+        let mut promises = self.promises.lock();
+        if let Some(accept) = told.and_then(contents).filter(|accept| accept.vnode == vnode) {
+            sometimes("unfinished transaction inherited");
+            promises.raise(vnode, accept.ballot);
+            return promises.transactions.keep(Unfinished { accept: Arc::new(accept), is_committed: false });
+        }
+        let cleared = told.and_then(last_transaction).map(|(ballot, _)| ballot);
+        if let Some(through) = cleared.or(promises.promised(vnode).map(|promised| promised.tag)) {
+            promises.transactions.clear(vnode, through);
+        }
+    }
+
+    /// Call before settling `through`. By then all owners hold what any has committed up to there, and none will commit more. A
+    /// newer transaction takes the tombstones along that the store is about to drop.
+    pub(super) fn settle_transactions(&self, vnode: Vnode, through: Tag) {
+        let mut promises = self.promises.lock();
+        promises.transactions.clear(vnode, through);
+        let staged = promises.transactions.unfinished(vnode).filter(|it| !it.is_committed).cloned();
+        drop(promises);
+        if let Some(Unfinished { accept, is_committed }) =
+            staged.filter(|_| !mutant::active("stage_without_tombstones"))
+        {
+            let accept = Arc::new(self.as_it_stands(&accept));
+            self.promises.lock().transactions.keep(Unfinished { accept, is_committed });
+        }
+    }
+
+    /// Notes that every transaction up to `through` is finished, or will never take effect.
+    pub(crate) fn clear_transactions(&self, vnode: Vnode, through: Tag) {
+        self.promises.lock().transactions.clear(vnode, through);
+    }
+
+    /// This node no longer owns `vnode`.
+    pub(crate) fn forget_transaction(&self, vnode: Vnode) {
+        self.promises.lock().transactions.forget(vnode);
+    }
+}
+
+/// The unfinished transaction in the answer to an inquiry.
+pub(crate) fn contents(promise: &Promise) -> Option<Accept> {
+    let Output::Bulk(bytes) = promise.receipts.last()?.1.output.as_ref()? else { return None };
+    wire::Accept::decode(bytes.clone()).ok()?.try_into().ok()
+}
+
+/// Keeps the place of an entry. It ranks under every version.
+fn nothing() -> Entry {
+    Entry::tombstone(Tag::FIRST)
+}

@@ -1,0 +1,248 @@
+//! What operations on several keys promise: each takes effect whole and once, or not at all.
+//!
+//! A list may lose all its elements to a deletion, a flush or an eviction. Later ones then begin it anew.
+
+use super::{Violation, memory, settled};
+use crate::{
+    evidence::Evidence,
+    history::SimTime,
+    transfers::{ACCOUNTS, Call, Record, WAITING, WORKING},
+};
+use shoal_proto::types::Output;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// How many promises [`check_all`] judges.
+pub const COUNT: usize = 8;
+
+/// What one answer has shown of one list. The queue counts as the list [`WAITING`]: the moved jobs, then the others.
+struct Look<'a> {
+    by: &'a Record,
+    list: usize,
+    elements: Vec<u64>,
+}
+
+struct Judge<'a> {
+    records: BTreeMap<u64, &'a Record>,
+    /// By their end.
+    looks: Vec<Look<'a>>,
+    evicts: bool,
+}
+
+/// Every broken promise of a run.
+#[must_use]
+pub fn check_all(evidence: &Evidence, records: &[Record]) -> Vec<Violation> {
+    [check(records, evidence.evicts), memory::check(evidence), settled::check(evidence)].concat()
+}
+
+/// Every promise that `records` break. Each is named once.
+fn check(records: &[Record], evicts: bool) -> Vec<Violation> {
+    let mut looks: Vec<_> = records.iter().flat_map(looks).collect();
+    looks.sort_by_key(|look| look.by.end);
+    let records = records.iter().map(|record| (record.number, record)).collect();
+    let judge = Judge { records, looks, evicts };
+    let objections = [judge.once(), judge.whole(), judge.kept(), judge.in_place(), judge.taken()];
+    objections.into_iter().flatten().map(|(promise, what)| Violation::new(promise, what)).collect()
+}
+
+type Objection = Option<(&'static str, String)>;
+
+impl Judge<'_> {
+    /// An element stands once, and only in a list to which its call may have added it.
+    fn once(&self) -> Objection {
+        self.looks.iter().find_map(|look| {
+            let mut seen = BTreeSet::new();
+            let is_due = |number: &u64| {
+                self.records
+                    .get(number)
+                    .is_some_and(|it| it.answer != Err(false) && lists(it).contains(&look.list))
+            };
+            let number = look.elements.iter().find(|number| !is_due(number) || !seen.insert(**number))?;
+            Some(("once", format!("list {} has {number} once too often: {}", look.list, look.by.number)))
+        })
+    }
+
+    /// An audit finds a transfer in both accounts, unless one has begun anew since.
+    fn whole(&self) -> Objection {
+        let audits = self.looks.iter().filter(|look| look.by.call == Call::Audit);
+        audits.clone().find_map(|look| {
+            let beside = audits.clone().filter(|other| other.by.number == look.by.number).collect::<Vec<_>>();
+            let is_torn = |transfer: &&Record| {
+                let mut lacking = beside.iter().filter(|other| {
+                    lists(transfer).contains(&other.list) && !other.elements.contains(&transfer.number)
+                });
+                lacking.any(|other| {
+                    let first = other.elements.first().and_then(|first| self.records.get(first));
+                    let is_older =
+                        first.is_some_and(|first| first.answer.is_ok() && first.end < transfer.start);
+                    is_older || !self.may_have_lost(other, |call| call == Call::Delete(other.list))
+                })
+            };
+            let torn =
+                look.elements.iter().filter_map(|number| self.records.get(number).copied()).find(is_torn)?;
+            Some(("whole", format!("audit {} finds half of {torn:?}", look.by.number)))
+        })
+    }
+
+    /// An element that was acknowledged or seen stays until its list is lost. Then it does not return.
+    fn kept(&self) -> Objection {
+        let acknowledged = self.records.values().filter(|record| record.answer.is_ok());
+        let mut known: BTreeMap<(usize, u64), SimTime> = acknowledged
+            .flat_map(|it| lists(it).into_iter().map(|list| ((list, it.number), it.end)))
+            .collect();
+        // Nodes adopt a flush one by one, and an owner with more room keeps what others evict.
+        let may_return = self.evicts || self.records.values().any(|record| record.call == Call::Flush);
+        let mut gone = BTreeMap::new();
+        for look @ Look { by, list, elements } in &self.looks {
+            let has_gone =
+                |number: &&u64| gone.get(&(*list, **number)).is_some_and(|since| *since < by.start);
+            if let Some(number) = elements.iter().find(has_gone).filter(|_| !may_return) {
+                return Some(("no return", format!("{number} is back in list {list}: {}", by.number)));
+            }
+            let due = known.range((*list, 0)..(list + 1, 0)).filter(|(_, since)| **since < by.start);
+            for (element @ (_, number), _) in due.filter(|((_, number), _)| !elements.contains(number)) {
+                if !self.may_have_lost(look, |call| [Call::Delete(*list), Call::Flush].contains(&call)) {
+                    return Some(("kept", format!("list {list} has lost {number}: {}", by.number)));
+                }
+                gone.entry(*element).or_insert(by.end);
+            }
+            for number in elements {
+                known
+                    .entry((*list, *number))
+                    .and_modify(|since| *since = by.end.min(*since))
+                    .or_insert(by.end);
+            }
+        }
+        None
+    }
+
+    /// An element stands at the place in its account that its call was told.
+    fn in_place(&self) -> Objection {
+        let mut looks =
+            self.looks.iter().filter(|look| look.list < ACCOUNTS && !self.may_have_lost(look, is_loss));
+        looks.find_map(|look| {
+            let (_, number) = (1..).zip(&look.elements).find(|(place, number)| {
+                let Some(record @ Record { answer: Ok(answer), .. }) = self.records.get(number) else {
+                    return false;
+                };
+                let told = lists(record).into_iter().zip(items(answer)).find(|(list, _)| *list == look.list);
+                told.is_some_and(|(_, length)| *length != Output::Integer(*place))
+            })?;
+            Some((
+                "first answer",
+                format!("{:?} stands elsewhere in list {}", self.records[number], look.list),
+            ))
+        })
+    }
+
+    /// A job is handed out once, and is among the moved ones from then on.
+    fn taken(&self) -> Objection {
+        let mut jobs = BTreeSet::new();
+        self.records.values().find_map(|take| {
+            let (Call::Take, Ok(job @ Output::Bulk(_))) = (take.call, &take.answer) else { return None };
+            let mut later = self.looks.iter().filter(|look| look.list == WAITING && look.by.start > take.end);
+            let lacks = |look: &Look<'_>| {
+                let moved = look.by.answer.as_ref().map_or(&[][..], |lists| items(&items(lists)[WORKING]));
+                !moved.contains(job) && !self.may_have_lost(look, |call| call == Call::Flush)
+            };
+            (!jobs.insert(number(job)) || later.any(lacks)).then(|| ("moved once", format!("{take:?}")))
+        })
+    }
+
+    /// Whether nodes evict, or a call of this kind has begun before `look` has ended.
+    fn may_have_lost(&self, look: &Look<'_>, is_cause: impl Fn(Call) -> bool) -> bool {
+        self.evicts || self.records.values().any(|it| is_cause(it.call) && it.start <= look.by.end)
+    }
+}
+
+fn is_loss(call: Call) -> bool {
+    matches!(call, Call::Delete(_) | Call::Flush)
+}
+
+/// The lists to which a call adds its number.
+fn lists(record: &Record) -> Vec<usize> {
+    match record.call {
+        Call::Append(list) => vec![list],
+        Call::Transfer(from, to) => vec![from, to],
+        _ => Vec::new(),
+    }
+}
+
+fn looks(by: &Record) -> Vec<Look<'_>> {
+    let look = |list, parts: &[&Output]| Look {
+        by,
+        list,
+        elements: parts.iter().flat_map(|it| items(it)).map(number).collect(),
+    };
+    match (by.call, &by.answer) {
+        (Call::Read(account), Ok(list)) => vec![look(account, &[list])],
+        (Call::Audit, Ok(Output::Array(lists))) => {
+            let accounts = (0..ACCOUNTS).map(|account| look(account, &[&lists[account]]));
+            accounts.chain([look(WAITING, &[&lists[WORKING], &lists[WAITING]])]).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+fn items(output: &Output) -> &[Output] {
+    match output {
+        Output::Array(items) => items,
+        single => std::slice::from_ref(single),
+    }
+}
+
+/// A damaged element gives 0, which no call has.
+fn number(element: &Output) -> u64 {
+    let Output::Bulk(digits) = element else { return 0 };
+    String::from_utf8_lossy(digits).parse().unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The promises that these calls break, made one after the other. The first has the number 1.
+    fn broken(calls: &[(Call, Result<Output, bool>)]) -> Vec<String> {
+        let records = (1..).zip(calls).map(|(number, (call, answer))| {
+            let (start, end) = (SimTime(10 * number), SimTime(10 * number + 5));
+            Record { number, call: *call, start, end, answer: answer.clone() }
+        });
+        check(&records.collect::<Vec<_>>(), false).into_iter().map(|violation| violation.invariant).collect()
+    }
+
+    fn audit(lists: [&[u64]; 5]) -> (Call, Result<Output, bool>) {
+        let list =
+            |list: &[u64]| Output::Array(list.iter().map(|it| Output::Bulk(it.to_string().into())).collect());
+        (Call::Audit, Ok(Output::Array(lists.map(list).into())))
+    }
+
+    #[test]
+    fn a_transfer_in_doubt_stands_in_both_accounts_or_in_none() {
+        let (doubtful, refused) = ((Call::Transfer(0, 1), Err(true)), (Call::Transfer(0, 1), Err(false)));
+        let (none, both, half) =
+            (audit([&[]; 5]), audit([&[1], &[1], &[], &[], &[]]), audit([&[1], &[], &[], &[], &[]]));
+        let deletion = (Call::Delete(1), Ok(Output::Integer(1)));
+        assert_eq!(broken(&[doubtful.clone(), none.clone(), both.clone()]), [""; 0]);
+        assert_eq!(broken(&[doubtful.clone(), half.clone()]), ["whole"]);
+        assert_eq!(broken(&[doubtful.clone(), both.clone(), none]), ["kept"]);
+        assert_eq!(broken(&[refused, both.clone()]), ["once"]);
+        assert_eq!(broken(&[doubtful.clone(), both.clone(), deletion.clone(), half.clone()]), [""; 0]);
+        assert_eq!(broken(&[doubtful, both.clone(), deletion, half, both]), ["no return"]);
+    }
+
+    #[test]
+    fn an_acknowledged_call_keeps_its_place_and_a_job_stands_in_one_list() {
+        let append = |list, length| (Call::Append(list), Ok(Output::Integer(length)));
+        assert_eq!(
+            broken(&[append(0, 1), append(0, 2), audit([&[2, 1], &[], &[], &[], &[]])]),
+            ["first answer"]
+        );
+        let take = (Call::Take, Ok(Output::Bulk("1".into())));
+        let queue = |waiting, working| {
+            broken(&[append(WAITING, 1), take.clone(), audit([&[], &[], &[], waiting, working])])
+        };
+        assert_eq!(queue(&[], &[1]), [""; 0]);
+        assert_eq!(queue(&[1], &[1]), ["once"]);
+        assert_eq!(queue(&[1], &[]), ["moved once"]);
+        assert_eq!(queue(&[], &[]), ["kept", "moved once"]);
+    }
+}

@@ -1,0 +1,99 @@
+//! Scripts that provoke the deliberate bugs of operations on several keys. Each ends with an audit.
+//!
+//! `A`, `B` and `C` own the accounts, and lead in this order.
+
+use super::{
+    Script,
+    atomic::{
+        A, ACCEPTS, ALL, B, C, COMMITS, FORWARDS, Move, Moves, SETTLEMENTS, answered, losing, ms, script,
+    },
+};
+use crate::{
+    fault::Step,
+    transfers::{
+        Call::{self, Append, Audit, Delete, Read, Take, Transfer},
+        WAITING,
+    },
+};
+
+const TRANSFER: Call = Transfer(0, 1);
+
+pub(super) const SCRIPTS: &[(Script, Moves)] = &[
+    // No store holds a part of a transaction that is not decided.
+    (script::<400>("transfer-that-one-accepted", &["commit_before_decided"]), || {
+        vec![only_a_stages(TRANSFER), apart(A, call(B, Append(0)))]
+    }),
+    // A is cut off while it moves a job, and B adds another.
+    (script::<400>("move-that-one-accepted", &["store_undecided_transaction"]), || {
+        vec![call(A, Append(WAITING)), only_a_stages(Take), apart(A, call(B, Append(WAITING)))]
+    }),
+    // A round finishes a transaction that may be decided, whichever of its two owners it asks.
+    (script::<400>("transfer-that-one-committed", &["trust_one_commit"]), || {
+        vec![only_b_commits(), apart(A, call(B, Append(0))), apart(B, call(A, Append(1)))]
+    }),
+    (script::<400>("transfer-that-one-staged", &["overlook_staged"]), || {
+        vec![only_b_commits(), apart(B, call(A, Append(0)))]
+    }),
+    // B stages a transfer that only C commits. Then A, which knows nothing of it, guesses.
+    (script::<400>("guess-past-a-transfer", &["witness_any_transaction"]), || {
+        let unheard = losing(&[A], FORWARDS, losing(&[A], ACCEPTS, losing(&[C], COMMITS, call(B, TRANSFER))));
+        vec![unheard, apart(B, call(A, Append(2))), apart(C, call(A, Append(0)))]
+    }),
+    // A transaction that a later round has passed over never takes effect. A finished one outranks such a round.
+    (script::<400>("overtaken-transfer", &["finish_overtaken_transaction"]), || {
+        vec![only_a_stages(TRANSFER), apart(A, call(B, Append(0))), call(A, Audit)]
+    }),
+    (script::<400>("transfer-finished-past-an-edit", &["finish_under_old_ballot"]), || {
+        vec![losing(&[A, B, C], SETTLEMENTS, finished_past_an_edit())]
+    }),
+    (script::<400>("transfer-finished-past-a-floor", &["finish_under_floor"]), || {
+        vec![finished_past_an_edit()]
+    }),
+    // C restarts empty after it has helped to overtake the transfer.
+    (script::<10_000>("overtaken-transfer-and-a-restart", &["inherit_no_transaction"]), || {
+        let staged = losing(&[B, C], ACCEPTS, [vec![Move::Call(A, TRANSFER)], ms(100)].concat());
+        let restart = vec![
+            Move::Apply(|owners| Step::Kill(owners[C])),
+            Move::Apply(|owners| Step::Start(owners[C])),
+            Move::AwaitReady,
+        ];
+        vec![
+            staged,
+            losing(&[A], ALL, call(B, Append(0))),
+            restart,
+            apart(B, [answered(), call(A, Audit)].concat()),
+        ]
+    }),
+    // Only C has heard of the deletion when A stages the transfer. Anti-entropy spreads and drops the tombstone.
+    (script::<400>("transfer-outlives-a-deletion", &["stage_without_tombstones"]), || {
+        let deleted = losing(&[A, B], ALL, call(C, Delete(0)));
+        let staged = losing(&[C], ALL, losing(&[B], ACCEPTS, call(A, TRANSFER)));
+        vec![call(A, Append(0)), deleted, ms(1_300), staged, ms(1_200), call(A, Read(0)), call(A, Audit)]
+    }),
+];
+
+fn call(via: usize, call: Call) -> Vec<Move> {
+    [vec![Move::Call(via, call)], answered()].concat()
+}
+
+/// A transaction that A stages, and no other owner hears of.
+fn only_a_stages(transaction: Call) -> Vec<Move> {
+    losing(&[B, C], FORWARDS, losing(&[B, C], ACCEPTS, call(A, transaction)))
+}
+
+/// A transfer that A stages and B commits. A does not hear that.
+fn only_b_commits() -> Vec<Move> {
+    losing(&[C], FORWARDS, losing(&[C], ACCEPTS, losing(&[B], COMMITS, call(A, TRANSFER))))
+}
+
+/// A stages a transfer, only B accepts a later edit, and A finishes the transfer with C.
+fn finished_past_an_edit() -> Vec<Move> {
+    let undecided = losing(&[C], FORWARDS, losing(&[C], ACCEPTS, call(B, Append(0))));
+    [only_a_stages(TRANSFER), apart(A, undecided), apart(B, call(A, Audit)), apart(C, call(A, Audit))]
+        .concat()
+}
+
+/// `owner` hears no request of another node during `moves`.
+fn apart(owner: usize, moves: Vec<Move>) -> Vec<Move> {
+    losing(&[owner], ALL, moves)
+}

@@ -1,0 +1,83 @@
+//! What clients do in a run with operations on several keys.
+
+use super::{World, machine, resp};
+use crate::{
+    atomic::collection::is_in_doubt,
+    transfers::{Call, Habits, Record},
+};
+use madsim::task::JoinHandle;
+use parking_lot::Mutex;
+use rand::RngExt;
+use shoal_proto::types::Output;
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
+use tokio::time::sleep;
+
+/// What the clients of a run share.
+#[derive(Default)]
+pub(crate) struct Ledger {
+    pub(crate) habits: Habits,
+    pub(crate) records: Mutex<Vec<Record>>,
+    begun: AtomicU64,
+}
+
+/// Starts all clients. Each returns once the calls of the run are used up.
+pub(crate) fn start(world: &World, ledger: &Arc<Ledger>) -> Vec<JoinHandle<()>> {
+    let start = |client| {
+        let (world, ledger) = (world.clone(), ledger.clone());
+        machine(client).spawn(async move {
+            let mut rng = world.options.stream(&format!("client {client}"));
+            while ledger.begun.load(Ordering::Relaxed) < world.options.operations.into() {
+                sleep(world.options.think.mul_f64(rng.random_range(0.0..2.0))).await;
+                ledger
+                    .call(&world, rng.random_range(0..world.cluster.size()), ledger.habits.draw(&mut rng))
+                    .await;
+            }
+        })
+    };
+    (0..world.options.clients).map(start).collect()
+}
+
+/// Has a new client make one call. It returns whether the call has an answer.
+pub(crate) fn begin(
+    world: &World,
+    ledger: &Arc<Ledger>,
+    client: u16,
+    via: usize,
+    call: Call,
+) -> JoinHandle<bool> {
+    let (world, ledger) = (world.clone(), ledger.clone());
+    machine(client).spawn(async move { ledger.call(&world, via, call).await })
+}
+
+impl Ledger {
+    pub(crate) fn new(habits: Habits) -> Arc<Self> {
+        Arc::new(Self { habits, ..Self::default() })
+    }
+
+    async fn call(&self, world: &World, via: usize, call: Call) -> bool {
+        let (number, start) = (self.begun.fetch_add(1, Ordering::Relaxed) + 1, world.journal.now());
+        let (address, lines) = (world.cluster.resp_address(via), self.habits.lines(number, call));
+        let answer = resp::exchange(address, &lines, 2 * world.options.request_timeout).await;
+        world.journal.trace(&format!("{number}: {call:?} -> {answer:?}"));
+        let answer = answer
+            .map_err(|(maybe, _)| maybe)
+            .and_then(|output| error_in(&output).map(is_in_doubt).map_or(Ok(output), Err));
+        let is_answered = answer.is_ok();
+        let record = Record { number, call, start, end: world.journal.now(), answer };
+        world.journal.operation(record.outline(via));
+        self.records.lock().push(record);
+        is_answered
+    }
+}
+
+/// The error that `output` is, or that of a command of its transaction.
+fn error_in(output: &Output) -> Option<&str> {
+    match output {
+        Output::Error(error) => Some(error),
+        Output::Array(items) => items.iter().find_map(error_in),
+        _ => None,
+    }
+}
