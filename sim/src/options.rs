@@ -314,6 +314,9 @@ impl Options {
         self.keys = if has_transfers { 1 } else { rng.random_range(1..=6) };
         self.nodes = self.nodes.min(self.replicas + 2);
         self.skews = Skew::draw_all(self.nodes, &mut rng);
+        if self.has_second_region() {
+            self.skews.fill(Skew::default());
+        }
         self.vnodes = 8;
         self.operations /= 4;
         let lasts = Duration::from_millis(rng.random_range(3_000..=9_000));
@@ -353,6 +356,11 @@ impl Options {
             at_linearizable: 0,
             ..self.mix
         };
+    }
+
+    /// Whether a run with transfers has a second region, which only reads. Faults strike the first.
+    pub(crate) fn has_second_region(&self) -> bool {
+        TRANSFER_SEEDS.contains(&self.seed) && self.stream("second region").random_ratio(1, 8)
     }
 
     /// Whether the seed is among [`HOT_SEEDS`].

@@ -55,7 +55,7 @@ const CONVERGENCE_POLL: Duration = Duration::from_millis(500);
 const TASKS_LIMIT: Duration = Duration::from_secs(30);
 /// Whatever is not done by then hangs.
 const RUN_LIMIT: Duration = Duration::from_secs(600);
-/// No other client has a number from here on.
+/// No other client has a number near this one.
 const FIRST_AUDITOR: u16 = 60_000;
 /// The network once everything is healed.
 const PERFECT: Weather = Weather { loss_percent: 0, latency_min_ms: 1, latency_max_ms: 3, spikes: false };
@@ -106,11 +106,17 @@ async fn run(scenario: Scenario, atomic: Option<Vec<Move>>, loads: Option<Vec<le
     let options = Arc::new(scenario.options.clone());
     let journal = Arc::new(Journal::new());
     set_weather(options.weather);
-    let cluster = Arc::new(Cluster::boot(&options, journal.epoch()));
+    let region = |number| {
+        let has_regions = atomic.is_some() && options.has_second_region();
+        has_regions
+            .then(|| Arc::new(Cluster::boot_region(&options, journal.epoch(), &["home", "abroad"], number)))
+    };
+    let (cluster, abroad) =
+        (region(0).unwrap_or_else(|| Arc::new(Cluster::boot(&options, journal.epoch()))), region(1));
     let (watch, _watching) = Watch::start(cluster.clone(), journal.clone());
     let is_scripted = atomic.iter().flatten().any(|next| matches!(next, Move::Call(..)));
     let habits = (atomic.is_some() && TRANSFER_SEEDS.contains(&options.seed)).then(|| Habits::of(&options));
-    let ledger = is_scripted.then(Habits::default).or(habits).map(Ledger::new);
+    let ledger = is_scripted.then(Habits::default).or(habits).map(|habits| Ledger::new(habits, abroad));
     let mut phases =
         Phases { scenario, atomic, ledger, options, cluster, journal, watch, violations: Vec::new() };
 
@@ -139,7 +145,10 @@ async fn run(scenario: Scenario, atomic: Option<Vec<Move>>, loads: Option<Vec<le
     let at_heal = phases.heal().await;
     let converged = phases.converge(&at_heal).await;
     phases.check_service().await;
-    phases.check_tasks(tasks).await;
+    // The links between regions open after the boot.
+    if !phases.options.has_second_region() {
+        phases.check_tasks(tasks).await;
+    }
     phases.report(at_heal, converged)
 }
 
@@ -248,6 +257,13 @@ impl Phases {
             if !audit.await.unwrap_or_default() {
                 self.object("service", format!("with all nodes back, an audit through node {node} fails"));
             }
+        }
+        let is_due = ledger.abroad.is_some() && !self.options.evicts();
+        if is_due
+            && !workload::transfers::reach_abroad(&self.world(), ledger, FIRST_AUDITOR - 1, CONVERGENCE_LIMIT)
+                .await
+        {
+            self.object("regions converge", format!("the second region differs after {CONVERGENCE_LIMIT:?}"));
         }
     }
 

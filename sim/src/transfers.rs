@@ -1,6 +1,6 @@
 //! Pure: the calls of a run with operations on several keys.
 //!
-//! Every key is a list in the slot of the first key of the workload. An *account* lists the numbers of the calls that have changed it,
+//! All keys share the slot of the first key of the workload. An *account* lists the numbers of the calls that have changed it,
 //! so a transfer that is torn, lost or doubled shows. The *queue* is two lists, between which `BLMOVE` moves jobs.
 
 use crate::{
@@ -25,12 +25,14 @@ pub const WORKING: usize = ACCOUNTS + 1;
 pub enum Call {
     /// Appends its number to one list.
     Append(usize),
-    /// Appends its number to two accounts at once.
+    /// Appends its number to two accounts at once, and moves 1 from the balance of the first to that of the second.
     Transfer(usize, usize),
     /// Moves the oldest job that waits.
     Take,
     /// Reads all lists at once.
     Audit,
+    /// Reads all balances at once, as keys that it does not declare.
+    Balances,
     /// Reads an account at QUORUM.
     Read(usize),
     /// Deletes an account at QUORUM.
@@ -105,7 +107,8 @@ impl Habits {
             (_, 45..65) => Call::Append(account),
             (_, 65..77) => Call::Append(WAITING),
             (_, 77..88) => Call::Take,
-            (_, 88..94) => Call::Read(account),
+            (_, 88..92) => Call::Read(account),
+            (_, 92..95) => Call::Balances,
             _ => Call::Audit,
         }
     }
@@ -116,10 +119,19 @@ impl Habits {
         let key = |list: usize| format!("{{{}}}{list}", KeyId(0));
         let append = |list| format!("RPUSH {} {number:0width$}", key(list), width = self.width);
         let read = |list| format!("LRANGE {} 0 -1", key(list));
+        let balance = format!("{{{}}}balance", KeyId(0));
         let together = |lines: Vec<String>| [vec!["MULTI".into()], lines, vec!["EXEC".into()]].concat();
         match call {
             Call::Append(list) => vec![append(list)],
-            Call::Transfer(from, to) => together(vec![append(from), append(to)]),
+            Call::Transfer(from, to) => together(vec![
+                append(from),
+                append(to),
+                format!("DECR {balance}{from}"),
+                format!("INCR {balance}{to}"),
+            ]),
+            Call::Balances => {
+                together(vec![format!("SADD {balance}s 0 1 2"), format!("SORT {balance}s GET {balance}*")])
+            }
             Call::Take => vec![format!("BLMOVE {} {} LEFT RIGHT 0.02", key(WAITING), key(WORKING))],
             Call::Audit => together((0..=WORKING).map(read).collect()),
             Call::Read(account) => vec![format!("CL QUORUM {}", read(account))],

@@ -31,6 +31,7 @@ pub const SITUATIONS: &[&str] = &[
     "newer generation adopted from a refusal",
     "newer record adopted from a refusal",
     "older copy mended in the background",
+    "operation lacked keys",
     "operation repeated at another leader",
     "operations share a round",
     "owners looked for again",

@@ -133,6 +133,7 @@ fn a_snapshot_keeps_the_last_round() {
         before.accept(&transaction(10, 1, marks)).unwrap();
         before.promise(20);
         let checksum = snapshot::save(&before.0, &file).unwrap();
+        after.0.share_seed(&after.0.cluster.view());
         let resumed = snapshot::load(&file, checksum, &ManualClock::new(NOW), &after.0.store).unwrap();
         resumed.restore_promises(&after.0);
         assert_eq!(

@@ -214,12 +214,12 @@ async fn a_query_at_quorum_needs_the_next_owner_too() {
     let moves = |key: &String| joining.holders(view.vnode_of(key.as_bytes()).unwrap()).len() == 2;
     let key = (0..).map(|number| format!("h{number}")).find(moves).unwrap();
     ask::<()>(&gateway, &format!("HSET {key} field 1")).await.unwrap();
+    let query = format!("CL QUORUM HGET {key} field");
+    assert_eq!(ask(&gateway, &query).await, Ok(1));
     cluster.kill_node(1).await;
     for node in [0, 2] {
         cluster.node(node).local().ring.learn(joining.clone()).unwrap();
     }
-    assert_eq!(ask(&gateway, &format!("CL ONE HGET {key} field")).await, Ok(1));
-    let query = format!("CL QUORUM HGET {key} field");
     let answer = timeout(Duration::from_millis(500), ask::<u64>(&gateway, &query)).await;
     assert!(!matches!(answer, Ok(Ok(_))), "{answer:?}");
 }

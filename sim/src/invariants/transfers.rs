@@ -12,7 +12,7 @@ use shoal_proto::types::Output;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How many promises [`check_all`] judges.
-pub const COUNT: usize = 8;
+pub const COUNT: usize = 9;
 
 /// What one answer has shown of one list. The queue counts as the list [`WAITING`]: the moved jobs, then the others.
 struct Look<'a> {
@@ -40,7 +40,8 @@ fn check(records: &[Record], evicts: bool) -> Vec<Violation> {
     looks.sort_by_key(|look| look.by.end);
     let records = records.iter().map(|record| (record.number, record)).collect();
     let judge = Judge { records, looks, evicts };
-    let objections = [judge.once(), judge.whole(), judge.kept(), judge.in_place(), judge.taken()];
+    let objections =
+        [judge.once(), judge.whole(), judge.kept(), judge.in_place(), judge.taken(), judge.balanced()];
     objections.into_iter().flatten().map(|(promise, what)| Violation::new(promise, what)).collect()
 }
 
@@ -148,6 +149,22 @@ impl Judge<'_> {
         })
     }
 
+    /// The balances add up to 0.
+    fn balanced(&self) -> Objection {
+        let balance = |it: &Output| {
+            if let Output::Bulk(digits) = it {
+                String::from_utf8_lossy(digits).parse().unwrap_or(i32::MAX)
+            } else {
+                0
+            }
+        };
+        self.records.values().filter(|_| !self.evicts).find_map(|record| {
+            let (Call::Balances, Ok(answer)) = (record.call, &record.answer) else { return None };
+            let sum: i64 = items(items(answer).last()?).iter().map(balance).map(i64::from).sum();
+            (sum != 0).then(|| ("balanced", format!("{record:?}")))
+        })
+    }
+
     /// Whether nodes evict, or a call of this kind has begun before `look` has ended.
     fn may_have_lost(&self, look: &Look<'_>, is_cause: impl Fn(Call) -> bool) -> bool {
         self.evicts || self.records.values().any(|it| is_cause(it.call) && it.start <= look.by.end)
@@ -244,5 +261,14 @@ mod tests {
         assert_eq!(queue(&[1], &[1]), ["once"]);
         assert_eq!(queue(&[1], &[]), ["moved once"]);
         assert_eq!(queue(&[], &[]), ["kept", "moved once"]);
+    }
+
+    #[test]
+    fn balances_add_up_to_nothing() {
+        let balances = |first: &'static str| {
+            let balances = vec![Output::Bulk(first.into()), Output::Nil, Output::Bulk("2".into())];
+            broken(&[(Call::Balances, Ok(Output::Array(vec![Output::Integer(0), Output::Array(balances)])))])
+        };
+        assert_eq!([balances("-2"), balances("-1")], [vec![], vec!["balanced"]]);
     }
 }

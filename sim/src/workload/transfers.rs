@@ -3,23 +3,29 @@
 use super::{World, machine, resp};
 use crate::{
     atomic::collection::is_in_doubt,
+    cluster::Cluster,
     transfers::{Call, Habits, Record},
 };
 use madsim::task::JoinHandle;
 use parking_lot::Mutex;
 use rand::RngExt;
 use shoal_proto::types::Output;
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
 };
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 /// What the clients of a run share.
 #[derive(Default)]
 pub(crate) struct Ledger {
     pub(crate) habits: Habits,
     pub(crate) records: Mutex<Vec<Record>>,
+    /// The second region.
+    pub(crate) abroad: Option<Arc<Cluster>>,
     begun: AtomicU64,
 }
 
@@ -31,9 +37,11 @@ pub(crate) fn start(world: &World, ledger: &Arc<Ledger>) -> Vec<JoinHandle<()>> 
             let mut rng = world.options.stream(&format!("client {client}"));
             while ledger.begun.load(Ordering::Relaxed) < world.options.operations.into() {
                 sleep(world.options.think.mul_f64(rng.random_range(0.0..2.0))).await;
-                ledger
-                    .call(&world, rng.random_range(0..world.cluster.size()), ledger.habits.draw(&mut rng))
-                    .await;
+                let (via, call) = (rng.random_range(0..world.cluster.size()), ledger.habits.draw(&mut rng));
+                ledger.call(&world, via, call).await;
+                if call == Call::Audit {
+                    ledger.audit_abroad(&world, via).await;
+                }
             }
         })
     };
@@ -52,9 +60,27 @@ pub(crate) fn begin(
     machine(client).spawn(async move { ledger.call(&world, via, call).await })
 }
 
+/// Whether the second region comes to show what the last audit has found.
+pub(crate) async fn reach_abroad(world: &World, ledger: &Arc<Ledger>, client: u16, limit: Duration) -> bool {
+    let (world, ledger) = (world.clone(), ledger.clone());
+    let at_home = ledger.records.lock().last().and_then(|audit| audit.answer.clone().ok());
+    let arrival = async move {
+        while ledger.audit_abroad(&world, 0).await != at_home {
+            sleep(world.options.settle_step).await;
+        }
+    };
+    timeout(limit, machine(client).spawn(arrival)).await.is_ok()
+}
+
 impl Ledger {
-    pub(crate) fn new(habits: Habits) -> Arc<Self> {
-        Arc::new(Self { habits, ..Self::default() })
+    pub(crate) fn new(habits: Habits, abroad: Option<Arc<Cluster>>) -> Arc<Self> {
+        Arc::new(Self { habits, abroad, ..Self::default() })
+    }
+
+    /// Audits the second region. No judge sees that: it may find half of a transfer, but must undo nothing.
+    async fn audit_abroad(&self, world: &World, via: usize) -> Option<Output> {
+        let (address, lines) = (self.abroad.as_ref()?.resp_address(via), self.habits.lines(0, Call::Audit));
+        resp::exchange(address, &lines, world.options.request_timeout).await.ok()
     }
 
     async fn call(&self, world: &World, via: usize, call: Call) -> bool {
