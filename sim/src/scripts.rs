@@ -128,9 +128,10 @@ pub const SCRIPTS: &[Script] = &[
     Script {
         name: "restart-beside-one-that-missed-a-write",
         catches: &["keep_generation", "vote_when_empty", "rebuild_from_one", "resume_again"],
-        cluster: |options| Options { request_timeout: Duration::from_secs(3), ..calm(options) },
+        cluster: |options| Options { request_timeout: Duration::from_secs(4), ..calm(options) },
         steps: || {
-            let restart = [vec![Step::Kill(1), Step::Start(1)], ms(3_000), read(1), read(1)].concat();
+            // A rebuild waits twice for the silent node, and anti-entropy begins a second after the read.
+            let restart = [vec![Step::Kill(1), Step::Start(1)], ms(4_600), read(1)].concat();
             vec![
                 vec![Step::Stop(1), Step::Start(1), Step::AwaitReady(REBUILD)],
                 unheard_by(&[2], write(0)),
