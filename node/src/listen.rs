@@ -1,7 +1,7 @@
 //! Sockets. The one file of this crate in which a simulated node differs from a real one: the simulator knows gRPC
 //! servers by address alone and has no HTTP.
 //!
-//! Every other frontend takes its connections from `accept`, which leaves those of a frontend with TLS to `handshakes` first.
+//! Each frontend runs on every core. It takes its connections from `accept`, which leaves those with TLS to `handshakes` first.
 
 mod accept;
 mod handshakes;
@@ -32,7 +32,7 @@ use crate::{
     replica::ReplicaService,
     tls::Tls,
 };
-use accept::{Accepted, accept};
+use accept::{Accepted, Adopter, Branch, Direct, accept};
 use futures::{Stream, StreamExt as _};
 use handshakes::Handshakes;
 use shoal_proto::wire::{
@@ -43,12 +43,16 @@ use shoal_proto::wire::{
     replica::v1::replica_server::ReplicaServer,
 };
 #[cfg(not(madsim))]
+use shoal_socket::{Batcher, Core};
+#[cfg(not(madsim))]
 use std::os::fd::AsRawFd as _;
 use std::{io, net::SocketAddr, sync::Arc};
 use tokio::{
     net::{TcpListener, TcpStream},
+    sync::mpsc,
     task::JoinHandle,
 };
+use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::{
     sync::{CancellationToken, WaitForCancellationFutureOwned},
     task::TaskTracker,
@@ -170,31 +174,40 @@ impl Sockets {
         self,
         services: Services,
         security: &Security,
+        cores: Vec<Core>,
+        tries_io_uring: bool,
         shutdown: &CancellationToken,
     ) -> Vec<JoinHandle<()>> {
         let Services { replica, region, grpc, grpc_connections, resp, rest, memcached: for_memcached, info } =
             services;
-        let enter = |frontend, listener, tasks: &mut Vec<_>| {
-            let (accepting, incoming) =
-                accept(frontend, listener, security.handshakes(frontend), shutdown.clone());
-            tasks.push(accepting);
-            incoming
-        };
-        let mut tasks = Vec::new();
+        let mut opening = Opening { security, shutdown, cores, tasks: Vec::new() };
         #[cfg(not(madsim))]
         let live = resp.live().clone();
         #[cfg(not(madsim))]
         if let Some(files) = open_files() {
             live.bound_clients(files.saturating_sub(limits::OTHER_FILES));
         }
-        let incoming = enter(SecuredFrontend::Resp, self.resp, &mut tasks);
-        tasks.push(tokio::spawn(serve_each(incoming, shutdown.clone(), move |(stream, peer), closing| {
-            #[cfg(not(madsim))]
-            keep_alive(stream.socket(), resp.live().tcp_keepalive());
-            let local =
-                stream.socket().local_addr().map_or_else(|_| String::new(), |local| local.to_string());
-            serve(stream, Ends { peer: peer.to_string(), local }, resp.clone(), closing)
-        })));
+        let preview = {
+            let resp = resp.clone();
+            Arc::new(move |inputs: &mut dyn Iterator<Item = &[u8]>| resp.prefetch(inputs))
+        };
+        #[cfg(not(madsim))]
+        let adopter = |core: &Core| Batcher::start(core, tries_io_uring, Some(preview.clone()));
+        #[cfg(madsim)]
+        let adopter = |_: &Core| Direct::default();
+        opening.open(SecuredFrontend::Resp, self.resp, adopter, |incoming| {
+            let resp = resp.clone();
+            serve_each(incoming, shutdown.clone(), move |(stream, peer), closing| {
+                #[cfg(not(madsim))]
+                let socket = stream.socket().stream();
+                #[cfg(madsim)]
+                let socket = stream.socket();
+                #[cfg(not(madsim))]
+                keep_alive(socket, resp.live().tcp_keepalive());
+                let local = socket.local_addr().map_or_else(|_| String::new(), |local| local.to_string());
+                serve(stream, Ends { peer: peer.to_string(), local }, resp.clone(), closing)
+            })
+        });
         let mut server = Server::builder()
             .max_concurrent_streams(limits::GRPC_STREAMS)
             .http2_keepalive_interval(Some(limits::GRPC_PING))
@@ -222,7 +235,8 @@ impl Sockets {
             .max_decoding_message_size(limits::PEER_MESSAGE_BYTES)
             .max_encoding_message_size(limits::PEER_MESSAGE_BYTES);
         let region = RegionServer::new(region).max_decoding_message_size(limits::MAX_MESSAGE_BYTES);
-        let closing = shutdown.clone().cancelled_owned();
+        // Peers do not wait for a turn of clients.
+        let direct = |_: &Core| Direct::default();
         #[cfg(not(madsim))]
         {
             let known = interceptor(gate);
@@ -237,20 +251,23 @@ impl Sockets {
                 .add_service(Unproven(region))
                 .add_service(Unproven(replica));
             let router = standard::mount(router, known, info.clone(), shutdown.clone());
-            let incoming = enter(SecuredFrontend::Grpc, self.grpc, &mut tasks).map(|(stream, _)| Ok(stream));
-            let incoming = places::admit(incoming, grpc_connections, limits::GRPC_CLIENTS);
-            let peers = TaskTracker::new();
-            let serving =
-                router.serve_with_incoming_shutdown(frames::divert(incoming, framed, peers.clone()), closing);
-            tasks.push(tokio::spawn(async move {
-                if let Err(error) = serving.await {
-                    tracing::error!(%error, "gRPC door failed");
+            opening.open(SecuredFrontend::Grpc, self.grpc, direct, |incoming| {
+                let incoming = incoming.map(|(stream, _)| Ok(stream));
+                let incoming = places::admit(incoming, grpc_connections.clone(), limits::GRPC_CLIENTS);
+                let peers = TaskTracker::new();
+                let incoming = frames::divert(incoming, framed.clone(), peers.clone());
+                let serving =
+                    router.clone().serve_with_incoming_shutdown(incoming, shutdown.clone().cancelled_owned());
+                async move {
+                    if let Err(error) = serving.await {
+                        tracing::error!(%error, "gRPC door failed");
+                    }
+                    peers.close();
+                    peers.wait().await;
                 }
-                peers.close();
-                peers.wait().await;
-            }));
+            });
+            let batcher = |core: &Core| Batcher::start(core, tries_io_uring, None);
             if let Some(listener) = self.memcached {
-                let incoming = enter(SecuredFrontend::Memcached, listener, &mut tasks);
                 let FrontendParts { dispatcher, gate, connections } = for_memcached;
                 let frontend = Arc::new(MemcachedFrontend::new(
                     dispatcher,
@@ -259,24 +276,25 @@ impl Sockets {
                     live.clone(),
                     connections,
                 ));
-                tasks.push(tokio::spawn(serve_each(
-                    incoming,
-                    shutdown.clone(),
-                    move |(stream, _), closing| {
-                        keep_alive(stream.socket(), live.tcp_keepalive());
+                opening.open(SecuredFrontend::Memcached, listener, batcher, |incoming| {
+                    let (frontend, live) = (frontend.clone(), live.clone());
+                    serve_each(incoming, shutdown.clone(), move |(stream, _), closing| {
+                        keep_alive(stream.socket().stream(), live.tcp_keepalive());
                         memcached::serve(stream, frontend.clone(), closing)
-                    },
-                )));
+                    })
+                });
             }
             let router = http::router(rest.dispatcher, rest.gate, info);
-            let incoming = enter(SecuredFrontend::Http, self.http, &mut tasks).map(|(stream, _)| stream);
-            tasks.push(tokio::spawn(http::serve(incoming, router, rest.connections, shutdown.clone())));
+            opening.open(SecuredFrontend::Http, self.http, batcher, |incoming| {
+                let incoming = incoming.map(|(stream, _)| stream);
+                http::serve(incoming, router.clone(), rest.connections.clone(), shutdown.clone())
+            });
         }
         #[cfg(madsim)]
         {
             let unused = [rest, for_memcached]
                 .map(|FrontendParts { dispatcher, gate, connections }| (dispatcher, gate, connections));
-            drop((gate, unused, info, grpc_connections));
+            drop((gate, unused, info, grpc_connections, tries_io_uring, preview));
             let router = server
                 .add_service(kv)
                 .add_service(atomic)
@@ -289,18 +307,104 @@ impl Sockets {
                 .add_service(replica);
             // The simulator carries gRPC beside TCP, so every connection to the port speaks frames.
             let address = self.grpc.local_addr().expect("a simulated listener knows its address");
-            let incoming = enter(SecuredFrontend::Grpc, self.grpc, &mut tasks);
-            tasks.push(tokio::spawn(serve_each(incoming, shutdown.clone(), move |(stream, _), _| {
-                futures::FutureExt::map(framed.clone().serve_frames(stream), Ok)
-            })));
-            let serving = router.serve_with_shutdown(address, closing);
-            tasks.push(tokio::spawn(async move {
+            opening.open(SecuredFrontend::Grpc, self.grpc, direct, |incoming| {
+                let framed = framed.clone();
+                serve_each(incoming, shutdown.clone(), move |(stream, _), _| {
+                    futures::FutureExt::map(framed.clone().serve_frames(stream), Ok)
+                })
+            });
+            let serving = router.serve_with_shutdown(address, shutdown.clone().cancelled_owned());
+            opening.tasks.push(tokio::spawn(async move {
                 if let Err(error) = serving.await {
                     tracing::error!(%error, "gRPC door failed");
                 }
             }));
         }
-        tasks
+        opening.tasks
+    }
+}
+
+/// What all frontends are opened with.
+struct Opening<'a> {
+    security: &'a Security,
+    shutdown: &'a CancellationToken,
+    cores: Vec<Core>,
+    /// They end after shutdown, when their connections have.
+    tasks: Vec<JoinHandle<()>>,
+}
+
+impl Opening<'_> {
+    /// Accepts the connections of a frontend, and has each core `serve` its share.
+    fn open<A: Adopter, F: Future<Output = ()> + Send + 'static>(
+        &mut self,
+        frontend: SecuredFrontend,
+        listener: TcpListener,
+        adopter: impl Fn(&Core) -> A,
+        serve: impl Fn(ReceiverStream<Accepted<A::Socket>>) -> F,
+    ) {
+        let mut branches = Vec::new();
+        for core in &self.cores {
+            let (accepted, incoming) = mpsc::channel(limits::ACCEPTED_AHEAD);
+            self.tasks.push(core.spawn(serve(ReceiverStream::new(incoming))));
+            branches.push(Branch { core: core.clone(), adopter: adopter(core), accepted });
+        }
+        let Security { tls, metrics } = self.security;
+        let handshakes = tls.clone().map(|tls| Handshakes::new(frontend, tls, metrics.clone()));
+        self.tasks.push(tokio::spawn(accept(
+            frontend,
+            listener,
+            branches,
+            handshakes,
+            self.shutdown.clone(),
+        )));
+    }
+}
+
+/// The threads of the current runtime, and so many more that run until `stop` is cancelled.
+#[cfg(not(madsim))]
+pub(crate) fn start_cores(own_threads: usize, stop: &CancellationToken) -> Vec<Core> {
+    let started = (0..own_threads).map_while(|started| {
+        let core = Core::start(stop.clone().cancelled_owned());
+        core.inspect_err(|error| tracing::warn!(%error, started, "cannot start more threads")).ok()
+    });
+    Core::here().into_iter().chain(started).collect()
+}
+
+#[cfg(madsim)]
+pub(crate) fn start_cores(_: usize, _: &CancellationToken) -> Vec<Core> {
+    vec![Core]
+}
+
+/// The only core of a simulated node.
+#[cfg(madsim)]
+#[derive(Clone)]
+pub(crate) struct Core;
+
+#[cfg(madsim)]
+impl Core {
+    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+        tokio::spawn(task)
+    }
+
+    fn take_over(&self, stream: TcpStream) -> io::Result<TcpStream> {
+        Ok(stream)
+    }
+}
+
+#[cfg(not(madsim))]
+impl Adopter for Batcher {
+    type Socket = shoal_socket::Socket;
+
+    fn adopt(&mut self, stream: TcpStream) -> Self::Socket {
+        Batcher::adopt(self, stream)
+    }
+
+    fn load(&self) -> usize {
+        self.sockets()
+    }
+
+    fn is_crowded(&self) -> bool {
+        Batcher::is_crowded(self)
     }
 }
 
@@ -334,17 +438,6 @@ fn has_files_for(_: SecuredFrontend, _: &TcpStream) -> bool {
     true
 }
 
-/// Whether more is ready to run than the queues of the workers take, some hundred tasks for each.
-#[cfg(not(madsim))]
-fn is_crowded() -> bool {
-    tokio::runtime::Handle::current().metrics().global_queue_depth() > 0
-}
-
-#[cfg(madsim)]
-fn is_crowded() -> bool {
-    false
-}
-
 /// Has the operating system ask after a client that is silent for `time`, as often as Redis does.
 #[cfg(not(madsim))]
 fn keep_alive(stream: &TcpStream, time: Option<std::time::Duration>) {
@@ -352,12 +445,6 @@ fn keep_alive(stream: &TcpStream, time: Option<std::time::Duration>) {
     let interval = (time / 3).max(std::time::Duration::from_secs(1));
     let keepalive = socket2::TcpKeepalive::new().with_time(time).with_interval(interval).with_retries(3);
     let _ = socket2::SockRef::from(stream).set_tcp_keepalive(&keepalive);
-}
-
-impl Security {
-    fn handshakes(&self, frontend: SecuredFrontend) -> Option<Handshakes> {
-        self.tls.clone().map(|tls| Handshakes::new(frontend, tls, self.metrics.clone()))
-    }
 }
 
 /// Who is connected, for the services behind the gRPC frontend.
@@ -371,10 +458,10 @@ impl tonic::transport::server::Connected for crate::tls::Stream<tokio::net::TcpS
 }
 
 /// Has `serve` see to every connection until shutdown, and waits until each has ended.
-async fn serve_each<F>(
-    mut incoming: impl Stream<Item = Accepted> + Unpin,
+async fn serve_each<S, F>(
+    mut incoming: impl Stream<Item = Accepted<S>> + Unpin,
     shutdown: CancellationToken,
-    serve: impl Fn(Accepted, WaitForCancellationFutureOwned) -> F,
+    serve: impl Fn(Accepted<S>, WaitForCancellationFutureOwned) -> F,
 ) where
     F: Future<Output = io::Result<()>> + Send + 'static,
 {

@@ -15,7 +15,7 @@ pub use running::{RunningNode, StoppedNode};
 use self::core::Core;
 use crate::{
     config::NodeConfig,
-    listen::{Security, Sockets},
+    listen::{Security, Sockets, start_cores},
     region::RegionConfig,
     store::MemoryPolicy,
     workers::Worker,
@@ -42,6 +42,10 @@ pub struct StartOptions {
     pub memory_policy: Option<MemoryPolicy>,
     /// The single-slot databases, if this node founds a cluster.
     pub single_slot_databases: Vec<Database>,
+    /// The sockets of clients use ordinary system calls, even where the system allows io_uring.
+    pub avoids_io_uring: bool,
+    /// Threads that the node starts to serve connections, beside the caller's runtime. They end with the node.
+    pub own_threads: usize,
 }
 
 impl StartOptions {
@@ -67,6 +71,12 @@ impl StartOptions {
     #[must_use]
     pub fn memory_policy(self, policy: MemoryPolicy) -> Self {
         Self { memory_policy: Some(policy), ..self }
+    }
+
+    /// With io_uring where the system allows it, which is the default, or without.
+    #[must_use]
+    pub fn io_uring(self, is_tried: bool) -> Self {
+        Self { avoids_io_uring: !is_tried, ..self }
     }
 }
 
@@ -114,7 +124,8 @@ impl Node {
         ]);
         let workers = workers.into_iter().map(|worker| core.workers.start(worker)).collect();
         let security = Security { tls: config.tls, metrics: core.metrics.clone() };
-        let frontends = sockets.open(services, &security, &closing);
+        let cores = start_cores(options.own_threads, &core.shutdown);
+        let frontends = sockets.open(services, &security, cores, !options.avoids_io_uring, &closing);
         let (gossip, leave_on_stop, snapshot) = (Some(gossip), config.leave_on_stop, env.snapshot);
         Ok(RunningNode { auth, info, core, gossip, closing, frontends, workers, leave_on_stop, snapshot })
     }

@@ -38,7 +38,7 @@ mod ttl;
 mod workers;
 
 use clap::{Parser, Subcommand};
-use std::{num::NonZeroUsize, process::ExitCode};
+use std::{num::NonZeroUsize, process::ExitCode, thread::available_parallelism};
 use tokio::runtime::{Builder, Runtime};
 
 /// Exit code of a command that found nothing.
@@ -130,6 +130,10 @@ enum Command {
 impl Cli {
     /// The runtime the command runs on.
     pub(crate) fn runtime(&self) -> anyhow::Result<Runtime> {
+        if matches!(self.command, Command::Serve(_)) {
+            // The node starts its other threads.
+            return Ok(Builder::new_current_thread().enable_all().build()?);
+        }
         let mut builder = Builder::new_multi_thread();
         if let Some(threads) = self.threads {
             builder.worker_threads(threads.get());
@@ -141,7 +145,10 @@ impl Cli {
     pub(crate) async fn run(self) -> anyhow::Result<ExitCode> {
         match self.command {
             Command::Dev(command) => command.run().await,
-            Command::Serve(command) => command.run().await,
+            Command::Serve(command) => {
+                let threads = self.threads.or_else(|| available_parallelism().ok());
+                command.run(threads.unwrap_or(NonZeroUsize::MIN)).await
+            }
             Command::Get(command) => command.run().await,
             Command::Mget(command) => command.run().await,
             Command::Set(command) => command.run().await,

@@ -9,7 +9,7 @@ use futures::future::join_all;
 use shoal_membership::LogGate;
 use shoal_node::{RunningNode, coordinator::RequestOptions, limits};
 use shoal_proto::types::NodeId;
-use std::{process::ExitCode, time::Duration};
+use std::{num::NonZeroUsize, process::ExitCode, time::Duration};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -36,11 +36,12 @@ pub(crate) struct Serve {
 }
 
 impl Serve {
-    pub(crate) async fn run(mut self) -> anyhow::Result<ExitCode> {
+    pub(crate) async fn run(mut self, threads: NonZeroUsize) -> anyhow::Result<ExitCode> {
         let environment = settings::environment();
         let pod = self.pod.discover(&mut self.flags).await?;
         let layers = Layers::read(&self.flags, &environment)?.within_cgroup();
-        let setup = Setup::new(&layers, &environment)?;
+        let mut setup = Setup::new(&layers, &environment)?;
+        setup.options.own_threads = threads.get() - 1;
         let set_log_level = run::start_logs(setup.log.filter());
         run::allow_open_files(&setup.node);
         for variable in settings::unknown_variables(&environment) {

@@ -1,39 +1,69 @@
-//! One way into the node for all frontends: a connection is accepted, shakes hands where the frontend has TLS, and is handed on.
+//! One way into the node for all frontends: a connection is accepted, moves to a core, shakes hands where the frontend has TLS, and
+//! is handed on.
 
-use super::{handshakes::Handshakes, has_files_for, is_crowded};
+use super::{Core, handshakes::Handshakes, has_files_for};
 use crate::{limits, metrics::SecuredFrontend, tls::Stream};
 use shoal_membership::LogGate;
 use std::net::SocketAddr;
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::mpsc,
-    task::JoinHandle,
     time::Instant,
 };
-use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 
 /// A connection that its frontend may serve, and whose it is.
-pub(super) type Accepted = (Stream<TcpStream>, SocketAddr);
+pub(super) type Accepted<S> = (Stream<S>, SocketAddr);
 
-/// Accepts connections until `closing` is cancelled or what comes of it is dropped; the listener is gone when the task has
-/// ended. With `handshakes` the frontend has TLS.
-pub(super) fn accept(
-    frontend: SecuredFrontend,
-    listener: TcpListener,
-    handshakes: Option<Handshakes>,
-    closing: CancellationToken,
-) -> (JoinHandle<()>, ReceiverStream<Accepted>) {
-    let (accepted, incoming) = mpsc::channel(limits::ACCEPTED_AHEAD);
-    let accepting = tokio::spawn(run(frontend, listener, handshakes, accepted, closing));
-    (accepting, ReceiverStream::new(incoming))
+/// Makes the sockets of one frontend on one core.
+pub(super) trait Adopter: Send + 'static {
+    type Socket: shoal_peer::Socket;
+
+    fn adopt(&mut self, stream: TcpStream) -> Self::Socket;
+
+    /// The core with the least gets the next connection.
+    fn load(&self) -> usize;
+
+    /// Whether many sockets wait for their turn.
+    fn is_crowded(&self) -> bool;
 }
 
-async fn run(
+/// Leaves sockets to make their own system calls. The cores get them in turn.
+#[derive(Default)]
+pub(super) struct Direct {
+    adopted: usize,
+}
+
+/// A frontend on one core.
+pub(super) struct Branch<A: Adopter> {
+    pub(super) core: Core,
+    pub(super) adopter: A,
+    pub(super) accepted: mpsc::Sender<Accepted<A::Socket>>,
+}
+
+impl Adopter for Direct {
+    type Socket = TcpStream;
+
+    fn adopt(&mut self, stream: TcpStream) -> TcpStream {
+        self.adopted += 1;
+        stream
+    }
+
+    fn load(&self) -> usize {
+        self.adopted
+    }
+
+    fn is_crowded(&self) -> bool {
+        false
+    }
+}
+
+/// Accepts connections until `closing` is cancelled or the frontend has ended. With `handshakes` the frontend has TLS.
+pub(super) async fn accept<A: Adopter>(
     frontend: SecuredFrontend,
     listener: TcpListener,
+    mut branches: Vec<Branch<A>>,
     mut handshakes: Option<Handshakes>,
-    accepted: mpsc::Sender<Accepted>,
     closing: CancellationToken,
 ) {
     let mut complaints = LogGate::new(limits::LOGGED_AGAIN);
@@ -41,7 +71,7 @@ async fn run(
         let connection = tokio::select! {
             biased;
             () = closing.cancelled() => return,
-            () = accepted.closed() => return,
+            () = branches[0].accepted.closed() => return,
             connection = listener.accept() => connection,
         };
         let (stream, peer) = match connection {
@@ -67,15 +97,24 @@ async fn run(
             continue;
         }
         let _ = stream.set_nodelay(true);
+        let least_loaded = branches.iter_mut().min_by_key(|branch| branch.adopter.load());
+        let Branch { core, adopter, accepted } = least_loaded.expect("a node has a core");
+        let stream = match core.take_over(stream) {
+            Ok(stream) => adopter.adopt(stream),
+            Err(error) => {
+                tracing::debug!(%peer, %error, "no core takes the connection");
+                continue;
+            }
+        };
         match &mut handshakes {
-            Some(handshakes) => handshakes.begin(stream, peer, accepted.clone()),
+            Some(handshakes) => handshakes.begin(core, stream, peer, accepted.clone()),
             // An error says that the frontend is closed.
             None => drop(accepted.send((Stream::Plain(stream), peer)).await),
         }
         // Those who are connected come first: to let one in costs several times what an answer does, and whoever has waited
         // too long for an answer comes back as one more who knocks.
         tokio::task::yield_now().await;
-        if is_crowded() {
+        if adopter.is_crowded() {
             tokio::time::sleep(limits::CROWDED_PAUSE).await;
         }
     }

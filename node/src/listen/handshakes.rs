@@ -1,14 +1,14 @@
 //! TLS handshakes of one frontend: each in a task of its own, and none for long.
 
-use super::accept::Accepted;
+use super::{Core, accept::Accepted};
 use crate::{
     limits,
     metrics::{HandshakeFailure, Metrics, SecuredFrontend},
     tls::{self, Stream, Tls},
 };
+use shoal_peer::Socket;
 use std::{collections::VecDeque, convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{
-    net::TcpStream,
     sync::{mpsc, oneshot},
     time::timeout,
 };
@@ -40,7 +40,13 @@ impl Handshakes {
 
     /// Shakes hands with one more client and hands its connection on once that has succeeded. Where too many are under
     /// way, the one that has been for longest ends: an honest client is done in a moment.
-    pub(super) fn begin(&mut self, stream: TcpStream, peer: SocketAddr, accepted: mpsc::Sender<Accepted>) {
+    pub(super) fn begin<S: Socket>(
+        &mut self,
+        core: &Core,
+        stream: S,
+        peer: SocketAddr,
+        accepted: mpsc::Sender<Accepted<S>>,
+    ) {
         if self.under_way.len() >= self.most {
             self.under_way.retain(|handshake| !handshake.is_closed());
         }
@@ -49,16 +55,16 @@ impl Handshakes {
         }
         let (under_way, given_up) = oneshot::channel();
         self.under_way.push_back(under_way);
-        tokio::spawn(self.host.clone().shake(stream, peer, accepted, given_up));
+        core.spawn(self.host.clone().shake(stream, peer, accepted, given_up));
     }
 }
 
 impl Host {
-    async fn shake(
+    async fn shake<S: Socket>(
         self,
-        stream: TcpStream,
+        stream: S,
         peer: SocketAddr,
-        accepted: mpsc::Sender<Accepted>,
+        accepted: mpsc::Sender<Accepted<S>>,
         given_up: oneshot::Receiver<Infallible>,
     ) {
         let shaken = tokio::select! {
@@ -79,7 +85,7 @@ impl Host {
         }
     }
 
-    async fn shake_in_time(&self, stream: TcpStream) -> Result<Stream<TcpStream>, HandshakeFailure> {
+    async fn shake_in_time<S: Socket>(&self, stream: S) -> Result<Stream<S>, HandshakeFailure> {
         match timeout(self.patience, self.tls.accept(self.frontend, stream)).await {
             Ok(shaken) => shaken.map_err(|error| tls::refusal(&error)),
             Err(_) => Err(HandshakeFailure::Timeout),

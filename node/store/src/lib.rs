@@ -105,7 +105,9 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 const CLEARED_AT_ONCE: usize = 256;
 
 /// Keys that one prefetch takes without an allocation.
-const USUAL_PREFETCH: usize = 32;
+const USUAL_PREFETCH: usize = 64;
+/// Keys whose memory is fetched side by side.
+const PREFETCHED_AT_ONCE: usize = 16;
 
 /// How often a thread tries a shard's lock before it sleeps.
 const TRIES: u32 = 24;
@@ -330,13 +332,33 @@ impl Store {
     pub fn prefetch<'a>(&self, keys: impl Iterator<Item = (Vnode, &'a [u8])>) {
         let places: SmallVec<[_; USUAL_PREFETCH]> =
             keys.map(|(vnode, key)| (vnode, self.hash_of(key))).collect();
-        if places.len() < 2 {
-            return;
+        if places.len() > 1 {
+            places.chunks(PREFETCHED_AT_ONCE).for_each(|places| self.prefetch_together(places));
         }
+    }
+
+    /// Holds the locks of all the shards at once, because the processor overlaps no fetches across a locked instruction. It skips
+    /// the shards that another thread holds, so it never waits with a lock.
+    fn prefetch_together(&self, places: &[(Vnode, u64)]) {
+        let mut locked: [_; PREFETCHED_AT_ONCE] = Default::default();
+        for (lock, (_, hash)) in locked.iter_mut().zip(places) {
+            *lock = self.shards[self.shard_number(*hash)].try_lock();
+        }
+        // A shard is locked for the first of its keys.
+        let mut numbers = [usize::MAX; PREFETCHED_AT_ONCE];
+        let mut shards: [Option<&Shard>; PREFETCHED_AT_ONCE] = Default::default();
+        for (at, (_, hash)) in places.iter().enumerate() {
+            numbers[at] = self.shard_number(*hash);
+            let first = || numbers.iter().position(|number| *number == numbers[at]);
+            shards[at] = locked[at].as_deref().or_else(|| locked[first()?].as_deref());
+        }
+        let each = || {
+            shards.iter().zip(places).filter_map(|(shard, (vnode, hash))| Some(((*shard)?, *vnode, *hash)))
+        };
         // Each step reads the memory that the one before has prefetched.
-        for step in [Shard::prefetch_table, Shard::prefetch_cell, Shard::prefetch_entry] {
-            places.iter().for_each(|(vnode, hash)| step(&self.lock_shard(*hash), *vnode, *hash));
-        }
+        each().for_each(|(shard, vnode, _)| shard.prefetch_table(vnode));
+        each().for_each(|(shard, vnode, hash)| shard.prefetch_cell(vnode, hash));
+        each().for_each(|(shard, vnode, hash)| shard.prefetch_entry(vnode, hash));
     }
 
     /// The entry of `key`, without eviction records. Like [`Store::look`], it counts as no use.

@@ -275,7 +275,7 @@ impl Shard {
 
     /// Prefetches the address of the vnode's table in the index.
     #[inline]
-    pub(super) fn prefetch_table(&self, vnode: Vnode, _: u64) {
+    pub(super) fn prefetch_table(&self, vnode: Vnode) {
         self.entries.prefetch_table(vnode);
     }
 

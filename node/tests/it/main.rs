@@ -28,6 +28,7 @@ mod collection_frontends;
 mod collections;
 mod command_line;
 mod command_table;
+mod cores;
 mod cross_slot;
 mod crowd;
 mod databases;

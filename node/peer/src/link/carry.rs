@@ -28,7 +28,7 @@ use shoal_proto::{
     types::{Decision, Phase, Refusal, ReplicaAnswer, ReplicaOp},
     wire::replica::v1::{self as wire, LinkRequest, LinkResponse},
 };
-use std::{pin::pin, sync::atomic::Ordering, time::Duration};
+use std::{future::poll_fn, pin::pin, sync::atomic::Ordering, task::Poll, time::Duration};
 use tokio::time::{Instant, timeout};
 
 /// How long a peer has to adopt a record before it is sent again.
@@ -187,8 +187,7 @@ async fn transmit(
         while !link.is_due() {
             link.due.notified().await;
         }
-        // The runtime runs a woken task next. Tasks that are ready go first, so that their operations share the message.
-        tokio::task::yield_now().await;
+        after_ready_connections().await;
         // What a silent stream is given may be lost with it: it waits for an answer, or for the next stream.
         while pulse.lock().is_quiet(Instant::now()) {
             link.call();
@@ -214,6 +213,15 @@ async fn transmit(
             return error.into();
         }
     }
+}
+
+/// Lets the connections run whose requests have arrived, so that their operations share a message.
+async fn after_ready_connections() {
+    // The runtime looks at its sockets, and wakes the task that reads them.
+    tokio::task::yield_now().await;
+    // That task has woken the connections by now.
+    poll_fn(|context| Poll::Ready(context.waker().clone())).await.wake();
+    futures::pending!();
 }
 
 impl Outgoing {

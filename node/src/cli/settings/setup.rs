@@ -174,6 +174,7 @@ impl Setup {
             options: StartOptions::default()
                 .first_members(settings.first_members.0)
                 .single_slot_databases(settings.single_slot_databases.0.clone())
+                .io_uring(settings.io_uring.0)
                 .memory_policy(settings.eviction_policy.0),
             snapshot_dir: settings.snapshot_dir.0.clone(),
             log: settings.log.0.clone(),

@@ -69,6 +69,8 @@ settings! {
     gossip: SocketAddr = "127.0.0.1:7382", "ADDR" => listen.gossip;
     /// Listen here for memcached clients, such as 127.0.0.1:11211 [default: nowhere]
     memcached: Option<SocketAddr> = "", "ADDR" => listen.memcached;
+    /// Batch the system calls of clients' sockets through io_uring, where the system allows it
+    io_uring: bool = "true", "BOOL";
     /// Where clients reach RESP [default: the listen address]
     advertise_resp: Option<HostPort> = "", "HOST:PORT";
     /// Where others reach HTTP [default: the listen address]

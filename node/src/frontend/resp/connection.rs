@@ -37,11 +37,10 @@ use futures::FutureExt as _;
 use shoal_commands::program;
 use shoal_proto::types::{Databases, UnixMillis};
 use std::{
-    future::{pending, poll_fn},
+    future::pending,
     io::{self, IoSlice},
     pin::pin,
     sync::{Arc, atomic::Ordering::Relaxed},
-    task::Poll,
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, WriteHalf},
@@ -113,20 +112,6 @@ async fn push(writer: &mut (impl AsyncWrite + Unpin), output: &Output) -> io::Re
         [piece] => writer.write(piece).await,
         pieces => writer.write_vectored(pieces).await,
     }
-}
-
-/// Lets the tasks that are ready run first, without a system call. The connections of a turn then all run before any of them writes,
-/// which keeps the processor's caches warm and wakes clients less often.
-async fn after_ready_tasks() {
-    let mut has_yielded = false;
-    poll_fn(|context| {
-        if std::mem::replace(&mut has_yielded, true) {
-            return Poll::Ready(());
-        }
-        context.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await;
 }
 
 /// Until there is news for the client; forever if it wants none.
@@ -278,12 +263,10 @@ impl<'a> Connection<'a> {
                 && self.pipeline.is_empty()
                 && self.session.news.is_none()
                 && let Some(replies) = self.output.whole()
+                && let Some(count) = writer.write(replies).now_or_never()
             {
-                after_ready_tasks().await;
-                if let Some(count) = writer.write(replies).now_or_never() {
-                    self.wrote(count?, writer)?;
-                    self.settle(None);
-                }
+                self.wrote(count?, writer)?;
+                self.settle(None);
             }
             let (full, held_until) = (self.is_full(), self.held_until());
             let Self {

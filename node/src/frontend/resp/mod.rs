@@ -233,6 +233,11 @@ impl RespFrontend {
         self.tracker.clone()
     }
 
+    /// Prefetches the keys of single requests that several connections have received. A connection does that for a pipeline.
+    pub(crate) fn prefetch(&self, inputs: &mut dyn Iterator<Item = &[u8]>) {
+        self.backend.prefetch(&mut inputs.filter_map(quick::only_key));
+    }
+
     /// Lets idle clients go as the settings say, forgets those that are gone, and has blocked ones try again, until `shutdown` completes.
     pub async fn sweep(self: Arc<Self>, shutdown: impl Future<Output = ()>) {
         let (mut shutdown, began) = (pin!(shutdown), tokio::time::Instant::now());

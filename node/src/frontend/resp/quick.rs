@@ -146,6 +146,12 @@ fn argument(buffer: &[u8], at: usize) -> Option<Get> {
     buffer.get(key.end..)?.starts_with(b"\r\n").then(|| Get { end: key.end + 2, key })
 }
 
+/// The first of the [`keys`], if there is no second.
+pub(super) fn only_key(buffer: &[u8]) -> Option<&[u8]> {
+    let mut keys = keys(buffer);
+    keys.next().filter(|_| keys.next().is_none())
+}
+
 /// What follows the name in each request that `buffer` begins with, as far as they are short and whole: of most commands, a key.
 /// Of a script it is the word after `numkeys`.
 pub(super) fn keys(buffer: &[u8]) -> impl Iterator<Item = &[u8]> {

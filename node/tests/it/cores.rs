@@ -1,0 +1,49 @@
+//! Nodes whose connections run on several threads, with io_uring and without.
+
+use crate::{
+    processes::Processes,
+    raw::{Raw, command, http_get},
+};
+use futures::future::join_all;
+
+const CLIENTS: usize = 12;
+
+#[tokio::test]
+async fn clients_on_all_cores_share_one_store_and_the_links() {
+    for io_uring in ["true", "false"] {
+        let options = [
+            ["--threads", "3"],
+            ["--io-uring", io_uring],
+            ["--replicas", "2"],
+            ["--write-consistency", "ALL"],
+            ["--request-timeout", "30s"],
+        ];
+        let mut processes = Processes::start_with(2, 0, options.concat());
+        processes.all_ready().await;
+        join_all([0, 1].map(|node| processes.connected(node))).await;
+        let listen = processes.listen[0];
+        let mut clients = join_all((0..CLIENTS).map(|_| Raw::connect(listen.resp))).await;
+        // The last value exceeds what a socket holds for its turn.
+        let value = |number: usize| format!("{number:x}").repeat(1 + number * 2_000);
+        join_all(clients.iter_mut().enumerate().map(async |(number, client)| {
+            let (key, value) = (format!("k{number}"), value(number));
+            assert_eq!(client.ask(&[b"SET", key.as_bytes(), value.as_bytes()]).await, "+OK");
+            assert!(client.ask(&[b"INCR", b"count"]).await.starts_with(':'));
+        }))
+        .await;
+        join_all(clients.iter_mut().enumerate().map(async |(number, client)| {
+            let (key, value) = (format!("k{}", (number + 1) % CLIENTS), value((number + 1) % CLIENTS));
+            client.send(&[command(&[b"GET", b"missing"]), command(&[b"GET", key.as_bytes()])].concat()).await;
+            for line in ["$-1", &format!("${}", value.len()), &value] {
+                assert_eq!(client.line().await, line);
+            }
+            let (status, body) = http_get(listen.http, &format!("/cache/{key}")).await;
+            assert!(status == 200 && body.contains(&format!("\"{value}\"")), "{status} for {key}");
+        }))
+        .await;
+        assert_eq!(clients[0].ask(&[b"INCR", b"count"]).await, format!(":{}", CLIENTS + 1));
+        processes.running[0].signal("TERM");
+        assert!(processes.running[0].ended().await.success());
+        assert!(!processes.running[0].stderr().contains("in time"), "a core kept the node waiting");
+    }
+}
