@@ -7,11 +7,7 @@ use super::{
     tags::expires_at,
     write::WriteOutcome,
 };
-use crate::{
-    limits,
-    metrics::Operation,
-    replica::{ValueInfo, ValueReader},
-};
+use crate::metrics::Operation;
 use shoal_membership::ClusterView;
 use shoal_proto::types::{Cause, Consistency, Entry, Key, Refusal, UnixMillis, Value, Vnode};
 use std::sync::Arc;
@@ -44,57 +40,6 @@ impl Coordinator {
         }
         let outcome = ReadOutcome { entry, asked: 1, answered: 1, repaired: false, forgotten: false };
         Some(Ok(self.get_reply(outcome, level, options)))
-    }
-
-    /// Has the memory fetched in which this node finds keys that it will be asked for in a moment.
-    pub fn prefetch<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) {
-        self.replicas.local.prefetch(&self.cluster.glance(), keys);
-    }
-
-    /// Shows `look` the value of a key as of `now`, if this node can answer a read of it alone at this level, or at that which
-    /// reads of the key are served by: returns that level. `None` otherwise, and nothing has happened.
-    #[must_use]
-    pub fn show(
-        &self,
-        key: &[u8],
-        level: Option<Consistency>,
-        now: UnixMillis,
-        look: ValueReader<'_>,
-    ) -> Option<Consistency> {
-        self.show_part(key, None, level, now, look)
-    }
-
-    /// The same for a string, or for one `field` of a hash.
-    #[inline]
-    pub(crate) fn show_part(
-        &self,
-        key: &[u8],
-        field: Option<&[u8]>,
-        level: Option<Consistency>,
-        now: UnixMillis,
-        look: ValueReader<'_>,
-    ) -> Option<Consistency> {
-        let view = self.cluster.glance();
-        let level = level.unwrap_or_else(|| self.level_by(&view, Operation::Get, key));
-        let Route::Here(vnode) = Route::new(&view, Access::Read, key, level) else { return None };
-        let has_others = view.owners(vnode).len() > 1;
-        let is_shown = self.replicas.local.show(&view, vnode, key, now, |seen| {
-            let is_shown = match field {
-                None => seen.is_string().then(|| look(ValueInfo::of(seen), &mut seen.value())),
-                Some(name) => seen
-                    .with_field(name, now, |value| {
-                        let info = ValueInfo { len: value.len(), ..ValueInfo::of(seen) };
-                        (info.len <= limits::SHOWN_VALUE_BYTES)
-                            .then(|| look(info, &mut std::iter::once(value)))
-                    })
-                    .flatten(),
-            };
-            if is_shown.is_some() && has_others {
-                self.samples.read(key, || seen.version());
-            }
-            is_shown.is_some()
-        });
-        is_shown.then_some(level)
     }
 
     /// Stores a value at once if one acknowledgement is enough and this node can give it; the other owners get theirs

@@ -244,6 +244,13 @@ impl Dispatcher {
         }
     }
 
+    /// Counts a read that this node has answered from its store.
+    #[inline]
+    pub(super) fn count_shown(&self, key: &[u8], level: Consistency, tally: &mut Tally) {
+        self.begin_read(key, Some(level), tally);
+        tally.answered(Operation::Get, level);
+    }
+
     /// Notes that a read begins. A sample of reads shows which keys are hot.
     #[inline]
     fn begin_read(&self, key: &[u8], level: Option<Consistency>, tally: &mut Tally) {
@@ -340,8 +347,7 @@ impl Backend for Dispatcher {
         look: ValueReader<'_>,
     ) -> bool {
         let Some(level) = self.coordinator.show_part(key, field, level, now, look) else { return false };
-        self.begin_read(key, Some(level), tally);
-        tally.answered(Operation::Get, level);
+        self.count_shown(key, level, tally);
         true
     }
 

@@ -216,8 +216,21 @@ impl LocalReplica {
         now: UnixMillis,
         look: impl FnOnce(&Seen<'_>) -> bool,
     ) -> bool {
+        self.show_hashed(view, (vnode, self.store.hash_of(key)), key, now, look)
+    }
+
+    /// The same for a key whose hash is known.
+    #[inline]
+    pub(crate) fn show_hashed(
+        &self,
+        view: &ClusterView,
+        (vnode, hash): (Vnode, u64),
+        key: &[u8],
+        now: UnixMillis,
+        look: impl FnOnce(&Seen<'_>) -> bool,
+    ) -> bool {
         self.vnodes.trust(vnode) == Trust::Ready
-            && self.store.show(vnode, key, now, |seen| {
+            && self.store.show_hashed((vnode, hash), key, now, |seen| {
                 seen.value_len() <= limits::SHOWN_VALUE_BYTES
                     && !self.is_gone(view, key, seen.tag())
                     && look(seen)

@@ -68,7 +68,7 @@ pub mod handshake {
     };
 }
 
-use crate::store::Seen;
+pub(crate) use crate::store::Seen;
 use shoal_membership::ClusterView;
 pub use shoal_proto::types::Trust;
 use shoal_proto::types::{Fence, ReplicaOp, Tag, UnixMillis};

@@ -90,7 +90,6 @@ use shoal_proto::types::{
     Cause, DATABASES, Entry, Key, KeyspaceSize, Listed, Tag, UnixMillis, Version, Vnode, WriterId,
 };
 use slack::Slack;
-use smallvec::SmallVec;
 use std::{
     sync::{
         Arc, OnceLock,
@@ -104,8 +103,6 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 /// Entries forgotten under one hold of a shard's lock.
 const CLEARED_AT_ONCE: usize = 256;
 
-/// Keys that one prefetch takes without an allocation.
-const USUAL_PREFETCH: usize = 64;
 /// Keys whose memory is fetched side by side.
 const PREFETCHED_AT_ONCE: usize = 16;
 
@@ -310,9 +307,21 @@ impl Store {
         now: UnixMillis,
         visit: impl FnOnce(&Seen<'_>) -> bool,
     ) -> bool {
-        let place = Place { vnode, hash: self.hash_of(key), key };
-        let mut shard = self.lock_shard(place.hash);
-        let is_read = shard.visit(place, now, visit);
+        self.show_hashed((vnode, self.hash_of(key)), key, now, visit)
+    }
+
+    /// The same for a key whose [hash](Store::hash_of) is known.
+    #[doc(hidden)]
+    #[inline]
+    pub fn show_hashed(
+        &self,
+        (vnode, hash): (Vnode, u64),
+        key: &[u8],
+        now: UnixMillis,
+        visit: impl FnOnce(&Seen<'_>) -> bool,
+    ) -> bool {
+        let mut shard = self.lock_shard(hash);
+        let is_read = shard.visit(Place { vnode, hash, key }, now, visit);
         self.steer(&mut shard);
         is_read
     }
@@ -330,10 +339,22 @@ impl Store {
     /// Prefetches the entries of these keys, so that the reads that follow wait for memory once and not once each. It
     /// does nothing for a single key.
     pub fn prefetch<'a>(&self, keys: impl Iterator<Item = (Vnode, &'a [u8])>) {
-        let places: SmallVec<[_; USUAL_PREFETCH]> =
-            keys.map(|(vnode, key)| (vnode, self.hash_of(key))).collect();
-        if places.len() > 1 {
-            places.chunks(PREFETCHED_AT_ONCE).for_each(|places| self.prefetch_together(places));
+        self.prefetch_hashed(keys.map(|(vnode, key)| (vnode, self.hash_of(key))));
+    }
+
+    /// The same for keys whose [hashes](Store::hash_of) are known.
+    #[doc(hidden)]
+    pub fn prefetch_hashed(&self, mut keys: impl Iterator<Item = (Vnode, u64)>) {
+        let (mut places, mut count) = ([(Vnode(0), 0); PREFETCHED_AT_ONCE], PREFETCHED_AT_ONCE);
+        while count == PREFETCHED_AT_ONCE {
+            count = 0;
+            for key in keys.by_ref().take(PREFETCHED_AT_ONCE) {
+                places[count] = key;
+                count += 1;
+            }
+            if count > 1 {
+                self.prefetch_together(&places[..count]);
+            }
         }
     }
 
@@ -579,7 +600,11 @@ impl Store {
         self.hash_of(key.as_bytes())
     }
 
-    fn hash_of(&self, key: &[u8]) -> u64 {
+    /// The same for the bytes of a key.
+    #[doc(hidden)]
+    #[must_use]
+    #[inline]
+    pub fn hash_of(&self, key: &[u8]) -> u64 {
         xxh3_64_with_seed(key, *self.shared_seed.get().unwrap_or(&self.layout.seed))
     }
 

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     coordinator::{
-        Coordinator, CoordinatorError, GetReply, RequestOptions, floor, mutants,
+        Coordinator, CoordinatorError, GetReply, Located, RequestOptions, floor, mutants,
         read::ReadOutcome,
         route::{Access, Route},
     },
@@ -65,6 +65,16 @@ impl Coordinator {
     /// Adds a read. False if it has to go apart at once: then nothing has happened.
     pub(crate) fn add_get(&self, batch: &mut Batch, key: &[u8], options: &RequestOptions) -> bool {
         batch.links.view().vnode_of(key).is_some_and(|vnode| self.add_read(batch, vnode, key, options))
+    }
+
+    /// The same for a key that is located.
+    pub(crate) fn add_located(
+        &self,
+        batch: &mut Batch,
+        (key, at): (&[u8], Located),
+        options: &RequestOptions,
+    ) -> bool {
+        self.add_read(batch, at.vnode, key, options)
     }
 
     /// The same for many keys, whose memory it prefetches. False once one has to go apart: then those before it are added.

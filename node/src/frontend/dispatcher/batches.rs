@@ -2,7 +2,7 @@
 
 use super::{Answered, Dispatcher, Waiting};
 use crate::{
-    coordinator::{Batch, CoordinatorError, Ending, Expiry, RequestOptions},
+    coordinator::{Batch, CoordinatorError, Ending, Expiry, Located, RequestOptions},
     frontend::{Command, Reply},
     limits,
     metrics::{Operation, Tally},
@@ -76,13 +76,13 @@ impl Dispatcher {
     pub(in crate::frontend) fn add_get(
         &self,
         batch: &mut Batch,
-        key: &[u8],
+        key: (&[u8], Located),
         options: &RequestOptions,
         tally: &mut Tally,
     ) -> bool {
-        let is_added = self.coordinator.add_get(batch, key, options);
+        let is_added = self.coordinator.add_located(batch, key, options);
         if is_added {
-            self.begin_read(key, options.consistency, tally);
+            self.begin_read(key.0, options.consistency, tally);
         }
         is_added
     }

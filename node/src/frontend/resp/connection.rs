@@ -36,6 +36,7 @@ use bytes::{Buf as _, BytesMut};
 use futures::FutureExt as _;
 use shoal_commands::program;
 use shoal_proto::types::{Databases, UnixMillis};
+use shortcuts::Prefetched;
 use std::{
     future::pending,
     io::{self, IoSlice},
@@ -166,6 +167,7 @@ struct Connection<'a> {
     input: BytesMut,
     /// The largest capacity that `input` has had since it was allocated.
     input_allocated: usize,
+    prefetched: Prefetched,
     output: Output,
     hold: Hold,
     /// The client may be sending all it has before it reads: until it has taken all replies, these pile up.
@@ -213,6 +215,7 @@ impl<'a> Connection<'a> {
             transaction: Transaction::default(),
             input: BytesMut::new(),
             input_allocated: 0,
+            prefetched: Prefetched::default(),
             output: Output::default(),
             hold: Hold::Off,
             is_ahead: false,
@@ -616,7 +619,7 @@ impl<'a> Connection<'a> {
     fn settle(&mut self, sent: Option<(&'static str, UnixMillis)>) {
         if self.input.is_empty() {
             // Idle connections hold no room for requests.
-            (self.input, self.input_allocated) = (BytesMut::new(), 0);
+            (self.input, self.input_allocated, self.prefetched) = Default::default();
         } else if self.input_allocated > limits::RESP_CHUNK_BYTES.max(2 * self.input.capacity()) {
             // The capacity leaves out what was parsed. A small rest would keep a large allocation that nobody counts.
             (self.input, self.input_allocated) = (BytesMut::from(&self.input[..]), 0);

@@ -42,12 +42,12 @@ pub(super) fn get(buffer: &[u8]) -> Option<Get> {
 }
 
 /// The same for `HGET`, with its field.
-pub(super) fn hget(buffer: &[u8]) -> Option<(Get, &[u8])> {
+pub(super) fn hget(buffer: &[u8]) -> Option<(Get, Range<usize>)> {
     const FRONT: &[u8] = b"*3\r\n$4\r\nHGET\r\n$";
     buffer.get(..FRONT.len()).filter(|front| front[5] == b'4' && front.eq_ignore_ascii_case(FRONT))?;
     let Get { key, end } = argument(buffer, FRONT.len()).filter(|key| buffer.get(key.end) == Some(&b'$'))?;
     let Get { key: field, end } = argument(buffer, end + 1)?;
-    Some((Get { key, end }, &buffer[field]))
+    Some((Get { key, end }, field))
 }
 
 /// The keys of the `MGET` at the front of `buffer`, and where the next request begins, if it has arrived in full and is not too
@@ -149,16 +149,16 @@ fn argument(buffer: &[u8], at: usize) -> Option<Get> {
 /// The first of the [`keys`], if there is no second.
 pub(super) fn only_key(buffer: &[u8]) -> Option<&[u8]> {
     let mut keys = keys(buffer);
-    keys.next().filter(|_| keys.next().is_none())
+    keys.next().filter(|_| keys.next().is_none()).map(|key| &buffer[key])
 }
 
-/// What follows the name in each request that `buffer` begins with, as far as they are short and whole: of most commands, a key.
+/// Where the word after the name lies in each request that `buffer` begins with, as far as they are short and whole: of most commands, a key.
 /// Of a script it is the word after `numkeys`.
-pub(super) fn keys(buffer: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub(super) fn keys(buffer: &[u8]) -> impl Iterator<Item = Range<usize>> + Clone {
     let mut at = 0;
     let requests = std::iter::from_fn(move || {
         if let Some(Get { key, end }) = get(buffer.get(at..)?) {
-            let key = &buffer[at..][key];
+            let key = at + key.start..at + key.end;
             at += end;
             return Some(Some(key));
         }
@@ -170,7 +170,7 @@ pub(super) fn keys(buffer: &[u8]) -> impl Iterator<Item = &[u8]> {
             at = start.checked_add(len)?.checked_add(2)?;
             let bytes = buffer.get(start..at)?;
             if word == key_at {
-                key = Some(&bytes[..len]);
+                key = Some(start..start + len);
             } else if word == 0 && matches!(bytes, [b'E' | b'e', b'V' | b'v', ..]) {
                 key_at = 3;
             }
@@ -294,7 +294,7 @@ mod tests {
             "*2\r\n$3\r\nGET\r\n$1\r\na\r\n*1\r\n$4\r\nPING\r\n*3\r\n$3\r\nSET\r\n$2\r\nb\n\r\n$0\r\n\r\n";
         let told = |rest: &str| -> Vec<String> {
             let bytes = format!("{two}{rest}").into_bytes();
-            keys(&bytes).map(|key| String::from_utf8(key.to_vec()).unwrap()).collect()
+            keys(&bytes).map(|key| String::from_utf8(bytes[key].to_vec()).unwrap()).collect()
         };
         for rest in [
             "",

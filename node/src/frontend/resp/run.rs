@@ -1,5 +1,5 @@
 //! Plain `GET`s and `SET`s that follow each other, or the keys of one `MGET`. They share a batch, and their replies are encoded
-//! straight from it.
+//! straight from it. Reads among them that this node answers alone need no batch: their replies wait encoded.
 
 use super::{
     RespFrontend,
@@ -17,19 +17,64 @@ use crate::{
     limits,
 };
 use futures::StreamExt as _;
-use std::pin::pin;
+use smallvec::SmallVec;
+use std::{ops::Range, pin::pin};
 
 /// Commands that are answered together.
 pub(super) struct Run<'a> {
     pub(super) dispatcher: &'a Dispatcher,
     pub(super) batch: Batch,
+    pub(super) hits: Hits,
     pub(super) options: RequestOptions,
     pub(super) protocol: Protocol,
     /// The reads are those of one `MGET`.
     pub(super) is_mget: bool,
 }
 
+/// The replies to reads that lie between those of the batch.
+#[derive(Default)]
+pub(super) struct Hits {
+    replies: Output,
+    /// Where each stretch of them starts, and the number of the request in the batch that it follows.
+    stretches: SmallVec<[(usize, usize); 4]>,
+}
+
+impl Hits {
+    /// The request that each stretch follows, and where it lies.
+    fn stretches(&self) -> impl Iterator<Item = (usize, Range<usize>)> {
+        let ends = self.stretches.iter().skip(1).map(|(start, _)| *start).chain([self.replies.len()]);
+        self.stretches.iter().zip(ends).map(|((start, follows), end)| (*follows, *start..end))
+    }
+}
+
 impl Run<'_> {
+    /// Bytes of its keys, and of the values that it has found.
+    #[inline]
+    pub(super) fn bytes(&self) -> usize {
+        self.batch.bytes() + self.hits.replies.len()
+    }
+
+    /// Whether one more command may join it.
+    #[inline]
+    pub(super) fn has_room(&self) -> bool {
+        self.bytes() < limits::RESP_CHUNK_BYTES
+    }
+
+    /// Where replies go that follow the command that was added last.
+    #[inline]
+    pub(super) fn next_hits(&mut self) -> &mut Output {
+        let (Hits { replies, stretches }, last) = (&mut self.hits, self.batch.len() - 1);
+        if stretches.is_empty() {
+            replies.reserve(limits::USUAL_RUN * limits::USUAL_ENTRY_BYTES);
+        }
+        match stretches.last_mut() {
+            Some((_, follows)) if *follows == last => {}
+            Some((start, follows)) if *start == replies.len() => *follows = last,
+            _ => stretches.push((replies.len(), last)),
+        }
+        replies
+    }
+
     /// Whether the command that was added last may still read or write its key.
     #[inline]
     pub(super) fn is_open(&self) -> bool {
@@ -39,21 +84,25 @@ impl Run<'_> {
     /// Whether all replies are known, and few enough bytes to be encoded at once.
     pub(super) fn is_answered(&self) -> bool {
         let most = if self.is_mget { limits::LARGE_COMMAND_BYTES / 2 } else { 2 * limits::RESP_CHUNK_BYTES };
-        !self.batch.is_waiting() && !self.batch.has_exceptions() && self.batch.bytes() <= most
+        !self.batch.is_waiting() && !self.batch.has_exceptions() && self.bytes() <= most
     }
 
     /// Writes and counts the replies of a run that [is answered](Self::is_answered).
     pub(super) fn write(&self, output: &mut Output) {
-        output.reserve(self.batch.bytes() + 2 * HEADER_BYTES);
+        output.reserve(self.bytes() + 2 * HEADER_BYTES);
         let mut writer = Writer::new(output, self.protocol);
         if self.is_mget {
             writer.array(self.batch.len());
         }
-        for (ending, _) in self.batch.endings() {
+        let mut stretches = self.hits.stretches().peekable();
+        for (number, (ending, _)) in self.batch.endings().enumerate() {
             match ending {
                 Ending::Value(value) => writer.bulk(value),
                 Ending::Miss | Ending::Other => writer.null(),
                 Ending::Stored => writer.ok(),
+            }
+            if let Some((_, hits)) = stretches.next_if(|(follows, _)| *follows == number) {
+                writer.encoded(&self.hits.replies.encoded[hits]);
             }
         }
         self.dispatcher.count_batch(&self.batch);
@@ -87,6 +136,7 @@ impl Run<'_> {
 
     /// Answers each command by itself. A read whose large value finds no room is postponed.
     async fn finish_each(self, frontend: &RespFrontend, client: u64, mut share: Share) -> Done {
+        share.hold(self.hits.replies.len());
         let mut commands: Vec<_> =
             (0..self.batch.len()).map(|number| Some(self.waited(frontend, client, number))).collect();
         let mut parts: Vec<_> = commands.iter().map(|_| Done::Parts(Vec::new())).collect();
@@ -117,6 +167,14 @@ impl Run<'_> {
                     Done::Answer(answer, share)
                 }
             };
+        }
+        let stretches: Vec<_> = self.hits.stretches().collect();
+        let encoded = self.hits.replies.encoded.freeze();
+        for (follows, hits) in stretches.into_iter().rev().filter(|(_, hits)| !hits.is_empty()) {
+            parts.insert(
+                follows + 1,
+                Done::Answer(Answer::Encoded(encoded.slice(hits.clone())), share.split(hits.len())),
+            );
         }
         Done::Parts(parts)
     }

@@ -87,6 +87,7 @@ impl<'a> Writer<'a> {
     }
 
     /// The same, of so many bytes that lie in pieces.
+    #[inline]
     pub(super) fn pieces(&mut self, len: usize, pieces: &mut dyn Iterator<Item = &[u8]>) {
         self.output.encoded.reserve(len + 2 + HEADER_BYTES);
         self.header(b'$', len as i64);

@@ -5,9 +5,9 @@
 use super::Connection;
 use crate::{
     auth::Scope,
-    coordinator::{RequestOptions, ValueInfo},
+    coordinator::{Located, OwnReads, RequestOptions, ValueInfo},
     frontend::{
-        Command,
+        Command, Dispatcher,
         order::Written,
         resp::{
             answer::Answer,
@@ -23,19 +23,40 @@ use crate::{
 use bytes::Buf as _;
 use shoal_commands::table::flags::POPS;
 use shoal_proto::types::{Keyspace, UnixMillis};
+use std::{collections::VecDeque, ops::Range};
+
+/// The keys of the last read from the socket. Each has the bytes from its start to the end of the input, which only a read changes.
+#[derive(Default)]
+pub(super) struct Prefetched(VecDeque<(usize, Located)>);
+
+impl Prefetched {
+    /// The key that starts so many bytes before the end. Forgets those before it.
+    #[inline]
+    fn take(&mut self, from_end: usize) -> Option<Located> {
+        let mut passed = std::iter::from_fn(|| self.0.pop_front_if(|(at, _)| *at >= from_end));
+        passed.find(|(at, _)| *at == from_end).map(|(_, located)| located)
+    }
+}
 
 impl Connection<'_> {
     /// Has the memory fetched that the requests will need which have just been read.
-    pub(super) fn prefetch(&self) {
-        if self.waiting.is_none() && !self.parser.is_within() {
-            let mut keys = quick::keys(&self.input).take(limits::RESP_BATCH);
-            // A single key has no other to share its wait for memory with.
-            if let Some(first) = keys.next()
-                && let Some(second) = keys.next()
-            {
-                self.frontend.backend.prefetch(&mut [first, second].into_iter().chain(keys));
-            }
+    pub(super) fn prefetch(&mut self) {
+        let Self { frontend, input, prefetched: Prefetched(prefetched), .. } = self;
+        prefetched.clear();
+        if self.waiting.is_some() || self.parser.is_within() {
+            return;
         }
+        let keys = quick::keys(input).take(limits::RESP_BATCH);
+        // A single key has no other to share its wait for memory with.
+        if keys.clone().nth(1).is_none() {
+            return;
+        }
+        let Some(reads) = frontend.backend.dispatcher().map(|it| it.coordinator.own_reads()) else {
+            return frontend.backend.prefetch(&mut keys.map(|key| &input[key]));
+        };
+        prefetched.reserve(limits::USUAL_RUN);
+        prefetched.extend(keys.filter_map(|key| Some((input.len() - key.start, reads.locate(&input[key])?))));
+        reads.prefetch(prefetched.iter().map(|(_, located)| *located));
     }
 
     /// Begins at `most` so many requests at the front of the input; says how many. Writes and batches need a node that
@@ -48,9 +69,17 @@ impl Connection<'_> {
         if self.parser.is_within() || is_watched || is_prefixed || !self.session.reads_plainly() {
             return 0;
         }
-        let mut begun = 0;
+        let (mut begun, frontend) = (0, self.frontend);
+        let reads = frontend.backend.dispatcher().map(|it| (it, it.coordinator.own_reads()));
         while begun < most && !self.input.is_empty() && self.waiting.is_none() && !self.is_full() {
-            let Some(name) = self.get(now, knows_time).or_else(|| {
+            let read = match (quick::get(&self.input), &reads) {
+                (Some(get), Some((dispatcher, reads))) => self.get(get, (dispatcher, reads), now, knows_time),
+                (Some(get), None) => self.show("GET", get, None, now),
+                (None, _) => {
+                    quick::hget(&self.input).and_then(|(get, field)| self.show("HGET", get, Some(field), now))
+                }
+            };
+            let Some(name) = read.or_else(|| {
                 knows_time.then(|| self.set(now).or_else(|| self.mget(now)).or_else(|| self.edit(now)))?
             }) else {
                 break;
@@ -65,27 +94,50 @@ impl Connection<'_> {
         begun
     }
 
-    /// Begins a read. It answers at once if no other owner and no earlier command must be waited for.
-    fn get(&mut self, now: UnixMillis, knows_time: bool) -> Option<&'static str> {
-        let (Get { key, end }, field, name) = match quick::get(&self.input) {
-            Some(get) => (get, None, "GET"),
-            None => quick::hget(&self.input).map(|(get, field)| (get, Some(field), "HGET"))?,
-        };
-        let (key, level) = (&self.input[key], self.session.consistency);
+    /// Encodes the value if this node's copy is enough. Otherwise it adds the read to the run.
+    #[inline]
+    fn get(
+        &mut self,
+        Get { key, end }: Get,
+        (dispatcher, reads): (&Dispatcher, &OwnReads<'_>),
+        now: UnixMillis,
+        knows_time: bool,
+    ) -> Option<&'static str> {
+        let Self { frontend, session, input, output, pipeline, prefetched, .. } = self;
+        let (located, key) = (prefetched.take(input.len() - key.start), &input[key]);
+        session.identity.as_ref().filter(|it| frontend.gate.reads_freely(it, "GET", key))?;
+        let located = (key, located.or_else(|| reads.locate(key))?);
+        let is_shown = pipeline.show(key, output, |output, tally| {
+            let mut writer = Writer::new(output, session.protocol);
+            let level = reads
+                .show_string(located, session.consistency, now, |len, pieces| writer.pieces(len, pieces));
+            level.map(|level| dispatcher.count_shown(key, level, tally)).is_some()
+        });
+        let origin = Origin { session, now, has_more: end < input.len() };
+        (is_shown || (knows_time && pipeline.get(located, origin))).then(|| {
+            input.advance(end);
+            "GET"
+        })
+    }
+
+    /// Has the backend show a value or a field, if no earlier command must be waited for.
+    fn show(
+        &mut self,
+        name: &'static str,
+        Get { key, end }: Get,
+        field: Option<Range<usize>>,
+        now: UnixMillis,
+    ) -> Option<&'static str> {
+        let (key, field) = (&self.input[key], field.map(|field| &self.input[field]));
         self.session.identity.as_ref().filter(|it| self.frontend.gate.reads_freely(it, name, key))?;
         let mut writer = Writer::new(&mut self.output, self.session.protocol);
         let write =
             &mut |shown: ValueInfo, pieces: &mut dyn Iterator<Item = &[u8]>| writer.pieces(shown.len, pieces);
-        let is_shown = self.pipeline.is_empty() && {
-            let (backend, tally) = self.pipeline.at_once();
-            backend.show_part(key, field, level, now, tally, write)
-        };
-        let origin = Origin { session: &self.session, now, has_more: end < self.input.len() };
-        if !(is_shown || (field.is_none() && knows_time && self.pipeline.get(key, origin))) {
-            return None;
-        }
-        self.input.advance(end);
-        Some(name)
+        let (backend, tally) = self.pipeline.is_empty().then(|| self.pipeline.at_once())?;
+        backend.show_part(key, field, self.session.consistency, now, tally, write).then(|| {
+            self.input.advance(end);
+            name
+        })
     }
 
     /// Stores a value at once or adds it to the run. Otherwise it leaves its plan waiting.

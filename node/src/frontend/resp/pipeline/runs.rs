@@ -2,9 +2,17 @@
 
 use super::{Pipeline, hash};
 use crate::{
-    coordinator::RequestOptions,
-    frontend::resp::{budget::Share, output::Output, overlap::Overlap, quick, run::Run, session::Session},
+    coordinator::{Located, RequestOptions},
+    frontend::resp::{
+        budget::Share,
+        output::Output,
+        overlap::Overlap,
+        quick,
+        run::{Hits, Run},
+        session::Session,
+    },
     limits,
+    metrics::Tally,
 };
 use futures::FutureExt as _;
 use shoal_proto::types::UnixMillis;
@@ -20,18 +28,44 @@ pub(in crate::frontend::resp) struct Origin<'a> {
 }
 
 impl<'a> Pipeline<'a> {
+    /// Lets `show` try to encode the reply to a read of `key`: into `output` if nothing is under way, or else among the hits of the run.
     #[inline]
-    pub(in crate::frontend::resp) fn get(&mut self, key: &[u8], origin: Origin<'_>) -> bool {
-        let is_admitted = self.overlap.admits_reads()
-            && (self.overlap == Overlap::NoWrites || !self.conflicts(hash(key), true));
-        is_admitted
+    pub(in crate::frontend::resp) fn show(
+        &mut self,
+        key: &[u8],
+        output: &mut Output,
+        show: impl FnOnce(&mut Output, &mut Tally) -> bool,
+    ) -> bool {
+        let output = if self.is_empty() {
+            output
+        } else if self.admits_read(key)
+            && self.has_room(1)
+            && let Some(run) = self.run.as_mut().filter(|run| run.has_room())
+        {
+            run.next_hits()
+        } else {
+            return false;
+        };
+        show(output, &mut self.tally)
+    }
+
+    #[inline]
+    pub(in crate::frontend::resp) fn get(&mut self, located: (&[u8], Located), origin: Origin<'_>) -> bool {
+        let (key, _) = located;
+        self.admits_read(key)
             && self.add(origin, |run, pipeline| {
-                let is_added = run.dispatcher.add_get(&mut run.batch, key, &run.options, &mut pipeline.tally);
+                let is_added =
+                    run.dispatcher.add_get(&mut run.batch, located, &run.options, &mut pipeline.tally);
                 if is_added && run.is_open() {
                     pipeline.note_key(hash(key), false);
                 }
                 is_added.then_some(key.len())
             })
+    }
+
+    #[inline]
+    fn admits_read(&self, key: &[u8]) -> bool {
+        self.overlap.admits_reads() && (self.overlap == Overlap::NoWrites || !self.conflicts(hash(key), true))
     }
 
     /// A write has to wait only for the commands on its own key.
@@ -92,7 +126,7 @@ impl<'a> Pipeline<'a> {
     pub(super) fn end_run(&mut self) {
         let Some(run) = self.run.take() else { return };
         let mut share = Share::of(&self.budget);
-        share.hold(run.batch.bytes());
+        share.hold(run.bytes());
         self.running.push_back(run.finish(self.frontend, self.client, share).boxed());
     }
 
@@ -107,7 +141,7 @@ impl<'a> Pipeline<'a> {
             return false;
         }
         self.end_series();
-        if self.run.as_ref().is_some_and(|run| run.batch.bytes() >= limits::RESP_CHUNK_BYTES) {
+        if self.run.as_ref().is_some_and(|run| !run.has_room()) {
             self.end_run();
         }
         let expected = if origin.has_more { limits::USUAL_RUN } else { 1 };
@@ -123,6 +157,13 @@ impl<'a> Pipeline<'a> {
         let dispatcher = self.backend.dispatcher()?;
         let options = RequestOptions { consistency: session.consistency, ..RequestOptions::default() };
         let batch = dispatcher.batch(now, expected);
-        Some(Box::new(Run { dispatcher, batch, options, protocol: session.protocol, is_mget: false }))
+        Some(Box::new(Run {
+            dispatcher,
+            batch,
+            hits: Hits::default(),
+            options,
+            protocol: session.protocol,
+            is_mget: false,
+        }))
     }
 }
