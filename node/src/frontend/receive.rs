@@ -11,13 +11,22 @@ use std::{
 };
 use tokio::io::{AsyncRead, AsyncReadExt as _, ReadBuf};
 
-/// Reads what has come. An empty buffer is given room only once there is something to put there.
+/// How much a buffer grows at once, so that a large value is hardly copied. A length alone allocates nothing: the client has to send
+/// the bytes.
+const GROWTH: usize = 8;
+
+/// Reads what has come. An empty buffer is given room only once there is something to put there. `missing` bytes
+/// are announced.
 pub(super) async fn receive(
     reader: &mut (impl AsyncRead + Unpin),
     input: &mut BytesMut,
+    missing: usize,
 ) -> io::Result<usize> {
     if !input.is_empty() {
-        input.reserve(limits::RESP_READ_BYTES);
+        let least = if missing == 0 { limits::RESP_READ_BYTES } else { missing.min(limits::RESP_READ_BYTES) };
+        if input.capacity() - input.len() < least {
+            input.reserve(missing.min(GROWTH * input.len()).max(limits::RESP_READ_BYTES));
+        }
         return reader.read_buf(&mut input.limit(limits::RESP_TURN_BYTES)).await;
     }
     poll_fn(|context| {
@@ -28,4 +37,24 @@ pub(super) async fn receive(
         Poll::Ready(Ok(read.filled().len()))
     })
     .await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    #[tokio::test]
+    async fn a_buffer_grows_to_an_announced_length_in_few_steps_as_the_bytes_arrive() {
+        let (request, mut input, mut capacities) = (vec![7; 1 << 20], BytesMut::new(), BTreeSet::new());
+        let mut socket = &request[..];
+        while let missing @ 1.. = socket.len() {
+            let before = input.len().max(limits::RESP_READ_BYTES);
+            receive(&mut socket, &mut input, missing).await.unwrap();
+            assert!(input.capacity() <= (GROWTH + 1) * before);
+            capacities.insert(input.capacity());
+        }
+        assert!(input == request);
+        assert_eq!((capacities.len(), input.capacity()), (3, request.len()));
+    }
 }

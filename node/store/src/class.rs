@@ -74,9 +74,12 @@ impl Class {
         if len <= STEPS {
             return Self(len.saturating_sub(SIZES[0] as usize).div_ceil(8) as u8);
         }
+        let largest = Self(Self::COUNT as u8 - 1);
+        if len >= largest.size() {
+            return largest;
+        }
         let up = SIZES.partition_point(|size| usize::from(*size) < len);
-        let fits = up < SIZES.len();
-        let cut = !fits || (len > FINE && usize::from(SIZES[up]) - len > CUT);
+        let cut = len > FINE && usize::from(SIZES[up]) - len > CUT;
         Self(if cut { up - 1 } else { up } as u8)
     }
 }
@@ -89,6 +92,12 @@ fn pieces(len: usize) -> impl Iterator<Item = Class> {
         left = left.filter(|len| *len > class.size()).map(|len| len - class.size() + TAIL_HEADER);
         Some(class)
     })
+}
+
+/// Whether entries of these lengths take slots of the same classes.
+#[inline]
+pub(super) fn are_alike(len: usize, other: usize) -> bool {
+    len == other || pieces(len).eq(pieces(other))
 }
 
 /// Bytes charged for an entry of `len` bytes, header included.

@@ -43,6 +43,14 @@ impl<'a> New<'a> {
     pub(super) fn without_value(hash: u64, fields: Fields, key: &'a [u8]) -> Self {
         Self { hash, fields, key, body: Body::default(), is_spared: false }
     }
+
+    /// Whether it is cut into pieces, and its bytes with the header.
+    #[inline]
+    fn shape(&self) -> (bool, usize) {
+        let len = self.fields.header_len(false) + self.key.len() + self.body.bytes.len();
+        // A header that is longer for being cut can come to fit a slot by itself; then it has no second piece.
+        if Class::for_piece(len).size() < len { (true, len + Loc::BYTES) } else { (false, len) }
+    }
 }
 
 /// The entries and bytes of one list.
@@ -278,7 +286,7 @@ impl Entries {
         if !record::is_cut(head) {
             return self.arena.class(at).charge();
         }
-        class::charge(record::header_len_of(head) + record::key_len(head) + record::value_len(head))
+        class::charge(record::len_of(head))
     }
 
     /// By how much [`Entries::bytes`] would grow with an entry of `len` bytes, the index aside.
@@ -309,22 +317,9 @@ impl Entries {
     #[inline]
     pub(super) fn replace(&mut self, at: Loc, new: &New<'_>) -> Option<(Loc, Option<Loc>)> {
         let (list, uses) = (self.list(at), record::uses(self.arena.at(at)));
-        let (links, weight) = (record::list_links(self.arena.at(at)), self.weight(at));
-        let len = new.fields.header_len(false) + new.key.len() + new.body.bytes.len();
-        let class = Class::for_piece(len);
-        let in_place = len <= class.size()
-            && class == self.arena.class(at)
-            && !record::is_cut(self.arena.at(at))
-            && !self.is_shelved(at)
-            && new.body.form != Form::Shelved;
-        let to = if in_place {
-            let slot = self.arena.slot_mut(at);
-            let header_len = new.fields.write(slot, false, new.body.form);
-            Source { key: new.key, value: &new.body.bytes }.fill(&mut slot[header_len..]);
-            at
-        } else {
-            self.write(new)?
-        };
+        let links = record::list_links(self.arena.at(at));
+        let in_place = self.fits_slots_of(at, new);
+        let to = if in_place { self.overwrite(at, new) } else { self.write(new)? };
         let head = self.arena.at_mut(to);
         record::set_list_links(head, links);
         record::set_list(head, list);
@@ -334,11 +329,43 @@ impl Entries {
         }
         self.ends.moved(&mut self.arena, Chain::Order, to);
         self.index.rename(new.fields.vnode, new.hash, at, to);
-        let grown = self.weight(to);
+        let (weight, grown) = (self.weight(at), self.weight(to));
         for sum in [&mut self.sums[list], &mut self.all] {
             sum.bytes = sum.bytes + grown - weight;
         }
         Some((to, Some(at)))
+    }
+
+    /// Whether `new` takes slots of the same classes as the entry, so that it weighs the same.
+    #[inline]
+    fn fits_slots_of(&self, at: Loc, new: &New<'_>) -> bool {
+        let (head, (is_cut, len)) = (self.arena.at(at), new.shape());
+        let is_alike = match (record::is_cut(head), is_cut) {
+            (false, false) => Class::for_piece(len) == self.arena.class(at),
+            (true, true) => class::are_alike(len, record::len_of(head)),
+            _ => false,
+        };
+        is_alike && !self.is_shelved(at) && new.body.form != Form::Shelved
+    }
+
+    /// Writes an entry into [slots that fit it](Self::fits_slots_of), in no list.
+    #[inline]
+    fn overwrite(&mut self, head: Loc, new: &New<'_>) -> Loc {
+        let (is_cut, mut next) =
+            (record::is_cut(self.arena.at(head)), self.second(head).unwrap_or(Loc::NONE));
+        let mut source = Source { key: new.key, value: &new.body.bytes };
+        let slot = self.arena.slot_mut(head);
+        let header_len = new.fields.write(slot, is_cut, new.body.form);
+        source.fill(&mut slot[header_len..]);
+        if is_cut {
+            self.set_next(head, head, next);
+        }
+        while next != Loc::NONE {
+            let slot = self.arena.slot_mut(next);
+            next = Loc::read(&slot[record::TAIL_NEXT_AT..]);
+            source.fill(&mut slot[class::TAIL_HEADER..]);
+        }
+        head
     }
 
     /// The last of a list as far as its order is known.
@@ -476,7 +503,10 @@ impl Entries {
             return false;
         }
         if record::is_cut(head) {
-            return self.copy(at, 0..key.len()) == key;
+            return self
+                .pieces(at, 0..key.len())
+                .try_fold(key, |rest, piece| rest.strip_prefix(piece))
+                .is_some();
         }
         let start = record::header_len_of(head);
         head[start..start + key.len()] == *key
@@ -503,16 +533,11 @@ impl Entries {
 
     /// Writes an entry into new slots, in no list and not in the index.
     fn write(&mut self, new: &New<'_>) -> Option<Loc> {
-        let payload = new.key.len() + new.body.bytes.len();
-        let whole = Class::for_piece(new.fields.header_len(false) + payload);
-        let cut = whole.size() < new.fields.header_len(false) + payload;
-        let header_len = new.fields.header_len(cut);
-        let class = if cut { Class::for_piece(header_len + payload) } else { whole };
-        // A header that is longer for being cut can come to fit a slot by itself; then it has no second piece.
-        let head = self.arena.take(class)?;
+        let (cut, len) = new.shape();
+        let head = self.arena.take(Class::for_piece(len))?;
         let mut source = Source { key: new.key, value: &new.body.bytes };
         let slot = self.arena.slot_mut(head);
-        new.fields.write(slot, cut, new.body.form);
+        let header_len = new.fields.write(slot, cut, new.body.form);
         source.fill(&mut slot[header_len..]);
         let mut prev = head;
         while source.left() > 0 {

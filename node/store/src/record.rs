@@ -194,6 +194,12 @@ pub(super) fn len(version: &Version, payload: usize) -> usize {
     header_len(flags.into()) + payload
 }
 
+/// Bytes of the entry with its header, without the headers of further pieces.
+#[inline]
+pub(super) fn len_of(bytes: &[u8]) -> usize {
+    header_len_of(bytes) + key_len(bytes) + value_len(bytes)
+}
+
 pub(super) fn is_head(bytes: &[u8]) -> bool {
     bytes[0] & HEAD != 0
 }

@@ -124,7 +124,7 @@ impl<'a> Connection<'a> {
             let read = tokio::select! {
                 biased;
                 () = &mut shutdown => return Ok(Ending::Shutdown),
-                read = timeout(patience, receive(stream, &mut self.input)) => read,
+                read = timeout(patience, receive(stream, &mut self.input, 0)) => read,
             };
             match read {
                 Ok(Ok(0)) => return Ok(Ending::Left),

@@ -272,6 +272,7 @@ impl<'a> Connection<'a> {
                 self.settle(None);
             }
             let (full, held_until) = (self.is_full(), self.held_until());
+            let missing = self.parser.missing_bytes(&self.input);
             let Self {
                 frontend,
                 session,
@@ -312,7 +313,7 @@ impl<'a> Connection<'a> {
                 () = frontend.pause.over(), if *paused => {}
                 () = std::future::ready(()), if turn == Turn::More => tokio::task::yield_now().await,
                 () = &mut shutdown, if !stopping => self.stopping = Some(Ending::Shutdown),
-                count = receive(reader, input), if reading => match count? {
+                count = receive(reader, input, missing), if reading => match count? {
                     0 => self.stopping = Some(Ending::Left),
                     count => {
                         self.moved(count);

@@ -131,6 +131,13 @@ impl Parser {
         !matches!(self.state, State::Start { .. })
     }
 
+    /// Bytes that `buffer` lacks of the argument that has begun there.
+    pub(super) fn missing_bytes(&self, buffer: &[u8]) -> usize {
+        let State::Arguments { position, .. } = self.state else { return 0 };
+        let header = bulk_header(buffer, position).ok().flatten();
+        header.map_or(0, |header| (header.start + header.length + 2).saturating_sub(buffer.len()))
+    }
+
     /// Bytes it holds besides the buffer: the places of a request's arguments.
     #[must_use]
     pub fn held_bytes(&self) -> usize {

@@ -138,6 +138,30 @@ fn what_is_seen_where_it_lies_is_of_the_version_that_was_put() {
 }
 
 #[test]
+fn a_value_in_pieces_replaces_one_of_nearly_its_length() {
+    let (store, long_key) = (store(4 << 20, 0.5), "k".repeat(5_000));
+    let mut ticks = 0;
+    for (name, around) in [("k", 1_000), ("k", 4_070), ("k", 100_000), (&long_key, 3_150)] {
+        for len in (around..around + 60).flat_map(|len| [len, len]) {
+            ticks += 1;
+            let expires_at = (ticks % 3 == 0).then_some(UnixMillis(NOW.0 + 1));
+            let entry = value(ticks, expires_at, (0..len).map(|at| (at + ticks) as u8).collect::<Vec<_>>());
+            put(&store, name, entry.clone(), Cause::User);
+            assert!(store.peek(HERE, &key(name), NOW) == Some(entry), "{len} bytes");
+        }
+    }
+}
+
+#[test]
+fn a_large_value_is_overwritten_where_it_lies() {
+    let store = store(AMPLE, 0.5);
+    put(&store, "k", value(1, None, vec![1; 1 << 20]), Cause::User);
+    let before = store.stats().overhead_bytes;
+    put(&store, "k", value(2, None, vec![2; 1 << 20]), Cause::User);
+    assert_eq!(store.stats().overhead_bytes, before, "the old pieces wait to be freed");
+}
+
+#[test]
 fn only_users_refresh_a_key() {
     let store = store_of(3, 0);
     for name in ["a", "b", "c"] {
