@@ -90,7 +90,7 @@ impl Coordinator {
             return None;
         }
         self.move_past(options);
-        let entry = match self.tag_at(view, options.tag, now) {
+        let entry = match self.tag_at(view, Some(key), options.tag, now) {
             Ok(tag) => Entry::live(tag, 0, expires_at(expiry, None, || now), value.clone()),
             Err(error) => return Some(Err(error)),
         };

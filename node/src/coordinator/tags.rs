@@ -45,14 +45,15 @@ impl Coordinator {
         view: &ClusterView,
         made_by_client: Option<Tag>,
     ) -> Result<Tag, CoordinatorError> {
-        self.tag_at(view, made_by_client, self.now())
+        self.tag_at(view, None, made_by_client, self.now())
     }
 
-    /// The same for a caller that has read the time.
+    /// The same for a caller that has read the time. The tag of a plain write of `key` may serve other keys too.
     #[inline]
     pub(super) fn tag_at(
         &self,
         view: &ClusterView,
+        key: Option<&Key>,
         made_by_client: Option<Tag>,
         now: UnixMillis,
     ) -> Result<Tag, CoordinatorError> {
@@ -62,10 +63,11 @@ impl Coordinator {
                 .my_index()
                 .and_then(|me| super::regions::writer(view, me, self.regions()))
                 .unwrap_or_else(|| WriterId::client(xxh3_64(view.me().as_str().as_bytes())));
-            return local
-                .clock
-                .tick(now, writer)
-                .ok_or_else(|| CoordinatorError::Invalid("the clock is past the year 2109".into()));
+            let tag = match key {
+                Some(key) => local.clock.tick_for(key.as_bytes(), now, writer),
+                None => local.clock.tick(now, writer),
+            };
+            return tag.ok_or_else(|| CoordinatorError::Invalid("the clock is past the year 2109".into()));
         };
         if !tag.writer().is_client() {
             return Err(CoordinatorError::Invalid("tag of a client with a member's writer id".into()));

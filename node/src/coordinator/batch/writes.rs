@@ -101,8 +101,10 @@ impl Coordinator {
             return None;
         }
         self.move_past(options);
-        let tag =
-            self.tag_at(view, options.tag, now).ok().filter(|tag| !view.flushes(key.as_bytes(), *tag))?;
+        let tag = self
+            .tag_at(view, Some(key), options.tag, now)
+            .ok()
+            .filter(|tag| !view.flushes(key.as_bytes(), *tag))?;
         let entry = Entry::live(tag, 0, expires_at(expiry, None, || now), value.clone());
         let outcome = match is_owner {
             true => self.write_here(view, vnode, key, &entry, level, now).ok()??,
