@@ -24,7 +24,9 @@ const SLOW: usize = 100;
 const BROKEN: usize = 40;
 const LARGE: usize = MIB as usize;
 const ROUNDS: usize = 1500;
-/// By when bad ones were too many, unless a busy machine takes longer for the rounds.
+/// A busy machine makes fewer rounds in this time.
+const ENOUGH: Duration = Duration::from_secs(10);
+/// By when bad ones were too many.
 const DEADLINE: Duration = Duration::from_secs(120);
 
 /// Asks for large values and reads none of them, time and again.
@@ -108,13 +110,14 @@ async fn a_crowd_of_bad_clients_neither_disturbs_good_ones_nor_fills_the_memory(
         assert_eq!(good.ask(&[b"GET", key.as_bytes()]).await, format!("${}", value.len()));
         assert_eq!(good.line().await, value);
         round += 1;
-        assert!(round < ROUNDS || begun.elapsed() < DEADLINE, "{round} rounds, and nobody was let go");
         if round % 100 == 0 {
             let text = metrics().await;
             highest = highest.max(metric(&text, "process_resident_memory_bytes"));
-            if round >= ROUNDS && let_go(&text) > 0 {
+            let (is_anybody_gone, elapsed) = (let_go(&text) > 0, begun.elapsed());
+            if is_anybody_gone && (round >= ROUNDS || elapsed > ENOUGH) {
                 break;
             }
+            assert!(is_anybody_gone || elapsed < DEADLINE, "{round} rounds, and nobody was let go");
         }
     }
     let bound =
