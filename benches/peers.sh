@@ -149,17 +149,26 @@ pin() {
     if (($(nproc) > 1)); then server=(taskset -c 0) generator=(taskset -c 1); fi
 }
 
+# Takes a name, the length of pipelines, the bytes of a value and a number of keys.
+large_values() {
+    local options=(--value-size "$3" --keys "$4")
+    fill "${options[@]}" --pipeline 1
+    compare "GET of $1" "$2" "${options[@]}" --misses 0 --writes 0
+    compare "SET of $1" "$2" "${options[@]}" --writes 100
+}
+
 one_node() {
-    local large=(--keys 1000 --value-size 102400)
     pin
     shoal 1
     redis "$REDIS"
     sides 1 "$REDIS"
     costs "One node beside one server, on one processor"
     all_commands
-    fill "${large[@]}" --pipeline 1
-    compare "GET of 100 KiB" 1 "${large[@]}" --misses 0 --writes 0
-    compare "SET of 100 KiB" 1 "${large[@]}" --writes 100
+    compare "GET that hits, 500 connections" 1 --connections 500 --misses 0 --writes 0
+    large_values "1 KiB" 16 1024 20000
+    large_values "10 KiB" 1 10240 5000
+    large_values "100 KiB" 1 102400 1000
+    large_values "1 MiB" 1 1048576 100
 }
 
 three_nodes() {
