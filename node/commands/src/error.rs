@@ -15,6 +15,8 @@ pub const NOT_ONE_SLOT: ProgramError = ProgramError::Invalid(
 );
 /// The error of a script that its leader has stopped. Its coordinator may run it again.
 pub const OUT_OF_TIME: &str = "ERR Script exceeded the limit of its time and changed nothing";
+/// The error of a program that lists keys at a leader which lacks some. Its coordinator asks another owner.
+pub const REBUILDING: &str = "TRYAGAIN the leader of this database is still rebuilding it";
 /// Why a reply is refused. A client that left a longer one unread would lose its connection.
 pub const TOO_MUCH: &str = "the values asked for at once exceed 120 MiB; ask for fewer";
 const _: () = assert!(crate::limits::RESP_ANSWER_BYTES == 120 * 1024 * 1024, "the error names the limit");

@@ -1,8 +1,8 @@
 //! Transactions: a command that runs others, unless a watched key has changed.
 
 use crate::{
-    OUT_OF_TIME, ProgramError, Workspace, is, limits, number::integer, places::FEW, program::call,
-    table::prelude::*, touch::rank,
+    OUT_OF_TIME, ProgramError, REBUILDING, Workspace, is, limits, number::integer, places::FEW,
+    program::call, table::prelude::*, touch::rank,
 };
 use bytes::Bytes;
 use shoal_proto::types::{NamedKey, Output, Program, Tag};
@@ -168,7 +168,7 @@ fn is_unchanged(workspace: &Workspace<'_>, key: &[u8], state: [i64; 2]) -> Resul
 }
 
 /// `SHOAL.EXEC count [key revision expiry]... [count argument...]...`. A command that fails does not undo the others,
-/// unless it is a script that runs out of time.
+/// unless it is a script that runs out of time, or needs another leader.
 fn run_exec(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
     let watched = groups(&arguments[1..]).next().filter(|_| !nested(arguments).any(is_exec));
     for [key, revision, expiry] in watched.ok_or(ProgramError::Syntax)?.as_chunks().0 {
@@ -181,6 +181,7 @@ fn run_exec(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output
         let output = match call(workspace, command) {
             // The transaction changes nothing, so its coordinator may run it again with more time.
             Err(ProgramError::Script(why)) if why == OUT_OF_TIME => return Err(ProgramError::Script(why)),
+            Err(why @ ProgramError::Coded(REBUILDING)) => return Err(why),
             result => result.unwrap_or_else(Output::from),
         };
         bytes += output.bytes();

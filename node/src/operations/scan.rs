@@ -259,7 +259,8 @@ impl Scanner {
         let vnodes = view.record().ok_or(CoordinatorError::NotReady)?.table().vnodes();
         let seed = self.replicas.local.now().0 ^ self.draws.fetch_add(1, Relaxed) << 48;
         let drawn = xxh3_64(&seed.to_le_bytes());
-        let vnode = Vnode((drawn % u64::from(vnodes)) as u16);
+        let single = view.single_slot(keyspace).map(|slot| ring::vnode_of_slot(slot, vnodes));
+        let vnode = single.unwrap_or(Vnode((drawn % u64::from(vnodes)) as u16));
         let owner = self.candidates(&view, vnode).first().copied();
         let somewhere = owner.and_then(|owner| within(&view, vnode, owner, drawn));
         // From there to the end, and then all there is.

@@ -124,6 +124,8 @@ async fn scripts_list_the_keys_of_their_database() {
     refused(client, &eval("return redis.call('KEYS', '*')", "0"), "--single-slot").await;
     let fill = eval("for i = 1, 1200 do redis.call('SET', 'k:' .. i, i) end", "0");
     check(client, &format!("SET k:0 elsewhere; SELECT 2; {fill}; DBSIZE"), "OK; OK; nil; 1200").await;
+    let drawn = ask(client, &["RANDOMKEY"; 8].join("; ")).await;
+    assert!(BTreeSet::from_iter(drawn.split("; ")).len() > 1, "{drawn}");
     check(client, &format!("{keys} [kn]?[1w2]"), "[k:2 new]").await;
     let sweep = "local cursor, count = 0, 0 repeat
         local page = redis.call('SCAN', cursor, 'MATCH', 'k:*', 'COUNT', 100) cursor = tonumber(page[1])
@@ -152,6 +154,12 @@ async fn a_database_outlives_the_death_of_each_node_and_comes_back_from_a_backup
         let client = &mut cluster.connect((dead + 1) % 3).await;
         check(client, &format!("SELECT 3; {add}"), &format!("OK; {turn}")).await;
         cluster.start_node(dead).await;
+        // The node that has returned may lead before it has all keys.
+        eventually("it is rebuilt", async || {
+            check(client, "DBSIZE", &(turn + 1).to_string()).await;
+            cluster.info(dead).is_ready()
+        })
+        .await;
         cluster.wait_known().await;
     }
     let (folder, other) = (tempfile::tempdir().unwrap(), start(1, &[]).await);

@@ -6,7 +6,7 @@ use super::{
     refusal,
 };
 use crate::{
-    NOT_ONE_SLOT, ProgramError, Workspace, flag, program,
+    NOT_ONE_SLOT, ProgramError, REBUILDING, Workspace, flag, program,
     stream::read,
     table::{
         self, Command,
@@ -51,7 +51,11 @@ impl Bridge<'_, '_> {
         meter::charge(lua, std::mem::take(&mut self.workspace.work) / BYTES_PER_STEP)?;
         match result {
             Err(ProgramError::UndeclaredKey) => Err(self.refuse_other_slot()),
-            Err(why) if why == undeclared::TOO_MANY || why == NOT_ONE_SLOT => Err(meter::stop(lua, why)),
+            Err(why)
+                if [undeclared::TOO_MANY, NOT_ONE_SLOT, ProgramError::Coded(REBUILDING)].contains(&why) =>
+            {
+                Err(meter::stop(lua, why))
+            }
             Ok(output) if is_resp3 && command.is_some_and(read::is_read) => Ok(read::in_resp3(output)),
             result => Ok(result.unwrap_or_else(Output::from)),
         }

@@ -10,7 +10,7 @@ use crate::{
 };
 use parking_lot::Mutex;
 use shoal_commands::{
-    Cell, Item, ProgramError,
+    Cell, Item, NOT_ONE_SLOT, ProgramError, REBUILDING,
     program::Call,
     undeclared::{Page, Slot},
 };
@@ -165,10 +165,10 @@ impl Slot for OwnCopy {
     fn list(&self, cursor: u64, count: usize, now: UnixMillis) -> Result<Page, ProgramError> {
         let LocalReplica { store, vnodes, .. } = &*self.replicas.local;
         if self.view.single_slot(self.keyspace).is_none() {
-            return Err(shoal_commands::NOT_ONE_SLOT);
+            return Err(NOT_ONE_SLOT);
         }
         if vnodes.trust(self.vnode) != Trust::Ready {
-            return Err(ProgramError::Coded("TRYAGAIN the leader of this database is still rebuilding it"));
+            return Err(ProgramError::Coded(REBUILDING));
         }
         let position = |key: &Key| store.hash(key) >> CURSOR_SHIFT;
         let (mut after, mut page) = ((cursor << CURSOR_SHIFT).checked_sub(1), Vec::new());

@@ -5,11 +5,11 @@ use crate::{
     coordinator::{Coordinator, CoordinatorError, attempt::Ended, search::Search},
     replica::{Forwarded, ReplicaError, ReplicaRequest, ReplicaResult, Replicas},
 };
-use shoal_commands::program;
+use shoal_commands::{REBUILDING, program};
 use shoal_membership::{ClusterView, hooks::sometimes};
 use shoal_proto::types::{
-    Consistency, Decision, OperationNumber, Owners, Program, Refusal, ReplicaAnswer, ReplicaOp, Setback,
-    UnixMillis, Vnode,
+    Consistency, Decision, OperationNumber, Output, Owners, Program, Refusal, ReplicaAnswer, ReplicaOp,
+    Setback, UnixMillis, Vnode,
 };
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
@@ -45,6 +45,11 @@ pub(in crate::coordinator) fn leaders(replicas: &Replicas, view: &ClusterView, v
     owners
 }
 
+/// Whether the operation has changed nothing, because its leader cannot list all keys yet.
+fn needs_other_leader(decision: &Decision) -> bool {
+    matches!(decision, Decision::Done(Output::Error(why)) if why == REBUILDING)
+}
+
 impl Forwarding<'_> {
     /// Returns [`Decision::Done`] or [`Decision::Read`]. `vnode` is that of the program's keys.
     pub(super) async fn run(
@@ -56,7 +61,7 @@ impl Forwarding<'_> {
             return Box::pin(self.repeat(None)).await;
         };
         match reply.outcome().await {
-            Ok(ReplicaAnswer::Decision(done @ Decision::Done(_))) => Ok(done),
+            Ok(ReplicaAnswer::Decision(done @ Decision::Done(_))) if !needs_other_leader(&done) => Ok(done),
             outcome => Box::pin(self.repeat(Some((leader, outcome)))).await,
         }
     }
@@ -184,6 +189,9 @@ impl Forwarding<'_> {
                     Setback::TooLarge if !self.may_have_happened() => super::TOO_LARGE,
                     Setback::TooLarge | Setback::Unknown => self.unknown(),
                 }
+            }
+            Ok(ReplicaAnswer::Decision(decision)) if needs_other_leader(&decision) => {
+                return Next::OtherLeader;
             }
             Ok(ReplicaAnswer::Decision(decision)) => return Next::End(Ok(decision)),
             // The leader has not begun it, and works off a backlog.
