@@ -4,7 +4,8 @@
 #   queues.sh [--quick | QUEUE...]      celery, rq, bullmq, sidekiq; --quick is bullmq
 #
 # JOBS       jobs for each queue; 200 by default
-# KILL       nodes that get SIGKILL in turn and come back empty, such as "1 2 0". Programs connect to node 0.
+# KILL       nodes that get SIGKILL in turn and come back empty, such as "1 2 0". Programs connect to node 0, whose death
+#            may cost Celery and Sidekiq the job that it was about to hand them.
 # SHOAL      the command; without it, it is built
 # REFERENCE  a redis-server or valkey-server that takes the place of the cluster
 #
@@ -71,7 +72,8 @@ run() {
     local name=$1 turn=0 victim began before worker producer runs
     redis-cli -p "$FIRST" FLUSHALL >/dev/null
     truncate -s 0 "$DONE" "$OUT/$name.log"
-    program "$name" work &
+    # The workers of Celery and RQ may end with their connection.
+    while program "$name" work || true; do sleep 1; done &
     worker=$!
     program "$name" produce "$JOBS" &
     producer=$!

@@ -17,6 +17,7 @@ pub(crate) async fn start(nodes: usize, databases: &[u8]) -> TestCluster {
     let mut cluster = TestCluster::prepare(nodes, |config| {
         config.vnodes = 16;
         config.request_timeout = Duration::from_secs(30);
+        config.read_patience = Duration::from_secs(5);
     });
     for node in 0..nodes {
         let databases = databases.iter().filter_map(|number| Database::new(*number));

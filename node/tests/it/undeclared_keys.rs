@@ -13,6 +13,7 @@ async fn start(owners: usize) -> TestCluster {
         config.replicas = owners;
         config.vnodes = 16;
         config.request_timeout = Duration::from_secs(30);
+        config.read_patience = Duration::from_secs(5);
     })
     .await
 }
@@ -36,7 +37,8 @@ async fn a_queue_whose_keys_depend_on_its_data_hands_out_each_job_once() {
             check(client, "SELECT 2", "OK").await;
             for turn in 0..10 {
                 ask(client, &eval(ADD, &format!("1 {{q}}:wait {}", 10 * worker + turn))).await;
-                taken.push(ask(client, &eval(TAKE, "1 {q}:wait")).await.parse::<usize>().unwrap());
+                let data = ask(client, &eval(TAKE, "1 {q}:wait")).await;
+                taken.push(data.parse::<usize>().expect(&data));
             }
             taken
         };
