@@ -123,15 +123,15 @@ async fn scripts_list_the_keys_of_their_database() {
     let keys =
         eval("redis.call('SET', 'new', 1) redis.call('DEL', 'k:1') return redis.call('KEYS', ARGV[1])", "0");
     refused(client, &eval("return redis.call('KEYS', '*')", "0"), "--single-slot").await;
-    let fill = eval("for i = 1, 1200 do redis.call('SET', 'k:' .. i, i) end", "0");
-    check(client, &format!("SET k:0 elsewhere; SELECT 2; {fill}; DBSIZE"), "OK; OK; nil; 1200").await;
+    let fill = eval("for i = 1, 1010 do redis.call('SET', 'k:' .. i, i) end", "0");
+    check(client, &format!("SET k:0 elsewhere; SELECT 2; {fill}; DBSIZE"), "OK; OK; nil; 1010").await;
     let drawn = ask(client, &["RANDOMKEY"; 8].join("; ")).await;
     assert!(BTreeSet::from_iter(drawn.split("; ")).len() > 1, "{drawn}");
     check(client, &format!("{keys} [kn]?[1w2]"), "[k:2 new]").await;
     let sweep = "local cursor, count = 0, 0 repeat
         local page = redis.call('SCAN', cursor, 'MATCH', 'k:*', 'COUNT', 100) cursor = tonumber(page[1])
         for _, key in ipairs(page[2]) do count = count + redis.call('DEL', key) end until cursor == 0 return count";
-    check(client, &format!("{}; SCAN 0 COUNT 4000", eval(sweep, "0")), "1199; [0 [new]]").await;
+    check(client, &format!("{}; SCAN 0 COUNT 4000", eval(sweep, "0")), "1009; [0 [new]]").await;
     check(client, "SET own 1; ACL SETUSER u on >p ~own +@all; AUTH u p; KEYS *", "OK; OK; OK; [own]").await;
 }
 

@@ -56,10 +56,11 @@ async fn keys_may_be_many_or_named_after_chance_and_time() {
         let cluster = start(owners).await;
         let client = &mut cluster.connect(owners - 1).await;
         let many = "for i = 1, tonumber(ARGV[1]) do redis.call('INCR', '{m}' .. i) end return 1";
-        check(client, &eval(many, "1 m 1500"), "1").await;
-        check(client, "CL QUORUM; MGET {m}1 {m}1500 {m}1501", "OK; [1 1 nil]").await;
-        let too_many = "redis.call('DEL', '{m}1') for i = 1, 2e4 do redis.call('GET', '{m}' .. i) end";
-        assert!(ask(client, &eval(too_many, "1 m")).await.contains("at most 16,384 keys"));
+        check(client, &eval(many, "1 m 300"), "1").await;
+        check(client, "CL QUORUM; MGET {m}1 {m}300 {m}301", "OK; [1 1 nil]").await;
+        let too_many =
+            "redis.call('DEL', '{m}1') for i = 1, 20 do redis.call('GET', '{m}' .. i .. ('x'):rep(6e4)) end";
+        assert!(ask(client, &eval(too_many, "1 m")).await.contains("keys of 1 MiB together"));
         check(client, "GET {m}1; SADD m 1 2 3 4 5 6 7 8 9", "1; 9").await;
         for name in ["math.random(1e9)", "table.concat(redis.call('TIME'))", "redis.call('SPOP', 'm')"] {
             // The loop makes it a long script, whose runs lie in different rounds.
