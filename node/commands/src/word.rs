@@ -28,3 +28,8 @@ pub(crate) fn words(arguments: &[Bytes]) -> impl ExactSizeIterator<Item = &[u8]>
 pub(crate) fn flag(is_true: bool) -> Output {
     Output::Integer(is_true.into())
 }
+
+/// At most `most` bytes of a client's text, as one line of a reply.
+pub(crate) fn line(text: &[u8], most: usize) -> String {
+    String::from_utf8_lossy(&text[..text.len().min(most)]).replace(['\r', '\n'], " ")
+}

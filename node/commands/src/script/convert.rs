@@ -11,7 +11,7 @@ const DEPTH: usize = Output::MAX_DEPTH - 1;
 
 /// Text from a script as one line of a reply.
 pub(super) fn line(text: &[u8]) -> String {
-    String::from_utf8_lossy(&text[..text.len().min(limits::SCRIPT_LINE_BYTES)]).replace(['\r', '\n'], " ")
+    crate::word::line(text, limits::SCRIPT_LINE_BYTES)
 }
 
 /// The reply of a command, as a script sees it.

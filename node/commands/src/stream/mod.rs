@@ -68,7 +68,7 @@ impl Workspace<'_> {
 /// A name from a client, for the text of an error.
 fn quoted(name: &[u8]) -> String {
     const LONGEST: usize = 128;
-    format!("'{}'", String::from_utf8_lossy(&name[..name.len().min(LONGEST)]).replace(['\r', '\n'], " "))
+    format!("'{}'", crate::word::line(name, LONGEST))
 }
 
 fn no_key_or_group(key: &[u8], group: &[u8], context: &str) -> ProgramError {

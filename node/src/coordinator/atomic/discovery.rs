@@ -3,14 +3,18 @@
 //! A run that lacks keys is void, and leaves its operation to the next round, which has them. To spare that round, the leader
 //! remembers such scripts and rehearses them: it runs the batch on its own copies, and keeps only the names of the keys.
 
-use super::{leader::Leader, proposal::Operation, queue::Batch};
+use super::{
+    leader::Leader,
+    proposal::{Operation, cell},
+    queue::Batch,
+};
 use crate::{
     limits,
     replica::{LocalReplica, Replicas},
 };
 use parking_lot::Mutex;
 use shoal_commands::{
-    Cell, Item, NOT_ONE_SLOT, ProgramError, REBUILDING,
+    Cell, NOT_ONE_SLOT, ProgramError, REBUILDING,
     program::Call,
     undeclared::{Page, Slot},
 };
@@ -142,11 +146,9 @@ impl Slot for OwnCopy {
 
     fn read(&self, key: &Key, now: UnixMillis) -> Cell {
         let held = self.replicas.local.store.peek(self.vnode, key, now);
-        let Some(entry) = held.filter(|entry| !self.view.flushes(key.as_bytes(), entry.rank().tag)) else {
-            return Cell::default();
-        };
-        let (revision, expires_at) = (Some(entry.rank().revision()), entry.key_expiry());
-        Cell { item: entry.into_value().map(|value| Item { value, expires_at }), revision, ..Cell::default() }
+        held.filter(|entry| !self.view.flushes(key.as_bytes(), entry.rank().tag))
+            .map(cell)
+            .unwrap_or_default()
     }
 
     fn most_keys(&self) -> usize {

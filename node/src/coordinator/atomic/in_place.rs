@@ -6,7 +6,7 @@
 //! Whatever is unusual changes nothing here and takes a round: a repeat, much work, a long string, a new view.
 
 use super::{
-    proposal::{edit, receipt},
+    proposal::{cell, edit, receipt},
     room::Room,
     share_slot,
 };
@@ -15,7 +15,7 @@ use crate::{
     limits,
     replica::Base,
 };
-use shoal_commands::{Cell, Item, Workspace, expiry, program::Call};
+use shoal_commands::{Workspace, expiry, program::Call};
 use shoal_membership::{ClusterView, hooks::sometimes};
 use shoal_proto::types::{
     Decision, EditBallot, Entry, Key, OperationNumber, Output, Program, Tag, UnixMillis, Vnode,
@@ -165,11 +165,6 @@ impl Coordinator {
         let tag = local.clock.tick(now, writer(view, view.my_index()?, self.regions())?)?;
         Some(EditBallot { tag, floor: local.store.edit_floor(vnode) })
     }
-}
-
-fn cell(entry: Entry) -> Cell {
-    let (revision, expires_at) = (Some(entry.rank().revision()), entry.key_expiry());
-    Cell { item: entry.into_value().map(|value| Item { value, expires_at }), revision, ..Cell::default() }
 }
 
 /// Whether the program was stopped for its work, has lacked keys, or exceeds what a round takes.

@@ -157,13 +157,7 @@ pub(super) fn renewed(entry: Entry, ballot: EditBallot) -> Entry {
     let Some(old) = entry.rank().local_ballot() else { return entry };
     let tag = if mutant::active("finish_under_old_ballot") { old } else { ballot.tag };
     let floor = ballot.floor.filter(|_| !mutant::active("finish_under_floor"));
-    let (base, expires_at) = (entry.rank().tag, entry.key_expiry());
-    edit(
-        EditBallot { tag, floor },
-        Some(base),
-        entry.into_value().map(|value| Item { value, expires_at }),
-        None,
-    )
+    edit(EditBallot { tag, floor }, Some(entry.rank().tag), cell(entry).item, None)
 }
 
 impl Draft<'_> {
@@ -251,14 +245,8 @@ impl Draft<'_> {
             return Ok(used.clone());
         }
         let base = self.evidence.base(place, self.circumstances.now).map_err(|_| Misfit)?;
-        let item =
-            |entry: &Entry| Some(Item { value: entry.value()?.clone(), expires_at: entry.key_expiry() });
-        let cell = Cell {
-            item: base.entry.as_ref().and_then(item),
-            revision: base.entry.as_ref().map(|entry| entry.rank().revision()),
-            is_rewritten: base.needs_deciding,
-            ..Cell::default()
-        };
+        let cell =
+            Cell { is_rewritten: base.needs_deciding, ..base.entry.clone().map(cell).unwrap_or_default() };
         Ok((base, cell))
     }
 
@@ -327,6 +315,13 @@ impl Draft<'_> {
         }
         horizon
     }
+}
+
+/// A key that holds `entry`, as programs see it.
+#[inline]
+pub(super) fn cell(entry: Entry) -> Cell {
+    let (revision, expires_at) = (Some(entry.rank().revision()), entry.key_expiry());
+    Cell { item: entry.into_value().map(|value| Item { value, expires_at }), revision, ..Cell::default() }
 }
 
 /// Whether the round has given a value to a key that had none.

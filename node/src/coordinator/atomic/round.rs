@@ -3,8 +3,8 @@
 //! ```text
 //! two phases:     Prepare -> Run -> (Spread) -> Accept
 //! a guess:                   Run -> Guess    -> Accept, which has its quorum once the leader has accepted
-//! a transaction:  Prepare -> Run -> (Spread) -> Stage -> Accept, which commits it
-//! finishing one:  Prepare -> Fetch           -> Stage -> Accept; the operations wait for the next round
+//! a transaction:  Prepare -> Run -> (Spread) -> Staging -> Accept, which commits it
+//! finishing one:  Prepare -> Fetch           -> Staging -> Accept; the operations wait for the next round
 //! ```
 //!
 //! The driver takes [steps](Round::next) until there is none, and again after each answer and at [`Round::wake`]. Times count from

@@ -33,9 +33,7 @@ pub(super) fn prepare(
     else {
         return Ok(None);
     };
-    if program.keys.len() > limits::ATOMIC_KEYS {
-        return Err(CommandError::NotOffered("a blocking command takes at most 256 keys"));
-    }
+    check_keys(program.keys.len())?;
     let shares_slot = share_slot(frontend, &program.keys);
     let (each, whole) = match (program.keys.len() > 1).then(|| form.split(program)).flatten() {
         Some(each) => (each.into_iter().map(Arc::new).collect(), shares_slot.then(|| program.clone())),
@@ -54,4 +52,10 @@ pub(super) fn prepare(
         timeout: form.timeout(program)?,
         terms: Terms { mute: session.is_mute(), protocol: session.protocol, ..plan.terms.clone() },
     }))))
+}
+
+/// Refuses a blocking command with so many `keys`, if it cannot wait for all of them.
+pub(super) fn check_keys(keys: usize) -> Result<(), CommandError> {
+    let fits = keys <= limits::ATOMIC_KEYS;
+    fits.then_some(()).ok_or(CommandError::NotOffered("a blocking command takes at most 256 keys"))
 }

@@ -1,20 +1,17 @@
 //! What commands on streams need beside their code: a cluster that stores streams, and for reads a wait and a form in RESP3.
 
-use super::{Prepared, Row, atomic::share_slot, error::CommandError};
-use crate::{
-    frontend::{
-        Reply,
-        resp::{
-            RespFrontend,
-            answer::Answer,
-            blocking::{Blocking, Kind},
-            plan::{Plan, ReplyContext, Terms, TranslateReply},
-            session::Session,
-            transaction::Phase,
-            writer::Protocol,
-        },
+use super::{Prepared, Row, atomic::share_slot, blocking::check_keys, error::CommandError};
+use crate::frontend::{
+    Reply,
+    resp::{
+        RespFrontend,
+        answer::Answer,
+        blocking::{Blocking, Kind},
+        plan::{Plan, ReplyContext, Terms, TranslateReply},
+        session::Session,
+        transaction::Phase,
+        writer::Protocol,
     },
-    limits,
 };
 use bytes::Bytes;
 use shoal_commands::{
@@ -45,9 +42,7 @@ pub(super) fn prepare(
     if is_one_request || session.transaction != Phase::None {
         return Ok(None);
     }
-    if read.places().len() > limits::ATOMIC_KEYS {
-        return Err(CommandError::NotOffered("a blocking command takes at most 256 keys"));
-    }
+    check_keys(read.places().len())?;
     let each = if shares_slot { Vec::new() } else { read.check_ids().map(|()| read.split(&program.keys))? };
     let sources = if shares_slot {
         Vec::from_iter(&program.keys)

@@ -142,11 +142,12 @@ pub(in crate::frontend::resp) fn tell_output(
     request: &Request,
 ) -> Result<(), CommandError> {
     let mut output = context.transaction.outputs.pop_front().flatten();
-    if name_and_key(request).0 == dump::NAME {
+    let (name, _) = name_and_key(request);
+    if name == dump::NAME {
         output = output.map(|it| dump::in_format(it, context.frontend.live.dump_format()));
     }
     if context.writer.protocol() == Protocol::Resp3
-        && matches!(name_and_key(request).0, "XREAD" | "XREADGROUP")
+        && shoal_commands::table::get(name.as_bytes()).is_some_and(read::is_read)
     {
         output = output.map(read::in_resp3);
     }
