@@ -154,7 +154,7 @@ mod tests {
     #[derive(Debug, Clone)]
     enum Message {
         Prepare(usize, Ballot),
-        Accept(usize, Ballot, RingRecord),
+        Accept(usize, Ballot, Box<RingRecord>),
         Vote(usize, usize, Ballot, bool, RingVote),
     }
 
@@ -190,14 +190,14 @@ mod tests {
                     }
                     Message::Accept(v, ballot, record) => {
                         let p = ballot.proposer.as_str()[1..].parse().unwrap();
-                        let vote = acceptors[v].accept(ballot.clone(), record);
+                        let vote = acceptors[v].accept(ballot.clone(), *record);
                         wire.push(Message::Vote(p, v, ballot, true, vote));
                     }
                     Message::Vote(p, v, ballot, in_accept, vote) => {
                         let Some(proposer) = proposers[p].as_mut().filter(|q| *q.ballot() == ballot) else { continue };
                         match proposer.vote(node(v), in_accept, vote) {
                             Step::Accept(record) => {
-                                wire.extend((0..VOTERS).map(|v| Message::Accept(v, ballot.clone(), record.clone())));
+                                wire.extend((0..VOTERS).map(|v| Message::Accept(v, ballot.clone(), Box::new(record.clone()))));
                             }
                             Step::Chosen(record) => {
                                 prop_assert!(chosen.as_ref().is_none_or(|c| *c == record));

@@ -24,13 +24,13 @@ mod promises;
 mod query;
 mod receipt_log;
 mod regions;
-#[cfg(test)]
-mod round_tests;
 mod rounds;
 mod server;
 mod sole_owner;
 mod staging;
 pub mod stamp;
+#[cfg(test)]
+mod tests;
 mod transactions;
 mod vnodes;
 mod warm_up;

@@ -8,12 +8,8 @@ use super::{
 };
 use crate::{limits, mutant, store::Found};
 use bytes::Bytes;
-use prost::Message as _;
 use shoal_membership::{ClusterView, hooks::sometimes};
-use shoal_proto::{
-    types::{Accept, Entry, Key, Output, Promise, Receipt, Refusal, Tag, UnixMillis, Vnode},
-    wire::replica::v1 as wire,
-};
+use shoal_proto::types::{Accept, Entry, Key, Output, Promise, Receipt, Refusal, Tag, UnixMillis, Vnode};
 use std::sync::Arc;
 
 impl LocalReplica {
@@ -96,7 +92,7 @@ impl LocalReplica {
         let contents = unfinished.map(|(accept, receipts, horizon)| {
             let (receipts, horizon) = (receipts.into_iter().map(sent).collect(), horizon.max(accept.horizon));
             let accept = Accept { receipts, horizon, ..self.as_it_stands(&accept) };
-            Output::Bulk(wire::Accept::from(&accept).encode_to_vec().into())
+            Output::Bulk(accept.encode().into())
         });
         Promise { receipts: vec![(ballot, mark.receipt(contents))], ..Promise::default() }
     }
@@ -174,7 +170,7 @@ impl LocalReplica {
 /// The unfinished transaction in the answer to an inquiry.
 pub(crate) fn contents(promise: &Promise) -> Option<Accept> {
     let Output::Bulk(bytes) = promise.receipts.last()?.1.output.as_ref()? else { return None };
-    wire::Accept::decode(bytes.clone()).ok()?.try_into().ok()
+    Accept::decode(bytes.clone())
 }
 
 /// Keeps the place of an entry. It ranks under every version.

@@ -276,6 +276,22 @@ impl TryFrom<replica::Accept> for Accept {
     }
 }
 
+impl Accept {
+    /// Its message, for an owner that hands it over or stores it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        prost::Message::encode_to_vec(&replica::Accept::from(self))
+    }
+
+    /// The reverse of [`Accept::encode`]; `None` for other bytes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn decode(bytes: Bytes) -> Option<Self> {
+        <replica::Accept as prost::Message>::decode(bytes).ok()?.try_into().ok()
+    }
+}
+
 fn patch_to_wire(patch: &Patch) -> replica::Patch {
     let splice = |Splice { by_score, place, removed, inserted }| replica::Splice {
         by_score,
