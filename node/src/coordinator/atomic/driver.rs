@@ -12,6 +12,7 @@ use super::{
     queue::{Batch, Names, Waiting},
     room::Room,
     round::{Decided, Failure, Round, Step, setback},
+    unpublished::Unpublished,
 };
 use crate::{
     coordinator::{plan::Plan, quorum::Goal, regions::writer},
@@ -34,6 +35,7 @@ use std::{
     future::poll_fn,
     mem,
     pin::{Pin, pin},
+    slice,
     sync::Arc,
     task::{Context, Poll},
     time::Duration,
@@ -60,6 +62,7 @@ pub(super) struct Driver {
     flights: Vec<Option<Box<Flight>>>,
     /// The ballot of the last round of a vnode that has failed.
     failed: BTreeMap<Vnode, Tag>,
+    unpublished: Unpublished,
     ended: Vec<Ended>,
     answered: Vec<Batch>,
     heard: Vec<(Sent, ReplicaResult)>,
@@ -95,6 +98,7 @@ impl Driver {
             turn: None,
             flights: Vec::new(),
             failed: BTreeMap::new(),
+            unpublished: Unpublished::default(),
             ended: Vec::new(),
             answered: Vec::new(),
             heard: Vec::new(),
@@ -247,6 +251,9 @@ impl Driver {
                 }
                 Step::End(result) => {
                     self.conclude(&flight.round, result.is_ok());
+                    if result.as_ref().is_err_and(|failure| failure.maybe) {
+                        self.unpublished.keep(flight.envelope.vnode, flight.round.take_effects());
+                    }
                     return self.ended.push(Ended { count: flight.count, batch: flight.batch, result });
                 }
             }
@@ -474,14 +481,25 @@ impl Driver {
     fn answer_all(&mut self) {
         let Leader { replicas, metrics, bus, regions, .. } = &*self.leader;
         for Ended { mut batch, count, result } in self.ended.drain(..) {
-            let Decided { edits, decisions, effects } = result.unwrap_or_else(|Failure { why, maybe }| {
-                Decided { decisions: vec![Decision::Failed { why, maybe }; count], ..Decided::default() }
-            });
+            let is_decided = result.is_ok();
+            let Decided { edits, decisions, effects, recalled } =
+                result.unwrap_or_else(|Failure { why, maybe }| Decided {
+                    decisions: vec![Decision::Failed { why, maybe }; count],
+                    ..Decided::default()
+                });
             if let Some((regions, edits)) = regions.get().zip(edits) {
                 let own = edits.entries.iter().filter(|(_, entry)| entry.rank().local_ballot().is_some());
                 own.for_each(|(key, entry)| regions.copy(key, entry));
             }
-            bus.publish_effects(&effects);
+            let answered = batch.operations(if is_decided { decisions.len() } else { 0 });
+            let earlier = self
+                .unpublished
+                .take(batch.vnode, &recalled, |id| answered.clone().any(|it| it.number.id == id));
+            drop(answered);
+            earlier
+                .iter()
+                .chain(&effects)
+                .for_each(|(_, effect)| bus.publish_effects(slice::from_ref(effect)));
             metrics.atomic_rounds.inc_by((count > 0).into());
             metrics.atomic_led.inc_by(decisions.len() as u64);
             if decisions.len() > 1 {

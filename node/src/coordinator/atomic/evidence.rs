@@ -212,6 +212,12 @@ impl Evidence {
         rivals.any(|ballot| ballot.millis() >= number.issued) && !mutant::active("overlook_rival_round")
     }
 
+    /// Whether all receipts of the operation come from rounds of this leader. Another one may have published its effects.
+    pub(super) fn has_led_alone(&self, number: OperationNumber) -> bool {
+        let mut its = self.receipts().filter(|(_, receipt)| receipt.operation == number.id);
+        its.all(|(ballot, _)| ballot.writer() == self.ballot.tag.writer())
+    }
+
     /// Whether all owners with this receipt may have it from a guess.
     fn may_be_guess(&self, ballot: Tag, number: OperationNumber) -> bool {
         self.promises.iter().all(|(_, promise)| {

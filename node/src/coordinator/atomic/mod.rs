@@ -25,6 +25,7 @@ mod round;
 mod round_tests;
 #[cfg(test)]
 mod tests;
+mod unpublished;
 mod vnode_locks;
 
 pub(super) use forward::leaders;

@@ -3,6 +3,7 @@
 use super::{
     evidence::{Base, Evidence, UNKNOWN},
     room::Room,
+    unpublished::Effects,
 };
 use crate::{
     limits, mutant,
@@ -10,7 +11,6 @@ use crate::{
 };
 use shoal_commands::{
     Cell, Item, TimeLimit, Workspace,
-    effect::Effect,
     program::{self, Call},
 };
 use shoal_proto::types::{
@@ -67,7 +67,9 @@ pub(super) struct Proposal {
     /// is none if the first was not brief, or has lacked keys.
     pub(super) decisions: Vec<Decision>,
     /// What the leader then publishes.
-    pub(super) effects: Vec<Effect>,
+    pub(super) effects: Effects,
+    /// The operations whose answers come from receipts of this leader's earlier rounds.
+    pub(super) recalled: Vec<u128>,
 }
 
 /// A round in the making.
@@ -81,7 +83,8 @@ struct Draft<'a> {
     receipts: Vec<Arc<Receipt>>,
     is_closed: bool,
     is_transaction: bool,
-    effects: Vec<Effect>,
+    effects: Effects,
+    recalled: Vec<u128>,
 }
 
 /// The operation does not fit into the round.
@@ -105,6 +108,7 @@ pub(super) fn propose<'a>(
         is_closed: false,
         is_transaction: false,
         effects: Vec::new(),
+        recalled: Vec::new(),
     };
     let mut decisions: Vec<_> = operations.clone().map_while(|operation| draft.add(operation).ok()).collect();
     if decisions.is_empty() && !draft.is_closed {
@@ -135,11 +139,11 @@ pub(super) fn propose<'a>(
             *entry = draft.keys[evidence.place(&named.key)].as_ref().and_then(|(base, _)| base.entry.clone());
         }
     }
-    let Draft { mut receipts, is_transaction, effects, .. } = draft;
+    let Draft { mut receipts, is_transaction, effects, recalled, .. } = draft;
     if is_transaction {
         receipts.iter_mut().for_each(|receipt| Arc::make_mut(receipt).keys.push(COMMITTED_KEY));
     }
-    Proposal { bases, edits, patches, receipts, horizon, is_transaction, decisions, effects }
+    Proposal { bases, edits, patches, receipts, horizon, is_transaction, decisions, effects, recalled }
 }
 
 /// The version that stands above `base` and all that owners have dropped, and below every plain write that the round has not seen.
@@ -170,6 +174,7 @@ impl Draft<'_> {
             return Err(Misfit);
         }
         let fate = self.evidence.fate(program, *number);
+        let is_recalled = matches!(fate, Some(Decision::Done(_))) && self.evidence.has_led_alone(*number);
         // The receipt of a repeat stops the attempts that are still on their way.
         let needs_receipt = number.is_repeat
             && fate.is_none()
@@ -232,7 +237,10 @@ impl Draft<'_> {
         }
         // An attempt that changes nothing leaves no receipt, so an earlier one may have published already.
         if has_changed || !number.is_repeat {
-            self.effects.append(&mut workspace.effects.list);
+            self.effects.extend(workspace.effects.list.drain(..).map(|effect| (number.id, effect)));
+        }
+        if is_recalled {
+            self.recalled.push(number.id);
         }
         self.is_closed = workspace.ends_round();
         Ok(decision)

@@ -15,12 +15,12 @@ use super::{
     offer::Offer,
     phase::{Phase, Terms},
     proposal::{Operation, Proposal, renewed},
+    unpublished::Effects,
 };
 use crate::{
     limits, mutant,
     replica::{Mark, ReplicaError, ReplicaResult, accept_bytes, contents},
 };
-use shoal_commands::effect::Effect;
 use shoal_membership::hooks::sometimes;
 use shoal_peer::batch::Guess;
 use shoal_proto::types::{Accept, Decision, Owners, Prepare, Refusal, ReplicaAnswer, Setback, Tag};
@@ -54,7 +54,9 @@ pub(super) struct Decided {
     pub(super) edits: Option<Arc<Accept>>,
     /// Of the first operation, and of those that fit the round with it. A round that has finished another's transaction has none.
     pub(super) decisions: Vec<Decision>,
-    pub(super) effects: Vec<Effect>,
+    pub(super) effects: Effects,
+    /// See [`Proposal::recalled`].
+    pub(super) recalled: Vec<u128>,
 }
 
 /// Why a round has no result.
@@ -149,6 +151,11 @@ impl Round {
         self.kind == Kind::Guess && self.has_edited && !self.phase.accepted.contains(&self.terms.me)
     }
 
+    /// The effects of a round that has failed in doubt.
+    pub(super) fn take_effects(&mut self) -> Effects {
+        mem::take(&mut self.decided.effects)
+    }
+
     /// The round has shown that every transaction up to this ballot is finished, or will never take effect.
     pub(super) fn cleared(&self) -> Option<Tag> {
         self.cleared
@@ -241,8 +248,17 @@ impl Round {
 
     /// Takes the result of [`Step::Run`]; `None` if there is none.
     pub(super) fn propose(&mut self, proposal: Option<Proposal>, now: Duration) {
-        let Some(Proposal { bases, edits, patches, receipts, horizon, is_transaction, decisions, effects }) =
-            proposal
+        let Some(Proposal {
+            bases,
+            edits,
+            patches,
+            receipts,
+            horizon,
+            is_transaction,
+            decisions,
+            effects,
+            recalled,
+        }) = proposal
         else {
             self.stage = Stage::Over(Err(Setback::Unavailable));
             return;
@@ -250,7 +266,7 @@ impl Round {
         let has_edits = !edits.is_empty() || !receipts.is_empty();
         let edits = has_edits.then(|| Arc::new(Accept { receipts, horizon, ..self.terms.accept(edits) }));
         let offer = edits.clone().map(|edits| Offer::new(edits, patches));
-        self.decided = Decided { edits, decisions, effects };
+        self.decided = Decided { edits, decisions, effects, recalled };
         if let Stage::Run(Some(guess)) = mem::replace(&mut self.stage, Stage::Retry) {
             let accept = offer.as_ref().map(|offer| offer.sent().clone());
             let is_small = accept.as_deref().map_or(0, accept_bytes) <= limits::BULK_BYTES;
