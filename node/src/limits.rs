@@ -36,6 +36,8 @@ pub const USUAL_RUN: usize = 16;
 pub(crate) const PREFETCHED: usize = 32;
 /// Bytes of a key and its value that memory is taken for.
 pub(crate) const USUAL_ENTRY_BYTES: usize = 128;
+/// What a small entry takes in a page of the store.
+pub(crate) const SMALL_ENTRY_BYTES: usize = 100;
 /// Members whose clocks a node asks for in one round.
 pub const CLOCKS_ASKED: usize = 12;
 /// The largest gRPC message: one value of the largest size, its key, and room for the envelope.

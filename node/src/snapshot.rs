@@ -54,7 +54,7 @@ pub(crate) enum SnapshotError {
     Memory,
 }
 
-/// A field that follows those of a page. The page's type is released, and older releases skip the field.
+/// A field that follows those of a vnode's first page. The page's type is released, and older releases skip the field.
 #[derive(Message)]
 struct Appendix {
     /// What the owner would tell a rebuild of the vnode's last transaction.
@@ -151,7 +151,9 @@ pub(crate) fn load(
     let mut resumed = Resumed { head, vnodes: Vec::new(), transactions: BTreeMap::new(), entries: 0 };
     while let Some(bytes) = read(&mut file)? {
         let page = SnapshotPage::try_from(wire::Page::decode(&*bytes)?)?;
-        if let Some(transaction) = Appendix::decode(&*bytes)?.transaction {
+        if page.state.is_some()
+            && let Some(transaction) = Appendix::decode(&*bytes)?.transaction
+        {
             resumed.transactions.insert(page.vnode, transaction.try_into()?);
         }
         resumed.take(page, store)?;

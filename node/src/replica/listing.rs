@@ -4,9 +4,6 @@ use super::LocalReplica;
 use crate::limits;
 use shoal_proto::types::{Key, KeyListing, KeysPage, Keyspace, PullCursor, Refusal, Value, Vnode};
 
-/// What a small entry takes in a page of the store.
-const SMALL_ENTRY_BYTES: usize = 100;
-
 impl LocalReplica {
     /// The next page of a listing. Only memory that is trusted is listed, and only to who knows whose it is.
     ///
@@ -88,7 +85,7 @@ impl Pages<'_> {
     /// About as much as the entries take that are still wanted, were they small: large ones come one by one.
     fn step_bytes(&self) -> usize {
         let wanted = (self.listing.limit as usize).saturating_sub(self.page.keys.len());
-        (wanted * SMALL_ENTRY_BYTES).min(limits::SCAN_STEP_BYTES)
+        (wanted * limits::SMALL_ENTRY_BYTES).min(limits::SCAN_STEP_BYTES)
     }
 
     fn wants(&self, key: &Key, value: &Value) -> bool {

@@ -35,8 +35,6 @@ const REHEARSAL: Duration = Duration::from_millis(4);
 const CURSOR_SHIFT: u32 = 12;
 /// `DBSIZE` walks over so many keys. The count of the store includes those that have just expired.
 const WALKED_KEYS: u64 = 1_000;
-/// What a small entry takes in a page of the store.
-const SMALL_ENTRY_BYTES: usize = 100;
 
 /// Hashes of the [codes](Call::codes) of the scripts that have lacked keys at this leader.
 #[derive(Default)]
@@ -160,8 +158,9 @@ impl Slot for OwnCopy {
         let is_counted = self.view.single_slot(self.keyspace).is_some()
             && local.vnodes.trust(self.vnode) == Trust::Ready
             && local.is_swept();
-        Some(local.store.keyspace_sizes()[self.keyspace.index()].entries)
-            .filter(|keys| is_counted && *keys > WALKED_KEYS)
+        is_counted
+            .then(|| local.store.keyspace_sizes()[self.keyspace.index()].entries)
+            .filter(|keys| *keys > WALKED_KEYS)
     }
 
     fn list(&self, cursor: u64, count: usize, now: UnixMillis) -> Result<Page, ProgramError> {
@@ -176,7 +175,7 @@ impl Slot for OwnCopy {
         let (mut after, mut page) = ((cursor << CURSOR_SHIFT).checked_sub(1), Vec::new());
         let (mut seen, mut last) = (0, cursor);
         loop {
-            let (entries, next) = store.scan(self.vnode, after, count * SMALL_ENTRY_BYTES, now);
+            let (entries, next) = store.scan(self.vnode, after, count * limits::SMALL_ENTRY_BYTES, now);
             for (key, entry) in entries {
                 // A page ends only between two positions.
                 let here = position(&key);

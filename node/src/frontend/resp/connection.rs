@@ -690,8 +690,15 @@ impl<'a> Connection<'a> {
         }
         let parsed = self.parse()?;
         self.session.begin_within();
-        let prepared = match parsed {
+        Some(match parsed {
             Ok(request) if self.lacks_script(&request) => Prepared::Lacking(request),
+            parsed => self.prepare_within(parsed, now),
+        })
+    }
+
+    /// Prepares a request that follows `MULTI`.
+    fn prepare_within(&mut self, parsed: Result<Request, CommandError>, now: UnixMillis) -> Prepared {
+        let prepared = match parsed {
             Ok(request) => command::prepare_within(self.frontend, &mut self.session, request, now),
             Err(error) => Prepared::Refused(error),
         };
@@ -699,7 +706,7 @@ impl<'a> Connection<'a> {
             // Nothing of a transaction takes effect in which one command cannot.
             self.transaction.refuse();
         }
-        Some(prepared)
+        prepared
     }
 
     fn parse(&mut self) -> Option<Result<Request, CommandError>> {

@@ -3,7 +3,7 @@
 use super::Connection;
 use crate::frontend::resp::{
     answer::Answer,
-    command::{self, AsyncHandler, Caller, Prepared},
+    command::{AsyncHandler, Caller, Prepared},
     request::Request,
     transaction::Phase,
 };
@@ -35,13 +35,9 @@ impl Connection<'_> {
     }
 
     pub(super) fn prepare_fetched(&mut self, request: Request, now: UnixMillis) -> Prepared {
-        if self.session.transaction == Phase::None {
-            return self.prepare(request, now);
+        match self.session.transaction {
+            Phase::None => self.prepare(request, now),
+            _ => self.prepare_within(Ok(request), now),
         }
-        let prepared = command::prepare_within(self.frontend, &mut self.session, request, now);
-        if matches!(prepared, Prepared::Refused(_)) {
-            self.transaction.refuse();
-        }
-        prepared
     }
 }
