@@ -440,6 +440,20 @@ pub const IMPORT_RECONNECT_PATIENCE: Duration = Duration::from_secs(600);
 
 /// Bytes in one page of a rebuild. Whatever else the two nodes have to do waits for as long as it takes to read or write one.
 pub const REBUILD_PAGE_BYTES: u32 = 128 * 1024;
+/// Bytes in one chunk of a long collection, and one more element. The simulation's are small, so that most transfers take several.
+pub(crate) const CHUNK_BYTES: u32 = if cfg!(madsim) { 8 * 1024 } else { 128 * 1024 };
+/// The same between regions, where each takes a long trip.
+pub(crate) const REGION_CHUNK_BYTES: u32 = 4 * CHUNK_BYTES;
+/// A transfer of more bytes is *lengthy*: it is paced, and the only one of its key.
+pub(crate) const LENGTHY_TRANSFER_BYTES: u64 = if cfg!(madsim) { 100 * 1024 } else { 8 * 1024 * 1024 };
+/// Lengthy transfers to one node at once.
+pub(crate) const LENGTHY_TRANSFERS: usize = 4;
+/// All transfers to it at once.
+pub(crate) const TRANSFERS: usize = 32;
+/// Those and the ones that wait.
+pub(crate) const ADMITTED_TRANSFERS: usize = 1_024;
+/// Bytes of a collection while its gaps are filled: parts of the old version, and parts of the new one.
+pub(crate) const TRANSFERRED_BYTES: usize = 2 * shoal_proto::types::MAX_COLLECTION_BYTES;
 /// Co-owners that a rebuilding node copies at the same time.
 pub const REBUILD_SOURCES: usize = 2;
 /// Entries among which a warm-up picks the most used ones at a time.

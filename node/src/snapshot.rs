@@ -9,24 +9,26 @@
 
 use crate::{
     limits,
-    replica::{LocalReplica, Trust, VnodeStates},
+    replica::{LocalReplica, Trust, VnodeStates, packed},
     store::{PutOutcome, Store, Watermarks},
 };
+use bytes::Bytes;
 use prost::Message;
 use shoal_membership::{
     HybridClock,
     env::{Clock, SnapshotFile},
 };
+use shoal_peer::batch;
 use shoal_proto::{
     convert::DecodeError,
     types::{
-        Cause, EditBallot, Promise, RebuildState, SnapshotHead, SnapshotPage, Tag, UnixMillis, Vnode,
-        WriterId,
+        Cause, Collection, EditBallot, Promise, RebuildState, SnapshotHead, SnapshotPage, Tag, UnixMillis,
+        Value, Vnode, WriterId,
     },
     wire::{replica::v1 as replica, snapshot::v1 as wire},
 };
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, VecDeque},
     io::{self, BufReader, Read, Write},
 };
 use xxhash_rust::xxh3::Xxh3Default;
@@ -60,6 +62,9 @@ struct Appendix {
     /// What the owner would tell a rebuild of the vnode's last transaction.
     #[prost(message, optional, tag = "100")]
     transaction: Option<replica::Promise>,
+    /// Packed splices. Such pages follow one with references, and fill those in order.
+    #[prost(bytes = "bytes", tag = "101")]
+    chunk: Bytes,
 }
 
 /// What a node takes up with the memory it has taken back.
@@ -100,14 +105,20 @@ fn save_vnode(replica: &LocalReplica, vnode: Vnode, out: &mut impl Write) -> io:
     let state = replica.rebuild_state(vnode);
     let released = state.regions.as_ref().map_or(state.settled, |marks| marks.released.min(state.settled));
     let page = SnapshotPage { vnode, state: Some(state), entries: Vec::new(), ghosts: Vec::new() };
-    let appendix = Appendix { transaction: Some(replica.save_transaction(vnode).into()) };
+    let mut transaction = replica.save_transaction(vnode);
+    let long = take_out(copied_values(&mut transaction), |value| value.long().is_some());
+    let appendix = Appendix { transaction: Some(transaction.into()), ..Appendix::default() };
     write(out, &[wire::Page::from(page).encode_to_vec(), appendix.encode_to_vec()].concat())?;
     let page = SnapshotPage { vnode, state: None, entries: Vec::new(), ghosts: Vec::new() };
+    write_chunks(out, &page, &long)?;
     let mut after = None;
     loop {
-        let (entries, next) =
+        let (mut entries, next) =
             replica.store.scan(vnode, after, limits::REBUILD_PAGE_BYTES as usize, replica.now());
+        // An older release reads all others.
+        let long = take_out(entries.iter_mut().filter_map(|it| it.1.value_mut()), Value::is_oversized);
         write(out, &wire::Page::from(SnapshotPage { entries, ..page.clone() }).encode_to_vec())?;
+        write_chunks(out, &page, &long)?;
         after = next;
         if after.is_none() {
             break;
@@ -126,6 +137,50 @@ fn save_vnode(replica: &LocalReplica, vnode: Vnode, out: &mut impl Write) -> io:
             return Ok(());
         }
     }
+}
+
+fn copied_values(promise: &mut Promise) -> impl Iterator<Item = &mut Value> {
+    promise.copies.iter_mut().flatten().filter_map(|copy| copy.value.as_mut())
+}
+
+/// Takes the collections that are meant out of `values`, and leaves references.
+fn take_out<'a>(values: impl Iterator<Item = &'a mut Value>, is_meant: fn(&Value) -> bool) -> Vec<Value> {
+    values.filter(|value| is_meant(value)).map(|value| std::mem::replace(value, value.shortened())).collect()
+}
+
+/// Writes the elements of the `long` collections, as appendices of the `empty` page.
+fn write_chunks(out: &mut impl Write, empty: &SnapshotPage, long: &[Value]) -> io::Result<()> {
+    for collection in long.iter().filter_map(Value::collection) {
+        let mut gaps = VecDeque::from(collection.gaps_in(&Collection::new(collection.value_type())).0);
+        while !gaps.is_empty() {
+            let chunk = packed(&collection.chunk(&mut gaps, limits::CHUNK_BYTES as usize));
+            let appendix = Appendix { transaction: None, chunk };
+            write(
+                out,
+                &[wire::Page::from(empty.clone()).encode_to_vec(), appendix.encode_to_vec()].concat(),
+            )?;
+        }
+    }
+    Ok(())
+}
+
+/// Replaces the references among `values` by the collections that follow in `file`.
+fn read_chunks<'a>(
+    file: &mut impl Read,
+    values: impl Iterator<Item = &'a mut Value>,
+) -> Result<(), SnapshotError> {
+    for value in values.filter(|value| value.is_reference()) {
+        let reference = value.collection().ok_or(SnapshotError::Damaged)?;
+        let mut filled = Collection::new(reference.value_type());
+        while filled.size() < reference.size() {
+            let Appendix { chunk, .. } = Appendix::decode(&*read(file)?.ok_or(SnapshotError::Damaged)?)?;
+            let splices: Option<Vec<_>> = batch::Source::copy(&chunk);
+            filled = splices.and_then(|splices| filled.patched(&splices)).ok_or(SnapshotError::Damaged)?;
+        }
+        let filled = reference.with_elements_of(filled).and_then(|filled| filled.try_into().ok());
+        *value = filled.ok_or(SnapshotError::Damaged)?;
+    }
+    Ok(())
 }
 
 /// Fills an empty `store` with the snapshot of this checksum. Whatever goes wrong, the store is of no use then.
@@ -150,12 +205,15 @@ pub(crate) fn load(
     }
     let mut resumed = Resumed { head, vnodes: Vec::new(), transactions: BTreeMap::new(), entries: 0 };
     while let Some(bytes) = read(&mut file)? {
-        let page = SnapshotPage::try_from(wire::Page::decode(&*bytes)?)?;
+        let mut page = SnapshotPage::try_from(wire::Page::decode(&*bytes)?)?;
         if page.state.is_some()
             && let Some(transaction) = Appendix::decode(&*bytes)?.transaction
         {
-            resumed.transactions.insert(page.vnode, transaction.try_into()?);
+            let mut transaction = transaction.try_into()?;
+            read_chunks(&mut file, copied_values(&mut transaction))?;
+            resumed.transactions.insert(page.vnode, transaction);
         }
+        read_chunks(&mut file, page.entries.iter_mut().filter_map(|it| it.1.value_mut()))?;
         resumed.take(page, store)?;
     }
     // Last, as of a rebuild: nothing is taken there any more.

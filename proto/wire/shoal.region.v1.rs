@@ -34,7 +34,7 @@ pub struct Batch {
 pub struct Envelope {
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    #[prost(oneof = "envelope::Body", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
+    #[prost(oneof = "envelope::Body", tags = "2, 3, 4, 5, 6, 7, 13, 8, 9, 10, 11, 12")]
     pub body: ::core::option::Option<envelope::Body>,
 }
 /// Nested message and enum types in `Envelope`.
@@ -59,6 +59,9 @@ pub mod envelope {
         /// Answered with `changes`.
         #[prost(message, tag = "7")]
         Fetch(super::super::super::replica::v1::Fetch),
+        /// A packed question about the elements of a long collection, or its answer.
+        #[prost(bytes, tag = "13")]
+        Transfer(::prost::bytes::Bytes),
         #[prost(string, tag = "8")]
         Failure(::prost::alloc::string::String),
         #[prost(message, tag = "9")]

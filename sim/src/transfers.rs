@@ -80,7 +80,7 @@ impl Record {
 pub struct Habits {
     /// A call that loses data, or makes nodes lose it.
     loss: Option<Call>,
-    /// An element takes at least so many bytes. Long lists travel as patches.
+    /// An element takes at least so many bytes. Larger lists travel as patches, and long ones in chunks.
     width: usize,
 }
 
@@ -90,9 +90,10 @@ impl Habits {
     pub fn of(options: &Options) -> Self {
         let mut rng = options.stream("transfers");
         let loss = [Some(Call::Delete(0)), Some(Call::Flush), None, None, None][rng.random_range(0..5)];
+        let wide = if crate::atomic::collection::Collection::are_long(options) { 4_000 } else { 80 };
         Self {
             loss: if options.evicts() { Some(Call::Fill) } else { loss },
-            width: 80 * rng.random_range(0..2),
+            width: wide * rng.random_range(0..2),
         }
     }
 

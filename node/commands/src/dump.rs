@@ -1,7 +1,7 @@
 //! `DUMP`, `RESTORE`, and the commands by which `shoal import` writes.
 
 use crate::{
-    Item, ProgramError, Workspace,
+    Cell, Item, ProgramError, Workspace,
     expiry::Expiry,
     is, limits,
     number::integer,
@@ -12,7 +12,7 @@ use crate::{
     words,
 };
 use bytes::Bytes;
-use shoal_proto::types::{Collection, MAX_ELEMENTS, Output, Value, ValueType};
+use shoal_proto::types::{Collection, Gap, MAX_ELEMENTS, Output, Program, Tag, UnixMillis, Value, ValueType};
 use std::time::Duration;
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -44,11 +44,17 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command::write("SHOAL.RESTORE", 4, Event::generic("restore"), restore_collection)
         .doc("key unix-time-milliseconds collection", "Stores a collection from SHOAL.DUMP")
         .flags(KEYSPACE | DANGEROUS | DENY_OOM | DECODES),
-    Command::read("SHOAL.DUMP", 2, dump_with_expiry)
-        .doc("key", "Reads the type, the encoding and the expiry of a value")
+    Command::read(WITH_EXPIRY, -2, dump_with_expiry)
+        .doc(
+            "key [revision row place]",
+            "Reads the type, the encoding and the expiry of a value, or a chunk of it",
+        )
         .flags(KEYSPACE | NO_SCRIPT)
-        .route(Route::Read),
+        .route(Route::Query),
 ];
+
+/// The command by which backups read. Its coordinator runs it.
+pub const WITH_EXPIRY: &str = "SHOAL.DUMP";
 
 const BAD_FORMAT: ProgramError = ProgramError::Invalid("Bad data format");
 
@@ -101,14 +107,36 @@ fn dump(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, Pr
     Ok(Output::Bulk(rdb::to_payload(&value, workspace.now()).into()))
 }
 
-/// One read gives a backup the value and the expiry of the same version.
+/// One read gives a backup the value and the expiry of the same version. Of a collection beyond one message it gives the reference, and
+/// the revision by which to ask for its chunks.
 fn dump_with_expiry(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
-    let Some(Item { value, expires_at }) = workspace.item(&arguments[1])? else { return Ok(Output::Nil) };
-    Ok(Output::Array(vec![
+    let [_, key] = arguments else { return Err(ProgramError::Syntax) };
+    let Some(Item { value, expires_at }) = workspace.item(key)?.cloned() else { return Ok(Output::Nil) };
+    let revision = if value.is_oversized() { workspace.revision(key)? } else { None };
+    let value = if value.is_oversized() { value.shortened() } else { value };
+    let parts = [
         Output::Status(value.value_type().name().into()),
         Output::Bulk(value.collection().map_or_else(|| value.to_bytes(), |it| it.encode().into())),
         Output::Integer(expires_at.map_or(0, |at| at.0.cast_signed())),
-    ]))
+    ];
+    let revision = revision.map(|revision| Output::Integer(revision.to_bits().cast_signed()));
+    Ok(Output::Array(parts.into_iter().chain(revision).collect()))
+}
+
+/// What `SHOAL.DUMP` answers for a key that holds `cell`.
+#[must_use]
+pub fn of_cell(program: &Program, cell: &Cell, now: UnixMillis) -> Output {
+    let mut workspace = Workspace::new(&program.keys, now, Tag::FIRST, |_| cell.clone());
+    dump_with_expiry(&mut workspace, &program.arguments).unwrap_or_else(Output::from)
+}
+
+/// The revision and the elements that `SHOAL.DUMP key revision row place` asks for: all from that place on.
+#[must_use]
+pub fn wanted_chunk(arguments: &[Bytes]) -> Option<(Tag, Gap)> {
+    let [_, _, revision, row, place] = arguments else { return None };
+    let (by_score, place) = (integer(row).ok()? != 0, integer(place).ok()?.try_into().ok()?);
+    let revision = Tag::from_bits(integer(revision).ok()?.cast_unsigned())?;
+    Some((revision, Gap { by_score, place, removed: 0, added: u32::MAX }))
 }
 
 fn restore(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {

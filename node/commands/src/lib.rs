@@ -35,6 +35,7 @@ pub mod memcached;
 pub mod number;
 pub mod object;
 pub mod options;
+pub mod parts;
 mod places;
 pub mod program;
 pub mod pubsub;

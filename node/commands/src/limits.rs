@@ -24,8 +24,8 @@ pub const SHARED_ROUND_WORK_BYTES: usize = 256 * 1024;
 pub const ELEMENT_WORK_BYTES: usize = 96;
 /// The work of finding or changing one record of a stream, such as a pending entry.
 pub(crate) const STREAM_RECORD_WORK_BYTES: usize = 1024;
-/// Bytes of a stream beyond which it takes no entry. The rest of a value's room is for the consumers that drain it.
-pub(crate) const STREAM_BYTES: usize = 7 * 1024 * 1024;
+/// Bytes of a stream beyond which it takes no entry. The rest of a collection's room is for the consumers that drain it.
+pub(crate) const STREAM_BYTES: usize = if cfg!(test) { 1024 * 1024 } else { 448 * 1024 * 1024 };
 /// `XREADGROUP` delivers no further entry after this much work, so that its output fits an atomic operation.
 pub(crate) const STREAM_READ_WORK_BYTES: usize = 16 * 1024 * 1024;
 /// A program with more arguments is slow.
@@ -62,7 +62,14 @@ pub const RESP_ANSWER_BYTES: usize = 120 * 1024 * 1024;
 pub const ACL_WORD_BYTES: usize = 256;
 /// Bytes of a pattern that keys are matched against.
 pub const SCAN_PATTERN_BYTES: usize = 1_024;
-/// Bytes of the strings in one record of an RDB file, uncompressed. Redis may take more for a value than Shoal does.
+/// Bytes of the strings in a payload of `DUMP`, or in one string of an RDB file, uncompressed. Redis may take more for a value than
+/// Shoal does.
 pub const RDB_RECORD_BYTES: u64 = 32 * 1024 * 1024;
+/// The same of a whole record of a file.
+pub(crate) const RDB_FILE_RECORD_BYTES: u64 = 1024 * 1024 * 1024;
+/// Elements of a collection in a file. Each takes some hundred bytes while it is read.
+pub(crate) const RDB_FILE_ELEMENTS: usize = 1 << 28;
+/// The work of one part of a long collection that an import writes.
+pub(crate) const IMPORT_PART_BYTES: usize = if cfg!(test) { 512 } else { 256 * 1024 };
 /// Bytes that the reader of an RDB file allocates on the word of a length alone.
 pub(crate) const RDB_TRUSTED_BYTES: usize = 1_024;

@@ -105,14 +105,18 @@ fn encoding(value: &Value) -> &'static str {
 
 /// The same for a collection, by the default settings of Redis.
 fn collection_encoding(collection: &Collection) -> &'static str {
-    let elements = collection.elements();
-    let is_packed =
-        collection.is_small() && elements.iter().all(|it| it.name.len().max(it.value.len()) <= 64);
+    // A reference to a long collection has no elements to look at.
+    let (elements, is_short) = (collection.elements(), !collection.is_reference());
+    let is_packed = is_short
+        && collection.is_small()
+        && elements.iter().all(|it| it.name.len().max(it.value.len()) <= 64);
     match collection.value_type() {
         ValueType::Stream => "stream",
         ValueType::List if collection.size() <= 8192 => "listpack",
         ValueType::List => "quicklist",
-        ValueType::Set if elements.len() <= 512 && elements.iter().all(|it| integer(it.name).is_ok()) => {
+        ValueType::Set
+            if is_short && elements.len() <= 512 && elements.iter().all(|it| integer(it.name).is_ok()) =>
+        {
             "intset"
         }
         _ if is_packed => "listpack",

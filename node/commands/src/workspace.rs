@@ -19,6 +19,9 @@ use smallvec::SmallVec;
 use std::{fmt, sync::Arc, time::Duration};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+const OLD_MEMBER: &str =
+    "a collection holds at most 8 MiB and 1048576 elements until every member is upgraded";
+
 /// A live value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Item {
@@ -91,6 +94,9 @@ pub struct Workspace<'a> {
     /// An owner runs a release that cannot store a stream.
     #[doc(hidden)]
     pub lacks_streams: bool,
+    /// A member runs a release that cannot store a collection beyond one message.
+    #[doc(hidden)]
+    pub lacks_long_collections: bool,
     /// Commands add keyspace events to the effects.
     #[doc(hidden)]
     pub raises_events: bool,
@@ -125,6 +131,7 @@ impl<'a> Workspace<'a> {
             demand: Demand::default(),
             dropped: None,
             lacks_streams: false,
+            lacks_long_collections: false,
             raises_events: false,
             changes: Vec::new(),
         }
@@ -210,6 +217,12 @@ impl<'a> Workspace<'a> {
     pub fn set(&mut self, name: &[u8], item: Item) -> Result<(), ProgramError> {
         if self.lacks_streams && item.value.value_type() == ValueType::Stream {
             return Err(ProgramError::Invalid(stream::OLD_MEMBER));
+        }
+        if self.lacks_long_collections
+            && item.value.is_oversized()
+            && self.item(name)?.is_none_or(|old| old.value.size() < item.value.size())
+        {
+            return Err(ProgramError::Invalid(OLD_MEMBER));
         }
         let expires_at = item.expires_at.map(|at| at.min(UnixMillis::MAX));
         let is_live = expires_at.is_none_or(|at| at > self.now);

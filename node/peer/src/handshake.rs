@@ -19,8 +19,8 @@ pub const PROTOCOL_HIGHEST: u32 = 3;
 pub const PROTOCOL_OF_EDITS: u32 = 2;
 /// The first peer protocol with large outputs in receipts, rounds without edits, and reports of rival rounds.
 pub const PROTOCOL_OF_LARGE_RECEIPTS: u32 = 3;
-/// The first peer protocol whose nodes store streams.
-pub const PROTOCOL_OF_STREAMS: u32 = 3;
+/// The first peer protocol whose nodes store streams and long collections, know single-slot databases, and answer questions.
+pub const PROTOCOL_OF_APPLICATIONS: u32 = 3;
 /// The first protocol whose hints hold only decided edits.
 pub const PROTOCOL_OF_DECIDED_HINTS: u32 = 3;
 /// The first peer protocol with frames and batches.

@@ -21,6 +21,7 @@ mod link;
 mod request;
 mod server;
 mod stream;
+pub mod transfer;
 
 pub use counters::{LinkCounters, LinkCounts};
 pub use inbound::InboundLinks;

@@ -79,7 +79,7 @@ pub(super) fn services(
         info.clone(),
         closing.clone(),
     );
-    let backend = Arc::new(dispatcher(FrontendName::Resp));
+    let backend = Arc::new(dispatcher(FrontendName::Resp).without_elements());
     let resp =
         RespFrontend::new(backend, gate(FrontendName::Resp), info.clone(), resp_counters, live.clone());
     let grpc = grpc.with_tracker(resp.tracker());
@@ -87,6 +87,7 @@ pub(super) fn services(
         |name, connections| FrontendParts { dispatcher: dispatcher(name), gate: gate(name), connections };
     let (rest, memcached) =
         (rest(FrontendName::Rest, http_connections), rest(FrontendName::Memcached, memcached_connections));
+    let memcached = FrontendParts { dispatcher: memcached.dispatcher.without_elements(), ..memcached };
     let resp = resp.with_config_editor(coordinator.operations().config.clone());
     let resp = Arc::new(resp.with_bus(coordinator.bus.clone()));
     local.store.listen(Arc::new(Changes(resp.tracker(), coordinator.bus.clone())));

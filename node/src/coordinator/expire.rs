@@ -11,7 +11,8 @@
 //! The change is an atomic operation instead if it has a condition, or if the value is the result of one.
 
 use super::{
-    Coordinator, CoordinatorError, ExistedReply, Expiry, ExpiryCondition, GetReply, Outcome, RequestOptions,
+    Coordinator, CoordinatorError, Elements, ExistedReply, Expiry, ExpiryCondition, GetReply, Outcome,
+    RequestOptions,
 };
 use crate::metrics::Operation;
 use shoal_commands::touch;
@@ -90,8 +91,14 @@ impl Coordinator {
             read: Some(self.level(Operation::Get, &key, options)),
             write: self.level(Operation::Expire, &key, options),
         };
-        let touched = self.touch(key, change, options).await?;
-        Ok(GetReply { value: touched.value, outcome: touched.outcome })
+        let Touched { value, outcome, .. } = self.touch(key.clone(), change, options).await?;
+        self.with_elements(
+            &key,
+            GetReply { value, outcome },
+            Elements::UnlessOversized,
+            self.deadline(options),
+        )
+        .await
     }
 
     async fn touch(

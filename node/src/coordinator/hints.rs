@@ -1,7 +1,8 @@
 //! Writes kept for owners that could not be reached, and their replay.
 //!
 //! A hint never counts towards a level. Only the newest version per key and target is kept; an expired one shrinks to
-//! its tombstone, so that what it had overwritten does not come back. Bounded in bytes per target and in age.
+//! its tombstone, so that what it had overwritten does not come back. Bounded in bytes per target and in age. Of a long
+//! collection it is the reference: the target fetches the elements from an owner.
 //!
 //! Dropping expired hints would save memory, but reads at ONE would return overwritten values. So an expired hint uses the
 //! memory of its value until it is sent, and one message then.
@@ -19,8 +20,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use shoal_membership::{Cluster, ClusterView, hooks::sometimes};
 use shoal_proto::types::{
-    Cause, Consistency, Entry, Key, NodeId, Refusal, ReplicaAnswer, ReplicaOp, UnixMillis, Value, Version,
-    WriterId,
+    Cause, Consistency, Entry, Key, NodeId, Refusal, ReplicaAnswer, ReplicaOp, UnixMillis, Version, WriterId,
 };
 use std::{collections::BTreeMap, ops::Bound, sync::Arc, time::Duration};
 use tokio::{sync::mpsc, time::Instant};
@@ -238,6 +238,8 @@ impl Hints {
                 }
                 // The owners have agreed without it, or have had it from another.
                 Ok(ReplicaAnswer::Refused(Refusal::Sealed { .. })) => drop(metrics.hints_expired.inc()),
+                // No owner has this version of a long collection any more.
+                Ok(ReplicaAnswer::Refused(Refusal::LacksBase)) => drop(metrics.hints_expired.inc()),
                 // Read repair brings the target up once it has room.
                 Ok(ReplicaAnswer::Refused(Refusal::Full)) => {}
                 Ok(ReplicaAnswer::Refused(refusal)) => return local.learn(&view, vnode, refusal),
@@ -277,7 +279,7 @@ impl PendingHints for Hints {
 
 fn detached(key: &Key, entry: &Entry) -> Option<(Key, Entry)> {
     let key = Key::new(Bytes::copy_from_slice(key.as_bytes())).ok()?;
-    Some((key, Entry::from_parts(entry.version(), entry.value().map(Value::detached))?))
+    Some((key, Entry::from_parts(entry.version(), entry.value().map(|value| value.shortened().detached()))?))
 }
 
 /// The deliberate bug of a hint that becomes a new write.
@@ -296,6 +298,7 @@ mod tests {
     use crate::test_support::node_id;
     use proptest::prelude::*;
     use shoal_proto::types::Tag;
+    use shoal_proto::types::Value;
 
     fn key(i: u8) -> Key {
         Key::new(vec![i]).unwrap()

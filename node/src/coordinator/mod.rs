@@ -9,6 +9,7 @@
 //! - `atomic` has one owner lead the operations that read and change keys in one step.
 //! - `lease` lets one caller load a missing value.
 //! - `query` reads parts of values, and `cross_slot` combines keys of several slots.
+//! - `elements` fetches a long collection for a request that needs all of it.
 //! - `confirm` counts the owners that hold all earlier writes.
 //! - `hot` finds hot keys, and answers their reads from short-lived copies.
 //! - `read_sampling` follows up a sample of requests once they are answered.
@@ -21,6 +22,7 @@ mod compare;
 mod confirm;
 mod cross_slot;
 mod deprecated;
+mod elements;
 mod expire;
 mod gathered;
 mod here;
@@ -51,6 +53,7 @@ pub use crate::request::{CoordinatorError, RequestOptions};
 pub use api::{ExistedReply, Expiry, ExpiryCondition, GetReply, Outcome, SetReply};
 pub(crate) use batch::{Batch, Ending};
 pub use batch::{Set, UnfinishedSet};
+pub(crate) use elements::Elements;
 pub use hints::Hints;
 pub(crate) use hot::HotSpots;
 pub use lease::{LeaseCommand, LeaseReply, LeaseState, LeaseTerms};
@@ -266,18 +269,20 @@ impl Coordinator {
     pub(crate) async fn get_apart(
         &self,
         key: Key,
+        elements: Elements,
         options: &RequestOptions,
     ) -> Result<GetReply, CoordinatorError> {
-        let level = self.level(Operation::Get, &key, options);
-        if let Some(spot) = self.copied_spot(key.as_bytes(), level) {
-            return Box::pin(self.get_hot(&spot, &key, level, options)).await;
-        }
-        let read = self.read(&key, level, self.deadline(options), options).await;
-        let read = self.counted(level, read)?;
-        if let (1, Some(entry)) = (read.answered, &read.entry) {
-            self.samples.read(key.as_bytes(), || entry.version());
-        }
-        Ok(self.get_reply(read, level, options))
+        let (level, deadline) = (self.level(Operation::Get, &key, options), self.deadline(options));
+        let read = if let Some(spot) = self.copied_spot(key.as_bytes(), level) {
+            Box::pin(self.get_hot(&spot, &key, level, options)).await?
+        } else {
+            let read = self.counted(level, self.read(&key, level, deadline, options).await)?;
+            if let (1, Some(entry)) = (read.answered, &read.entry) {
+                self.samples.read(key.as_bytes(), || entry.version());
+            }
+            self.get_reply(read, level, options)
+        };
+        self.with_elements(&key, read, elements, deadline).await
     }
 
     /// Stores a value by itself that could not be stored together with others.
@@ -365,7 +370,14 @@ impl Coordinator {
         let level = self.level(Operation::Get, &key, options);
         let read = self.read(&key, level, self.deadline(options), options).await;
         let entry = self.counted(level, read)?.entry.filter(|entry| entry.value().is_some());
-        Ok(entry.map(|entry| self.replicas.local.charge(&key, &entry)))
+        // The nodes of a tree add a little to the elements that a reference leaves out.
+        let absent = entry
+            .as_ref()
+            .and_then(Entry::value)
+            .filter(|it| it.is_reference())
+            .and_then(|it| it.collection());
+        let absent = absent.map_or(0, |reference| reference.size() as u64 / 8 * 9);
+        Ok(entry.map(|entry| self.replicas.local.charge(&key, &entry) + absent))
     }
 
     /// Whether owners may be asked for something that no request needs: where many are slow, it would make them slower.

@@ -1,7 +1,9 @@
 //! Commands that read a part of a value, such as one field of a hash. Where it can, an owner runs them, so that only the answer
 //! travels.
 
-use super::{Coordinator, CoordinatorError, GetReply, Outcome, RequestOptions, plan::Plan};
+use super::{
+    Coordinator, CoordinatorError, GetReply, Outcome, RequestOptions, elements::is_dump, plan::Plan,
+};
 use crate::{limits, metrics::Operation};
 use shoal_commands::program;
 use shoal_proto::types::{Consistency, Decision, Key, Output, Program, ReplicaAnswer, ReplicaOp, UnixMillis};
@@ -42,6 +44,10 @@ impl Coordinator {
         now: UnixMillis,
     ) -> Option<Result<QueryReply, CoordinatorError>> {
         let [named] = &program.keys[..] else { return None };
+        if is_dump(program) {
+            let read = (program.arguments.len() == 2).then(|| self.try_get(&named.key, options, now))??;
+            return Some(read.map(|read| self.dump_reply(&named.key, program, read)));
+        }
         Some(self.try_get(&named.key, options, now)?.map(|read| self.query_reply(program, read, now)))
     }
 
@@ -60,6 +66,9 @@ impl Coordinator {
             let now = self.now();
             return Ok(program::inspect(&program, values, now, self.seed(now)).into());
         };
+        if is_dump(&program) {
+            return self.dump(&named.key, &program, options).await;
+        }
         let level = self.level(Operation::Get, &named.key, options);
         if self.has_atomic_operations()
             && (level != Consistency::EachQuorum || self.regions().is_none())

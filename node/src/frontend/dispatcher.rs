@@ -5,7 +5,8 @@ mod batches;
 use super::{Backend, Command, Reply, error_map::failure_label};
 use crate::{
     coordinator::{
-        BatchedReads, Coordinator, CoordinatorError, Expiry, LeaseReply, RequestOptions, ValueReader,
+        BatchedReads, Coordinator, CoordinatorError, Elements, Expiry, LeaseReply, RequestOptions,
+        ValueReader,
     },
     metrics::{FrontendRequests, Operation, Tally},
     operations::{ConfigEditor, Operations},
@@ -31,13 +32,20 @@ pub type Answered = (usize, Result<Reply, CoordinatorError>);
 pub struct Dispatcher {
     pub(super) coordinator: Arc<Coordinator>,
     requests: FrontendRequests,
+    /// What [`Command::Get`] fetches of a long collection.
+    elements: Elements,
 }
 
 impl Dispatcher {
     /// A way to `coordinator` that counts in `requests`.
     #[must_use]
     pub fn new(coordinator: Arc<Coordinator>, requests: FrontendRequests) -> Self {
-        Self { coordinator, requests }
+        Self { coordinator, requests, elements: Elements::All }
+    }
+
+    /// The same for a frontend whose plain reads tell no more of a collection than its type and its expiry.
+    pub(crate) fn without_elements(self) -> Self {
+        Self { elements: Elements::None, ..self }
     }
 
     /// The cluster's time for clients to make tags from; zero as long as the node does not know it.
@@ -158,7 +166,7 @@ impl Dispatcher {
         let coordinator = &self.coordinator;
         let Operations { members, namespaces, keyspaces, explainer, .. } = coordinator.operations();
         match command {
-            Command::Get(key) => coordinator.get(key, options).await.map(Reply::Value),
+            Command::Get(key) => coordinator.get_with(key, self.elements, options).await.map(Reply::Value),
             Command::Set(key, value, expiry) => {
                 Box::pin(coordinator.set(key, value, expiry, options)).await.map(Reply::Stored)
             }

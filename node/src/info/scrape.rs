@@ -262,6 +262,8 @@ fn peers(parts: &Parts) -> Vec<Family> {
         Family::counter("peer_batches", "Messages sent to peers").value(sent.batches),
         Family::counter("peer_operations", "Operations sent to peers").value(sent.operations),
         Family::counter("peer_payload_bytes", "Bytes of keys and values sent to peers").value(sent.bytes),
+        Family::counter("collection_transfer_bytes", "Bytes of long collections fetched in chunks")
+            .value(parts.peers.transferred_bytes()),
         Family::counter("peer_streams_refused", "Streams refused to who did not prove to be a peer")
             .value(sent.refused),
     ]

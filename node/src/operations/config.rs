@@ -11,7 +11,7 @@ use crate::{
     runtime_config::RuntimeConfig,
 };
 use bytes::Bytes;
-use shoal_peer::handshake::{PROTOCOL_OF_EDITS, PROTOCOL_OF_STREAMS};
+use shoal_peer::handshake::{PROTOCOL_OF_APPLICATIONS, PROTOCOL_OF_EDITS};
 use shoal_proto::types::{ClusterConfig, MAX_PREFIX_BYTES, NamespaceLevels, NodeId, Quota, RingRecord};
 use std::sync::Arc;
 use tokio::time::Instant;
@@ -90,7 +90,7 @@ impl Agreement {
         node: &NodeId,
         options: &RequestOptions,
     ) -> Result<(), CoordinatorError> {
-        if self.protocol(node, options).await?.is_none_or(|it| it >= PROTOCOL_OF_STREAMS) {
+        if self.protocol(node, options).await?.is_none_or(|it| it >= PROTOCOL_OF_APPLICATIONS) {
             return Ok(());
         }
         Err(CoordinatorError::Invalid(format!(

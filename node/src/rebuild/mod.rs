@@ -2,7 +2,6 @@
 //! decides, this drives.
 
 mod decide;
-mod pace;
 mod warm_up;
 
 pub use decide::{CoOwner, Decision, decide};
@@ -12,10 +11,9 @@ use crate::{
     limits,
     metrics::Metrics,
     mutant,
-    replica::{Done, ReplicaRequest, Replicas, Trust},
+    replica::{Done, Pace, ReplicaRequest, Replicas, Trust},
 };
 use futures::{StreamExt as _, future::join_all, stream};
-use pace::Pace;
 use shoal_membership::{Cluster, ClusterView, hooks::sometimes};
 use shoal_proto::types::{
     EditBallot, Fence, Listed, Listing, NodeId, Prepare, PullCursor, RebuildPage, RebuildState,

@@ -10,13 +10,16 @@ use super::{
     frames,
     link::Link,
     owners::Owners,
+    transfer,
 };
 use crate::{
     anti_entropy::mend::{self, Page},
     limits, mutant,
+    replica::{Need, Source},
 };
-use futures::{StreamExt as _, stream};
+use futures::{StreamExt as _, future::BoxFuture, stream};
 use parking_lot::Mutex;
+use shoal_peer::transfer::{Chunk, Wanted};
 use shoal_proto::{
     types::{
         Arrival, Change, Listed, Listing, RegionId, RegionMarks, Summarize, Tag, Version, Vnode, VnodeSummary,
@@ -158,10 +161,11 @@ impl Comparison<'_> {
                 }
             }
             // A version that was evicted or replaced since still removes older ones. Its successor may be an undecided edit.
-            let changes = answered
-                .iter()
-                .map(|it| fetched.remove(it).unwrap_or(Change::Invalidate(vnode, it.0, it.1)))
-                .collect();
+            let mut changes = Vec::with_capacity(answered.len());
+            for wanted in answered {
+                let change = fetched.remove(wanted).unwrap_or(Change::Invalidate(vnode, wanted.0, wanted.1));
+                changes.push(self.regions.filled(change, Need::Read, self).await?);
+            }
             self.import(changes, arrival).await?;
         }
         Some(())
@@ -188,5 +192,15 @@ impl Comparison<'_> {
         };
         sleep_until(until).await;
         Some(answer)
+    }
+}
+
+impl Source for Comparison<'_> {
+    fn ask<'a>(&'a self, wanted: &'a Wanted) -> BoxFuture<'a, Option<Chunk>> {
+        Box::pin(async { transfer::chunk(self.paced(transfer::question(wanted)).await?) })
+    }
+
+    fn chunk_bytes(&self) -> u32 {
+        self.link.chunk_bytes()
     }
 }

@@ -69,7 +69,7 @@ impl Regions {
     }
 
     /// What other regions learn of an entry.
-    pub(super) fn export(&self, key: Key, entry: Entry) -> Change {
+    pub(super) fn export(&self, key: Key, mut entry: Entry) -> Change {
         let local = &self.replicas.local;
         if entry.value().is_some() && self.keeps_value(&key) {
             let view = local.cluster.view();
@@ -77,13 +77,15 @@ impl Regions {
                 return Change::Invalidate(vnode, local.hash(&view, &key), entry.rank());
             }
         }
+        // Another region may run an older release.
+        local.shorten_entry(&key, &mut entry, true);
         match entry.value().zip(entry.rank().tag.next()).filter(|_| mutant::active("copy_with_new_tag")) {
             Some((value, tag)) => Change::Entry(key, Entry::live(tag, 0, None, value.clone())),
             None => Change::Entry(key, entry),
         }
     }
 
-    fn keeps_value(&self, key: &Key) -> bool {
+    pub(super) fn keeps_value(&self, key: &Key) -> bool {
         self.config
             .invalidated
             .iter()

@@ -6,6 +6,7 @@
 //! ```
 //!
 //! `dial` keeps the links up, `heartbeat` carries flushes and clocks, and `difference` decides for `compare`.
+//! `transfer` fetches the collections that exceed a message.
 
 mod compare;
 mod config;
@@ -19,6 +20,7 @@ mod outbox;
 mod owners;
 mod server;
 mod status;
+mod transfer;
 
 pub use config::{OnGap, RegionConfig};
 pub(crate) use server::{ReadsQuorum, RegionService};

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-/// A collection crosses as a whole. Of a large one only the newest version does, so often.
+/// Of a large collection only the newest version crosses, so often.
 pub(super) const COALESCED_FOR: Duration = Duration::from_millis(250);
 
 /// A change, and when it was made.
@@ -31,8 +31,10 @@ impl Outbox {
         self.bytes += change.bytes();
         match &change {
             Change::Entry(key, entry)
-                if entry.value_size() > limits::SMALL_COLLECTION_BYTES
-                    && entry.value().and_then(Value::collection).is_some() =>
+                if entry
+                    .value()
+                    .and_then(Value::collection)
+                    .is_some_and(|it| it.size() > limits::SMALL_COLLECTION_BYTES) =>
             {
                 let replaced = self.collections.insert(key.clone(), (change, now));
                 self.bytes -= replaced.map_or(0, |(older, _)| older.bytes());

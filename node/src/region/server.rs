@@ -5,21 +5,22 @@ use super::{
     frames::{self, CLOSED, FRAMES_AHEAD, UNEXPECTED, frame, refusal, text},
     link::Link,
     owners::Owners,
+    transfer,
 };
 use crate::{
     limits, mutant,
     replica::{
-        Proof,
+        Need, Proof,
         handshake::{NONCE_BYTES, Proven},
         vnode_of_change,
     },
 };
-use futures::future::{BoxFuture, join_all, try_join};
+use futures::future::{BoxFuture, join, join_all, try_join};
 use parking_lot::Mutex;
 use rand::{Rng as _, rngs::StdRng};
 use shoal_membership::hooks::{buggify, stall};
 use shoal_proto::{
-    types::{Change, Entry, Key, Listing, RegionMarks, Summarize, Tag, Vnode},
+    types::{Change, Entry, Key, Listing, RegionId, RegionMarks, Summarize, Tag, Vnode},
     wire::{
         region::v1::{Changes, Envelope, Frame, envelope::Body, frame::Kind, region_server::Region},
         replica::v1::{self as wire, Accepted, ListedPage, Welcome},
@@ -170,9 +171,9 @@ impl Server {
                         reply(Body::Heartbeat(ours));
                     }
                     Some(request) if is_accepted => {
-                        let server = self.clone();
+                        let (server, sender) = (self.clone(), link.id);
                         tokio::spawn(async move {
-                            reply(server.answer(request).await.unwrap_or_else(Body::Failure))
+                            reply(server.answer(request, sender).await.unwrap_or_else(Body::Failure))
                         });
                     }
                     _ => reply(Body::Failure(UNEXPECTED.into())),
@@ -181,22 +182,38 @@ impl Server {
         }
     }
 
-    async fn answer(&self, request: Body) -> Result<Body, String> {
+    async fn answer(&self, request: Body, sender: RegionId) -> Result<Body, String> {
         let regions = &*self.regions;
         let answer = match request {
-            Body::Copies(copies) => return self.take_copies(frames::decode(copies)?).await,
+            Body::Copies(copies) => return self.take_all(frames::decode(copies)?, sender).await,
             Body::Read(key) => {
                 let key = Key::new(key).map_err(text)?;
-                let found = self.reader.read_quorum(&key).await?;
-                Some(Body::Changes(frames::encode(found.map(|entry| regions.export(key, entry)))))
+                match self.reader.read_quorum(&key).await? {
+                    Some(entry) => regions.export_sent(key, entry).await.map(|it| frames::encode([it])),
+                    None => Some(frames::encode([])),
+                }
+                .map(Body::Changes)
             }
             Body::Summarize(asked) => self.summarize(asked.try_into().map_err(text)?).await,
             Body::List(asked) => self.list(asked).await,
             Body::Fetch(asked) => self.fetch(asked).await,
+            Body::Transfer(question) => regions.answer_transfer(&question).await,
             _ => return Err(UNEXPECTED.into()),
         };
         stall("slow region", &regions.config.name).await;
         answer.ok_or_else(|| TOO_FEW.into())
+    }
+
+    /// Takes copies. No other waits for those whose elements have to be fetched.
+    async fn take_all(&self, changes: Vec<Change>, sender: RegionId) -> Result<Body, String> {
+        let (references, whole): (Vec<_>, _) = changes.into_iter().partition(transfer::is_reference);
+        let link = self.regions.links.iter().find(|link| link.id == sender).ok_or(UNEXPECTED)?;
+        let fetched = references.into_iter().map(|change| async {
+            let filled = self.regions.filled(change, Need::Import, link).await;
+            self.take_copies(vec![filled.ok_or("a long collection has not arrived yet")?]).await
+        });
+        let (whole, fetched) = join(self.take_copies(whole), join_all(fetched)).await;
+        fetched.into_iter().fold(whole, Result::and)
     }
 
     async fn take_copies(&self, changes: Vec<Change>) -> Result<Body, String> {
@@ -257,7 +274,10 @@ impl Server {
 
     async fn fetch(&self, wire::Fetch { vnode, hashes, max_bytes }: wire::Fetch) -> Option<Body> {
         let (entries, answered) = Owners::of(&self.regions.replicas, vnode)?.fetch(hashes, max_bytes).await?;
-        let changes = entries.into_iter().map(|(key, entry)| self.regions.export(key, entry));
+        let mut changes = Vec::with_capacity(entries.len());
+        for (key, entry) in entries {
+            changes.push(self.regions.export_sent(key, entry).await?);
+        }
         Some(Body::Changes(Changes { answered, ..frames::encode(changes) }))
     }
 }

@@ -175,7 +175,8 @@ impl LocalReplica {
         }
     }
 
-    /// What this owner holds under the keys of a round. Values come along as far as `room` has bytes.
+    /// What this owner holds under the keys of a round. Values come along as far as `room` has bytes. A long collection
+    /// needs none, since a reference travels.
     pub(super) fn copies(
         &self,
         view: &ClusterView,
@@ -200,8 +201,9 @@ impl LocalReplica {
             Found::Ghost(version) => (version, None, true),
             Found::Nothing => return None,
         };
-        let value = value.filter(|value| Some(version) > known && value.size() <= *room);
-        *room -= value.as_ref().map_or(0, |value| value.size());
+        let bytes = |value: &Value| if value.long().is_some() { 0 } else { value.size() };
+        let value = value.filter(|value| Some(version) > known && bytes(value) <= *room);
+        *room -= value.as_ref().map_or(0, bytes);
         Some(KeyCopy { version, value, is_evicted, is_accepted: self.has_accepted(vnode, &version) })
     }
 

@@ -5,7 +5,8 @@
 //! `flush` and `listing` what is about all keys, `rounds` that by which owners come to agree; `acceptor` and `witness` take part in
 //! rounds of edits and remember them in `promises`, `receipt_log` and `outputs`; `staging` and `transactions` keep those on several
 //! keys whole; `sole_owner` edits without a round; `ledger` votes on ring records. `peers` keeps the links of [`shoal_peer`] to
-//! other nodes, and `server` answers theirs. `digests` and `plain_writes` answer the batches of older releases.
+//! other nodes, and `server` answers theirs; `transfer` moves long collections for both. `digests` and `plain_writes` answer the batches
+//! of older releases.
 
 mod acceptor;
 mod batch;
@@ -18,6 +19,7 @@ mod local;
 mod marks;
 mod outcomes;
 mod outputs;
+mod pace;
 mod peers;
 mod plain_writes;
 mod promises;
@@ -32,6 +34,7 @@ pub mod stamp;
 #[cfg(test)]
 mod tests;
 mod transactions;
+mod transfer;
 mod vnodes;
 mod warm_up;
 mod witness;
@@ -43,6 +46,7 @@ pub use local::{LocalReplica, PendingHints, Reporter};
 pub(crate) use marks::{COMMITTED_KEY, Mark};
 pub use outcomes::Outcomes;
 pub(crate) use outputs::{ReceiptRoom, is_large_output};
+pub(crate) use pace::Pace;
 pub(crate) use peers::Links;
 pub use peers::{Peers, PeersConfig};
 pub use plain_writes::add_write;
@@ -58,6 +62,7 @@ pub use shoal_peer::{
 pub(crate) use sole_owner::Base;
 pub(crate) use staging::contents;
 pub(crate) use transactions::last_transaction;
+pub(crate) use transfer::{Nearby, Need, Source, packed};
 pub use vnodes::VnodeStates;
 
 /// How two nodes prove to each other that they belong together.

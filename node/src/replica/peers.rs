@@ -7,7 +7,11 @@ mod releases;
 
 pub(crate) use links::Links;
 
-use super::{LinkCounters, ReplicaError, ReplicaRequest, handshake::Identity};
+use super::{
+    LinkCounters, LocalReplica, ReplicaError, ReplicaRequest, Replicas,
+    handshake::Identity,
+    transfer::{Transfers, has_references},
+};
 use crate::{limits, tls::Tls};
 use arc_swap::ArcSwap;
 use connect::Connector;
@@ -18,7 +22,7 @@ use shoal_peer::{Link, LinkParts, payload_bytes};
 use shoal_proto::types::{Arrival, Cause, NodeId, PeerLink, ReplicaOp};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::{Arc, OnceLock, Weak, atomic::AtomicBool},
     time::Duration,
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -56,6 +60,7 @@ impl Lanes {
     pub(crate) fn submit(&self, request: ReplicaRequest) {
         let bulky = is_background(&request.op)
             || payload_bytes(&request.op) > limits::BULK_BYTES
+            || has_references(&request.op)
             || self.bulk.writes().precede(&request.op);
         if bulky { self.bulk.submit(request) } else { self.operations.submit(request) }
     }
@@ -75,6 +80,11 @@ pub struct Peers {
     gateways: RwLock<BTreeMap<NodeId, (Arc<Link>, DropGuard)>>,
     /// The peers that lack atomic operations, as the state directory has them. No other lock is taken under it.
     older: Mutex<BTreeSet<NodeId>>,
+    /// See [`Peers::has_older_member`].
+    has_older_member: AtomicBool,
+    pub(super) transfers: Transfers,
+    /// Itself, and the copies from and to which it transfers long collections.
+    replicas: OnceLock<(Weak<Self>, Weak<LocalReplica>)>,
     cluster: Arc<Cluster>,
     parts: LinkParts,
     env: Env,
@@ -102,6 +112,9 @@ impl Peers {
             peers: RwLock::default(),
             by_owner: ArcSwap::new(Links::new(cluster.view(), &BTreeMap::new())),
             gateways: RwLock::default(),
+            has_older_member: AtomicBool::new(false),
+            transfers: Transfers::default(),
+            replicas: OnceLock::new(),
             cluster,
             parts,
             env,
@@ -129,12 +142,25 @@ impl Peers {
     }
 
     /// Gives `request` to `target`, or reports at once why not.
-    pub fn submit(&self, target: &NodeId, request: ReplicaRequest) {
+    pub fn submit(&self, target: &NodeId, mut request: ReplicaRequest) {
+        if let Some(replicas) = Replicas::may_shorten(&request.op).then(|| self.replicas()).flatten() {
+            request = replicas.shorten_request(target, request);
+        }
         let peers = self.peers.read();
         let Some(Peer { lanes, .. }) = peers.get(target) else {
             return request.done.call(Err(ReplicaError::Unreachable));
         };
         lanes.submit(request);
+    }
+
+    /// Lets the long collections of requests travel as references to `local`, which answers the questions about them.
+    pub(super) fn transfer_from(self: &Arc<Self>, local: &Arc<LocalReplica>) {
+        self.replicas.get_or_init(|| (Arc::downgrade(self), Arc::downgrade(local)));
+    }
+
+    fn replicas(&self) -> Option<Replicas> {
+        let (peers, local) = self.replicas.get()?;
+        Some(Replicas { local: local.upgrade()?, peers: peers.upgrade()? })
     }
 
     /// Waits until the living peers have answered the writes of users that they were sent so far, at most for `patience`. `None`

@@ -1,6 +1,10 @@
 //! What this node does with the requests of its peers.
 
-use super::{Done, InboundLinks, LocalReplica, Peers, Proof, handshake::Identity};
+use super::{
+    Done, InboundLinks, LocalReplica, Nearby, Peers, Proof, Replicas,
+    handshake::Identity,
+    transfer::{Asked, has_references},
+};
 use crate::limits;
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -9,7 +13,7 @@ use shoal_membership::hooks::buggify;
 use shoal_peer::{
     Handler, Received, Server, Socket,
     batch::{AnswersMut, Ops, Phase},
-    handshake::PROTOCOL_OF_DECIDED_HINTS,
+    handshake::{PROTOCOL_OF_APPLICATIONS, PROTOCOL_OF_DECIDED_HINTS},
 };
 use shoal_proto::{
     types::{
@@ -78,6 +82,7 @@ impl ReplicaService {
         rng: StdRng,
         shutdown: CancellationToken,
     ) -> Self {
+        peers.transfer_from(&local);
         let (me, cluster) = (identity.node_id.clone(), local.cluster.clone());
         let server = Arc::new(Server::new(identity, cluster, inbound, peers.counters(), rng, shutdown));
         Self { server, parts: Parts { me, local, peers, leader: None, bus: None, confirmer: None } }
@@ -126,6 +131,7 @@ impl Parts {
             ([name], _) if name == KEYSPACE_SIZES => Output::Array(
                 self.local.store.keyspace_sizes().map(|it| Output::Integer(it.entries as i64)).into(),
             ),
+            ([name, wanted], _) if name == Nearby::QUESTION => self.local.answer_transfer(wanted),
             ([name], Some(confirmer)) if name == CONFIRM => {
                 let Some(done) = received.answer_later() else {
                     return Some(ReplicaAnswer::Refused(Refusal::Overloaded));
@@ -137,6 +143,59 @@ impl Parts {
             _ => self.bus.as_ref().map_or(Output::Nil, |bus| bus.answer(question)),
         }))
     }
+
+    /// Fetches the long collections of a request, and answers it then.
+    fn answer_filled(
+        &self,
+        stamp: Option<&Fence>,
+        mut op: ReplicaOp,
+        received: &Received<'_>,
+    ) -> Option<ReplicaAnswer> {
+        let Some(done) = received.answer_later() else {
+            return Some(ReplicaAnswer::Refused(Refusal::Overloaded));
+        };
+        let (parts, stamp, peer, protocol) =
+            (self.clone(), stamp.cloned(), received.peer.clone(), received.protocol);
+        tokio::spawn(async move {
+            let replicas = Replicas { local: parts.local.clone(), peers: parts.peers.clone() };
+            let filled = replicas.fill_request(&mut op, &peer).await;
+            done.call(Ok(
+                filled.map_or_else(ReplicaAnswer::Refused, |()| parts.handle(stamp.as_ref(), op, protocol))
+            ));
+        });
+        None
+    }
+
+    /// Answers a request for this node's copies, from a peer that speaks `protocol`.
+    fn handle(&self, stamp: Option<&Fence>, op: ReplicaOp, protocol: u32) -> ReplicaAnswer {
+        let (hints_are_decided, asked) = (protocol >= PROTOCOL_OF_DECIDED_HINTS, Asked::of(&op));
+        let answer = match op {
+            ReplicaOp::Write { key, entry, cause: Cause::Hint } if hints_are_decided => {
+                self.local.take_decided_hint(&key, stamp, &entry)
+            }
+            // This node would pass an undecided edit on as a decided one.
+            ReplicaOp::KeepHint { entry, .. }
+                if !hints_are_decided && entry.rank().local_ballot().is_some() =>
+            {
+                ReplicaAnswer::Refused(Refusal::Full)
+            }
+            op => self.local.handle(stamp, op),
+        };
+        self.shortened(&asked, answer, protocol)
+    }
+
+    fn shortened(&self, asked: &Asked, mut answer: ReplicaAnswer, protocol: u32) -> ReplicaAnswer {
+        let has_older = || protocol < PROTOCOL_OF_APPLICATIONS || self.peers.older_member().is_some();
+        self.local.shorten_answer(asked, &mut answer, has_older);
+        answer
+    }
+
+    /// `done` for the answer to `program`. That of a read has the value.
+    fn shortening(&self, done: Done, program: &Program, protocol: u32) -> Done {
+        let Some(read) = program.keys.first().filter(|_| program.is_read()) else { return done };
+        let (parts, asked) = (self.clone(), Asked::Key(read.key.clone()));
+        Done::new(move |outcome| done.call(outcome.map(|answer| parts.shortened(&asked, answer, protocol))))
+    }
 }
 
 impl Handler for Parts {
@@ -147,7 +206,6 @@ impl Handler for Parts {
 
     fn answer(&self, stamp: Option<&Fence>, op: ReplicaOp, received: &Received<'_>) -> Option<ReplicaAnswer> {
         let refuse = |refusal| Some(ReplicaAnswer::Refused(refusal));
-        let hints_are_decided = received.protocol >= PROTOCOL_OF_DECIDED_HINTS;
         match (op, &self.leader) {
             (op, _) if is_lost(&op, self.me.as_str()) => None,
             (ReplicaOp::Perform(question, _), _) if question.keys.is_empty() => {
@@ -162,6 +220,7 @@ impl Handler for Parts {
             (ReplicaOp::Perform(program, number), Some(leader)) => {
                 let Some(done) = received.answer_later() else { return refuse(Refusal::Overloaded) };
                 let done = if buggify("decision lost", self.me.as_str()) { Done::new(drop) } else { done };
+                let done = self.shortening(done, &program, received.protocol);
                 let origin = Some(received.peer.clone());
                 let deadline = received.at + received.patience.min(limits::REQUEST_TIMEOUT);
                 leader.clone().lead(Forwarded { program, number, origin, deadline, done });
@@ -171,16 +230,8 @@ impl Handler for Parts {
                 self.bus.iter().for_each(|bus| bus.receive(received.peer, &batch));
                 Some(ReplicaAnswer::Accepted)
             }
-            (ReplicaOp::Write { key, entry, cause: Cause::Hint }, _) if hints_are_decided => {
-                Some(self.local.take_decided_hint(&key, stamp, &entry))
-            }
-            // This node would pass an undecided edit on as a decided one.
-            (ReplicaOp::KeepHint { entry, .. }, _)
-                if !hints_are_decided && entry.rank().local_ballot().is_some() =>
-            {
-                refuse(Refusal::Full)
-            }
-            (op, _) => Some(self.local.handle(stamp, op)),
+            (op, _) if has_references(&op) => self.answer_filled(stamp, op, received),
+            (op, _) => Some(self.handle(stamp, op, received.protocol)),
         }
     }
 

@@ -9,7 +9,9 @@ use super::{
 use crate::{limits, mutant, store::Found};
 use bytes::Bytes;
 use shoal_membership::{ClusterView, hooks::sometimes};
-use shoal_proto::types::{Accept, Entry, Key, Output, Promise, Receipt, Refusal, Tag, UnixMillis, Vnode};
+use shoal_proto::types::{
+    Accept, Entry, Key, KeyCopy, Output, Promise, Receipt, Refusal, Tag, UnixMillis, Value, Vnode,
+};
 use std::sync::Arc;
 
 impl LocalReplica {
@@ -89,12 +91,21 @@ impl LocalReplica {
                 (accept.clone(), receipts, horizon)
             });
         drop(promises);
+        let mut copies = Vec::new();
         let contents = unfinished.map(|(accept, receipts, horizon)| {
             let (receipts, horizon) = (receipts.into_iter().map(sent).collect(), horizon.max(accept.horizon));
-            let accept = Accept { receipts, horizon, ..self.as_it_stands(&accept) };
+            let mut accept = Accept { receipts, horizon, ..self.as_it_stands(&accept) };
+            // Long collections become the promise's copies, where a transfer finds them.
+            for (_, entry) in &mut accept.entries {
+                let version = entry.version();
+                if let Some(long) = entry.value_mut().filter(|value| value.long().is_some()) {
+                    let value = Some(std::mem::replace(long, long.shortened()));
+                    copies.push(Some(KeyCopy { version, value, is_evicted: false, is_accepted: false }));
+                }
+            }
             Output::Bulk(accept.encode().into())
         });
-        Promise { receipts: vec![(ballot, mark.receipt(contents))], ..Promise::default() }
+        Promise { receipts: vec![(ballot, mark.receipt(contents))], copies, ..Promise::default() }
     }
 
     /// `accept` without the entries that a write or a flush has replaced since. They must not return when a later round raises them
@@ -169,6 +180,22 @@ impl LocalReplica {
 
 /// The unfinished transaction in the answer to an inquiry.
 pub(crate) fn contents(promise: &Promise) -> Option<Accept> {
+    let (mut accept, mut copies) = (with_references(promise)?, promise.copies.iter().flatten());
+    for reference in
+        accept.entries.iter_mut().filter_map(|it| it.1.value_mut()).filter(|it| it.is_reference())
+    {
+        *reference = copies.next()?.value.clone()?;
+    }
+    Some(accept)
+}
+
+/// The keys of the copies in that answer.
+pub(super) fn long_keys(promise: &Promise) -> Vec<Key> {
+    let entries = with_references(promise).into_iter().flat_map(|accept| accept.entries);
+    entries.filter(|(_, entry)| entry.value().is_some_and(Value::is_reference)).map(|(key, _)| key).collect()
+}
+
+fn with_references(promise: &Promise) -> Option<Accept> {
     let Output::Bulk(bytes) = promise.receipts.last()?.1.output.as_ref()? else { return None };
     Accept::decode(bytes.clone())
 }

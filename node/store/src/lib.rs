@@ -24,7 +24,7 @@
 //! - **Shards.** A store has at least 8 shards, so that threads rarely wait, unless that leaves less than 16 MiB to each. A
 //!   shard can grow to 96 MiB when the limit is raised.
 //! - **Large entries.** If a lowered limit makes a shard's share smaller than an entry, the other shards lend it the room.
-//!   There is one loan at a time.
+//!   There is one such loan at a time. Collections beyond one message always borrow their room: see `long/room.rs`.
 //!
 //! An eviction record takes 32 bytes, 40 with an expiry, and a cell of the index. It speaks only for a key that is not held:
 //! older writes are refused as superseded, the same version counts as held, a newer one replaces it. A record from another
@@ -51,6 +51,7 @@ mod links;
 mod list;
 mod listener;
 mod loan;
+mod long;
 mod order;
 mod policy;
 mod popularity;
@@ -188,6 +189,8 @@ pub struct Store {
     max_bytes: AtomicU64,
     /// Held while shares change, and never taken under a shard's lock.
     loan: Mutex<Option<Loan>>,
+    loans: long::Loans,
+    kept: long::Kept,
     /// Counts the turns of shards in expiry.
     next_expired: AtomicUsize,
 }
@@ -249,6 +252,8 @@ impl Store {
             tombstone_share,
             max_bytes: AtomicU64::new(max_bytes),
             loan: Mutex::new(None),
+            loans: long::Loans::default(),
+            kept: long::Kept::default(),
             next_expired: AtomicUsize::new(0),
         }
     }
@@ -426,6 +431,9 @@ impl Store {
     ) -> PutOutcome {
         let expired = entry.rank().is_past(now).then(|| entry.clone().as_of(now));
         let (place, entry) = (self.place(vnode, key), expired.as_ref().unwrap_or(entry));
+        if !self.prepare_put(vnode, key, entry, now) {
+            return PutOutcome::TooLarge { bytes: weight(key, entry), limit: self.unlent() };
+        }
         self.agreement.note_write(vnode, entry, cause);
         let put = || {
             let mut shard = self.lock_shard(place.hash);
@@ -477,6 +485,8 @@ impl Store {
     /// Returns how many: fewer than `budget` means that nothing is due any more.
     pub fn expire(&self, now: UnixMillis, budget: usize) -> usize {
         self.settle_loan(now);
+        self.settle_loans(now);
+        self.sweep_versions(now);
         let (mut done, mut idle) = (0, 0);
         while done < budget && idle < self.shards.len() {
             // Goes on next time where it ended, lest a shard that is always busy keep the others from their turn.
@@ -557,16 +567,16 @@ impl Store {
     }
 
     fn shares(&self) -> Shares {
-        let max_bytes = self.max_bytes.load(Ordering::Relaxed);
-        Shares { max_bytes, count: self.shards.len() as u64 }
+        Shares { max_bytes: self.unlent(), count: self.shards.len() as u64 }
     }
 
     /// Divides the limit among the shards, such that one has this loan.
     fn divide(&self, loan: &mut MutexGuard<'_, Option<Loan>>, new: Option<Loan>) {
         **loan = new;
-        for (number, shard) in self.shards.iter().enumerate() {
+        for (number, (shard, lent)) in self.shards.iter().zip(self.loans_by_shard()).enumerate() {
             let share = self.shares().of(number, loan.as_ref());
-            shard.lock().set_limits(shard_limits(share, self.tombstone_share, self.tombstone_life));
+            let own = shard_limits(share, self.tombstone_share, self.tombstone_life);
+            shard.lock().set_limits(Limits { bytes: own.bytes + lent, lent, ..own });
         }
     }
 
@@ -826,7 +836,12 @@ const STEPS_AT_ONCE: usize = 32;
 
 fn shard_limits(share: u64, tombstone_share: f64, tombstone_life: Duration) -> Limits {
     let bytes = share.min(STORE_SHARD_BYTES_MAX);
-    Limits { bytes, tombstone_bytes: (bytes as f64 * tombstone_share.clamp(0.0, 1.0)) as u64, tombstone_life }
+    Limits {
+        bytes,
+        lent: 0,
+        tombstone_bytes: (bytes as f64 * tombstone_share.clamp(0.0, 1.0)) as u64,
+        tombstone_life,
+    }
 }
 
 fn shard_count(max_bytes: u64) -> u64 {

@@ -1,6 +1,7 @@
 //! The bounds of the store.
 
-use std::time::Duration;
+use shoal_proto::types::SHORT_COLLECTION_BYTES;
+use std::{ops::RangeInclusive, time::Duration};
 
 /// The largest share that a shard starts with. A store has as many shards as that takes, rounded up to a power of two.
 pub const STORE_SHARD_BYTES: u64 = 48 * 1024 * 1024;
@@ -14,6 +15,28 @@ pub const STORE_SHARD_BYTES_MAX: u64 = 96 * 1024 * 1024;
 pub(crate) const STORE_RESERVE_PART: u64 = 4;
 /// The store packs a collection up to this size like a string, and copies it for each read and edit.
 pub const SMALL_COLLECTION_BYTES: usize = 4096;
+/// The part of a store's limit that collections beyond one message may borrow together.
+pub(crate) const LOAN_PERCENT: u64 = 85;
+/// The part up to which a leader lets them grow.
+pub(crate) const LEADER_LOAN_PERCENT: u64 = 75;
+/// Loans change by so many bytes, because each change visits every shard.
+pub(crate) const LOAN_STEP_BYTES: u64 = 1024 * 1024;
+/// A collection up to this size travels in a few chunks, and its past versions are not kept.
+pub(crate) const WITHOUT_PAST_BYTES: usize = if cfg!(madsim) { SHORT_COLLECTION_BYTES } else { 1024 * 1024 };
+/// The past versions of a larger one take one part in so many of its size.
+pub(crate) const PAST_PART: usize = 8;
+/// The least and the most bytes for them.
+pub(crate) const PAST_BYTES: RangeInclusive<usize> = 128 * 1024..=32 * 1024 * 1024;
+/// Versions of one key that are pinned for one reason.
+pub(crate) const PINS: usize = 16;
+/// Keys with past or pinned versions.
+pub(crate) const KEYS_WITH_VERSIONS: usize = 1_024;
+/// How long such a version is kept without use. It outlasts the time until anti-entropy finds a missed edit.
+pub(crate) const VERSION_LIFE: Duration = Duration::from_secs(60);
+/// Versions of keys that the store does not hold take one part in so many beside its limit.
+pub(crate) const PINNED_PART: u64 = 8;
+/// Further ones are kept only for so long.
+pub(crate) const CROWDED_VERSION_LIFE: Duration = Duration::from_secs(5);
 /// The span of change tags that one digest covers.
 pub const TAG_BUCKET: Duration = Duration::from_secs(10);
 /// After so many settle steps without a comparison, a dropped eviction record counts as a gap.

@@ -50,7 +50,7 @@ impl Shares {
         match loan {
             None => self.even(),
             Some(loan) if loan.shard == shard => loan.bytes,
-            Some(loan) => (self.max_bytes - loan.bytes) / (self.count - 1).max(1),
+            Some(loan) => self.max_bytes.saturating_sub(loan.bytes) / (self.count - 1).max(1),
         }
     }
 }

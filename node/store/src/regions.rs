@@ -163,7 +163,13 @@ impl Store {
             Change::Entry(key, entry) => {
                 let (place, entry) =
                     (self.place(vnode, key), entry.clone().touched_at(entry.rank().exported().touched_at));
-                self.lock_shard(place.hash).import(place, &entry.as_of(now), arrival, now)?;
+                let entry = entry.as_of(now);
+                if self.prepare_put(vnode, key, &entry, now) {
+                    self.lock_shard(place.hash).import(place, &entry, arrival, now)?;
+                } else {
+                    // The older value must not stay.
+                    self.lock_shard(place.hash).invalidate(vnode, place.hash, entry.rank(), arrival, now)?;
+                }
             }
             Change::Invalidate(_, hash, version) => {
                 self.lock_shard(*hash).invalidate(vnode, *hash, version.exported(), arrival, now)?;

@@ -1,7 +1,7 @@
 //! Checks whether a store that may be full has room for a round of edits.
 
 use super::{Store, policy::Spared};
-use shoal_proto::types::{Entry, Key, Vnode};
+use shoal_proto::types::{Entry, Key, Value, Vnode};
 
 impl Store {
     /// Whether the policy spares keys, so that the store may refuse writes.
@@ -16,10 +16,12 @@ impl Store {
         !self.can_fill_up() || self.lock_shard(self.hash(key)).admits_growth(bytes, may_use_reserve)
     }
 
-    /// Whether `entry` is small enough for its shard.
+    /// Whether `entry` is small enough for its shard, or for a loan.
     #[doc(hidden)]
     pub fn can_hold(&self, key: &Key, entry: &Entry) -> bool {
-        super::weight(key, entry) <= self.lock_shard(self.hash(key)).room_when_empty()
+        let is_lent = entry.value().and_then(Value::long).and_then(|long| self.can_lend(key, long));
+        is_lent
+            .unwrap_or_else(|| super::weight(key, entry) <= self.lock_shard(self.hash(key)).room_when_empty())
     }
 
     /// Whether this owner has room for all entries of a round. Ask before storing the first: half of a move would lose an element.

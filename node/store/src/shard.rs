@@ -47,6 +47,8 @@ const SPARE: u64 = 100;
 pub(super) struct Limits {
     /// Bytes of everything.
     pub(super) bytes: u64,
+    /// Of them, the loans of long collections, which lie beside the arena.
+    pub(super) lent: u64,
     /// Of them, bytes of tombstones and eviction records.
     pub(super) tombstone_bytes: u64,
     /// How long a tombstone stands.

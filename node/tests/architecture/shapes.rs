@@ -9,9 +9,11 @@ const SIMULATED: &[&str] = &[
     "membership/src/gossip/tests/",
     "node/src/frontend/mod.rs",
     "node/src/fuzzing.rs",
+    "node/src/limits.rs",
     "node/src/listen.rs",
     "node/commands/src/lib.rs",
     "node/commands/src/table/mod.rs",
+    "node/store/src/limits.rs",
     "node/tests/",
     "proto/src/lib.rs",
     "sim/",
@@ -35,7 +37,7 @@ pub(crate) fn faults(file: &str, text: &str) -> Vec<String> {
                 for name in condition {
                     if *name == "madsim" && !starts(file, SIMULATED) {
                         fault(
-                            "only sockets, threads and gossip's runtime may tell a simulated build from a real one",
+                            "only sockets, threads, limits and gossip's runtime may tell a simulated build from a real one",
                         );
                     }
                     if *name == "shoal_mutants" && !starts(file, HOOKS) {

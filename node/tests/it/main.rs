@@ -54,6 +54,7 @@ mod levels;
 mod live_settings;
 mod load;
 mod locks;
+mod long_collections;
 mod members;
 mod memcached;
 mod memcached_binary;

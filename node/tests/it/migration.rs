@@ -429,6 +429,26 @@ async fn a_backup_carries_everything_to_a_cluster_of_another_size() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_carries_long_collections_in_chunks() {
+    let ((old, from), (new, to)) = tokio::join!(cluster(4), cluster(1));
+    let folder = tempdir().unwrap();
+    let file = folder.path().join("keys.rdb").display().to_string();
+    crate::long_collections::fill(&from, "list").await.unwrap();
+    run(&from, "EXPIRE list 3000").await;
+    // A node that is no owner sends a shorter one whole. Of so many keys, each node lacks some.
+    for key in 0..24 {
+        send::<()>(&from, &format!("ZADD sorted{key} 1 ? 2 b"), &[b'a'; 40_000]).await.unwrap();
+    }
+    shoal(&old, &format!("backup {file}"), 0).await;
+    assert_eq!(shoal(&new, &format!("restore {file}"), 0).await.json()["keys"], 25);
+    let ranges = (0..24).map(|key| format!("ZRANGE sorted{key} 0 -1 WITHSCORES"));
+    for line in ranges.chain(["LRANGE list 0 99", "LRANGE list 100 -1", "PEXPIRETIME list"].map(String::from))
+    {
+        assert!(ask::<redis::Value>(&to, &line).await == ask::<redis::Value>(&from, &line).await, "{line}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_holds_the_keys_that_the_asked_owner_lacks() {
     let mut cluster = TestCluster::prepare(3, |config| config.request_timeout = Duration::from_secs(20));
     cluster.nodes[0].config.max_memory = 2 << 20;

@@ -3,7 +3,7 @@
 use crc::{CRC_64_REDIS, Crc};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use shoal_node::rdb::{self, Format, RdbError, Reader, Record, Unsupported, Writer};
-use shoal_proto::types::{Element, Key, MAX_ELEMENTS, Output, Program, UnixMillis, Value, ValueType};
+use shoal_proto::types::{Element, Key, Output, Program, UnixMillis, Value, ValueType};
 use std::{collections::BTreeSet, io::Cursor};
 
 pub(crate) const REDIS_8: &[u8] = include_bytes!("../migration/redis-8.8.rdb");
@@ -221,8 +221,7 @@ fn claimed_lengths_are_not_trusted_and_large_values_are_passed_over() {
     for parts in damaged {
         assert!(matches!(file(parts), Err(RdbError::Damaged(_))), "{parts:?}");
     }
-    let items = vec![0; MAX_ELEMENTS + 1];
-    let large: [&[&[u8]]; _] = [&[b"\0\x01k\xc3\x01", huge, b"a"], &[b"\x01\x01k\x80\0\x10\0\x01", &items]];
+    let large: [&[&[u8]]; _] = [&[b"\0\x01k\xc3\x01", huge, b"a"], &[b"\x01\x01k\x01\xc3\x01", huge, b"a"]];
     for parts in large {
         let found = file(parts).unwrap();
         assert!(matches!(

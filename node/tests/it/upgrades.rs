@@ -91,7 +91,7 @@ async fn nodes_are_upgraded_one_after_another_and_back_again_under_load() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs the releases in SHOAL_RELEASED"]
-async fn streams_and_single_slot_databases_begin_when_the_last_member_is_upgraded() {
+async fn streams_long_collections_and_single_slot_databases_begin_when_the_last_member_is_upgraded() {
     let folder = tempfile::tempdir().unwrap();
     let (old, new) = (command_of(RELEASE_WITH_EDITS, &folder), PathBuf::from(shoal().get_program()));
     let mut processes = Processes::start_by(&old, 2, 0, ["--request-timeout", "20s"]);
@@ -113,7 +113,12 @@ async fn streams_and_single_slot_databases_begin_when_the_last_member_is_upgrade
         let derived = format!("EVAL return(redis.call('INCR','{{'..KEYS[1]..'}}more')) 1 {key}");
         databases::check(&mut client, &derived, "1").await;
     }
+    // Either node may lead the list, and each has its own words.
+    let refusal = crate::long_collections::fill(&client, "list").await.unwrap_err().to_string();
+    assert!(refusal.contains("a collection holds at most"), "{refusal}");
     restart(&mut processes, 1, &new).await;
+    let grows = async || crate::long_collections::fill(&client, "list").await.is_ok();
+    crate::cluster::eventually("a list grows beyond the old limit", grows).await;
     databases::check(&mut client, "XADD s 1 f v; CL ALL XLEN s", "1-0; 1").await;
     assert_eq!(run(&set, b"").await.code, Some(0));
 }

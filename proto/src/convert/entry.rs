@@ -20,7 +20,7 @@ pub(super) fn value(bytes: Bytes, is_collection: bool) -> Result<Value, DecodeEr
     if !is_collection {
         return Ok(Value::new(bytes)?);
     }
-    Collection::decode(&bytes)
+    Collection::decode_sent(&bytes)
         .and_then(|it| it.try_into().ok())
         .ok_or(DecodeError::Missing("a valid collection"))
 }

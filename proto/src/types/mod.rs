@@ -27,7 +27,7 @@ mod value;
 mod version;
 
 pub use cluster_config::{ClusterConfig, Quota};
-pub use collection::{Collection, Element, MAX_ELEMENTS, Sequence, Splice};
+pub use collection::{Collection, Element, Gap, MAX_ELEMENTS, Sequence, Splice};
 pub use consensus::{Accept, EditBallot, KeyCopy, Patch, Prepare, Promise, Receipt};
 pub use consistency::{Consistency, UnknownConsistency};
 pub use database::{DATABASES, Database, Databases, Keyspace, KeyspaceSize};
@@ -61,7 +61,10 @@ pub use single_slot::SingleSlots;
 pub use snapshot::{SnapshotHead, SnapshotPage};
 pub use stamp::{Fence, Generations};
 pub use time::UnixMillis;
-pub use value::{CollectionTooLarge, MAX_VALUE_BYTES, Value, ValueTooLong, ValueType};
+pub use value::{
+    CollectionTooLarge, MAX_COLLECTION_BYTES, MAX_VALUE_BYTES, SHORT_COLLECTION_BYTES, Value, ValueTooLong,
+    ValueType,
+};
 pub use version::{CopyState, Entry, InvalidEntry, Tag, Version, WriterId};
 
 /// The first name of [`Fence`].

@@ -1,12 +1,17 @@
-use super::{Collection, MAX_ELEMENTS};
+use super::{Collection, MAX_ELEMENTS, collection::HEADER_BYTES};
 use bytes::Bytes;
 use std::{cmp::Ordering, fmt, sync::Arc};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The longest value, in bytes.
+/// The longest string, in bytes, and the largest collection that one message holds.
 pub const MAX_VALUE_BYTES: usize = 8 * 1024 * 1024;
+/// The largest collection, in bytes.
+pub const MAX_COLLECTION_BYTES: usize = 512 * 1024 * 1024;
+/// A larger collection is *long*: nodes send each other a reference to it, and its elements in chunks.
+#[doc(hidden)]
+pub const SHORT_COLLECTION_BYTES: usize = 64 * 1024;
 
-/// A cached value: a string of any bytes, or a collection. Either takes at most [`MAX_VALUE_BYTES`].
+/// A cached value: a string of at most [`MAX_VALUE_BYTES`], or a collection of at most [`MAX_COLLECTION_BYTES`].
 #[derive(Clone)]
 pub struct Value(Content);
 
@@ -60,9 +65,9 @@ impl ValueType {
     }
 }
 
-/// The collection exceeds [`MAX_VALUE_BYTES`] or [`MAX_ELEMENTS`].
+/// The collection exceeds [`MAX_COLLECTION_BYTES`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a collection holds at most {MAX_ELEMENTS} elements of {MAX_VALUE_BYTES} bytes together")]
+#[error("a collection holds at most {MAX_COLLECTION_BYTES} bytes")]
 pub struct CollectionTooLarge;
 
 /// The value is longer than [`MAX_VALUE_BYTES`].
@@ -108,7 +113,42 @@ impl Value {
     #[must_use]
     #[inline]
     pub fn size(&self) -> usize {
-        self.collection().map_or(self.as_bytes().len(), Collection::size)
+        match &self.0 {
+            Content::String(bytes) => bytes.len(),
+            Content::Collection(reference) if reference.is_reference() => HEADER_BYTES,
+            Content::Collection(collection) => collection.size(),
+        }
+    }
+
+    /// The collection, if it is long and has its elements.
+    #[doc(hidden)]
+    #[must_use]
+    #[inline]
+    pub fn long(&self) -> Option<&Collection> {
+        self.collection().filter(|_| self.size() > SHORT_COLLECTION_BYTES)
+    }
+
+    /// Whether it stands for a long collection, and lacks the elements.
+    #[doc(hidden)]
+    #[must_use]
+    #[inline]
+    pub fn is_reference(&self) -> bool {
+        self.collection().is_some_and(Collection::is_reference)
+    }
+
+    /// A reference if it is a long collection, and else a clone.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn shortened(&self) -> Self {
+        self.long().map_or_else(|| self.clone(), |long| Self(Content::Collection(long.reference().into())))
+    }
+
+    /// Whether it is, or stands for, a collection that exceeds one message. Older releases have none.
+    #[doc(hidden)]
+    #[must_use]
+    #[inline]
+    pub fn is_oversized(&self) -> bool {
+        self.collection().is_some_and(|it| it.size() > MAX_VALUE_BYTES || it.elements().len() > MAX_ELEMENTS)
     }
 
     /// A part of a string, sharing its buffer. Panics past its end.
@@ -172,7 +212,7 @@ impl TryFrom<Collection> for Value {
     type Error = CollectionTooLarge;
 
     fn try_from(collection: Collection) -> Result<Self, CollectionTooLarge> {
-        let fits = collection.size() <= MAX_VALUE_BYTES && collection.elements().len() <= MAX_ELEMENTS;
+        let fits = collection.size() <= MAX_COLLECTION_BYTES;
         fits.then(|| Self(Content::Collection(Arc::new(collection)))).ok_or(CollectionTooLarge)
     }
 }
@@ -185,6 +225,15 @@ impl Default for Value {
 
 impl Ord for Value {
     fn cmp(&self, other: &Self) -> Ordering {
+        match self.collection().zip(other.collection()) {
+            Some((a, b)) if a.is_reference() != b.is_reference() => {
+                return b.is_reference().cmp(&a.is_reference());
+            }
+            Some((a, b)) if self.long().is_some() && a.is_clone_of(b) && a.key_expiry == b.key_expiry => {
+                return Ordering::Equal;
+            }
+            _ => {}
+        }
         let encoded = |value: &Self| value.collection().map(Collection::encode);
         self.as_bytes().cmp(other.as_bytes()).then_with(|| encoded(self).cmp(&encoded(other)))
     }

@@ -92,6 +92,13 @@ impl Tag {
         self.0.checked_add(1).map(Self)
     }
 
+    /// This ballot as other regions hold it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn exported(self) -> Self {
+        Self(self.0 | u64::from(WriterId::CLIENT))
+    }
+
     /// The writer in the tag's low bits.
     #[must_use]
     pub fn writer(self) -> WriterId {
@@ -166,8 +173,7 @@ impl Version {
     /// This version as other regions hold it. The ballot of an edit gets the bit of clients, who never make ballots.
     #[must_use]
     pub fn exported(self) -> Self {
-        let marked = self.ballot().map(|ballot| Tag(ballot.0 | u64::from(WriterId::CLIENT)));
-        Self { touched_at: marked.or(self.touched_at), ..self }
+        Self { touched_at: self.ballot().map(Tag::exported).or(self.touched_at), ..self }
     }
 
     /// Names the value among all that its key ever has: the tag of a plain write, or the ballot of an edit.
@@ -327,7 +333,7 @@ impl Entry {
     #[must_use]
     #[inline]
     pub fn key_expiry(&self) -> Option<UnixMillis> {
-        let expiring = self.value().and_then(Value::collection).filter(|it| it.last_expiry().is_some());
+        let expiring = self.value().and_then(Value::collection).filter(|it| it.all_expire());
         expiring.map_or(self.rank.expires_at, |hash| hash.key_expiry)
     }
 
@@ -348,6 +354,12 @@ impl Entry {
     #[must_use]
     pub fn into_value(self) -> Option<Value> {
         self.value
+    }
+
+    /// The value, to swap a long collection for its reference or back. That keeps the version.
+    #[doc(hidden)]
+    pub fn value_mut(&mut self) -> Option<&mut Value> {
+        self.value.as_mut()
     }
 
     /// This entry as of `now`: itself, or its tombstone once the expiry has passed.

@@ -51,14 +51,22 @@ pub enum Command {
 impl Collection {
     /// With this width, edits travel as patches from three members on, and the value lies outside the arena from five on.
     pub const WIDE: usize = 900;
+    /// With this one, it is long from six members on: it travels as a reference, and each member is a chunk.
+    pub const VERY_WIDE: usize = 12_000;
+
+    /// Whether the wide collections of a drawn run are very wide.
+    pub(crate) fn are_long(options: &Options) -> bool {
+        !options.evicts() && options.stream("long collections").random_ratio(1, 4)
+    }
 
     /// The collections of a drawn run: a third of its keys.
     #[must_use]
     pub fn draw_all(options: &Options) -> BTreeMap<KeyId, Self> {
         let mut rng = options.stream("collections");
+        let wide = if Self::are_long(options) { Self::VERY_WIDE } else { Self::WIDE };
         let draw = |key| {
             let kind = [Kind::Hash, Kind::Set, Kind::SortedSet, Kind::List][rng.random_range(0..4)];
-            let width = [0, Self::WIDE / 3, Self::WIDE, Self::WIDE][rng.random_range(0..4)];
+            let width = [0, Self::WIDE / 3, wide, wide][rng.random_range(0..4)];
             rng.random_ratio(1, 3).then_some((KeyId(key), Self { kind, width }))
         };
         (0..options.keys).filter_map(draw).collect()

@@ -32,7 +32,7 @@ impl Mutant {
 }
 
 /// All of them, by the rule that each breaks.
-pub const MUTANTS: [Mutant; 99] = [
+pub const MUTANTS: [Mutant; 102] = [
     // A quorum is more than half of the owners, asked under the same generations.
     mutant("write_to_one"),
     mutant("read_from_one"),
@@ -118,6 +118,10 @@ pub const MUTANTS: [Mutant; 99] = [
     mutant("inherit_no_promises"),
     // A patch applies only to the version that it was made from.
     mutant("patch_any_base"),
+    // A transfer brings all that its base lacks of the very version that a message refers to.
+    mutant("transfer_from_wrong_base"),
+    mutant("transfer_one_chunk"),
+    mutant("transfer_newest_version"),
     // A witness accepts a guess before its leader, and only if it has nothing else to tell. A guess may stand at its witness alone.
     mutant("witness_any_version"),
     mutant("witness_any_operation"),

@@ -39,6 +39,7 @@ const COUNT: Request = Add(1, None);
 const CREATE: Request = Swap { old: None, new: Some(200), ttl: None };
 const WRITE: Request = Write(Some(100), None);
 const DELETE: Request = Write(None, None);
+const LONG: Collection = Collection { kind: Kind::Hash, width: Collection::VERY_WIDE };
 
 /// A step of such a script. It names owners by their place in the key's preference list.
 #[derive(Debug, Clone, Copy)]
@@ -175,6 +176,32 @@ pub(super) const SCRIPTS: &[(Script, Moves)] = &[
         let filled = (0..8).flat_map(add).collect();
         vec![filled, losing(&[B], ACCEPTS, add(0)), add(7), without_a(Typed(hash, Command::GetAll))]
     }),
+    // The same with a long hash, of which B has to fetch two chunks.
+    (
+        script::<400>("transfer-after-a-missed-edit", &["transfer_from_wrong_base", "transfer_one_chunk"]),
+        || {
+            let add = |member| call(A, Typed(LONG, Command::Add(member)));
+            let filled = (0..8).flat_map(add).collect();
+            vec![
+                filled,
+                losing(&[B], ACCEPTS, add(0)),
+                add(7),
+                add(7),
+                without_a(Typed(LONG, Command::GetAll)),
+            ]
+        },
+    ),
+    // A has a hint of one edit for C, and then holds the next one alone.
+    (
+        Script { cluster: with_hints, ..script::<400>("hint-of-a-long-hash", &["transfer_newest_version"]) },
+        || {
+            let add = |member| call(A, Typed(LONG, Command::Add(member)));
+            let alone = losing(&[B], FORWARDS, losing(&[B], ACCEPTS, add(7)));
+            let hinted = losing(&[C], ALL, [add(0), alone].concat());
+            let reads = [C, B].map(|via| call(via, Typed(LONG, Command::GetAll))).concat();
+            vec![(0..8).flat_map(add).collect(), hinted, ms(2_500), losing(&[A], ALL, reads)]
+        },
+    ),
     // A witness accepts a guess before its leader, and only if it has nothing else to tell.
     (script::<400>("guess-on-a-missed-edit", &["witness_any_version", "accept_own_guess_first"]), || {
         vec![without_a(COUNT), call(A, COUNT)]

@@ -1,8 +1,13 @@
 //! Commands on collections against naive ones. `node/tests/clients/differential.py` compares them with a real server.
 
-use crate::tests::{check, keyspace, program, shown};
+use crate::{
+    Cell, Item, Workspace, parts,
+    program::call,
+    testing::Keyspace,
+    tests::{check, keyspace, program, shown},
+};
 use proptest::{collection::vec, prelude::*, sample::select, test_runner::RngSeed};
-use shoal_proto::types::{MAX_VALUE_BYTES, Output};
+use shoal_proto::types::{Collection, Element, MAX_COLLECTION_BYTES, MAX_VALUE_BYTES, Output, Program, Tag};
 use std::collections::{BTreeMap, VecDeque};
 
 fn quoted(items: impl IntoIterator<Item = impl ToString>) -> String {
@@ -257,9 +262,61 @@ fn an_expired_field_is_gone_for_reads_and_edits() {
 }
 
 #[test]
-fn a_collection_stays_within_the_size_of_a_value() {
-    let (mut keys, push) = (keyspace(), program(&format!("RPUSH a {}", "x".repeat(MAX_VALUE_BYTES / 2))));
-    assert_eq!(keys.run(&push), Output::Integer(1));
-    assert!(shown(&keys.run(&push)).starts_with("ERR a collection holds at most"));
-    assert_eq!(keys.run(&program("LLEN a")), Output::Integer(1));
+fn a_collection_stays_within_its_limit() {
+    let (mut keys, push) = (keyspace(), program(&format!("RPUSH a {}", "x".repeat(MAX_VALUE_BYTES))));
+    let most = MAX_COLLECTION_BYTES / MAX_VALUE_BYTES - 1;
+    (1..=most).for_each(|len| assert_eq!(keys.run(&push), Output::Integer(len as i64)));
+    assert!(shown(&keys.run(&push)).starts_with("ERR a collection holds at most 536870912 bytes"));
+    assert_eq!(keys.run(&program("LLEN a")), Output::Integer(most as i64));
+}
+
+#[test]
+fn beside_an_older_member_an_oversized_collection_only_shrinks() {
+    let (mut keys, push) = (keyspace(), format!("RPUSH a {}", "x".repeat(MAX_VALUE_BYTES / 2)));
+    let beside_older = |keys: &Keyspace, line: &str| {
+        let (program, item) = (program(line), keys.items.values().next().map(|(item, _)| item.clone()));
+        let cell = |_: &_| Cell { item: item.clone(), ..Cell::default() };
+        let mut workspace = Workspace::new(&program.keys, keys.now, Tag::FIRST, cell);
+        workspace.lacks_long_collections = true;
+        shown(&call(&mut workspace, &program.arguments).unwrap_or_else(Output::from))
+    };
+    keys.run(&program(&push));
+    assert!(beside_older(&keys, &push).ends_with("until every member is upgraded"));
+    [&push, "RPUSH a b"].into_iter().for_each(|line| drop(keys.run(&program(line))));
+    assert_eq!(beside_older(&keys, "RPOP a"), "'b'");
+}
+
+#[test]
+fn an_import_in_parts_gives_the_same_collection_even_if_it_repeats_them() {
+    let reads =
+        "XGROUP CREATE a g 0; XREADGROUP GROUP g b COUNT 9 STREAMS a >; XREADGROUP GROUP g c STREAMS a >";
+    for (add, then) in [
+        ("RPUSH a ?", "LPOP a"),
+        ("SADD a ?", "SREM a 7"),
+        ("ZADD a ? ?", "ZREM a 7"),
+        ("HSET a ? ?", "HEXPIRE a 9 FIELDS 1 7"),
+        ("XADD a * f ?", reads),
+    ] {
+        let mut keys = keyspace();
+        for line in
+            (0..150).map(|n| add.replace('?', &n.to_string())).chain(then.split("; ").map(String::from))
+        {
+            assert!(!shown(&keys.run(&program(&line))).starts_with("ERR"), "{line}");
+        }
+        let (key, (Item { value, .. }, _)) = keys.items.first_key_value().unwrap();
+        let (mut imported, mut length) = (keyspace(), 0);
+        for part in parts::parts(value.collection().unwrap()) {
+            let name = if length == 0 { "SHOAL.RESTORE" } else { parts::NAME };
+            let write = Program::on(key.clone(), name, [length.to_string().into(), part.encode().into()]);
+            assert_eq!([imported.run(&write), imported.run(&write)], [Output::ok(), Output::ok()]);
+            length += part.elements().len();
+        }
+        assert_eq!(imported.items[key].0.value, *value);
+        let stray = Collection::of(value.value_type(), vec![Element::scored(b"x", f64::NAN)]).encode();
+        for length in [length, length + 1] {
+            let write =
+                Program::on(key.clone(), parts::NAME, [length.to_string().into(), stray.clone().into()]);
+            assert!(shown(&imported.run(&write)).starts_with("ERR"));
+        }
+    }
 }

@@ -24,7 +24,7 @@ pub(super) fn value(input: &mut Input<'_>, kind: u8) -> Result<Decoded> {
         return stream::decode(input, place + 1);
     }
     let Some((value_type, packing)) = layout(kind) else { return skip::value(input, kind).map(Err) };
-    let mut decoder = Decoder { kind, value_type, earliest: 0, elements: Elements::default() };
+    let mut decoder = Decoder { kind, value_type, earliest: 0, elements: Elements::within(input.bounds) };
     if matches!(kind, kind::EXPIRING_HASH | kind::EXPIRING_HASH_LISTPACK) {
         decoder.earliest = input.millis()?;
     }

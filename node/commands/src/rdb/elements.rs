@@ -1,12 +1,15 @@
 //! Builds a collection of elements that nobody has checked.
 
-use super::{Decoded, RdbError, Unsupported, input::Result};
+use super::{
+    Decoded, RdbError, Unsupported,
+    input::{Bounds, Result},
+};
 use crate::stream::Stream;
-use shoal_proto::types::{Collection, Element, MAX_ELEMENTS, MAX_VALUE_BYTES, UnixMillis, Value, ValueType};
+use shoal_proto::types::{Collection, Element, UnixMillis, Value, ValueType};
 
-/// Elements as they are read. It stops growing beyond the limits of a value.
-#[derive(Default)]
+/// Elements as they are read. It stops growing beyond its bounds.
 pub(super) struct Elements {
+    bounds: Bounds,
     /// Names and values, one behind another.
     bytes: Vec<u8>,
     /// Where each name begins, where its value begins and ends, and its score.
@@ -14,8 +17,12 @@ pub(super) struct Elements {
 }
 
 impl Elements {
+    pub(super) fn within(bounds: Bounds) -> Self {
+        Self { bounds, bytes: Vec::new(), places: Vec::new() }
+    }
+
     pub(super) fn is_too_large(&self) -> bool {
-        self.bytes.len() > MAX_VALUE_BYTES || self.places.len() > MAX_ELEMENTS
+        self.bytes.len() > self.bounds.bytes || self.places.len() > self.bounds.elements
     }
 
     pub(super) fn push(&mut self, name: &[u8], value: &[u8], score: Option<f64>) {
@@ -36,14 +43,19 @@ impl Elements {
     }
 }
 
-/// A collection of `elements`, if they keep the rules of its type.
-pub(crate) fn validated(value_type: ValueType, elements: Vec<Element<'_>>) -> Result<Decoded> {
+/// Whether `elements` keep the rules of a type other than the stream.
+pub(crate) fn fit_type(value_type: ValueType, elements: &[Element<'_>]) -> bool {
     let fits_type = |element: &Element<'_>| match (value_type, element.score) {
         (ValueType::Hash, at) => at.is_none_or(|at| (1.0..=UnixMillis::MAX.0 as f64).contains(&at)),
         (ValueType::SortedSet, score) => element.value.is_empty() && score.is_some_and(|it| !it.is_nan()),
         (_, score) => element.value.is_empty() && score.is_none(),
     };
-    if !elements.iter().all(fits_type) || (value_type != ValueType::List && repeats_a_name(&elements)) {
+    elements.iter().all(fits_type) && (value_type == ValueType::List || !repeats_a_name(elements))
+}
+
+/// A collection of `elements`, if they keep the rules of its type.
+pub(crate) fn validated(value_type: ValueType, elements: Vec<Element<'_>>) -> Result<Decoded> {
+    if !fit_type(value_type, &elements) {
         return Err(RdbError::Damaged("element"));
     }
     if elements.is_empty() {

@@ -65,7 +65,7 @@ impl<'a> Reader<'a> {
     pub fn record(&mut self) -> Result<Option<Record>> {
         let mut expires_at = None;
         loop {
-            let input = &mut Input::new(self.source, self.version);
+            let input = &mut Input::of_file(self.source, self.version);
             match input.byte()? {
                 kind::END => return Ok(None),
                 kind::AUXILIARY => return Ok(Some(Record::Auxiliary(input.string()?, input.string()?))),

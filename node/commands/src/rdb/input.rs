@@ -2,6 +2,7 @@
 
 use super::{Format, RdbError, packed};
 use crate::limits;
+use shoal_proto::types::{MAX_COLLECTION_BYTES, MAX_ELEMENTS, MAX_VALUE_BYTES};
 use std::io::{self, Read};
 
 pub(super) type Result<T = ()> = std::result::Result<T, RdbError>;
@@ -12,11 +13,32 @@ pub(super) struct Input<'a> {
     pub(super) is_valkey: bool,
     /// Bytes of strings that the record may still take; `None` once it has more.
     room: Option<u64>,
+    pub(super) bounds: Bounds,
+}
+
+/// How large a collection may be.
+#[derive(Clone, Copy)]
+pub(super) struct Bounds {
+    pub(super) bytes: usize,
+    pub(super) elements: usize,
 }
 
 impl<'a> Input<'a> {
+    /// A payload. Any client may send one, and a few bytes may stand for many.
     pub(super) fn new(source: &'a mut dyn Read, version: u16) -> Self {
-        Self { source, is_valkey: version >= Format::Valkey9.version(), room: Some(limits::RDB_RECORD_BYTES) }
+        let bounds = Bounds { bytes: MAX_VALUE_BYTES, elements: MAX_ELEMENTS };
+        Self {
+            source,
+            is_valkey: version >= Format::Valkey9.version(),
+            room: Some(limits::RDB_RECORD_BYTES),
+            bounds,
+        }
+    }
+
+    /// A record of a file, which may hold a long collection.
+    pub(super) fn of_file(source: &'a mut dyn Read, version: u16) -> Self {
+        let bounds = Bounds { bytes: MAX_COLLECTION_BYTES, elements: limits::RDB_FILE_ELEMENTS };
+        Self { room: Some(limits::RDB_FILE_RECORD_BYTES), bounds, ..Self::new(source, version) }
     }
 
     /// Whether strings are skipped, and read as empty, because the record is too large.
@@ -107,6 +129,7 @@ impl<'a> Input<'a> {
     }
 
     fn charge(&mut self, len: u64) {
-        self.room = self.room.and_then(|room| room.checked_sub(len));
+        self.room =
+            self.room.filter(|_| len <= limits::RDB_RECORD_BYTES).and_then(|room| room.checked_sub(len));
     }
 }

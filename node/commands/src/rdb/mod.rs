@@ -14,7 +14,7 @@ mod skip;
 mod stream;
 
 pub use check::{check, verify};
-pub(crate) use elements::{validated, validated_stream};
+pub(crate) use elements::{fit_type, validated, validated_stream};
 pub use encode::{Format, has_expiring_fields};
 pub use file::{Reader, Record, Writer};
 
@@ -78,7 +78,7 @@ pub enum Unsupported {
     #[error("values of modules")]
     Module,
     /// It exceeds the limits of a value.
-    #[error("values beyond 8 MiB or 1,048,576 elements")]
+    #[error("values beyond 8 MiB or 1,048,576 elements, except collections of up to 512 MiB from files")]
     TooLarge,
     /// Old releases of Redis could leave these behind.
     #[error("empty collections")]

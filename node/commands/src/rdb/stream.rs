@@ -12,7 +12,6 @@ use super::{
     packed::{Entries, Listpack, Packing},
 };
 use crate::stream::{Consumer, Delivery, Entry, Group, Head, Id, Stream};
-use shoal_proto::types::MAX_VALUE_BYTES;
 use std::collections::BTreeMap;
 
 /// The first revision with counts of added and read entries, with active times, with idempotent producers, and with pending
@@ -40,7 +39,11 @@ pub(super) fn decode(input: &mut Input<'_>, revision: usize) -> Result<Decoded> 
     let mut decoder = Decoder { stream: Stream::default(), revision };
     input.each(|input| {
         let (base, packed) = (input.string()?, input.string()?);
-        if decoder.is_skipping(input) { Ok(()) } else { decoder.entries(&base, &packed).ok_or(DAMAGED) }
+        if decoder.is_skipping(input) {
+            Ok(())
+        } else {
+            decoder.entries(&base, &packed, input.bounds.bytes).ok_or(DAMAGED)
+        }
     })?;
     let (len, last) = (input.number()?, read_id(input)?);
     let mut head = Head { last, max_deleted: Id::ZERO, added: len };
@@ -67,10 +70,10 @@ pub(super) fn decode(input: &mut Input<'_>, revision: usize) -> Result<Decoded> 
 
 impl Decoder {
     fn is_skipping(&self, input: &Input<'_>) -> bool {
-        input.is_skipping() || self.stream.0.size() > MAX_VALUE_BYTES
+        input.is_skipping() || self.stream.0.size() > input.bounds.bytes
     }
 
-    fn entries(&mut self, base: &[u8], packed: &[u8]) -> Option<()> {
+    fn entries(&mut self, base: &[u8], packed: &[u8], most_bytes: usize) -> Option<()> {
         let (base, mut pack) =
             (Id::from_bytes(base.try_into().ok()?), Entries::new(Packing::Listpack, packed)?);
         let integer = |pack: &mut Entries<'_>| parse::<i64>(&pack.entry()?);
@@ -79,7 +82,7 @@ impl Decoder {
         integer(&mut pack)?;
         let (mut entries, mut bytes) = (Vec::new(), 0);
         // Shared fields could make a short listpack stand for gigabytes.
-        while !pack.is_empty() && bytes <= MAX_VALUE_BYTES {
+        while !pack.is_empty() && bytes <= most_bytes {
             let (flags, millis, sequence) = (integer(&mut pack)?, integer(&mut pack)?, integer(&mut pack)?);
             let id = Id::new(
                 base.millis().wrapping_add_signed(millis),
@@ -112,7 +115,7 @@ impl Decoder {
             let (id, at, count) =
                 (Id::from_bytes(input.array()?), input.millis()?.max(0).cast_unsigned(), input.number()?);
             // So many could not be stored anyway.
-            if unowned.len() < MAX_VALUE_BYTES / size_of::<Id>() {
+            if unowned.len() < input.bounds.bytes / size_of::<Id>() {
                 unowned.insert(id, Delivery { id, consumer: b"", at, count });
             }
             Ok(())

@@ -3,7 +3,7 @@
 use super::{Delivery, Id, Result, Stream, groups::NEW_CONSUMER, no_key_or_group, or_all};
 use crate::{ProgramError, Workspace, is, limits, number::integer, table::prelude::*};
 use bytes::Bytes;
-use shoal_proto::types::{MAX_VALUE_BYTES, NamedKey, Output, Program};
+use shoal_proto::types::{MAX_COLLECTION_BYTES, NamedKey, Output, Program};
 use std::{ops::Range, time::Duration};
 
 const LAST_ID: &str = "SHOAL.XLASTID";
@@ -241,7 +241,7 @@ impl<'a> Read<'a> {
 
 /// Whether a read should deliver one more entry. A consumer that asks for a whole backlog gets a part, not an error.
 fn has_room(workspace: &Workspace<'_>, stream: &Stream) -> bool {
-    stream.0.size() < limits::STREAM_BYTES.midpoint(MAX_VALUE_BYTES)
+    stream.0.size() < limits::STREAM_BYTES.midpoint(MAX_COLLECTION_BYTES)
         && workspace.work < limits::STREAM_READ_WORK_BYTES
 }
 

@@ -263,6 +263,34 @@ impl Stream {
             && records.iter().all(|record| record.score.is_none() && self.check(record) == Some(true))
     }
 
+    /// This valid stream with further records that nobody has checked, if it stays valid.
+    pub(crate) fn with_records(mut self, records: &[Element<'_>]) -> Option<Self> {
+        for record in records {
+            self.get(record.name).is_none().then(|| self.put(record.name, record.value))?;
+        }
+        let is_valid = self.below(&[PENDING]).len() == self.below(&[OWNED]).len()
+            && self.last_entry().is_none_or(|last| last.id <= self.head().last)
+            && records.iter().all(|record| self.check(*record) == Some(true));
+        is_valid.then_some(self)
+    }
+
+    /// The records of a stream, each pending one with the record that lists it by consumer.
+    pub(crate) fn records_in_pairs(
+        stream: &Collection,
+    ) -> impl Iterator<Item = (Element<'_>, Option<Element<'_>>)> {
+        let records = stream.elements();
+        let owned = |pending: Element<'_>| {
+            let mut rest = Unread(pending.name.strip_prefix(&[PENDING])?);
+            let (group, id) = (rest.counted()?, rest.id()?);
+            let owned = name(OWNED, [group, read_delivery(id, pending.value)?.consumer]).id(id).0;
+            records.get(records.partition_point(|it| it.name < &owned[..]))
+        };
+        records
+            .iter()
+            .take_while(|it| it.name.first() != Some(&OWNED))
+            .map(move |record| (record, owned(record)))
+    }
+
     fn check(&self, record: Element<'_>) -> Option<bool> {
         let (kind, rest) = record.name.split_first()?;
         let (mut rest, mut value) = (Unread(rest), Unread(record.value));

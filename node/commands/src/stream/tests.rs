@@ -82,8 +82,7 @@ fn an_idle_entry_passes_to_another_consumer() {
 #[test]
 fn a_full_stream_refuses_entries_and_can_be_drained() {
     let (mut keys, add) = (keyspace(), format!("XADD a * f {}", "x".repeat(2_000)));
-    let added =
-        (0..).take_while(|_| !run(&mut keys, &add).starts_with("ERR a stream holds at most 7 MiB")).count();
+    let added = (0..).take_while(|_| !run(&mut keys, &add).starts_with("ERR a stream holds at most")).count();
     assert!((STREAM_BYTES / 2_100..STREAM_BYTES / 2_000).contains(&added), "{added}");
     run(&mut keys, "XGROUP CREATE a g 0");
     while keys.run(&program("XREADGROUP GROUP g c STREAMS a >")) != Output::NilArray {}

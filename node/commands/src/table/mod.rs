@@ -33,6 +33,7 @@ const FAMILIES: &[&[Command]] = &[
     crate::compare::COMMANDS,
     crate::counter::COMMANDS,
     crate::dump::COMMANDS,
+    crate::parts::COMMANDS,
     crate::hyperloglog::COMMANDS,
     crate::increment::COMMANDS,
     crate::key::COMMANDS,

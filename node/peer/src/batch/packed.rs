@@ -7,10 +7,11 @@ use super::{
     answer::{read_version, write_version},
     expiry_bytes, tag_bytes,
 };
+use crate::transfer::{Chunk, Wanted};
 use bytes::Bytes;
 use shoal_proto::types::{
-    Accept, Collection, EditBallot, Entry, Key, KeyCopy, NamedKey, OperationNumber, Output, Patch, Prepare,
-    Program, Promise, Receipt, Splice, Tag, UnixMillis, Value, Version, Vnode,
+    Accept, Collection, EditBallot, Entry, Gap, Key, KeyCopy, NamedKey, OperationNumber, Output, Patch,
+    Prepare, Program, Promise, Receipt, Splice, Tag, UnixMillis, Value, Version, Vnode,
 };
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -152,6 +153,9 @@ structs! {
     Guess { prepare, accept, previous, cleared }
     Patch { key, base, tag, key_expiry, splices }
     Splice { by_score, place, removed, inserted }
+    Gap { by_score, place, removed, added }
+    Wanted { key, ballot, bases, gaps, max_bytes }
+    Chunk { base, bytes, splices, gaps }
     Receipt { operation, fingerprint, keys, output }
 }
 
@@ -218,7 +222,7 @@ impl Packed for Value {
 
     fn unpack(source: &mut Source<'_>) -> Option<Self> {
         match source.next::<(bool, Bytes)>()? {
-            (true, bytes) => Collection::decode(&bytes)?.try_into().ok(),
+            (true, bytes) => Collection::decode_sent(&bytes)?.try_into().ok(),
             (false, bytes) => Self::new(bytes).ok(),
         }
     }

@@ -8,8 +8,8 @@
 //!
 //! Large messages would delay small ones on a shared stream, so they have their own.
 //!
-//! **Rejected:** a call per operation, which costs a task and a message each time. Chunks of large values, which need buffers to
-//! assemble them, bounds on these, and rules for chunks that never arrive.
+//! **Rejected:** a call per operation, which costs a task and a message each time. Chunks of large messages: only collections
+//! outgrow one, and a node [fetches](crate::transfer) just the parts that it lacks.
 //!
 //! **Cost:** answers return on the stream of their request, so the answer to a read of a large value delays those behind it.
 //! Requests on a key follow its large write on that stream, behind whatever else it carries. Both ends hold each value in

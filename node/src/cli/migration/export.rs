@@ -14,7 +14,7 @@ use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use shoal_membership::ring;
 use shoal_node::rdb::{self, Format, Writer};
-use shoal_proto::types::{Collection, DATABASES, UnixMillis, Value};
+use shoal_proto::types::{Collection, DATABASES, Splice, UnixMillis, Value};
 use std::{
     collections::BTreeSet,
     fs::File,
@@ -152,29 +152,87 @@ impl Exporter<'_> {
             }
             let reads: Vec<_> = keys.iter().map(|key| Request::idempotent(&[b"SHOAL.DUMP", key])).collect();
             let now = cluster.now().await?;
-            let mut add =
-                |place: usize, reply| self.add(&Name { database, key: keys[place].clone() }, &reply, now);
+            let mut long = Vec::new();
+            let mut add = |place: usize, reply: Reply| {
+                let name = Name { database, key: keys[place].clone() };
+                match dumped(&reply)? {
+                    Some((value, _)) if value.is_reference() => long.push(name),
+                    Some((value, expiry)) => self.add(&name, &value, expiry, now)?,
+                    None => {}
+                }
+                Ok(())
+            };
             cluster.run(database, &reads.iter().collect::<Vec<_>>(), &mut add).await?;
+            for name in long {
+                if let Some((value, expiry)) = read_in_chunks(cluster, &name).await? {
+                    self.add(&name, &value, expiry, now)?;
+                }
+            }
         }
         Ok(())
     }
 
-    fn add(&mut self, name: &Name, reply: &Reply, now: UnixMillis) -> Result<()> {
-        if *reply == Reply::Nil {
-            return Ok(());
-        }
-        let (value_type, bytes, expiry) =
-            (reply.at(0)?.text()?, reply.at(1)?.text()?, reply.at(2)?.number()?);
-        let value = match &value_type[..] {
-            b"string" => Value::new(bytes)?,
-            _ => Collection::decode(&bytes).context("the node sends an unknown type of value")?.try_into()?,
-        };
-        self.writer.key(name.database, &name.key, &value, (expiry > 0).then(|| rdb::instant(expiry)), now)?;
+    fn add(&mut self, name: &Name, value: &Value, expiry: Option<UnixMillis>, now: UnixMillis) -> Result<()> {
+        self.writer.key(name.database, &name.key, value, expiry, now)?;
         let mut report = self.progress.report();
         report.keys += 1;
-        if self.format == Format::Portable && rdb::has_expiring_fields(&value, now) {
+        if self.format == Format::Portable && rdb::has_expiring_fields(value, now) {
             report.skip("expiries of fields (see --format)", Some(name));
         }
         Ok(())
     }
+}
+
+/// A value with its expiry.
+type Dumped = Option<(Value, Option<UnixMillis>)>;
+
+/// What an answer to `SHOAL.DUMP key` holds.
+fn dumped(reply: &Reply) -> Result<Dumped> {
+    if *reply == Reply::Nil {
+        return Ok(None);
+    }
+    let (value_type, bytes, expiry) = (reply.at(0)?.text()?, reply.at(1)?.text()?, reply.at(2)?.number()?);
+    let value = match &value_type[..] {
+        b"string" => Value::new(bytes)?,
+        _ => {
+            Collection::decode_sent(&bytes).context("the node sends an unknown type of value")?.try_into()?
+        }
+    };
+    Ok(Some((value, (expiry > 0).then(|| rdb::instant(expiry)))))
+}
+
+/// Reads one version of a long collection. It begins again with a newer one if the owners have lost that.
+async fn read_in_chunks(cluster: &mut Cluster, Name { database, key }: &Name) -> Result<Dumped> {
+    const ATTEMPTS: usize = 5;
+    'attempts: for _ in 0..ATTEMPTS {
+        let reply = cluster.ask(*database, &[b"SHOAL.DUMP", key]).await?;
+        let (reference, expiry) = match dumped(&reply)? {
+            Some((value, expiry)) if value.is_reference() => (value, expiry),
+            whole => return Ok(whole),
+        };
+        let (reference, revision) =
+            (reference.collection().context("a reference is a collection")?, reply.at(3)?.number()?);
+        let mut filled = Collection::new(reference.value_type());
+        for by_score in [false, true] {
+            loop {
+                let place = if by_score { filled.by_score() } else { filled.elements() }.len() as u32;
+                let [revision, row, from] =
+                    [revision, by_score.into(), place.into()].map(|it| it.to_string());
+                let words = [b"SHOAL.DUMP", &key[..], revision.as_bytes(), row.as_bytes(), from.as_bytes()];
+                let inserted = match cluster.ask(*database, &words).await? {
+                    Reply::Nil => continue 'attempts,
+                    chunk => chunk.text()?,
+                };
+                if inserted.is_empty() {
+                    break;
+                }
+                filled = filled
+                    .patched(&[Splice { by_score, place, removed: 0, inserted }])
+                    .context("a chunk is damaged")?;
+            }
+        }
+        let filled = reference.with_elements_of(filled).context("a collection has arrived incomplete")?;
+        return Ok(Some((filled.try_into()?, expiry)));
+    }
+    bail!("the owners of a long collection keep failing")
 }

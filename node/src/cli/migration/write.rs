@@ -7,8 +7,10 @@ use super::{
 };
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
+use shoal_commands::parts;
 use shoal_membership::ring;
 use shoal_node::{limits, program::Item};
+use shoal_proto::types::Collection;
 
 /// What is to become of one key.
 pub(super) struct Write {
@@ -17,6 +19,8 @@ pub(super) struct Write {
     command: &'static [u8],
     /// The slot, if it is an atomic operation.
     slot: Option<u16>,
+    /// A collection of which the request stores only the first part.
+    long: Option<Collection>,
 }
 
 impl Write {
@@ -27,17 +31,20 @@ impl Write {
                 request: Request::idempotent(&[b"DEL", &name.key]),
                 command: b"DEL",
                 slot: None,
+                long: None,
                 name,
             };
         };
         let (key, at) = (&name.key[..], expires_at.map_or(0, |at| at.0).to_string());
-        let request = match (value.collection(), expires_at) {
+        let long = value.collection().filter(|_| value.is_oversized()).cloned();
+        let first_part = long.as_ref().and_then(|long| parts::parts(long).next());
+        let request = match (first_part.as_ref().or(value.collection()), expires_at) {
             (Some(it), _) => Request::idempotent(&[b"SHOAL.RESTORE", key, at.as_bytes(), &it.encode()]),
             (None, Some(_)) => Request::idempotent(&[b"SET", key, value.as_bytes(), b"PXAT", at.as_bytes()]),
             (None, None) => Request::idempotent(&[b"SET", key, value.as_bytes()]),
         };
         let command: &[u8] = if value.collection().is_some() { b"SHOAL.RESTORE" } else { b"SET" };
-        Self { request, command, slot: value.collection().map(|_| ring::slot(key)), name }
+        Self { request, command, slot: value.collection().map(|_| ring::slot(key)), long, name }
     }
 
     /// Runs commands on the key, each of which stands behind the number of its words.
@@ -45,7 +52,25 @@ impl Write {
         let mut words: Vec<&[u8]> = vec![b"SHOAL.REPLAY", &name.key];
         words.extend(edits.iter().map(|word| &word[..]));
         let request = Request { bytes: command(&words), is_idempotent: false };
-        Self { request, command: b"SHOAL.REPLAY", slot: Some(ring::slot(&name.key)), name }
+        Self { request, command: b"SHOAL.REPLAY", slot: Some(ring::slot(&name.key)), long: None, name }
+    }
+
+    /// Sends the further parts of a long collection. Returns why the cluster has refused one; the key is deleted then.
+    async fn complete(&self, cluster: &mut Cluster) -> Result<Option<String>> {
+        let (Name { database, key }, mut length, mut failures) = (&self.name, 1, Failures::default());
+        for part in self.long.iter().flat_map(parts::parts).skip(1) {
+            let before = length.to_string();
+            let request =
+                Request::idempotent(&[parts::NAME.as_bytes(), key, before.as_bytes(), &part.encode()]);
+            let result =
+                cluster.run(*database, &[&request], &mut |_, reply| failures.note(self, reply)).await;
+            if result.is_err() || !failures.refused.is_empty() {
+                let deleted = cluster.ask(*database, &[b"DEL", key]).await;
+                return result.and(deleted).map(|_| failures.refused.pop().map(|(_, why)| why));
+            }
+            length += part.elements().len();
+        }
+        Ok(None)
     }
 }
 
@@ -68,6 +93,7 @@ pub(super) struct Failures {
 impl Writes {
     pub(super) fn push(&mut self, write: Write) {
         self.bytes += size_of::<Write>() + write.name.key.len() + write.request.bytes.len();
+        self.bytes += write.long.as_ref().map_or(0, Collection::size);
         self.list.push(write);
     }
 
@@ -88,6 +114,11 @@ impl Writes {
             let requests: Vec<_> = writes.iter().map(|write| &write.request).collect();
             let mut note = |place: usize, reply| failures.note(&writes[place], reply);
             cluster.run(writes[0].name.database, &requests, &mut note).await?;
+        }
+        for write in self.list.iter().filter(|write| write.long.is_some()) {
+            if failures.refused.iter().all(|(name, _)| *name != write.name) {
+                failures.refused.extend(write.complete(cluster).await?.map(|why| (write.name.clone(), why)));
+            }
         }
         Ok(failures)
     }

@@ -213,7 +213,8 @@ impl Courier {
             // What goes apart is overtaken by the leader's next round.
             Ok(ReplicaAnswer::Refused(Refusal::Outbid(promised)))
                 if promised.tag.writer() == whole.ballot.tag.writer() => {}
-            Err(_) | Ok(ReplicaAnswer::Refused(Refusal::Late | Refusal::Behind { .. })) => {}
+            Err(_)
+            | Ok(ReplicaAnswer::Refused(Refusal::Late | Refusal::Overloaded | Refusal::Behind { .. })) => {}
             Ok(_) => return,
         }
         self.missed.push((envelope.view.member(*owner).node_id.clone(), whole.clone()));

@@ -125,7 +125,7 @@ impl Leader {
 
 /// How many keys a round may have. An owner of peer protocol 2 refuses more than [`limits::ATOMIC_KEYS`].
 pub(super) fn most_keys(replicas: &Replicas) -> usize {
-    if replicas.peers.without_streams().is_some() { limits::ATOMIC_KEYS } else { limits::ROUND_KEYS }
+    if replicas.peers.has_older_member() { limits::ATOMIC_KEYS } else { limits::ROUND_KEYS }
 }
 
 /// This node's copy of one slot.

@@ -473,6 +473,7 @@ impl Driver {
             databases: local.cluster.databases(),
             room: Room::new(local, self.leader.quotas.get()),
             has_older_owner: terms.goal.targets.iter().any(|owner| links.lacks_large_receipts(*owner)),
+            has_older_member: peers.has_older_member(),
             dropped: local.newest_dropped(view, terms.vnode, keys),
         }
     }

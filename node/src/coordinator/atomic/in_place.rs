@@ -18,7 +18,7 @@ use crate::{
 use shoal_commands::{Workspace, expiry, program::Call};
 use shoal_membership::{ClusterView, hooks::sometimes};
 use shoal_proto::types::{
-    Decision, EditBallot, Entry, Key, OperationNumber, Output, Program, Tag, UnixMillis, Vnode,
+    Decision, EditBallot, Entry, Key, OperationNumber, Output, Program, Tag, UnixMillis, Value, Vnode,
 };
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -121,6 +121,7 @@ impl Coordinator {
         workspace.must_be_brief = true;
         workspace.raises_events = !self.bus.events().is_empty();
         workspace.databases = self.cluster.databases();
+        workspace.lacks_long_collections = self.replicas.peers.has_older_member();
         workspace.dropped = hidden.max(local.store.newest_dropped(vnode));
         let run = |workspace: &mut Workspace<'_>| Decision::Done(call.run(workspace));
         let decision = match Room::new(local, self.leader.quotas.get()) {
@@ -171,6 +172,7 @@ impl Coordinator {
 fn needs_round(workspace: &Workspace<'_>, decision: &Decision) -> bool {
     let Decision::Done(output) = decision else { return workspace.ends_round() };
     let changed = workspace.cells().filter(|(_, cell)| cell.is_changed);
-    let bytes: usize = changed.filter_map(|(_, cell)| Some(cell.item.as_ref()?.value.size())).sum();
+    let values = changed.filter_map(|(_, cell)| Some(&cell.item.as_ref()?.value));
+    let bytes: usize = values.filter(|value| value.long().is_none()).map(Value::size).sum();
     workspace.ends_round() || workspace.is_void() || bytes.max(output.bytes()) > limits::ATOMIC_BYTES
 }

@@ -21,7 +21,7 @@ use crate::{
 };
 use parking_lot::{Mutex, MutexGuard};
 use shoal_commands::{TimeLimit, program::Call};
-use shoal_proto::types::{Refusal, ReplicaAnswer, Tag, Vnode};
+use shoal_proto::types::{Decision, Refusal, ReplicaAnswer, Setback, Tag, Vnode};
 use std::{
     mem,
     sync::{Arc, OnceLock},
@@ -117,6 +117,11 @@ impl Leads for Leader {
             Ok(vnode) => vnode,
             Err(error) => return done.call(Ok(ReplicaAnswer::Refused(Refusal::Invalid(error.to_string())))),
         };
+        if self.replicas.lags(vnode) {
+            // Its rounds would wait for the transfer, and outbid those of the next owner.
+            let why = Setback::Unavailable;
+            return done.call(Ok(ReplicaAnswer::Decision(Decision::Failed { why, maybe: false })));
+        }
         let bytes = program.bytes().max(limits::ATOMIC_QUEUE_BYTES / limits::ATOMIC_QUEUE);
         let operation = Operation { program: Call::new(program), number };
         let waiting = Waiting {

@@ -118,8 +118,8 @@ impl Coordinator {
     }
 
     /// A member that runs a release without streams.
-    pub(crate) fn without_streams(&self) -> Option<NodeId> {
-        self.replicas.peers.without_streams()
+    pub(crate) fn older_member(&self) -> Option<NodeId> {
+        self.replicas.peers.older_member()
     }
 
     /// The slot of a single-slot database. Connections ask at every turn.

@@ -15,7 +15,7 @@ use shoal_commands::{
 };
 use shoal_proto::types::{
     Databases, Decision, EditBallot, Entry, Key, NamedKey, OperationNumber, Output, Patch, Program, Receipt,
-    Setback, Tag, UnixMillis,
+    Setback, Tag, UnixMillis, Value,
 };
 use smallvec::SmallVec;
 use std::{collections::BTreeSet, sync::Arc};
@@ -39,6 +39,8 @@ pub(super) struct Circumstances {
     pub(super) room: Option<Room>,
     /// An owner runs a release that knows no rival rounds, large outputs or transactions.
     pub(super) has_older_owner: bool,
+    /// Any member does, so long collections travel whole.
+    pub(super) has_older_member: bool,
     /// The newest change in the vnode of which the leader has dropped every trace.
     pub(super) dropped: Option<Tag>,
 }
@@ -47,6 +49,16 @@ impl Circumstances {
     /// Whether a receipt may hold `output`. The messages of an older owner have no room for a large one.
     fn keeps(&self, output: &Output) -> bool {
         !self.has_older_owner || output.bytes() <= limits::RECEIPT_OUTPUT_BYTES
+    }
+
+    /// The bytes that a value takes in a message of the round.
+    fn bytes(&self, value: &Value) -> usize {
+        let is_reference = value.is_oversized() || (value.long().is_some() && !self.has_older());
+        if is_reference { 0 } else { value.size() }
+    }
+
+    fn has_older(&self) -> bool {
+        self.has_older_owner || self.has_older_member
     }
 }
 
@@ -116,6 +128,8 @@ pub(super) fn propose<'a>(
     }
     let horizon = draft.carry_receipts();
     let (mut bases, mut edits, mut patches) = (Vec::new(), Vec::new(), Vec::new());
+    // Patches of long collections share the message with what was counted.
+    let mut room = limits::ATOMIC_BYTES - draft.bytes;
     for (key, used) in evidence.keys.iter().zip(&mut draft.keys) {
         let Some((base, cell)) = used else { continue };
         // The tombstone of an evicted value would delete it in every region.
@@ -126,8 +140,12 @@ pub(super) fn propose<'a>(
             let tag = base.entry.as_ref().map(|entry| entry.rank().tag);
             let edit = edit(evidence.ballot, tag, cell.item.take(), flush_of(key));
             if let Some(base) = base.entry.as_ref().filter(|_| edit.value_size() > limits::UNPATCHED_BYTES) {
+                let counted = edit.value().map_or(0, |value| draft.circumstances.bytes(value));
+                let most = (edit.value_size() / 2).min(room + counted);
                 patches.extend(
-                    Patch::between(key, base, &edit).filter(|patch| patch.bytes() < edit.value_size() / 2),
+                    Patch::between(key, base, &edit)
+                        .filter(|patch| patch.bytes() < most)
+                        .inspect(|patch| room -= patch.bytes().saturating_sub(counted)),
                 );
             }
             edits.push((key.clone(), base.entry.insert(edit).clone()));
@@ -198,6 +216,7 @@ impl Draft<'_> {
         workspace.raises_events = raises_events;
         workspace.databases = databases;
         workspace.lacks_streams = self.circumstances.has_older_owner;
+        workspace.lacks_long_collections = self.circumstances.has_older();
         workspace.dropped = self.circumstances.dropped;
         let call = |workspace: &mut Workspace<'_>| Decision::Done(program.run(workspace));
         let decision = fate.unwrap_or_else(|| match &mut self.circumstances.room {
@@ -265,7 +284,7 @@ impl Draft<'_> {
         before: &[(Base, Cell)],
         output: Option<&Output>,
     ) -> Result<(), Misfit> {
-        let bytes = |cell: &Cell| cell.item.as_ref().map_or(0, |item| item.value.size());
+        let bytes = |cell: &Cell| cell.item.as_ref().map_or(0, |item| self.circumstances.bytes(&item.value));
         let was_final =
             |key| self.keys[self.evidence.place(key)].as_ref().is_some_and(|(_, cell)| cell.is_final);
         let counted = |named: &NamedKey| {

@@ -25,7 +25,7 @@ impl Room {
     /// `None` if nothing can refuse an operation.
     pub(super) fn new(local: &Arc<LocalReplica>, quotas: Option<&Arc<Quotas>>) -> Option<Self> {
         let quotas = quotas.filter(|quotas| !quotas.is_empty()).cloned();
-        (quotas.is_some() || local.store.can_fill_up()).then(|| Self {
+        (quotas.is_some() || local.store.can_fill_up() || local.store.lends_much()).then(|| Self {
             local: local.clone(),
             quotas,
             taken: 0,
@@ -53,10 +53,16 @@ impl Room {
             bytes: bytes((named, cell)) - before,
             needs_room: workspace.needs_room(named),
         }));
+        let is_oversized = |cell: &Cell| cell.item.as_ref().is_some_and(|item| item.value.is_oversized());
+        let oversized = Vec::from_iter(workspace.cells().filter(|it| is_oversized(it.1)).map(|it| &it.0.key));
         let mut taken = self.taken;
         for Growth { key, bytes, needs_room } in changes.iter().filter(|change| change.bytes > 0) {
             taken += bytes.unsigned_abs();
-            if !self.local.store.admits_growth(key, taken, !needs_room) {
+            let is_admitted = match oversized.contains(key) {
+                true => self.local.store.admits_long_growth(key, taken, !needs_room),
+                false => self.local.store.admits_growth(key, taken, !needs_room),
+            };
+            if !is_admitted {
                 return Err(Decision::Failed { why: Setback::Full, maybe: false });
             }
         }

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     coordinator::{
-        Coordinator, CoordinatorError, GetReply, Located, RequestOptions, floor, mutants,
+        Coordinator, CoordinatorError, Elements, GetReply, Located, RequestOptions, floor, mutants,
         read::ReadOutcome,
         route::{Access, Route},
     },
@@ -284,6 +284,16 @@ impl Coordinator {
     /// # Errors
     /// When the level is out of reach or its owners do not answer in time. A miss is no error.
     pub async fn get(&self, key: Key, options: &RequestOptions) -> Result<GetReply, CoordinatorError> {
+        self.get_with(key, Elements::All, options).await
+    }
+
+    /// The same for a caller that may not need the `elements` of a long collection.
+    pub(crate) async fn get_with(
+        &self,
+        key: Key,
+        elements: Elements,
+        options: &RequestOptions,
+    ) -> Result<GetReply, CoordinatorError> {
         let mut left = self.patience(options);
         if let Some(mut batch) = self.known_time().map(|now| self.batch(now, 1))
             && self.add_get(&mut batch, key.as_bytes(), options)
@@ -295,7 +305,7 @@ impl Coordinator {
             };
         }
         // Boxed, since it is rare and would make every read larger.
-        Box::pin(self.get_apart(key, &options.within(left))).await
+        Box::pin(self.get_apart(key, elements, &options.within(left))).await
     }
 }
 

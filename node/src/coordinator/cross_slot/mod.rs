@@ -10,7 +10,7 @@ mod hold;
 
 pub(super) use gate::Gate;
 
-use super::{Coordinator, CoordinatorError, GetReply, RequestOptions, read::ReadOutcome};
+use super::{Coordinator, CoordinatorError, Elements, GetReply, RequestOptions, read::ReadOutcome};
 use crate::limits;
 use futures::future::try_join_all;
 use hold::Hold;
@@ -128,7 +128,8 @@ impl Coordinator {
         }
         let entry = self.counted(Consistency::Quorum, self.read_decided(key, deadline).await)?;
         let read = ReadOutcome { entry, asked: 0, answered: 0, repaired: false, forgotten: false };
-        Ok(self.get_reply(read, Consistency::Quorum, &options))
+        self.with_elements(key, self.get_reply(read, Consistency::Quorum, &options), Elements::All, deadline)
+            .await
     }
 
     /// Stores `item` unless the key has changed since `read`. Returns whether it did.

@@ -132,5 +132,7 @@ impl Drop for Fetch<'_> {
 
 /// A collection travels whole after every edit, while a query at an owner returns only a part.
 fn fits(value: &Value) -> bool {
-    value.size() <= value.collection().map_or(limits::HOT_COPY_BYTES, |_| limits::SMALL_COLLECTION_BYTES)
+    !value.is_reference()
+        && value.size()
+            <= value.collection().map_or(limits::HOT_COPY_BYTES, |_| limits::SMALL_COLLECTION_BYTES)
 }

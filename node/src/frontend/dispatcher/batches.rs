@@ -201,8 +201,8 @@ impl Unanswered {
         let (coordinator, kind, began) = (&dispatcher.coordinator, (operation, level), batch.began());
         let ended = if operation == Operation::Get {
             coordinator.got(batch, number, &options).map(|result| result.map(Reply::Value)).map_err(|left| {
-                let (coordinator, key) = (coordinator.clone(), batch.owned_key(number));
-                async move { coordinator.get_apart(key, &options.within(left)).await.map(Reply::Value) }
+                let (coordinator, key, elements) = (coordinator.clone(), batch.owned_key(number), dispatcher.elements);
+                async move { coordinator.get_apart(key, elements, &options.within(left)).await.map(Reply::Value) }
                     .boxed()
             })
         } else {

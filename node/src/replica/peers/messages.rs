@@ -7,7 +7,7 @@ use crate::{
 };
 use bytes::Bytes;
 use shoal_membership::ClusterView;
-use shoal_peer::{Link, handshake::PROTOCOL_OF_STREAMS};
+use shoal_peer::{Link, handshake::PROTOCOL_OF_APPLICATIONS};
 use shoal_proto::types::{
     Decision, MessageBatch, NodeId, OperationNumber, Output, Program, ReplicaAnswer, ReplicaOp, UnixMillis,
 };
@@ -68,7 +68,26 @@ impl Peers {
         patience: Duration,
     ) -> impl Future<Output = Option<Output>> + Send + use<> {
         let program = Arc::new(Program { keys: Vec::new(), arguments: question });
-        let (link, deadline) = (self.link_for(target, program.bytes()), Instant::now() + patience);
+        Self::ask_over(self.link_for(target, program.bytes()), program, patience)
+    }
+
+    /// The same for a question whose answer is large.
+    pub(in crate::replica) fn ask_for_much(
+        &self,
+        target: &NodeId,
+        question: Vec<Bytes>,
+        patience: Duration,
+    ) -> impl Future<Output = Option<Output>> + Send + use<> {
+        let program = Arc::new(Program { keys: Vec::new(), arguments: question });
+        Self::ask_over(self.link_for(target, usize::MAX), program, patience)
+    }
+
+    fn ask_over(
+        link: Arc<Link>,
+        program: Arc<Program>,
+        patience: Duration,
+    ) -> impl Future<Output = Option<Output>> + Send + use<> {
+        let deadline = Instant::now() + patience;
         let (tell, told) = oneshot::channel();
         let done = Done::new(move |outcome| drop(tell.send(outcome)));
         let op =
@@ -76,7 +95,7 @@ impl Peers {
         let mut request = Some(ReplicaRequest { stamp: None, op, deadline, done });
         let mut submit = move |link: &Arc<Link>| match link.protocol() {
             Some(protocol) => {
-                if let Some(request) = request.take().filter(|_| protocol >= PROTOCOL_OF_STREAMS) {
+                if let Some(request) = request.take().filter(|_| protocol >= PROTOCOL_OF_APPLICATIONS) {
                     link.submit(request);
                 }
                 true

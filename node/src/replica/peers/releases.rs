@@ -2,9 +2,9 @@
 
 use super::Peers;
 use crate::replica::handshake::PROTOCOL_OF_EDITS;
-use shoal_peer::handshake::PROTOCOL_OF_STREAMS;
+use shoal_peer::handshake::PROTOCOL_OF_APPLICATIONS;
 use shoal_proto::types::NodeId;
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::atomic::Ordering::Relaxed};
 
 impl Peers {
     /// A peer that ran a release without atomic operations when this node last knew of it.
@@ -26,16 +26,23 @@ impl Peers {
         })
     }
 
-    /// A peer that ran a release without streams when this node last reached it.
-    pub(crate) fn without_streams(&self) -> Option<NodeId> {
+    /// A peer that ran a release before [`PROTOCOL_OF_APPLICATIONS`] when this node last reached it.
+    pub(crate) fn older_member(&self) -> Option<NodeId> {
         let peers = self.peers.read();
         let mut protocols =
             peers.iter().filter_map(|(node, peer)| Some((node, peer.lanes.operations.protocol()?)));
-        protocols.find(|(_, protocol)| *protocol < PROTOCOL_OF_STREAMS).map(|(node, _)| node.clone())
+        protocols.find(|(_, protocol)| *protocol < PROTOCOL_OF_APPLICATIONS).map(|(node, _)| node.clone())
+    }
+
+    /// Whether there was [such a peer](Self::older_member) a moment ago. It takes no lock.
+    #[inline]
+    pub(crate) fn has_older_member(&self) -> bool {
+        self.has_older_member.load(Relaxed)
     }
 
     /// Saves which peers lack atomic operations, if that has changed.
     pub(super) fn remember_releases(&self) {
+        self.has_older_member.store(self.older_member().is_some(), Relaxed);
         let protocols: Vec<_> = self
             .peers
             .read()

@@ -106,7 +106,7 @@ impl Shard {
         let held = found.filter(|at| self.is_live(*at));
         match held.map(|at| entry.value_size().cmp(&self.entries.value_size(at))) {
             Some(Ordering::Less) => true,
-            Some(Ordering::Equal) => self.used() < MOST_BYTES,
+            Some(Ordering::Equal) => self.used() < MOST_BYTES + self.limits.lent,
             Some(Ordering::Greater) | None => false,
         }
     }
@@ -120,7 +120,8 @@ impl Shard {
     /// It covers what changes of expiry may have added, so that a snapshot of small values fits again.
     fn reserve(&self) -> u64 {
         let for_expiries = self.entries.expiring() * EXPIRY_BYTES;
-        (self.limits.bytes / STORE_RESERVE_PART + for_expiries).min(MOST_BYTES - self.limits.bytes)
+        let own = self.limits.bytes - self.limits.lent;
+        (own / STORE_RESERVE_PART + for_expiries).min(MOST_BYTES - own)
     }
 
     /// Counts a refusal.

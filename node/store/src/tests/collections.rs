@@ -40,3 +40,41 @@ fn collections_are_charged_evicted_and_given_back() {
     store.check();
     assert_eq!(store.stats().bytes, 0);
 }
+
+#[test]
+fn all_shards_lend_room_to_a_long_collection_until_it_is_gone() {
+    const MAX_BYTES: u64 = 64 * 1024 * 1024;
+    let (store, item) = (store(MAX_BYTES, 0.1), vec![7; 1024 * 1024]);
+    let long = |step, items| {
+        let list = Collection::of(ValueType::List, vec![Element::named(&item); items]);
+        Entry::edit(tag(step), tag(step), Some((list.try_into().unwrap(), None)))
+    };
+    let limits = || Vec::from_iter(store.shard_stats().iter().map(|shard| shard.max_bytes));
+    let even = limits();
+    assert!(matches!(put(&store, "long", long(1, 40), Cause::User), PutOutcome::Stored { .. }));
+    assert!(limits().iter().sum::<u64>() <= MAX_BYTES && even[0] < 40 << 20);
+    assert!(matches!(put(&store, "second", long(2, 20), Cause::User), PutOutcome::TooLarge { .. }));
+    assert_eq!(store.peek(HERE, &key("long"), NOW).map(|held| held.rank().tag), Some(tag(1)));
+    put(&store, "long", Entry::tombstone(tag(3)), Cause::User);
+    store.expire(UnixMillis(NOW.0 + 1_000), 1_000);
+    assert_eq!(limits(), even);
+    store.check();
+}
+
+#[test]
+fn past_versions_stay_within_their_bound_and_go_with_their_key() {
+    let (store, key, mut entry) = (store(64 * 1024 * 1024, 0.1), key("long"), list(1, 20_000, None));
+    for step in 2..400 {
+        store.put(HERE, &key, entry.clone(), Cause::User, NOW);
+        let mut list = entry.value().unwrap().collection().unwrap().clone();
+        list.splice(0..1, [&[step as u8; 100][..]]);
+        entry = Entry::edit(tag(step), tag(step), Some((list.try_into().unwrap(), None)));
+    }
+    let kept = || (1..400).filter(|step| store.version_of(HERE, &key, tag(*step), NOW).is_some()).count();
+    assert!((30..130).contains(&kept()), "{}", kept());
+    let reference = Entry::edit(tag(400), tag(400), Some((entry.value().unwrap().shortened(), None)));
+    assert!(matches!(store.put(HERE, &key, reference, Cause::User, NOW), PutOutcome::TooLarge { .. }));
+    store.put(HERE, &key, Entry::tombstone(tag(401)), Cause::User, NOW);
+    store.expire(UnixMillis(NOW.0 + 1_000), 1_000);
+    assert_eq!(kept(), 0);
+}

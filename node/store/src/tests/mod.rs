@@ -359,7 +359,7 @@ fn clearing_a_vnode_leaves_the_others() {
 
 #[test]
 fn entries_are_walked_in_the_order_of_whole_hashes() {
-    let limits = Limits { bytes: AMPLE, tombstone_bytes: AMPLE, tombstone_life: LIFE };
+    let limits = Limits { bytes: AMPLE, lent: 0, tombstone_bytes: AMPLE, tombstone_life: LIFE };
     let policy = MemoryPolicy::AllKeys(EvictionPolicy::Lru);
     let layout = Layout { vnodes: 1, seed: 7, common_bytes: 0, shared_bits: 0, policy };
     let Store { agreement, slack, .. } = store(AMPLE, 0.1);

@@ -270,3 +270,23 @@ async fn a_single_slot_database_holds_in_every_region() {
     regions[1].run("RENAME b c").await;
     regions[0].shows("GET c", Some("2")).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_long_list_crosses_in_chunks_and_its_edits_cost_what_they_change() {
+    const TRANSFERRED: &str = "shoal_collection_transfer_bytes_total";
+    let options = format!("{SMALL} --replicas 1 --request-timeout 3s");
+    let mut regions = [Region::new(1, &options), Region::new(1, &options)];
+    let _line = link(&mut regions).await;
+    let length = async |region: &Region| region.try_ask::<usize>("LLEN list").await.ok();
+    let filled = regions[0].pipe::<usize>(crate::long_collections::pushes("list")).await.pop();
+    until("the list has crossed", async || length(&regions[1]).await == filled).await;
+    // Only a comparison brings it to a region that has lost it.
+    regions[1].start();
+    regions[1].linked(1).await;
+    until("the list is back", async || length(&regions[1]).await == filled).await;
+    let before = regions[1].sum(TRANSFERRED).await;
+    regions[0].run("LSET list 7 edited").await;
+    regions[1].shows("LINDEX list 7", Some("edited")).await;
+    let fetched = regions[1].sum(TRANSFERRED).await - before;
+    assert!(before > 8e6 && fetched < 2e5, "{before}, then {fetched}");
+}

@@ -21,11 +21,9 @@ impl Collection {
     /// The splices that turn `base` into this collection.
     #[must_use]
     pub fn difference_from(&self, base: &Self) -> Vec<Splice> {
-        let mut difference = Difference { by_score: false, place: 0, splices: Vec::new() };
-        difference.compare(&[&base.elements], &[&self.elements]);
-        (difference.by_score, difference.place) = (true, 0);
-        difference.compare(&[&base.by_score], &[&self.by_score]);
-        difference.splices
+        let mut splices = Vec::new();
+        visit_unshared(base, self, usize::MAX, |leaves| splices.push(splice(&leaves)));
+        splices
     }
 
     /// This collection after `splices`; `None` if they do not fit it.
@@ -40,14 +38,37 @@ impl Collection {
     }
 }
 
-struct Difference {
+/// Neighbouring nodes of a new version, and those that stand in their place in the old one.
+pub(super) struct Unshared<'a> {
+    pub(super) by_score: bool,
+    /// Of the first element in the new version.
+    pub(super) place: usize,
+    pub(super) old: &'a [&'a Sequence],
+    pub(super) new: &'a [&'a Sequence],
+}
+
+/// Visits what two versions do not share, in order. Those are leaves, until it has looked into `most_nodes`.
+pub(super) fn visit_unshared(
+    old: &Collection,
+    new: &Collection,
+    most_nodes: usize,
+    visit: impl FnMut(Unshared<'_>),
+) {
+    let mut difference = Difference { by_score: false, place: 0, nodes_left: most_nodes, visit };
+    difference.compare(&[&old.elements], &[&new.elements]);
+    (difference.by_score, difference.place) = (true, 0);
+    difference.compare(&[&old.by_score], &[&new.by_score]);
+}
+
+struct Difference<F> {
     by_score: bool,
     /// The new version's elements before here are dealt with.
     place: usize,
-    splices: Vec<Splice>,
+    nodes_left: usize,
+    visit: F,
 }
 
-impl Difference {
+impl<F: FnMut(Unshared<'_>)> Difference<F> {
     /// Looks into the nodes between those that both rows have.
     fn compare(&mut self, old: &[&Sequence], new: &[&Sequence]) {
         let in_old: BTreeMap<_, _> = old.iter().map(|node| node.address()).zip(0..).collect();
@@ -63,25 +84,27 @@ impl Difference {
     }
 
     fn descend(&mut self, old: &[&Sequence], new: &[&Sequence]) {
-        match old.iter().chain(new).map(|node| node.height()).max() {
-            None => {}
-            Some(0) => self.compare_leaves(old, new),
-            Some(height) => self.compare(&below(height, old), &below(height, new)),
+        let Some(height) = old.iter().chain(new).map(|node| node.height()).max() else { return };
+        let nodes = old.len() + new.len();
+        if height > 0 && nodes <= self.nodes_left {
+            self.nodes_left -= nodes;
+            return self.compare(&below(height, old), &below(height, new));
         }
+        (self.visit)(Unshared { by_score: self.by_score, place: self.place, old, new });
+        self.place += new.iter().map(|node| node.len()).sum::<usize>();
     }
+}
 
-    /// Replaces what lies between the elements that both rows begin and end with.
-    fn compare_leaves(&mut self, old: &[&Sequence], new: &[&Sequence]) {
-        let (old, new) = (packed_elements(old), packed_elements(new));
-        let head = old.iter().zip(&new).take_while(|(a, b)| a == b).count();
-        let tail = old[head..].iter().rev().zip(new[head..].iter().rev()).take_while(|(a, b)| a == b).count();
-        self.splices.push(Splice {
-            by_score: self.by_score,
-            place: (self.place + head) as u32,
-            removed: (old.len() - head - tail) as u32,
-            inserted: new[head..new.len() - tail].concat().into(),
-        });
-        self.place += new.len();
+/// Replaces what lies between the elements that both rows of leaves begin and end with.
+fn splice(leaves: &Unshared<'_>) -> Splice {
+    let (old, new) = (packed_elements(leaves.old), packed_elements(leaves.new));
+    let head = old.iter().zip(&new).take_while(|(a, b)| a == b).count();
+    let tail = old[head..].iter().rev().zip(new[head..].iter().rev()).take_while(|(a, b)| a == b).count();
+    Splice {
+        by_score: leaves.by_score,
+        place: (leaves.place + head) as u32,
+        removed: (old.len() - head - tail) as u32,
+        inserted: new[head..new.len() - tail].concat().into(),
     }
 }
 

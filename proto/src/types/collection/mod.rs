@@ -5,26 +5,33 @@
 
 mod difference;
 mod element;
+mod gaps;
 mod sequence;
 #[cfg(test)]
 mod tests;
 
 pub use difference::Splice;
 pub use element::Element;
+pub use gaps::Gap;
 pub use sequence::Sequence;
 
 use super::{UnixMillis, ValueType};
 use element::{Packed, varint};
+use gaps::Absent;
 use prost::encoding::encode_varint;
 use std::ops::Range;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The most elements of a collection. An answer with all of them takes some 150 bytes for each while it is built.
+/// The most elements of a collection in one argument or payload, and in the releases without long collections.
 pub const MAX_ELEMENTS: usize = 1 << 20;
 /// So many elements stay in order of arrival, as in Redis.
 const FEW: usize = if cfg!(test) { 8 } else { 128 };
 /// The encoded type, key expiry and length take at most this.
-const HEADER_BYTES: usize = 12;
+pub(super) const HEADER_BYTES: usize = 12;
+/// Added to the encoded type of a reference.
+const REFERENCE: u64 = 32;
+/// The same if all its fields expire.
+const ALL_EXPIRE: u64 = 64;
 
 /// A hash, a set, a sorted set, a list or a stream. A clone is cheap, and shares memory until one of the two changes.
 #[derive(Debug, Clone)]
@@ -34,13 +41,21 @@ pub struct Collection {
     by_score: Sequence,
     /// The key's own expiry while all fields expire: its entry then ends with the last of them, which may be sooner.
     pub(super) key_expiry: Option<UnixMillis>,
+    /// Only a reference has it.
+    absent: Option<Absent>,
 }
 
 impl Collection {
     /// An empty collection.
     #[must_use]
     pub fn new(value_type: ValueType) -> Self {
-        Self { value_type, elements: Sequence::default(), by_score: Sequence::default(), key_expiry: None }
+        Self {
+            value_type,
+            elements: Sequence::default(),
+            by_score: Sequence::default(),
+            key_expiry: None,
+            absent: None,
+        }
     }
 
     /// A collection of `elements`. Their names must differ, except in a list.
@@ -101,9 +116,14 @@ impl Collection {
 
     /// When the last field expires, if this is a hash and all its fields do.
     pub(super) fn last_expiry(&self) -> Option<UnixMillis> {
-        let all_expire = self.value_type == ValueType::Hash && self.by_score.len() == self.elements.len();
-        let last = self.by_score.len().checked_sub(1).filter(|_| all_expire)?;
+        let last = self.by_score.len().checked_sub(1).filter(|_| self.all_expire())?;
         Some(UnixMillis(self.by_score.get(last)?.score? as u64).min(UnixMillis::MAX))
+    }
+
+    /// Whether this is a hash and all its fields expire.
+    pub(super) fn all_expire(&self) -> bool {
+        let all_have_scores = !self.by_score.is_empty() && self.by_score.len() == self.elements.len();
+        self.absent.map_or(self.value_type == ValueType::Hash && all_have_scores, |it| it.all_expire)
     }
 
     /// The element of this name, expired or not. Like all methods that take a name, it is not for lists and streams.
@@ -205,7 +225,8 @@ impl Collection {
     /// At least the bytes of its encoding.
     #[must_use]
     pub fn size(&self) -> usize {
-        HEADER_BYTES + self.elements.bytes() + self.by_score.bytes()
+        let absent = self.absent.map_or(0, |absent| absent.bytes as usize);
+        HEADER_BYTES + self.elements.bytes() + self.by_score.bytes() + absent
     }
 
     /// The bytes of all its allocations, that of an `Arc` around it included.
@@ -215,12 +236,14 @@ impl Collection {
     }
 
     /// Its form between nodes, in snapshots and in the store. Three varints come first: the type, the key's expiry or 0, and
-    /// the bytes of the first row. Both rows follow, packed.
+    /// the bytes of the first row. Both rows follow, packed. A reference has flags in its type, and the bytes of both rows.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let mut encoded = Vec::with_capacity(self.size());
-        let header =
-            [self.value_type as u64, self.key_expiry.map_or(0, |at| at.0), self.elements.bytes() as u64];
+        let mut encoded = Vec::with_capacity(HEADER_BYTES + self.elements.bytes() + self.by_score.bytes());
+        let (flags, bytes) = self.absent.map_or((0, self.elements.bytes() as u64), |absent| {
+            (REFERENCE + ALL_EXPIRE * u64::from(absent.all_expire), absent.bytes.into())
+        });
+        let header = [self.value_type as u64 + flags, self.key_expiry.map_or(0, |at| at.0), bytes];
         header.into_iter().for_each(|number| encode_varint(number, &mut encoded));
         self.elements.pack_into(&mut encoded);
         self.by_score.pack_into(&mut encoded);
@@ -235,6 +258,19 @@ impl Collection {
         collection.elements.splice_packed(0..0, elements)?;
         collection.by_score.splice_packed(0..0, by_score)?;
         Some(collection)
+    }
+
+    /// The same for bytes from a node, which may be a reference.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn decode_sent(mut encoded: &[u8]) -> Option<Self> {
+        let flags = u64::from(*encoded.first()?) & (REFERENCE | ALL_EXPIRE);
+        if flags == 0 {
+            return Self::decode(encoded);
+        }
+        let (value_type, key_expiry, bytes) = header(&mut encoded, flags)?;
+        let absent = Absent { bytes: bytes.try_into().ok()?, all_expire: flags & ALL_EXPIRE != 0 };
+        Some(Self { key_expiry, absent: Some(absent), ..Self::new(value_type) })
     }
 
     /// The element of this name with its place, or the empty range where it belongs.
@@ -301,8 +337,14 @@ fn outlives(field: &Element<'_>, now: UnixMillis) -> bool {
 type Parts<'a> = (ValueType, Option<UnixMillis>, [&'a [u8]; 2]);
 
 fn parts(mut encoded: &[u8]) -> Option<Parts<'_>> {
-    let value_type = ValueType::from_number(varint(&mut encoded)?).filter(|it| *it != ValueType::String)?;
-    let key_expiry = Some(UnixMillis(varint(&mut encoded)?).min(UnixMillis::MAX)).filter(|at| at.0 != 0);
-    let len = varint(&mut encoded)? as usize;
+    let (value_type, key_expiry, len) = header(&mut encoded, 0)?;
     Some((value_type, key_expiry, encoded.split_at_checked(len)?.into()))
+}
+
+/// Takes the three numbers off the front. The type has these `flags`.
+fn header(encoded: &mut &[u8], flags: u64) -> Option<(ValueType, Option<UnixMillis>, usize)> {
+    let value_type =
+        ValueType::from_number(varint(encoded)? ^ flags).filter(|it| *it != ValueType::String)?;
+    let key_expiry = Some(UnixMillis(varint(encoded)?).min(UnixMillis::MAX)).filter(|at| at.0 != 0);
+    Some((value_type, key_expiry, varint(encoded)? as usize))
 }

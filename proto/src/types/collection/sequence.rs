@@ -135,6 +135,30 @@ impl Sequence {
         self.children().iter().for_each(|child| child.pack_into(packed));
     }
 
+    /// Packs up to `most` elements from `place` on, until they take `max_bytes`. Returns them with their number.
+    pub(super) fn pack_from(&self, place: usize, most: usize, max_bytes: usize) -> (Vec<u8>, usize) {
+        let (mut packed, mut count, mut leaf) = (Vec::new(), 0, Packed::default());
+        while count < most && packed.len() < max_bytes {
+            if leaf.0.is_empty() {
+                leaf = self.leaf_from(place + count);
+            }
+            packed.extend_from_slice(leaf.split_off(1));
+            count += 1;
+        }
+        (packed, count)
+    }
+
+    /// The memory of its root, and of the nodes below that no other sequence has.
+    pub(super) fn unshared_memory(&self) -> usize {
+        let is_shared = |child: &Self| match &child.node {
+            Node::Empty => true,
+            Node::Leaf(packed) => Arc::strong_count(packed) > 1,
+            Node::Branch(children) => Arc::strong_count(children) > 1,
+        };
+        let shared = |child: &Self| child.memory - if is_shared(child) { 0 } else { child.unshared_memory() };
+        self.memory - self.children().iter().map(shared).sum::<usize>()
+    }
+
     /// Equal for two sequences only if they share their root.
     pub(super) fn address(&self) -> usize {
         match &self.node {

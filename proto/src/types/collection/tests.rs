@@ -13,6 +13,19 @@ fn check(collection: &Collection, base: &Collection) {
     let patched = elsewhere.patched(&collection.difference_from(base)).unwrap();
     assert_eq!(patched.encode(), collection.encode());
     assert!(collection.encode().len() <= collection.size());
+
+    let reference = Collection::decode_sent(&collection.reference().encode()).unwrap();
+    assert!(Collection::decode(&reference.encode()).is_none(), "no client may store a reference");
+    for (base, mut filled) in
+        [(base, elsewhere), (&Collection::new(base.value_type), Collection::new(base.value_type))]
+    {
+        let mut gaps = collection.gaps_in(base).0.into();
+        while let chunk @ [_, ..] = &collection.chunk(&mut gaps, 40)[..] {
+            filled = filled.patched(chunk).unwrap();
+        }
+        filled.elements.check();
+        assert_eq!(reference.with_elements_of(filled).unwrap().encode(), collection.encode());
+    }
 }
 
 #[test]

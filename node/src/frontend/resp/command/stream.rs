@@ -32,7 +32,7 @@ pub(super) fn prepare(
     row: Row,
     plan: &mut Plan,
 ) -> Result<Option<Prepared>, CommandError> {
-    if let Some(node) = frontend.backend.dispatcher().and_then(|it| it.coordinator.without_streams()) {
+    if let Some(node) = frontend.backend.dispatcher().and_then(|it| it.coordinator.older_member()) {
         return Err(ProgramError::Described(format!("{OLD_MEMBER}; {node} runs an older release")).into());
     }
     let Some(program) = plan.any_program().filter(|_| read::is_read(row)).cloned() else { return Ok(None) };

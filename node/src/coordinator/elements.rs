@@ -1,0 +1,90 @@
+//! Fetches the elements of a long collection for the requests that need them. A read finds only its reference.
+
+use super::{Coordinator, CoordinatorError, GetReply, QueryReply, RequestOptions};
+use crate::{
+    limits,
+    replica::{Nearby, Need, Source as _},
+};
+use shoal_commands::{Cell, Item, dump};
+use shoal_peer::transfer::Wanted;
+use shoal_proto::types::{Entry, Key, Output, Program, Value};
+use tokio::time::{Instant, timeout};
+
+const NOT_FETCHED: &str = "the elements of a long collection have not reached this node in time; try again";
+
+/// Which collections a read returns with their elements. Of the others it may return a reference.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Elements {
+    All,
+    /// Those that fit one message.
+    UnlessOversized,
+    None,
+}
+
+impl Coordinator {
+    /// `read` with its elements, if they are `wanted`. A transfer outlives the `deadline`, so that another attempt finds them.
+    pub(super) async fn with_elements(
+        &self,
+        key: &Key,
+        read: GetReply,
+        wanted: Elements,
+        deadline: Instant,
+    ) -> Result<GetReply, CoordinatorError> {
+        let is_wanted = |value: &&Value| match wanted {
+            Elements::All => true,
+            Elements::UnlessOversized => !value.is_oversized(),
+            Elements::None => false,
+        };
+        let reference = read.value.as_ref().filter(|value| value.is_reference()).filter(is_wanted);
+        let Some((reference, revision)) = reference.zip(read.outcome.revision) else { return Ok(read) };
+        let (replicas, key) = (self.replicas.clone(), key.clone());
+        let mut entry = Entry::live(revision, 0, None, reference.clone());
+        let transfer = tokio::spawn(async move {
+            replicas.fill(&key, &mut entry, Need::Read, &Nearby::new(&replicas, None)).await.map(|()| entry)
+        });
+        match timeout(deadline.saturating_duration_since(Instant::now()), transfer).await {
+            Ok(Ok(Ok(entry))) => Ok(GetReply { value: entry.into_value(), ..read }),
+            _ => Err(CoordinatorError::Overloaded(NOT_FETCHED)),
+        }
+    }
+
+    /// Serves `SHOAL.DUMP`. A collection beyond one message passes this node chunk by chunk.
+    pub(super) async fn dump(
+        &self,
+        key: &Key,
+        program: &Program,
+        options: &RequestOptions,
+    ) -> Result<QueryReply, CoordinatorError> {
+        if let Some((ballot, gap)) = dump::wanted_chunk(&program.arguments) {
+            let (key, max_bytes) = (key.clone(), limits::CHUNK_BYTES);
+            let wanted = Wanted { key, ballot, bases: Vec::new(), gaps: vec![gap], max_bytes };
+            let splice =
+                Nearby::new(&self.replicas, None).ask(&wanted).await.and_then(|mut it| it.splices.pop());
+            return Ok(splice.map_or(Output::Nil, |splice| Output::Bulk(splice.inserted)).into());
+        }
+        let read = self.get_with(key.clone(), Elements::UnlessOversized, options).await?;
+        Ok(self.dump_reply(key, program, read))
+    }
+
+    /// The answer to `SHOAL.DUMP key`.
+    pub(super) fn dump_reply(&self, key: &Key, program: &Program, read: GetReply) -> QueryReply {
+        let GetReply { value, outcome } = read;
+        let is_miss = value.is_none();
+        let item = value.zip(outcome.revision).and_then(|(value, revision)| {
+            // That pins the version until its chunks are asked for.
+            let mut entry = Entry::live(revision, 0, None, value);
+            if entry.value().is_some_and(Value::is_oversized) {
+                self.replicas.local.shorten_entry(key, &mut entry, false);
+            }
+            Some(Item { value: entry.into_value()?, expires_at: outcome.expires_at })
+        });
+        let cell = Cell { item, revision: outcome.revision, ..Cell::default() };
+        QueryReply { output: dump::of_cell(program, &cell, self.now()), is_miss, outcome: Some(outcome) }
+    }
+}
+
+/// Whether [`Coordinator::dump`] serves `program`.
+#[inline]
+pub(super) fn is_dump(program: &Program) -> bool {
+    program.arguments.first().is_some_and(|name| name.eq_ignore_ascii_case(dump::WITH_EXPIRY.as_bytes()))
+}

@@ -1,0 +1,273 @@
+//! Moves long collections between nodes, whatever message they travel in.
+//!
+//! ```text
+//! sender                                        receiver
+//!   pins the version ── message, reference ──>    holds the message back
+//!                    <── version, bases ───────
+//!   finds the gaps   ── chunk, further gaps ──>   adds it to its base; asks until no gap is left
+//!                                                 handles the message, with the collection
+//! ```
+//!
+//! To rounds, rebuilds and hints such a message has merely been slow, so none of their rules changes. If it has become too late, the
+//! receiver keeps the collection as the base of the next transfer. Any node that has the version may send its chunks, so a coordinator
+//! passes a reference on without fetching it.
+//!
+//! `messages` swaps collections and references, and `sources` answers the questions.
+
+mod messages;
+mod sources;
+
+pub(super) use messages::{Asked, has_references};
+pub(crate) use sources::{Nearby, Source, packed};
+
+use super::{Pace, Peers, Replicas};
+use crate::{limits, mutant};
+use parking_lot::Mutex;
+use shoal_membership::hooks::sometimes;
+use shoal_peer::transfer::{Chunk, Wanted};
+use shoal_proto::types::{Collection, Entry, Key, Refusal, Value, Vnode};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
+    time::Duration,
+};
+use tokio::sync::{Notify, Semaphore};
+
+/// Gaps in one question. They take a chunk at least.
+const ASKED_GAPS: usize = 512;
+/// How often a transfer asks for one chunk before it gives up all others.
+const ATTEMPTS: u32 = 4;
+/// The pause between two of these attempts.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// How a message depends on its collections.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Need {
+    /// A round asks this node to accept it.
+    Accept,
+    /// This node leads a round that builds on it.
+    Promise,
+    /// A hint, a repair or anti-entropy brings it.
+    Write,
+    /// A rebuild copies it.
+    Page,
+    /// Another region has sent it.
+    Import,
+    /// A request or a comparison of regions reads it.
+    Read,
+}
+
+impl Need {
+    /// Whether it waits for a lengthy transfer of its key. A request is refused instead, or every round would wait for this owner.
+    fn waits(self) -> bool {
+        matches!(self, Self::Promise | Self::Page | Self::Read)
+    }
+
+    /// Whether the store would only keep the newer of two versions.
+    fn yields_to_newer(self) -> bool {
+        matches!(self, Self::Write | Self::Page)
+    }
+
+    /// Whether other owners have what this one lacks, so that they are the better leaders.
+    fn means_lag(self) -> bool {
+        !matches!(self, Self::Import | Self::Read)
+    }
+}
+
+/// The transfers to this node.
+pub(super) struct Transfers {
+    /// Places for transfers that run or wait.
+    admitted: Semaphore,
+    running: Semaphore,
+    /// The keys with a lengthy transfer, each with its vnode if this node lags there. No other lock is taken under it.
+    lengthy: Mutex<BTreeMap<Key, Option<Vnode>>>,
+    /// How many there are.
+    count: AtomicUsize,
+    ended: Notify,
+    /// Bytes of the elements that have arrived.
+    bytes: AtomicU64,
+}
+
+/// The one lengthy transfer of a key.
+struct Claim<'a>(&'a Transfers, &'a Key);
+
+impl Default for Transfers {
+    fn default() -> Self {
+        Self {
+            admitted: Semaphore::new(limits::ADMITTED_TRANSFERS),
+            running: Semaphore::new(limits::TRANSFERS),
+            lengthy: Mutex::default(),
+            count: AtomicUsize::new(0),
+            ended: Notify::new(),
+            bytes: AtomicU64::new(0),
+        }
+    }
+}
+
+impl Transfers {
+    fn claim<'a>(&'a self, key: &'a Key, lagging: Option<Vnode>) -> Option<Claim<'a>> {
+        let mut lengthy = self.lengthy.lock();
+        if lengthy.contains_key(key) || lengthy.len() >= limits::LENGTHY_TRANSFERS {
+            return None;
+        }
+        lengthy.insert(key.clone(), lagging);
+        self.count.store(lengthy.len(), Relaxed);
+        Some(Claim(self, key))
+    }
+
+    /// Adds `chunk` and all that follow it to `collection`. A lengthy transfer leaves half of the time to clients.
+    async fn complete(
+        &self,
+        mut collection: Collection,
+        mut chunk: Chunk,
+        mut wanted: Wanted,
+        source: &dyn Source,
+        is_lengthy: bool,
+    ) -> Option<Collection> {
+        let (mut gaps, mut pace) = (VecDeque::new(), Pace::new());
+        loop {
+            collection = collection.patched(&chunk.splices)?;
+            self.bytes.fetch_add(chunk.splices.iter().map(|it| it.inserted.len() as u64).sum(), Relaxed);
+            chunk.gaps.iter().rev().for_each(|gap| gaps.push_front(*gap));
+            if gaps.is_empty() || mutant::active("transfer_one_chunk") {
+                return Some(collection);
+            }
+            // A source that sends nothing, or without end, must not hold this node.
+            (!chunk.splices.is_empty() && collection.size() <= limits::TRANSFERRED_BYTES).then_some(())?;
+            sometimes("collection took several chunks");
+            if is_lengthy {
+                pace.rest().await;
+            }
+            wanted.gaps = gaps.drain(..gaps.len().min(ASKED_GAPS)).collect();
+            chunk = insist(source, &wanted).await?;
+        }
+    }
+}
+
+impl Drop for Claim<'_> {
+    fn drop(&mut self) {
+        let Self(transfers, key) = self;
+        let mut lengthy = transfers.lengthy.lock();
+        lengthy.remove(key);
+        transfers.count.store(lengthy.len(), Relaxed);
+        drop(lengthy);
+        transfers.ended.notify_waiters();
+    }
+}
+
+impl Peers {
+    /// Bytes of long collections that this node has fetched.
+    pub(crate) fn transferred_bytes(&self) -> u64 {
+        self.transfers.bytes.load(Relaxed)
+    }
+}
+
+impl Replicas {
+    /// Whether this owner fetches much of a collection in `vnode` that other owners have.
+    #[inline]
+    pub(crate) fn lags(&self, vnode: Vnode) -> bool {
+        let Transfers { lengthy, count, .. } = &self.peers.transfers;
+        count.load(Relaxed) > 0 && lengthy.lock().values().any(|lagging| *lagging == Some(vnode))
+    }
+
+    /// Replaces the reference in `entry`, if it has one, by its collection.
+    ///
+    /// # Errors
+    /// `Overloaded` if a later attempt may succeed, and `LacksBase` if no source has sent the version.
+    pub(crate) async fn fill(
+        &self,
+        key: &Key,
+        entry: &mut Entry,
+        need: Need,
+        source: &dyn Source,
+    ) -> Result<(), Refusal> {
+        let Some(reference) =
+            entry.value().filter(|it| it.is_reference()).and_then(Value::collection).cloned()
+        else {
+            return Ok(());
+        };
+        let Self { local, peers } = self;
+        let (transfers, ballot) = (&peers.transfers, entry.rank().revision());
+        let vnode = local.cluster.view().vnode_of(key.as_bytes()).ok_or(Refusal::Starting)?;
+        let _admitted = transfers.admitted.try_acquire().map_err(|_| Refusal::Overloaded)?;
+        let filled = loop {
+            let ended = transfers.ended.notified();
+            if let Some(known) = local.store.version_of(vnode, key, ballot, local.now()) {
+                break known;
+            }
+            if let Some(held) =
+                need.yields_to_newer().then(|| local.store.peek(vnode, key, local.now())).flatten()
+                && held.rank() > entry.rank()
+            {
+                *entry = held;
+                return Ok(());
+            }
+            let is_claimed = transfers.lengthy.lock().contains_key(key);
+            if !is_claimed
+                && let Some(filled) = self.transfer((vnode, key), entry, &reference, need, source).await?
+            {
+                break filled;
+            }
+            sometimes("transfer met a lengthy one");
+            if !need.waits() {
+                return Err(Refusal::Overloaded);
+            }
+            ended.await;
+        };
+        let filled = reference.with_elements_of(filled).ok_or(Refusal::LacksBase)?;
+        local.store.pin_transferred(vnode, key, (ballot, &filled), local.now());
+        let value = filled.try_into().map_err(|_| Refusal::LacksBase)?;
+        entry.value_mut().into_iter().zip([value]).for_each(|(reference, value)| *reference = value);
+        Ok(())
+    }
+
+    /// Fetches the version of `entry`. `None` if that is lengthy, and has to wait for another.
+    async fn transfer(
+        &self,
+        (vnode, key): (Vnode, &Key),
+        entry: &Entry,
+        reference: &Collection,
+        need: Need,
+        source: &dyn Source,
+    ) -> Result<Option<Collection>, Refusal> {
+        let Self { local, peers } = self;
+        let _running = peers.transfers.running.acquire().await;
+        let mut bases = local.store.bases_of(vnode, key, local.now());
+        let wanted = Wanted {
+            key: key.clone(),
+            ballot: entry.rank().revision(),
+            bases: bases.keys().copied().collect(),
+            gaps: Vec::new(),
+            max_bytes: source.chunk_bytes(),
+        };
+        let first = source.ask(&wanted).await.ok_or(Refusal::LacksBase)?;
+        let mut claim = None;
+        if first.bytes > limits::LENGTHY_TRANSFER_BYTES {
+            claim = peers.transfers.claim(key, need.means_lag().then_some(vnode));
+            if claim.is_none() {
+                return Ok(None);
+            }
+        }
+        let base = match first.base {
+            Some(base) => bases.remove(&base).inspect(|_| sometimes("transfer built on an older version")),
+            None => Some(Collection::new(reference.value_type())),
+        };
+        drop(bases);
+        let wanted = Wanted { bases: Vec::new(), ..wanted };
+        let filled = peers
+            .transfers
+            .complete(base.ok_or(Refusal::LacksBase)?, first, wanted, source, claim.is_some())
+            .await;
+        filled.map(Some).ok_or(Refusal::LacksBase)
+    }
+}
+
+async fn insist(source: &dyn Source, wanted: &Wanted) -> Option<Chunk> {
+    for _ in 1..ATTEMPTS {
+        if let Some(chunk) = source.ask(wanted).await {
+            return Some(chunk);
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+    source.ask(wanted).await
+}

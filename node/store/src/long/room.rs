@@ -1,0 +1,129 @@
+//! Room for collections that may outgrow a shard. All shards lend equal parts of it to the shard of such a collection.
+
+use super::{Store, detached};
+use crate::limits::{LEADER_LOAN_PERCENT, LOAN_PERCENT, LOAN_STEP_BYTES};
+use parking_lot::Mutex;
+use shoal_proto::types::{Collection, Key, MAX_VALUE_BYTES, UnixMillis, Vnode};
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    time::Duration,
+};
+
+/// A loan stands at least so long: its collection is stored after it is granted.
+const GRACE: Duration = Duration::from_millis(100);
+
+/// The loans by key. They change only under [`Store::loan`], which is taken first.
+#[derive(Default)]
+pub(crate) struct Loans {
+    each: Mutex<BTreeMap<Key, Loan>>,
+    bytes: AtomicU64,
+}
+
+struct Loan {
+    vnode: Vnode,
+    bytes: u64,
+    granted: UnixMillis,
+}
+
+#[doc(hidden)]
+impl Store {
+    /// Whether loans are so large that [`Store::admits_long_growth`] may refuse.
+    #[must_use]
+    pub fn lends_much(&self) -> bool {
+        self.loans.bytes.load(Relaxed) > self.percent(LEADER_LOAN_PERCENT) / 2
+    }
+
+    /// Whether the leader of a round may add `bytes` to a collection that then needs a loan. It leaves some room to owners whose
+    /// trees are less dense.
+    pub fn admits_long_growth(&self, key: &Key, bytes: u64, may_use_reserve: bool) -> bool {
+        let most = self.percent(if may_use_reserve { LOAN_PERCENT } else { LEADER_LOAN_PERCENT });
+        self.loans.bytes.load(Relaxed) + bytes <= most
+            && self.admits_growth(key, bytes / self.shares().count, may_use_reserve)
+    }
+}
+
+impl Store {
+    /// Raises the loan of `key` to what `new` needs; false if there is no room. A collection that `shrinks` always gets it.
+    pub(super) fn lend(
+        &self,
+        vnode: Vnode,
+        key: &Key,
+        new: &Collection,
+        shrinks: bool,
+        now: UnixMillis,
+    ) -> bool {
+        let Some(bytes) = needed(new).filter(|bytes| *bytes > self.loan_of(key)) else { return true };
+        self.settle_loans(now);
+        let mut loan = self.loan.lock();
+        let is_granted = shrinks || self.can_lend(key, new) == Some(true);
+        if is_granted {
+            self.loans.each.lock().insert(detached(key), Loan { vnode, bytes, granted: now });
+            let single = loan.take();
+            self.divide(&mut loan, single);
+        }
+        is_granted
+    }
+
+    /// Whether `collection` would get its loan; `None` if it needs none.
+    pub(crate) fn can_lend(&self, key: &Key, collection: &Collection) -> Option<bool> {
+        let more = needed(collection)?.saturating_sub(self.loan_of(key));
+        Some(more == 0 || self.loans.bytes.load(Relaxed) + more <= self.percent(LOAN_PERCENT))
+    }
+
+    /// Takes back what collections do not need any more.
+    pub(crate) fn settle_loans(&self, now: UnixMillis) {
+        if self.loans.bytes.load(Relaxed) == 0 {
+            return;
+        }
+        let (mut loan, mut has_changed) = (self.loan.lock(), false);
+        self.loans.each.lock().retain(|key, Loan { vnode, bytes, granted }| {
+            let held = self.held_collection(*vnode, key, now).and_then(|(_, held)| needed(&held));
+            // A collection that shrinks a little may grow again.
+            if held.is_none_or(|held| held + LOAN_STEP_BYTES < *bytes)
+                && now.saturating_since(*granted) >= GRACE
+            {
+                (*bytes, has_changed) = (held.unwrap_or(0), true);
+            }
+            *bytes > 0
+        });
+        if has_changed {
+            let single = loan.take();
+            self.divide(&mut loan, single);
+        }
+    }
+
+    /// The loans of each shard. Those that a lowered limit has no room for end, so that their collections are evicted first.
+    pub(crate) fn loans_by_shard(&self) -> Vec<u64> {
+        let (mut lent, mut all) = (vec![0; self.shards.len()], 0);
+        self.loans.each.lock().retain(|key, Loan { bytes, .. }| {
+            let stays = self.can_fill_up() || all + *bytes <= self.percent(LOAN_PERCENT);
+            if stays {
+                lent[self.shard_number(self.hash(key))] += *bytes;
+                all += *bytes;
+            }
+            stays
+        });
+        self.loans.bytes.store(all, Relaxed);
+        lent
+    }
+
+    /// The bytes that no long collection has borrowed.
+    pub(crate) fn unlent(&self) -> u64 {
+        self.max_bytes.load(Relaxed).saturating_sub(self.loans.bytes.load(Relaxed))
+    }
+
+    fn loan_of(&self, key: &Key) -> u64 {
+        self.loans.each.lock().get(key).map_or(0, |loan| loan.bytes)
+    }
+
+    fn percent(&self, percent: u64) -> u64 {
+        self.max_bytes.load(Relaxed) / 100 * percent
+    }
+}
+
+/// The loan for a collection, if a shard need not hold it by itself.
+fn needed(collection: &Collection) -> Option<u64> {
+    (collection.size() > MAX_VALUE_BYTES)
+        .then(|| (collection.memory() as u64).next_multiple_of(LOAN_STEP_BYTES))
+}
