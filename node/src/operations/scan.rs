@@ -95,8 +95,7 @@ impl Page {
         self.keys.sort_unstable();
         self.keys.dedup();
         let vnodes = view.record().map_or(1, |record| record.table().vnodes());
-        let slot = |name: &Key| view.single_slot(keyspace).unwrap_or_else(|| ring::slot(name.as_bytes()));
-        self.keys.retain(|name| ring::vnode_of_slot(slot(name), vnodes) <= self.end.0);
+        self.keys.retain(|name| ring::vnode_of_slot(slot_in(view, keyspace, name), vnodes) <= self.end.0);
     }
 }
 
@@ -234,9 +233,9 @@ impl Scanner {
         let mut step = ScanRequest { count: limits::SCAN_KEYS, ..ScanRequest::default() };
         while Instant::now() < until {
             let page = self.scan_slots(keyspace, &step, slots, &at_one(options)).await?;
-            let single = self.cluster.glance().single_slot(keyspace);
-            for key in &page.keys {
-                *counts.entry(single.unwrap_or_else(|| ring::slot(key.as_bytes()))).or_default() += 1;
+            let view = self.cluster.view();
+            for name in &page.keys {
+                *counts.entry(slot_in(&view, keyspace, name)).or_default() += 1;
             }
             step.cursor = page.cursor;
             if step.cursor == 0 {
@@ -460,6 +459,11 @@ fn within(view: &ClusterView, vnode: Vnode, owner: u16, hash: u64) -> Option<Cur
     let position = (hash >> (u64::BITS - KeyListing::POSITION_BITS)) as u32;
     let starts = starts(view.member(owner).generation);
     Some(Cursor { vnode, within: Some(Within { place, starts, position }) })
+}
+
+/// The slot of a key by its name in `keyspace`.
+fn slot_in(view: &ClusterView, keyspace: Keyspace, name: &Key) -> u16 {
+    view.single_slot(keyspace).unwrap_or_else(|| ring::slot(name.as_bytes()))
 }
 
 fn at_one(options: &RequestOptions) -> RequestOptions {

@@ -269,6 +269,13 @@ pub(crate) async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool)
     }
 }
 
+/// Few vnodes start quickly, and no round of edits times out on a busy machine.
+pub(crate) fn for_edits(config: &mut NodeConfig) {
+    config.vnodes = 16;
+    config.request_timeout = Duration::from_secs(30);
+    config.read_patience = Duration::from_secs(5);
+}
+
 pub(crate) fn config(listen: ListenAddresses, seeds: Vec<String>, replicas: usize) -> NodeConfig {
     NodeConfig {
         cluster: "test".into(),

@@ -2,7 +2,7 @@
 
 use crate::{
     child::{Said, run},
-    cluster::{TestCluster, eventually},
+    cluster::{TestCluster, eventually, for_edits},
     databases::{ask, check},
     raw::http_get,
     undeclared_keys::eval,
@@ -10,15 +10,11 @@ use crate::{
 };
 use futures::future::join_all;
 use shoal_proto::types::Database;
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
 
 /// A cluster that is founded with these single-slot databases.
 pub(crate) async fn start(nodes: usize, databases: &[u8]) -> TestCluster {
-    let mut cluster = TestCluster::prepare(nodes, |config| {
-        config.vnodes = 16;
-        config.request_timeout = Duration::from_secs(30);
-        config.read_patience = Duration::from_secs(5);
-    });
+    let mut cluster = TestCluster::prepare(nodes, for_edits);
     for node in 0..nodes {
         let databases = databases.iter().filter_map(|number| Database::new(*number));
         cluster.nodes[node].options.single_slot_databases = databases.collect();

@@ -1,19 +1,16 @@
 //! Scripts use keys of their slot that they have not declared.
 
 use crate::{
-    cluster::TestCluster,
+    cluster::{TestCluster, for_edits},
     databases::{ask, check},
 };
 use futures::future::join_all;
-use std::time::Duration;
 
 /// With one, three and five owners an edit runs in place, as a guess, and in two phases.
-async fn start(owners: usize) -> TestCluster {
+pub(crate) async fn start(owners: usize) -> TestCluster {
     TestCluster::start_with(owners, |config| {
         config.replicas = owners;
-        config.vnodes = 16;
-        config.request_timeout = Duration::from_secs(30);
-        config.read_patience = Duration::from_secs(5);
+        for_edits(config);
     })
     .await
 }
