@@ -128,6 +128,7 @@ pub(crate) fn nested(arguments: &[Bytes]) -> impl Iterator<Item = &[Bytes]> {
     groups(if is_exec(arguments) { &arguments[1..] } else { &[] }).skip(1)
 }
 
+#[inline]
 pub(crate) fn is_exec(arguments: &[Bytes]) -> bool {
     arguments.first().is_some_and(|name| is(name, EXEC))
 }

@@ -36,7 +36,16 @@ impl Plan {
     /// # Errors
     /// As [`Plan::new`].
     pub fn of(view: &ClusterView, key: &[u8], level: Consistency) -> Result<Self, CoordinatorError> {
-        let (vnode, stamp) = view.stamp_of(key).ok_or(CoordinatorError::NotReady)?;
+        Self::of_vnode(view, view.vnode_of(key).ok_or(CoordinatorError::NotReady)?, level)
+    }
+
+    /// The same for any key of `vnode`.
+    pub(super) fn of_vnode(
+        view: &ClusterView,
+        vnode: Vnode,
+        level: Consistency,
+    ) -> Result<Self, CoordinatorError> {
+        let stamp = view.stamp(vnode).ok_or(CoordinatorError::NotReady)?;
         let mut owners = Owners::from_slice(view.owners(vnode));
         let required = level.required(owners.len());
         if required > owners.len() {

@@ -1,7 +1,8 @@
 //! This node's part in rounds of edits: it promises ballots and accepts edits.
 
-use super::{LocalReplica, Mark, batch::admits, flush::last_flush};
+use super::{LocalReplica, Mark, Promises, batch::admits, flush::last_flush};
 use crate::{limits, mutant, store::Found};
+use parking_lot::MutexGuard;
 use shoal_membership::{
     ClusterView,
     hooks::{buggify, sometimes},
@@ -11,7 +12,7 @@ use shoal_proto::types::{
     Accept, Cause, EditBallot, Entry, Fence, Key, KeyCopy, Prepare, Promise, Refusal, Tag, Trust, UnixMillis,
     Value, Version, Vnode,
 };
-use std::sync::Arc;
+use std::{hint::black_box, sync::Arc};
 
 /// What the leader of a round believes of the owners of its vnode.
 #[derive(Debug, Clone, Copy)]
@@ -57,6 +58,16 @@ impl LocalReplica {
             }
         }
         Some(())
+    }
+
+    /// Fetches the state of the vnodes whose rounds follow, so that these wait for memory once and not once each.
+    pub(crate) fn prefetch_rounds(&self, vnodes: impl Iterator<Item = Vnode>) {
+        let mut vnodes = vnodes.peekable();
+        let Some(promises) = vnodes.peek().map(|_| self.promises.lock()) else { return };
+        for vnode in vnodes {
+            promises.prefetch(vnode);
+            black_box(self.store.watermarks(vnode));
+        }
     }
 
     /// Promises a ballot, and tells what this owner knows of the round's keys and operations. Without operations it is an
@@ -127,6 +138,9 @@ impl LocalReplica {
 
     /// The edits that the patches of a round stand for.
     fn patched(&self, accept: &Accept, now: UnixMillis) -> Result<Vec<(Key, Entry)>, Refusal> {
+        if accept.patches.is_empty() {
+            return Ok(Vec::new());
+        }
         let edits = accept.patches.iter().map(|patch| {
             let held = self.store.peek(accept.vnode, &patch.key, now);
             let base =
@@ -158,8 +172,7 @@ impl LocalReplica {
             return Err(Refusal::Starting);
         }
         self.clock.observe(ballot.tag);
-        self.ballot_to_beat(vnode);
-        self.promises.lock().promise(vnode, ballot).map_err(Refusal::Outbid)?;
+        self.raised_promises(vnode).promise(vnode, ballot).map_err(Refusal::Outbid)?;
         Ok(view)
     }
 
@@ -222,14 +235,19 @@ impl LocalReplica {
         hidden.max().max(self.store.newest_dropped(vnode))
     }
 
-    /// This owner's promise, raised to its watermarks: it takes no edit that is sealed, or ranks under a dropped tombstone.
+    /// This owner's promise for `vnode`, once it is [raised](Self::raised_promises).
     pub(crate) fn ballot_to_beat(&self, vnode: Vnode) -> Option<EditBallot> {
+        self.raised_promises(vnode).promised(vnode)
+    }
+
+    /// Raises this owner's promise to its watermarks: it takes no edit that is sealed, or ranks under a dropped tombstone.
+    pub(super) fn raised_promises(&self, vnode: Vnode) -> MutexGuard<'_, Promises> {
         let (floor, marks) = (self.store.edit_floor(vnode), self.store.watermarks(vnode));
         let mut promises = self.promises.lock();
-        match marks.sealed {
-            Some(tag) => Some(promises.raise(vnode, EditBallot { tag, floor })),
-            None => promises.promised(vnode),
+        if let Some(tag) = marks.sealed {
+            promises.raise(vnode, EditBallot { tag, floor });
         }
+        promises
     }
 
     /// Learns the promise of an owner that refused a ballot.

@@ -38,6 +38,7 @@ impl LocalReplica {
                 return;
             }
             self.store.prefetch(next.iter().flatten().map(|op| (op.vnode, op.key)));
+            self.prefetch_rounds(next.iter().flatten().filter(|op| is_round(op)).map(|op| op.vnode));
             for op in &next {
                 match op {
                     Some(op @ Op { action: Action::Write { .. }, .. }) => {

@@ -64,6 +64,7 @@ pub(crate) use staging::contents;
 pub(crate) use transactions::last_transaction;
 pub(crate) use transfer::{Nearby, Need, Source, packed};
 pub use vnodes::VnodeStates;
+pub(crate) use witness::OwnPromise;
 
 /// How two nodes prove to each other that they belong together.
 pub mod handshake {

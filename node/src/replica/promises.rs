@@ -12,6 +12,7 @@ use shoal_proto::types::{
 };
 use std::{
     collections::{BTreeSet, VecDeque},
+    hint::black_box,
     sync::Arc,
 };
 
@@ -47,6 +48,14 @@ struct VnodePromises {
 }
 
 impl Promises {
+    /// Reads what a round on `vnode` will need, so that it is cached.
+    #[inline]
+    pub(super) fn prefetch(&self, vnode: Vnode) {
+        let state =
+            self.get(vnode).map(|it| (it.promised, it.round, it.accepted, it.receipts.back().copied()));
+        black_box((state, self.transactions.cleared(vnode)));
+    }
+
     /// The largest ballot that this owner has promised.
     pub(super) fn promised(&self, vnode: Vnode) -> Option<EditBallot> {
         self.get(vnode)?.promised

@@ -74,8 +74,7 @@ impl LocalReplica {
         if !Arc::ptr_eq(view, &self.cluster.glance()) {
             return None;
         }
-        self.ballot_to_beat(vnode);
-        let mut promises = self.promises.lock();
+        let mut promises = self.raised_promises(vnode);
         // The owner before it may have left a transaction, which only a round finishes.
         promises.transactions.unfinished(vnode).is_none().then(|| promises.promise(vnode, ballot).ok())??;
         drop(promises);

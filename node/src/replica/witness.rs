@@ -1,20 +1,30 @@
 //! This node's part in a guess: a round whose leader has run the operations on its own copies, and asks one owner for both phases.
 
 use super::{Belief, LocalReplica, acceptor::keys};
-use crate::{limits, mutant};
+use crate::{limits, mutant, store::Sight};
 use shoal_membership::ClusterView;
 use shoal_peer::batch::{Answer, Guess};
-use shoal_proto::types::{EditBallot, KeyCopy, Prepare, Promise, Refusal, Tag, UnixMillis, Vnode};
+use shoal_proto::types::{
+    EditBallot, Key, KeyCopy, Prepare, Promise, Refusal, Tag, UnixMillis, Version, Vnode,
+};
+
+/// What the leader of a guess knows when it has promised the ballot.
+pub(crate) struct OwnPromise {
+    pub(crate) promise: Promise,
+    /// See [`Guess::previous`].
+    pub(crate) previous: Option<Tag>,
+    /// See [`Guess::cleared`].
+    pub(crate) cleared: Option<Tag>,
+}
 
 impl LocalReplica {
-    /// Promises the ballot of a round that this node leads. If the round may be a guess, it returns the promise with
-    /// [`Guess::previous`] and [`Guess::cleared`].
+    /// Promises the ballot of a round that this node leads. `None` unless the round may be a guess.
     pub(crate) fn begin_guess(
         &self,
         belief: Belief<'_>,
         prepare: &Prepare,
         now: UnixMillis,
-    ) -> Option<(Promise, [Option<Tag>; 2])> {
+    ) -> Option<OwnPromise> {
         let _agreeing = self.agreeing.lock();
         let named = prepare.keys.iter().map(|(key, _)| key);
         let view = self.admit_round(belief, prepare.vnode, prepare.ballot, named).ok()?;
@@ -25,9 +35,10 @@ impl LocalReplica {
             && copies.iter().all(is_calm)
             && promises.lacks_receipts(prepare)
             && promises.transactions.unfinished(prepare.vnode).is_none();
-        let promise = || Promise { votes: true, copies, ..Promise::default() };
-        is_calm.then(|| {
-            (promise(), [promises.last_accepted(prepare.vnode), promises.transactions.cleared(prepare.vnode)])
+        is_calm.then(|| OwnPromise {
+            promise: Promise { votes: true, copies, ..Promise::default() },
+            previous: promises.last_accepted(prepare.vnode),
+            cleared: promises.transactions.cleared(prepare.vnode),
         })
     }
 
@@ -78,16 +89,40 @@ impl LocalReplica {
 
     /// Whether this owner holds the versions that the leader has read, and has nothing else to tell.
     fn agrees(&self, view: &ClusterView, prepare: &Prepare, now: UnixMillis) -> bool {
-        let mut room = 0;
-        let mut copies = self.copies(view, prepare, now, &mut room).zip(&prepare.keys);
         let has_versions =
-            copies.all(|(copy, (_, read))| is_calm(&copy) && copy.map(|copy| copy.version) == *read);
+            prepare.keys.iter().all(|(key, read)| self.holds_version(view, prepare.vnode, key, *read, now));
         let promises = self.promises.lock();
         self.votes(prepare.vnode)
             && (promises.transactions.unfinished(prepare.vnode).is_none()
                 || mutant::active("witness_any_transaction"))
             && (has_versions || mutant::active("witness_any_version"))
             && (promises.lacks_receipts(prepare) || mutant::active("witness_any_operation"))
+    }
+
+    /// Whether this owner's copy of `key` is [calm](is_calm), and is the version that the leader has `read`. It copies no value.
+    fn holds_version(
+        &self,
+        view: &ClusterView,
+        vnode: Vnode,
+        key: &Key,
+        read: Option<Version>,
+        now: UnixMillis,
+    ) -> bool {
+        let is_edit = read.is_some_and(|read| read.local_ballot().is_some());
+        let (is_there, mut is_same) = (|tag| !self.is_gone(view, key.as_bytes(), tag), false);
+        self.store.see(vnode, key.as_bytes(), now, |sight| {
+            is_same = match sight {
+                // A ballot has one edit of a key, so the hash of the value tells nothing more.
+                Sight::Held(seen) if is_there(seen.tag()) && (is_edit || !seen.is_live()) => {
+                    read.is_some_and(|read| seen.rank() == Version { value_hash: 0, ..read })
+                }
+                Sight::Held(seen) if is_there(seen.tag()) => read == Some(seen.version()),
+                Sight::Evicted(version) if is_there(version.tag) => false,
+                _ => read.is_none(),
+            };
+            true
+        });
+        is_same && read.is_none_or(|read| !is_edit || self.has_accepted(vnode, &read))
     }
 }
 

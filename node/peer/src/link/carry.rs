@@ -284,11 +284,11 @@ async fn receive(
     let mut offered = None;
     loop {
         let mut next = reader.next().await.map(Some);
-        let now = Instant::now();
+        let (now, view) = (Instant::now(), cluster.glance());
         loop {
             match next {
                 Ok(Some(Message::One(reply))) => {
-                    witness(cluster.glance().me().as_str(), &reply);
+                    witness(view.me().as_str(), &reply);
                     let waiting = in_flight.lock().remove(&reply.id);
                     if let Some(InFlight { waiter: Waiter::Request(done), slot: _slot, .. }) = waiting {
                         let answer = decode(reply, link);
@@ -299,7 +299,7 @@ async fn receive(
                     }
                 }
                 Ok(Some(Message::Batch(head, answers))) => {
-                    witness(cluster.glance().me().as_str(), &answers);
+                    witness(view.me().as_str(), &answers);
                     let waiting = in_flight.lock().remove(&head.id);
                     if let Some(InFlight { waiter: Waiter::Batch(mut flight), slot: _slot, deadline }) =
                         waiting
@@ -311,7 +311,7 @@ async fn receive(
                     }
                 }
                 Ok(Some(Message::Atomic(head, output))) => {
-                    witness(cluster.glance().me().as_str(), &output);
+                    witness(view.me().as_str(), &output);
                     let Some(output) = Source::read(&output, &output) else {
                         return StreamError::Malformed("undecodable").into();
                     };

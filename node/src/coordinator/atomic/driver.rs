@@ -11,13 +11,13 @@ use super::{
     proposal::{Circumstances, Operation, propose},
     queue::{Batch, Names, Waiting},
     room::Room,
-    round::{Decided, Failure, Round, Step, setback},
+    round::{Decided, Failure, Message, Round, Step, setback},
     unpublished::Unpublished,
 };
 use crate::{
     coordinator::{plan::Plan, quorum::Goal, regions::writer},
     limits, mutant,
-    replica::{Belief, ReplicaResult, Replicas},
+    replica::{Belief, OwnPromise, ReplicaResult, Replicas},
 };
 use shoal_commands::{TimeLimit, program::is_read_only};
 use shoal_membership::{
@@ -26,7 +26,7 @@ use shoal_membership::{
 };
 use shoal_peer::batch::{Guess, fence};
 use shoal_proto::types::{
-    Consistency, Decision, EditBallot, Key, Prepare, Promise, Refusal, ReplicaAnswer, Setback, Tag,
+    Consistency, Decision, EditBallot, Key, Owners, Prepare, Promise, Refusal, ReplicaAnswer, Setback, Tag,
     UnixMillis, Vnode,
 };
 use smallvec::SmallVec;
@@ -202,15 +202,33 @@ impl Driver {
                 }
             }
         }
-        for (Sent { envelope, owner, message }, outcome) in heard.drain(..) {
-            if let Some(mut flight) =
-                self.flight(envelope.vnode).take_if(|it| it.round.awaits(owner, &message))
-            {
-                self.hear(&mut flight, owner, outcome, now);
-                self.advance(flight, now);
+        let mut unheard = heard.drain(..);
+        while let Some(next) = unheard.as_slice().chunks(limits::PREFETCHED).next() {
+            // The leader stores the edits of a guess when its witness has answered.
+            let guesses = next.iter().filter(|(sent, _)| matches!(sent.message, Message::Guess(_)));
+            let flights = guesses
+                .filter_map(|(sent, _)| self.flights.get(usize::from(sent.envelope.vnode.0))?.as_ref());
+            self.prefetch(flights.map(|flight| &flight.batch));
+            for (Sent { envelope, owner, message }, outcome) in unheard.by_ref().take(limits::PREFETCHED) {
+                if let Some(mut flight) =
+                    self.flight(envelope.vnode).take_if(|it| it.round.awaits(owner, &message))
+                {
+                    self.hear(&mut flight, owner, outcome, now);
+                    self.advance(flight, now);
+                }
             }
         }
+        drop(unheard);
         self.heard = heard;
+    }
+
+    /// Fetches what the rounds of `batches` will read and store, so that they wait for memory once and not once each.
+    fn prefetch<'a>(&self, batches: impl Iterator<Item = &'a Batch> + Clone) {
+        let local = &self.leader.replicas.local;
+        local
+            .store
+            .prefetch(batches.clone().map(|batch| (batch.vnode, first_key(&batch.waiting).as_bytes())));
+        local.prefetch_rounds(batches.map(|batch| batch.vnode));
     }
 
     fn hear(&self, flight: &mut Flight, owner: u16, outcome: ReplicaResult, now: Duration) {
@@ -245,7 +263,7 @@ impl Driver {
                         self.hear(&mut flight, owner, outcome, now);
                     }
                 }
-                Step::Run(evidence) => self.run_operations(&mut flight, evidence, now),
+                Step::Run(evidence) => self.run_operations(&mut flight, *evidence, now),
                 Step::Retry => {
                     return self.begin(flight.batch, &self.leader.replicas.local.cluster.view(), false);
                 }
@@ -299,8 +317,7 @@ impl Driver {
         self.read_clocks();
         let (view, mut batches) = (self.leader.replicas.local.cluster.view(), batches.drain(..));
         while let Some(next) = batches.as_slice().chunks(limits::PREFETCHED).next() {
-            let keys = next.iter().map(|batch| (batch.vnode, first_key(&batch.waiting).as_bytes()));
-            self.leader.replicas.local.store.prefetch(keys);
+            self.prefetch(next.iter());
             batches.by_ref().take(limits::PREFETCHED).for_each(|batch| self.begin(batch, &view, true));
         }
     }
@@ -360,7 +377,8 @@ impl Driver {
             && !witnesses.is_empty()
             && is_small()
             && !operations.clone().any(may_be_transaction)
-            && let Some((own, [previous, cleared])) = local.begin_guess(belief, &prepare, self.now.millis)
+            && let Some(OwnPromise { promise: own, previous, cleared }) =
+                local.begin_guess(belief, &prepare, self.now.millis)
             && own
                 .copies
                 .iter()
@@ -392,8 +410,10 @@ impl Driver {
         view: &ClusterView,
         deadline: Instant,
     ) -> Option<Terms> {
-        let plan = Plan::new(view, first_key(waiting), Consistency::Quorum).ok()?;
+        let plan = Plan::of_vnode(view, batch.vnode, Consistency::Quorum).ok()?;
         let (me, goal) = (view.my_index().filter(|me| plan.owners.contains(me))?, plan.write_goal());
+        let mut dead = Owners::from_slice(&goal.targets);
+        dead.retain(|owner| !self.leader.replicas.lives(view, *owner));
         let mut origins = batch.lagging.clone();
         for origin in waiting.iter().filter_map(|it| view.record()?.index_of(it.origin.as_ref()?)) {
             if !origins.contains(&origin) {
@@ -404,12 +424,7 @@ impl Driver {
         Some(Terms {
             vnode: batch.vnode,
             ballot: self.ballot(view, batch.vnode, me, issued)?,
-            dead: goal
-                .targets
-                .iter()
-                .copied()
-                .filter(|owner| !self.leader.replicas.lives(view, *owner))
-                .collect(),
+            dead,
             goal,
             me,
             origins,

@@ -142,7 +142,8 @@ impl Evidence {
     ///
     /// An operation takes effect only with a round whose receipts a quorum has accepted.
     pub(super) fn fate(&self, program: &Program, number: OperationNumber) -> Option<Decision> {
-        if program::is_read_only(program) {
+        let has_traces = self.promises.iter().any(|(_, it)| it.horizon.is_some() || !it.receipts.is_empty());
+        if !has_traces || program::is_read_only(program) {
             return None;
         }
         let is_its = |(_, receipt): &&(Tag, Arc<Receipt>)| receipt.operation == number.id;

@@ -47,7 +47,8 @@ impl Terms {
     pub(super) fn witnesses(&self) -> Owners {
         let Self { goal, me, .. } = self;
         let is_witness = |owner: &u16| owner != me && !self.dead.contains(owner) && self.takes_two();
-        let mut witnesses: Owners = goal.targets.iter().copied().filter(is_witness).collect();
+        let mut witnesses = Owners::from_slice(&goal.targets);
+        witnesses.retain(|owner| is_witness(owner));
         witnesses.sort_unstable_by_key(|owner| (!self.origins.contains(owner), owner.wrapping_sub(*me)));
         witnesses
     }

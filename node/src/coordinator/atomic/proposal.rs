@@ -18,7 +18,7 @@ use shoal_proto::types::{
     Setback, Tag, UnixMillis, Value,
 };
 use smallvec::SmallVec;
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, mem, sync::Arc};
 
 /// One attempt at an atomic operation.
 #[derive(Debug, Clone)]
@@ -201,8 +201,10 @@ impl Draft<'_> {
         let is_contested =
             needs_receipt && (self.circumstances.has_older_owner || self.evidence.is_contested(*number));
         let is_faulty = number.is_repeat && !program.is_read() && mutant::active("repeated_read_edits");
-        let found: SmallVec<[_; 1]> =
-            program.keys.iter().map(|named| self.find(named)).collect::<Result<_, _>>()?;
+        let mut found = SmallVec::<[_; 1]>::new();
+        for named in &program.keys {
+            found.push(self.find(named)?);
+        }
         let mut cells = found.iter().map(|(base, cell)| Cell {
             is_changed: false,
             is_rewritten: cell.is_rewritten || (is_contested && base.may_store_anew) || is_faulty,
@@ -246,8 +248,8 @@ impl Draft<'_> {
             && workspace.cells().nth(1).is_some()
             && !self.circumstances.has_older_owner
             && !mutant::active("store_undecided_transaction");
-        for (named, used) in program.keys.iter().zip(found) {
-            self.keys[self.evidence.place(&named.key)] = Some(used);
+        for (named, used) in program.keys.iter().zip(&mut found) {
+            self.keys[self.evidence.place(&named.key)] = Some(mem::take(used));
         }
         for (named, cell) in workspace.cells() {
             if let Some((_, kept)) = &mut self.keys[self.evidence.place(&named.key)] {
@@ -317,7 +319,8 @@ impl Draft<'_> {
         let evidence = self.evidence;
         let is_undecided =
             |place: &usize| self.keys[*place].as_ref().is_some_and(|(base, _)| base.needs_deciding);
-        let edits: BTreeSet<(Tag, u64)> = (0..self.keys.len())
+        let first = (0..self.keys.len()).find(is_undecided)?;
+        let edits: BTreeSet<(Tag, u64)> = (first..self.keys.len())
             .filter(is_undecided)
             .filter_map(|place| Some((evidence.base_ballot(place)?, Receipt::hash(&evidence.keys[place]))))
             .collect();

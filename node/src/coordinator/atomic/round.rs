@@ -40,7 +40,7 @@ pub(super) enum Step {
     /// It gives the answer to [`Round::hear`]. The owner may be this node.
     Send(u16, Message),
     /// It runs the operations, and gives the result to [`Round::propose`].
-    Run(Evidence),
+    Run(Box<Evidence>),
     /// It begins a round in two phases for the same operations. No owner has accepted the guess, and none will.
     Retry,
     /// It answers the operations.
@@ -98,7 +98,7 @@ enum Kind {
 
 #[derive(Debug)]
 enum Stage {
-    Prepare(Arc<Prepare>, Evidence),
+    Prepare(Arc<Prepare>, Box<Evidence>),
     /// An owner sends the unfinished transaction of this ballot.
     Fetch(Arc<Prepare>, Tag),
     /// It has the question of a guess.
@@ -132,7 +132,10 @@ impl Round {
         let mut phase = Phase::new(&terms, now);
         phase.unasked.retain(|owner| *owner != terms.me);
         phase.unasked.sort_by_key(|owner| !terms.origins.contains(owner));
-        Self { repeats, ..Self::at(terms, Stage::Prepare(Arc::new(prepare), evidence), phase, Kind::Direct) }
+        Self {
+            repeats,
+            ..Self::at(terms, Stage::Prepare(Arc::new(prepare), Box::new(evidence)), phase, Kind::Direct)
+        }
     }
 
     /// A guess, which waits for what the operations [make](Self::propose) of the leader's own promise. It asks the `witnesses` in order.
