@@ -72,9 +72,10 @@ pub(crate) struct Findings {
     is_hopeless: bool,
 }
 
-pub(crate) const TOO_MANY: ProgramError = ProgramError::Invalid(
-    "an atomic operation takes at most 16,384 keys of 1 MiB together, or 256 until every member is upgraded",
-);
+/// Why a program is refused for its keys, declared or not.
+pub const TOO_MANY_KEYS: &str =
+    "an atomic operation takes at most 16,384 keys of 1 MiB together, or 256 until every member is upgraded";
+pub(crate) const TOO_MANY: ProgramError = ProgramError::Invalid(TOO_MANY_KEYS);
 
 impl Findings {
     pub(crate) fn is_void(&self) -> bool {

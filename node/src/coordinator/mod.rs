@@ -51,6 +51,7 @@ pub use crate::replica::{Look, Shown};
 pub use crate::replica::{ValueInfo, ValueReader};
 pub use crate::request::{CoordinatorError, RequestOptions};
 pub use api::{ExistedReply, Expiry, ExpiryCondition, GetReply, Outcome, SetReply};
+pub(crate) use atomic::AtomicRequest;
 pub(crate) use batch::{Batch, Ending};
 pub use batch::{Set, UnfinishedSet};
 pub(crate) use elements::Elements;

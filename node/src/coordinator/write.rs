@@ -61,7 +61,7 @@ impl Coordinator {
         mut sent: bool,
     ) -> Result<WriteOutcome, CoordinatorError> {
         self.budget.lock().earn();
-        let _writing = self.hot.writing(std::slice::from_ref(key));
+        let _writing = self.hot.writing(std::iter::once(key));
         let mut search = Search::new(self, key, level, deadline);
         loop {
             let attempt = search.attempt()?;

@@ -5,8 +5,8 @@ mod batches;
 use super::{Backend, Command, Reply, error_map::failure_label};
 use crate::{
     coordinator::{
-        BatchedReads, Coordinator, CoordinatorError, Elements, Expiry, LeaseReply, RequestOptions,
-        ValueReader,
+        AtomicRequest, BatchedReads, Coordinator, CoordinatorError, Elements, Expiry, LeaseReply,
+        RequestOptions, ValueReader,
     },
     metrics::{FrontendRequests, Operation, Tally},
     operations::{ConfigEditor, Operations},
@@ -107,6 +107,20 @@ impl Dispatcher {
             self.requests.waited(operation, level, began.elapsed().saturating_sub(idle));
         }
         answer
+    }
+
+    /// Runs atomic operations side by side. Returns their results, and the time since they `began`.
+    pub(super) async fn perform_each(
+        &self,
+        requests: &[AtomicRequest],
+        began: Instant,
+    ) -> (Vec<Result<Output, CoordinatorError>>, Duration) {
+        let (results, took) = (self.coordinator.perform_each(requests).await, began.elapsed());
+        for error in results.iter().filter_map(|result| result.as_ref().err()) {
+            self.requests.failed(Operation::Atomic, failure_label(error));
+        }
+        self.requests.waited_together(Operation::Atomic, results.iter().map(|_| Consistency::Quorum), took);
+        (results, took)
     }
 
     /// Runs an atomic operation, or a change of expiry as one, if this node is the sole owner of its keys. Nothing has happened

@@ -68,6 +68,7 @@ mod open_files;
 mod openapi;
 mod order;
 mod peer_bad_input;
+mod pipelined_edits;
 mod ports;
 mod processes;
 mod pubsub;

@@ -3,7 +3,7 @@
 use super::replies::Reply;
 use crate::{
     coordinator::{Coordinator, CoordinatorError, attempt::Ended, search::Search},
-    replica::{Forwarded, ReplicaError, ReplicaRequest, ReplicaResult, Replicas},
+    replica::{Done, Forwarded, Links, ReplicaError, ReplicaRequest, ReplicaResult, Replicas},
 };
 use shoal_commands::{REBUILDING, program};
 use shoal_membership::{ClusterView, hooks::sometimes};
@@ -31,6 +31,13 @@ pub(super) struct Forwarding<'a> {
     pub(super) deadline: Instant,
 }
 
+/// The outcome of a first attempt.
+pub(super) struct Attempted<'a> {
+    pub(super) forwarding: Forwarding<'a>,
+    pub(super) leader: u16,
+    pub(super) outcome: ReplicaResult,
+}
+
 /// What follows an attempt.
 enum Next {
     End(Result<Decision, CoordinatorError>),
@@ -50,35 +57,50 @@ fn needs_other_leader(decision: &Decision) -> bool {
     matches!(decision, Decision::Done(Output::Error(why)) if why == REBUILDING)
 }
 
+impl Attempted<'_> {
+    /// Returns [`Decision::Done`] or [`Decision::Read`], after further attempts if these are needed.
+    pub(super) async fn go_on(self) -> Result<Decision, CoordinatorError> {
+        match self.outcome {
+            Ok(ReplicaAnswer::Decision(done @ Decision::Done(_))) if !needs_other_leader(&done) => Ok(done),
+            outcome => Box::pin(self.forwarding.repeat(Some((self.leader, outcome)))).await,
+        }
+    }
+}
+
 impl Forwarding<'_> {
-    /// Returns [`Decision::Done`] or [`Decision::Read`]. `vnode` is that of the program's keys.
+    /// Makes the first attempt, and [goes on](Attempted::go_on). `vnode` is that of the program's keys.
     pub(super) async fn run(
         self,
         view: &Arc<ClusterView>,
         vnode: Vnode,
     ) -> Result<Decision, CoordinatorError> {
-        let Some((leader, reply)) = self.ask_first_owner(view, vnode) else {
+        let (Coordinator { replicas, leader, .. }, reply) = (self.coordinator, Reply::new(1));
+        let Some(first) = self.ask_first_owner((view, &replicas.peers.links_of(view)), vnode, &reply, 0)
+        else {
             return Box::pin(self.repeat(None)).await;
         };
-        match reply.outcome().await {
-            Ok(ReplicaAnswer::Decision(done @ Decision::Done(_))) if !needs_other_leader(&done) => Ok(done),
-            outcome => Box::pin(self.repeat(Some((leader, outcome)))).await,
-        }
+        leader.replies.watch(&reply);
+        Attempted { leader: first, outcome: reply.outcome().await, forwarding: self }.go_on().await
     }
 
-    /// The usual attempt, which needs no plan. `None` unless the first owner lives and can be asked.
-    fn ask_first_owner(&self, view: &Arc<ClusterView>, vnode: Vnode) -> Option<(u16, Arc<Reply>)> {
+    /// The usual attempt, which needs no plan. Its outcome appears at `place`. `None` unless the first owner lives and can be asked.
+    pub(super) fn ask_first_owner(
+        &self,
+        (view, links): (&ClusterView, &Links),
+        vnode: Vnode,
+        reply: &Arc<Reply>,
+        place: usize,
+    ) -> Option<u16> {
         let (leader, others) =
             view.owners(vnode).split_first().filter(|(first, _)| view.member(**first).live)?;
         if view.my_index() == Some(*leader) {
-            return Some((*leader, self.lead_here()));
+            self.lead_here(reply.expect(place, self.deadline));
+        } else {
+            let can_ask = |it: &u16| view.my_index() == Some(*it) || links.to(*it).is_some();
+            let (lanes, until) = (links.to(*leader)?, self.until(self.began, others.iter().any(can_ask)));
+            lanes.submit(self.request(reply.expect(place, until)));
         }
-        let links = self.coordinator.replicas.peers.links_of(view);
-        let (lanes, can_ask) =
-            (links.to(*leader)?, |it: &u16| view.my_index() == Some(*it) || links.to(*it).is_some());
-        let (reply, request) = self.request(self.began, others.iter().any(can_ask));
-        lanes.submit(request);
-        Some((*leader, reply))
+        Some(*leader)
     }
 
     /// Goes on after the `first` attempt, if there was one.
@@ -127,41 +149,38 @@ impl Forwarding<'_> {
     }
 
     fn ask(&self, view: &ClusterView, leader: u16, has_successor: bool) -> Arc<Reply> {
+        let reply = Reply::new(1);
         if view.my_index() == Some(leader) {
-            return self.lead_here();
+            self.lead_here(reply.expect(0, self.deadline));
+        } else {
+            let request = self.request(reply.expect(0, self.until(Instant::now(), has_successor)));
+            self.coordinator.replicas.submit(view, leader, request);
         }
-        let (reply, request) = self.request(Instant::now(), has_successor);
-        self.coordinator.replicas.submit(view, leader, request);
+        self.coordinator.leader.replies.watch(&reply);
         reply
     }
 
-    fn lead_here(&self) -> Arc<Reply> {
-        let Self { coordinator, number, deadline, .. } = *self;
-        let (reply, done) = coordinator.leader.replies.expect(deadline);
+    fn lead_here(&self, done: Done) {
+        let Self { coordinator, ref program, number, deadline, .. } = *self;
         coordinator.leader().lead(Forwarded {
-            program: self.program.clone(),
+            program: program.clone(),
             number,
             origin: None,
             deadline,
             done,
         });
-        reply
     }
 
     /// The request for another node that leads.
-    fn request(&self, now: Instant, has_successor: bool) -> (Arc<Reply>, ReplicaRequest) {
-        let Self { coordinator, number, began, deadline, .. } = *self;
-        let until = if has_successor { deadline.min(now + (deadline - began) / PATIENCE) } else { deadline };
-        let (reply, done) = coordinator.leader.replies.expect(until);
-        (
-            reply,
-            ReplicaRequest {
-                stamp: None,
-                op: ReplicaOp::Perform(self.program.clone(), number),
-                deadline,
-                done,
-            },
-        )
+    fn request(&self, done: Done) -> ReplicaRequest {
+        let op = ReplicaOp::Perform(self.program.clone(), self.number);
+        ReplicaRequest { stamp: None, op, deadline: self.deadline, done }
+    }
+
+    /// Until when it waits for that node.
+    fn until(&self, now: Instant, has_successor: bool) -> Instant {
+        let Self { began, deadline, .. } = *self;
+        if has_successor { deadline.min(now + (deadline - began) / PATIENCE) } else { deadline }
     }
 
     /// `gives_up` says whether the request is in the second half of its time, where another attempt would end in doubt.

@@ -1,7 +1,7 @@
 //! Atomic operations: programs that read and change keys in one step. `docs/PROTOCOL.md` has the rules.
 //!
 //! ```text
-//! any node:            forward: to the leader, again until there is an answer
+//! any node:            each -> forward: to the leader, again until there is an answer
 //! first living owner:  leader -> queue -> discovery -> driver -> courier: to the owners
 //!                      round: Prepare -> evidence -> proposal -> offer: Accept
 //! sole owner:          in_place: read -> run -> store, on the caller's task
@@ -10,10 +10,12 @@
 mod courier;
 mod discovery;
 mod driver;
+mod each;
 mod evidence;
 mod forward;
 mod in_place;
 mod leader;
+mod numbering;
 mod offer;
 mod phase;
 mod proposal;
@@ -28,12 +30,13 @@ mod tests;
 mod unpublished;
 mod vnode_locks;
 
+pub(crate) use each::AtomicRequest;
 pub(super) use forward::leaders;
 pub(super) use leader::Leader;
 
 use super::{Coordinator, CoordinatorError, RequestOptions};
 use crate::{limits, quota::Quotas, replica::Leads};
-use forward::Forwarding;
+use forward::{Attempted, Forwarding};
 use shoal_commands::{Cell, OUT_OF_TIME, Workspace, program, undeclared};
 use shoal_membership::ClusterView;
 use shoal_proto::types::{
@@ -41,7 +44,6 @@ use shoal_proto::types::{
 };
 use std::{ops::ControlFlow, sync::Arc};
 use tokio::time::Instant;
-use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 const TOO_LARGE: CoordinatorError =
     CoordinatorError::TooLarge("the arguments, the values or the answer of an atomic operation exceed 9 MiB");
@@ -59,38 +61,54 @@ impl Coordinator {
         number: Option<OperationNumber>,
         options: &RequestOptions,
     ) -> Result<Output, CoordinatorError> {
-        self.perform_in(Keyspace::FIRST, program, number, options).await
+        self.perform_each(&[AtomicRequest { program, number, options: *options }]).await.swap_remove(0)
     }
 
     /// The same, where a program without keys finds them in `keyspace`.
     pub(crate) async fn perform_in(
         &self,
         keyspace: Keyspace,
+        program: Arc<Program>,
+        number: Option<OperationNumber>,
+        options: &RequestOptions,
+    ) -> Result<Output, CoordinatorError> {
+        self.perform_after(None, keyspace, program, number, options).await
+    }
+
+    /// The same after its `first` attempt, if there was one.
+    async fn perform_after(
+        &self,
+        mut first: Option<Attempted<'_>>,
+        keyspace: Keyspace,
         mut program: Arc<Program>,
         number: Option<OperationNumber>,
         options: &RequestOptions,
     ) -> Result<Output, CoordinatorError> {
-        if program.keys.len() > 1
+        if first.is_none()
+            && program.keys.len() > 1
             && !share_slot(&self.cluster.glance(), &program)
             && program::crosses_slots(&program)
         {
             return Box::pin(self.perform_across(&program, self.deadline(options))).await;
         }
-        let (mut deadline, most_keys) =
-            (self.deadline(options), program.keys.len() + limits::SCRIPT_DERIVED_KEYS);
+        let mut deadline = first.as_ref().map_or_else(|| self.deadline(options), |it| it.forwarding.deadline);
+        let most_keys = program.keys.len() + limits::SCRIPT_DERIVED_KEYS;
         // A longer timeout for every script would delay the change of leader for the many that are short.
         let mut may_extend = number.is_none() && options.timeout.is_none();
         let performed = loop {
-            let performed = match program.keys.is_empty() {
-                true => match Box::pin(self.perform_here(keyspace, program.clone(), deadline)).await {
-                    Ok(ControlFlow::Continue(first)) => {
-                        Arc::make_mut(&mut program).keys.push(first);
-                        continue;
+            let performed = match first.take() {
+                Some(first) => first.go_on().await.and_then(output),
+                None if program.keys.is_empty() => {
+                    match Box::pin(self.perform_here(keyspace, program.clone(), deadline)).await {
+                        Ok(ControlFlow::Continue(first)) => {
+                            Arc::make_mut(&mut program).keys.push(first);
+                            continue;
+                        }
+                        Ok(ControlFlow::Break(output)) => Ok(output),
+                        Err(error) => Err(error),
                     }
-                    Ok(ControlFlow::Break(output)) => Ok(output),
-                    Err(error) => Err(error),
-                },
-                false => self.perform_by(program.clone(), number, deadline).await,
+                }
+                None => self.perform_by(program.clone(), number, deadline).await,
             };
             if may_extend && matches!(&performed, Ok(Output::Error(why)) if why == OUT_OF_TIME) {
                 let timeout = self.config.live.request_timeout() * limits::SCRIPT_EXTENSION;
@@ -157,18 +175,14 @@ impl Coordinator {
         {
             return performed;
         }
-        let keys: smallvec::SmallVec<[Key; 1]> = program.keys.iter().map(|named| named.key.clone()).collect();
-        let _writing = self.hot.writing(&keys);
+        let _writing = self.hot.writing(program.keys.iter().map(|named| &named.key));
         // On the bulk stream it could overtake a small write of its keys.
         if program.bytes() > limits::BULK_BYTES
             && let Some(answered) = self.await_writes()
         {
             Box::pin(answered).await;
         }
-        match self.forward(program, number, deadline).await? {
-            Decision::Done(output) => Ok(output),
-            _ => Err(CoordinatorError::Invalid("a program needs a command".into())),
-        }
+        self.forward(program.clone(), number, deadline).await.and_then(output)
     }
 
     /// Has the leader decide the version of a key, for a read that has found an undecided edit.
@@ -193,15 +207,9 @@ impl Coordinator {
         let view = self.cluster.view();
         let vnode = vnode_of(&view, &program)?;
         if program.keys.len() > limits::ATOMIC_KEYS && program.keys.len() > self.most_keys() {
-            return Err(CoordinatorError::TooLarge(
-                "an atomic operation takes at most 256 keys until every member is upgraded",
-            ));
+            return Err(CoordinatorError::TooLarge(undeclared::TOO_MANY_KEYS));
         }
-        let is_clients = number.is_some();
-        let number = match number {
-            Some(number) => self.check_not_ahead(number.issued).map(|()| number)?,
-            None => self.new_number(&view)?,
-        };
+        let (is_clients, number) = (number.is_some(), self.numbering(&view, self.now()).of(number)?);
         Forwarding { coordinator: self, program, number, is_clients, began: Instant::now(), deadline }
             .run(&view, vnode)
             .await
@@ -233,14 +241,12 @@ impl Coordinator {
         self.bus.publish_effects(&effects);
         Ok(ControlFlow::Break(output))
     }
+}
 
-    /// A tag is unique within one start of a node; the name and the generation tell starts apart.
-    pub(super) fn new_number(&self, view: &ClusterView) -> Result<OperationNumber, CoordinatorError> {
-        let tag = self.new_tag(view, None)?;
-        let generation = view.nodes().get(view.me()).map_or(0, |me| me.generation);
-        let start = xxh3_64_with_seed(view.me().as_str().as_bytes(), generation);
-        let id = u128::from(start) << 64 | u128::from(tag.to_bits());
-        Ok(OperationNumber { id, issued: tag.millis(), is_repeat: false })
+fn output(decision: Decision) -> Result<Output, CoordinatorError> {
+    match decision {
+        Decision::Done(output) => Ok(output),
+        _ => Err(CoordinatorError::Invalid("a program needs a command".into())),
     }
 }
 
@@ -250,9 +256,7 @@ fn vnode_of(view: &ClusterView, program: &Program) -> Result<Vnode, CoordinatorE
     if keys.len() > limits::ROUND_KEYS
         || keys.clone().map(<[u8]>::len).sum::<usize>() > limits::ROUND_KEY_BYTES
     {
-        return Err(CoordinatorError::TooLarge(
-            "an atomic operation takes at most 16,384 keys of 1 MiB together",
-        ));
+        return Err(CoordinatorError::TooLarge(undeclared::TOO_MANY_KEYS));
     }
     if program.bytes() > limits::ATOMIC_BYTES {
         return Err(TOO_LARGE);

@@ -3,8 +3,10 @@
 use super::leader::Home;
 use crate::replica::{Done, ReplicaError, ReplicaResult};
 use parking_lot::Mutex;
+use shoal_proto::types::{Decision, Output, ReplicaAnswer};
 use std::{
     future::poll_fn,
+    mem,
     sync::{Arc, Weak},
     task::{Poll, Waker},
     time::Duration,
@@ -27,30 +29,39 @@ struct Waits {
     has_timer: bool,
 }
 
+/// A reply, and when its next attempt times out.
 type Wait = (Instant, Weak<Reply>);
 
-/// Where one outcome appears. The first one counts.
-#[derive(Default)]
-pub(super) struct Reply(Mutex<(Option<ReplicaResult>, Option<Waker>)>);
+/// Where the outcomes of one task's attempts appear. The first outcome of each counts.
+///
+/// The task wakes once for all, unless one needs another attempt.
+pub(super) struct Reply(Mutex<Attempts>);
+
+struct Attempts {
+    /// By place: when the attempt times out, until it has its outcome.
+    open: Vec<Option<Instant>>,
+    missing: usize,
+    ended: Vec<(usize, ReplicaResult)>,
+    is_due: bool,
+    waker: Option<Waker>,
+}
 
 impl Replies {
     pub(super) fn new(home: Home) -> Self {
         Self { waits: Mutex::default(), home }
     }
 
-    /// A reply that times out at `until`, and whom to tell the answer.
-    pub(super) fn expect(self: &Arc<Self>, until: Instant) -> (Arc<Reply>, Done) {
-        let reply = Arc::<Reply>::default();
+    /// Has the timer end the attempts that `reply` expects by now.
+    pub(super) fn watch(self: &Arc<Self>, reply: &Arc<Reply>) {
+        let Some(until) = reply.next_timeout() else { return };
         let mut waits = self.waits.lock();
-        waits.fresh.push((until, Arc::downgrade(&reply)));
-        if !std::mem::replace(&mut waits.has_timer, true) {
+        waits.fresh.push((until, Arc::downgrade(reply)));
+        if !mem::replace(&mut waits.has_timer, true) {
             self.home.spawn(self.clone().time_out());
         }
-        let told = reply.clone();
-        (reply, Done::new(move |outcome| told.set(outcome)))
     }
 
-    /// Ends the waits whose time is over, until there is none.
+    /// Ends the attempts whose time is over, until there is none.
     async fn time_out(self: Arc<Self>) {
         let mut open: Vec<Wait> = Vec::new();
         loop {
@@ -64,33 +75,101 @@ impl Replies {
                 return;
             }
             drop(waits);
-            open.retain(|(until, reply)| {
-                if *until <= now {
-                    reply.upgrade().inspect(|reply| reply.set(Err(ReplicaError::Timeout)));
-                }
-                *until > now && reply.strong_count() > 0
+            open.retain_mut(|(until, reply)| match *until > now {
+                true => reply.strong_count() > 0,
+                false => reply.upgrade().and_then(|it| it.time_out(now)).map(|next| *until = next).is_some(),
             });
         }
     }
 }
 
 impl Reply {
-    pub(super) async fn outcome(&self) -> ReplicaResult {
+    /// A reply with so many places.
+    pub(super) fn new(places: usize) -> Arc<Self> {
+        let (open, ended) = (vec![None; places], Vec::with_capacity(places));
+        Arc::new(Self(Mutex::new(Attempts { open, missing: 0, ended, is_due: false, waker: None })))
+    }
+
+    /// Whom to tell the outcome of the attempt at `place`, which times out at `until`.
+    pub(super) fn expect(self: &Arc<Self>, place: usize, until: Instant) -> Done {
+        let (mut attempts, reply) = (self.0.lock(), self.clone());
+        attempts.open[place] = Some(until);
+        attempts.missing += 1;
+        Done::new(move |outcome| reply.set(place, outcome))
+    }
+
+    /// The outcomes that have appeared since the last call, with their places. There is at least one.
+    pub(super) async fn outcomes(&self) -> Vec<(usize, ReplicaResult)> {
         poll_fn(|context| {
-            let (outcome, waker) = &mut *self.0.lock();
-            if outcome.is_none() {
-                *waker = Some(context.waker().clone());
+            let mut attempts = self.0.lock();
+            if mem::take(&mut attempts.is_due) {
+                return Poll::Ready(mem::take(&mut attempts.ended));
             }
-            outcome.take().map_or(Poll::Pending, Poll::Ready)
+            attempts.waker = Some(context.waker().clone());
+            Poll::Pending
         })
         .await
     }
 
-    fn set(&self, outcome: ReplicaResult) {
-        let mut reply = self.0.lock();
-        reply.0.get_or_insert(outcome);
-        let waker = reply.1.take();
-        drop(reply);
+    /// The outcome of its only attempt.
+    pub(super) async fn outcome(&self) -> ReplicaResult {
+        self.outcomes().await.swap_remove(0).1
+    }
+
+    fn set(&self, place: usize, outcome: ReplicaResult) {
+        let mut attempts = self.0.lock();
+        if attempts.open[place].take().is_none() {
+            return;
+        }
+        attempts.missing -= 1;
+        attempts.is_due |= attempts.missing == 0 || !is_success(&outcome);
+        attempts.ended.push((place, outcome));
+        let waker = if attempts.is_due { attempts.waker.take() } else { None };
+        drop(attempts);
         waker.into_iter().for_each(Waker::wake);
+    }
+
+    fn next_timeout(&self) -> Option<Instant> {
+        self.0.lock().open.iter().flatten().min().copied()
+    }
+
+    /// Ends the attempts whose time is over. Returns when the next one times out.
+    fn time_out(&self, now: Instant) -> Option<Instant> {
+        let open = self.0.lock().open.clone();
+        let late = open.iter().enumerate().filter(|(_, until)| until.is_some_and(|until| until <= now));
+        late.for_each(|(place, _)| self.set(place, Err(ReplicaError::Timeout)));
+        self.next_timeout()
+    }
+}
+
+/// Whether an operation needs no other attempt. Some errors of programs ask for one.
+pub(super) fn is_success(outcome: &ReplicaResult) -> bool {
+    matches!(outcome, Ok(ReplicaAnswer::Decision(Decision::Done(output))) if !matches!(output, Output::Error(_)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::FutureExt as _;
+
+    fn places(outcomes: Vec<(usize, ReplicaResult)>) -> Vec<(usize, bool)> {
+        outcomes.iter().map(|(place, outcome)| (*place, is_success(outcome))).collect()
+    }
+
+    #[tokio::test]
+    async fn a_task_wakes_once_for_all_successes_and_at_once_for_an_attempt_that_times_out() {
+        let success = || Ok(ReplicaAnswer::Decision(Decision::Done(Output::Nil)));
+        let (replies, reply) = (Arc::new(Replies::new(Home::here())), Reply::new(4));
+        let after = |millis| Instant::now() + Duration::from_millis(millis);
+        let [first, late, third, last] = [(0, 600_000), (1, 1), (2, 600_000), (3, 600_000)]
+            .map(|(place, it)| reply.expect(place, after(it)));
+        first.call(success());
+        assert!(reply.outcomes().now_or_never().is_none());
+        replies.watch(&reply);
+        assert_eq!(places(reply.outcomes().await), [(0, true), (1, false)]);
+        [late, last].into_iter().for_each(|done| done.call(success()));
+        assert!(reply.outcomes().now_or_never().is_none());
+        third.call(success());
+        assert_eq!(places(reply.outcomes().await), [(3, true), (2, true)]);
     }
 }

@@ -28,7 +28,7 @@ impl<'a> Hold<'a> {
         let mut owners = leaders(&coordinator.replicas, &view, view.vnode_of(key.as_bytes())?);
         owners.retain(|owner| coordinator.replicas.can_ask(&view, *owner));
         let (leader, others) = owners.split_first().filter(|_| coordinator.has_atomic_operations())?;
-        let number = coordinator.new_number(&view).ok()?;
+        let number = coordinator.numbering(&view, coordinator.now()).of(None).ok()?;
         let mut hold = Self { coordinator, view, key, number, owners: Owners::from_slice(&[*leader]) };
         let half = || deadline.saturating_duration_since(Instant::now()) / 2;
         let (mut outcomes, until) = (Outcomes::default(), deadline - half());

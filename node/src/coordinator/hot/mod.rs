@@ -119,7 +119,7 @@ impl HotSpots {
     }
 
     /// Invalidates `keys` when the guard is dropped, however the write ends.
-    pub(super) fn writing<'a>(&'a self, keys: &'a [Key]) -> Writing<'a> {
+    pub(super) fn writing<'a, K: Iterator<Item = &'a Key>>(&'a self, keys: K) -> Writing<'a, K> {
         Writing(self, keys)
     }
 
@@ -142,11 +142,11 @@ impl HotSpots {
 }
 
 /// See [`HotSpots::writing`].
-pub(super) struct Writing<'a>(&'a HotSpots, &'a [Key]);
+pub(super) struct Writing<'a, K: Iterator<Item = &'a Key>>(&'a HotSpots, K);
 
-impl Drop for Writing<'_> {
+impl<'a, K: Iterator<Item = &'a Key>> Drop for Writing<'a, K> {
     fn drop(&mut self) {
-        self.1.iter().for_each(|key| self.0.invalidate(key));
+        self.1.by_ref().for_each(|key| self.0.invalidate(key));
     }
 }
 

@@ -30,6 +30,7 @@ mod command;
 mod command_log;
 mod command_stats;
 mod connection;
+mod edits;
 mod explanation;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzzing;

@@ -9,6 +9,7 @@ use super::{
     answer::{Answer, Gathering},
     blocking::Blocking,
     budget::{Budget, Share},
+    edits::Edits,
     overlap::Overlap,
     plan::{Commands, Plan, Terms},
     run::Run,
@@ -28,7 +29,7 @@ use futures::{
 };
 use hashbrown::HashTable;
 use shoal_proto::types::{Key, Program, UnixMillis};
-use std::sync::Arc;
+use std::{mem, sync::Arc};
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -46,6 +47,8 @@ pub(super) struct Pipeline<'a> {
     run: Option<Box<Run<'a>>>,
     /// Likewise changes of one key. There are none while there is a run.
     series: Series,
+    /// Atomic operations that come after all that is running, and before the series.
+    edits: Edits,
     /// Hashes of the keys that had to be waited for since the pipeline was last empty; true where one is written.
     keys: HashTable<(u64, bool)>,
     /// An `MGET` is among them, whose keys are not noted.
@@ -80,6 +83,7 @@ impl<'a> Pipeline<'a> {
             running: FuturesOrdered::new(),
             run: None,
             series: Series::default(),
+            edits: Edits::default(),
             keys: HashTable::new(),
             reads_any: false,
             overlap: Overlap::NoWrites,
@@ -91,7 +95,7 @@ impl<'a> Pipeline<'a> {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.running.is_empty() && self.run.is_none() && self.series.0.is_empty()
+        self.running.is_empty() && self.run.is_none() && self.series.0.is_empty() && self.edits.is_empty()
     }
 
     /// Whether a command about all keys is under way, or a blocking one. Nothing starts beside it.
@@ -129,7 +133,11 @@ impl<'a> Pipeline<'a> {
 
     /// Whether `plan` may start now and overlaps nothing. A series runs in order.
     pub(super) fn admits_in_order(&self, plan: &Plan) -> bool {
-        self.is_empty() || (self.running.is_empty() && self.has_room(1) && self.continues_series(plan))
+        self.is_empty()
+            || (self.running.is_empty()
+                && self.edits.is_empty()
+                && self.has_room(1)
+                && self.continues_series(plan))
     }
 
     /// Whether writes of the same command are under way.
@@ -173,6 +181,9 @@ impl<'a> Pipeline<'a> {
     pub(super) fn start(&mut self, plan: Plan, now: UnixMillis) -> Option<Answer> {
         if !self.continues_series(&plan) {
             self.end_series();
+            if !matches!(plan.commands, Commands::One(Command::Perform(..))) {
+                self.end_edits();
+            }
         }
         let overlap = if self.joins_edit(&plan) { self.overlap } else { self.overlap.with(&plan) };
         let Plan { commands, terms, .. } = plan;
@@ -221,6 +232,7 @@ impl<'a> Pipeline<'a> {
         if !self.is_empty() {
             self.end_run();
             self.end_series();
+            self.end_edits();
         }
         self.backend.conclude(&mut self.tally);
     }
@@ -268,6 +280,7 @@ impl<'a> Pipeline<'a> {
                 let (answer, mut share) = (terms.answer(result, now), Share::of(&self.budget));
                 self.log_reply(key, &terms, &answer);
                 share.hold(answer.value_bytes());
+                self.end_edits();
                 self.running.push_back(ready(Done::Answer(answer, share)).boxed());
                 None
             }
@@ -302,8 +315,28 @@ impl<'a> Pipeline<'a> {
     }
 
     fn execute(&mut self, command: Command, terms: Terms) {
-        let is_next = self.running.is_empty();
-        self.running.push_back(self.run_one(command, terms, is_next));
+        match command {
+            Command::Perform(program, None)
+                if !program.keys.is_empty() && self.backend.dispatcher().is_some() =>
+            {
+                self.edits.push(program, terms)
+            }
+            command => {
+                self.end_edits();
+                self.running.push_back(self.run_one(command, terms, self.running.is_empty()));
+            }
+        }
+    }
+
+    /// Has the edits wait for their leaders.
+    #[inline]
+    fn end_edits(&mut self) {
+        if !self.edits.is_empty()
+            && let Some(dispatcher) = self.backend.dispatcher()
+        {
+            let (edits, share) = (mem::take(&mut self.edits), Share::of(&self.budget));
+            self.running.push_back(edits.finish(dispatcher, self.frontend, self.client, share).boxed());
+        }
     }
 
     /// Sends a write to its owners before the next command starts, which this node may store at once.
@@ -357,13 +390,16 @@ impl<'a> Pipeline<'a> {
 
     #[inline]
     fn end_series(&mut self) {
-        if !self.series.0.is_empty() {
+        if self.series.0.len() > 1 {
+            self.end_edits();
             self.perform_series();
+        } else if let Some((alone, terms)) = self.series.0.pop() {
+            self.execute(alone, terms);
         }
     }
 
     fn perform_series(&mut self) {
-        let series = std::mem::take(&mut self.series);
+        let series = mem::take(&mut self.series);
         let Some(joined) = series.joined() else {
             if series.is_ordered() {
                 let share = Share::of(&self.budget);

@@ -102,6 +102,7 @@ impl<'a> Pipeline<'a> {
             return false;
         }
         self.end_series();
+        self.end_edits();
         self.end_run();
         self.admitted += keys.len();
         self.bytes += keys.iter().map(|key| key.len()).sum::<usize>();
@@ -141,6 +142,7 @@ impl<'a> Pipeline<'a> {
             return false;
         }
         self.end_series();
+        self.end_edits();
         if self.run.as_ref().is_some_and(|run| !run.has_room()) {
             self.end_run();
         }

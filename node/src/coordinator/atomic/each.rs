@@ -1,0 +1,96 @@
+//! Begins atomic operations side by side. Their first attempts share one view, one reading of the clocks and one wake-up.
+//!
+//! Only an operation that is unusual, or that needs another attempt, gets a future of its own.
+
+use super::{
+    forward::{Attempted, Forwarding},
+    replies::{Reply, is_success},
+    vnode_of,
+};
+use crate::{
+    coordinator::{Coordinator, CoordinatorError, RequestOptions},
+    limits,
+};
+use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
+use shoal_proto::types::{Decision, Key, Keyspace, OperationNumber, Output, Program, ReplicaAnswer};
+use std::sync::Arc;
+use tokio::time::Instant;
+
+/// The arguments of [`Coordinator::perform`].
+pub(crate) struct AtomicRequest {
+    pub(crate) program: Arc<Program>,
+    pub(crate) number: Option<OperationNumber>,
+    pub(crate) options: RequestOptions,
+}
+
+impl Coordinator {
+    /// [Performs](Self::perform) all `requests`, in any order. The results are in theirs.
+    pub(crate) async fn perform_each(
+        &self,
+        requests: &[AtomicRequest],
+    ) -> Vec<Result<Output, CoordinatorError>> {
+        let _writing = self.hot.writing(requests.iter().flat_map(AtomicRequest::keys));
+        let (reply, mut further) = (Reply::new(requests.len()), FuturesUnordered::new());
+        let mut attempts = self.begin_each(requests, &reply);
+        let go_on = |place: usize, first| {
+            let AtomicRequest { program, number, options } = &requests[place];
+            let performed = self.perform_after(first, Keyspace::FIRST, program.clone(), *number, options);
+            performed.map(move |result| (place, result)).boxed()
+        };
+        further.extend((0..requests.len()).filter(|it| attempts[*it].is_none()).map(|it| go_on(it, None)));
+        let (mut results, mut open) = (vec![Ok(Output::Nil); requests.len()], requests.len() - further.len());
+        loop {
+            tokio::select! {
+                biased;
+                outcomes = reply.outcomes(), if open > 0 => for (place, outcome) in outcomes {
+                    open -= 1;
+                    match (is_success(&outcome), outcome) {
+                        (true, Ok(ReplicaAnswer::Decision(Decision::Done(output)))) => results[place] = Ok(output),
+                        (_, outcome) => {
+                            let first = attempts[place].take();
+                            further.push(go_on(place, first.map(|(it, leader)| Attempted { forwarding: it, leader, outcome })));
+                        }
+                    }
+                },
+                Some((place, result)) = further.next() => results[place] = result,
+                else => return results,
+            }
+        }
+    }
+
+    /// Sends each usual request to its first owner. Returns which owner that is, and what further attempts need.
+    fn begin_each(
+        &self,
+        requests: &[AtomicRequest],
+        reply: &Arc<Reply>,
+    ) -> Vec<Option<(Forwarding<'_>, u16)>> {
+        let now = self.known_time().filter(|_| !self.has_sole_owners() && self.has_atomic_operations());
+        let Some(now) = now else { return requests.iter().map(|_| None).collect() };
+        let (view, began) = (self.cluster.view(), Instant::now());
+        let (links, numbering) = (self.replicas.peers.links_of(&view), self.numbering(&view, now));
+        let attempts = requests.iter().enumerate().map(|(place, request)| {
+            let AtomicRequest { program, number, options } = request;
+            let is_small = program.keys.len() <= limits::ATOMIC_KEYS && program.bytes() <= limits::BULK_BYTES;
+            let vnode = is_small.then(|| vnode_of(&view, program).ok())??;
+            let forwarding = Forwarding {
+                coordinator: self,
+                program: program.clone(),
+                number: numbering.of(*number).ok()?,
+                is_clients: number.is_some(),
+                began,
+                deadline: began + self.patience(options),
+            };
+            let leader = forwarding.ask_first_owner((&view, &links), vnode, reply, place)?;
+            Some((forwarding, leader))
+        });
+        let attempts = attempts.collect();
+        self.leader.replies.watch(reply);
+        attempts
+    }
+}
+
+impl AtomicRequest {
+    fn keys(&self) -> impl Iterator<Item = &Key> {
+        self.program.keys.iter().map(|named| &named.key)
+    }
+}

@@ -1,0 +1,43 @@
+//! Numbers the atomic operations of this coordinator.
+
+use crate::coordinator::{Coordinator, CoordinatorError};
+use shoal_membership::ClusterView;
+use shoal_proto::types::{OperationNumber, UnixMillis};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+/// Numbers the operations that begin at one time.
+pub(in crate::coordinator) struct Numbering<'a> {
+    coordinator: &'a Coordinator,
+    view: &'a ClusterView,
+    now: UnixMillis,
+    /// A tag is unique within one start of a node. This hash of its name and generation tells starts apart.
+    start: u64,
+}
+
+impl Coordinator {
+    pub(in crate::coordinator) fn numbering<'a>(
+        &'a self,
+        view: &'a ClusterView,
+        now: UnixMillis,
+    ) -> Numbering<'a> {
+        let generation = view.nodes().get(view.me()).map_or(0, |me| me.generation);
+        let start = xxh3_64_with_seed(view.me().as_str().as_bytes(), generation);
+        Numbering { coordinator: self, view, now, start }
+    }
+}
+
+impl Numbering<'_> {
+    /// The number that a client has made, or else a new one.
+    pub(in crate::coordinator) fn of(
+        &self,
+        made_by_client: Option<OperationNumber>,
+    ) -> Result<OperationNumber, CoordinatorError> {
+        let Self { coordinator, view, now, start } = *self;
+        if let Some(number) = made_by_client {
+            return coordinator.check_not_ahead(number.issued).map(|()| number);
+        }
+        let tag = coordinator.tag_at(view, None, None, now)?;
+        let id = u128::from(start) << 64 | u128::from(tag.to_bits());
+        Ok(OperationNumber { id, issued: tag.millis(), is_repeat: false })
+    }
+}
