@@ -4,14 +4,16 @@
 # load disturbs least. Prints medians and ranges in Markdown. A cache's usual traffic comes first: 5 % of the requests are SET, in the
 # same pipelines as the GETs, and 5 % of those miss.
 #
-#   peers.sh [three_nodes | six_nodes | mixed_quorum | paced | one_node | at_quorum | at_one | memory | streams | idle]...
+#   peers.sh [three_nodes | six_nodes | mixed_quorum | paced | one_node | two_threads | http | at_quorum | at_one | memory |
+#       streams | idle]...
 #
 # PEER names another server than redis-server, such as valkey-server. ONLY is a regular expression for the rows to measure.
 # Each side has TURNS turns; LONGER multiplies their length. Nodes share the processors, so each has one thread, or THREADS.
 # `paced` measures latency at RATES; PIN=1 gives its generator one processor and all servers another.
 # `idle` compares the latency of single requests with that of another build, which BEFORE names. It runs only if it is named.
 #
-# Needs Linux, cargo, curl, redis-server and redis-tools; all stays on loopback. TRAFFIC may name the built generator.
+# Needs Linux, cargo, curl, redis-server and redis-tools; all stays on loopback. TRAFFIC may name the built generator, and BARE the built
+# benches/bare.rs.
 # shellcheck disable=SC2016 # The arguments of `median` are awk's.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -157,6 +159,13 @@ large_values() {
     compare "SET of $1" "$2" "${options[@]}" --writes 100
 }
 
+# Takes a name and options of the generator. Prints a row whose times are the p99 of hits.
+tail_latency() {
+    [[ $1 =~ $ONLY ]] || return 0
+    take_turns 300 --latency "${@:2}"
+    echo "| $1 |$(median %d '$6')$(median %d '$20')$(median %.2f '$6 / $20')$(median %d '$2')$(median %d '$16')"
+}
+
 one_node() {
     pin
     shoal 1
@@ -165,10 +174,38 @@ one_node() {
     costs "One node beside one server, on one processor"
     all_commands
     compare "GET that hits, 500 connections" 1 --connections 500 --misses 0 --writes 0
+    tail_latency "GET that hits, 500 connections: p99" --connections 500 --misses 0 --writes 0
     large_values "1 KiB" 16 1024 20000
     large_values "10 KiB" 1 10240 5000
     large_values "100 KiB" 1 102400 1000
     large_values "1 MiB" 1 1048576 100
+}
+
+# Two clusters of one node each.
+two_threads() {
+    local i
+    NODES=1
+    for i in 0 1; do SEEDS=127.0.0.1:$(port "$i" 3) start_node "$i" --replicas 1 --threads $((2 - i)); done
+    for i in 0 1; do ready "$i"; done
+    sides 1 "$(port 1 0)"
+    costs "One node with two threads beside one with a single thread"
+    fill
+    compare "GET that hits" 64 --misses 0 --writes 0
+    compare SET 64 --writes 100
+}
+
+http() {
+    if [[ -z ${BARE:-} ]]; then BARE=$(benchmark bare); fi
+    pin
+    shoal 1
+    "${server[@]}" "$BARE" --resp "127.0.0.1:$REDIS" --grpc "127.0.0.1:$((REDIS + 1))" --http "127.0.0.1:$((REDIS + 2))" &
+    started+=($!)
+    curl -sf --retry 10 --retry-all-errors -o "$WORK/ready" "http://127.0.0.1:$((REDIS + 2))/cache/key"
+    sides 1 $((REDIS + 2))
+    traffic 0 --fill --pipeline 16 >/dev/null
+    ports[0]=$(port 0 1)
+    costs "One node beside an axum server that always gives the same answer, on one processor"
+    compare "HTTP GET" 1 --http
 }
 
 three_nodes() {
@@ -322,7 +359,7 @@ if [[ -z ${TRAFFIC:-} ]]; then
     TRAFFIC=target/debug/shoal-traffic
 fi
 parts=("$@")
-[[ $# -gt 0 ]] || parts=(three_nodes six_nodes mixed_quorum paced one_node at_quorum at_one memory streams)
+[[ $# -gt 0 ]] || parts=(three_nodes six_nodes mixed_quorum paced one_node two_threads http at_quorum at_one memory streams)
 for part in "${parts[@]}"; do
     server=() generator=()
     "$part"

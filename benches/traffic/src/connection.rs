@@ -37,13 +37,11 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    pub(crate) fn open(port: u16, keys: Rc<Keys>, level: Option<&str>) -> Result<Self> {
+    pub(crate) fn open(port: u16, keys: Rc<Keys>, greeting: &[&str]) -> Result<Self> {
         let mut stream = resp::connect(port)?;
-        // After a reply the server has accepted the connection, so that is not measured.
-        match level {
-            Some(level) => resp::call(&mut stream, &["CL", level])?,
-            None => resp::call(&mut stream, &["PING"])?,
-        };
+        if !greeting.is_empty() {
+            resp::call(&mut stream, greeting)?;
+        }
         stream.set_nonblocking(true)?;
         let (output, input, expected) = (Vec::new(), vec![0; 1 << 15], VecDeque::new());
         Ok(Self { stream, port, keys, output, input, received: 0, expected })
@@ -88,12 +86,12 @@ impl Connection {
             Err(error) => bail!(error),
         };
         let (now, mut rest) = (Instant::now(), &self.input[..self.received]);
-        while let Some(token) = resp::token(&mut rest)? {
+        while let Some(token) = mix.token(&mut rest)? {
             let (expected, since) = self.expected.pop_front().context("a reply has no request")?;
             ensure!(mix.is_right(expected, &token), "expected {expected:?}, got {:.120}", token.to_string());
             let Some(latencies) = &mut latencies else { continue };
             match expected {
-                Expected::Hit { .. } => latencies.hits.push(now - since),
+                Expected::Hit { .. } | Expected::Body => latencies.hits.push(now - since),
                 Expected::Miss => latencies.misses.push(now - since),
                 Expected::Ok | Expected::Integer => latencies.writes.push(now - since),
                 Expected::Array(_) => {}

@@ -1,4 +1,4 @@
-//! One turn of load on RESP servers of this machine, from one thread that sleeps whenever it can. It mixes hits, misses and writes
+//! One turn of load on RESP or HTTP servers of this machine, from one thread that sleeps whenever it can. It mixes hits, misses and writes
 //! in a pipeline, and fails at the first wrong reply. `benches/peers.sh` runs it.
 //!
 //! It prints one line of numbers:
@@ -8,12 +8,13 @@
 //! | 1 | microseconds of the servers' processor time per request |
 //! | 2 | requests per second |
 //! | 3, 4 | percent of a core that the servers took, and the generator |
-//! | 5 to 7, 8 to 10, 11 to 13 | with `--rate`: p50, p99 and p99.9 in microseconds of hits, of misses and of writes |
+//! | 5 to 7, 8 to 10, 11 to 13 | with `--rate` or `--latency`: p50, p99 and p99.9 in microseconds of hits, of misses and of writes |
 //! | 14 | with `--rate`: p99 of how late the generator sent, in microseconds |
 
 #![expect(clippy::disallowed_methods, reason = "it measures real time, and is never simulated")]
 
 mod connection;
+mod http;
 mod keys;
 mod mix;
 mod resp;
@@ -61,6 +62,9 @@ struct Options {
     /// Count latency from when a request is sent, which leaves out the generator's timer
     #[arg(long, requires = "rate")]
     from_send: bool,
+    /// Measure latency without a rate too
+    #[arg(long)]
+    latency: bool,
     /// The consistency level of the connections, for Shoal only
     #[arg(long)]
     level: Option<String>,
@@ -78,6 +82,7 @@ fn main() -> anyhow::Result<()> {
     let options = Options::parse();
     let mut turn = Turn::new(connect(&options)?, Mix::new(&options.mix), options.pipeline.get())?;
     let length = Duration::from_millis(options.milliseconds);
+    turn.latencies = options.latency.then(Latencies::default);
 
     let servers_before = Usage::once_quiet(&options.pids)?;
     let (own_before, began) = (usage::own(), Instant::now());
@@ -106,7 +111,13 @@ fn connect(options: &Options) -> anyhow::Result<Vec<Connection>> {
     let keys = options.ports.iter().map(|&port| Keys::of(port, options.keys, options.share).map(Rc::new));
     let keys = keys.collect::<anyhow::Result<Vec<_>>>()?;
     let each = options.ports.iter().zip(keys).cycle().take(options.connections.get());
-    each.map(|(&port, keys)| Connection::open(port, keys, options.level.as_deref())).collect()
+    // After a reply the server has accepted the connection, so that is not measured.
+    let greeting = match &options.level {
+        _ if options.mix.http => vec![],
+        Some(level) => vec!["CL", level],
+        None => vec!["PING"],
+    };
+    each.map(|(&port, keys)| Connection::open(port, keys, &greeting)).collect()
 }
 
 /// In microseconds; 0 without samples.

@@ -1,9 +1,11 @@
 //! Which requests are sent, and which replies are right.
 
 use crate::{
+    http,
     keys::{DIGITS, Keys, PREFIX, digits},
     resp::{self, Token},
 };
+use anyhow::Result;
 use clap::value_parser;
 use fastrand::Rng;
 
@@ -22,6 +24,9 @@ pub(crate) struct Options {
     /// Read so many keys by MGET, instead of one by GET
     #[arg(long, value_parser = value_parser!(u16).range(1..))]
     mget: Option<u16>,
+    /// Only read stored keys, by GET /cache/{key}
+    #[arg(long, conflicts_with_all = ["misses", "writes", "mget", "command", "fill", "level", "share"])]
+    pub(crate) http: bool,
     /// Bytes of a value, which begins with the number of its key
     #[arg(long, default_value = "100", value_parser = value_parser!(u32).range(DIGITS as i64..))]
     value_size: u32,
@@ -33,7 +38,11 @@ pub(crate) struct Options {
 /// What the next token of the replies must be.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Expected {
-    Hit { key: u32 },
+    Hit {
+        key: u32,
+    },
+    /// Of HTTP: it is at least as long as a value.
+    Body,
     Miss,
     Ok,
     Integer,
@@ -47,8 +56,7 @@ struct Template {
 }
 
 impl Template {
-    fn new(words: &[&str]) -> Self {
-        let bytes = resp::encode(words);
+    fn new(bytes: Vec<u8>) -> Self {
         let places = (0..bytes.len()).filter(|&at| bytes[at..].starts_with(NUMBER.as_bytes())).collect();
         Self { bytes, places }
     }
@@ -67,6 +75,7 @@ pub(crate) struct Mix {
     writes: u8,
     mget: Option<usize>,
     is_set: bool,
+    is_http: bool,
     read: Template,
     write: Template,
     /// What follows the number in a value.
@@ -86,15 +95,19 @@ impl Mix {
         } else {
             options.command.iter().map(String::as_str).collect()
         };
-        let (read, write) = (Template::new(&read), Template::new(&write));
-        let Options { misses, writes, .. } = *options;
-        Self { misses, writes, mget, is_set, read, write, padding, rng: Rng::new() }
+        let Options { misses, writes, http: is_http, .. } = *options;
+        let read = if is_http { http::encode_get(&key) } else { resp::encode(&read) };
+        let (read, write) = (Template::new(read), Template::new(resp::encode(&write)));
+        Self { misses, writes, mget, is_set, is_http, read, write, padding, rng: Rng::new() }
     }
 
     /// Appends a random request.
     pub(crate) fn draw(&mut self, keys: &Keys, output: &mut Vec<u8>, mut expect: impl FnMut(Expected)) {
         let rng = &mut self.rng;
-        if rng.u8(..100) >= self.writes {
+        if self.is_http {
+            self.read.append(output, || any(rng, &keys.stored));
+            expect(Expected::Body);
+        } else if rng.u8(..100) >= self.writes {
             if let Some(length) = self.mget {
                 expect(Expected::Array(length));
             }
@@ -119,11 +132,17 @@ impl Mix {
         if self.is_set { Expected::Ok } else { Expected::Integer }
     }
 
+    /// Takes the next token off the replies, unless it is incomplete.
+    pub(crate) fn token<'a>(&self, input: &mut &'a [u8]) -> Result<Option<Token<'a>>> {
+        if self.is_http { http::token(input) } else { resp::token(input) }
+    }
+
     pub(crate) fn is_right(&self, expected: Expected, token: &Token) -> bool {
         match (expected, token) {
             (Expected::Hit { key }, Token::Bulk(value)) => {
                 value.strip_prefix(&digits(key)) == Some(self.padding.as_bytes())
             }
+            (Expected::Body, Token::Bulk(body)) => body.len() >= DIGITS + self.padding.len(),
             (Expected::Array(length), Token::Array(its)) => length == *its,
             (Expected::Miss, Token::Nil)
             | (Expected::Ok, Token::Simple(b"OK"))

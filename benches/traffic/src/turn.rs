@@ -25,7 +25,7 @@ pub(crate) struct Turn {
     epoll: OwnedFd,
     events: Vec<Event>,
     pub(crate) requests: u64,
-    /// Only of an open loop.
+    /// An open loop always measures them.
     pub(crate) latencies: Option<Latencies>,
 }
 
