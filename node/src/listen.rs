@@ -43,7 +43,7 @@ use shoal_proto::wire::{
     replica::v1::replica_server::ReplicaServer,
 };
 #[cfg(not(madsim))]
-use shoal_socket::{Batcher, Core};
+use shoal_socket::{Batcher, Core, Preview};
 #[cfg(not(madsim))]
 use std::os::fd::AsRawFd as _;
 use std::{io, net::SocketAddr, sync::Arc};
@@ -266,8 +266,8 @@ impl Sockets {
                     peers.wait().await;
                 }
             });
-            let batcher = |core: &Core| Batcher::start(core, tries_io_uring, None);
             if let Some(listener) = self.memcached {
+                let batcher = |core: &Core| Batcher::start(core, tries_io_uring, None);
                 let FrontendParts { dispatcher, gate, connections } = for_memcached;
                 let frontend = Arc::new(MemcachedFrontend::new(
                     dispatcher,
@@ -284,7 +284,9 @@ impl Sockets {
                     })
                 });
             }
-            let router = http::router(rest.dispatcher, rest.gate, info);
+            let router = http::router(rest.dispatcher.clone(), rest.gate, info);
+            let preview: Preview = Arc::new(move |inputs| http::prefetch(&rest.dispatcher, inputs));
+            let batcher = |core: &Core| Batcher::start(core, tries_io_uring, Some(preview.clone()));
             opening.open(SecuredFrontend::Http, self.http, batcher, |incoming| {
                 let incoming = incoming.map(|(stream, _)| stream);
                 http::serve(incoming, router.clone(), rest.connections.clone(), shutdown.clone())

@@ -7,51 +7,66 @@ use crate::{
     limits,
 };
 use axum::{
-    extract::{Request, State},
-    http::{HeaderValue, header::AUTHORIZATION},
-    middleware::{self, Next},
-    response::Response,
-    routing::MethodRouter,
+    extract::Request,
+    handler::Handler,
+    http::{HeaderMap, HeaderValue, header::AUTHORIZATION},
+    response::IntoResponse as _,
+    routing::{MethodFilter, MethodRouter, on},
 };
+use std::sync::Arc;
 
-/// A caller whose commands ACL rules or quotas may refuse. The request carries it to the handler.
+/// A caller whose commands ACL rules or quotas may refuse.
 #[derive(Clone)]
 pub(super) struct Checked(pub(super) Authorizer, pub(super) Identity);
 
-/// Puts a handler behind `gate`: it answers those whose scope includes `scope`. Unless it `checks_keys`, they need access to all.
-pub(super) fn guarded(
-    handler: MethodRouter,
-    gate: Authorizer,
-    scope: Scope,
-    checks_keys: bool,
-) -> MethodRouter {
-    handler.route_layer(middleware::from_fn_with_state((gate, scope, checks_keys), check))
+/// Lets in those whose scope includes `scope`. Unless the handler `checks_keys`, they need access to all.
+pub(super) struct Guard {
+    pub(super) gate: Authorizer,
+    pub(super) scope: Scope,
+    pub(super) checks_keys: bool,
 }
 
-async fn check(
-    State((gate, scope, checks_keys)): State<(Authorizer, Scope, bool)>,
-    mut request: Request,
-    next: Next,
-) -> Result<Response, Problem> {
-    let header = request.headers().get(AUTHORIZATION).map(HeaderValue::as_bytes);
-    let mut identity = match gate.enter(header) {
-        Ok(identity) => identity,
-        Err(refusal) => {
-            if refusal == Refusal::Wrong {
-                tokio::time::sleep(limits::WRONG_PASSWORD_PAUSE).await;
-            }
-            return Err(Problem::refused(&refusal));
+/// Serves `method` by a handler behind `guard`, with the `state` for its caller. A middleware would cost each request several
+/// allocations.
+pub(super) fn guarded<H: Handler<T, S>, T: 'static, S: Send + 'static>(
+    method: MethodFilter,
+    guard: Option<Guard>,
+    handler: H,
+    state: impl Fn(Option<Checked>) -> S + Send + Sync + 'static,
+) -> MethodRouter {
+    let shared = Arc::new((guard, state));
+    on(method, async move |request: Request| {
+        let (guard, state) = &*shared;
+        let caller = match guard {
+            Some(guard) => guard.check(request.headers()).await,
+            None => Ok(None),
+        };
+        match caller {
+            Ok(caller) => handler.call(request, state(caller)).await,
+            Err(problem) => problem.into_response(),
         }
-    };
-    if checks_keys {
-        gate.allow_some_keys(&mut identity, scope).map_err(|refusal| Problem::refused(&refusal))?;
-    } else {
-        gate.allow_all_keys(&mut identity, scope)?;
+    })
+}
+
+impl Guard {
+    async fn check(&self, headers: &HeaderMap) -> Result<Option<Checked>, Problem> {
+        let Self { gate, scope, checks_keys } = self;
+        let mut identity = match gate.enter(headers.get(AUTHORIZATION).map(HeaderValue::as_bytes)) {
+            Ok(identity) => identity,
+            Err(refusal) => {
+                if refusal == Refusal::Wrong {
+                    tokio::time::sleep(limits::WRONG_PASSWORD_PAUSE).await;
+                }
+                return Err(Problem::refused(&refusal));
+            }
+        };
+        if *checks_keys {
+            gate.allow_some_keys(&mut identity, *scope).map_err(|refusal| Problem::refused(&refusal))?;
+        } else {
+            gate.allow_all_keys(&mut identity, *scope)?;
+        }
+        Ok((!identity.is_unchecked()).then(|| Checked(gate.clone(), identity)))
     }
-    if !identity.is_unchecked() {
-        request.extensions_mut().insert(Checked(gate, identity));
-    }
-    Ok(next.run(request).await)
 }
 
 #[cfg(test)]
@@ -61,21 +76,19 @@ mod tests {
         auth::{Auth, Credential, Credentials, Digest},
         metrics::{FrontendName, Metrics},
     };
-    use axum::{
-        Router,
-        body::Body,
-        routing::{get, post},
-    };
-    use std::{future::pending, sync::Arc};
+    use axum::{Router, body::Body};
+    use std::future::pending;
 
     fn router(secrets: &[(&str, Scope)]) -> Router {
         let each = |(name, scope): &(&str, Scope)| Credential::new(name, *scope, Digest::of(name.as_bytes()));
         let auth = Auth::new(Credentials::new(secrets.iter().map(each).collect()).unwrap());
         let gate =
             Authorizer::new(Arc::new(auth), Metrics::default().auth_refused.frontend(FrontendName::Rest));
-        let read = guarded(get(async || "read"), gate.clone(), Scope::Read, false);
-        let write = post(async |body: String| body).delete(async || "gone");
-        Router::new().route("/", read.merge(guarded(write, gate, Scope::Write, false)))
+        let guard = |scope| Some(Guard { gate: gate.clone(), scope, checks_keys: false });
+        let read = guarded(MethodFilter::GET, guard(Scope::Read), async || "read", drop);
+        let post = guarded(MethodFilter::POST, guard(Scope::Write), async |body: String| body, drop);
+        let delete = guarded(MethodFilter::DELETE, guard(Scope::Write), async || "gone", drop);
+        Router::new().route("/", read.merge(post).merge(delete))
     }
 
     fn request(method: &str, authorization: Option<&str>) -> Request {

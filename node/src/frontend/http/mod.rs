@@ -31,7 +31,7 @@ pub use server::serve;
 #[cfg(any(test, fuzzing))]
 pub(crate) use cache::fuzzing;
 
-use super::{Authorizer, Dispatcher};
+use super::{Authorizer, Backend as _, Dispatcher};
 use crate::admin::ClusterInfo;
 use axum::{
     Router,
@@ -59,6 +59,12 @@ pub fn router(dispatcher: Dispatcher, gate: Authorizer, info: Arc<dyn ClusterInf
     ];
     let served = openapi::with_document(routes.into_iter().flatten().collect());
     with_fallbacks(route::router(served.into_iter().map(|served| served.behind(&gate)).collect()))
+}
+
+/// Prefetches the keys that several connections are about to read. It is only a hint, so it decodes no key.
+pub(crate) fn prefetch(dispatcher: &Dispatcher, inputs: &mut dyn Iterator<Item = &[u8]>) {
+    let targets = inputs.filter_map(|input| input.strip_prefix(b"GET /cache/"));
+    dispatcher.prefetch(&mut targets.filter_map(|target| target.split(|byte| b" ?".contains(byte)).next()));
 }
 
 /// Adds answers for what no route answers.

@@ -2,7 +2,7 @@
 //! a path, a parameter or a status that the other does not.
 
 use super::{
-    guard,
+    guard::{Checked, Guard, guarded},
     problem::{PERMISSION_DENIED, PROBLEM, UNAUTHENTICATED},
 };
 use crate::{
@@ -15,7 +15,7 @@ use axum::{
     http::Method,
     middleware::map_response,
     response::Response,
-    routing::{MethodFilter, MethodRouter, on},
+    routing::{MethodFilter, MethodRouter},
 };
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::Value;
@@ -80,7 +80,8 @@ pub(super) struct Header {
 /// A route and what answers it.
 pub(super) struct Served {
     pub(super) route: &'static Route,
-    handler: MethodRouter,
+    handler: Box<dyn FnOnce(Option<Guard>) -> MethodRouter>,
+    guard: Option<Guard>,
     /// The handler admits each command itself, so it serves users who may access only some keys.
     pub(super) checks_keys: bool,
 }
@@ -110,9 +111,19 @@ impl Route {
         T: 'static,
         S: Clone + Send + Sync + 'static,
     {
+        Served { checks_keys: false, ..self.by_checking(handler, move |_| state.clone()) }
+    }
+
+    /// The same for a handler that admits each command itself. Its `state` names the caller.
+    pub(super) fn by_checking<H: Handler<T, S>, T: 'static, S: Send + 'static>(
+        &'static self,
+        handler: H,
+        state: impl Fn(Option<Checked>) -> S + Send + Sync + 'static,
+    ) -> Served {
         // Fails for methods of one's own invention alone.
         let method = MethodFilter::try_from(self.method.clone()).unwrap_or(MethodFilter::GET);
-        Served { route: self, handler: on(method, handler).with_state(state), checks_keys: false }
+        let handler = Box::new(move |guard| guarded(method, guard, handler, state));
+        Served { route: self, handler, guard: None, checks_keys: true }
     }
 
     /// Every kind of problem it may answer.
@@ -134,18 +145,15 @@ impl Route {
 impl Served {
     /// The same for those alone whom `gate` lets in.
     pub(super) fn behind(self, gate: &Authorizer) -> Self {
-        match self.route.scope {
-            Some(scope) => {
-                Self { handler: guard::guarded(self.handler, gate.clone(), scope, self.checks_keys), ..self }
-            }
-            None => self,
-        }
+        let guard = |scope| Guard { gate: gate.clone(), scope, checks_keys: self.checks_keys };
+        Self { guard: self.route.scope.map(guard), ..self }
     }
 }
 
 /// Serves them all.
 pub(super) fn router(served: Vec<Served>) -> Router {
-    served.into_iter().fold(Router::new(), |router, Served { route, handler, .. }| {
+    served.into_iter().fold(Router::new(), |router, Served { route, handler, guard, .. }| {
+        let handler = handler(guard);
         let handler = if cfg!(debug_assertions) { checked(route, handler) } else { handler };
         // A parameter at the end of a path may be empty, which is another path to the router.
         let router = match route.path.split_once('{') {

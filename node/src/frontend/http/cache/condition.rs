@@ -5,10 +5,16 @@ use crate::limits;
 use axum::http::{HeaderMap, HeaderName, header};
 use shoal_commands::compare::Expected;
 use shoal_proto::types::{Tag, UnixMillis};
+use std::fmt::Write as _;
+
+/// Room for the longest entity tag.
+const ETAG_BYTES: usize = 37;
 
 /// Names a value in both of its forms, hence weak. It has the expiry too, because a change of that may keep the revision.
 pub(super) fn etag(revision: Option<Tag>, expires_at: Option<UnixMillis>) -> Option<String> {
-    revision.map(|revision| format!("W/\"{:x}-{:x}\"", revision.to_bits(), expires_at.map_or(0, |at| at.0)))
+    let mut etag = String::with_capacity(ETAG_BYTES);
+    write!(etag, "W/\"{:x}-{:x}\"", revision?.to_bits(), expires_at.map_or(0, |at| at.0)).ok()?;
+    Some(etag)
 }
 
 /// Whether the client has this version already.

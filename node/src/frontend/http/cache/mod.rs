@@ -76,13 +76,8 @@ struct Cache {
 impl Cache {
     /// Serves a route by a handler that gets the cache with its caller.
     fn serve<H: Handler<T, Self>, T: 'static>(&self, route: &'static Route, handler: H) -> Served {
-        let with_caller = move |State(cache): State<Self>, mut request: Request| {
-            let checked = request.extensions_mut().remove();
-            handler.call(request, Self { checked, ..cache })
-        };
-        let mut served = route.by(with_caller, self.clone());
-        served.checks_keys = true;
-        served
+        let cache = self.clone();
+        route.by_checking(handler, move |checked| Self { checked, ..cache.clone() })
     }
 
     fn admit<'a>(&self, commands: impl IntoIterator<Item = &'a Command>) -> Result<(), Problem> {
