@@ -3,7 +3,7 @@
 use crate::limits;
 use parking_lot::Mutex;
 use shoal_proto::types::{Consistency, Entry, Key, Version};
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering::Relaxed};
 use tokio::{sync::mpsc, time::Instant};
 
 /// One owner was asked for this key, and had this version.
@@ -22,6 +22,17 @@ pub(super) struct WriteSample {
     pub(super) answered: Instant,
 }
 
+/// Threads that count by themselves. Further ones share their counters.
+const THREADS: usize = 64;
+
+/// A thread's requests until its next sample, on cache lines of their own.
+#[derive(Default)]
+#[repr(align(128))]
+struct Left {
+    reads: AtomicU32,
+    writes: AtomicU32,
+}
+
 /// The ends of the queues.
 pub(super) type Taken = (mpsc::Receiver<ReadSample>, mpsc::Receiver<WriteSample>);
 
@@ -29,9 +40,7 @@ pub(super) type Taken = (mpsc::Receiver<ReadSample>, mpsc::Receiver<WriteSample>
 pub(super) struct Samples {
     /// Of reads one in so many; 0 takes none.
     reads_in: u32,
-    /// Requests until the next sample.
-    reads: AtomicU32,
-    writes: AtomicU32,
+    left: Box<[Left; THREADS]>,
     read_queue: mpsc::Sender<ReadSample>,
     write_queue: mpsc::Sender<WriteSample>,
     taken: Mutex<Option<Taken>>,
@@ -42,14 +51,15 @@ impl Samples {
         let (read_queue, reads) = mpsc::channel(limits::SAMPLES_WAITING);
         let (write_queue, writes) = mpsc::channel(limits::SAMPLES_WAITING);
         let taken = Mutex::new(Some((reads, writes)));
-        Self { reads_in, reads: AtomicU32::new(0), writes: AtomicU32::new(0), read_queue, write_queue, taken }
+        let left = Box::new(std::array::from_fn(|_| Left::default()));
+        Self { reads_in, left, read_queue, write_queue, taken }
     }
 
     /// A read that one owner alone has answered with this version.
     #[inline]
     pub(super) fn read(&self, key: &[u8], held: impl FnOnce() -> Version) {
         if self.reads_in != 0
-            && is_next(&self.reads, self.reads_in)
+            && is_next(&self.left().reads, self.reads_in)
             && let Ok(key) = Key::new(key.to_vec())
         {
             let _ = self.read_queue.try_send(ReadSample { key, held: held() });
@@ -58,7 +68,7 @@ impl Samples {
 
     /// A write that is being acknowledged.
     pub(super) fn write(&self, key: &Key, entry: &Entry, level: Consistency) {
-        if is_next(&self.writes, limits::WRITES_SAMPLED) {
+        if is_next(&self.left().writes, limits::WRITES_SAMPLED) {
             let (version, answered) = (entry.version(), Instant::now());
             let _ = self.write_queue.try_send(WriteSample { key: key.clone(), version, level, answered });
         }
@@ -68,9 +78,16 @@ impl Samples {
     pub(super) fn take(&self) -> Option<Taken> {
         self.taken.lock().take()
     }
+
+    #[inline]
+    fn left(&self) -> &Left {
+        static NEXT_THREAD: AtomicUsize = AtomicUsize::new(0);
+        thread_local!(static THREAD: usize = NEXT_THREAD.fetch_add(1, Relaxed));
+        &self.left[THREAD.with(|thread| thread % THREADS)]
+    }
 }
 
-/// The first, and then each one that comes after so many. Threads may count a request twice or not at all: a locked instruction
+/// The first, and then each one that comes after so many. Threads that share a counter may lose counts: a locked instruction
 /// would cost each read more than that is worth.
 #[inline]
 fn is_next(left: &AtomicU32, one_in: u32) -> bool {
