@@ -10,6 +10,7 @@ use crate::{
     replica::{Seen, ValueInfo, ValueReader},
 };
 use arc_swap::Guard;
+use bytes::Bytes;
 use shoal_membership::ClusterView;
 use shoal_proto::types::{Consistency, UnixMillis, Vnode};
 use std::sync::Arc;
@@ -63,7 +64,8 @@ impl Coordinator {
     ) -> Option<Consistency> {
         let reads = self.own_reads();
         reads.show((key, reads.locate(key)?), level, now, |seen| match field {
-            None => seen.is_string().then(|| look(ValueInfo::of(seen), &mut seen.value())),
+            None => (seen.is_string() && seen.value_len() <= limits::SHOWN_VALUE_BYTES)
+                .then(|| look(ValueInfo::of(seen), &mut seen.value())),
             Some(name) => seen.with_field(name, now, |value| {
                 let info = ValueInfo { len: value.len(), ..ValueInfo::of(seen) };
                 (info.len <= limits::SHOWN_VALUE_BYTES).then(|| look(info, &mut std::iter::once(value)))
@@ -88,16 +90,22 @@ impl OwnReads<'_> {
         self.coordinator.replicas.local.store.prefetch_hashed(owned.map(|key| (key.vnode, key.hash)));
     }
 
-    /// As [`Coordinator::show`], but `look` gets only the length and the pieces of the value.
+    /// As [`Coordinator::show`], but `look` gets only the length of the value, its whole pages, and the pieces of its rest. It gets
+    /// a value with pages only if it `takes_pages`.
     #[inline]
     pub(crate) fn show_string(
         &self,
         key: (&[u8], Located),
         level: Option<Consistency>,
         now: UnixMillis,
-        look: impl FnOnce(usize, &mut dyn Iterator<Item = &[u8]>),
+        takes_pages: bool,
+        look: impl FnOnce(usize, &mut dyn Iterator<Item = Bytes>, &mut dyn Iterator<Item = &[u8]>),
     ) -> Option<Consistency> {
-        self.show(key, level, now, |seen| seen.is_string().then(|| look(seen.value_len(), &mut seen.value())))
+        self.show(key, level, now, |seen| {
+            let (mut pages, mut rest) = seen.string().filter(|(pages, _)| takes_pages || pages.len() == 0)?;
+            look(seen.value_len(), &mut pages, &mut rest);
+            Some(())
+        })
     }
 
     #[inline]

@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, ReadBuf};
 
 /// How much a buffer grows at once, so that a large value is hardly copied. A length alone allocates nothing: the client has to send
 /// the bytes.
-const GROWTH: usize = 8;
+const GROWTH: usize = 64;
 
 /// Reads what has come. An empty buffer is given room only once there is something to put there. `missing` bytes
 /// are announced.
@@ -55,6 +55,6 @@ mod tests {
             capacities.insert(input.capacity());
         }
         assert!(input == request);
-        assert_eq!((capacities.len(), input.capacity()), (3, request.len()));
+        assert_eq!((capacities.len(), input.capacity()), (2, request.len()));
     }
 }

@@ -216,10 +216,11 @@ impl LocalReplica {
         now: UnixMillis,
         look: impl FnOnce(&Seen<'_>) -> bool,
     ) -> bool {
+        let look = |seen: &Seen<'_>| seen.value_len() <= limits::SHOWN_VALUE_BYTES && look(seen);
         self.show_hashed(view, (vnode, self.store.hash_of(key)), key, now, look)
     }
 
-    /// The same for a key whose hash is known.
+    /// The same for a key whose hash is known, and a value of any length.
     #[inline]
     pub(crate) fn show_hashed(
         &self,
@@ -231,9 +232,7 @@ impl LocalReplica {
     ) -> bool {
         self.vnodes.trust(vnode) == Trust::Ready
             && self.store.show_hashed((vnode, hash), key, now, |seen| {
-                seen.value_len() <= limits::SHOWN_VALUE_BYTES
-                    && !self.is_gone(view, key, seen.tag())
-                    && look(seen)
+                !self.is_gone(view, key, seen.tag()) && look(seen)
             })
     }
 

@@ -1,25 +1,18 @@
 //! Pure: the memory of a shard: pages of slots of one size each, without holes.
 //!
 //! A slot that is freed waits for the next entry of its class. If another is freed before that, the last one of the class
-//! moves there. So every class has at most one hole and one page that is not full, whatever sizes come and go. Pages are cut
-//! from extents, which come and go as a whole.
-//!
-//! Extents and the index take their memory from the system's allocator, whichever is the global one. It merges the small tables that
-//! the index frees into room for extents.
+//! moves there. So every class has at most one hole and one page that is not full, whatever sizes come and go. An empty
+//! page returns to the pool.
 
 use super::class::Class;
 use crate::limits::STORE_SHARD_BYTES_MAX;
-use allocator_api2::{alloc::System, boxed};
 use prefetch_index::prefetch_index;
-use std::{cmp::Reverse, collections::BinaryHeap};
+use shoal_pages::{PAGE, Page};
 
-pub(super) const PAGE: usize = 16 * 1024;
 /// Bytes of memory that a processor fetches at once.
 const LINE: usize = 64;
 const GRANULE: usize = 8;
 const PAGE_GRANULES: u32 = (PAGE / GRANULE) as u32;
-const EXTENT_PAGES: usize = 16;
-const EXTENT: usize = EXTENT_PAGES * PAGE;
 /// Locations from here on name the ends of lists. The index recognises a free cell by the upper byte alone.
 const ENDS: u32 = Loc::LIMIT - (1 << 16);
 /// The most pages that locations can address.
@@ -66,48 +59,27 @@ impl Loc {
         Self(u32::from(page) * PAGE_GRANULES + (byte / GRANULE) as u32)
     }
 
-    fn page(self) -> usize {
-        (self.0 / PAGE_GRANULES) as usize
-    }
-
-    /// The extent, and where in it.
+    /// The page, and where in it.
     #[inline]
     fn place(self) -> (usize, usize) {
-        let granule = self.0 as usize;
-        (granule / (EXTENT / GRANULE), granule % (EXTENT / GRANULE) * GRANULE)
+        ((self.0 / PAGE_GRANULES) as usize, (self.0 % PAGE_GRANULES) as usize * GRANULE)
     }
 }
 
 pub(super) struct Arena {
-    extents: Vec<boxed::Box<[u8; EXTENT], System>>,
-    pages: Vec<PageOf>,
+    pages: Vec<SlotPage>,
     classes: Box<[Slots]>,
-    /// The lowest are used first, so that the highest extents empty.
-    free: BinaryHeap<Reverse<u16>>,
+    /// The numbers that have no page.
+    free: Vec<u16>,
     charged: u64,
 }
 
-/// A page that moves, slot by slot.
-pub(super) struct PageMove {
-    from: u16,
-    to: u16,
-    count: usize,
-    size: usize,
-}
-
-impl PageMove {
-    /// Where each slot is, and where it goes.
-    pub(super) fn slots(&self) -> impl Iterator<Item = (Loc, Loc)> + use<> {
-        let Self { from, to, count, size } = *self;
-        (0..count).map(move |n| (Loc::new(from, n * size), Loc::new(to, n * size)))
-    }
-}
-
-/// The class of a page, and its place among the pages of that class.
-#[derive(Clone, Copy)]
-struct PageOf {
+#[derive(Default)]
+struct SlotPage {
+    bytes: Page,
     class: Class,
-    ordinal: u16,
+    /// The size of the class, which every access needs.
+    slot_len: u16,
 }
 
 /// The slots of one class that are in use: numbers 0 to `len` on `pages`, but for the hole, which is never the last.
@@ -121,10 +93,9 @@ struct Slots {
 impl Default for Arena {
     fn default() -> Self {
         Self {
-            extents: Vec::new(),
             pages: Vec::new(),
             classes: vec![Slots::default(); Class::COUNT].into(),
-            free: BinaryHeap::new(),
+            free: Vec::new(),
             charged: 0,
         }
     }
@@ -134,11 +105,6 @@ impl Arena {
     /// Bytes charged for all slots in use, and for the page that each class in use may have begun.
     pub(super) fn charged(&self) -> u64 {
         self.charged
-    }
-
-    /// Bytes taken from the system.
-    pub(super) fn taken(&self) -> u64 {
-        (self.pages.len() * PAGE) as u64
     }
 
     /// Whether any slot of this class is in use.
@@ -155,9 +121,7 @@ impl Arena {
         }
         let len = self.classes[number].len;
         if len.is_multiple_of(per_page) {
-            let page = self.take_page()?;
-            let ordinal = (len / per_page) as u16;
-            self.pages[usize::from(page)] = PageOf { class, ordinal };
+            let page = self.take_page(class)?;
             self.classes[number].pages.push(page);
         }
         if len == 0 {
@@ -188,16 +152,6 @@ impl Arena {
         Some(last)
     }
 
-    /// Moves the last of some class into its hole: returns from where to where. `None` once there are no holes.
-    pub(super) fn fill_hole(&mut self) -> Option<(Loc, Loc)> {
-        let hole = self.classes.iter_mut().find_map(|slots| slots.hole.take())?;
-        let class = self.class(hole);
-        let last = self.last(class);
-        self.copy(last, hole, class.size());
-        self.drop_last(class);
-        Some((last, hole))
-    }
-
     fn last(&self, class: Class) -> Loc {
         self.nth(class, self.classes[class.number()].len - 1)
     }
@@ -212,7 +166,8 @@ impl Arena {
         if slots.len.is_multiple_of(class.per_page())
             && let Some(page) = slots.pages.pop()
         {
-            self.free.push(Reverse(page));
+            self.pages[usize::from(page)] = SlotPage::default();
+            self.free.push(page);
         }
         let hole = slots.hole;
         if hole.is_some_and(|hole| hole == self.last(class)) {
@@ -221,71 +176,33 @@ impl Arena {
         }
     }
 
-    /// Chooses the last page in use to move to a free one before it; `None` if there is none. There must be no holes. Its
-    /// slots must be moved one after another, and [`Arena::end_move`] called.
-    pub(super) fn begin_move(&mut self) -> Option<PageMove> {
-        let mut free: Vec<_> = self.free.iter().map(|page| page.0).collect();
-        free.sort_unstable();
-        let mut from = (self.pages.len() as u16).checked_sub(1)?;
-        while free.pop_if(|last| *last == from).is_some() {
-            from = from.checked_sub(1)?;
-        }
-        let to = *free.first()?;
-        let PageOf { class, ordinal } = self.pages[usize::from(from)];
-        self.pages[usize::from(to)] = PageOf { class, ordinal };
-        self.free.retain(|page| page.0 != to);
-        let slots = &mut self.classes[class.number()];
-        slots.pages[usize::from(ordinal)] = to;
-        let count = (slots.len - u32::from(ordinal) * class.per_page()).min(class.per_page());
-        Some(PageMove { from, to, count: count as usize, size: class.size() })
-    }
-
-    /// Copies the slot `from` to the slot `to` of the same class.
-    pub(super) fn move_slot(&mut self, from: Loc, to: Loc) {
-        self.copy(from, to, self.class(from).size());
-    }
-
-    /// The page that was moved is free, and goes back to the system with its extent if that is free.
-    pub(super) fn end_move(&mut self, done: &PageMove) {
-        self.free.push(Reverse(done.from));
-        self.trim();
-    }
-
-    /// The bytes of the slot.
-    pub(super) fn slot(&self, at: Loc) -> &[u8] {
-        let ((extent, start), size) = (at.place(), self.class(at).size());
-        &self.extents[extent][start..start + size]
-    }
-
-    /// The bytes of the slot.
-    pub(super) fn slot_mut(&mut self, at: Loc) -> &mut [u8] {
-        let ((extent, start), size) = (at.place(), self.class(at).size());
-        &mut self.extents[extent][start..start + size]
-    }
-
-    /// From the slot on: fields whose place is known need not know how long the slot is.
     #[inline]
-    pub(super) fn at(&self, at: Loc) -> &[u8] {
-        let (extent, start) = at.place();
-        &self.extents[extent][start..]
+    pub(super) fn slot(&self, at: Loc) -> &[u8] {
+        let (page, start) = at.place();
+        let SlotPage { bytes, slot_len, .. } = &self.pages[page];
+        &bytes[start..start + usize::from(*slot_len)]
     }
 
-    /// See [`Arena::at`].
-    pub(super) fn at_mut(&mut self, at: Loc) -> &mut [u8] {
-        let (extent, start) = at.place();
-        &mut self.extents[extent][start..]
+    #[inline]
+    pub(super) fn slot_mut(&mut self, at: Loc) -> &mut [u8] {
+        let (page, start) = at.place();
+        let SlotPage { bytes, slot_len, .. } = &mut self.pages[page];
+        &mut bytes[start..start + usize::from(*slot_len)]
     }
 
-    /// Prefetches the first `lines` cache lines of the slot.
-    pub(super) fn prefetch(&self, at: Loc, lines: usize) {
-        let (extent, start) = at.place();
-        if let Some(extent) = self.extents.get(extent) {
-            (0..lines).for_each(|line| prefetch_index(&extent[..], start + line * LINE));
+    /// Prefetches the slot, but at most so many `bytes` of it.
+    #[inline]
+    pub(super) fn prefetch(&self, at: Loc, bytes: usize) {
+        let (page, start) = at.place();
+        if let Some(page) = self.pages.get(page) {
+            let end = start + bytes.min(page.slot_len.into());
+            (start / LINE..end.div_ceil(LINE)).for_each(|line| prefetch_index(&*page.bytes, line * LINE));
         }
     }
 
+    #[inline]
     pub(super) fn class(&self, at: Loc) -> Class {
-        self.pages[at.page()].class
+        self.pages[at.place().0].class
     }
 
     /// Every slot in use.
@@ -304,40 +221,22 @@ impl Arena {
 
     fn copy(&mut self, from: Loc, to: Loc, len: usize) {
         let ((source, from), (target, to)) = (from.place(), to.place());
-        match self.extents.get_disjoint_mut([source, target]) {
-            Ok([source, target]) => target[to..to + len].copy_from_slice(&source[from..from + len]),
-            Err(_) => self.extents[source].copy_within(from..from + len, to),
+        match self.pages.get_disjoint_mut([source, target]) {
+            Ok([source, target]) => {
+                target.bytes[to..to + len].copy_from_slice(&source.bytes[from..from + len])
+            }
+            Err(_) => self.pages[source].bytes.copy_within(from..from + len, to),
         }
     }
 
-    fn take_page(&mut self) -> Option<u16> {
-        if self.free.is_empty() {
-            let first = self.pages.len();
-            if first + EXTENT_PAGES > MAX_PAGES {
-                return None;
-            }
-            // By pages: without optimization, a vector is filled element by element.
-            let extent =
-                allocator_api2::vec![in System; [0; PAGE]; EXTENT_PAGES].into_flattened().into_boxed_slice();
-            self.extents.push(extent.try_into().expect("as long as an extent"));
-            let unused = PageOf { class: Class::default(), ordinal: 0 };
-            self.pages.resize(first + EXTENT_PAGES, unused);
-            self.free.extend((first..first + EXTENT_PAGES).map(|page| Reverse(page as u16)));
+    fn take_page(&mut self, class: Class) -> Option<u16> {
+        if self.free.is_empty() && self.pages.len() < MAX_PAGES {
+            self.free.push(self.pages.len() as u16);
+            self.pages.push(SlotPage::default());
         }
-        self.free.pop().map(|Reverse(page)| page)
-    }
-
-    /// Gives extents at the end back to the system of which no page is in use.
-    fn trim(&mut self) {
-        loop {
-            let first = self.pages.len().saturating_sub(EXTENT_PAGES);
-            let unused = self.free.iter().filter(|page| usize::from(page.0) >= first).count();
-            if self.pages.is_empty() || unused < EXTENT_PAGES {
-                return;
-            }
-            self.free.retain(|page| usize::from(page.0) < first);
-            self.pages.truncate(first);
-            self.extents.pop();
-        }
+        let number = self.free.pop()?;
+        self.pages[usize::from(number)] =
+            SlotPage { bytes: Page::take(), class, slot_len: class.size() as u16 };
+        Some(number)
     }
 }

@@ -1,10 +1,14 @@
-//! Pure: how a record holds its value. A large collection lies on a shelf beside the arena, so that an edit need not copy it.
+//! Pure: how a record holds its value. A large value lies on a shelf beside the arena, so that readers can share it.
+//!
+//! A collection lies there as a whole. Of a string, the whole pages lie there, and the rest lies in its record.
 
 use crate::limits;
+use bytes::Bytes;
+use shoal_pages::{PAGE, Page};
 use shoal_proto::types::{Collection, Value};
-use std::{borrow::Cow, collections::BTreeMap};
+use std::{borrow::Cow, cell::OnceCell, collections::BTreeMap, sync::Arc};
 
-/// The bytes that a collection takes in the shelf's tree, whose nodes are at least half full.
+/// The bytes that a value takes in the shelf's tree, whose nodes are at least half full.
 const SHELF_ENTRY_BYTES: usize = 2 * size_of::<(Ticket, Value)>() + 16;
 
 /// The meaning of a record's value bytes.
@@ -16,75 +20,114 @@ pub(super) enum Form {
     Encoded = 1,
     /// The ticket of a large one.
     Shelved = 2,
+    /// The ticket of a string's whole pages, then the rest of the string.
+    Paged = 3,
 }
 
-type Ticket = [u8; 8];
+impl Form {
+    #[inline]
+    pub(super) fn is_string(self) -> bool {
+        matches!(self, Self::String | Self::Paged)
+    }
+
+    /// The bytes of the ticket with which the record's value begins.
+    #[inline]
+    pub(super) fn ticket_len(self) -> usize {
+        if matches!(self, Self::Shelved | Self::Paged) { size_of::<Ticket>() } else { 0 }
+    }
+}
+
+pub(super) type Ticket = [u8; 8];
+
+/// The whole pages of a string. They never change, and live until the last reader drops them.
+pub(super) type Pages = Arc<[Page]>;
 
 /// A value on its way into a record.
 #[derive(Default)]
 pub(super) struct Body<'a> {
     pub(super) form: Form,
+    /// What follows the ticket, if there is one.
     pub(super) bytes: Cow<'a, [u8]>,
     shelved: Option<&'a Value>,
+    pages: OnceCell<Pages>,
 }
 
-impl Body<'_> {
+impl<'a> Body<'a> {
+    #[inline]
+    pub(super) fn of(value: Option<&'a Value>) -> Self {
+        let string = value.map_or(&[][..], Value::as_bytes);
+        let (form, bytes) = match value.and_then(Value::collection) {
+            None if string.len() < PAGE => (Form::String, string.into()),
+            None => (Form::Paged, string.as_chunks::<PAGE>().1.into()),
+            Some(small) if small.size() <= limits::SMALL_COLLECTION_BYTES => {
+                (Form::Encoded, small.encode().into())
+            }
+            Some(_) => (Form::Shelved, Cow::default()),
+        };
+        Self { form, bytes, shelved: value.filter(|_| form.ticket_len() > 0), pages: OnceCell::new() }
+    }
+
+    /// The bytes that it takes in its record.
+    #[inline]
+    pub(super) fn len(&self) -> usize {
+        self.form.ticket_len() + self.bytes.len()
+    }
+
     /// The bytes charged beside its record.
+    #[inline]
     pub(super) fn shelved_bytes(&self) -> u64 {
-        charge(self.shelved)
+        self.shelved.map_or(0, charge)
+    }
+
+    /// The pages of a large string. The first call copies it, so make that call outside the shard's lock.
+    #[inline]
+    pub(super) fn pages(&self) -> Option<&Pages> {
+        let string = self.shelved.filter(|_| self.form == Form::Paged)?.as_bytes();
+        Some(self.pages.get_or_init(|| copy_to_pages(string.as_chunks().0)))
     }
 }
 
-/// The large collections of a shard.
+/// The large values of a shard.
 #[derive(Default)]
 pub(super) struct Shelf {
-    values: BTreeMap<Ticket, Value>,
+    collections: BTreeMap<Ticket, Value>,
+    strings: BTreeMap<Ticket, Pages>,
     next_ticket: u64,
     bytes: u64,
 }
 
 impl Shelf {
-    /// The body of `value`. Its ticket is good until the next [`Shelf::put`].
-    #[inline]
-    pub(super) fn body<'a>(&self, value: Option<&'a Value>) -> Body<'a> {
-        let (form, bytes) = match value.and_then(Value::collection) {
-            None => (Form::String, value.map_or(&[][..], Value::as_bytes).into()),
-            Some(small) if small.size() <= limits::SMALL_COLLECTION_BYTES => {
-                (Form::Encoded, small.encode().into())
-            }
-            Some(_) => (Form::Shelved, self.next_ticket.to_be_bytes().to_vec().into()),
-        };
-        Body { form, bytes, shelved: value.filter(|_| form == Form::Shelved) }
-    }
-
-    /// Keeps the collection of a body that has been written, if it belongs here.
-    pub(super) fn put(&mut self, body: &Body<'_>) {
-        if let Some(value) = body.shelved {
-            self.values.insert(self.next_ticket.to_be_bytes(), value.clone());
-            self.next_ticket += 1;
-            self.bytes += body.shelved_bytes();
+    /// Keeps the part of `body` that belongs here, if any. Returns its ticket.
+    pub(super) fn put(&mut self, body: &Body<'_>) -> Option<Ticket> {
+        let (value, ticket) = (body.shelved?, self.next_ticket.to_be_bytes());
+        match body.pages() {
+            Some(pages) => drop(self.strings.insert(ticket, pages.clone())),
+            None => drop(self.collections.insert(ticket, value.clone())),
         }
+        self.next_ticket += 1;
+        self.bytes += charge(value);
+        Some(ticket)
     }
 
-    pub(super) fn remove(&mut self, ticket: &[u8]) {
-        self.bytes -= charge(self.values.remove(ticket).as_ref());
+    pub(super) fn remove(&mut self, ticket: Ticket) {
+        self.bytes -= self.weight(ticket);
+        self.strings.remove(&ticket);
+        self.collections.remove(&ticket);
     }
 
-    pub(super) fn get(&self, ticket: &[u8]) -> Option<&Value> {
-        self.values.get(ticket)
+    pub(super) fn collection(&self, ticket: Ticket) -> Option<&Value> {
+        self.collections.get(&ticket)
     }
 
-    /// The value that the bytes of a record stand for.
-    pub(super) fn value(&self, form: Form, bytes: Cow<'_, [u8]>) -> Option<Value> {
-        match form {
-            Form::String => Value::new(bytes.into_owned()).ok(),
-            Form::Encoded => Collection::decode(&bytes)?.try_into().ok(),
-            Form::Shelved => self.get(&bytes).cloned(),
+    pub(super) fn pages(&self, ticket: Ticket) -> Option<&Pages> {
+        self.strings.get(&ticket)
+    }
+
+    pub(super) fn weight(&self, ticket: Ticket) -> u64 {
+        match self.pages(ticket) {
+            Some(pages) => charge_pages(pages.len()),
+            None => self.collection(ticket).map_or(0, charge),
         }
-    }
-
-    pub(super) fn weight(&self, ticket: &[u8]) -> u64 {
-        charge(self.get(ticket))
     }
 
     pub(super) fn bytes(&self) -> u64 {
@@ -92,8 +135,49 @@ impl Shelf {
     }
 }
 
-fn charge(shelved: Option<&Value>) -> u64 {
-    shelved
-        .and_then(Value::collection)
-        .map_or(0, |collection| (collection.memory() + SHELF_ENTRY_BYTES) as u64)
+/// The small collection that a record holds.
+pub(super) fn decode(bytes: &[u8]) -> Option<Value> {
+    Collection::decode(bytes)?.try_into().ok()
+}
+
+fn copy_to_pages(parts: &[[u8; PAGE]]) -> Pages {
+    const QUARTER: usize = PAGE / 4;
+    const STEP: usize = 256;
+    let mut pages: Vec<_> = parts.iter().map(|_| Page::take()).collect();
+    for (page, part) in pages.iter_mut().zip(parts) {
+        // The page is in no cache. The processor fetches four streams faster than one.
+        for start in (0..QUARTER).step_by(STEP) {
+            for at in (start..PAGE).step_by(QUARTER) {
+                page[at..at + STEP].copy_from_slice(&part[at..at + STEP]);
+            }
+        }
+    }
+    pages.into()
+}
+
+/// A handle on each page.
+#[inline]
+pub(super) fn share(pages: Option<&Pages>) -> impl ExactSizeIterator<Item = Bytes> {
+    struct Shared(Pages, usize);
+
+    impl AsRef<[u8]> for Shared {
+        fn as_ref(&self) -> &[u8] {
+            &self.0[self.1]
+        }
+    }
+
+    let share =
+        move |number| pages.map_or_else(Bytes::new, |pages| Bytes::from_owner(Shared(pages.clone(), number)));
+    (0..pages.map_or(0, |pages| pages.len())).map(share)
+}
+
+fn charge(shelved: &Value) -> u64 {
+    match shelved.collection() {
+        Some(collection) => (collection.memory() + SHELF_ENTRY_BYTES) as u64,
+        None => charge_pages(shelved.as_bytes().len() / PAGE),
+    }
+}
+
+fn charge_pages(count: usize) -> u64 {
+    (count * (PAGE + size_of::<Page>()) + SHELF_ENTRY_BYTES) as u64
 }

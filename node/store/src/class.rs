@@ -1,6 +1,7 @@
 //! Pure: sizes of pieces. An entry is cut into pieces, each of which fills a slot of its class.
 
-use super::arena::PAGE;
+use shoal_pages::PAGE;
+use std::ops::RangeInclusive;
 
 /// Bytes at the front of every piece but the first of an entry.
 pub(super) const TAIL_HEADER: usize = 7;
@@ -33,6 +34,8 @@ const CHARGES: [u16; SIZES.len()] = {
 };
 /// Up to here sizes ascend in steps of 8, and a class is found by its size.
 const STEPS: usize = 256;
+/// The lengths that leave less than 8 bytes of their slot empty.
+pub(super) const FINEST: RangeInclusive<usize> = SIZES[0] as usize - 7..=STEPS;
 /// Beyond this a piece is cut rather than put into a slot that it leaves much of empty.
 const FINE: usize = 512;
 /// The cost of a cut: another header, and the rounding of another slot.
@@ -70,6 +73,7 @@ impl Class {
     }
 
     /// The class of the first piece of `len` bytes, of which it takes as many as its slot has room for.
+    #[inline]
     pub(super) fn for_piece(len: usize) -> Self {
         if len <= STEPS {
             return Self(len.saturating_sub(SIZES[0] as usize).div_ceil(8) as u8);

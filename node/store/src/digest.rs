@@ -12,6 +12,7 @@
 
 use super::record::Fields;
 use parking_lot::Mutex;
+use prefetch_index::prefetch_index;
 use shoal_proto::types::{Tag, UnixMillis, Version, Vnode, WriterId};
 use std::{sync::OnceLock, time::Duration};
 
@@ -74,14 +75,20 @@ impl Bucket {
 pub(super) struct Digests {
     bucket: Bucket,
     /// Each lock is held for a few instructions, under that of a shard.
-    vnodes: Box<[Mutex<Sums>]>,
+    vnodes: Box<[Aligned]>,
     /// The same sums for other regions, kept until these have received them.
     pub(super) unreleased: OnceLock<Box<Self>>,
 }
 
+/// Starts a cache line, which then has the lock, the bounds and the first buckets: all that most writes touch.
+#[derive(Default)]
+#[repr(align(64))]
+struct Aligned(Mutex<Sums>);
+
 /// Sums of the buckets from `first` on, in their order. The first has everything older as well, from `floor` on: what is
 /// older still is settled.
 #[derive(Clone, Copy, Default)]
+#[repr(C)]
 struct Sums {
     floor: u64,
     first: u64,
@@ -96,7 +103,11 @@ struct Sum {
 
 impl Digests {
     pub(super) fn new(vnodes: u16, bucket: Bucket) -> Self {
-        Self { bucket, vnodes: (0..vnodes).map(|_| Mutex::default()).collect(), unreleased: OnceLock::new() }
+        Self {
+            bucket,
+            vnodes: (0..vnodes).map(|_| Aligned::default()).collect(),
+            unreleased: OnceLock::new(),
+        }
     }
 
     pub(super) fn bucket(&self) -> &Bucket {
@@ -106,6 +117,12 @@ impl Digests {
     /// The bytes that the digests take.
     pub(super) fn bytes(&self) -> u64 {
         size_of_val(&*self.vnodes) as u64
+    }
+
+    /// Prefetches the vnode's sums, which another core may have changed last.
+    #[inline]
+    pub(super) fn prefetch(&self, vnode: Vnode) {
+        prefetch_index(&self.vnodes, usize::from(vnode.0));
     }
 
     /// Counts the entry whose key has this hash.
@@ -125,7 +142,7 @@ impl Digests {
             unreleased.replace(hash, before.map(exported).as_ref(), after.map(exported).as_ref());
         }
         let Some(vnode) = before.or(after).map(|held| held.vnode) else { return };
-        let Some(sums) = self.vnodes.get(usize::from(vnode.0)) else { return };
+        let Some(Aligned(sums)) = self.vnodes.get(usize::from(vnode.0)) else { return };
         let of = |held: &Fields| {
             let version = held.rank();
             (self.bucket.of(version.stamp()), of_version(hash, &version))
@@ -148,7 +165,7 @@ impl Digests {
 
     /// Everything up to the end of the bucket is settled, and not compared any more.
     pub(super) fn settle(&self, vnode: Vnode, bucket: u64) {
-        if let Some(sums) = self.vnodes.get(usize::from(vnode.0)) {
+        if let Some(Aligned(sums)) = self.vnodes.get(usize::from(vnode.0)) {
             sums.lock().settle(bucket);
         }
     }
@@ -156,14 +173,14 @@ impl Digests {
     /// Forgets all that was counted.
     pub(super) fn reset(&self, vnode: Vnode) {
         self.unreleased.get().into_iter().for_each(|unreleased| unreleased.reset(vnode));
-        if let Some(sums) = self.vnodes.get(usize::from(vnode.0)) {
+        if let Some(Aligned(sums)) = self.vnodes.get(usize::from(vnode.0)) {
             *sums.lock() = Sums::default();
         }
     }
 
     /// The digests of a vnode, without empty buckets.
     pub(super) fn of(&self, vnode: Vnode) -> Vec<Digest> {
-        let Some(sums) = self.vnodes.get(usize::from(vnode.0)).map(|sums| *sums.lock()) else {
+        let Some(sums) = self.vnodes.get(usize::from(vnode.0)).map(|sums| *sums.0.lock()) else {
             return Vec::new();
         };
         let each = (sums.first..).zip(sums.sums).filter(|(_, sum)| *sum != Sum::default());
@@ -173,7 +190,9 @@ impl Digests {
 
     /// Whether change tags up to `through` have other sums than later ones. They do not once the oldest sum ends later.
     pub(super) fn separates(&self, vnode: Vnode, through: Tag) -> bool {
-        let Some(sums) = self.vnodes.get(usize::from(vnode.0)).map(|sums| *sums.lock()) else { return true };
+        let Some(sums) = self.vnodes.get(usize::from(vnode.0)).map(|sums| *sums.0.lock()) else {
+            return true;
+        };
         let is_merged = sums.floor < sums.first && sums.sums[0] != Sum::default();
         !is_merged || self.bucket.end(sums.first) <= through
     }
@@ -309,8 +328,8 @@ mod tests {
             }
             // Each keeps its own newest buckets; beyond the older one's first they add up to the same, unless one has
             // left behind what the other has not.
-            let firsts = digests.each_ref().map(|digests| digests.vnodes[0].lock().first);
-            let floors = digests.each_ref().map(|digests| digests.vnodes[0].lock().floor);
+            let firsts = digests.each_ref().map(|digests| digests.vnodes[0].0.lock().first);
+            let floors = digests.each_ref().map(|digests| digests.vnodes[0].0.lock().floor);
             if floors[0] == floors[1] && firsts.iter().all(|first| *first <= compared) {
                 prop_assert_eq!(through(&digests[0], compared), through(&digests[1], compared));
             }

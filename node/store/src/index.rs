@@ -4,6 +4,8 @@
 //! A table is a row of cells in ascending order of hash, with free cells in between. An entry stands at the place of its
 //! hash, or as soon after it as the order allows. A cell holds 16 bits of the hash and a location, so a table grows in
 //! small steps without reading any entry.
+//!
+//! Tables use the system's allocator, whichever is the global one. It merges the small tables that are freed into room for larger ones.
 
 use super::arena::Loc;
 use allocator_api2::{alloc::System, vec, vec::Vec};
@@ -16,6 +18,7 @@ const CELL: usize = 5;
 
 pub(super) struct Index {
     tables: Box<[Table]>,
+    vnodes: u16,
     /// Leading bits of a hash that all entries share.
     shared_bits: u32,
     /// Bytes of all tables.
@@ -26,12 +29,18 @@ impl Index {
     pub(super) fn new(vnodes: u16, shared_bits: u32) -> Self {
         let tables: Box<[Table]> = (0..vnodes.clamp(1, MAX_TABLES)).map(|_| Table::default()).collect();
         let bytes = size_of_val(&*tables) as u64;
-        Self { tables, shared_bits, bytes }
+        Self { tables, vnodes, shared_bits, bytes }
     }
 
     /// The bytes that the index takes.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
+    }
+
+    /// Whether the ring has this vnode, and no other one shares its table.
+    #[inline]
+    pub(super) fn has_own_table(&self, vnode: Vnode) -> bool {
+        vnode.0 < self.vnodes && self.vnodes <= MAX_TABLES
     }
 
     /// The first location under `hash` that `is_it`.

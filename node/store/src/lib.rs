@@ -5,6 +5,7 @@
 //! ```text
 //! Store -> shard (hash range) -> entries -> index: vnode, hash -> location
 //!               |                        -> arena: pages of slots of one size, records cut into pieces
+//!               |                        -> shelf: large values, which readers share
 //!               |                        -> order: the order of use, by links that run through the records
 //!               `-> wheel: which value expires next
 //! ```
@@ -78,6 +79,7 @@ pub use shard::{Seen, Sight};
 pub use stats::{EvictedFor, Refused, StoreStats};
 pub use watermarks::Watermarks;
 
+use body::Body;
 use crossbeam_utils::{Backoff, CachePadded};
 use digest::{Bucket, Digests};
 use limits::{STORE_SHARD_BYTES, STORE_SHARD_BYTES_MAX, STORE_SHARD_BYTES_MIN, STORE_SHARDS, TAG_BUCKET};
@@ -435,9 +437,13 @@ impl Store {
             return PutOutcome::TooLarge { bytes: weight(key, entry), limit: self.unlent() };
         }
         self.agreement.note_write(vnode, entry, cause);
+        let body = Body::of(entry.value());
+        // What takes long happens before the shard is locked.
+        shoal_pages::prepare();
+        body.pages();
         let put = || {
             let mut shard = self.lock_shard(place.hash);
-            let outcome = shard.put(place, entry, cause, now);
+            let outcome = shard.put(place, (entry, &body), cause, now);
             self.steer(&mut shard);
             outcome
         };
@@ -487,6 +493,7 @@ impl Store {
         self.settle_loan(now);
         self.settle_loans(now);
         self.sweep_versions(now);
+        shoal_pages::release_unused();
         let (mut done, mut idle) = (0, 0);
         while done < budget && idle < self.shards.len() {
             // Goes on next time where it ended, lest a shard that is always busy keep the others from their turn.
@@ -820,10 +827,10 @@ impl Store {
 /// The bytes charged for an entry: key, value and overhead.
 #[must_use]
 pub fn weight(key: &Key, entry: &Entry) -> u64 {
-    let body = body::Shelf::default().body(entry.value());
-    class::charge(record::len(&entry.rank(), key.as_bytes().len() + body.bytes.len()))
-        + body.shelved_bytes()
-        + ENTRY_OVERHEAD
+    let (version, body, key_len) = (entry.rank(), Body::of(entry.value()), key.as_bytes().len());
+    let len = record::short::len(&version, body.form, key_len, body.len())
+        .unwrap_or_else(|| record::len(&version, key_len + body.len()));
+    class::charge(len) + body.shelved_bytes() + ENTRY_OVERHEAD
 }
 
 /// The bytes that an entry takes in index and sketch, roughly.

@@ -61,11 +61,11 @@ impl Order {
 
     /// Makes an entry that is in no list the first of one that has `len` others.
     pub(super) fn push_first(&mut self, arena: &mut Arena, ends: &mut Ends, list: usize, at: Loc, len: u64) {
-        record::set_list(arena.at_mut(at), list);
+        record::set_list(arena.slot_mut(at), list);
         let chain = self.newest(list);
         ends.push_first(arena, Chain::Order, chain, at);
         if list < BY_USE {
-            record::set_uses(arena.at_mut(at), self.turns[list].now);
+            record::set_uses(arena.slot_mut(at), self.turns[list].now);
             self.count(arena, ends, list, len + 1);
         }
     }
@@ -80,7 +80,7 @@ impl Order {
         len: u64,
     ) -> bool {
         let now = self.turns[list].now;
-        let head = arena.at_mut(at);
+        let head = arena.slot_mut(at);
         if record::uses(head) == now {
             return false;
         }
@@ -101,7 +101,7 @@ impl Order {
                 self.turns[list].oldest = (self.turns[list].oldest + 1) % NUMBERS;
             }
             let at = ends.last(chain(list, self.turns[list].oldest))?;
-            let used = record::uses(arena.at(at));
+            let used = record::uses(arena.slot(at));
             if !self.turns[list].is_later(used) {
                 return Some(at);
             }
@@ -114,10 +114,10 @@ impl Order {
     /// The entry before `at` in its list, as far as the order is known.
     pub(super) fn before(&self, arena: &Arena, ends: &Ends, at: Loc) -> Option<Loc> {
         let before = ends.before(arena, Chain::Order, at);
-        let end = before.as_end().filter(|_| record::list(arena.at(at)) < BY_USE);
+        let end = before.as_end().filter(|_| record::list(arena.slot(at)) < BY_USE);
         match end {
             Some(chain) => {
-                let mut later = self.chains(record::list(arena.at(at))).skip_while(|other| *other != chain);
+                let mut later = self.chains(record::list(arena.slot(at))).skip_while(|other| *other != chain);
                 later.next();
                 later.find_map(|chain| ends.last(chain))
             }

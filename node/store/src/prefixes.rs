@@ -36,8 +36,7 @@ impl PrefixBytes {
 
     #[cold]
     fn change(&mut self, entries: &Entries, at: Loc, by: fn(u64, u64) -> u64) {
-        let head = entries.head(at);
-        if record::is_value(head) && record::vnode(head).0 < self.counted {
+        if record::is_value(entries.head(at)) && entries.vnode(at).0 < self.counted {
             let name = Keyspace::name_of(entries.key_start(at));
             for (_, bytes) in
                 self.prefixes.iter().zip(&mut self.bytes).filter(|(prefix, _)| name.starts_with(prefix))

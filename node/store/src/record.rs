@@ -1,7 +1,8 @@
-//! Pure: how an entry is laid out in bytes: a header, the key, the value.
+//! Pure: how an entry is laid out in bytes: a header, the key, the value. Most small strings have a [`short`] header.
+//! This is the long one:
 //!
 //! ```text
-//! flags 1 | use 1 | list 6 | tag 8 | vnode and form 2 | key length 2 | value length 3
+//! flags 1 | use 1 | list 6 | tag 8 | vnode and form 2 | key and value length 4
 //!         | next piece 3, if cut | expiry 6, if any | wheel 6, if a value that expires | since 6, if a tombstone
 //!         | hash 8, if an eviction record | touch 2 and its tag 8, if any
 //! ```
@@ -11,8 +12,11 @@
 //!
 //! Pieces behind the first begin with 7 bytes: a zero, where the piece before lies, where the next one.
 
-use super::{arena::Loc, body::Form};
+pub(super) mod short;
+
+use super::{arena::Loc, body::Form, limits};
 use shoal_proto::types::{Tag, UnixMillis, Version, Vnode};
+use short::Basis;
 
 /// Beyond the byte of flags: an eviction record.
 const EVICTION_RECORD: u16 = 1 << 8;
@@ -20,13 +24,13 @@ const EVICTION_RECORD: u16 = 1 << 8;
 const EVICTION_RECORD_USE: u8 = 1;
 
 const HEAD: u8 = 1;
-const TOMBSTONE: u8 = 2;
-const EXPIRY: u8 = 4;
+const TOMBSTONE: u8 = 4;
+const EXPIRY: u8 = 2;
 const CUT: u8 = 8;
 const TOUCH: u8 = 16;
 const LIST_SHIFT: u32 = 5;
-/// In the byte of use: the key has one byte more than its length can say.
-const LONGEST_KEY: u8 = 0x80;
+/// In the byte of use: the header is short.
+const SHORT: u8 = 0x80;
 
 const USE_AT: usize = 1;
 pub(super) const LIST_AT: usize = 2;
@@ -35,9 +39,12 @@ const VNODE_AT: usize = 16;
 /// The form takes the bits above those of the vnode.
 const FORM_SHIFT: u32 = 14;
 const _: () = assert!(shoal_proto::types::MAX_VNODES <= 1 << FORM_SHIFT);
-const KEY_LEN_AT: usize = 18;
-const VALUE_LEN_AT: usize = 20;
-const FIXED: usize = 23;
+const LENGTHS_AT: usize = 18;
+/// The key's length takes the bits above those of the value's. Longer values lie on the shelf.
+const VALUE_BITS: u32 = 15;
+const _: () = assert!(shoal_proto::types::MAX_KEY_BYTES < 1 << (u32::BITS - VALUE_BITS));
+const _: () = assert!(shoal_pages::PAGE + limits::SMALL_COLLECTION_BYTES < 1 << VALUE_BITS);
+const FIXED: usize = 22;
 const MILLIS: usize = 6;
 const HASH: usize = 8;
 const TOUCH_LEN: usize = 2 + 8;
@@ -76,44 +83,17 @@ pub(super) enum Kind {
 }
 
 impl Fields {
+    /// The fields of an entry of this vnode.
     #[inline]
-    pub(super) fn read(bytes: &[u8]) -> Self {
-        let plain = Self {
-            vnode: vnode(bytes),
-            tag: tag(bytes),
-            touch: 0,
-            expires_at: None,
-            touched_at: None,
-            kind: Kind::Value,
-            key_len: key_len(bytes),
-            value_len: value_len(bytes),
+    pub(super) fn read(bytes: &[u8], vnode: Vnode, basis: Basis) -> Self {
+        let Version { tag, touch, expires_at, touched_at, .. } = rank(bytes, basis);
+        let kind = match (is_value(bytes), is_eviction_record(bytes)) {
+            (true, _) => Kind::Value,
+            (false, false) => Kind::Tombstone { since: UnixMillis(number::<MILLIS>(bytes, kind_at(bytes))) },
+            (false, true) => Kind::EvictionRecord { hash: eviction_record_hash(bytes) },
         };
-        // Most entries have nothing but what all have.
-        if bytes[0] & (TOMBSTONE | EXPIRY | TOUCH) == 0 { plain } else { plain.with_rest(bytes) }
-    }
-
-    /// Adds the fields that only some entries have.
-    fn with_rest(self, bytes: &[u8]) -> Self {
-        let flags = bytes[0];
-        let mut at = expiry_at(bytes);
-        let mut skip = |len: usize| {
-            at += len;
-            at - len
-        };
-        let expires_at = (flags & EXPIRY != 0).then(|| UnixMillis(number::<MILLIS>(bytes, skip(MILLIS))));
-        let kind = match (flags & TOMBSTONE != 0, is_eviction_record(bytes)) {
-            (false, _) => Kind::Value,
-            (true, false) => Kind::Tombstone { since: UnixMillis(number::<MILLIS>(bytes, skip(MILLIS))) },
-            (true, true) => Kind::EvictionRecord { hash: number::<HASH>(bytes, skip(HASH)) },
-        };
-        if kind == Kind::Value && expires_at.is_some() {
-            skip(LINKS);
-        }
-        if flags & TOUCH == 0 {
-            return Self { expires_at, kind, ..self };
-        }
-        let touch = number::<2>(bytes, skip(2)) as u16;
-        Self { touch, expires_at, touched_at: Tag::from_bits(number::<8>(bytes, skip(8))), kind, ..self }
+        let (key_len, value_len) = (key_len(bytes), value_len(bytes));
+        Self { vnode, tag, touch, expires_at, touched_at, kind, key_len, value_len }
     }
 
     /// The version, but for the hash of the value: that is computed when it is needed, and a local read or write does without.
@@ -139,23 +119,22 @@ impl Fields {
             | if matches!(self.kind, Kind::EvictionRecord { .. }) { EVICTION_RECORD } else { 0 }
     }
 
-    /// Bytes of the header.
+    /// Bytes of the long header.
     pub(super) fn header_len(&self, cut: bool) -> usize {
         header_len(self.flags(cut))
     }
 
-    /// Writes the header of an entry that is in no list yet; returns its length.
+    /// Writes the long header of an entry that is in no list yet; returns its length.
     pub(super) fn write(&self, bytes: &mut [u8], cut: bool, form: Form) -> usize {
         let flags = self.flags(cut);
         bytes[..FIXED].fill(0);
         bytes[0] = flags as u8;
-        bytes[USE_AT] = if self.key_len > usize::from(u16::MAX) { LONGEST_KEY } else { 0 }
-            | if flags & EVICTION_RECORD != 0 { EVICTION_RECORD_USE } else { 0 };
+        bytes[USE_AT] = if flags & EVICTION_RECORD != 0 { EVICTION_RECORD_USE } else { 0 };
         bytes[TAG_AT..TAG_AT + 8].copy_from_slice(&self.tag.to_bits().to_le_bytes());
         bytes[VNODE_AT..VNODE_AT + 2]
             .copy_from_slice(&(self.vnode.0 | (form as u16) << FORM_SHIFT).to_le_bytes());
-        bytes[KEY_LEN_AT..KEY_LEN_AT + 2].copy_from_slice(&(self.key_len as u16).to_le_bytes());
-        bytes[VALUE_LEN_AT..VALUE_LEN_AT + 3].copy_from_slice(&(self.value_len as u32).to_le_bytes()[..3]);
+        let lengths = (self.key_len << VALUE_BITS | self.value_len) as u32;
+        bytes[LENGTHS_AT..FIXED].copy_from_slice(&lengths.to_le_bytes());
         let mut at = FIXED;
         if cut {
             Loc::NONE.write(&mut bytes[at..]);
@@ -185,7 +164,27 @@ impl Fields {
     }
 }
 
-/// Bytes of an entry in one piece, with so many of key and value.
+/// The entry's [`Fields::rank`].
+#[inline]
+pub(super) fn rank(bytes: &[u8], basis: Basis) -> Version {
+    let flags = flags(bytes);
+    let (touch, touched_at) = if flags & TOUCH == 0 {
+        (0, None)
+    } else {
+        let at = header_len_of(bytes) - TOUCH_LEN;
+        (number::<2>(bytes, at) as u16, Tag::from_bits(number::<8>(bytes, at + 2)))
+    };
+    Version {
+        tag: tag(bytes, basis),
+        touch,
+        expires_at: (flags & EXPIRY != 0).then(|| UnixMillis(number::<MILLIS>(bytes, expiry_at(bytes)))),
+        touched_at,
+        dead: !is_value(bytes) && !is_eviction_record(bytes),
+        value_hash: 0,
+    }
+}
+
+/// Bytes of an entry in one piece, with a long header and so many of key and value.
 pub(super) fn len(version: &Version, payload: usize) -> usize {
     let flag = |present: bool, flag: u8| if present { flag } else { 0 };
     let flags = flag(version.dead, TOMBSTONE)
@@ -204,10 +203,20 @@ pub(super) fn is_head(bytes: &[u8]) -> bool {
     bytes[0] & HEAD != 0
 }
 
+#[inline]
+pub(super) fn is_short(bytes: &[u8]) -> bool {
+    bytes[USE_AT] & SHORT != 0
+}
+
+#[inline]
+fn flags(bytes: &[u8]) -> u8 {
+    bytes[0] & if is_short(bytes) { HEAD | EXPIRY } else { u8::MAX }
+}
+
 /// Whether it is a value.
 #[inline]
 pub(super) fn is_value(bytes: &[u8]) -> bool {
-    bytes[0] & TOMBSTONE == 0
+    flags(bytes) & TOMBSTONE == 0
 }
 
 /// Whether it is an eviction record.
@@ -218,27 +227,33 @@ pub(super) fn is_eviction_record(bytes: &[u8]) -> bool {
 
 /// The hash that an eviction record has in the place of a key.
 pub(super) fn eviction_record_hash(bytes: &[u8]) -> u64 {
-    let at = FIXED + if bytes[0] & EXPIRY != 0 { MILLIS } else { 0 };
-    number::<HASH>(bytes, at)
+    number::<HASH>(bytes, kind_at(bytes))
+}
+
+/// Where a tombstone has its time, and an eviction record its hash.
+fn kind_at(bytes: &[u8]) -> usize {
+    expiry_at(bytes) + if bytes[0] & EXPIRY != 0 { MILLIS } else { 0 }
 }
 
 /// Whether the entry has more than one piece.
 #[inline]
 pub(super) fn is_cut(bytes: &[u8]) -> bool {
-    bytes[0] & CUT != 0
+    flags(bytes) & CUT != 0
 }
 
 /// Where the location of the second piece stands, in an entry that is cut.
 pub(super) const SECOND_AT: usize = FIXED;
 
+#[inline]
 fn expiry_at(bytes: &[u8]) -> usize {
-    FIXED + if is_cut(bytes) { Loc::BYTES } else { 0 }
+    if is_short(bytes) { short::FIXED } else { FIXED + if is_cut(bytes) { Loc::BYTES } else { 0 } }
 }
 
 /// When the value expires; `None` for a tombstone too.
+#[inline]
 pub(super) fn due(bytes: &[u8]) -> Option<UnixMillis> {
     let at = expiry_at(bytes);
-    (bytes[0] & (EXPIRY | TOMBSTONE) == EXPIRY).then(|| UnixMillis(number::<MILLIS>(bytes, at)))
+    (flags(bytes) & (EXPIRY | TOMBSTONE) == EXPIRY).then(|| UnixMillis(number::<MILLIS>(bytes, at)))
 }
 
 /// Where a value that expires has its links in the wheel.
@@ -247,32 +262,46 @@ pub(super) fn wheel_at(bytes: &[u8]) -> usize {
 }
 
 #[inline]
-pub(super) fn tag(bytes: &[u8]) -> Tag {
-    Tag::from_bits(number::<8>(bytes, TAG_AT)).expect("was a tag when it was stored")
+pub(super) fn tag(bytes: &[u8], basis: Basis) -> Tag {
+    let bits = if is_short(bytes) { short::tag_bits(bytes, basis) } else { number::<8>(bytes, TAG_AT) };
+    Tag::from_bits(bits).expect("was a tag when it was stored")
 }
 
-pub(super) fn vnode(bytes: &[u8]) -> Vnode {
+/// A short header costs a hash of the key.
+#[inline]
+pub(super) fn vnode(bytes: &[u8], basis: Basis) -> Vnode {
+    if is_short(bytes) {
+        return basis.vnode_of(&bytes[header_len_of(bytes)..][..key_len(bytes)]);
+    }
     Vnode(number::<2>(bytes, VNODE_AT) as u16 % (1 << FORM_SHIFT))
 }
 
 #[inline]
 pub(super) fn form(bytes: &[u8]) -> Form {
-    match number::<2>(bytes, VNODE_AT) >> FORM_SHIFT {
+    match if is_short(bytes) { 0 } else { number::<2>(bytes, VNODE_AT) >> FORM_SHIFT } {
         0 => Form::String,
         1 => Form::Encoded,
-        _ => Form::Shelved,
+        2 => Form::Shelved,
+        _ => Form::Paged,
     }
 }
 
 #[inline]
 pub(super) fn key_len(bytes: &[u8]) -> usize {
-    let len = number::<2>(bytes, KEY_LEN_AT) as usize;
-    if bytes[USE_AT] & LONGEST_KEY != 0 { len + 1 + usize::from(u16::MAX) } else { len }
+    if is_short(bytes) {
+        short::key_len(bytes)
+    } else {
+        number::<4>(bytes, LENGTHS_AT) as usize >> VALUE_BITS
+    }
 }
 
+/// The bytes of the value that lie in the record. `bytes` must end with the slot.
 #[inline]
 pub(super) fn value_len(bytes: &[u8]) -> usize {
-    number::<3>(bytes, VALUE_LEN_AT) as usize
+    if is_short(bytes) {
+        return short::value_len(bytes);
+    }
+    number::<4>(bytes, LENGTHS_AT) as usize % (1 << VALUE_BITS)
 }
 
 /// The list the entry stands in.
@@ -298,15 +327,18 @@ pub(super) fn set_list_links(bytes: &mut [u8], links: [u8; LINKS]) {
 /// Seven bits in which a policy may count use.
 #[inline]
 pub(super) fn uses(bytes: &[u8]) -> u8 {
-    bytes[USE_AT] & !LONGEST_KEY
+    bytes[USE_AT] & !SHORT
 }
 
 pub(super) fn set_uses(bytes: &mut [u8], uses: u8) {
-    bytes[USE_AT] = bytes[USE_AT] & LONGEST_KEY | uses & !LONGEST_KEY;
+    bytes[USE_AT] = bytes[USE_AT] & SHORT | uses & !SHORT;
 }
 
 #[inline]
 pub(super) fn header_len_of(bytes: &[u8]) -> usize {
+    if is_short(bytes) {
+        return short::header_len(bytes[0] & EXPIRY != 0);
+    }
     header_len(u16::from(bytes[0]) | if is_eviction_record(bytes) { EVICTION_RECORD } else { 0 })
 }
 

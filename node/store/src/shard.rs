@@ -4,11 +4,14 @@ mod admission;
 mod eviction_records;
 mod imports;
 mod listing;
+mod seen;
+
+pub use seen::{Seen, Sight};
 
 use super::{
     Agreement, Found, MemoryPolicy, PutOutcome,
     arena::Loc,
-    body::{Body, Form},
+    body::Body,
     census::Census,
     class,
     entries::{Entries, New, Sum},
@@ -35,12 +38,10 @@ use std::{cmp::Ordering, sync::Arc, time::Duration};
 
 /// The list of tombstones and eviction records, the first to come last.
 const TOMBSTONES: usize = policy::LISTS;
-/// The most values, or pieces of a large one, that one step evicts while there is slack for the rest.
+/// The most values that one step evicts while there is slack for the rest.
 const EVICTIONS: usize = 128;
 /// Requests between two samples of the policy.
 const ASKED: u64 = 16;
-/// Unused pages may exceed the limit by one part in so many.
-const SPARE: u64 = 100;
 
 /// How much a shard may hold, and for how long.
 #[derive(Clone, Copy)]
@@ -74,92 +75,6 @@ pub(super) struct Place<'a> {
     pub(super) vnode: Vnode,
     pub(super) hash: u64,
     pub(super) key: &'a [u8],
-}
-
-/// A view of an entry in place, under its shard's lock.
-pub struct Seen<'a> {
-    entries: &'a Entries,
-    at: Loc,
-}
-
-/// What a shard holds under a key, in place.
-pub enum Sight<'a> {
-    /// A value or a tombstone.
-    Held(Seen<'a>),
-    /// An eviction record, as in [`Found::Ghost`].
-    Evicted(Version),
-    /// Neither.
-    Nothing,
-}
-
-impl Seen<'_> {
-    /// Whether there is a value: otherwise it is a tombstone.
-    #[must_use]
-    #[inline]
-    pub fn is_live(&self) -> bool {
-        record::is_value(self.entries.head(self.at))
-    }
-
-    /// When and by whom it was written.
-    #[must_use]
-    #[inline]
-    pub fn tag(&self) -> Tag {
-        record::tag(self.entries.head(self.at))
-    }
-
-    /// Its version without the hash of the value.
-    #[must_use]
-    #[inline]
-    pub fn rank(&self) -> Version {
-        self.entries.fields(self.at).rank()
-    }
-
-    /// When it expires or has expired; `None` never.
-    #[must_use]
-    #[inline]
-    pub fn expires_at(&self) -> Option<UnixMillis> {
-        self.entries.fields(self.at).expires_at
-    }
-
-    /// Its version. Computing the hash of the value reads all of it.
-    #[must_use]
-    pub fn version(&self) -> Version {
-        let whole = self.value().find(|piece| piece.len() == self.value_len() && self.is_string());
-        let value_hash = whole.map_or_else(|| self.entries.value(self.at).hash(), Value::hash_of);
-        Version { value_hash, ..self.entries.fields(self.at).rank() }
-    }
-
-    /// A copy of it.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn to_entry(&self) -> Entry {
-        entry(self.entries.fields(self.at), || self.entries.value(self.at))
-    }
-
-    /// Whether the value is a string. Only then are its bytes of use to readers.
-    #[must_use]
-    #[inline]
-    pub fn is_string(&self) -> bool {
-        record::form(self.entries.head(self.at)) == Form::String
-    }
-
-    /// Lets `read` see the value of a field, if this is a hash that has the field at `now`.
-    pub fn with_field<T>(&self, name: &[u8], now: UnixMillis, read: impl FnOnce(&[u8]) -> T) -> Option<T> {
-        self.entries.with_field(self.at, name, now, read)
-    }
-
-    /// Bytes of the value.
-    #[must_use]
-    #[inline]
-    pub fn value_len(&self) -> usize {
-        record::value_len(self.entries.head(self.at))
-    }
-
-    /// The value: longer ones lie in several pieces.
-    #[inline]
-    pub fn value(&self) -> impl Iterator<Item = &[u8]> {
-        self.entries.value_pieces(self.at)
-    }
 }
 
 /// The keys of one range of hashes: a state machine without clock or lock.
@@ -211,7 +126,7 @@ impl Shard {
             seen: Uses::default(),
             limits,
             agreement,
-            entries: Entries::new(index, layout.seed, wheel::BUCKETS),
+            entries: Entries::new(index, layout.vnodes, layout.seed, wheel::BUCKETS),
             wheel: Wheel::default(),
             policy: layout.policy.for_shard(layout.seed),
             spared: layout.policy.spared(),
@@ -312,11 +227,11 @@ impl Shard {
         }
     }
 
-    /// Keeps the larger of `entry` and what is held.
+    /// Keeps the larger of `entry`, which comes with the body of its value, and what is held.
     pub(super) fn put(
         &mut self,
         place: Place<'_>,
-        entry: &Entry,
+        entry: (&Entry, &Body<'_>),
         cause: Cause,
         now: UnixMillis,
     ) -> PutOutcome {
@@ -328,11 +243,13 @@ impl Shard {
         &mut self,
         allowance: Option<Allowance>,
         place: Place<'_>,
-        entry: &Entry,
+        (entry, body): (&Entry, &Body<'_>),
         cause: Cause,
         now: UnixMillis,
     ) -> PutOutcome {
         self.policy.prefetch(place.hash);
+        self.agreement.digests.prefetch(place.vnode);
+        self.entries.note_time(now);
         let found = self.find(place, now);
         let was_live = found.is_some_and(|at| self.is_live(at));
         if let Some(at) = found {
@@ -372,24 +289,28 @@ impl Shard {
                 return PutOutcome::Unchanged { was_live };
             }
         }
-        let new = new(place, entry, self.entries.body(entry.value()), self.spared, now);
+        let new = new(place, entry, Some(body).filter(|_| entry.value().is_some()), self.spared, now);
         let allowance = || allowance.unwrap_or_else(|| Allowance::of(entry, cause));
         if let Some(refused) = self.refused((&new, entry), found, allowance) {
             return refused;
         }
         if let Some(at) = eviction_record {
-            self.displace(at, place.hash);
+            self.displace(at, place.vnode, place.hash);
         }
         let kept = found.filter(|_| was_live == entry.value().is_some());
+        let bytes = self.entries.bytes();
         match (kept, found) {
             (Some(at), _) => self.replace(at, &new, cause),
             (None, Some(at)) => {
-                self.displace(at, place.hash);
+                self.displace(at, place.vnode, place.hash);
                 self.add(&new, cause);
             }
             (None, None) => self.add(&new, cause),
         }
-        self.shed(EVICTIONS, if new.fields.kind == Kind::Value { Need::Value } else { Need::Tombstone });
+        let is_overwritten = was_live && kept.is_some() && self.entries.bytes() == bytes;
+        if !is_overwritten || self.values().bytes > self.capacity() {
+            self.shed(EVICTIONS, if new.fields.kind == Kind::Value { Need::Value } else { Need::Tombstone });
+        }
         PutOutcome::Stored { was_live }
     }
 
@@ -405,7 +326,7 @@ impl Shard {
                 let (key, entry) = match self.entries.small_string(at) {
                     Some((key, value)) => {
                         let value = || Value::new(page.copy(value)).expect("was a value when it was stored");
-                        let entry = entry(self.entries.fields(at), value);
+                        let entry = seen::entry(self.entries.rank(at), value);
                         (page.copy(key), entry)
                     }
                     None => (self.entries.key(at).into(), self.held(at)),
@@ -465,9 +386,9 @@ impl Shard {
     /// Forgets the key's entry if its tag is at or under `through`.
     pub(super) fn forget(&mut self, place: Place<'_>, through: Tag) -> bool {
         let found = self.entries.find(place.vnode, place.hash, place.key);
-        let found = found.filter(|at| self.entries.fields(*at).tag <= through);
+        let found = found.filter(|at| self.entries.tag(*at) <= through);
         let eviction_record = self.find_eviction_record(place.vnode, place.hash);
-        if let Some(at) = found.or(eviction_record.filter(|at| self.entries.fields(*at).tag <= through)) {
+        if let Some(at) = found.or(eviction_record.filter(|at| self.entries.tag(*at) <= through)) {
             self.remove(at);
         }
         found.is_some()
@@ -572,7 +493,7 @@ impl Shard {
             Spared::None => 0,
             _ => self.limits.tombstone_bytes.saturating_sub(self.entries.sum(TOMBSTONES).bytes),
         };
-        let others = self.used() - self.values().bytes - self.entries.debris();
+        let others = self.used() - self.values().bytes;
         self.limits.bytes.saturating_sub(others + for_tombstones)
     }
 
@@ -597,9 +518,7 @@ impl Shard {
     /// How `entry` compares with what is held.
     fn compare(&self, at: Loc, entry: &Entry) -> Ordering {
         // Only where all else is equal does it come to the values, which have to be read for it.
-        order(entry.rank())
-            .cmp(&order(self.entries.fields(at).rank()))
-            .then_with(|| entry.cmp(&self.held(at)))
+        order(entry.rank()).cmp(&order(self.entries.rank(at))).then_with(|| entry.cmp(&self.held(at)))
     }
 
     /// The key's entry, which is no value that has expired.
@@ -644,7 +563,7 @@ impl Shard {
     /// Puts a new value in a value's place, or a new tombstone in a tombstone's.
     fn replace(&mut self, at: Loc, new: &New<'_>, cause: Cause) {
         self.forget_due(at);
-        let before = self.entries.fields(at);
+        let before = self.entries.fields_in(at, new.fields.vnode);
         self.prefixes.remove(&self.entries, at);
         let replaced = self.entries.replace(at, new);
         self.prefixes.add(&self.entries, replaced.map_or(at, |(at, _)| at));
@@ -677,7 +596,7 @@ impl Shard {
         let key = self.entries.key(at);
         let new = New::without_value(self.entries.hash(at), fields, &key);
         let with_last_field = value.expires_at.is_some_and(|end| self.entries.has_no_field_left(at, end));
-        self.unlink(at, new.hash);
+        self.unlink(at, &value, new.hash);
         if !self.insert(&new, Cause::Repair) {
             self.agreement.digests.remove(new.hash, &value);
         }
@@ -718,14 +637,11 @@ impl Shard {
         self.policy.settle(&mut self.entries, capacity);
         let mut done = 0;
         loop {
-            let excess = (self.values().bytes + self.entries.debris()).saturating_sub(capacity);
+            let excess = self.values().bytes.saturating_sub(capacity);
             if excess == 0 || (done >= budget && self.may_wait()) {
                 break;
             }
             done += 1;
-            if self.entries.clear_away() {
-                continue;
-            }
             let Some((at, hash)) = self.policy.victim(&mut self.entries, capacity, excess) else { break };
             self.counters.evicted(self.entries.list(at), need);
             self.evict(at, hash);
@@ -755,40 +671,35 @@ impl Shard {
         }
     }
 
-    /// Takes a step towards the limit, if it is exceeded: evicts a few values, then frees pages.
+    /// Takes a step towards the limit, if it is exceeded: evicts a few values.
     fn catch_up(&mut self) -> bool {
         let evictions = self.counters.evictions();
-        if self.entries.clear_away() {
-            return true;
-        }
         if self.values().bytes > self.capacity() {
             self.shed(16, Need::Limit);
         }
-        let taken = self.entries.taken() + self.policy.bytes() + self.fixed;
         evictions != self.counters.evictions()
-            || (taken > self.limits.bytes + self.limits.bytes / SPARE && self.entries.compact())
     }
 
     /// Forgets an entry without a trace.
     fn remove(&mut self, at: Loc) {
-        self.remove_hashed(at, self.entries.hash(at));
+        self.remove_read(at, &self.entries.fields(at), self.entries.hash(at));
     }
 
-    /// See [`Shard::remove`]; the hash is that of the entry's key.
-    fn remove_hashed(&mut self, at: Loc, hash: u64) {
-        let fields = self.entries.fields(at);
+    /// The same for a caller that has read its fields, and the hash of its key.
+    fn remove_read(&mut self, at: Loc, fields: &Fields, hash: u64) {
         self.agreement.marks.note_dropped(fields.vnode, fields.rank().stamp());
-        self.displace(at, hash);
+        self.displace(at, fields.vnode, hash);
     }
 
     /// Forgets an entry in favour of a newer version.
-    fn displace(&mut self, at: Loc, hash: u64) {
-        self.agreement.digests.remove(hash, &self.entries.fields(at));
-        self.unlink(at, hash);
+    fn displace(&mut self, at: Loc, vnode: Vnode, hash: u64) {
+        let fields = self.entries.fields_in(at, vnode);
+        self.agreement.digests.remove(hash, &fields);
+        self.unlink(at, &fields, hash);
     }
 
     /// Forgets an entry that goes on to count among what is held, since something takes its place.
-    fn unlink(&mut self, at: Loc, hash: u64) {
+    fn unlink(&mut self, at: Loc, fields: &Fields, hash: u64) {
         if record::is_eviction_record(self.entries.head(at)) {
             self.eviction_records.count -= 1;
             self.eviction_records.bytes -= self.entries.weight(at);
@@ -799,11 +710,11 @@ impl Shard {
             listener.changed(hash, &self.entries.key(at));
         }
         if self.census.is_used() {
-            self.census.remove(self.entries.key_start(at), &self.entries.fields(at));
+            self.census.remove(self.entries.key_start(at), fields);
         }
         self.prefixes.remove(&self.entries, at);
         self.forget_due(at);
-        self.entries.remove(at, hash);
+        self.entries.remove(at, fields.vnode, hash);
     }
 
     /// Notifies the listener of a new value.
@@ -830,16 +741,13 @@ fn order(version: Version) -> impl Ord {
     (version.tag, version.dead && fault::active("marker_beats_touch"), version)
 }
 
-fn entry(fields: Fields, value: impl FnOnce() -> Value) -> Entry {
-    let Fields { tag, touch, expires_at, touched_at, kind, .. } = fields;
-    let entry = match kind {
-        Kind::Value => Entry::live(tag, touch, expires_at, value()),
-        Kind::Tombstone { .. } | Kind::EvictionRecord { .. } => Entry::marker(tag, touch, expires_at),
-    };
-    entry.touched_at(touched_at)
-}
-
-fn new<'a>(place: Place<'a>, entry: &Entry, body: Body<'a>, spared: Spared, now: UnixMillis) -> New<'a> {
+fn new<'a>(
+    place: Place<'a>,
+    entry: &Entry,
+    body: Option<&'a Body<'a>>,
+    spared: Spared,
+    now: UnixMillis,
+) -> New<'a> {
     let Version { tag, dead, touch, expires_at, touched_at, .. } = entry.rank();
     let fields = Fields {
         vnode: place.vnode,
@@ -849,7 +757,7 @@ fn new<'a>(place: Place<'a>, entry: &Entry, body: Body<'a>, spared: Spared, now:
         touched_at,
         kind: if dead { Kind::Tombstone { since: now } } else { Kind::Value },
         key_len: place.key.len(),
-        value_len: body.bytes.len(),
+        value_len: body.map_or(0, Body::len),
     };
     New { hash: place.hash, fields, key: place.key, body, is_spared: spared.includes(entry) }
 }

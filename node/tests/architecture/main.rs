@@ -23,9 +23,10 @@ const CRATES: &Edges = &[
     ("shoal_membership", &["shoal_proto"]),
     ("shoal_client", &["shoal_membership", "shoal_proto"]),
     ("shoal_commands", &["shoal_proto"]),
+    ("shoal_pages", &[]),
     ("shoal_peer", &["shoal_membership", "shoal_proto"]),
     ("shoal_socket", &[]),
-    ("shoal_store", &["shoal_membership", "shoal_proto"]),
+    ("shoal_store", &["shoal_membership", "shoal_pages", "shoal_proto"]),
     (
         "shoal_node",
         &["shoal_commands", "shoal_membership", "shoal_peer", "shoal_proto", "shoal_socket", "shoal_store"],

@@ -47,3 +47,21 @@ async fn clients_on_all_cores_share_one_store_and_the_links() {
         assert!(!processes.running[0].stderr().contains("in time"), "a core kept the node waiting");
     }
 }
+
+#[tokio::test]
+async fn a_reply_keeps_the_large_value_that_later_writes_replace() {
+    let processes = Processes::start_with(1, 0, vec!["--threads", "2", "--replicas", "1"]);
+    processes.all_ready().await;
+    let mut client = Raw::connect(processes.listen[0].resp).await;
+    let lengths = [16_383, 16_384, 16_385, 100_000, 100_000, 3 << 20, 3 << 20, 32_768, 5];
+    let value = |number: usize| {
+        format!("{number}abcdef").repeat(lengths[number] / 7 + 1)[..lengths[number]].to_owned()
+    };
+    let write_and_read =
+        |number| [command(&[b"SET", b"k", value(number).as_bytes()]), command(&[b"GET", b"k"])];
+    client.send(&(0..lengths.len()).flat_map(write_and_read).collect::<Vec<_>>().concat()).await;
+    for (number, length) in lengths.into_iter().enumerate() {
+        assert_eq!([client.line().await, client.line().await], ["+OK".to_owned(), format!("${length}")]);
+        assert!(client.line().await == value(number), "value {number} has changed");
+    }
+}

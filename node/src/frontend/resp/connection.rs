@@ -39,7 +39,7 @@ use shoal_proto::types::{Databases, UnixMillis};
 use shortcuts::Prefetched;
 use std::{
     future::pending,
-    io::{self, IoSlice},
+    io,
     pin::pin,
     sync::{Arc, atomic::Ordering::Relaxed},
 };
@@ -107,8 +107,7 @@ where
 
 /// Gives the next bytes to the socket, or without any what TLS still holds. Returns how many it took.
 async fn push(writer: &mut (impl AsyncWrite + Unpin), output: &Output) -> io::Result<usize> {
-    let mut pieces = [IoSlice::new(&[]); limits::RESP_PIECES];
-    match output.next(&mut pieces) {
+    match &output.next()[..] {
         [] => writer.flush().await.map(|()| 0),
         [piece] => writer.write(piece).await,
         pieces => writer.write_vectored(pieces).await,

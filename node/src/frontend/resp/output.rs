@@ -1,6 +1,7 @@
 use super::writer::HEADER_BYTES;
 use crate::limits;
 use bytes::{Buf as _, Bytes, BytesMut};
+use smallvec::SmallVec;
 use std::{collections::VecDeque, io::IoSlice};
 
 /// Replies that wait for the socket.
@@ -89,24 +90,22 @@ impl Output {
         (self.values.is_empty() && (1..=limits::RESP_TURN_BYTES).contains(&unsent.len())).then_some(unsent)
     }
 
-    /// What comes next, as far as `pieces` go and no more than may be moved in one turn.
-    pub(super) fn next<'a, 'p>(&'a self, pieces: &'p mut [IoSlice<'a>]) -> &'p [IoSlice<'a>] {
-        let (mut count, mut room, mut from) = (0, limits::RESP_TURN_BYTES, self.written);
+    /// What comes next, as far as the socket may be given it at once.
+    pub(super) fn next(&self) -> SmallVec<[IoSlice<'_>; 4]> {
+        let (mut pieces, mut room, mut from) = (SmallVec::new(), limits::RESP_WRITE_BYTES, self.written);
         let ends = self.values.iter().map(|(at, value)| (*at, &value[..]));
         for (at, value) in ends.chain([(self.encoded.len(), &[][..])]) {
-            for piece in [&self.encoded[from..at], value] {
-                if !piece.is_empty() && count < pieces.len() && room > 0 {
-                    let piece = &piece[..piece.len().min(room)];
-                    pieces[count] = IoSlice::new(piece);
-                    (count, room) = (count + 1, room - piece.len());
+            for piece in [&self.encoded[from..at], value].into_iter().filter(|piece| !piece.is_empty()) {
+                let piece = &piece[..piece.len().min(room)];
+                pieces.push(IoSlice::new(piece));
+                room -= piece.len();
+                if pieces.len() == limits::RESP_PIECES || room == 0 {
+                    return pieces;
                 }
             }
             from = at;
-            if count == pieces.len() || room == 0 {
-                break;
-            }
         }
-        &pieces[..count]
+        pieces
     }
 
     /// Notes that the socket took so much. True when that was all; then memory beyond what is kept is given back.
@@ -171,9 +170,8 @@ mod tests {
         let mut given = Vec::new();
         while !output.is_empty() {
             let before = given.len();
-            let mut pieces = [IoSlice::new(&[]); limits::RESP_PIECES];
-            let bytes = output.next(&mut pieces).iter().map(|piece| &piece[..]).collect::<Vec<_>>().concat();
-            assert!(bytes.len() <= limits::RESP_TURN_BYTES);
+            let bytes = output.next().iter().map(|piece| &piece[..]).collect::<Vec<_>>().concat();
+            assert!(bytes.len() <= limits::RESP_WRITE_BYTES);
             given.extend_from_slice(&bytes[..bytes.len().min(most)]);
             assert!(given.len() > before, "nothing was given of {output:?}");
             let unsent = output.unsent();
@@ -194,9 +192,9 @@ mod tests {
             replies in prop::collection::vec((0..40_usize, prop_oneof![
                 0..100_usize,
                 limits::RESP_SHARED_BYTES - 2..limits::RESP_SHARED_BYTES + 2,
-                Just(limits::RESP_TURN_BYTES + 1),
+                Just(limits::RESP_WRITE_BYTES + 1),
             ]), 1..12),
-            most in prop_oneof![10_000..100_000_usize, Just(usize::MAX)],
+            most in prop_oneof![50_000..1_000_000_usize, Just(usize::MAX)],
         ) {
             let (mut output, mut expected) = (Output::default(), Vec::new());
             for (number, (small, large)) in replies.into_iter().enumerate() {
@@ -251,8 +249,7 @@ mod tests {
         output.encoded.extend_from_slice(b"$");
         output.share(value.clone());
         output.encoded.extend_from_slice(b"\r\n");
-        let mut pieces = [IoSlice::new(&[]); limits::RESP_PIECES];
-        assert_eq!(output.next(&mut pieces)[1].as_ptr(), value.as_ptr());
+        assert_eq!(output.next()[1].as_ptr(), value.as_ptr());
         assert!(!value.is_unique());
         assert!(!output.took(1 + value.len()));
         assert!(value.is_unique());

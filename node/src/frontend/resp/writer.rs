@@ -86,11 +86,20 @@ impl<'a> Writer<'a> {
         self.output.encoded.extend_from_slice(b"\r\n");
     }
 
-    /// The same, of so many bytes that lie in pieces.
+    /// The same, of so many bytes that lie in `pages` and then in `pieces`. The pages are not copied.
     #[inline]
-    pub(super) fn pieces(&mut self, len: usize, pieces: &mut dyn Iterator<Item = &[u8]>) {
-        self.output.encoded.reserve(len + 2 + HEADER_BYTES);
+    pub(super) fn pieces(
+        &mut self,
+        mut len: usize,
+        pages: &mut dyn Iterator<Item = Bytes>,
+        pieces: &mut dyn Iterator<Item = &[u8]>,
+    ) {
         self.header(b'$', len as i64);
+        for page in pages {
+            len -= page.len();
+            self.output.share(page);
+        }
+        self.output.encoded.reserve(len + 2);
         pieces.for_each(|piece| self.output.encoded.extend_from_slice(piece));
         self.output.encoded.extend_from_slice(b"\r\n");
     }

@@ -10,7 +10,7 @@ impl Entries {
         let mut slots: BTreeSet<Loc> = self.arena.slots().collect();
         let charged: u64 = slots.iter().map(|at| self.arena.class(*at).charge()).sum();
         let classes: BTreeSet<usize> = slots.iter().map(|at| self.arena.class(*at).number()).collect();
-        assert_eq!(self.arena.charged(), charged + (classes.len() * crate::arena::PAGE) as u64);
+        assert_eq!(self.arena.charged(), charged + (classes.len() * shoal_pages::PAGE) as u64);
 
         let mut due = BTreeSet::new();
         let (mut count, mut shelved) = (0, 0);
@@ -22,7 +22,7 @@ impl Entries {
                 sum.count += 1;
                 sum.bytes += self.check_entry(at, &mut slots);
                 shelved += self.weight(at) - self.slots_weight(at);
-                if record::due(self.arena.at(at)).is_some() {
+                if record::due(self.arena.slot(at)).is_some() {
                     due.insert(at);
                 }
                 next = self.before(at);
@@ -30,11 +30,7 @@ impl Entries {
             assert_eq!(self.sums[list], sum, "of list {list}");
             count += sum.count;
         }
-        if let Some(Debris { head, bytes }) = self.debris {
-            let left = self.check_pieces(head, &mut slots);
-            assert!(left.abs_diff(bytes) <= crate::arena::PAGE as u64, "{left} bytes are left, not {bytes}");
-        }
-        assert_eq!(shelved, self.shelf.bytes(), "collections that belong to no entry");
+        assert_eq!(shelved, self.shelf.bytes(), "shelved values that belong to no entry");
         assert_eq!(slots, BTreeSet::new(), "slots that belong to no entry");
         assert_eq!((self.index.len() as u64, self.all.count), (count, count));
         assert_eq!(self.all.bytes, self.sums.iter().map(|sum| sum.bytes).sum::<u64>());
@@ -66,7 +62,7 @@ impl Entries {
 
     /// Takes the entry's slots out of `slots`; returns what they are charged.
     fn check_entry(&self, at: Loc, slots: &mut BTreeSet<Loc>) -> u64 {
-        let (vnode, hash) = (self.fields(at).vnode, self.hash(at));
+        let (vnode, hash) = (self.vnode(at), self.hash(at));
         if record::is_eviction_record(self.head(at)) {
             assert_eq!(
                 (self.find_eviction_record(vnode, hash), self.find_by_hash(vnode, hash)),

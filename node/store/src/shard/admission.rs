@@ -10,7 +10,7 @@ use crate::limits::{STORE_RESERVE_PART, STORE_SHARD_BYTES_MAX};
 const MOST_BYTES: u64 = STORE_SHARD_BYTES_MAX + 8 * 1024 * 1024;
 
 /// The most that a change of expiry adds to an entry.
-const EXPIRY_BYTES: u64 = 24;
+const EXPIRY_BYTES: u64 = 32;
 
 /// The memory that a write may use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,8 +47,8 @@ impl Shard {
         if new.fields.kind != Kind::Value {
             return None;
         }
-        let len = new.fields.header_len(false) + new.key.len() + new.body.bytes.len();
-        let shelved = new.body.shelved_bytes();
+        let len = new.fields.header_len(false) + new.key.len() + new.fields.value_len;
+        let shelved = new.body.map_or(0, Body::shelved_bytes);
         let limit = self.room_when_empty();
         if self.spared == Spared::None && class::cost_at_most(len) + shelved <= limit {
             return None;
@@ -63,7 +63,7 @@ impl Shard {
         }
         let freed =
             found.filter(|at| self.entries.list(*at) == SPARED).map_or(0, |at| self.entries.weight(at));
-        let is_taken = self.fits(self.entries.cost(len) + shelved, freed)
+        let is_taken = self.fits(self.entries.cost(new) + shelved, freed)
             || self.is_no_larger(entry, found)
             || match allowance() {
                 Allowance::Limit => false,
@@ -113,7 +113,7 @@ impl Shard {
 
     /// Bytes beyond the limit that no eviction would free.
     fn overdraft(&self) -> u64 {
-        let evictable = self.values().bytes - self.entries.sum(SPARED).bytes + self.entries.debris();
+        let evictable = self.values().bytes - self.entries.sum(SPARED).bytes;
         self.used().saturating_sub(self.limits.bytes + evictable)
     }
 

@@ -29,7 +29,7 @@ impl Shard {
     /// The version that was evicted under a key that is not held.
     pub(super) fn eviction_record(&self, place: Place<'_>) -> Option<Version> {
         let at = self.find_eviction_record(place.vnode, place.hash)?;
-        Some(self.entries.fields(at).rank())
+        Some(self.entries.rank(at))
     }
 
     pub(super) fn find_eviction_record(&self, vnode: Vnode, hash: u64) -> Option<Loc> {
@@ -66,7 +66,12 @@ impl Shard {
             }
             if held.kind == Kind::Value && held.rank().revision() == version.revision() {
                 let (key, entry) = (self.entries.key(at), touched(&self.held(at), version).as_of(now));
-                let outcome = self.put(Place { vnode, hash, key: &key }, &entry, Cause::Round, now);
+                let outcome = self.put(
+                    Place { vnode, hash, key: &key },
+                    (&entry, &Body::of(entry.value())),
+                    Cause::Round,
+                    now,
+                );
                 if matches!(outcome, PutOutcome::Full { .. } | PutOutcome::TooLarge { .. }) {
                     // There is no room to note when it expires, and it must not outlive the others.
                     self.counters.evicted(self.entries.list(at), Need::Value);
@@ -77,7 +82,7 @@ impl Shard {
                 }
                 return;
             }
-            self.displace(at, hash);
+            self.displace(at, vnode, hash);
         }
         self.add(&New::without_value(hash, eviction_record, &[]), Cause::Round);
         self.shed(EVICTIONS, Need::Tombstone);
@@ -85,7 +90,7 @@ impl Shard {
 
     /// `entry` with the later expiry of the two, if it is the value of the eviction record.
     pub(super) fn revived(&self, eviction_record: Loc, entry: &Entry, now: UnixMillis) -> Option<Entry> {
-        let eviction_record = self.entries.fields(eviction_record).rank();
+        let eviction_record = self.entries.rank(eviction_record);
         let is_same = entry.value().is_some() && entry.rank().revision() == eviction_record.revision();
         is_same.then(|| {
             if entry.rank() < eviction_record {
@@ -98,7 +103,7 @@ impl Shard {
 
     /// The outcome of a put under the key of an eviction record, unless the put is newer.
     pub(super) fn haunted(&self, eviction_record: Loc, entry: &Entry) -> Option<PutOutcome> {
-        let by = self.entries.fields(eviction_record).rank();
+        let by = self.entries.rank(eviction_record);
         match entry.rank().cmp(&by) {
             Ordering::Less => Some(PutOutcome::Superseded { by, was_live: false }),
             Ordering::Equal => Some(PutOutcome::Unchanged { was_live: false }),
@@ -145,7 +150,7 @@ impl Shard {
         let tombstone = entry.rank();
         tombstone.dead
             && tombstone.expires_at.is_some()
-            && held.map(|at| self.entries.fields(at).rank()).is_some_and(|value| {
+            && held.map(|at| self.entries.rank(at)).is_some_and(|value| {
                 !value.dead && (value.revision(), value.touch) == (tombstone.revision(), tombstone.touch)
             })
     }
@@ -155,9 +160,8 @@ impl Shard {
     /// held or as an eviction record, the value cannot have been here.
     pub(super) fn lacks_value_of(&self, vnode: Vnode, known: Option<Loc>, entry: &Entry) -> bool {
         let version = entry.rank();
-        let was_evicted = |at| {
-            record::is_eviction_record(self.entries.head(at)) && self.entries.fields(at).tag == version.tag
-        };
+        let was_evicted =
+            |at| record::is_eviction_record(self.entries.head(at)) && self.entries.tag(at) == version.tag;
         known.is_none_or(was_evicted)
             && version.touched_at.is_some()
             && !version.dead
@@ -171,10 +175,10 @@ impl Shard {
         let is_open = self.agreement.marks.settled(value.vnode) < Some(value.rank().stamp())
             || self.agreement.retains(&value);
         if !is_open || self.agreement.marks.sealed(value.vnode).is_none() || fault::active("forget_ghost") {
-            return self.remove_hashed(at, hash);
+            return self.remove_read(at, &value, hash);
         }
         let fields = Fields { kind: Kind::EvictionRecord { hash }, key_len: 0, value_len: 0, ..value };
-        self.unlink(at, hash);
+        self.unlink(at, &value, hash);
         // It counts as held all the same.
         if !self.insert(&New::without_value(hash, fields, &[]), Cause::Repair) {
             self.agreement.digests.remove(hash, &fields);

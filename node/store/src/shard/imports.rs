@@ -18,7 +18,13 @@ impl Shard {
         if !self.admits(place.vnode, known, entry.rank(), arrival)? {
             return Ok(());
         }
-        match self.put_within(Some(Allowance::Limit), place, entry, Cause::Rebuild, now) {
+        match self.put_within(
+            Some(Allowance::Limit),
+            place,
+            (entry, &Body::of(entry.value())),
+            Cause::Rebuild,
+            now,
+        ) {
             // The older value must not stay.
             PutOutcome::Full { .. } | PutOutcome::TooLarge { .. } => {
                 self.put_eviction_record(place.vnode, place.hash, entry.rank(), now)
@@ -47,7 +53,7 @@ impl Shard {
     /// Evicts a value unless its tag is above `through`.
     pub(crate) fn evict_through(&mut self, vnode: Vnode, hash: u64, through: Tag) {
         let found = self.entries.find_by_hash(vnode, hash);
-        if let Some(at) = found.filter(|at| self.is_live(*at) && self.entries.fields(*at).tag <= through) {
+        if let Some(at) = found.filter(|at| self.is_live(*at) && self.entries.tag(*at) <= through) {
             self.evict(at, hash);
         }
     }
@@ -61,7 +67,7 @@ impl Shard {
         arrival: Arrival,
     ) -> Result<bool, Refusal> {
         let has_value = known.is_some_and(|at| self.is_live(at));
-        let is_news = match known.map(|at| version.cmp(&self.entries.fields(at).rank().exported())) {
+        let is_news = match known.map(|at| version.cmp(&self.entries.rank(at).exported())) {
             // Two clients may have made the same tag: then the values decide.
             Some(Ordering::Equal) => has_value && version.ballot().is_none(),
             order => order != Some(Ordering::Less),

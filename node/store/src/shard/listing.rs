@@ -12,7 +12,7 @@ impl Shard {
         }
         self.in_order(vnode, after, from, |hash, at| {
             let is_wanted = is_all || record::is_eviction_record(self.entries.head(at));
-            if !is_wanted || !list.wants(self.entries.fields(at).rank().stamp()) {
+            if !is_wanted || !list.wants(self.entries.rank(at).stamp()) {
                 return true;
             }
             let has_room = list.has_room(hash);
@@ -50,7 +50,7 @@ impl Shard {
 
     fn listed(&self, at: Loc) -> ListItem {
         match record::is_eviction_record(self.entries.head(at)) {
-            true => ListItem::EvictionRecord(self.entries.fields(at).rank()),
+            true => ListItem::EvictionRecord(self.entries.rank(at)),
             false => ListItem::Entry(self.held(at)),
         }
     }

@@ -1,5 +1,6 @@
 mod agreement;
 mod collections;
+mod headers;
 mod laws;
 mod model;
 mod sparing;
@@ -15,7 +16,7 @@ const HERE: Vnode = Vnode(0);
 const LIFE: Duration = Duration::from_secs(60);
 const BUCKET: Duration = Duration::from_secs(3);
 const BUCKET_OF: Bucket = Bucket::new(BUCKET);
-/// The charge for a slot with a key and a value of one byte each, or with their tombstone.
+/// The charge for the tombstone of a key of one byte.
 const CHARGE: u64 = 32;
 /// Makes many shards.
 const AMPLE: u64 = 64 * STORE_SHARD_BYTES;
@@ -141,7 +142,7 @@ fn what_is_seen_where_it_lies_is_of_the_version_that_was_put() {
 fn a_value_in_pieces_replaces_one_of_nearly_its_length() {
     let (store, long_key) = (store(4 << 20, 0.5), "k".repeat(5_000));
     let mut ticks = 0;
-    for (name, around) in [("k", 1_000), ("k", 4_070), ("k", 100_000), (&long_key, 3_150)] {
+    for (name, around) in [("k", 1_000), ("k", 4_070), ("k", 16_350), ("k", 100_000), (&long_key, 3_150)] {
         for len in (around..around + 60).flat_map(|len| [len, len]) {
             ticks += 1;
             let expires_at = (ticks % 3 == 0).then_some(UnixMillis(NOW.0 + 1));
@@ -153,12 +154,20 @@ fn a_value_in_pieces_replaces_one_of_nearly_its_length() {
 }
 
 #[test]
-fn a_large_value_is_overwritten_where_it_lies() {
-    let store = store(AMPLE, 0.5);
-    put(&store, "k", value(1, None, vec![1; 1 << 20]), Cause::User);
-    let before = store.stats().overhead_bytes;
-    put(&store, "k", value(2, None, vec![2; 1 << 20]), Cause::User);
-    assert_eq!(store.stats().overhead_bytes, before, "the old pieces wait to be freed");
+fn a_reader_keeps_the_pages_of_a_value_that_is_replaced() {
+    let (store, bytes) = (store(AMPLE, 0.5), (0..100_000).map(|at| (at % 251) as u8).collect::<Vec<_>>());
+    put(&store, "k", value(1, None, bytes.clone()), Cause::User);
+    let mut read = Vec::new();
+    assert!(store.show(HERE, b"k", NOW, |seen| {
+        let (pages, rest) = seen.string().unwrap();
+        read.extend(pages.chain(rest.map(Bytes::copy_from_slice)));
+        seen.value_len() == bytes.len()
+    }));
+    for ticks in 2..5 {
+        put(&store, "k", value(ticks, None, vec![0; bytes.len()]), Cause::User);
+    }
+    assert!(read.concat() == bytes);
+    assert!((100_000..100_400).contains(&store.stats().bytes), "{:?}", store.stats());
 }
 
 #[test]
@@ -227,7 +236,7 @@ fn a_full_tombstone_budget_drops_the_oldest_tombstone_and_no_value() {
     assert_eq!(held(&store), "bdyz", "a later tombstone stands anew");
     let stats = store.stats();
     assert_eq!((stats.entries, stats.markers, stats.markers_dropped, stats.evictions), (2, 2, 2, 0));
-    assert_eq!((stats.bytes, stats.marker_bytes), (2 * CHARGE, 2 * CHARGE));
+    assert_eq!((stats.bytes, stats.marker_bytes), (2 * 25, 2 * CHARGE));
 }
 
 #[test]
@@ -368,7 +377,7 @@ fn entries_are_walked_in_the_order_of_whole_hashes() {
     let names: Vec<_> = (0..2_000).map(|n| n.to_string()).collect();
     for name in &names {
         let place = Place { vnode: HERE, hash: hash_of(name), key: name.as_bytes() };
-        shard.put(place, &small(1), Cause::User, NOW);
+        shard.put(place, (&small(1), &Body::of(small(1).value())), Cause::User, NOW);
     }
     shard.check();
     // Hashes that agree in all bits cannot be found in a test: those that agree in what the index keeps will do.
@@ -417,11 +426,10 @@ fn a_limit_that_is_lowered_is_reached_step_by_step_and_one_that_is_raised_makes_
 }
 
 #[test]
-fn a_large_value_is_given_back_piece_by_piece_whatever_moves_meanwhile() {
+fn values_of_all_sizes_come_and_go_whatever_moves_meanwhile() {
     let store = store_by(EvictionPolicy::WTinyLfu, 6 << 20, 0.1);
     let sizes = [10, 100, 3_000, 20_000, 100_000, 1_500_000];
     let mut random = StdRng::seed_from_u64(7);
-    let mut in_pieces = 0;
     for ticks in 1..600 {
         let name = format!("k{}", random.random_range(0..300));
         let entry = match random.random_range(0..sizes.len() + 1) {
@@ -431,11 +439,7 @@ fn a_large_value_is_given_back_piece_by_piece_whatever_moves_meanwhile() {
         put(&store, &name, entry.clone(), Cause::User);
         let held = store.peek(HERE, &key(&name), NOW);
         assert!(held.is_none_or(|held| held == entry));
-        in_pieces += u32::from(store.stats().slack_bytes > 1 << 20);
     }
-    assert!(in_pieces > 30, "only {in_pieces} times was a part of a large value left");
-    while store.expire(NOW, 1_000) == 1_000 {}
-    store.check();
     assert!(store.stats().slack_bytes < 1 << 20);
 }
 

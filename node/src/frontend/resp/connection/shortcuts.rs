@@ -103,14 +103,18 @@ impl Connection<'_> {
         now: UnixMillis,
         knows_time: bool,
     ) -> Option<&'static str> {
+        // Large replies that pile up, or wait behind others, are bounded on the ordinary path.
+        let takes_pages = !self.is_ahead && self.pipeline.is_empty();
         let Self { frontend, session, input, output, pipeline, prefetched, .. } = self;
         let (located, key) = (prefetched.take(input.len() - key.start), &input[key]);
         session.identity.as_ref().filter(|it| frontend.gate.reads_freely(it, "GET", key))?;
         let located = (key, located.or_else(|| reads.locate(key))?);
         let is_shown = pipeline.show(key, output, |output, tally| {
             let mut writer = Writer::new(output, session.protocol);
-            let level = reads
-                .show_string(located, session.consistency, now, |len, pieces| writer.pieces(len, pieces));
+            let level =
+                reads.show_string(located, session.consistency, now, takes_pages, |len, pages, pieces| {
+                    writer.pieces(len, pages, pieces)
+                });
             level.map(|level| dispatcher.count_shown(key, level, tally)).is_some()
         });
         let origin = Origin { session, now, has_more: end < input.len() };
@@ -131,8 +135,9 @@ impl Connection<'_> {
         let (key, field) = (&self.input[key], field.map(|field| &self.input[field]));
         self.session.identity.as_ref().filter(|it| self.frontend.gate.reads_freely(it, name, key))?;
         let mut writer = Writer::new(&mut self.output, self.session.protocol);
-        let write =
-            &mut |shown: ValueInfo, pieces: &mut dyn Iterator<Item = &[u8]>| writer.pieces(shown.len, pieces);
+        let write = &mut |shown: ValueInfo, pieces: &mut dyn Iterator<Item = &[u8]>| {
+            writer.pieces(shown.len, &mut std::iter::empty(), pieces)
+        };
         let (backend, tally) = self.pipeline.is_empty().then(|| self.pipeline.at_once())?;
         backend.show_part(key, field, self.session.consistency, now, tally, write).then(|| {
             self.input.advance(end);

@@ -1,0 +1,114 @@
+//! Pure: reads the value of an entry, from its record and from the shelf.
+
+use super::{Entries, pieces};
+use crate::{
+    arena::Loc,
+    body::{self, Form, Pages, Ticket},
+    record,
+};
+use shoal_pages::PAGE;
+use shoal_proto::types::{Collection, UnixMillis, Value};
+use std::borrow::Cow;
+
+impl Entries {
+    /// Key and value where they lie, if that is in one piece and the value is no collection.
+    pub(crate) fn small_string(&self, at: Loc) -> Option<(&[u8], &[u8])> {
+        pieces::whole(self.head(at)).filter(|_| self.form(at) == Form::String)
+    }
+
+    /// The value: a copy, or a handle on a large collection.
+    pub(crate) fn value(&self, at: Loc) -> Value {
+        let value = match self.form(at) {
+            Form::String | Form::Paged => {
+                let mut bytes = Vec::with_capacity(self.value_len(at));
+                self.value_pieces(at).for_each(|piece| bytes.extend_from_slice(piece));
+                Value::new(bytes).ok()
+            }
+            Form::Encoded => body::decode(&self.encoded(at)),
+            Form::Shelved => self.shelved_collection(at).cloned(),
+        };
+        value.expect("was a value when it was stored")
+    }
+
+    /// The bytes of a string. Of a collection, those in its record.
+    #[inline]
+    pub(crate) fn value_len(&self, at: Loc) -> usize {
+        let len = record::value_len(self.head(at));
+        self.pages(at).map_or(len, |pages| pages.len() * PAGE + len - size_of::<Ticket>())
+    }
+
+    /// The [size](Value::size) of the value.
+    pub(crate) fn value_size(&self, at: Loc) -> usize {
+        if self.form(at).is_string() { self.value_len(at) } else { self.value(at).size() }
+    }
+
+    /// Whether the entry is a hash whose fields have all expired at `now`.
+    pub(crate) fn has_no_field_left(&self, at: Loc, now: UnixMillis) -> bool {
+        !self.form(at).is_string()
+            && self.value(at).collection().is_some_and(|hash| hash.expired(now) == hash.elements().len())
+    }
+
+    /// Lets `read` see the value of a field where it lies, if the entry is a hash that has this field at `now`.
+    pub(crate) fn with_field<T>(
+        &self,
+        at: Loc,
+        name: &[u8],
+        now: UnixMillis,
+        read: impl FnOnce(&[u8]) -> T,
+    ) -> Option<T> {
+        Some(match self.form(at) {
+            Form::String | Form::Paged => return None,
+            Form::Encoded => read(Collection::encoded_field(&self.encoded(at), name, now)?.value),
+            Form::Shelved => read(self.shelved_collection(at)?.collection()?.field(name, now)?.value),
+        })
+    }
+
+    /// The value as it lies, in pieces of which some may be empty.
+    #[inline]
+    pub(crate) fn value_pieces(&self, at: Loc) -> impl Iterator<Item = &[u8]> {
+        let pages = self.pages(at).map_or(&[][..], |pages| pages);
+        pages.iter().map(|page| &page[..]).chain(self.value_rest(at))
+    }
+
+    /// The whole pages with which a large string begins.
+    #[inline]
+    pub(crate) fn pages(&self, at: Loc) -> Option<&Pages> {
+        if self.form(at) == Form::Paged { self.shelf.pages(self.ticket(at)?) } else { None }
+    }
+
+    /// The part of the value that lies in its record.
+    #[inline]
+    pub(crate) fn value_rest(&self, at: Loc) -> impl Iterator<Item = &[u8]> {
+        let (head, ticket_len) = (self.head(at), self.form(at).ticket_len());
+        let key_len = record::key_len(head);
+        self.pieces(at, key_len + ticket_len..key_len + record::value_len(head))
+    }
+
+    #[inline]
+    pub(super) fn ticket(&self, at: Loc) -> Option<Ticket> {
+        (self.form(at).ticket_len() > 0).then(|| self.read_ticket(at))
+    }
+
+    #[cold]
+    fn read_ticket(&self, at: Loc) -> Ticket {
+        let (mut ticket, start) = (Ticket::default(), record::key_len(self.head(at)));
+        let bytes = self.pieces(at, start..start + ticket.len()).flatten();
+        ticket.iter_mut().zip(bytes).for_each(|(to, byte)| *to = *byte);
+        ticket
+    }
+
+    #[inline]
+    fn form(&self, at: Loc) -> Form {
+        record::form(self.head(at))
+    }
+
+    fn shelved_collection(&self, at: Loc) -> Option<&Value> {
+        self.shelf.collection(self.ticket(at)?)
+    }
+
+    #[inline]
+    fn encoded(&self, at: Loc) -> Cow<'_, [u8]> {
+        let copy = || self.value_rest(at).collect::<Vec<_>>().concat().into();
+        pieces::whole(self.head(at)).map_or_else(copy, |(_, value)| value.into())
+    }
+}

@@ -1,0 +1,109 @@
+//! Pure: what a reader sees of an entry while it holds the shard's lock.
+
+use crate::{arena::Loc, body, entries::Entries, record};
+use bytes::Bytes;
+use shoal_proto::types::{Entry, Tag, UnixMillis, Value, Version};
+
+/// A view of an entry in place, under its shard's lock.
+pub struct Seen<'a> {
+    pub(super) entries: &'a Entries,
+    pub(super) at: Loc,
+}
+
+/// What a shard holds under a key, in place.
+pub enum Sight<'a> {
+    /// A value or a tombstone.
+    Held(Seen<'a>),
+    /// An eviction record, as in [`Found::Ghost`](crate::Found::Ghost).
+    Evicted(Version),
+    /// Neither.
+    Nothing,
+}
+
+impl Seen<'_> {
+    /// Whether there is a value: otherwise it is a tombstone.
+    #[must_use]
+    #[inline]
+    pub fn is_live(&self) -> bool {
+        record::is_value(self.entries.head(self.at))
+    }
+
+    /// When and by whom it was written.
+    #[must_use]
+    #[inline]
+    pub fn tag(&self) -> Tag {
+        self.entries.tag(self.at)
+    }
+
+    /// Its version without the hash of the value.
+    #[must_use]
+    #[inline]
+    pub fn rank(&self) -> Version {
+        self.entries.rank(self.at)
+    }
+
+    /// When it expires or has expired; `None` never.
+    #[must_use]
+    #[inline]
+    pub fn expires_at(&self) -> Option<UnixMillis> {
+        self.rank().expires_at
+    }
+
+    /// Its version. Computing the hash of the value reads all of it.
+    #[must_use]
+    pub fn version(&self) -> Version {
+        let whole = self.value().find(|piece| piece.len() == self.value_len() && self.is_string());
+        let value_hash = whole.map_or_else(|| self.entries.value(self.at).hash(), Value::hash_of);
+        Version { value_hash, ..self.rank() }
+    }
+
+    /// A copy of it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn to_entry(&self) -> Entry {
+        entry(self.rank(), || self.entries.value(self.at))
+    }
+
+    /// Whether the value is a string. Only then are its bytes of use to readers.
+    #[must_use]
+    #[inline]
+    pub fn is_string(&self) -> bool {
+        record::form(self.entries.head(self.at)).is_string()
+    }
+
+    /// Lets `read` see the value of a field, if this is a hash that has the field at `now`.
+    pub fn with_field<T>(&self, name: &[u8], now: UnixMillis, read: impl FnOnce(&[u8]) -> T) -> Option<T> {
+        self.entries.with_field(self.at, name, now, read)
+    }
+
+    /// Bytes of the value.
+    #[must_use]
+    #[inline]
+    pub fn value_len(&self) -> usize {
+        self.entries.value_len(self.at)
+    }
+
+    /// The value: longer ones lie in several pieces.
+    #[inline]
+    pub fn value(&self) -> impl Iterator<Item = &[u8]> {
+        self.entries.value_pieces(self.at)
+    }
+
+    /// A string as handles on its whole pages, if it is large, and the pieces of its rest. The handles outlive the lock and the entry.
+    #[doc(hidden)]
+    #[inline]
+    pub fn string(&self) -> Option<(impl ExactSizeIterator<Item = Bytes>, impl Iterator<Item = &[u8]>)> {
+        self.is_string().then(|| (body::share(self.entries.pages(self.at)), self.entries.value_rest(self.at)))
+    }
+}
+
+/// The entry of this version. A tombstone asks for no value.
+pub(super) fn entry(version: Version, value: impl FnOnce() -> Value) -> Entry {
+    let Version { tag, touch, expires_at, touched_at, dead, .. } = version;
+    let entry = if dead {
+        Entry::marker(tag, touch, expires_at)
+    } else {
+        Entry::live(tag, touch, expires_at, value())
+    };
+    entry.touched_at(touched_at)
+}
