@@ -62,9 +62,16 @@ impl RespFrontend {
 
     /// Logs an answer if it is large.
     pub(super) fn log_reply(&self, client: u64, name: &'static str, key: Option<&Key>, answer: &Answer) {
-        if self.stats.is_on() && answer.len() > limits::LARGE_COMMAND_BYTES {
-            let key = key.map_or(&[][..], Key::as_bytes);
-            self.large_replies.note(self.log_entry(client, name, key, answer.len() as u64));
+        if self.stats.is_on() {
+            self.log_reply_bytes(client, name, key.map_or(&[], Key::as_bytes), answer.len());
+        }
+    }
+
+    /// The same for a reply of so many bytes that is encoded already.
+    #[inline]
+    pub(super) fn log_reply_bytes(&self, client: u64, name: &'static str, key: &[u8], bytes: usize) {
+        if bytes > limits::LARGE_COMMAND_BYTES && self.stats.is_on() {
+            self.large_replies.note(self.log_entry(client, name, key, bytes as u64));
         }
     }
 }

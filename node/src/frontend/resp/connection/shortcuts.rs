@@ -110,11 +110,13 @@ impl Connection<'_> {
         session.identity.as_ref().filter(|it| frontend.gate.reads_freely(it, "GET", key))?;
         let located = (key, located.or_else(|| reads.locate(key))?);
         let is_shown = pipeline.show(key, output, |output, tally| {
-            let mut writer = Writer::new(output, session.protocol);
+            let (mut writer, mut bytes) = (Writer::new(output, session.protocol), 0);
             let level =
                 reads.show_string(located, session.consistency, now, takes_pages, |len, pages, pieces| {
+                    bytes = len;
                     writer.pieces(len, pages, pieces)
                 });
+            frontend.log_reply_bytes(session.id, "GET", key, bytes);
             level.map(|level| dispatcher.count_shown(key, level, tally)).is_some()
         });
         let origin = Origin { session, now, has_more: end < input.len() };
