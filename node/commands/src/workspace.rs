@@ -70,6 +70,8 @@ pub struct Workspace<'a> {
     ends_round: bool,
     /// The steps that scripts have taken. Those of one transaction share a limit.
     pub script_steps: usize,
+    /// Of them, those that stand for compiling a known script, and have taken no time.
+    pub(crate) spared_steps: usize,
     /// Ends scripts whose steps are slow: one instruction may compare megabytes.
     pub time_limit: Option<Arc<dyn TimeLimit>>,
     /// The program runs on a thread that serves clients. It fails as soon as it [ends its round](Workspace::ends_round), and the
@@ -121,6 +123,7 @@ impl<'a> Workspace<'a> {
             ballot,
             ends_round: false,
             script_steps: 0,
+            spared_steps: 0,
             time_limit: None,
             must_be_brief: false,
             databases: Databases::default(),

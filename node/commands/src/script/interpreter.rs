@@ -69,7 +69,7 @@ impl Interpreter {
         library::seed(&interpreter.lua, workspace.draw(usize::MAX) ^ salt);
         let result = work(&mut interpreter, workspace);
         let meter = meter::finish(&interpreter.lua);
-        workspace.script_steps = meter.steps;
+        (workspace.script_steps, workspace.spared_steps) = (meter.steps, meter.spared);
         if meter.is_long {
             tracing::debug!(target: LOG_TARGET, steps = meter.steps, "a long script ends");
             workspace.end_round();

@@ -33,7 +33,7 @@ pub(super) struct Meter {
     pub(super) stopped: Option<ProgramError>,
     pub(super) is_long: bool,
     /// Steps that count toward the limit, but have taken no time.
-    spared: usize,
+    pub(super) spared: usize,
     memory_at_start: usize,
     time_limit: Option<Arc<dyn TimeLimit>>,
     must_be_brief: bool,
@@ -72,9 +72,10 @@ impl Meter {
 
 /// Begins to count for a new script, from the steps of those before it.
 pub(super) fn start(lua: &Lua, workspace: &Workspace<'_>) -> mlua::Result<()> {
-    let Workspace { script_steps: steps, must_be_brief, .. } = *workspace;
+    let Workspace { script_steps: steps, spared_steps, must_be_brief, .. } = *workspace;
+    let spared = spared_steps.min(steps);
     let (memory_at_start, time_limit) = (lua.used_memory(), workspace.time_limit.clone());
-    lua.set_app_data(Meter { steps, memory_at_start, time_limit, must_be_brief, ..Meter::default() });
+    lua.set_app_data(Meter { steps, spared, memory_at_start, time_limit, must_be_brief, ..Meter::default() });
     // The allocator refuses later than `charge`, which collects the garbage first.
     lua.set_memory_limit(memory_at_start + limits::SCRIPT_MEMORY_BYTES + limits::ATOMIC_BYTES)?;
     lua.set_global_hook(HookTriggers::new().every_nth_instruction(STRIDE as u32), |lua, _| {

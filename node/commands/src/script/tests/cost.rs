@@ -184,3 +184,14 @@ fn the_clock_of_a_script_is_that_of_its_time_limit() {
         assert_eq!(eval(workspace, "while os.clock() < 0.05 do end return os.clock() * 1000"), ":50");
     });
 }
+
+#[test]
+fn the_sources_of_known_scripts_do_not_make_a_series_of_them_long() {
+    let source = format!("return 1 --{}", "x".repeat(limits::SCRIPT_SHARED_STEPS * 3 / 4));
+    with_key("", |workspace| eval(workspace, &source));
+    with_key("", |workspace| {
+        workspace.must_be_brief = true;
+        (0..4).for_each(|_| assert_eq!(eval(workspace, &source), ":1"));
+        assert!(!workspace.ends_round() && workspace.script_steps > 4 * source.len());
+    });
+}
