@@ -6,7 +6,7 @@
 #
 # The tests come with Debian's source of Redis and are kept below target/clients. Needs tclsh, apt-get and curl. SHOAL names
 # the command; without it, it is built. A debug build is too slow for the fuzz tests: SKIP is a regular expression for tests to
-# leave out.
+# leave out. With SHOAL_SINGLE_SLOT_DATABASES=0 the units of streams run in a single-slot database.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 readonly HERE=$PWD/node/tests/clients OUT=$PWD/target/clients/redis

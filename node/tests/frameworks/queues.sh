@@ -8,14 +8,15 @@
 #            may cost Celery and Sidekiq the job that it was about to hand them.
 # SHOAL      the command; without it, it is built
 # REFERENCE  a redis-server or valkey-server that takes the place of the cluster
+# REPLICAS   its replicas; none by default
 #
 # Without KILL a job must also run only once. Libraries and logs are below target/frameworks.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 readonly HERE=$PWD/node/tests/frameworks OUT=$PWD/target/frameworks
 readonly NODES=3 ZONES=(default) MEMORY=256MiB FIRST=26000 JOBS=${JOBS:-200}
-# How many seconds may pass without a finished job. Celery looks for unacknowledged ones every 100 s.
-readonly PATIENCE=150
+# How many seconds may pass without a finished job. BullMQ takes up to a minute to find a stalled one.
+readonly PATIENCE=90
 
 case ${1:-} in
     --quick) queues=(bullmq) ;;
@@ -32,6 +33,7 @@ if [[ -z ${HAS_OWN_NETWORK:-} ]]; then
 fi
 ip link set lo up
 source benches/lib/cluster.sh
+source benches/lib/redis.sh
 export URL=redis://127.0.0.1:$FIRST DONE=$WORK/done NODE_PATH=$OUT/node_modules PYTHONPYCACHEPREFIX=$OUT/bytecode
 
 serve() {
@@ -62,12 +64,6 @@ await() {
     done
 }
 
-# The processor time of the servers in hundredths of a second.
-ticks() {
-    local pid
-    for pid in "${started[@]:0:servers}"; do cat "/proc/$pid/stat"; done | awk '{ sum += $14 + $15 } END { print sum }'
-}
-
 run() {
     local name=$1 turn=0 victim began before worker producer runs
     redis-cli -p "$FIRST" FLUSHALL >/dev/null
@@ -79,7 +75,7 @@ run() {
     producer=$!
     started[servers]=$worker started[servers + 1]=$producer
     await 1 || fail "$name runs no job: $(tail -n 20 "$OUT/$name.log")"
-    began=$(date +%s%3N) before=$(ticks)
+    began=$(date +%s%3N) before=$(ticks "${started[@]:0:servers}")
     for victim in "${victims[@]}"; do
         await $((JOBS * ++turn / (${#victims[@]} + 1))) || break
         end "${started[victim]}"
@@ -90,16 +86,19 @@ run() {
     await "$JOBS" || fail "$name has run $(finished) of $JOBS jobs: $(tail -n 20 "$OUT/$name.log")"
     runs=$(wc -l <"$DONE")
     printf '%-8s %d jobs in %d runs, %d a second' "$name" "$JOBS" "$runs" $((1000 * JOBS / ($(date +%s%3N) - began + 1)))
-    if [[ -z ${KILL:-} ]]; then echo ", servers $((10 * ($(ticks) - before))) ms"; else echo; fi
+    if [[ -z ${KILL:-} ]]; then echo ", servers $((10 * ($(ticks "${started[@]:0:servers}") - before))) ms"; else echo; fi
     wait "$producer" || fail "the producer of $name has failed: $(tail -n 20 "$OUT/$name.log")"
     [[ -n ${KILL:-} || $runs -eq $JOBS ]] || fail "$name has run jobs twice"
     end "$worker"
 }
 
 if [[ -n ${REFERENCE:-} ]]; then
-    "$REFERENCE" --port "$FIRST" --save '' &>/dev/null &
-    started=($!) servers=1
-    until redis-cli -p "$FIRST" PING &>/dev/null; do sleep 0.1; done
+    servers=$((1 + ${REPLICAS:-0}))
+    PEER=$REFERENCE redis "$FIRST" --repl-diskless-sync-delay 0
+    for ((i = 1; i < servers; i++)); do
+        PEER=$REFERENCE redis "$(port "$i" 0)" --replicaof 127.0.0.1 "$FIRST" --dbfilename "$i.rdb"
+        until redis-cli -p "$(port "$i" 0)" INFO | grep -q link_status:up; do sleep 0.1; done
+    done
 else
     servers=$NODES
     for ((i = 0; i < NODES; i++)); do serve "$i"; done

@@ -9,7 +9,7 @@ from common import URL, finish, persist
 app = Celery("celery_app", broker=URL, backend=URL)
 app.conf.update(
     task_acks_late=True,
-    broker_transport_options={"visibility_timeout": 10},
+    broker_transport_options={"visibility_timeout": 10, "unacked_restore_throttle": 1},
     broker_connection_max_retries=None,
     result_backend_always_retry=True,
 )
