@@ -228,6 +228,10 @@ pub(crate) const RESP_TURN_SCRIPTS: usize = 128;
 pub const RESP_SERIES: usize = 48;
 /// Blocking pops of a key take turns until so many in a row have ended without finding it empty.
 pub(crate) const BLOCKED_TURNS: usize = 32;
+/// Keys of blocked clients in one question to an owner.
+pub(crate) const CHECKED_KEYS: usize = 128;
+/// Such questions that are under way to one owner.
+pub(crate) const CHECKS: usize = 8;
 /// The longest value that is read where it lies, while others who want its part of the store wait.
 pub const SHOWN_VALUE_BYTES: usize = 16 * 1024;
 /// Pairs of a key and a client that has read it, of which the client is to be told when the key changes. What is beyond is told at

@@ -12,8 +12,6 @@ use shoal_proto::types::{Collection, Output, Value, ValueType};
 const ENTRY_BYTES: usize = 38;
 const EXPIRY_BYTES: usize = 12;
 const NO_REPORT: &str = "MEMORY has USAGE and STATS: the metrics show more of a node's memory";
-const NO_IDLE_TIME: &str =
-    "idle time is not tracked: keys are kept in order of use, without the times at which they were used";
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command::container("MEMORY", "Shows the memory of a key or of this node", MEMORY),
@@ -47,7 +45,11 @@ const OBJECT: &[Command] = &[
         .on(SECOND)
         .uses(KeyUse::Inspect)
         .flags(KEYSPACE | READ_ONLY),
-    Command::refused("OBJECT|IDLETIME", NO_IDLE_TIME),
+    Command::node("OBJECT|IDLETIME", 3, Handler::IdleTime)
+        .doc("key", "Returns the seconds since the key was last read or written, or fewer")
+        .on(SECOND)
+        .uses(KeyUse::Inspect)
+        .flags(KEYSPACE | READ_ONLY),
     Command::new("OBJECT|REFCOUNT", 3, Route::Read)
         .doc("key", "Returns 1 for a key that exists")
         .script_code(|w, a| describe(w, a, |_| Output::Integer(1)))

@@ -10,10 +10,11 @@
 //! - `lease` lets one caller load a missing value.
 //! - `query` reads parts of values, and `cross_slot` combines keys of several slots.
 //! - `elements` fetches a long collection for a request that needs all of it.
-//! - `confirm` counts the owners that hold all earlier writes.
+//! - `confirm` counts the owners that hold all earlier writes. `activity` asks them when keys were changed and used.
 //! - `hot` finds hot keys, and answers their reads from short-lived copies.
 //! - `read_sampling` follows up a sample of requests once they are answered.
 
+mod activity;
 mod api;
 mod atomic;
 mod attempt;

@@ -20,7 +20,7 @@ use shoal_commands::effect::Effect;
 use shoal_membership::Cluster;
 use shoal_proto::types::{Message, MessageKind, NodeId, Output};
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, OnceLock, atomic::AtomicU32},
     time::Duration,
 };
@@ -52,8 +52,8 @@ pub(crate) struct Bus {
     inbox: Mutex<Inbox>,
     /// The classes of events that any node has turned on. It changes under the lock of the inbox.
     events: AtomicU32,
-    /// Hashes of the keys that this node leads and on which clients of any node are blocked.
-    awaited: Mutex<BTreeSet<u64>>,
+    /// Hashes of the keys that this node leads, each with the nodes whose clients are blocked on it. `None` is this node.
+    awaited: Mutex<BTreeMap<u64, BTreeSet<Option<NodeId>>>>,
 }
 
 impl Bus {

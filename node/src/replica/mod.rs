@@ -6,9 +6,10 @@
 //! rounds of edits and remember them in `promises`, `receipt_log` and `outputs`; `staging` and `transactions` keep those on several
 //! keys whole; `sole_owner` edits without a round; `ledger` votes on ring records. `peers` keeps the links of [`shoal_peer`] to
 //! other nodes, and `server` answers theirs; `transfer` moves long collections for both. `digests` and `plain_writes` answer the batches
-//! of older releases.
+//! of older releases. `activity` tells when keys were changed and used.
 
 mod acceptor;
+mod activity;
 mod batch;
 mod digests;
 mod flush;
@@ -40,6 +41,7 @@ mod warm_up;
 mod witness;
 
 pub(crate) use acceptor::Belief;
+pub(crate) use activity::{Activity, LastUse};
 pub(crate) use batch::Detail;
 pub use leases::Leases;
 pub use local::{LocalReplica, PendingHints, Reporter};

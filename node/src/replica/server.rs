@@ -1,7 +1,7 @@
 //! What this node does with the requests of its peers.
 
 use super::{
-    Done, InboundLinks, LocalReplica, Nearby, Peers, Proof, Replicas,
+    Activity, Done, InboundLinks, LocalReplica, Nearby, Peers, Proof, Replicas,
     handshake::Identity,
     transfer::{Asked, has_references},
 };
@@ -132,6 +132,9 @@ impl Parts {
                 self.local.store.keyspace_sizes().map(|it| Output::Integer(it.entries as i64)).into(),
             ),
             ([name, wanted], _) if name == Nearby::QUESTION => self.local.answer_transfer(wanted),
+            ([name, keys @ ..], _) if let Some(asked) = Activity::named(name) => {
+                self.local.activity(asked, keys)
+            }
             ([name], Some(confirmer)) if name == CONFIRM => {
                 let Some(done) = received.answer_later() else {
                     return Some(ReplicaAnswer::Refused(Refusal::Overloaded));

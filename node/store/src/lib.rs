@@ -57,6 +57,7 @@ mod order;
 mod policy;
 mod popularity;
 mod prefixes;
+mod read_times;
 mod record;
 mod regions;
 mod room;

@@ -37,6 +37,12 @@ pub(crate) const VERSION_LIFE: Duration = Duration::from_secs(60);
 pub(crate) const PINNED_PART: u64 = 8;
 /// Further ones are kept only for so long.
 pub(crate) const CROWDED_VERSION_LIFE: Duration = Duration::from_secs(5);
+/// A shard begins with one cell for the times of reads for so many bytes of its limit.
+pub(crate) const READ_TIME_BYTES: u64 = 16 * 1024;
+/// Once a client asks for an idle time, a shard has up to so many for each value...
+pub(crate) const READ_TIMES_PER_VALUE: u64 = 64;
+/// ...in one part in so many of its limit.
+pub(crate) const READ_TIMES_PART: u64 = 64;
 /// The span of change tags that one digest covers.
 pub const TAG_BUCKET: Duration = Duration::from_secs(10);
 /// After so many settle steps without a comparison, a dropped eviction record counts as a gap.

@@ -1,7 +1,7 @@
-//! Use counts by the hashes of keys, for a warm-up. Nothing here copies a key or a value.
+//! Use counts and times of reads, by the hashes of keys. Nothing here copies a key or a value.
 
 use super::Store;
-use shoal_proto::types::Vnode;
+use shoal_proto::types::{UnixMillis, Vnode};
 
 /// How many keys ahead use counts are prefetched.
 const AHEAD: usize = 8;
@@ -36,6 +36,13 @@ impl Store {
             Some(shard.uses(hash)?.try_into().unwrap_or(u8::MAX))
         });
         uses.collect()
+    }
+
+    /// When `key` was last read, to the second. It may name a later read of another key, which calls make rarer from now on.
+    #[doc(hidden)]
+    pub fn last_read(&self, key: &[u8]) -> UnixMillis {
+        let hash = self.hash_of(key);
+        self.lock_shard(hash).last_read(hash)
     }
 
     /// Raises the use count of the key with this hash to that of another owner.

@@ -23,6 +23,7 @@ use super::{
         steering::{Sample, Uses},
     },
     prefixes::PrefixBytes,
+    read_times::ReadTimes,
     record::{self, Fields, Kind},
     scan::Page,
     slack::Slack,
@@ -95,6 +96,7 @@ pub(super) struct Shard {
     entries: Entries,
     wheel: Wheel,
     policy: Box<dyn Policy>,
+    read_times: ReadTimes,
     spared: Spared,
     counters: Counters,
     census: Census,
@@ -129,6 +131,7 @@ impl Shard {
             entries: Entries::new(index, layout.vnodes, layout.seed, wheel::BUCKETS),
             wheel: Wheel::default(),
             policy: layout.policy.for_shard(layout.seed),
+            read_times: ReadTimes::new(limits.bytes),
             spared: layout.policy.spared(),
             counters: Counters::default(),
             census: Census::default(),
@@ -146,19 +149,23 @@ impl Shard {
     /// Finds an entry for a user's read, which counts as a use, and as a hit or a miss.
     pub(super) fn look_up(&mut self, place: Place<'_>, now: UnixMillis) -> Option<Loc> {
         let found = self.find(place, now);
-        self.count_read(place, found);
+        self.count_read(place, found, now);
         found
     }
 
     #[inline]
-    fn count_read(&mut self, place: Place<'_>, found: Option<Loc>) {
+    fn count_read(&mut self, place: Place<'_>, found: Option<Loc>, now: UnixMillis) {
         match found.filter(|at| self.is_live(*at)) {
-            Some(at) => {
-                self.hits += 1;
-                self.note_use(at, place.hash, 1);
-            }
+            Some(at) => self.count_hit(at, place.hash, now),
             None => self.counters.misses += 1,
         }
+    }
+
+    #[inline]
+    fn count_hit(&mut self, at: Loc, hash: u64, now: UnixMillis) {
+        self.hits += 1;
+        self.read_times.note(hash, now);
+        self.note_use(at, hash, 1);
     }
 
     /// Passes a live value to `visit` in place. It counts as a user's read if `visit` returns true.
@@ -172,8 +179,7 @@ impl Shard {
         let Some(at) = found.filter(|at| visit(&Seen { entries: &self.entries, at: *at })) else {
             return false;
         };
-        self.hits += 1;
-        self.note_use(at, place.hash, 1);
+        self.count_hit(at, place.hash, now);
         true
     }
 
@@ -186,7 +192,7 @@ impl Shard {
             None => self.eviction_record(place).map_or(Sight::Nothing, Sight::Evicted),
         };
         if visit(sight) {
-            self.count_read(place, found);
+            self.count_read(place, found, now);
         }
     }
 
@@ -442,6 +448,16 @@ impl Shard {
         }
     }
 
+    /// See [`Store::last_read`](super::Store::last_read).
+    pub(super) fn last_read(&mut self, hash: u64) -> UnixMillis {
+        let before = self.read_times.bytes();
+        self.read_times.grow(self.values().count, self.limits.bytes - self.limits.lent);
+        if self.read_times.bytes() > before {
+            self.set_limits(self.limits);
+        }
+        self.read_times.get(hash)
+    }
+
     /// Adds this shard's numbers to `stats`.
     pub(super) fn add_to(&self, stats: &mut StoreStats) {
         let (values, tombstones) = (self.values(), self.entries.sum(TOMBSTONES));
@@ -480,7 +496,7 @@ impl Shard {
 
     /// Bytes of everything.
     fn used(&self) -> u64 {
-        self.entries.bytes() + self.policy.bytes() + self.fixed
+        self.entries.bytes() + self.policy.bytes() + self.read_times.bytes() + self.fixed
     }
 
     fn values(&self) -> Sum {

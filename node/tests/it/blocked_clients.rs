@@ -1,7 +1,7 @@
-//! Which blocked client gets an element, and from which database.
+//! Which blocked client gets an element, when, and from which database.
 
 use crate::{
-    cluster::{TestCluster, eventually},
+    cluster::{TestCluster, eventually, owners},
     databases::{ask, check},
 };
 use std::time::Duration;
@@ -13,8 +13,12 @@ async fn start() -> TestCluster {
 
 /// Has a new client of node 0 send `commands`, and waits until the last of them blocks. The task returns their answers.
 pub(crate) async fn block(cluster: &TestCluster, commands: &str) -> JoinHandle<String> {
-    let blocked = || cluster.metric(0, "shoal_resp_blocked_clients");
-    let (mut client, commands, before) = (cluster.connect(0).await, commands.to_owned(), blocked());
+    block_at(cluster, 0, commands).await
+}
+
+async fn block_at(cluster: &TestCluster, node: usize, commands: &str) -> JoinHandle<String> {
+    let blocked = || cluster.metric(node, "shoal_resp_blocked_clients");
+    let (mut client, commands, before) = (cluster.connect(node).await, commands.to_owned(), blocked());
     let answers = tokio::spawn(async move { ask(&mut client, &commands).await });
     eventually("the client blocks", async || blocked() > before).await;
     answers
@@ -81,4 +85,58 @@ async fn a_blocking_pop_in_a_transaction_tries_keys_of_several_slots_once() {
     let pops = "BLPOP a b 1; BLMPOP 0 2 a b RIGHT; BRPOP a b 0; BZPOPMIN x y 0";
     let answers = ask(&mut client, &format!("MULTI; {pops}; EXEC")).await;
     assert_eq!(answers, format!("OK; {}[[b 1] [b [2]] nil [y m 1]]", "QUEUED; ".repeat(4)));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn idle_clients_cost_no_rounds() {
+    const EACH: u64 = 8;
+    let cluster = start().await;
+    let mut other = cluster.connect(1).await;
+    for n in 0..EACH {
+        check(&mut other, &format!("XGROUP CREATE s{n} g $ MKSTREAM"), "OK").await;
+        block(&cluster, &format!("XREADGROUP GROUP g c BLOCK 0 STREAMS s{n} >")).await;
+        block(&cluster, &format!("XREAD BLOCK 0 STREAMS s{n} $")).await;
+        block(&cluster, &format!("BLPOP q{n} 0")).await;
+    }
+    let led = || (0..3).map(|node| cluster.metric(node, "shoal_atomic_led_total")).sum::<u64>();
+    // The first check of a stream costs an attempt.
+    eventually("two checks pass without an attempt", async || {
+        let before = led();
+        check(&mut other, "BLPOP nothing 2.2", "nil").await;
+        led() - before < EACH
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_is_woken_although_the_new_leader_does_not_know_of_it() {
+    let mut cluster = TestCluster::start_with(4, |config| {
+        config.seeds.truncate(3);
+        config.request_timeout = Duration::from_secs(20);
+    })
+    .await;
+    let order = owners(&Vec::from_iter(cluster.nodes.iter().map(|node| node.config.listen)), "q").await;
+    let mut writer = cluster.connect(order[1]).await;
+    check(&mut writer, "XGROUP CREATE {q}s g $ MKSTREAM", "OK").await;
+    let mut waiting = Vec::new();
+    // An owner and the gateway.
+    for node in [order[2], 3] {
+        for command in ["BLPOP q 0", "XREADGROUP GROUP g c COUNT 1 BLOCK 0 STREAMS {q}s >"] {
+            waiting.push(block_at(&cluster, node, command).await);
+        }
+    }
+    cluster.kill_node(order[0]).await;
+    check(&mut writer, "RPUSH q x x; XADD {q}s 1 f x; XADD {q}s 2 f x", "2; 1-0; 2-0").await;
+    for client in waiting {
+        assert!(client.await.unwrap().contains(" x]"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_whose_wake_up_falls_into_a_pause_is_served_after_it() {
+    let cluster = start().await;
+    let waiting = block(&cluster, "BLPOP q 0").await;
+    check(&mut cluster.connect(0).await, "CLIENT PAUSE 2500 WRITE", "OK").await;
+    check(&mut cluster.connect(1).await, "RPUSH q x", "1").await;
+    assert_eq!(waiting.await.unwrap(), "[q x]");
 }

@@ -46,6 +46,7 @@ mod hints;
 mod hosts;
 mod hot_keys;
 mod http;
+mod idle_time;
 mod interrupted_joins;
 mod interrupted_pops;
 mod keyspace;

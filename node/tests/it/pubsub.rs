@@ -153,7 +153,7 @@ async fn blocked_clients_are_served_by_pushes_through_another_node() {
         let before = wake_ups();
         pusher.ask(push).await;
         assert_eq!(first.next().await, answer, "{pop}");
-        assert!(wake_ups() > before, "only the poll has served {pop}");
+        assert!(wake_ups() > before, "only the check has served {pop}");
     }
 
     for (client, count) in [(&mut first, 1), (&mut second, 2)] {

@@ -9,7 +9,7 @@ pub(super) const INVALID: ProgramError =
     ProgramError::Invalid("Invalid stream ID specified as stream command argument");
 
 /// A millisecond in the upper half, and a sequence number in the lower.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Id(u128);
 
 impl Id {

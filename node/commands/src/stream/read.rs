@@ -3,8 +3,9 @@
 use super::{Delivery, Id, Result, Stream, groups::NEW_CONSUMER, no_key_or_group, or_all};
 use crate::{ProgramError, Workspace, is, limits, number::integer, table::prelude::*};
 use bytes::Bytes;
-use shoal_proto::types::{MAX_COLLECTION_BYTES, NamedKey, Output, Program};
-use std::{ops::Range, time::Duration};
+use shoal_proto::types::{MAX_COLLECTION_BYTES, NamedKey, Output, Program, Value, ValueType};
+use std::{hash::Hash as _, ops::Range, time::Duration};
+use xxhash_rust::xxh3::Xxh3Default;
 
 const LAST_ID: &str = "SHOAL.XLASTID";
 
@@ -262,6 +263,17 @@ fn read(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result {
         }
         Ok(if found.is_empty() { Output::NilArray } else { Output::Array(found) })
     })
+}
+
+/// A hash of what decides whether a reader of a stream finds entries: the last of them, and the places of its groups. `None` for
+/// other values.
+#[must_use]
+pub fn progress(value: &Value) -> Option<u64> {
+    let stream = Stream(value.collection().filter(|it| it.value_type() == ValueType::Stream)?.clone());
+    let mut hasher = Xxh3Default::new();
+    stream.last_entry().map(|entry| entry.id).hash(&mut hasher);
+    stream.groups().for_each(|(name, group)| (name, group.last_delivered).hash(&mut hasher));
+    Some(hasher.digest())
 }
 
 /// Whether `row` is one of the two commands.

@@ -86,6 +86,7 @@ pub enum Handler {
     Function,
     Hello,
     HotKeys,
+    IdleTime,
     Info,
     Keys,
     KeysInSlot,

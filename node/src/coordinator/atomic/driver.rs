@@ -522,9 +522,9 @@ impl Driver {
                 sometimes("operations share a round");
             }
             for (waiting, decision) in batch.remove(decisions.len()).zip(decisions) {
-                let Waiting { operation: Operation { program, .. }, done, .. } = waiting;
+                let Waiting { operation: Operation { program, .. }, origin, done, .. } = waiting;
                 replicas.local.revoke_deleted(&program);
-                bus.decided(&program, &decision);
+                bus.decided(&program, origin.as_ref(), &decision);
                 done.call(Ok(ReplicaAnswer::Decision(decision)));
             }
             self.answered.push(batch);

@@ -73,7 +73,7 @@ impl Coordinator {
         self.metrics.atomic_led.inc();
         call.keys.iter().for_each(|named| self.hot.invalidate(&named.key));
         self.replicas.local.revoke_deleted(call);
-        self.bus.decided(call, &decision);
+        self.bus.decided(call, None, &decision);
         Some(match decision {
             Decision::Done(output) => Ok(output),
             failed => {

@@ -1,5 +1,6 @@
 //! Runs a blocking command: it tries, waits to be woken, and tries again. Each attempt is an atomic operation.
 
+mod check;
 mod streams;
 
 use super::{
@@ -141,9 +142,13 @@ impl Blocking {
         None
     }
 
-    /// Whether a client that has waited may try no more for now.
+    /// Whether a client that has waited may try no more for now. After a pause, the next check wakes it.
     fn must_stop(&self, frontend: &RespFrontend, waiter: &Waiter<'_>) -> bool {
-        waiter.has_waited() && (waiter.unblocked().is_some() || frontend.pause.holds(self.kind != Kind::Read))
+        let is_paused = waiter.has_waited() && frontend.pause.holds(self.kind != Kind::Read);
+        if is_paused {
+            waiter.forget_checksums();
+        }
+        is_paused || (waiter.has_waited() && waiter.unblocked().is_some())
     }
 
     /// Runs `program`, which takes from the sources at `places`. As in Redis, a key that gets another type meanwhile ends no wait

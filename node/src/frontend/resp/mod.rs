@@ -239,21 +239,30 @@ impl RespFrontend {
         self.backend.prefetch(&mut inputs.filter_map(quick::only_key));
     }
 
-    /// Lets idle clients go as the settings say, forgets those that are gone, and has blocked ones try again, until `shutdown` completes.
+    /// Lets idle clients go as the settings say, forgets those that are gone, and checks the keys of blocked ones, until `shutdown` completes.
     pub async fn sweep(self: Arc<Self>, shutdown: impl Future<Output = ()>) {
-        let (mut shutdown, began) = (pin!(shutdown), tokio::time::Instant::now());
-        loop {
-            tokio::select! {
-                biased;
-                () = &mut shutdown => return,
-                () = tokio::time::sleep(limits::RESP_SWEEP) => {}
+        let began = tokio::time::Instant::now();
+        let idle_clients = async {
+            loop {
+                tokio::time::sleep(limits::RESP_SWEEP).await;
+                self.note_rates(began.elapsed());
+                self.tracker.sweep();
+                if let Some(idle) = self.live.idle_timeout() {
+                    self.clients.end_idle(self.backend.now(), idle);
+                }
             }
-            self.note_rates(began.elapsed());
-            self.tracker.sweep();
-            self.waiters.poll();
-            if let Some(idle) = self.live.idle_timeout() {
-                self.clients.end_idle(self.backend.now(), idle);
+        };
+        let blocked_clients = async {
+            loop {
+                tokio::time::sleep(limits::RESP_SWEEP).await;
+                self.check_blocked().await;
             }
+        };
+        tokio::select! {
+            biased;
+            () = shutdown => {}
+            () = idle_clients => {}
+            () = blocked_clients => {}
         }
     }
 
@@ -271,7 +280,7 @@ impl RespFrontend {
         while topologies.next().await.is_some() {
             if std::mem::replace(&mut known, self.backend.databases()) != known {
                 self.tracker.all_changed();
-                self.waiters.poll();
+                self.waiters.wake_all();
             }
         }
     }

@@ -1,6 +1,6 @@
 //! The clients of this node that wait in a blocking command, in a queue for each key.
 //!
-//! Only the first of a queue is woken, and it wakes the next when it leaves. So a push or a poll costs few attempts, however
+//! Only the first of a queue is woken, and it wakes the next when it leaves. So a push costs few attempts, however
 //! many clients wait.
 //!
 //! A newcomer does not try a key on which others are blocked. It wakes the first of them, and is *deferred* until they have
@@ -64,6 +64,8 @@ struct Queue {
     failure: (u64, Found),
     /// Clients that have left since.
     departures: usize,
+    /// Of the key's copies at the last check, if that is known.
+    checksum: Option<u64>,
 }
 
 #[derive(Default)]
@@ -121,9 +123,26 @@ impl Waiters {
         table.queues.get(Keyspace::name_of(key)).into_iter().flatten().for_each(|(_, queue)| queue.wake());
     }
 
-    /// Has every key tried again, after a swap of databases or in case a wake-up was lost.
-    pub(super) fn poll(&self) {
+    /// Has every key tried again, as after a swap of databases.
+    pub(super) fn wake_all(&self) {
         self.table.lock().queues.values().flatten().for_each(|(_, queue)| queue.wake());
+    }
+
+    /// The name and the demand of each queue.
+    pub(super) fn queues(&self) -> Vec<(Bytes, Demand)> {
+        let table = self.table.lock();
+        let each = table.queues.iter().flat_map(|(name, all)| all.keys().map(|it| (name.clone(), *it)));
+        each.collect()
+    }
+
+    /// Has a key tried again, unless its `checksum` is known and the same as at the last check.
+    pub(super) fn wake_if_changed(&self, name: &[u8], demand: Demand, checksum: Option<u64>) {
+        let mut table = self.table.lock();
+        if let Some(queue) = table.queues.get_mut(name).and_then(|queues| queues.get_mut(&demand))
+            && (std::mem::replace(&mut queue.checksum, checksum) != checksum || checksum.is_none())
+        {
+            queue.wake();
+        }
     }
 
     pub(super) fn is_blocked(&self, client: u64) -> bool {
@@ -142,7 +161,10 @@ impl Waiters {
 impl Table {
     /// The queue of a key; a new one if it has none.
     fn queue(&mut self, name: &Bytes, demand: Demand) -> &mut Queue {
-        self.queues.entry(name.clone()).or_default().entry(demand).or_default()
+        // A missing key serves nobody but a consumer group, which gets an error.
+        let checksum = (!matches!(demand.1, Wanted::Group(_))).then_some(0);
+        let queue = self.queues.entry(name.clone()).or_default().entry(demand);
+        queue.or_insert_with(|| Queue { checksum, ..Queue::default() })
     }
 
     fn leave(&mut self, name: &Bytes, demand: Demand, ticket: u64) {
@@ -263,6 +285,12 @@ impl Waiter<'_> {
             self.waiters.counters.blocked.fetch_add(1, Relaxed);
         }
         self.signal.woken.notified().await;
+    }
+
+    /// Has the next check wake the queues of its keys, although these do not change.
+    pub(super) fn forget_checksums(&self) {
+        let mut table = self.waiters.table.lock();
+        self.names.iter().for_each(|name| table.queue(name, self.demand).checksum = None);
     }
 
     pub(super) fn has_waited(&self) -> bool {

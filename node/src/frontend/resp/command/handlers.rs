@@ -136,6 +136,7 @@ fn node(
         Handler::Function => Async(|f, r, _| Box::pin(function::function(f, r))),
         Handler::Hello => Local(hello::hello),
         Handler::HotKeys => Local(diagnosis::hot_keys),
+        Handler::IdleTime => Async(|f, r, caller| Box::pin(object::idle_time(f, r, caller))),
         Handler::Info => Local(server::info),
         Handler::Keys => Plan(keyspace::keys(request)?),
         Handler::KeysInSlot => Plan(cluster::list_keys(request)?),

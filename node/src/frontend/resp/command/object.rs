@@ -1,10 +1,10 @@
 //! The subcommands of `OBJECT` and `MEMORY` that need more than the value.
 
-use super::{Context, error::CommandError};
+use super::{Caller, Context, error::CommandError};
 use crate::{
     frontend::{
         Command, Reply,
-        resp::{answer::Answer, plan::Plan, request::Request},
+        resp::{RespFrontend, answer::Answer, plan::Plan, request::Request},
     },
     operations::Explanation,
 };
@@ -30,6 +30,19 @@ fn most_uses(explanation: &Explanation) -> Answer {
         Some(None) => Answer::Untold(NOT_COUNTED),
         uses => Answer::number(uses.flatten().map(u64::from)),
     }
+}
+
+/// `OBJECT IDLETIME key`
+pub(super) async fn idle_time(
+    frontend: &RespFrontend,
+    request: Request,
+    caller: Caller,
+) -> Result<Answer, CommandError> {
+    let key = caller.keyspace.key(request.argument(2))?;
+    let dispatcher =
+        frontend.backend.dispatcher().ok_or(CommandError::NotOffered("idle time is not tracked"))?;
+    let idle = dispatcher.coordinator.idle_time(key).await;
+    Ok(idle.map_or_else(Answer::Error, |idle| Answer::number(idle.map(|idle| idle.as_secs()))))
 }
 
 /// `MEMORY USAGE key [SAMPLES count]`

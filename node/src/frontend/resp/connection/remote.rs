@@ -1,4 +1,4 @@
-//! Requests for which the connection waits for other nodes, although they name no key.
+//! Requests for which the connection waits for other nodes without a plan.
 
 use super::Connection;
 use crate::frontend::resp::{

@@ -508,8 +508,7 @@ async fn an_error_that_names_help_is_right_about_it() {
 
 #[tokio::test]
 async fn how_values_are_kept_is_told_or_refused_with_a_reason() {
-    assert!(transcript("OBJECT HELP", 2).await.starts_with("*9\r\n+OBJECT <subcommand>"));
-    assert!(transcript("OBJECT IDLETIME k", 2).await.starts_with("-ERR idle time is not tracked"));
+    assert!(transcript("OBJECT HELP", 2).await.starts_with("*11\r\n+OBJECT <subcommand>"));
     assert!(transcript("MEMORY DOCTOR", 2).await.starts_with("-ERR MEMORY has USAGE and STATS"));
     assert_eq!(transcript("MEMORY FOO", 2).await, "-ERR unknown subcommand 'FOO'. Try MEMORY HELP.\r\n");
     let link = |direction: &str, began| {

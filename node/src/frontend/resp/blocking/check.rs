@@ -1,0 +1,27 @@
+//! Finds the changes whose wake-up was lost, or that send none: a plain `DEL`, an expiry, a write of another region.
+//!
+//! It compares checksums of the owners' copies. A decided edit is on a quorum, so it changes the checksum whichever node has led it.
+
+use crate::{frontend::resp::RespFrontend, limits};
+use futures::{StreamExt as _, stream};
+
+impl RespFrontend {
+    /// Has blocked clients try again whose keys have changed since the last check, or lack a quorum.
+    pub(in crate::frontend::resp) async fn check_blocked(&self) {
+        let Some(dispatcher) = self.backend.dispatcher() else { return self.waiters.wake_all() };
+        let (queues, databases) = (self.waiters.queues(), self.backend.databases());
+        let checks = stream::iter(queues.chunks(limits::CHECKED_KEYS));
+        let checks = checks.for_each_concurrent(limits::CHECKS, |queues| async move {
+            // A swap of databases can make a key too long, and has then ended the wait.
+            let keys = queues.iter().filter_map(|queue @ (name, (database, _))| {
+                Some((queue, databases.keyspace(*database).key(name).ok()?))
+            });
+            let (queues, keys): (Vec<_>, Vec<_>) = keys.unzip();
+            let checksums = dispatcher.coordinator.checksums(&keys).await;
+            for ((name, demand), checksum) in queues.into_iter().zip(checksums) {
+                self.waiters.wake_if_changed(name, *demand, checksum);
+            }
+        });
+        checks.await;
+    }
+}
