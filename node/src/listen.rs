@@ -180,6 +180,9 @@ impl Sockets {
     ) -> Vec<JoinHandle<()>> {
         let Services { replica, region, grpc, grpc_connections, resp, rest, memcached: for_memcached, info } =
             services;
+        replica.use_cores(
+            cores.iter().cloned().map(|core| Box::new(move |task| drop(core.spawn(task))) as _).collect(),
+        );
         let mut opening = Opening { security, shutdown, cores, tasks: Vec::new() };
         #[cfg(not(madsim))]
         let live = resp.live().clone();

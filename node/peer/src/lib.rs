@@ -20,6 +20,7 @@ pub mod limits;
 mod link;
 mod request;
 mod server;
+mod shares;
 mod stream;
 pub mod transfer;
 
@@ -28,4 +29,5 @@ pub use inbound::InboundLinks;
 pub use link::{Awaited, Connect, ConnectError, Landed, Link, LinkParts, PendingWrites, Resend};
 pub use request::{Done, ReplicaError, ReplicaRequest, ReplicaResult, accept_bytes, payload_bytes};
 pub use server::{Handler, Proof, Received, Server};
+pub use shares::Spawn;
 pub use stream::{PREFACE, Socket};

@@ -21,6 +21,8 @@ pub const BATCH_OPS: usize = 1_024;
 pub const BATCH_BYTES: usize = 64 * 1024;
 /// Bytes of answers to one batch beyond which an owner adds no further values.
 pub const BATCH_ANSWER_BYTES: usize = 2 * 1024 * 1024;
+/// Bytes of a batch that are worth waking another core.
+pub const SHARE_BYTES: usize = 16 * 1024;
 /// Writes that an older release takes with one message.
 pub const WRITES: usize = 256;
 

@@ -5,6 +5,7 @@ use crate::{
     batch::{AnswersMut, Ops, Source},
     handshake::{HandshakeError, Identity, NONCE_BYTES, Proven},
     limits,
+    shares::{Cores, Spawn},
     stream::{self, BatchHead, MESSAGES_AHEAD, Message, Reader, StreamError, Writer},
 };
 use parking_lot::Mutex;
@@ -21,7 +22,7 @@ use shoal_proto::{
 use std::{
     pin::pin,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -42,7 +43,7 @@ const OUTLIVED: Duration = Duration::from_secs(10);
 const ABANDONED: Duration = Duration::from_secs(60);
 
 /// Serves what peers ask.
-pub trait Handler: Send + Sync + 'static {
+pub trait Handler: Clone + Send + Sync + 'static {
     /// `peer` has proven itself on a new stream.
     fn connected(&self, peer: &NodeId);
 
@@ -79,11 +80,13 @@ pub struct Server {
     /// Places for streams that have still to prove themselves.
     unproven: Arc<Semaphore>,
     refusals: Mutex<LogGate>,
+    cores: OnceLock<Cores>,
 }
 
 /// A stream whose peer has proven itself.
 struct Session<'a, H> {
     handler: &'a H,
+    cores: Option<&'a Cores>,
     me: &'a str,
     peer: NodeId,
     protocol: u32,
@@ -136,7 +139,13 @@ impl Server {
     ) -> Self {
         let unproven = Arc::new(Semaphore::new(limits::UNPROVEN_PEERS));
         let refusals = Mutex::new(LogGate::new(limits::LOGGED_AGAIN));
-        Self { identity, cluster, inbound, counters, rng: Mutex::new(rng), shutdown, unproven, refusals }
+        let (rng, cores) = (Mutex::new(rng), OnceLock::new());
+        Self { identity, cluster, inbound, counters, rng, shutdown, unproven, refusals, cores }
+    }
+
+    /// Has later streams spread their large batches over these cores.
+    pub fn use_cores(&self, cores: Vec<Spawn>) {
+        self.cores.get_or_init(|| Cores::new(cores));
     }
 
     /// Serves a stream of frames until it ends.
@@ -214,6 +223,7 @@ impl Server {
         let (has_frames, is_heard) = (writer.has_frames(), AtomicBool::new(false));
         let session = Session {
             handler,
+            cores: self.cores.get(),
             me,
             peer: peer.clone(),
             protocol,
@@ -314,7 +324,7 @@ impl<H: Handler> Session<'_, H> {
                         later,
                     );
                 }
-                Message::Batch(head, bytes) => self.answer_batch(head, &Ops(bytes), at),
+                Message::Batch(head, bytes) => self.answer_batch(head, &Ops(bytes), at).await,
                 Message::Handshake(_) => return Err(StreamError::Malformed("a second handshake")),
             }
             next = self.reader.buffered()?;
@@ -344,10 +354,18 @@ impl<H: Handler> Session<'_, H> {
     }
 
     /// A late batch gets no answers.
-    fn answer_batch(&mut self, BatchHead { id, deadline_ms }: BatchHead, ops: &Ops, at: Instant) {
+    async fn answer_batch(&mut self, BatchHead { id, deadline_ms }: BatchHead, ops: &Ops, at: Instant) {
         witness(self.me, &ops.0);
         if !is_late(at, Duration::from_millis(deadline_ms.into())) {
-            self.handler.answer_batch(ops, &mut self.answers);
+            match self.cores.and_then(|cores| Some((cores, cores.split(ops)?))) {
+                Some((cores, shares)) => {
+                    let handler = Arc::new(self.handler.clone());
+                    let answer =
+                        move |ops: &Ops, answers: &mut AnswersMut| handler.answer_batch(ops, answers);
+                    cores.answer((ops, shares), answer, &mut self.answers).await;
+                }
+                None => self.handler.answer_batch(ops, &mut self.answers),
+            }
         }
         self.writer.push_batch(BatchHead { id, deadline_ms: 0 }, self.answers.as_bytes());
         self.answers.clear();

@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use rand::rngs::StdRng;
 use shoal_membership::hooks::buggify;
 use shoal_peer::{
-    Handler, Received, Server, Socket,
+    Handler, Received, Server, Socket, Spawn,
     batch::{AnswersMut, Ops, Phase},
     handshake::{PROTOCOL_OF_APPLICATIONS, PROTOCOL_OF_DECIDED_HINTS},
 };
@@ -104,6 +104,11 @@ impl ReplicaService {
     pub(crate) fn with_confirmer(mut self, confirmer: Arc<dyn Confirms>) -> Self {
         self.parts.confirmer = Some(confirmer);
         self
+    }
+
+    /// See [`Server::use_cores`].
+    pub(crate) fn use_cores(&self, cores: Vec<Spawn>) {
+        self.server.use_cores(cores);
     }
 
     /// Serves a connection that speaks frames, until it ends.

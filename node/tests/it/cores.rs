@@ -65,3 +65,28 @@ async fn a_reply_keeps_the_large_value_that_later_writes_replace() {
         assert!(client.line().await == value(number), "value {number} has changed");
     }
 }
+
+#[tokio::test]
+async fn large_batches_of_a_peer_keep_the_order_of_each_key() {
+    const KEYS: usize = 300;
+    let options = [
+        ["--threads", "3"],
+        ["--replicas", "2"],
+        ["--write-consistency", "ALL"],
+        ["--request-timeout", "30s"],
+    ];
+    let processes = Processes::start_with(2, 0, options.concat());
+    processes.all_ready().await;
+    join_all([0, 1].map(|node| processes.connected(node))).await;
+    let mut clients = join_all([0, 1].map(|node| Raw::connect(processes.listen[node].resp))).await;
+    let (key, value) = (|number| format!("k{}", number % KEYS), |number: usize| format!("{number:0900}"));
+    let set = |number| command(&[b"SET", key(number).as_bytes(), value(number).as_bytes()]);
+    clients[0].send(&(0..4 * KEYS).flat_map(set).collect::<Vec<_>>()).await;
+    for _ in 0..4 * KEYS {
+        assert_eq!(clients[0].line().await, "+OK");
+    }
+    for number in 3 * KEYS..4 * KEYS {
+        assert_eq!(clients[1].ask(&[b"GET", key(number).as_bytes()]).await, "$900");
+        assert_eq!(clients[1].line().await, value(number));
+    }
+}
