@@ -8,7 +8,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 readonly CARGO_FUZZ=0.13.2
 readonly RUNS=${1:-1000000}
 shift || true
-# No sanitizer: no code that it reaches is unsafe, and what is looked for are panics, hangs and memory.
+# No sanitizer: the parsers have no unsafe code, and what is looked for are panics, hangs and memory.
 readonly OPTIONS=(--fuzz-dir node/fuzz --sanitizer none --target-dir target/fuzz)
 # Cargo-fuzz passes a flag that only nightly compilers know, or those that are told so.
 export RUSTC_BOOTSTRAP=1 CARGO_TERM_COLOR=${CARGO_TERM_COLOR:-never}

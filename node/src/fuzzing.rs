@@ -13,7 +13,10 @@ pub use crate::frontend::{
 };
 
 use prost::Message as _;
-use shoal_proto::types::{Fence, NodeState, ReplicaAnswer, ReplicaOp, RingRecord};
+use shoal_peer::batch::{Guess, Packed, Source};
+use shoal_proto::types::{
+    Fence, NodeState, OperationNumber, Output, Program, Promise, ReplicaAnswer, ReplicaOp, RingRecord,
+};
 use shoal_proto::wire::{replica::v1 as replica, ring::v1 as ring};
 
 /// A message of a peer, or a state file, as the first byte says, is understood or refused; what was understood means the
@@ -23,7 +26,7 @@ use shoal_proto::wire::{replica::v1 as replica, ring::v1 as ring};
 /// When it does not.
 pub fn peer_messages(data: &[u8]) {
     let Some((kind, bytes)) = data.split_first() else { return };
-    match kind % 4 {
+    match kind % 8 {
         0 => requests(bytes),
         1 => replies(bytes),
         2 => {
@@ -32,12 +35,27 @@ pub fn peer_messages(data: &[u8]) {
                 assert_eq!(NodeState::try_from(ring::NodeState::from(state.clone())), Ok(state));
             }
         }
+        4 => packed::<Guess>(bytes),
+        5 => packed::<Promise>(bytes),
+        6 => packed::<(Program, OperationNumber)>(bytes),
+        7 => packed::<Output>(bytes),
         _ => {
             let record = ring::RingRecord::decode(bytes).map(RingRecord::try_from);
             if let Ok(Ok(record)) = record {
                 assert_eq!(RingRecord::try_from(ring::RingRecord::from(record.clone())), Ok(record));
             }
         }
+    }
+}
+
+fn packed<T: Packed>(bytes: &[u8]) {
+    let repack = |bytes: &[u8]| {
+        let mut packed = Vec::new();
+        Source::copy::<T>(bytes)?.pack(&mut packed);
+        Some(packed)
+    };
+    if let Some(packed) = repack(bytes) {
+        assert_eq!(repack(&packed), Some(packed));
     }
 }
 
