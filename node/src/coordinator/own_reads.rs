@@ -39,6 +39,11 @@ impl Coordinator {
         self.replicas.local.prefetch(&self.cluster.glance(), keys);
     }
 
+    /// Prefetches what edits in place of these keys need beside their entries.
+    pub(crate) fn prefetch_edits(&self, keys: impl Iterator<Item = Located>) {
+        self.replicas.local.prefetch_rounds(keys.map(|key| key.vnode));
+    }
+
     /// Shows `look` the value of a key as of `now`, if this node can answer a read of it alone at this level, or at that which
     /// reads of the key are served by: returns that level. `None` otherwise, and nothing has happened.
     #[must_use]

@@ -12,7 +12,7 @@ use shoal_proto::types::{
     Accept, Cause, EditBallot, Entry, Fence, Key, KeyCopy, Prepare, Promise, Refusal, Tag, Trust, UnixMillis,
     Value, Version, Vnode,
 };
-use std::{hint::black_box, sync::Arc};
+use std::sync::Arc;
 
 /// What the leader of a round believes of the owners of its vnode.
 #[derive(Debug, Clone, Copy)]
@@ -66,7 +66,7 @@ impl LocalReplica {
         let Some(promises) = vnodes.peek().map(|_| self.promises.lock()) else { return };
         for vnode in vnodes {
             promises.prefetch(vnode);
-            black_box(self.store.watermarks(vnode));
+            self.store.prefetch_vnode(vnode);
         }
     }
 

@@ -366,6 +366,13 @@ impl Store {
         }
     }
 
+    /// Fetches the watermarks and the digest of a vnode, which every edit needs.
+    #[doc(hidden)]
+    pub fn prefetch_vnode(&self, vnode: Vnode) {
+        self.agreement.digests.prefetch(vnode);
+        std::hint::black_box(self.watermarks(vnode));
+    }
+
     /// Holds the locks of all the shards at once, because the processor overlaps no fetches across a locked instruction. It skips
     /// the shards that another thread holds, so it never waits with a lock.
     fn prefetch_together(&self, places: &[(Vnode, u64)]) {

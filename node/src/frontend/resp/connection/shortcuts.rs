@@ -186,6 +186,7 @@ impl Connection<'_> {
             return None;
         }
         let Edit { row, key, request } = quick::take_edit(&mut self.input)?;
+        dispatcher.coordinator.prefetch_edits(self.prefetched.0.drain(..).map(|(_, located)| located));
         let (call, (_, tally)) = (self.call.get_or_insert_default(), self.pipeline.at_once());
         let rest = (2..request.len()).map(|at| request.shared(at));
         let may_overtake = row.has(POPS) && frontend.counters.blocked() > 0;
