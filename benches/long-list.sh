@@ -26,8 +26,16 @@ p99_during() {
     median %.2f '$2'
 }
 
+# Starting curl so often would delay the requests that are measured.
+is_ready() {
+    local status
+    {
+        printf 'GET /health/ready HTTP/1.0\r\n\r\n' >&3 && read -r _ status _ <&3
+    } 2>/dev/null 3<>"/dev/tcp/127.0.0.1/$(port "$1" 1)" && [[ $status == 200 ]]
+}
+
 rebuilt() {
-    until curl -sf -o /dev/null "127.0.0.1:$(port "$1" 1)/health/ready"; do sleep 0.05; done
+    until is_ready "$1"; do sleep 0.1; done
 }
 
 build

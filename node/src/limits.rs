@@ -447,9 +447,9 @@ pub const IMPORT_RECONNECT_PATIENCE: Duration = Duration::from_secs(600);
 /// Bytes in one page of a rebuild. Whatever else the two nodes have to do waits for as long as it takes to read or write one.
 pub const REBUILD_PAGE_BYTES: u32 = 128 * 1024;
 /// Bytes in one chunk of a long collection, and one more element. The simulation's are small, so that most transfers take several.
-pub(crate) const CHUNK_BYTES: u32 = if cfg!(madsim) { 8 * 1024 } else { 128 * 1024 };
+pub(crate) const CHUNK_BYTES: u32 = if cfg!(madsim) { 8 * 1024 } else { 64 * 1024 };
 /// The same between regions, where each takes a long trip.
-pub(crate) const REGION_CHUNK_BYTES: u32 = 4 * CHUNK_BYTES;
+pub(crate) const REGION_CHUNK_BYTES: u32 = if cfg!(madsim) { 32 * 1024 } else { 512 * 1024 };
 /// A transfer of more bytes is *lengthy*: it is paced, and the only one of its key.
 pub(crate) const LENGTHY_TRANSFER_BYTES: u64 = if cfg!(madsim) { 100 * 1024 } else { 8 * 1024 * 1024 };
 /// Lengthy transfers to one node at once.
