@@ -47,6 +47,8 @@ pub(crate) struct Course<'a> {
     maybe: bool,
     /// Nodes that could not be reached, and why.
     unreached: Vec<(String, String)>,
+    /// Why a node that has reached enough owners could not meet the session.
+    unmet: Option<String>,
 }
 
 /// Something to do while no answer comes.
@@ -92,6 +94,7 @@ impl<'a> Course<'a> {
             hedged: false,
             maybe: false,
             unreached: Vec::new(),
+            unmet: None,
         }
     }
 
@@ -103,6 +106,10 @@ impl<'a> Course<'a> {
 
     /// Goes on until an attempt is answered, nothing more can be tried, or the time is up.
     pub(crate) async fn run(mut self) -> Result<Answer, ClientError> {
+        self.attempt_all().await.map_err(|error| retry::reported(error, self.unmet))
+    }
+
+    async fn attempt_all(&mut self) -> Result<Answer, ClientError> {
         self.cluster.earn();
         self.start().await?;
         loop {
@@ -290,6 +297,9 @@ impl<'a> Course<'a> {
             return Err(retry::last(error, self.maybe || (others_may && self.kind != Kind::Read)));
         }
         tracing::debug!(%error, "attempt failed");
+        if let ClientError::SessionUnmet(why) = &error {
+            self.unmet = Some(why.clone());
+        }
         if !self.running.is_empty() {
             if self.running.iter().all(|attempt| attempt.is_slow) {
                 if self.routes.next(self.slot, &self.tried).is_some() {

@@ -82,6 +82,13 @@ pub(crate) fn last(error: ClientError, maybe: bool) -> ClientError {
     }
 }
 
+/// The error of a call that has ended with `error`. An `unmet` session says more than the trouble of a later node, which may be cut
+/// off, and the caller can read without the session.
+pub(crate) fn reported(error: ClientError, unmet: Option<String>) -> ClientError {
+    let is_of_one_node = !error.maybe() && decide(Kind::Read, &error, false) == Verdict::Retry;
+    unmet.filter(|_| is_of_one_node).map_or(error, ClientError::SessionUnmet)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -4,7 +4,7 @@ use crate::fake_cluster::FakeCluster;
 use crate::fake_node::{DEFAULTS, Mood, k, v};
 use shoal_client::{ClientError, Session, Tag};
 use shoal_proto::types;
-use shoal_proto::wire::kv::v1::operation::Op;
+use shoal_proto::wire::kv::v1::{failure::Kind, operation::Op};
 
 /// The sessions that were told to the first node, of every call.
 fn told(cluster: &FakeCluster) -> Vec<Option<types::Session>> {
@@ -43,6 +43,17 @@ async fn where_nobody_holds_what_a_client_has_seen_it_gets_less_and_is_told_so()
     cluster.feel(Mood::IsBehind);
     let found = client.get(k("a"), &DEFAULTS).await.unwrap();
     assert!(found.outcome.stale && found.value == Some(v("1")), "{found:?}");
+}
+
+#[tokio::test]
+async fn a_node_that_is_cut_off_does_not_hide_that_the_quorum_is_behind() {
+    let cluster = FakeCluster::start().await;
+    let client = cluster.connect().await;
+    client.set(k("a"), v("1"), None, &DEFAULTS).await.unwrap();
+    cluster.feel(Mood::IsBehind);
+    // It gets the first attempt and the last.
+    cluster.nodes[0].feel(Mood::Fails(Kind::Unavailable, false));
+    assert!(client.get(k("a"), &DEFAULTS).await.unwrap().outcome.stale);
 }
 
 #[tokio::test]
