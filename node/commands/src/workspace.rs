@@ -71,7 +71,7 @@ pub struct Workspace<'a> {
     /// The steps that scripts have taken. Those of one transaction share a limit.
     pub script_steps: usize,
     /// Of them, those that stand for compiling a known script, and have taken no time.
-    pub(crate) spared_steps: usize,
+    pub spared_steps: usize,
     /// Ends scripts whose steps are slow: one instruction may compare megabytes.
     pub time_limit: Option<Arc<dyn TimeLimit>>,
     /// The program runs on a thread that serves clients. It fails as soon as it [ends its round](Workspace::ends_round), and the

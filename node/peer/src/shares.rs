@@ -90,7 +90,7 @@ fn answer_unbegun(unbegun: &Unbegun, answer: &impl Fn(&Ops, &mut AnswersMut)) {
     }
 }
 
-#[cfg(all(test, not(madsim)))]
+#[cfg(test)]
 mod tests {
     use super::*;
     use crate::batch::{Held, Phase};
