@@ -118,7 +118,7 @@ impl LocalReplica {
             return Err(Refusal::Full);
         }
         for (place, (key, entry)) in accept.entries.iter().chain(&patched).enumerate() {
-            if let Err(refusal) = self.write_copy(view, vnode, key, entry, cause(entry), now) {
+            if let Err(refusal) = self.store_admitted(view, vnode, key, entry, now) {
                 if place > 0 || refusal != Refusal::Full {
                     // Some entries stand without the round.
                     self.promises.lock().copy(vnode, ballot.tag);
@@ -134,6 +134,22 @@ impl LocalReplica {
             promises.transactions.clear(vnode, ballot.tag);
         }
         Ok(())
+    }
+
+    /// Stores one entry of an admitted round, even if the view has changed since. A rebuild or a new owner begins with a request
+    /// that waits for `agreeing`, so it finds the entry. A refusal would leave an edit without its receipts.
+    pub(super) fn store_admitted(
+        &self,
+        view: &Arc<ClusterView>,
+        vnode: Vnode,
+        key: &Key,
+        entry: &Entry,
+        now: UnixMillis,
+    ) -> Result<(), Refusal> {
+        match self.write_copy(view, vnode, key, entry, cause(entry), now) {
+            Ok(_) | Err(Refusal::StaleStamp { .. } | Refusal::Behind { .. } | Refusal::NotOwner) => Ok(()),
+            Err(refusal) => Err(refusal),
+        }
     }
 
     /// The edits that the patches of a round stand for.
@@ -291,7 +307,7 @@ pub(super) fn keys(accept: &Accept) -> impl Iterator<Item = &Key> + Clone {
 }
 
 /// Why a round stores `entry`: it is one of its edits, or a base.
-pub(super) fn cause(entry: &Entry) -> Cause {
+fn cause(entry: &Entry) -> Cause {
     if entry.rank().local_ballot().is_some() { Cause::User } else { Cause::Repair }
 }
 

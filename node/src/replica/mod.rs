@@ -66,7 +66,7 @@ pub(crate) use staging::contents;
 pub(crate) use transactions::last_transaction;
 pub(crate) use transfer::{Nearby, Need, Source, packed};
 pub use vnodes::VnodeStates;
-pub(crate) use witness::OwnPromise;
+pub(crate) use witness::{OwnPromise, is_calm};
 
 /// How two nodes prove to each other that they belong together.
 pub mod handshake {

@@ -4,7 +4,7 @@ use super::LocalReplica;
 use crate::{limits, store::Sight};
 use shoal_membership::ClusterView;
 use shoal_proto::types::{
-    Accept, Cause, Decision, EditBallot, Entry, Key, Receipt, Refusal, Setback, Tag, Trust, UnixMillis, Vnode,
+    Accept, Decision, EditBallot, Entry, Key, Receipt, Refusal, Setback, Tag, Trust, UnixMillis, Vnode,
 };
 use std::sync::Arc;
 
@@ -82,9 +82,8 @@ impl LocalReplica {
             return full(false);
         }
         for (place, (key, entry)) in edits.iter().enumerate() {
-            match self.write_copy(view, vnode, key, entry, Cause::User, now) {
-                // A view that has come meanwhile finds the edit stored.
-                Ok(_) | Err(Refusal::StaleStamp { .. } | Refusal::Behind { .. } | Refusal::NotOwner) => {}
+            match self.store_admitted(view, vnode, key, entry, now) {
+                Ok(()) => {}
                 Err(Refusal::Starting | Refusal::Sealed { .. }) if place == 0 => return None,
                 Err(_) => return full(place > 0),
             }

@@ -2,7 +2,6 @@
 
 use super::{
     LocalReplica, Mark,
-    acceptor::cause,
     outputs::{bare, is_large_output},
     transactions::{Unfinished, last_transaction},
 };
@@ -25,7 +24,7 @@ impl LocalReplica {
         Ok(())
     }
 
-    /// Stores all entries of a transaction, or none. A refusal that asks for a newer fence comes after all are stored.
+    /// Stores all entries of a transaction, or none.
     pub(super) fn commit(
         &self,
         view: &Arc<ClusterView>,
@@ -36,8 +35,8 @@ impl LocalReplica {
         self.admit_transaction(accept, patched)?;
         let (mut entries, mut result) = (Vec::new(), Ok(()));
         for (key, entry) in accept.entries.iter().chain(patched) {
-            match self.write_copy(view, accept.vnode, key, entry, cause(entry), now) {
-                Ok(_) => {}
+            match self.store_admitted(view, accept.vnode, key, entry, now) {
+                Ok(()) => {}
                 // Only a transaction that is being finished gets here. The older value must not outlive it.
                 Err(Refusal::Full | Refusal::Invalid(_)) => {
                     self.store.put_eviction_record(accept.vnode, self.store.hash(key), entry.rank(), now);

@@ -5,8 +5,8 @@ use crate::{snapshot, test_support};
 use shoal_membership::env::{ManualClock, MemorySnapshot};
 use shoal_peer::batch::{Answer, Guess, fence};
 use shoal_proto::types::{
-    Accept, Cause, EditBallot, Entry, Key, Prepare, Promise, Refusal, ReplicaOp, Settings, Tag, UnixMillis,
-    Value, Vnode, WriterId,
+    Accept, Cause, EditBallot, Entry, Key, Prepare, Promise, Receipt, Refusal, ReplicaOp, Settings, Tag,
+    UnixMillis, Value, Vnode, WriterId,
 };
 use std::sync::Arc;
 
@@ -94,6 +94,19 @@ fn only_a_copy_that_may_be_undecided_raises_the_horizon() {
         .0
         .handle(stamp.as_ref(), ReplicaOp::Write { key: key("a"), entry: edit(12, 1), cause: Cause::Round });
     assert_eq!(owner.promise(13).horizon, Some(tag(12)));
+}
+
+#[test]
+fn a_round_keeps_its_receipts_when_an_owner_restarts_while_it_is_stored() {
+    let (owner, keys) = (Owner::new(), [Receipt::hash(&key("a"))]);
+    let receipt = Arc::new(Receipt { operation: 1, fingerprint: 7, keys: keys[..].into(), output: None });
+    let accept = Accept { receipts: vec![receipt.clone()], ..transaction(10, 1, &[]) };
+    let view = owner.0.admit_round(owner.belief(), VNODE, accept.ballot, [].iter()).unwrap();
+    owner.0.cluster.observe_generation(&view.member(2).node_id, u64::MAX);
+    assert_eq!(owner.0.store_round(&view, &accept, NOW), Ok(()));
+    let promise = owner.promise(11);
+    assert_eq!((promise.horizon, &promise.receipts[0]), (None, &(tag(10), receipt)));
+    assert_eq!(owner.held(), [Some(edit(10, 1)), Some(edit(10, 1))]);
 }
 
 #[test]

@@ -32,7 +32,7 @@ impl LocalReplica {
         let copies: Vec<_> = self.copies(&view, prepare, now, &mut room).collect();
         let promises = self.promises.lock();
         let is_calm = self.votes(prepare.vnode)
-            && copies.iter().all(is_calm)
+            && copies.iter().flatten().all(is_calm)
             && promises.lacks_receipts(prepare)
             && promises.transactions.unfinished(prepare.vnode).is_none();
         is_calm.then(|| OwnPromise {
@@ -126,7 +126,7 @@ impl LocalReplica {
     }
 }
 
-/// Whether two such copies prove that the version is on a quorum.
-fn is_calm(copy: &Option<KeyCopy>) -> bool {
-    copy.as_ref().is_none_or(|it| !it.is_evicted && (it.is_accepted || it.version.local_ballot().is_none()))
+/// Whether the owner has the value and needs no receipts for it. Two such copies prove that the version is on a quorum.
+pub(crate) fn is_calm(copy: &KeyCopy) -> bool {
+    !copy.is_evicted && (copy.is_accepted || copy.version.local_ballot().is_none())
 }

@@ -105,14 +105,7 @@ async fn consume(client: MultiplexedConnection, name: &str) -> Vec<String> {
     type Entries = Vec<(String, Vec<(String, [String; 2])>)>;
     let (mut jobs, read) = (Vec::new(), format!("XREADGROUP GROUP g {name} COUNT 1 BLOCK 0 STREAMS jobs >"));
     loop {
-        let entries = match typed::<Entries>(&client, &read).await {
-            // The group keeps what an interrupted read has delivered.
-            Err(error) if error.to_string().contains("may have taken effect") => {
-                typed(&client, &format!("XREADGROUP GROUP g {name} STREAMS jobs 0")).await
-            }
-            entries => entries,
-        };
-        let Some((id, [job, _])) = entries.unwrap().remove(0).1.pop() else { continue };
+        let (id, [job, _]) = typed::<Entries>(&client, &read).await.unwrap().remove(0).1.remove(0);
         assert_eq!(typed::<i64>(&client, &format!("XACK jobs g {id}")).await.unwrap(), 1);
         if job == "end" {
             return jobs;

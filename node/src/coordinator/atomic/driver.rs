@@ -17,7 +17,7 @@ use super::{
 use crate::{
     coordinator::{plan::Plan, quorum::Goal, regions::writer},
     limits, mutant,
-    replica::{Belief, OwnPromise, ReplicaResult, Replicas},
+    replica::{Belief, OwnPromise, ReplicaResult, Replicas, is_calm},
 };
 use shoal_commands::{TimeLimit, program::is_read_only};
 use shoal_membership::{
@@ -542,10 +542,10 @@ impl Drop for Driver {
     }
 }
 
-/// Tells the other owners what the leader holds: they need not send that.
+/// Tells the other owners what the leader holds: they need not send that. An edit that it has not accepted has to come with its receipts.
 fn note_versions(prepare: &mut Prepare, own: &Promise) {
     for ((_, known), copy) in prepare.keys.iter_mut().zip(&own.copies) {
-        *known = copy.as_ref().filter(|copy| !copy.is_evicted).map(|copy| copy.version);
+        *known = copy.as_ref().filter(|copy| is_calm(copy)).map(|copy| copy.version);
     }
 }
 
@@ -557,4 +557,25 @@ fn first_key(waiting: &[Waiting]) -> &Key {
 /// The last flush that covers `key`.
 fn flush_of(view: &ClusterView, key: &Key) -> Option<Tag> {
     view.record()?.settings().flush_of(key.as_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use shoal_proto::types::{Entry, KeyCopy};
+
+    #[test]
+    fn a_leader_asks_for_the_receipts_of_an_edit_that_it_holds_only_as_a_copy() {
+        let version = Entry::edit(Tag::FIRST, Tag::FIRST, None).version();
+        let known = [true, false].map(|is_accepted| {
+            let (ballot, keys) =
+                (EditBallot { tag: Tag::FIRST, floor: None }, vec![(Key::new("k").unwrap(), None)]);
+            let mut prepare =
+                Prepare { vnode: Vnode(0), ballot, keys, operations: vec![1], issued: UnixMillis(1) };
+            let copies = vec![Some(KeyCopy { version, value: None, is_evicted: false, is_accepted })];
+            note_versions(&mut prepare, &Promise { copies, ..Promise::default() });
+            prepare.keys[0].1
+        });
+        assert_eq!(known, [Some(version), None]);
+    }
 }
