@@ -3,7 +3,7 @@
 //!
 //! A table is a row of cells in ascending order of hash, with free cells in between. An entry stands at the place of its
 //! hash, or as soon after it as the order allows. A cell holds 16 bits of the hash and a location, so a table grows in
-//! small steps without reading any entry.
+//! small steps without reading any entry. A table of a few entries has one place, and no free cells between them.
 //!
 //! Tables use the system's allocator, whichever is the global one. It merges the small tables that are freed into room for larger ones.
 
@@ -15,6 +15,11 @@ use shoal_proto::types::Vnode;
 /// Beyond this many tables vnodes share them, so that a cluster of many vnodes does not spend its memory on empty ones.
 const MAX_TABLES: u16 = 1_024;
 const CELL: usize = 5;
+/// A search reads so many cells as quickly as it finds a place. A large store that is nearly empty has only such tables.
+const FEW: u32 = 11;
+/// The allocator adds a header to each block, and rounds it up.
+const BLOCK_HEADER: usize = 8;
+const BLOCK_STEP: usize = 16;
 
 pub(super) struct Index {
     tables: Box<[Table]>,
@@ -137,7 +142,7 @@ impl Table {
     fn bytes(&self) -> u64 {
         match self.cells.capacity() {
             0 => 0,
-            cells => (cells * CELL + 8).next_multiple_of(16) as u64,
+            cells => block_bytes(cells) as u64,
         }
     }
 
@@ -161,7 +166,7 @@ impl Table {
     }
 
     fn insert(&mut self, mark: u16, at: Loc) {
-        if 8 * (self.len + 1) > 7 * self.places {
+        if self.len >= FEW && 8 * (self.len + 1) > 7 * self.places {
             self.resize();
         }
         let here = self.first(mark);
@@ -212,17 +217,18 @@ impl Table {
         ((u64::from(mark) * u64::from(self.places)) >> 16) as usize
     }
 
-    /// Adds a cell at the end, without room for more: a table is as large as it must be.
+    /// Adds a cell at the end, with room for only as many more as its block has anyway.
     fn append(&mut self, cell: [u8; CELL]) {
         if self.cells.len() == self.cells.capacity() {
-            self.cells.reserve_exact(1);
+            let fitting = (block_bytes(self.cells.len() + 1) - BLOCK_HEADER) / CELL;
+            self.cells.reserve_exact(fitting - self.cells.len());
         }
         self.cells.push(cell);
     }
 
     /// Makes room, or gives it up, such that about 9 of 11 places are in use.
     fn resize(&mut self) {
-        let places = (self.len + 1) * 11 / 9 + 1;
+        let places = if self.len < FEW { 0 } else { (self.len + 1) * 11 / 9 + 1 };
         let mut table = Self { cells: vec![in System; FREE; places as usize + 1], len: self.len, places };
         let mut next = 0;
         for cell in self.cells.iter().filter(|cell| !is_free(cell)) {
@@ -238,6 +244,11 @@ impl Table {
     }
 }
 
+/// The bytes that the allocator takes for so many cells.
+fn block_bytes(cells: usize) -> usize {
+    (cells * CELL + BLOCK_HEADER).next_multiple_of(BLOCK_STEP).max(2 * BLOCK_STEP)
+}
+
 fn cell(mark: u16, at: Loc) -> [u8; CELL] {
     let ([a, b], [c, d, e]) = (mark.to_le_bytes(), at.to_bytes());
     [a, b, c, d, e]
@@ -249,4 +260,33 @@ fn mark_of(cell: &[u8; CELL]) -> u16 {
 
 fn loc_of(cell: &[u8; CELL]) -> Loc {
     Loc::read(&cell[2..])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use xxhash_rust::xxh3::xxh3_64;
+
+    #[test]
+    fn tables_find_every_entry_while_they_grow_and_shrink_and_few_entries_take_one_cache_line() {
+        let entry = |number: u8| (xxh3_64(&[number]) as u16, Loc::read(&[number, 0, 0]));
+        let mut table = Table::default();
+        let check = |table: &Table, held: std::ops::Range<u8>| {
+            for number in 0..100 {
+                let (mark, at) = entry(number);
+                assert_eq!(table.find(mark, |it| it == at).is_some(), held.contains(&number));
+            }
+            assert!(table.walk(0).is_sorted_by_key(|(mark, _)| mark) && table.walk(0).count() == held.len());
+        };
+        for number in 0..100 {
+            table.insert(entry(number).0, entry(number).1);
+            check(&table, 0..number + 1);
+            assert!(table.len > FEW || table.bytes() <= 64);
+        }
+        for number in 0..100 {
+            table.remove(entry(number).0, entry(number).1);
+            check(&table, number + 1..100);
+        }
+        assert!(table.bytes() <= 64);
+    }
 }
