@@ -1,4 +1,4 @@
-//! Spreads a large batch of writes over the cores, so that one core does not limit what a peer can write.
+//! Spreads a large batch over the cores, so that one core does not limit what a peer can read and write.
 //!
 //! Each vnode belongs to one share, so the operations on a key keep their order. The stream waits for all shares, so nothing
 //! overtakes the batch. It answers every share that no other core has begun, so a busy core delays nothing.
@@ -7,7 +7,6 @@ use crate::{
     batch::{Action, Answer, Answers, AnswersMut, Op, Ops, OpsMut},
     limits,
 };
-use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::sync::{
@@ -38,11 +37,9 @@ impl Cores {
     pub(crate) fn split(&self, ops: &Ops) -> Option<Vec<Ops>> {
         let count =
             Some(self.each.len().min(ops.0.len() / limits::SHARE_BYTES)).filter(|count| *count > 1)?;
+        ops.iter().all(|op| op.is_some_and(|op| !matches!(op.action, Action::Round(..)))).then_some(())?;
         let mut shares: Vec<_> = (0..count).map(|_| OpsMut::with_capacity(ops.0.len() / count)).collect();
-        for op in ops.iter() {
-            let op = op.filter(|op| !matches!(op.action, Action::Round(..)))?;
-            shares[share_of(&op, count)].push(&op);
-        }
+        ops.iter().flatten().for_each(|op| _ = shares[share_of(&op, count)].push(&op));
         Some(shares.iter_mut().map(OpsMut::take).collect())
     }
 
@@ -86,7 +83,7 @@ fn answer_unbegun(unbegun: &Unbegun, answer: &impl Fn(&Ops, &mut AnswersMut)) {
     for (ops, answered) in std::iter::from_fn(|| unbegun.lock().pop()) {
         let mut answers = AnswersMut::default();
         answer(&ops, &mut answers);
-        drop(answered.send(Answers::new(Bytes::copy_from_slice(answers.as_bytes()), limits::BATCH_OPS)));
+        drop(answered.send(Answers::new(answers.into_bytes(), limits::BATCH_OPS)));
     }
 }
 
@@ -169,7 +166,7 @@ mod tests {
         };
         let answers = answered(&cores(3, drop), &batch(500, Action::Read), large);
         assert!(answers.as_bytes().len() < limits::BATCH_ANSWER_BYTES + limits::BULK_BYTES);
-        let answers = Answers::new(answers.as_bytes().to_vec().into(), 500);
+        let answers = Answers::new(answers.into_bytes(), 500);
         assert_eq!([answers.get(0), answers.get(499)], [held(&[0; 10_000]), Answer::Apart]);
     }
 }

@@ -1,11 +1,11 @@
 //! Answers questions about the changes and uses of keys. A question counts as no use.
 
 use super::LocalReplica;
-use crate::store::Sight;
+use crate::store::{Seen, Sight};
 use bytes::Bytes;
 use shoal_commands::stream::read::progress;
 use shoal_membership::ClusterView;
-use shoal_proto::types::{Output, Tag, UnixMillis};
+use shoal_proto::types::{Output, Tag, UnixMillis, Version};
 
 /// What an owner is asked about each of some keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,27 +66,34 @@ impl LocalReplica {
     }
 
     fn checksum(&self, view: &ClusterView, key: &[u8], now: UnixMillis) -> Option<u64> {
-        let mut held = None;
-        self.store.show(view.vnode_of(key)?, key, now, |seen| {
-            held = Some((seen.rank(), (!seen.is_string()).then(|| seen.to_entry())));
-            false
-        });
-        let (version, entry) = held.filter(|(version, _)| !self.is_gone(view, key, version.tag))?;
+        let collection =
+            |seen: &Seen<'_>| seen.is_live().then(|| (!seen.is_string()).then(|| seen.to_entry()));
+        let (version, entry) = self.version_with(view, key, now, collection)?;
         // An attempt of `XREADGROUP` makes a new version although it finds nothing.
-        Some(entry.and_then(|entry| progress(entry.value()?)).unwrap_or(version.stamp().to_bits()))
+        Some(entry?.and_then(|entry| progress(entry.value()?)).unwrap_or(version.stamp().to_bits()))
     }
 
     fn last_use(&self, view: &ClusterView, key: &[u8], now: UnixMillis) -> Option<LastUse> {
-        let mut held = None;
-        self.store.see(view.vnode_of(key)?, key, now, |sight| {
-            held = match sight {
-                Sight::Held(seen) => Some((seen.rank(), !seen.is_live())),
-                Sight::Evicted(_) | Sight::Nothing => None,
-            };
-            false
-        });
-        let (version, is_dead) = held.filter(|(version, _)| !self.is_gone(view, key, version.tag))?;
+        let (version, is_dead) = self.version_with(view, key, now, |seen| !seen.is_live())?;
         let [tag, stamp] = [version.tag, version.stamp()].map(Tag::to_bits);
         Some(LastUse { tag, stamp, is_dead, at: self.store.last_read(key).max(version.stamp().millis()) })
+    }
+
+    /// The version of a key's value or tombstone, and what `look` makes of it. A flush hides both.
+    fn version_with<T>(
+        &self,
+        view: &ClusterView,
+        key: &[u8],
+        now: UnixMillis,
+        look: impl FnOnce(&Seen<'_>) -> T,
+    ) -> Option<(Version, T)> {
+        let mut held = None;
+        self.store.see(view.vnode_of(key)?, key, now, |sight| {
+            if let Sight::Held(seen) = sight {
+                held = Some((seen.rank(), look(&seen)));
+            }
+            false
+        });
+        held.filter(|(version, _)| !self.is_gone(view, key, version.tag))
     }
 }

@@ -135,6 +135,10 @@ impl AnswersMut {
         &self.0
     }
 
+    pub(crate) fn into_bytes(self) -> Bytes {
+        self.0.into()
+    }
+
     /// Empties it for the next batch. One large answer must not keep its memory for the life of a stream.
     pub(crate) fn clear(&mut self) {
         self.0.clear();
