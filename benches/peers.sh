@@ -50,14 +50,6 @@ shoal() {
     start_nodes --threads "$THREADS" --replicas $((NODES < 3 ? NODES : 3)) "${@:2}"
 }
 
-# A primary with two replicas: as many copies as Shoal keeps.
-replicated() {
-    local i
-    redis "$REDIS" --repl-diskless-sync-delay 0
-    for i in 1 2; do redis $((REDIS + i)) --replicaof 127.0.0.1 "$REDIS" --dbfilename "$i.rdb"; done
-    until [[ $(redis-cli -p "$REDIS" INFO replication | grep -c state=online) == 2 ]]; do sleep 0.2; done
-}
-
 # Takes how many of Shoal's nodes are asked, and the peer's ports.
 sides() {
     ports=("$(seq -s, "$(port 0 0)" 10 "$(port $(($1 - 1)) 0)")" "$(commas "${@:2}")")
@@ -210,7 +202,7 @@ http() {
 
 three_nodes() {
     shoal 3
-    replicated
+    replicated 2
     sides 1 "$REDIS"
     costs "Three nodes at ONE beside a primary with two replicas, through one address"
     all_commands
@@ -218,7 +210,7 @@ three_nodes() {
 
 six_nodes() {
     shoal 6
-    replicated
+    replicated 2
     sides 1 "$REDIS"
     costs "Six nodes at ONE beside a primary with two replicas, through one address: it owns half of the keys"
     fill
@@ -239,7 +231,7 @@ mixed_quorum() {
 
 at_quorum() {
     shoal 3 --read-consistency QUORUM --write-consistency QUORUM
-    replicated
+    replicated 2
     sides 1 "$REDIS"
     costs "Three nodes at QUORUM beside a primary with two replicas, through one address"
     fill
@@ -262,7 +254,7 @@ paced() {
     local load name side field names=(Shoal Peer)
     if [[ -n ${PIN:-} ]]; then pin; fi
     shoal 3
-    replicated
+    replicated 2
     sides 3 "$REDIS"
     table "Three nodes at ONE beside a primary with two replicas: 5 % misses, 5 % SET; microseconds from when a request is due" \
         "Hits p50" p99 p99.9 "Misses p99" "SET p99" "Sent late p99" "Servers, % of a core" Generator Requests/s

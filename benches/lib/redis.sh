@@ -13,6 +13,17 @@ redis() {
     done
 }
 
+# A primary with so many replicas, on the ports above its own.
+replicated() {
+    local i deadline=$((SECONDS + 60))
+    redis "$REDIS" --repl-diskless-sync-delay 0
+    for ((i = 1; i <= $1; i++)); do redis $((REDIS + i)) --replicaof 127.0.0.1 "$REDIS" --dbfilename "$i.rdb"; done
+    until [[ $(redis-cli -p "$REDIS" INFO replication | grep -c state=online) == "$1" ]]; do
+        ((SECONDS < deadline)) || fail "the replicas have not connected: $(tail -n 3 "$WORK/redis.log")"
+        sleep 0.2
+    done
+}
+
 # Three masters with a replica each; arguments are more of each of them.
 # shellcheck disable=SC2120
 redis_cluster() {

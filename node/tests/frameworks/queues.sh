@@ -94,11 +94,7 @@ run() {
 
 if [[ -n ${REFERENCE:-} ]]; then
     servers=$((1 + ${REPLICAS:-0}))
-    PEER=$REFERENCE redis "$FIRST" --repl-diskless-sync-delay 0
-    for ((i = 1; i < servers; i++)); do
-        PEER=$REFERENCE redis "$(port "$i" 0)" --replicaof 127.0.0.1 "$FIRST" --dbfilename "$i.rdb"
-        until redis-cli -p "$(port "$i" 0)" INFO | grep -q link_status:up; do sleep 0.1; done
-    done
+    PEER=$REFERENCE REDIS=$FIRST replicated "${REPLICAS:-0}"
 else
     servers=$NODES
     for ((i = 0; i < NODES; i++)); do serve "$i"; done
