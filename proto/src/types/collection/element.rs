@@ -7,6 +7,7 @@
 //! Lengths and the score are varints.
 
 use prost::encoding::{decode_varint, encode_varint};
+use xxhash_rust::xxh3::xxh3_64;
 
 const HAS_VALUE: u64 = 2;
 const HAS_SCORE: u64 = 1;
@@ -50,6 +51,19 @@ impl<'a> Element<'a> {
             // Round numbers end in zeros, which a varint leaves out once they come first.
             encode_varint(score.to_bits().swap_bytes(), packed);
         }
+    }
+}
+
+/// What elements are sorted by, before their names.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub(super) struct SortKeys {
+    pub(super) hash: u64,
+    pub(super) score: f64,
+}
+
+impl SortKeys {
+    pub(super) fn of(element: Element<'_>) -> Self {
+        Self { hash: xxh3_64(element.name), score: element.score.unwrap_or_default() }
     }
 }
 

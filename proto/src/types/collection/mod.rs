@@ -19,6 +19,7 @@ use super::{UnixMillis, ValueType};
 use element::{Packed, varint};
 use gaps::Absent;
 use prost::encoding::encode_varint;
+use sequence::Spot;
 use std::ops::Range;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -149,9 +150,7 @@ impl Collection {
     /// The place that an element has, or would have, in [`Collection::by_score`].
     #[must_use]
     pub fn rank(&self, name: &[u8], score: f64) -> usize {
-        self.by_score.partition_point(|other| {
-            other.score < Some(score) || (other.score == Some(score) && other.name < name)
-        })
+        self.find_score(name, score).place
     }
 
     /// Adds an element, or replaces that of its name. Returns whether it is new.
@@ -173,8 +172,8 @@ impl Collection {
     /// Removes the elements at these places of [`Collection::by_score`].
     pub fn remove_ranks(&mut self, ranks: Range<usize>) {
         for element in self.by_score.range(ranks.clone()) {
-            let (places, _) = self.find(element.name);
-            self.elements.splice(places, None);
+            let (spot, found) = self.find(element.name);
+            self.elements.put(spot, found.is_some(), None);
         }
         self.by_score.splice(ranks, None);
     }
@@ -273,17 +272,23 @@ impl Collection {
         Some(Self { key_expiry, absent: Some(absent), ..Self::new(value_type) })
     }
 
-    /// The element of this name with its place, or the empty range where it belongs.
-    fn find(&self, name: &[u8]) -> (Range<usize>, Option<Element<'_>>) {
-        let (end, found) = if self.is_small() {
-            let found = (1..).zip(self.elements.iter()).find(|(_, element)| element.name == name);
-            found.map_or((self.elements.len(), None), |(end, element)| (end, Some(element)))
-        } else {
-            let wanted = order(name);
-            let (end, last) = self.elements.seek(|element| order(element.name) <= wanted);
-            (end, last.filter(|element| element.name == name))
-        };
-        (end - usize::from(found.is_some())..end, found)
+    /// Where the element of this name is or belongs, and that element.
+    fn find(&self, name: &[u8]) -> (Spot, Option<Element<'_>>) {
+        if self.is_small() {
+            let found = self.elements.iter().enumerate().find(|(_, element)| element.name == name);
+            return found.map_or((self.elements.len().into(), None), |(place, it)| (place.into(), Some(it)));
+        }
+        let wanted = order(name);
+        let (end, last) =
+            self.elements.seek(|keys| Some(keys.hash.cmp(&wanted.0)), |it| order(it.name) <= wanted);
+        last.filter(|(_, element)| element.name == name).map_or((end, None), |(spot, it)| (spot, Some(it)))
+    }
+
+    /// Where an element is or belongs in [`Collection::by_score`].
+    fn find_score(&self, name: &[u8], score: f64) -> Spot {
+        let is_before =
+            |it: Element<'_>| it.score < Some(score) || (it.score == Some(score) && it.name < name);
+        self.by_score.seek(|keys| keys.score.partial_cmp(&score), is_before).0
     }
 
     /// Replaces or removes the element of this name, if `choose` says so for its score. Returns whether there was one.
@@ -292,35 +297,20 @@ impl Collection {
         name: &[u8],
         choose: impl FnOnce(Option<f64>) -> Option<Option<Element<'a>>>,
     ) -> bool {
-        let (places, old) = self.find(name);
-        let (existed, score) = (old.is_some(), old.and_then(|old| old.score));
-        if let Some(new) = choose(score).filter(|new| *new != old) {
-            self.replace(name, places, score, new);
-        }
-        existed
-    }
-
-    /// Puts `new` at the `places` of its name, where an element with `old_score` may be.
-    fn replace(
-        &mut self,
-        name: &[u8],
-        places: Range<usize>,
-        old_score: Option<f64>,
-        new: Option<Element<'_>>,
-    ) {
+        let (spot, old) = self.find(name);
+        let (existed, old_score) = (old.is_some(), old.and_then(|old| old.score));
+        let Some(new) = choose(old_score).filter(|new| *new != old) else { return existed };
         if let Some(score) = old_score {
-            let rank = self.rank(name, score);
-            self.by_score.splice(rank..self.by_score.len().min(rank + 1), None);
+            self.by_score.put(self.find_score(name, score), true, None);
         }
         if let Some(score) = new.and_then(|new| new.score) {
-            let rank = self.rank(name, score);
-            self.by_score.splice(rank..rank, [Element::scored(name, score)]);
+            self.by_score.put(self.find_score(name, score), false, Some(Element::scored(name, score)));
         }
-        let is_added = places.is_empty();
-        self.elements.splice(places, new);
-        if is_added && self.elements.len() == FEW + 1 {
+        self.elements.put(spot, existed, new);
+        if !existed && self.elements.len() == FEW + 1 {
             *self = Self::of(self.value_type, self.elements.iter().collect());
         }
+        existed
     }
 }
 

@@ -3,13 +3,13 @@
 //! Clones share their nodes, and a change copies only the path to its leaf. So readers, the store and a round of edits each
 //! hold a version of a large collection for the price of a few kilobytes.
 
-use super::element::{Element, Packed, pack};
-use std::{ops::Range, sync::Arc};
+use super::element::{Element, Packed, SortKeys, pack};
+use std::{cmp::Ordering, ops::Range, sync::Arc};
 
 /// A leaf of several elements is split above this size. Tests use small nodes to get deep trees.
 const LEAF_BYTES: usize = if cfg!(test) { 24 } else { 1024 };
 /// A change copies every child of the branches on its path, so a narrow tree changes faster.
-const FANOUT: usize = if cfg!(test) { 4 } else { 12 };
+const FANOUT: usize = if cfg!(test) { 4 } else { 8 };
 
 /// Elements in a row.
 #[derive(Debug, Clone, Default)]
@@ -19,6 +19,7 @@ pub struct Sequence {
     bytes: usize,
     /// Of all allocations.
     memory: usize,
+    first: SortKeys,
     node: Node,
 }
 
@@ -29,6 +30,20 @@ enum Node {
     Empty,
     Leaf(Arc<[u8]>),
     Branch(Arc<[Sequence]>),
+}
+
+/// A place that a search has found. It holds until the sequence changes.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Spot {
+    pub(super) place: usize,
+    /// The bytes before it in its leaf, which a change then need not decode again.
+    offset: Option<usize>,
+}
+
+impl From<usize> for Spot {
+    fn from(place: usize) -> Self {
+        Self { place, offset: None }
+    }
 }
 
 /// The memory of an `Arc` of so many bytes: two counts and the allocator's header, in steps of 16.
@@ -73,22 +88,31 @@ impl Sequence {
 
     /// The place of the first element that `is_before` rejects. It must reject all later ones, too.
     pub fn partition_point(&self, is_before: impl Fn(Element<'_>) -> bool) -> usize {
-        self.seek(is_before).0
+        self.seek(|_| None, is_before).0.place
     }
 
-    /// The same, with the element before that place.
-    pub(super) fn seek(&self, is_before: impl Fn(Element<'_>) -> bool) -> (usize, Option<Element<'_>>) {
+    /// The same, with the element before that place. Where `compare` finds an element's keys less or greater than those sought,
+    /// the search need not fetch that element.
+    pub(super) fn seek(
+        &self,
+        compare: impl Fn(SortKeys) -> Option<Ordering>,
+        is_before: impl Fn(Element<'_>) -> bool,
+    ) -> (Spot, Option<(Spot, Element<'_>)>) {
         let (mut node, mut place) = (self, 0);
         while let Node::Branch(children) = &node.node {
-            let at = children[1..].partition_point(|child| child.first().is_some_and(&is_before));
+            let at = children[1..].partition_point(|child| match compare(child.first) {
+                Some(Ordering::Equal) | None => child.first().is_some_and(&is_before),
+                Some(order) => order.is_lt(),
+            });
             place += children[..at].iter().map(Self::len).sum::<usize>();
             node = &children[at];
         }
         let (mut rest, mut last) = (node.packed(), Packed::default());
+        let spot = |place, from: &Packed<'_>| Spot { place, offset: Some(node.bytes - from.0.len()) };
         loop {
             let from = rest.clone();
             if !rest.next().is_some_and(&is_before) {
-                return (place, last.next());
+                return (spot(place, &from), last.clone().next().map(|it| (spot(place - 1, &last), it)));
             }
             (place, last) = (place + 1, from);
         }
@@ -104,22 +128,32 @@ impl Sequence {
         debug_assert!(spliced.is_some(), "the places exist");
     }
 
-    /// The same for bytes from elsewhere. `None` if they are no elements, or if the places do not exist.
+    /// Puts `new` at `spot`, and takes out the element there if it `replaces` that.
+    pub(super) fn put(&mut self, spot: Spot, replaces: bool, new: Option<Element<'_>>) {
+        let removed = usize::from(replaces && spot.place < self.len);
+        self.splice_counted(spot, removed, &pack(new), new.iter().count());
+    }
+
+    /// Puts bytes from elsewhere where the elements at `places` are. `None` if they are no elements, or if the places do not exist.
     pub(super) fn splice_packed(&mut self, places: Range<usize>, packed: &[u8]) -> Option<()> {
         let count = Packed(packed)
             .checked_count()
             .filter(|_| places.start <= places.end && places.end <= self.len)?;
-        if places.is_empty() && count == 0 {
-            return Some(());
+        self.splice_counted(places.start.into(), places.len(), packed, count);
+        Some(())
+    }
+
+    fn splice_counted(&mut self, from: Spot, removed: usize, packed: &[u8], count: usize) {
+        if removed == 0 && count == 0 {
+            return;
         }
-        self.splice_within(places, packed, count);
+        self.splice_within(from, removed, packed, count);
         while self.is_overfull() {
             *self = Self::branch(self.split().into());
         }
         while let [only] = self.children() {
             *self = only.clone();
         }
-        Some(())
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -187,6 +221,7 @@ impl Sequence {
                 len,
                 bytes: packed.len(),
                 memory: allocation(packed.len()),
+                first: Packed(packed).next().map(SortKeys::of).unwrap_or_default(),
                 node: Node::Leaf(packed.into()),
             },
         }
@@ -197,7 +232,13 @@ impl Sequence {
         let memory = sum(Self::memory) + allocation(size_of_val(&*children));
         match sum(Self::len) {
             0 => Self::default(),
-            len => Self { len, bytes: sum(Self::bytes), memory, node: Node::Branch(children) },
+            len => Self {
+                len,
+                bytes: sum(Self::bytes),
+                memory,
+                first: children[0].first,
+                node: Node::Branch(children),
+            },
         }
     }
 
@@ -222,25 +263,28 @@ impl Sequence {
     }
 
     /// Leaves the root empty or overfull, if it comes to that.
-    fn splice_within(&mut self, places: Range<usize>, packed: &[u8], count: usize) {
-        let len = self.len - places.len() + count;
+    fn splice_within(&mut self, from: Spot, removed: usize, packed: &[u8], count: usize) {
+        let len = self.len - removed + count;
         *self = match std::mem::take(&mut self.node) {
             Node::Empty => Self::leaf(packed, len),
             Node::Leaf(old) => {
-                let mut rest = Packed(&old);
-                let before = rest.split_off(places.start);
-                rest.split_off(places.len());
+                // The end of one leaf is the start of the next.
+                let offset = from.offset.filter(|_| from.place > 0);
+                let (before, rest) =
+                    old.split_at(offset.unwrap_or_else(|| Packed(&old).split_off(from.place).len()));
+                let mut rest = Packed(rest);
+                rest.split_off(removed);
                 Self::leaf(&[before, packed, rest.0].concat(), len)
             }
             Node::Branch(mut shared) => {
-                let (children, mut start) = (Arc::make_mut(&mut shared), places.start);
+                let (children, mut start) = (Arc::make_mut(&mut shared), from.place);
                 let first = child_with(children, &mut start);
-                let (mut left, mut new) = (places.len(), (packed, count));
+                let (mut left, mut new) = (removed, (packed, count));
                 let (mut end, mut bytes, mut memory) = (first, self.bytes, self.memory);
                 for child in &mut children[first..] {
                     (end, bytes, memory) = (end + 1, bytes - child.bytes, memory - child.memory);
                     let removed = left.min(child.len - start);
-                    child.splice_within(start..start + removed, new.0, new.1);
+                    child.splice_within(Spot { place: start, ..from }, removed, new.0, new.1);
                     (bytes, memory) = (bytes + child.bytes, memory + child.memory);
                     (start, left, new) = (0, left - removed, (&[][..], 0));
                     if left == 0 {
@@ -248,7 +292,7 @@ impl Sequence {
                     }
                 }
                 match is_balanced(&shared[first.saturating_sub(1)..shared.len().min(end + 1)]) {
-                    true => Self { len, bytes, memory, node: Node::Branch(shared) },
+                    true => Self { len, bytes, memory, first: shared[0].first, node: Node::Branch(shared) },
                     false => Self::branch(balanced(shared)),
                 }
             }
@@ -331,6 +375,7 @@ impl Sequence {
     /// Panics unless the tree is balanced and its sums are right.
     pub(super) fn check(&self) {
         assert!(!self.is_overfull());
+        assert_eq!(self.first, self.first().map(SortKeys::of).unwrap_or_default());
         let mut packed = Vec::new();
         self.pack_into(&mut packed);
         assert_eq!((Packed(&packed).checked_count(), packed.len()), (Some(self.len), self.bytes));
