@@ -6,4 +6,4 @@ pub use shoal_store::{
     Digest, EvictedFor, EvictionPolicy, Found, Listener, MemoryPolicy, PutOutcome, Refused, Seen, Store,
     StoreConfig, StoreStats, Watermarks, weight,
 };
-pub(crate) use shoal_store::{List, Sight, Wanted};
+pub(crate) use shoal_store::{Holders, List, Sight, Wanted};

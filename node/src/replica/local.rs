@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     limits, mutant,
-    store::{self, Found, PutOutcome, Seen, Store, Wanted},
+    store::{self, Found, Holders, PutOutcome, Seen, Store, Wanted},
 };
 use parking_lot::Mutex;
 use shoal_membership::{Cluster, ClusterTime, ClusterView, HybridClock, hooks::sometimes};
@@ -481,7 +481,9 @@ impl LocalReplica {
             self.store.forget(vnode, key, tag);
             return Ok(WriteAnswer { superseded_by: None, was_live: true });
         }
-        let answer = match self.store.put_copy(vnode, key, entry, cause, now) {
+        let is_sole = view.owners(vnode).len() == 1 && !view.is_changing(vnode);
+        let holders = if is_sole { Holders::One } else { Holders::Several };
+        let answer = match self.store.put_copy(vnode, key, entry, cause, holders, now) {
             PutOutcome::Stored { was_live } => WriteAnswer { superseded_by: None, was_live },
             PutOutcome::Unchanged { was_live } => WriteAnswer { superseded_by: None, was_live },
             PutOutcome::Superseded { by, was_live } => WriteAnswer { superseded_by: Some(by), was_live },

@@ -75,6 +75,8 @@ pub use digest::Digest;
 pub use found::Found;
 pub use list::{List, Wanted};
 pub use listener::Listener;
+#[doc(hidden)]
+pub use long::Holders;
 pub use policy::{EvictionPolicy, MemoryPolicy};
 pub use shard::{Seen, Sight};
 pub use stats::{EvictedFor, Refused, StoreStats};
@@ -426,7 +428,7 @@ impl Store {
     /// tombstone of a value that is held is taken everywhere. A change of expiry of a value that was confirmed and is not
     /// held leaves an eviction record, because the value was evicted or deleted since.
     pub fn put(&self, vnode: Vnode, key: &Key, entry: Entry, cause: Cause, now: UnixMillis) -> PutOutcome {
-        self.put_copy(vnode, key, &entry, cause, now)
+        self.put_copy(vnode, key, &entry, cause, Holders::Several, now)
     }
 
     /// The same for a caller that keeps `entry`.
@@ -437,11 +439,12 @@ impl Store {
         key: &Key,
         entry: &Entry,
         cause: Cause,
+        holders: Holders,
         now: UnixMillis,
     ) -> PutOutcome {
         let expired = entry.rank().is_past(now).then(|| entry.clone().as_of(now));
         let (place, entry) = (self.place(vnode, key), expired.as_ref().unwrap_or(entry));
-        if !self.prepare_put(vnode, key, entry, now) {
+        if !self.prepare_put(vnode, key, entry, holders, now) {
             return PutOutcome::TooLarge { bytes: weight(key, entry), limit: self.unlent() };
         }
         self.agreement.note_write(vnode, entry, cause);

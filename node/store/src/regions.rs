@@ -2,7 +2,7 @@
 //!
 //! Above `released` every deletion and eviction leaves a trace. So a version from there may arrive at any time, unchanged.
 
-use super::{Agreement, Store, digest::Digests, fault, record::Fields};
+use super::{Agreement, Holders, Store, digest::Digests, fault, record::Fields};
 use crate::limits;
 use parking_lot::{Mutex, MutexGuard};
 use shoal_proto::types::{
@@ -164,7 +164,7 @@ impl Store {
                 let (place, entry) =
                     (self.place(vnode, key), entry.clone().touched_at(entry.rank().exported().touched_at));
                 let entry = entry.as_of(now);
-                if self.prepare_put(vnode, key, &entry, now) {
+                if self.prepare_put(vnode, key, &entry, Holders::Several, now) {
                     self.lock_shard(place.hash).import(place, &entry, arrival, now)?;
                 } else {
                     // The older value must not stay.

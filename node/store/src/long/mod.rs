@@ -15,6 +15,15 @@ pub(super) use room::Loans;
 /// How often unused versions are looked for.
 const SWEEP: Duration = Duration::from_secs(1);
 
+/// How many nodes of this region hold a vnode.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Holders {
+    /// No other owner can miss an edit, so only another region needs replaced versions.
+    One,
+    /// Another owner may ask for what it has missed.
+    Several,
+}
+
 /// The versions of all keys, and when they were last swept. A shard's lock may be taken under it.
 #[derive(Default)]
 pub(super) struct Kept(Mutex<(BTreeMap<Key, Versions>, UnixMillis)>);
@@ -58,11 +67,18 @@ impl Store {
     /// Makes room for `entry`, and keeps the version that it is about to replace. False if it gets no loan, and for a reference,
     /// which no store may hold.
     #[inline]
-    pub(super) fn prepare_put(&self, vnode: Vnode, key: &Key, entry: &Entry, now: UnixMillis) -> bool {
+    pub(super) fn prepare_put(
+        &self,
+        vnode: Vnode,
+        key: &Key,
+        entry: &Entry,
+        holders: Holders,
+        now: UnixMillis,
+    ) -> bool {
         let Some(new) = entry.value().and_then(Value::collection) else { return true };
         !new.is_reference()
             && (new.size() <= limits::WITHOUT_PAST_BYTES
-                || self.prepare_long_put(vnode, key, (entry, new), now))
+                || self.prepare_long_put(vnode, key, (entry, new), holders, now))
     }
 
     fn prepare_long_put(
@@ -70,6 +86,7 @@ impl Store {
         vnode: Vnode,
         key: &Key,
         (entry, new): (&Entry, &Collection),
+        holders: Holders,
         now: UnixMillis,
     ) -> bool {
         let held = self.peek(vnode, key, now);
@@ -78,7 +95,7 @@ impl Store {
         }
         let old = held.as_ref().and_then(|held| Some((held.rank().revision(), held.value()?.collection()?)));
         let has_room = self.lend(vnode, key, new, old.is_some_and(|(_, old)| new.size() <= old.size()), now);
-        if let Some(old) = old.filter(|_| has_room) {
+        if let Some(old) = old.filter(|_| has_room && (holders == Holders::Several || self.has_regions())) {
             self.change_versions(vnode, key, |versions| versions.replace(old, new, now));
         }
         has_room

@@ -78,3 +78,18 @@ fn past_versions_stay_within_their_bound_and_go_with_their_key() {
     store.expire(UnixMillis(NOW.0 + 1_000), 1_000);
     assert_eq!(kept(), 0);
 }
+
+#[test]
+fn a_sole_owner_keeps_no_past_versions() {
+    let kept = [Holders::One, Holders::Several].map(|holders| {
+        let (store, key, first) = (store(64 * 1024 * 1024, 0.1), key("long"), list(1, 20_000, None));
+        let mut popped = first.value().unwrap().collection().unwrap().clone();
+        popped.splice(0..1, []);
+        let second = Entry::edit(tag(2), tag(2), Some((popped.try_into().unwrap(), None)));
+        for entry in [first, second] {
+            store.put_copy(HERE, &key, &entry, Cause::User, holders, NOW);
+        }
+        store.version_of(HERE, &key, tag(1), NOW).is_some()
+    });
+    assert_eq!(kept, [false, true]);
+}
