@@ -75,7 +75,8 @@ impl Judge<'_> {
                     let first = other.elements.first().and_then(|first| self.records.get(first));
                     let is_older =
                         first.is_some_and(|first| first.answer.is_ok() && first.end < transfer.start);
-                    is_older || !self.may_have_lost(other, |call| call == Call::Delete(other.list))
+                    let may_be_deleted = self.may_have_lost(other, |call| call == Call::Delete(other.list));
+                    is_older || !(may_be_deleted || self.follows_failed_flush(other))
                 })
             };
             let torn =
@@ -165,6 +166,13 @@ impl Judge<'_> {
         })
     }
 
+    /// Such a flush may take effect long after it has drawn its tag. It spares the keys that rounds have raised above that tag since.
+    fn follows_failed_flush(&self, look: &Look<'_>) -> bool {
+        self.records
+            .values()
+            .any(|it| it.call == Call::Flush && it.answer == Err(true) && it.start <= look.by.end)
+    }
+
     /// Whether nodes evict, or a call of this kind has begun before `look` has ended.
     fn may_have_lost(&self, look: &Look<'_>, is_cause: impl Fn(Call) -> bool) -> bool {
         self.evicts || self.records.values().any(|it| is_cause(it.call) && it.start <= look.by.end)
@@ -244,6 +252,18 @@ mod tests {
         assert_eq!(broken(&[refused, both.clone()]), ["once"]);
         assert_eq!(broken(&[doubtful.clone(), both.clone(), deletion.clone(), half.clone()]), [""; 0]);
         assert_eq!(broken(&[doubtful, both.clone(), deletion, half, both]), ["no return"]);
+    }
+
+    #[test]
+    fn only_a_flush_in_doubt_may_spare_one_account() {
+        let after = |flush| {
+            let transfer = (Call::Transfer(0, 1), Err(true));
+            broken(&[transfer, (Call::Flush, flush), audit([&[1], &[], &[], &[], &[]])])
+        };
+        assert_eq!(
+            [Ok(Output::Nil), Err(false), Err(true)].map(after),
+            [vec!["whole"], vec!["whole"], vec![]]
+        );
     }
 
     #[test]
