@@ -10,7 +10,7 @@ use tokio::runtime::Runtime;
 /// Requests between nodes make many short-lived allocations, which it serves faster than the system's allocator. The store keeps
 /// to the system's, which holds less memory while the sizes of values drift.
 #[global_allocator]
-static ALLOCATOR: shoal_heap::Heap = shoal_heap::Heap;
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     let cli = Cli::parse();
