@@ -76,9 +76,10 @@ impl Store {
         now: UnixMillis,
     ) -> bool {
         let Some(new) = entry.value().and_then(Value::collection) else { return true };
-        !new.is_reference()
-            && (new.size() <= limits::WITHOUT_PAST_BYTES
-                || self.prepare_long_put(vnode, key, (entry, new), holders, now))
+        let keeps_past = holders == Holders::Several || self.has_regions();
+        let is_plain =
+            new.size() <= limits::WITHOUT_PAST_BYTES || !(keeps_past || room::needed(new).is_some());
+        !new.is_reference() && (is_plain || self.prepare_long_put(vnode, key, (entry, new), keeps_past, now))
     }
 
     fn prepare_long_put(
@@ -86,7 +87,7 @@ impl Store {
         vnode: Vnode,
         key: &Key,
         (entry, new): (&Entry, &Collection),
-        holders: Holders,
+        keeps_past: bool,
         now: UnixMillis,
     ) -> bool {
         let held = self.peek(vnode, key, now);
@@ -95,7 +96,7 @@ impl Store {
         }
         let old = held.as_ref().and_then(|held| Some((held.rank().revision(), held.value()?.collection()?)));
         let has_room = self.lend(vnode, key, new, old.is_some_and(|(_, old)| new.size() <= old.size()), now);
-        if let Some(old) = old.filter(|_| has_room && (holders == Holders::Several || self.has_regions())) {
+        if let Some(old) = old.filter(|_| has_room && keeps_past) {
             self.change_versions(vnode, key, |versions| versions.replace(old, new, now));
         }
         has_room

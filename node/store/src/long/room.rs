@@ -123,7 +123,7 @@ impl Store {
 }
 
 /// The loan for a collection, if a shard need not hold it by itself.
-fn needed(collection: &Collection) -> Option<u64> {
+pub(super) fn needed(collection: &Collection) -> Option<u64> {
     (collection.size() > MAX_VALUE_BYTES)
         .then(|| (collection.memory() as u64).next_multiple_of(LOAN_STEP_BYTES))
 }
