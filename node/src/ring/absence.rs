@@ -4,7 +4,9 @@
 use super::{EditError, RingEditor, turn};
 use crate::{limits, replica::LocalReplica};
 use parking_lot::Mutex;
-use shoal_membership::{Cluster, ClusterView, LogGate, NodeInfo, hooks::sometimes, ring::change};
+use shoal_membership::{
+    Cluster, ClusterView, LogGate, NodeInfo, hooks::sometimes, ring::change, view::MemberView,
+};
 use shoal_proto::types::{NodeId, RingRecord};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
@@ -14,9 +16,24 @@ use tokio_util::sync::CancellationToken;
 const LOOK: Duration = Duration::from_secs(1);
 /// How long members have to agree on what follows.
 const AGREEMENT: Duration = Duration::from_secs(5);
+/// How long gossip may take to report a member that links have already seen restart.
+const GOSSIP_LAG: Duration = Duration::from_secs(5);
 
-/// Since when members have been away.
-type Away = BTreeMap<NodeId, Instant>;
+/// The members that are away.
+type Away = BTreeMap<NodeId, Absence>;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Absence {
+    since: Instant,
+    /// The member's last known generation.
+    generation: u64,
+}
+
+impl Absence {
+    fn has_lasted(&self, patience: Duration, now: Instant) -> bool {
+        now.checked_duration_since(self.since).is_some_and(|lasted| lasted >= patience)
+    }
+}
 
 /// How long members that are away are waited for.
 #[derive(Debug, Clone, Copy)]
@@ -71,8 +88,9 @@ impl Absences {
 
     async fn go_on(&self, view: &ClusterView, away: &Away) {
         let Some(record) = view.record().filter(|_| !away.is_empty()) else { return };
+        let now = Instant::now();
         let for_longer_than = |patience: Duration| {
-            away.iter().filter(move |(_, since)| since.elapsed() >= patience).map(|(node, _)| node)
+            away.iter().filter(move |(_, absence)| absence.has_lasted(patience, now)).map(|(node, _)| node)
         };
         let AbsencePatience { forget_after, remove_after } = self.patience;
         let is_needed = self.local.store.pressure() >= limits::FORGET_AT_PRESSURE;
@@ -125,12 +143,21 @@ impl Absences {
 /// a majority is there, for whoever is cut off himself knows nothing of the others.
 fn still_away(view: &ClusterView, before: &Away, now: Instant) -> Away {
     let is_there = |node: &NodeId| view.nodes().get(node).is_some_and(|info| info.live);
-    let members = view.members().iter().map(|member| &member.node_id);
-    let away: Vec<&NodeId> = members.filter(|node| *node != view.me() && !is_there(node)).collect();
+    let is_away = |member: &&MemberView| member.node_id != *view.me() && !is_there(&member.node_id);
+    let away: Vec<&MemberView> = view.members().iter().filter(is_away).collect();
     if 2 * away.len() >= view.members().len() {
         return Away::new();
     }
-    away.into_iter().map(|node| (node.clone(), before.get(node).copied().unwrap_or(now))).collect()
+    let absence = |member: &MemberView| {
+        let since = match before.get(&member.node_id) {
+            // It has restarted, and may have acknowledged writes since.
+            Some(known) if member.generation > known.generation && !member.left_behind => now + GOSSIP_LAG,
+            Some(known) => known.since,
+            None => now,
+        };
+        (member.node_id.clone(), Absence { since, generation: member.generation })
+    };
+    away.into_iter().map(absence).collect()
 }
 
 /// Pure: whether what a member holds can be done without. The others must have all of it, and be done with what they have
@@ -203,14 +230,31 @@ mod tests {
 
     #[test]
     fn absence_is_counted_from_when_it_was_noticed_and_only_beside_a_majority() {
+        let since = |away: &Away| away.iter().map(|(node, it)| (node.clone(), it.since)).collect::<Vec<_>>();
         let noticed = Instant::now();
         let away = still_away(&without(&[2]), &Away::new(), noticed);
-        assert_eq!(away, Away::from([(node(2), noticed)]));
+        assert_eq!(since(&away), [(node(2), noticed)]);
         let later = noticed + Duration::from_secs(5);
         let more = still_away(&without(&[2, 3]), &away, later);
-        assert_eq!(more, Away::from([(node(2), noticed), (node(3), later)]));
-        assert_eq!(still_away(&without(&[3]), &more, later), Away::from([(node(3), later)]));
+        assert_eq!(since(&more), [(node(2), noticed), (node(3), later)]);
+        assert_eq!(since(&still_away(&without(&[3]), &more, later)), [(node(3), later)]);
         assert_eq!(still_away(&without(&[2, 3, 4]), &more, later), Away::new());
+    }
+
+    #[test]
+    fn a_restart_ends_an_absence_before_gossip_reports_it() {
+        let (cluster, noticed) = (whole(&[2]), Instant::now());
+        let away = still_away(&cluster.view(), &Away::new(), noticed);
+        let (view, later) = (cluster.view(), noticed + Duration::from_secs(60));
+        let generation = view.member(2).generation;
+        cluster.publish_record(Arc::new(view.record().unwrap().leaving_behind(2, generation)));
+        let away = still_away(&cluster.view(), &away, later);
+        assert!(away[&node(2)].has_lasted(later - noticed, later), "a raised floor is no restart");
+
+        cluster.observe_generation(&node(2), generation + 2);
+        let away = still_away(&cluster.view(), &away, later);
+        assert!(!away[&node(2)].has_lasted(Duration::ZERO, later));
+        assert!(away[&node(2)].has_lasted(Duration::ZERO, later + GOSSIP_LAG), "it may have died again");
     }
 
     #[test]
