@@ -80,6 +80,7 @@ mod sharded;
 mod site;
 mod stats;
 mod status;
+mod tiers;
 mod tls;
 mod token;
 mod topology;
@@ -99,6 +100,7 @@ pub use outcome::Outcome;
 pub use regions::{Failover, Regions};
 pub use session::Session;
 pub use sharded::Sharded;
+pub use shoal_proto::types::TierStats;
 pub use shoal_proto::types::{
     Consistency, CopyState, HotKey, HotSpot, InvalidSession, Key, Namespace, NamespaceLevels, NodeId,
     NodeReport, NodeStats, OwnerTable, Phase, Quota, RegionStatus, Tag, Trust, UnixMillis, Value, ValueType,

@@ -3,7 +3,7 @@
 
 pub use shoal_proto::types::{
     DATABASES, HotKey, HotSpot, Keyspace, KeyspaceSize, NodeReport, NodeStats, PeerLink, RegionStatus,
-    WorkerStatus,
+    TierStats, WorkerStatus,
 };
 
 use futures::{future::BoxFuture, stream::BoxStream};
@@ -185,6 +185,10 @@ pub trait ClusterInfo: Send + Sync + 'static {
     /// The single-slot databases, in the order of their numbers.
     fn single_slot_databases(&self) -> BoxFuture<'_, Vec<SingleSlotDatabase>> {
         Box::pin(async { Vec::new() })
+    }
+    /// The numbers of compression and flash of every node that answers in time. It is shared like [`ClusterInfo::survey`].
+    fn tiers(&self) -> BoxFuture<'_, BTreeMap<NodeId, TierStats>> {
+        Box::pin(async { BTreeMap::new() })
     }
     /// Why this node should not be stopped now; `None` if nothing would be lost.
     fn stop_risk(&self) -> Option<StopRisk>;

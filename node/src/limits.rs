@@ -11,7 +11,7 @@ pub use shoal_commands::limits::{
 use std::time::Duration;
 
 pub use shoal_store::limits::{
-    REGION_OVERDUE_STEPS, REGION_SAMPLE_USES, SMALL_COLLECTION_BYTES, STORE_SHARD_BYTES,
+    FLASH_SEGMENT_BYTES, REGION_OVERDUE_STEPS, REGION_SAMPLE_USES, SMALL_COLLECTION_BYTES, STORE_SHARD_BYTES,
     STORE_SHARD_BYTES_MAX, STORE_SHARD_BYTES_MIN, STORE_SHARDS, TAG_BUCKET,
 };
 
@@ -22,6 +22,8 @@ pub use shoal_peer::limits::{
     PEER_QUEUE_BYTES, UNPROVEN_PEER_BYTES, UNPROVEN_PEERS, WRITES,
 };
 
+/// How often one operation waits for flash before it is refused.
+pub(crate) const FLASH_LOADS: usize = 8;
 /// The longest that a command waits for others only to keep its order, whatever its timeout.
 pub(crate) const ORDER_PATIENCE: Duration = Duration::from_secs(1);
 /// Keys that an older release asks a peer to compare at once.

@@ -2,8 +2,10 @@
 //!
 //! The crate [`shoal_store`] implements it and describes its design. This module names its public API.
 
+#[doc(hidden)]
+pub use shoal_store::{Codec, FlashConfig, FlashDevice, FlashFile};
+pub(crate) use shoal_store::{Compression, FlashState, Held, Holders, List, Loads, Sight, Stub, Wanted};
 pub use shoal_store::{
     Digest, EvictedFor, EvictionPolicy, Found, Listener, MemoryPolicy, PutOutcome, Refused, Seen, Store,
     StoreConfig, StoreStats, Watermarks, weight,
 };
-pub(crate) use shoal_store::{Holders, List, Sight, Wanted};

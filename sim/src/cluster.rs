@@ -2,6 +2,7 @@
 
 use crate::{
     content::KeyId,
+    disk::SimulatedDisk,
     evidence::{Health, OwnerGroups, Peak},
     fault::{How, Quirk, Step, Weather},
     journal::Journal,
@@ -23,7 +24,7 @@ use shoal_node::{
     coordinator::RequestOptions,
     limits,
     region::RegionConfig,
-    store::EvictionPolicy,
+    store::{EvictionPolicy, FlashConfig, MemoryPolicy},
 };
 use shoal_proto::types::{NodeId, Phase, Tag, Trust, UnixMillis};
 use std::{
@@ -437,12 +438,19 @@ impl Member {
     /// Makes a machine that starts the node now, and again whenever it is restarted.
     fn create(
         node: usize,
-        config: NodeConfig,
-        start: StartOptions,
+        mut config: NodeConfig,
+        mut start: StartOptions,
         options: &Options,
         epoch: UnixMillis,
     ) -> Self {
         let (name, ip) = (config.node_id.clone(), config.listen.grpc.ip());
+        if let Some(plan) = options.flash() {
+            let device = Arc::new(SimulatedDisk::new(plan.disk, options.stream(&format!("disk of {name}"))));
+            start.flash = Some(FlashConfig { device, size: plan.disk.size(), write_rate: None });
+            start.memory_policy = MemoryPolicy::named(plan.policy);
+            let codec = ["lz4", "zstd"].get(node).filter(|_| plan.compresses);
+            config.told.extend(codec.map(|codec| ("compression", (*codec).to_owned())));
+        }
         let (running, stopping) = (Slot::default(), Arc::<Stopping>::default());
         let clock = Arc::new(SkewedClock {
             epoch,

@@ -79,6 +79,7 @@ pub mod calls;
 pub mod content;
 pub mod evidence;
 pub mod fault;
+pub mod flash;
 pub mod history;
 pub mod invariants;
 pub mod millis;
@@ -96,6 +97,8 @@ pub use shoal_models::{handover, model, watermark};
 
 #[cfg(madsim)]
 mod cluster;
+#[cfg(madsim)]
+mod disk;
 #[cfg(madsim)]
 pub mod ending;
 #[cfg(madsim)]

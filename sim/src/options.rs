@@ -3,6 +3,7 @@
 use crate::{
     content::KeyId,
     fault::{FaultKind, Weather, draw_kinds},
+    flash,
     history::Action,
     millis,
     skew::Skew,
@@ -15,6 +16,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Nothing is evicted.
 pub(crate) const AMPLE_MEMORY: u64 = 256 << 20;
+/// Beside the write buffer of flash it holds a few large values.
+pub(crate) const FLASH_MEMORY: u64 = AMPLE_MEMORY / 200;
 
 /// These seeds draw short runs in which every key is hot and some clients have a near cache.
 pub const HOT_SEEDS: std::ops::Range<u64> = 7_000_000..8_000_000;
@@ -226,6 +229,7 @@ impl Options {
             options.heat();
         }
         match stream(seed, "edge").random_range(0..10) {
+            _ if options.flash().is_some() => options.overflow_to_flash(),
             0 => options.squeeze_memory(),
             1 => options.squeeze_lives(),
             _ => {}
@@ -378,6 +382,24 @@ impl Options {
         if self.seed >= FIRST_ATOMIC_SEED {
             // A short run has fewer writes to fill the memory.
             (self.memory, self.keys, self.mix.large) = (AMPLE_MEMORY / 300, self.keys / 3, 90);
+        }
+    }
+
+    /// The flash of the run, if its seed has any.
+    #[must_use]
+    pub fn flash(&self) -> Option<flash::Plan> {
+        flash::Plan::of(self.seed)
+    }
+
+    /// A short run whose values are mostly large, and mostly lie on flash.
+    fn overflow_to_flash(&mut self) {
+        let mut rng = self.stream("flash");
+        (self.memory, self.keys, self.mix.large) = (FLASH_MEMORY, rng.random_range(15..=30), 80);
+        // A read of flash may take half of the default timeout.
+        self.request_timeout = self.request_timeout.max(Duration::from_secs(1));
+        if self.seed < FIRST_ATOMIC_SEED {
+            (self.nodes, self.operations) = (self.nodes.min(self.replicas + 1), self.operations / 3);
+            self.skews = Skew::draw_all(self.nodes, &mut rng);
         }
     }
 

@@ -129,6 +129,9 @@ async fn run(scenario: Scenario, atomic: Option<Vec<Move>>, loads: Option<Vec<le
         tokio::spawn(phases.cluster.clone().heat_keys());
         sleep(HEATING).await;
     }
+    if phases.options.flash().is_some() && phases.atomic.is_none() {
+        phases.scenario.judges.push(invariants::freshness::check_hits);
+    }
     // All nodes run the same tasks; the busiest has opened every stream.
     let tasks = phases.cluster.tasks().into_iter().max().unwrap_or_default();
     if let Some(moves) = loads {
@@ -224,7 +227,7 @@ impl Phases {
             workload::read_all_owners(&self.world()).await;
         }
         let agreement = async {
-            let agrees = |now: &Snapshot| self.options.evicts() || now.agrees();
+            let agrees = |now: &Snapshot| self.evicts() || now.agrees();
             let done = |now: Snapshot| agrees(&now) && now.has_settled_beyond(at_heal);
             while !done(self.snapshot()) {
                 sleep(CONVERGENCE_POLL).await;
@@ -258,7 +261,7 @@ impl Phases {
                 self.object("service", format!("with all nodes back, an audit through node {node} fails"));
             }
         }
-        let is_due = ledger.abroad.is_some() && !self.options.evicts();
+        let is_due = ledger.abroad.is_some() && !self.evicts();
         if is_due
             && !workload::transfers::reach_abroad(&self.world(), ledger, FIRST_AUDITOR - 1, CONVERGENCE_LIMIT)
                 .await
@@ -287,6 +290,7 @@ impl Phases {
     }
 
     fn report(self, at_heal: Snapshot, converged: Snapshot) -> Outcome {
+        let evicts = self.evicts();
         let simulated_ms = u64::try_from(self.journal.elapsed().as_millis()).unwrap_or(u64::MAX);
         let (epoch, messages) = (self.cluster.epoch(), self.journal.messages());
         let (operations, exchanges, incidents, trace_hash) = self.journal.close();
@@ -298,7 +302,6 @@ impl Phases {
             operations,
         };
         let (changes, peaks, tenures) = self.watch.close();
-        let evicts = self.options.evicts();
         let evidence = Evidence { history, incidents, changes, tenures, peaks, evicts, at_heal, converged };
         let mut violations = self.violations;
         let (found, checked) = match (self.ledger, self.atomic) {
@@ -317,6 +320,12 @@ impl Phases {
         let report =
             Report { simulated_ms, messages, trace_hash, checked, situations: hooks::met(), ..report };
         Outcome { report, evidence }
+    }
+
+    /// Whether the judges must allow for evictions. Flash may have taken every value that memory had no room for.
+    fn evicts(&self) -> bool {
+        self.options.evicts()
+            && (self.options.flash().is_none() || hooks::met().get("value evicted") > Some(&0))
     }
 
     fn world(&self) -> World {

@@ -7,6 +7,7 @@
 //! `shoal-sim scripts --only NAME` runs one with several seeds, without bugs and with each that it is to catch.
 
 pub mod atomic;
+mod flash;
 mod hot;
 pub mod leases;
 pub mod regions;
@@ -331,6 +332,7 @@ pub fn all() -> impl Iterator<Item = &'static Script> {
         .chain(leases::SCRIPTS.iter().map(|(script, _)| script))
         .chain(regions::SCRIPTS.iter().map(|(script, _)| script))
         .chain(hot::SCRIPTS)
+        .chain(flash::SCRIPTS)
 }
 
 /// The script of this name.

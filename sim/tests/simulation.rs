@@ -2,6 +2,7 @@
 #![cfg(not(madsim))]
 
 use shoal_sim::{
+    flash,
     options::{FIRST_ATOMIC_SEED, HOT_SEEDS, Profile, REGION_SEEDS, TRANSFER_SEEDS},
     runner::{Batch, Plan, build, try_scripts},
     scripts,
@@ -16,6 +17,8 @@ const RARE: &[u64] = &[48, 64, 68, 78];
 const ATOMIC_SEEDS: u64 = 16;
 /// Runs with hot keys and near caches.
 const HOT_RUNS: usize = 4;
+/// Runs with flash, one on each kind of disk, in the plain and in the atomic workload.
+const FLASH_RUNS: usize = 5;
 /// A change to the code changes what seeds meet. What none of them met is looked for in those up to this one, so many at a time.
 const SEEDS_MAX: u64 = 500;
 const MORE: u64 = 20;
@@ -36,6 +39,10 @@ fn clusters_keep_their_promises_under_faults() {
     batch.merge(plan.run_these(FIRST_ATOMIC_SEED..FIRST_ATOMIC_SEED + ATOMIC_SEEDS, &simulation, || {}));
     batch.merge(plan.run_these(TRANSFER_SEEDS.take(ATOMIC_SEEDS as usize), &simulation, || {}));
     batch.merge(plan.run_these(HOT_SEEDS.take(HOT_RUNS), &simulation, || {}));
+    // Seven apart, they differ in policy and compression too.
+    let with_flash =
+        flash::SEEDS.step_by(7).take(FLASH_RUNS).flat_map(|seed| [seed, FIRST_ATOMIC_SEED + seed]);
+    batch.merge(plan.run_these(with_flash, &simulation, || {}));
     if wanted.is_none() {
         batch.merge(plan.run_these(RARE.iter().copied(), &simulation, || {}));
         let mut next = seeds + 1;
@@ -59,7 +66,11 @@ fn clusters_keep_their_promises_under_faults() {
         let (seed, operations) = (report.options.seed, report.operations);
         assert!((3..=7).contains(&report.options.nodes), "seed {seed}");
         assert!(report.options.faults.len() >= FAULTS, "seed {seed}");
-        let least = if seed < FIRST_ATOMIC_SEED { OPERATIONS } else { OPERATIONS / 4 };
+        let least = if seed < FIRST_ATOMIC_SEED && report.options.flash().is_none() {
+            OPERATIONS
+        } else {
+            OPERATIONS / 4
+        };
         assert!(operations >= least, "seed {seed} made only {operations} operations");
     }
 }

@@ -1,4 +1,4 @@
-//! One turn of load on RESP or HTTP servers of this machine, from one thread that sleeps whenever it can. It mixes hits, misses and writes
+//! One turn of load on RESP, HTTP or memcached servers of this machine, from one thread that sleeps whenever it can. It mixes hits, misses and writes
 //! in a pipeline, and fails at the first wrong reply. `benches/peers.sh` runs it.
 //!
 //! It prints one line of numbers:
@@ -16,6 +16,7 @@
 mod connection;
 mod http;
 mod keys;
+mod memcached;
 mod mix;
 mod resp;
 mod turn;
@@ -53,8 +54,8 @@ struct Options {
     /// How long requests are sent
     #[arg(long, default_value = "1000")]
     milliseconds: u64,
-    /// Write every key once instead
-    #[arg(long, conflicts_with = "rate")]
+    /// Write every key once instead, no faster than --rate
+    #[arg(long)]
     fill: bool,
     /// Requests per second, in evenly spaced pipelines that wait for no reply; latency counts from when they are due
     #[arg(long)]
@@ -87,8 +88,8 @@ fn main() -> anyhow::Result<()> {
     let servers_before = Usage::once_quiet(&options.pids)?;
     let (own_before, began) = (usage::own(), Instant::now());
     match options.rate {
+        rate if options.fill => turn.fill(rate)?,
         Some(rate) => turn.open_loop(length, rate.get(), options.from_send)?,
-        None if options.fill => turn.fill()?,
         None => turn.closed_loop(length)?,
     }
     let (seconds, own) = (began.elapsed().as_secs_f64(), (usage::own() - own_before).as_secs_f64());
@@ -113,7 +114,7 @@ fn connect(options: &Options) -> anyhow::Result<Vec<Connection>> {
     let each = options.ports.iter().zip(keys).cycle().take(options.connections.get());
     // After a reply the server has accepted the connection, so that is not measured.
     let greeting = match &options.level {
-        _ if options.mix.http => vec![],
+        _ if options.mix.http || options.mix.memcached => vec![],
         Some(level) => vec!["CL", level],
         None => vec!["PING"],
     };

@@ -3,6 +3,7 @@
 use crate::{
     http,
     keys::{DIGITS, Keys, PREFIX, digits},
+    memcached,
     resp::{self, Token},
 };
 use anyhow::Result;
@@ -27,6 +28,12 @@ pub(crate) struct Options {
     /// Only read stored keys, by GET /cache/{key}
     #[arg(long, conflicts_with_all = ["misses", "writes", "mget", "command", "fill", "level", "share"])]
     pub(crate) http: bool,
+    /// Speak memcached's meta commands
+    #[arg(long, conflicts_with_all = ["http", "mget", "command", "level", "share"])]
+    pub(crate) memcached: bool,
+    /// Draw the key of rank n with a chance of about 1 / n
+    #[arg(long)]
+    skewed: bool,
     /// Bytes of a value, which begins with the number of its key
     #[arg(long, default_value = "100", value_parser = value_parser!(u32).range(DIGITS as i64..))]
     value_size: u32,
@@ -76,6 +83,8 @@ pub(crate) struct Mix {
     mget: Option<usize>,
     is_set: bool,
     is_http: bool,
+    is_memcached: bool,
+    draw: fn(&mut Rng, &[u32]) -> u32,
     read: Template,
     write: Template,
     /// What follows the number in a value.
@@ -95,15 +104,32 @@ impl Mix {
         } else {
             options.command.iter().map(String::as_str).collect()
         };
-        let Options { misses, writes, http: is_http, .. } = *options;
-        let read = if is_http { http::encode_get(&key) } else { resp::encode(&read) };
-        let (read, write) = (Template::new(read), Template::new(resp::encode(&write)));
-        Self { misses, writes, mget, is_set, is_http, read, write, padding, rng: Rng::new() }
+        let Options { misses, writes, http: is_http, memcached: is_memcached, skewed, .. } = *options;
+        let (read, write) = match (is_http, is_memcached) {
+            (true, _) => (http::encode_get(&key), Vec::new()),
+            (_, true) => (memcached::encode_get(&key), memcached::encode_set(&key, &value)),
+            _ => (resp::encode(&read), resp::encode(&write)),
+        };
+        let (read, write, draw) =
+            (Template::new(read), Template::new(write), if skewed { by_rank } else { any });
+        Self {
+            misses,
+            writes,
+            mget,
+            is_set,
+            is_http,
+            is_memcached,
+            draw,
+            read,
+            write,
+            padding,
+            rng: Rng::new(),
+        }
     }
 
     /// Appends a random request.
     pub(crate) fn draw(&mut self, keys: &Keys, output: &mut Vec<u8>, mut expect: impl FnMut(Expected)) {
-        let rng = &mut self.rng;
+        let (rng, any) = (&mut self.rng, self.draw);
         if self.is_http {
             self.read.append(output, || any(rng, &keys.stored));
             expect(Expected::Body);
@@ -134,7 +160,11 @@ impl Mix {
 
     /// Takes the next token off the replies, unless it is incomplete.
     pub(crate) fn token<'a>(&self, input: &mut &'a [u8]) -> Result<Option<Token<'a>>> {
-        if self.is_http { http::token(input) } else { resp::token(input) }
+        match (self.is_http, self.is_memcached) {
+            (true, _) => http::token(input),
+            (_, true) => memcached::token(input),
+            _ => resp::token(input),
+        }
     }
 
     pub(crate) fn is_right(&self, expected: Expected, token: &Token) -> bool {
@@ -154,4 +184,8 @@ impl Mix {
 
 fn any(rng: &mut Rng, numbers: &[u32]) -> u32 {
     numbers[rng.usize(..numbers.len())]
+}
+
+fn by_rank(rng: &mut Rng, numbers: &[u32]) -> u32 {
+    numbers[(numbers.len() as f64).powf(rng.f64()) as usize - 1]
 }

@@ -13,7 +13,11 @@ use rustix::{
     io::retry_on_intr,
     time::{self, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec},
 };
-use std::time::{Duration, Instant};
+use std::{
+    num::NonZeroU32,
+    thread,
+    time::{Duration, Instant},
+};
 
 pub(crate) struct Turn {
     connections: Vec<Connection>,
@@ -51,8 +55,12 @@ impl Turn {
     }
 
     /// A closed loop that writes each key once through each port that is asked for it.
-    pub(crate) fn fill(&mut self) -> Result<()> {
+    pub(crate) fn fill(&mut self, rate: Option<NonZeroU32>) -> Result<()> {
+        let began = Instant::now();
         self.keep_busy(|turn, i, now| {
+            if let Some(rate) = rate {
+                thread::sleep((Duration::from_secs(turn.requests) / rate.get()).saturating_sub(now - began));
+            }
             turn.requests += turn.connections[i].queue_unwritten(&turn.mix, turn.pipeline, now);
         })
     }

@@ -41,6 +41,13 @@ storage:
   # Keeps the data when all pods stop. Make `size` as large as the memory limit.
   snapshots: false
 
+# A second volume for the values that memory evicts: see FLASH.md. Take a class of local disks. Kubernetes adds no volume to a
+# running StatefulSet, so turn it on at install, or delete the StatefulSet with `--cascade=orphan` before the upgrade.
+flash:
+  # The size of the volume; 0 is none. The log takes nine tenths of it.
+  gibibytes: 0
+  className: ""
+
 # How long a terminating pod waits for Services to stop sending it clients.
 preStopSeconds: 5
 # Surplus pods hand their keys over one after another, and all must finish within this time.

@@ -103,6 +103,35 @@ groups:
           description: >-
             The dashboard's rows Latency and Process tell whether one node or one level is slow, or all of them.
 
+      - alert: ShoalFlashErrors
+        expr: sum by (job, instance) (increase(shoal_flash_errors_total[10m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: reads or writes of flash fail"
+          description: >-
+            Each failure evicts values, and other owners answer for them. The node's log has the cause.
+
+      - alert: ShoalFlashSlow
+        expr: rate(shoal_flash_read_seconds_total[5m]) / rate(shoal_flash_reads_total[5m]) > 0.01
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: a read of flash takes more than 10 ms on average"
+          description: >-
+            The device is overloaded or failing. More memory or more nodes spare it reads.
+
+      - alert: ShoalFlashRefusesValues
+        expr: rate(shoal_flash_refused_total[15m]) > 0
+        for: 1h
+        labels:
+          severity: info
+        annotations:
+          summary: "{{ $labels.instance }}: memory evicts values faster than flash takes them"
+          description: >-
+            The device is slow, or has reached flash_write_rate. These values are evicted.
+
       - alert: ShoalHotKeys
         expr: max by (job) (shoal_hot_keys) > 0
         for: 15m

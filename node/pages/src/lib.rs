@@ -1,4 +1,4 @@
-//! An allocator of pages of one size, which therefore never fragments.
+//! An allocator of pages of one size, which therefore never fragments. Beside it are two calls on the system's page cache.
 //!
 //! This crate is a part of `shoal-node`, and promises no API.
 //!
@@ -7,9 +7,13 @@
 //!
 //! **Rejected:** the global allocator. mimalloc adds 3 % to blocks of this size, and 7 to 25 % to whole large values.
 
+#[cfg(target_os = "linux")]
+mod page_cache;
 mod pool;
 mod system;
 
+#[cfg(target_os = "linux")]
+pub use page_cache::{read_cached, start_writeback};
 use pool::{Memory, Pool};
 use std::ops::{Deref, DerefMut};
 

@@ -3,7 +3,7 @@
 use super::{
     NodeError, StartOptions,
     resume::resume,
-    upkeep::{expire, resize},
+    upkeep::{expire, resize, write_flash},
 };
 use crate::{
     anti_entropy::AntiEntropy,
@@ -13,7 +13,7 @@ use crate::{
     limits,
     metrics::Metrics,
     rebuild::{Rebuild, RebuildConfig},
-    region::{RegionConfig, Regions},
+    region::Regions,
     replica::{Leases, LocalReplica, Peers, PeersConfig, Replicas, VnodeStates, handshake::Identity},
     ring::{AbsencePatience, Absences, Handovers, RingAgent, RingEditor, RingLedger, RingSettings},
     runtime_config::RuntimeConfig,
@@ -22,7 +22,7 @@ use crate::{
 };
 use parking_lot::Mutex;
 use shoal_membership::{Cluster, ClusterTime, Env, HybridClock, NodeInfo, gossip::Gossip};
-use shoal_proto::types::{NodeState, RegionId, Trust, Vnode};
+use shoal_proto::types::{NodeState, Trust, Vnode};
 use std::{
     sync::{Arc, OnceLock},
     time::Duration,
@@ -62,8 +62,7 @@ impl Core {
             config.hint_window,
             metrics.clone(),
         ));
-        let others = regions.map(RegionConfig::ids).unwrap_or_default();
-        let (local, incarnation) = local_replica(config, &others, env, hints.clone(), live.clone())?;
+        let (local, incarnation) = local_replica(config, options, env, hints.clone(), live.clone())?;
         let cluster = local.cluster.clone();
         let identity = Identity {
             cluster: config.cluster.clone(),
@@ -157,7 +156,7 @@ impl Core {
         let writer = coordinator.clone();
         let quotas =
             super::quotas::exchange(self.auth.quotas.clone(), local.clone(), coordinator.bus.clone());
-        vec![
+        let mut workers = vec![
             Worker::new("peer-links", peers.clone().follow()),
             Worker::new("ring", agent.run(shutdown.clone())),
             Worker::new("timekeeper", timekeeper.clone().run(shutdown.clone())),
@@ -176,7 +175,11 @@ impl Core {
             Worker::new("expiry", expire(local.clone(), shutdown.clone())),
             Worker::new("memory-limit", resize(local.clone(), live.clone(), quotas, shutdown.clone())),
             Worker::new("flush", local.clone().sweep(shutdown.clone())),
-        ]
+        ];
+        if local.store.has_flash() {
+            workers.push(Worker::new("flash", write_flash(local.clone(), shutdown.clone())));
+        }
+        workers
     }
 }
 
@@ -194,12 +197,12 @@ fn changing_vnodes(cluster: &Cluster) -> u64 {
 /// This node's own copy, with what its last start has left; and the number of this start.
 fn local_replica(
     config: &NodeConfig,
-    regions: &[RegionId],
+    options: &StartOptions,
     env: &Env,
     hints: Arc<Hints>,
     live: Arc<RuntimeConfig>,
 ) -> Result<(Arc<LocalReplica>, u64), NodeError> {
-    let (state, store, resumed) = resume(config, regions, env, &live)?;
+    let (state, store, resumed) = resume(config, options, env, &live)?;
     let cluster = Arc::new(Cluster::new(describe(config, &state)));
     let clock = Arc::<HybridClock>::default();
     let vnodes = Arc::new(VnodeStates::new(config.vnodes));

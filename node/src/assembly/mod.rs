@@ -17,7 +17,7 @@ use crate::{
     config::NodeConfig,
     listen::{Security, Sockets, start_cores},
     region::RegionConfig,
-    store::MemoryPolicy,
+    store::{FlashConfig, MemoryPolicy},
     workers::Worker,
 };
 use shoal_membership::{
@@ -46,6 +46,9 @@ pub struct StartOptions {
     pub avoids_io_uring: bool,
     /// Threads that the node starts to serve connections, beside the caller's runtime. They end with the node.
     pub own_threads: usize,
+    /// The log for the strings that memory evicts.
+    #[doc(hidden)]
+    pub flash: Option<FlashConfig>,
 }
 
 impl StartOptions {

@@ -1,21 +1,22 @@
 //! What a start takes over from the last one: the state file, and the snapshot if there is one.
 
-use super::NodeError;
+use super::{NodeError, StartOptions};
 use crate::{
     config::NodeConfig,
     limits, mutant,
+    region::RegionConfig,
     runtime_config::RuntimeConfig,
     snapshot::{self, Resumed},
     store::{Store, StoreConfig},
 };
 use rand::Rng as _;
 use shoal_membership::{Env, hooks::sometimes};
-use shoal_proto::types::{NodeState, RegionId};
+use shoal_proto::types::NodeState;
 
 /// Counts this start, and returns its state and its memory.
 pub(super) fn resume(
     config: &NodeConfig,
-    regions: &[RegionId],
+    options: &StartOptions,
     env: &Env,
     live: &RuntimeConfig,
 ) -> Result<(NodeState, Store, Option<Resumed>), NodeError> {
@@ -30,8 +31,12 @@ pub(super) fn resume(
         marker_life: limits::TOMBSTONE_LIFE,
         marker_share: limits::TOMBSTONE_SHARE,
     };
-    let new_store = || Store::with_policy(store_config, config.settle_step, live.memory_policy());
-    take_back(start, env, || new_store().with_regions(regions))
+    let regions = options.regions.as_ref().map(RegionConfig::ids).unwrap_or_default();
+    take_back(start, env, || {
+        let store = Store::with_policy(store_config, config.settle_step, live.memory_policy());
+        store.set_compression(live.compression());
+        store.with_regions(&regions).with_flash(options.flash.clone())
+    })
 }
 
 /// A start that has been counted.

@@ -73,17 +73,19 @@ impl RunningNode {
         self.core.replicas.local.clone()
     }
 
-    /// Everything the node holds, as of now, in no particular order.
+    /// Everything the node holds, as of now, in no particular order. It blocks while it reads flash.
     #[must_use]
     pub fn dump(&self) -> Vec<(Key, Entry)> {
         let vnodes = self.core.cluster.view().record().map_or(0, |record| record.table().vnodes());
-        let now = self.core.replicas.local.now();
+        let (store, now) = (&self.core.replicas.local.store, self.core.replicas.local.now());
         let mut entries = Vec::new();
         for vnode in (0..vnodes).map(Vnode) {
             let mut after = None;
             loop {
-                let (page, next) = self.core.replicas.local.store.scan(vnode, after, usize::MAX, now);
-                entries.extend(page);
+                let (page, next) = store.scan_held(vnode, after, usize::MAX, now);
+                entries.extend(
+                    page.into_iter().filter_map(|(key, held)| Some((key, store.read_blocking(held)?))),
+                );
                 match next {
                     Some(hash) => after = Some(hash),
                     None => break,

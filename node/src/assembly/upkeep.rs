@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 const EXPIRE_EVERY: Duration = Duration::from_millis(100);
 const EXPIRE_STEPS: usize = 128;
 
-/// Reclaims expired entries and outputs.
+/// Reclaims expired entries and outputs, and compresses cold values.
 pub(super) async fn expire(local: Arc<LocalReplica>, shutdown: CancellationToken) {
     // By a wall clock that is ahead the store would get there first, and then wait for the cluster's time to come after.
     tokio::select! {
@@ -33,7 +33,16 @@ pub(super) async fn expire(local: Arc<LocalReplica>, shutdown: CancellationToken
     }
 }
 
-/// Lets the store follow its limit, and measures it for `quotas`.
+/// Writes the log. The records that are still in its buffer at shutdown go into the snapshot.
+pub(super) async fn write_flash(local: Arc<LocalReplica>, shutdown: CancellationToken) {
+    tokio::select! {
+        biased;
+        () = shutdown.cancelled() => {}
+        () = local.store.write_flash() => {}
+    }
+}
+
+/// Lets the store follow its limit and its compression, and measures it for `quotas`.
 pub(super) async fn resize(
     local: Arc<LocalReplica>,
     live: Arc<RuntimeConfig>,
@@ -46,6 +55,7 @@ pub(super) async fn resize(
         changes.mark_changed();
     }
     loop {
+        local.store.set_compression(live.compression());
         tokio::select! {
             biased;
             () = shutdown.cancelled() => return,

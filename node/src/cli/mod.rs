@@ -32,6 +32,7 @@ mod scan;
 mod serve;
 mod settings;
 mod status;
+mod tiers;
 mod tls_options;
 mod token;
 mod ttl;

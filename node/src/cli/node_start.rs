@@ -45,7 +45,10 @@ impl Bound {
             state: Arc::new(DiskState::open(&self.setup.state_dir)?),
             snapshot,
         };
-        let Setup { node, options, files, .. } = self.setup;
+        let Setup { node, mut options, files, flash, .. } = self.setup;
+        let flash =
+            flash.map(|it| it.open().with_context(|| format!("flash_dir {}", it.directory.display())));
+        options.flash = flash.transpose()?;
         let (secrets, tls) = (node.secrets.clone(), node.tls.clone());
         let region_secrets =
             files.region_secrets.clone().zip(options.regions.as_ref().map(|it| it.secrets.clone()));

@@ -144,6 +144,11 @@ impl Remote {
     }
 
     /// The client, for calls that need nothing added.
+    pub(crate) fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// The same for a caller that keeps it.
     pub(crate) fn into_client(self) -> Client {
         self.client
     }

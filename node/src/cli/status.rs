@@ -5,6 +5,7 @@ use super::{
     regions::{self, Region},
     remote::Remote,
     settings::ByteSize,
+    tiers::{self, Tiers},
     workers::{self, Worker},
 };
 use clap::Args;
@@ -45,6 +46,9 @@ struct Cluster<'a> {
     regions: Vec<Region>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     single_slot_databases: Vec<database::Described>,
+    /// The nodes that have flash or compressed values.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    tiers: Vec<Tiers>,
 }
 
 #[derive(Serialize)]
@@ -108,6 +112,8 @@ impl Status {
         let remote = Remote::connect(&self.target, None).await?;
         let (status, activity) = remote.status_and_activity().await?;
         let single_slot_databases = database::list(&remote).await?;
+        let client = remote.client();
+        let (tiers, codecs) = (tiers::describe(client.tiers().await?), namespace::codecs(client).await?);
         let workers = activity.workers.into_iter().map(Worker::from).collect();
         let regions = activity.regions.into_iter().map(Region::from).collect();
         let cluster = Cluster {
@@ -115,6 +121,8 @@ impl Status {
             workers,
             regions,
             single_slot_databases,
+            tiers,
+            namespaces: namespace::describe(&status.namespaces, codecs),
             ..Cluster::from(&status)
         };
         if self.target.json {
@@ -140,11 +148,12 @@ impl<'a> From<&'a shoal_client::Status> for Cluster<'a> {
             answered_by: status.node_id.as_str(),
             nodes: status.nodes.iter().map(Node::from).collect(),
             local: status.local.into(),
-            namespaces: status.namespaces.iter().map(Into::into).collect(),
+            namespaces: Vec::new(),
             notice: None,
             workers: Vec::new(),
             regions: Vec::new(),
             single_slot_databases: Vec::new(),
+            tiers: Vec::new(),
         }
     }
 }
@@ -245,6 +254,7 @@ impl Cluster<'_> {
             "RESP",
         ];
         output::table(&headings, &self.nodes.iter().map(Node::row).collect::<Vec<_>>())?;
+        tiers::print(&self.tiers)?;
         database::print(&self.single_slot_databases)?;
         regions::print(&self.regions)?;
         namespace::print(&self.namespaces)
@@ -328,7 +338,7 @@ fn settled(lag_ms: u64) -> String {
 }
 
 /// A number of bytes for people, to a tenth of a unit.
-fn about(bytes: u64) -> String {
+pub(super) fn about(bytes: u64) -> String {
     indicatif::BinaryBytes(bytes).to_string()
 }
 

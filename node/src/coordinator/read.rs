@@ -356,7 +356,12 @@ impl<'a> ReadAttempt<'a> {
             Wanted::Version => ReplicaOp::ReadVersion { key },
         };
         if self.attempt.view.my_index() == Some(owner) {
-            let answer = replicas.local.handle(Some(&self.attempt.plan.stamp), op);
+            let answer = match replicas.local.try_handle(Some(&self.attempt.plan.stamp), op) {
+                Ok(answer) => answer,
+                Err(postponed) => {
+                    return replicas.local.finish(postponed, Done::new(self.outcomes.of(owner)));
+                }
+            };
             if let ReplicaAnswer::Read(read) = &answer
                 && read.votes
             {

@@ -3,11 +3,12 @@
 mod databases;
 mod scrape;
 mod survey;
+mod tiers;
 
 use crate::{
     admin::{
         ClusterInfo, ClusterStatus, HotKey, HotSpot, NodeAddress, NodeReport, NodeStats, NodeStatus,
-        PeerLink, RegionStatus, SingleSlotDatabase, SlotRange, StopRisk, Topology, TopologyNode,
+        PeerLink, RegionStatus, SingleSlotDatabase, SlotRange, StopRisk, TierStats, Topology, TopologyNode,
         WorkerStatus,
     },
     coordinator::{Hints, HotSpots},
@@ -57,7 +58,8 @@ pub(crate) struct NodeFacts {
     started: Instant,
     // Held for an instant by the worker and by reports.
     pulse: Mutex<Pulse>,
-    survey: Survey,
+    survey: Survey<NodeReport>,
+    tiers: Survey<TierStats>,
 }
 
 /// What there is to read of a node.
@@ -92,7 +94,18 @@ struct Pulse {
 impl NodeFacts {
     /// Facts about a node that starts now.
     pub(crate) fn new(parts: Parts) -> Self {
-        Self { parts, started: Instant::now(), pulse: Mutex::default(), survey: Survey::default() }
+        Self {
+            parts,
+            started: Instant::now(),
+            pulse: Mutex::default(),
+            survey: Survey::default(),
+            tiers: Survey::default(),
+        }
+    }
+
+    fn me_and_others(&self) -> (NodeId, Vec<NodeId>) {
+        let view = self.parts.cluster.view();
+        (view.me().clone(), view.nodes().keys().filter(|node| *node != view.me()).cloned().collect())
     }
 
     /// Zero for a node that owns nothing. What was never settled has lagged since the start.
@@ -256,16 +269,21 @@ impl ClusterInfo for NodeFacts {
     }
 
     fn survey(&self) -> BoxFuture<'_, BTreeMap<NodeId, NodeReport>> {
-        let view = self.parts.cluster.view();
-        let others = view.nodes().keys().filter(|node| *node != view.me()).cloned();
-        let asked = self.survey.reports(&self.parts.peers, others.collect());
-        let me = view.me().clone();
+        let (me, others) = self.me_and_others();
+        let asked = self.survey.answers(survey::ask(self.parts.peers.clone(), others));
         async move {
             let mut reports = asked.await;
             reports.insert(me, self.report());
             reports
         }
         .boxed()
+    }
+
+    fn tiers(&self) -> BoxFuture<'_, BTreeMap<NodeId, TierStats>> {
+        let (me, others) = self.me_and_others();
+        let asked = self.tiers.answers(tiers::ask(self.parts.peers.clone(), others));
+        let own = move || (me, self.parts.local.store.tier_stats());
+        asked.map(|others| others.into_iter().chain([own()]).collect()).boxed()
     }
 
     fn topologies(&self) -> BoxStream<'static, Topology> {

@@ -17,6 +17,7 @@ pub(super) fn families(parts: &Parts, stats: &NodeStats) -> Vec<Family> {
         store(parts, stats),
         evictions(&parts.local.store),
         shards(&parts.local.store.shard_stats()),
+        super::tiers::families(&parts.local.store.tier_stats()),
         parts.quotas.families(),
         hints(stats),
         leases(parts),

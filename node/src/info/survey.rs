@@ -13,37 +13,29 @@ use shoal_proto::types::{NodeId, NodeReport, ReplicaAnswer, ReplicaOp};
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::{sync::mpsc, time::Instant};
 
-type Reports = BTreeMap<NodeId, NodeReport>;
-/// Reports that are, or will be, the same for everyone who waits.
-type Answers = Shared<BoxFuture<'static, Reports>>;
+/// Answers that are, or will be, the same for everyone who waits.
+type Answers<T> = Shared<BoxFuture<'static, BTreeMap<NodeId, T>>>;
 
 /// One survey at a time, whose outcome all who ask share while it is fresh.
 #[derive(Default)]
-pub(super) struct Survey {
-    latest: Mutex<Option<Round>>,
+pub(super) struct Survey<T> {
+    latest: Mutex<Option<(Instant, Answers<T>)>>,
 }
 
-struct Round {
-    began: Instant,
-    reports: Answers,
-}
-
-impl Survey {
-    /// What those of `others` report that a stream leads to and that answer in time.
-    pub(super) fn reports(&self, peers: &Arc<Peers>, others: Vec<NodeId>) -> Answers {
+impl<T: Clone> Survey<T> {
+    /// The answers of the latest survey, or else of `ask`.
+    pub(super) fn answers(
+        &self,
+        ask: impl Future<Output = BTreeMap<NodeId, T>> + Send + 'static,
+    ) -> Answers<T> {
         let mut latest = self.latest.lock();
-        match &*latest {
-            Some(round) if round.began.elapsed() < limits::REPORT_LIFE => round.reports.clone(),
-            _ => {
-                let reports = ask(peers.clone(), others).boxed().shared();
-                *latest = Some(Round { began: Instant::now(), reports: reports.clone() });
-                reports
-            }
-        }
+        latest.take_if(|(began, _)| began.elapsed() >= limits::REPORT_LIFE);
+        latest.get_or_insert_with(|| (Instant::now(), ask.boxed().shared())).1.clone()
     }
 }
 
-async fn ask(peers: Arc<Peers>, nodes: Vec<NodeId>) -> Reports {
+/// What those of `nodes` report that a stream leads to and that answer in time.
+pub(super) async fn ask(peers: Arc<Peers>, nodes: Vec<NodeId>) -> BTreeMap<NodeId, NodeReport> {
     let deadline = Instant::now() + limits::REPORT_TIMEOUT;
     let (told, mut answers) = mpsc::channel(nodes.len().max(1));
     for node in nodes {
@@ -53,7 +45,7 @@ async fn ask(peers: Arc<Peers>, nodes: Vec<NodeId>) -> Reports {
         peers.submit(&node, ReplicaRequest { stamp: None, op: ReplicaOp::Report, deadline, done });
     }
     drop(told);
-    let mut reports = Reports::new();
+    let mut reports = BTreeMap::new();
     let left = || deadline.saturating_duration_since(Instant::now());
     while let Ok(Some((from, outcome))) = tokio::time::timeout(left(), answers.recv()).await {
         if let Ok(ReplicaAnswer::Report(report)) = outcome {

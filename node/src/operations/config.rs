@@ -12,7 +12,10 @@ use crate::{
 };
 use bytes::Bytes;
 use shoal_peer::handshake::{PROTOCOL_OF_APPLICATIONS, PROTOCOL_OF_EDITS};
-use shoal_proto::types::{ClusterConfig, MAX_PREFIX_BYTES, NamespaceLevels, NodeId, Quota, RingRecord};
+use shoal_proto::types::{
+    COMPRESSION_OF_NAMESPACE, ClusterConfig, MAX_NAMESPACES, MAX_PREFIX_BYTES, NamespaceLevels, NodeId,
+    Quota, RingRecord,
+};
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -23,7 +26,7 @@ pub(crate) const LIBRARY: &str = "library.";
 #[derive(Debug, Clone)]
 pub(crate) enum ConfigChange {
     /// A setting as [`RuntimeConfig::normalize`] returns it.
-    Setting(&'static str, Option<String>),
+    Setting(String, Option<String>),
     /// Applies rules to a user. `implicit` is the user that exists without an entry in the record, if one does.
     SetUser {
         name: String,
@@ -136,8 +139,8 @@ impl ConfigChange {
 
     fn apply(&self, ClusterConfig { settings, users, quotas, .. }: &mut ClusterConfig) {
         match self {
-            Self::Setting(name, Some(value)) => drop(settings.insert((*name).to_owned(), value.clone())),
-            Self::Setting(name, None) => drop(settings.remove(*name)),
+            Self::Setting(name, Some(value)) => drop(settings.insert(name.clone(), value.clone())),
+            Self::Setting(name, None) => drop(settings.remove(name)),
             Self::SetUser { name, implicit, rules } => {
                 let before =
                     users.remove(name).map(|rules| User::from_rules(&rules)).or_else(|| implicit.clone());
@@ -174,6 +177,10 @@ fn check_bounds(ClusterConfig { settings, users, quotas, .. }: &ClusterConfig) -
         > limits::LIBRARY_BYTES
     {
         Err(format!("all libraries take at most {} bytes", limits::LIBRARY_BYTES))
+    } else if settings.keys().filter(|name| name.starts_with(COMPRESSION_OF_NAMESPACE)).count()
+        > MAX_NAMESPACES
+    {
+        Err(format!("at most {MAX_NAMESPACES} namespaces have a compression of their own"))
     } else if quotas.len() > limits::QUOTAS {
         Err(format!("a cluster has at most {} quotas", limits::QUOTAS))
     } else if quotas.keys().any(|prefix| prefix.len() > MAX_PREFIX_BYTES) {

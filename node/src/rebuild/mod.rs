@@ -308,7 +308,7 @@ impl Rebuild {
             };
             after = page.next;
             self.metrics.rebuild_entries.inc_by(page.entries.len() as u64);
-            self.take_over(page);
+            self.take_over(page).await;
             // What lies before the cursor has been sent in full: it need not be sent again if the rest fails.
             let reached = after.map_or(vnodes.len(), |cursor| vnodes.partition_point(|v| *v < cursor.vnode));
             // After the entries: what was evicted since is among them.
@@ -379,7 +379,8 @@ impl Rebuild {
         Some(())
     }
 
-    fn take_over(&self, page: RebuildPage) {
+    async fn take_over(&self, page: RebuildPage) {
+        self.replicas.local.store.await_flash().await;
         let mut uses = page.uses.into_iter();
         for (key, entry) in page.entries {
             self.replicas.local.take_over_uses(&key, uses.next().unwrap_or(0));

@@ -15,7 +15,7 @@ impl Rebuild {
                 let Some(page) = page.filter(|page| page.uses.len() == page.entries.len()) else { break };
                 self.metrics.rebuild_warm_entries.inc_by(page.entries.len() as u64);
                 after = page.next;
-                self.take_over(page);
+                self.take_over(page).await;
                 if after.is_none() {
                     break;
                 }

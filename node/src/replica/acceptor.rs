@@ -1,7 +1,10 @@
 //! This node's part in rounds of edits: it promises ballots and accepts edits.
 
 use super::{LocalReplica, Mark, Promises, batch::admits, flush::last_flush};
-use crate::{limits, mutant, store::Found};
+use crate::{
+    limits, mutant,
+    store::{Found, Loads},
+};
 use parking_lot::MutexGuard;
 use shoal_membership::{
     ClusterView,
@@ -46,7 +49,7 @@ impl LocalReplica {
             }
             _ if !takes(phase) => return None,
             Phase::Prepare => {
-                let promise = self.prepare(belief, &ops.unpack(message)?, now).ok()?;
+                let promise = self.prepare(belief, &ops.unpack(message)?, now, &mut Loads::default()).ok()?;
                 (promise_bytes(&promise) <= limits::BULK_BYTES && answers.has_room()).then_some(())?;
                 let mut packed = Vec::new();
                 promise.pack(&mut packed);
@@ -71,12 +74,13 @@ impl LocalReplica {
     }
 
     /// Promises a ballot, and tells what this owner knows of the round's keys and operations. Without operations it is an
-    /// [inquiry](Self::inquire), and promises nothing.
+    /// [inquiry](Self::inquire), and promises nothing. It is refused unless `loads` have the values that it needs.
     pub(crate) fn prepare(
         &self,
         belief: Belief<'_>,
         prepare: &Prepare,
         now: UnixMillis,
+        loads: &mut Loads,
     ) -> Result<Promise, Refusal> {
         let Prepare { vnode, ballot, ref keys, ref operations, .. } = *prepare;
         let _agreeing = self.agreeing.lock();
@@ -85,8 +89,7 @@ impl LocalReplica {
         }
         let view = self.admit_round(belief, vnode, ballot, keys.iter().map(|(key, _)| key))?;
         let votes = self.votes(vnode);
-        let mut room = limits::ATOMIC_BYTES;
-        let copies = self.copies(&view, prepare, now, &mut room).collect();
+        let copies = self.copies(&view, prepare, now, loads)?;
         Ok(self.promises.lock().with_receipts(prepare, Promise { votes, copies, ..Promise::default() }))
     }
 
@@ -204,36 +207,44 @@ impl LocalReplica {
         }
     }
 
-    /// What this owner holds under the keys of a round. Values come along as far as `room` has bytes. A long collection
+    /// What this owner holds under the keys of a round. Values come along as far as a promise has room. A long collection
     /// needs none, since a reference travels.
     pub(super) fn copies(
         &self,
         view: &ClusterView,
         prepare: &Prepare,
         now: UnixMillis,
-        room: &mut usize,
-    ) -> impl Iterator<Item = Option<KeyCopy>> {
-        prepare.keys.iter().map(move |(key, known)| self.copy(view, prepare.vnode, key, *known, now, room))
-    }
-
-    fn copy(
-        &self,
-        view: &ClusterView,
-        vnode: Vnode,
-        key: &Key,
-        known: Option<Version>,
-        now: UnixMillis,
-        room: &mut usize,
-    ) -> Option<KeyCopy> {
-        let (version, value, is_evicted) = match self.get(view, vnode, key, now) {
-            Found::Held(entry) => (entry.version(), entry.into_value(), false),
-            Found::Ghost(version) => (version, None, true),
-            Found::Nothing => return None,
+        loads: &mut Loads,
+    ) -> Result<Vec<Option<KeyCopy>>, Refusal> {
+        let mut room = limits::ATOMIC_BYTES;
+        let copy = |(key, known): &(Key, Option<Version>)| {
+            let mut takes = |version, bytes| {
+                let is_taken = Some(version) > *known && bytes <= room;
+                room -= if is_taken { bytes } else { 0 };
+                is_taken
+            };
+            let (version, value, is_evicted) = match self.get(view, prepare.vnode, key, now) {
+                Ok(Found::Held(entry)) => {
+                    let version = entry.version();
+                    let bytes = |value: &Value| if value.long().is_some() { 0 } else { value.size() };
+                    (version, entry.into_value().filter(|value| takes(version, bytes(value))), false)
+                }
+                Err(stub) if takes(stub.version(), stub.value_len()) => {
+                    (stub.version(), self.store.read_loaded(&stub, loads, now), false)
+                }
+                Err(stub) => (stub.version(), None, false),
+                Ok(Found::Ghost(version)) => (version, None, true),
+                Ok(Found::Nothing) => return None,
+            };
+            Some(KeyCopy {
+                version,
+                value,
+                is_evicted,
+                is_accepted: self.has_accepted(prepare.vnode, &version),
+            })
         };
-        let bytes = |value: &Value| if value.long().is_some() { 0 } else { value.size() };
-        let value = value.filter(|value| Some(version) > known && bytes(value) <= *room);
-        *room -= value.as_ref().map_or(0, bytes);
-        Some(KeyCopy { version, value, is_evicted, is_accepted: self.has_accepted(vnode, &version) })
+        let copies = prepare.keys.iter().map(copy).collect();
+        if loads.is_complete() { Ok(copies) } else { Err(Refusal::Overloaded) }
     }
 
     /// The newest change in `vnode` of which a promise shows no trace: it was dropped, or a flush hides it under one of `keys`.

@@ -66,32 +66,39 @@ impl LocalReplica {
     }
 
     fn checksum(&self, view: &ClusterView, key: &[u8], now: UnixMillis) -> Option<u64> {
-        let collection =
-            |seen: &Seen<'_>| seen.is_live().then(|| (!seen.is_string()).then(|| seen.to_entry()));
-        let (version, entry) = self.version_with(view, key, now, collection)?;
+        let collection = |seen: &Seen<'_>| (seen.is_live() && !seen.is_string()).then(|| seen.to_entry());
+        let (version, entry) =
+            self.version_with(view, key, now, collection).filter(|(version, _)| !version.dead)?;
         // An attempt of `XREADGROUP` makes a new version although it finds nothing.
-        Some(entry?.and_then(|entry| progress(entry.value()?)).unwrap_or(version.stamp().to_bits()))
+        Some(entry.and_then(|entry| progress(entry.value()?)).unwrap_or(version.stamp().to_bits()))
     }
 
     fn last_use(&self, view: &ClusterView, key: &[u8], now: UnixMillis) -> Option<LastUse> {
-        let (version, is_dead) = self.version_with(view, key, now, |seen| !seen.is_live())?;
+        let (version, _) = self.version_with(view, key, now, |_| Some(()))?;
         let [tag, stamp] = [version.tag, version.stamp()].map(Tag::to_bits);
-        Some(LastUse { tag, stamp, is_dead, at: self.store.last_read(key).max(version.stamp().millis()) })
+        Some(LastUse {
+            tag,
+            stamp,
+            is_dead: version.dead,
+            at: self.store.last_read(key).max(version.stamp().millis()),
+        })
     }
 
-    /// The version of a key's value or tombstone, and what `look` makes of it. A flush hides both.
+    /// The version of a key's value or tombstone, and what `look` makes of it if it is in memory. A flush hides both.
     fn version_with<T>(
         &self,
         view: &ClusterView,
         key: &[u8],
         now: UnixMillis,
-        look: impl FnOnce(&Seen<'_>) -> T,
-    ) -> Option<(Version, T)> {
+        look: impl FnOnce(&Seen<'_>) -> Option<T>,
+    ) -> Option<(Version, Option<T>)> {
         let mut held = None;
         self.store.see(view.vnode_of(key)?, key, now, |sight| {
-            if let Sight::Held(seen) = sight {
-                held = Some((seen.rank(), look(&seen)));
-            }
+            held = match sight {
+                Sight::Held(seen) => Some((seen.rank(), look(&seen))),
+                Sight::Stub(stub) => Some((stub.rank(), None)),
+                Sight::Evicted(_) | Sight::Nothing => None,
+            };
             false
         });
         held.filter(|(version, _)| !self.is_gone(view, key, version.tag))

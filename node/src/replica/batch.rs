@@ -3,7 +3,7 @@
 use super::{LocalReplica, local::owns};
 use crate::{
     limits, mutant,
-    store::{Seen, Sight},
+    store::{Seen, Sight, Stub},
 };
 use shoal_membership::ClusterView;
 use shoal_peer::batch::{Action, Answer, AnswersMut, Held, Op, Ops, Phase, fence};
@@ -17,6 +17,12 @@ pub(crate) enum Detail {
     Value,
     Hash,
     Both,
+}
+
+/// This node's answer to a read, whose value has to come from flash.
+pub(crate) struct OnFlash {
+    pub(crate) held: Held,
+    pub(crate) stub: Stub,
 }
 
 impl LocalReplica {
@@ -68,7 +74,7 @@ impl LocalReplica {
     }
 
     /// Gives `take` this node's answer to a read of a key that it owns, and a live value where it lies. `take` runs under a shard's
-    /// lock. It counts as a user's read unless it goes apart.
+    /// lock. It counts as a user's read unless it goes apart. If it does so only for flash, the caller may load the value instead.
     #[inline]
     pub(crate) fn read_in_place(
         &self,
@@ -78,8 +84,8 @@ impl LocalReplica {
         now: UnixMillis,
         detail: Detail,
         take: impl FnOnce(Answer<'_>, Option<&Seen<'_>>),
-    ) {
-        let votes = self.votes(vnode);
+    ) -> Option<OnFlash> {
+        let (votes, mut on_flash) = (self.votes(vnode), None);
         let nothing = |evicted| if votes { Answer::Nothing { evicted } } else { Answer::Abstains };
         self.store.see(vnode, key, now, |sight| {
             let (answer, value) = match &sight {
@@ -102,6 +108,14 @@ impl LocalReplica {
                         )
                     }
                 }
+                Sight::Stub(stub) if !self.is_gone(view, key, stub.rank().tag) => {
+                    let held =
+                        Held { version: stub.rank(), votes, vouches: self.vouches_for(vnode, &stub.rank()) };
+                    on_flash =
+                        (stub.value_len() <= limits::BULK_BYTES).then_some(OnFlash { held, stub: *stub });
+                    let compared = Answer::Held(Held { version: stub.version(), ..held }, &[]);
+                    (if detail == Detail::Hash { compared } else { Answer::Apart }, None)
+                }
                 Sight::Evicted(version) if !self.is_gone(view, key, version.tag) => {
                     match version.local_ballot() {
                         // Its tag does not tell an edit from older versions.
@@ -115,6 +129,7 @@ impl LocalReplica {
             take(answer, value);
             counts
         });
+        on_flash
     }
 
     #[inline]

@@ -4,7 +4,10 @@
 //! the same, in whatever order they got there.
 
 use super::LocalReplica;
-use crate::{limits, mutant, store::Found};
+use crate::{
+    limits, mutant,
+    store::{Found, Stub},
+};
 use shoal_membership::ClusterView;
 use shoal_proto::types::{Cause, ClockReading, Entry, Key, Tag, UnixMillis, Version, Vnode};
 use std::{sync::Arc, time::Duration};
@@ -20,18 +23,30 @@ impl LocalReplica {
     }
 
     /// What is known of a key as a user reads it, unless it is gone.
-    pub(super) fn get(&self, view: &ClusterView, vnode: Vnode, key: &Key, now: UnixMillis) -> Found {
-        self.unless_gone(view, key, self.store.read(vnode, key, now))
+    pub(super) fn get(
+        &self,
+        view: &ClusterView,
+        vnode: Vnode,
+        key: &Key,
+        now: UnixMillis,
+    ) -> Result<Found, Stub> {
+        self.unless_gone(view, key, self.store.try_read(vnode, key, now))
     }
 
     /// Nothing in the place of what is gone.
-    pub(super) fn unless_gone(&self, view: &ClusterView, key: &Key, found: Found) -> Found {
+    pub(super) fn unless_gone(
+        &self,
+        view: &ClusterView,
+        key: &Key,
+        found: Result<Found, Stub>,
+    ) -> Result<Found, Stub> {
         let tag = match &found {
-            Found::Held(entry) => entry.rank().tag,
-            Found::Ghost(version) => version.tag,
-            Found::Nothing => return found,
+            Ok(Found::Held(entry)) => entry.rank().tag,
+            Ok(Found::Ghost(version)) => version.tag,
+            Ok(Found::Nothing) => return found,
+            Err(stub) => stub.rank().tag,
         };
-        if self.is_gone(view, key.as_bytes(), tag) { Found::Nothing } else { found }
+        if self.is_gone(view, key.as_bytes(), tag) { Ok(Found::Nothing) } else { found }
     }
 
     /// Takes over what another owner holds, unless it is gone.
@@ -136,9 +151,9 @@ impl LocalReplica {
         for vnode in (0..vnodes).map(Vnode) {
             let mut after = None;
             loop {
-                let (page, next) = self.store.scan(vnode, after, limits::FLUSH_PAGE_BYTES, self.now());
-                for (key, entry) in &page {
-                    let tag = entry.rank().tag;
+                let (page, next) = self.store.scan_held(vnode, after, limits::FLUSH_PAGE_BYTES, self.now());
+                for (key, held) in &page {
+                    let tag = held.rank().tag;
                     // A write may have come just before its database changed its slots.
                     if self.is_gone(view, key.as_bytes(), tag) || self.is_misplaced(vnode, key) {
                         self.store.forget(vnode, key, tag);

@@ -2,7 +2,7 @@
 
 use super::LocalReplica;
 use crate::limits;
-use shoal_proto::types::{Key, KeyListing, KeysPage, Keyspace, PullCursor, Refusal, Value, Vnode};
+use shoal_proto::types::{Key, KeyListing, KeysPage, Keyspace, PullCursor, Refusal, ValueType, Vnode};
 
 impl LocalReplica {
     /// The next page of a listing. Only memory that is trusted is listed, and only to who knows whose it is.
@@ -57,7 +57,7 @@ impl Pages<'_> {
             let full = self.is_full() && self.examined > limits::SCAN_VNODE_ENTRIES;
             // One entry beyond a full page tells whether the page may end here.
             let max_bytes = if full { 1 } else { self.step_bytes() };
-            let (entries, next) = self.replica.store.scan(vnode, after, max_bytes, self.replica.now());
+            let (entries, next) = self.replica.store.scan_held(vnode, after, max_bytes, self.replica.now());
             if entries.is_empty() {
                 return true;
             }
@@ -66,10 +66,10 @@ impl Pages<'_> {
                 return false;
             }
             let view = self.replica.cluster.view();
-            for (key, entry) in entries {
+            for (key, held) in entries {
                 self.examined += 1;
-                let gone = self.replica.is_gone(&view, key.as_bytes(), entry.rank().tag);
-                if !gone && entry.value().is_some_and(|value| self.wants(&key, value)) {
+                let gone = self.replica.is_gone(&view, key.as_bytes(), held.rank().tag);
+                if !gone && held.value_type().is_some_and(|value_type| self.wants(&key, value_type)) {
                     self.bytes += key.as_bytes().len() + size_of::<Key>();
                     // The key shares its memory with values, which need not stay.
                     self.page.keys.extend(Key::new(key.as_bytes().to_vec()));
@@ -88,9 +88,9 @@ impl Pages<'_> {
         (wanted * limits::SMALL_ENTRY_BYTES).min(limits::SCAN_STEP_BYTES)
     }
 
-    fn wants(&self, key: &Key, value: &Value) -> bool {
+    fn wants(&self, key: &Key, value_type: ValueType) -> bool {
         Keyspace::of(key.as_bytes()) == self.listing.keyspace
-            && self.listing.value_type.is_none_or(|wanted| wanted == value.value_type())
+            && self.listing.value_type.is_none_or(|wanted| wanted == value_type)
             && self
                 .listing
                 .slot

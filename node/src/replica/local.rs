@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     limits, mutant,
-    store::{self, Found, Holders, PutOutcome, Seen, Store, Wanted},
+    store::{self, Found, Held, Holders, Loads, PutOutcome, Seen, Store, Wanted},
 };
 use parking_lot::Mutex;
 use shoal_membership::{Cluster, ClusterTime, ClusterView, HybridClock, hooks::sometimes};
@@ -71,15 +71,20 @@ impl LocalReplica {
         if mutant::active("time_by_wall_clock") { self.time.wall() } else { self.time.now() }
     }
 
-    /// Does what a coordinator, another node or this one, asks for.
+    /// Does what a coordinator, another node or this one, asks for. It refuses what would have to wait for flash.
     #[must_use]
     pub fn handle(&self, stamp: Option<&Fence>, op: ReplicaOp) -> ReplicaAnswer {
+        self.try_handle(stamp, op).unwrap_or(ReplicaAnswer::Refused(Refusal::Overloaded))
+    }
+
+    /// One run of an operation. Its answer is of no use unless `loads` are complete.
+    pub(super) fn run(&self, stamp: Option<&Fence>, op: ReplicaOp, loads: &mut Loads) -> ReplicaAnswer {
         let refused = ReplicaAnswer::Refused;
         match op {
             ReplicaOp::Read { key, known } => match self.admit(&key, stamp) {
-                Ok((view, vnode)) => {
-                    ReplicaAnswer::Read(self.with_watermarks(vnode, || self.read(&view, vnode, &key, known)))
-                }
+                Ok((view, vnode)) => ReplicaAnswer::Read(
+                    self.with_watermarks(vnode, || self.read(&view, vnode, &key, known, loads)),
+                ),
                 Err(refusal) => refused(refusal),
             },
             ReplicaOp::ReadVersion { key } => match self.admit(&key, stamp) {
@@ -107,7 +112,8 @@ impl LocalReplica {
                 if let Err(refusal) = self.may_be_pulled(&vnodes, source_generation) {
                     return refused(refusal);
                 }
-                match self.rebuild_pull(&node, generation, &vnodes, after, max_bytes, popular) {
+                self.cluster.observe_generation(&node, generation);
+                match self.rebuild_pull(&vnodes, after, max_bytes, popular, loads) {
                     Ok(page) => ReplicaAnswer::RebuildPage(page),
                     Err(refusal) => refused(refusal),
                 }
@@ -147,7 +153,7 @@ impl LocalReplica {
                 self.list(stamp, listing, Wanted::EvictionRecords).unwrap_or_else(refused)
             }
             ReplicaOp::Fetch { vnode, hashes, max_bytes } => {
-                match self.fetch(stamp, vnode, &hashes, max_bytes) {
+                match self.fetch(stamp, vnode, &hashes, max_bytes, loads) {
                     Ok((entries, answered)) => ReplicaAnswer::Fetched { entries, answered },
                     Err(refusal) => refused(refusal),
                 }
@@ -171,7 +177,7 @@ impl LocalReplica {
                 Err(refusal) => refused(refusal),
             },
             ReplicaOp::Prepare(prepare) => self
-                .prepare(Belief::Stamp(stamp), &prepare, self.now())
+                .prepare(Belief::Stamp(stamp), &prepare, self.now(), loads)
                 .map_or_else(refused, ReplicaAnswer::Promise),
             ReplicaOp::Accept(accept) => self
                 .accept(Belief::Stamp(stamp), &accept, self.now())
@@ -190,7 +196,7 @@ impl LocalReplica {
     }
 
     /// Reads without a stamp, for a coordinator on this node, which owns the vnode and needs no other replica. `None` unless its
-    /// silence is trusted.
+    /// silence is trusted, and for a value on flash.
     #[must_use]
     pub fn read_alone(
         &self,
@@ -200,7 +206,7 @@ impl LocalReplica {
         now: UnixMillis,
     ) -> Option<Option<Entry>> {
         let trusted = self.vnodes.trust(vnode) == Trust::Ready;
-        trusted.then(|| match self.get(view, vnode, key, now) {
+        trusted.then(|| self.get(view, vnode, key, now).ok())?.map(|found| match found {
             Found::Held(entry) => Some(entry),
             Found::Ghost(_) | Found::Nothing => None,
         })
@@ -350,22 +356,35 @@ impl LocalReplica {
         self.store.hash(key)
     }
 
-    fn read(&self, view: &ClusterView, vnode: Vnode, key: &Key, known: Option<Version>) -> ReadAnswer {
+    fn read(
+        &self,
+        view: &ClusterView,
+        vnode: Vnode,
+        key: &Key,
+        known: Option<Version>,
+        loads: &mut Loads,
+    ) -> ReadAnswer {
         let votes = self.votes(vnode);
         let now = if mutant::active("serve_expired") { UnixMillis(0) } else { self.now() };
-        let entry = match self.get(view, vnode, key, now) {
-            Found::Held(entry) => entry,
+        let is_news = |version| known.is_none_or(|known| version > known);
+        let (version, value) = match self.get(view, vnode, key, now) {
+            Ok(Found::Held(entry)) => {
+                let version = entry.version();
+                (version, entry.into_value().filter(|_| is_news(version)))
+            }
+            Err(stub) if is_news(stub.version()) => {
+                (stub.version(), self.store.read_loaded(&stub, loads, now))
+            }
+            Err(stub) => (stub.version(), None),
             // Its tag does not tell it from older versions. As an undecided tombstone it sends reads at QUORUM to the leader.
-            Found::Ghost(ghost) if ghost.local_ballot().is_some() => {
+            Ok(Found::Ghost(ghost)) if ghost.local_ballot().is_some() => {
                 return ReadAnswer { votes, version: Some(ghost.expired()), ..ReadAnswer::default() };
             }
-            Found::Ghost(ghost) => {
+            Ok(Found::Ghost(ghost)) => {
                 return ReadAnswer { votes, ghost: Some(ghost.revision()), ..ReadAnswer::default() };
             }
-            Found::Nothing => return ReadAnswer { votes, ..ReadAnswer::default() },
+            Ok(Found::Nothing) => return ReadAnswer { votes, ..ReadAnswer::default() },
         };
-        let version = entry.version();
-        let value = if known.is_none_or(|known| version > known) { entry.into_value() } else { None };
         let value = if mutant::active("cut_values") { value.map(cut_short) } else { value };
         let accepted = self.has_accepted(vnode, &version);
         ReadAnswer { votes, version: Some(version), value, accepted, ..ReadAnswer::default() }
@@ -373,7 +392,7 @@ impl LocalReplica {
 
     fn read_version(&self, view: &ClusterView, vnode: Vnode, key: &Key) -> ReadAnswer {
         let (held, ghost) = self.peek(view, vnode, key);
-        let version = held.map(|entry| entry.version());
+        let version = held.map(|held| held.version());
         ReadAnswer { votes: self.votes(vnode), version, ghost, ..ReadAnswer::default() }
     }
 
@@ -382,11 +401,12 @@ impl LocalReplica {
     }
 
     /// What is held under a key or the tag of its eviction record, unless it is gone; no use of it.
-    fn peek(&self, view: &ClusterView, vnode: Vnode, key: &Key) -> (Option<Entry>, Option<Tag>) {
-        match self.unless_gone(view, key, self.store.look(vnode, key, self.now())) {
-            Found::Held(entry) => (Some(entry), None),
-            Found::Ghost(version) => (None, Some(version.tag)),
-            Found::Nothing => (None, None),
+    fn peek(&self, view: &ClusterView, vnode: Vnode, key: &Key) -> (Option<Held>, Option<Tag>) {
+        match self.unless_gone(view, key, self.store.try_look(vnode, key, self.now())) {
+            Ok(Found::Held(entry)) => (Some(Held::Entry(entry)), None),
+            Err(stub) => (Some(Held::Stub(stub)), None),
+            Ok(Found::Ghost(version)) => (None, Some(version.tag)),
+            Ok(Found::Nothing) => (None, None),
         }
     }
 
@@ -481,7 +501,9 @@ impl LocalReplica {
             self.store.forget(vnode, key, tag);
             return Ok(WriteAnswer { superseded_by: None, was_live: true });
         }
-        let is_sole = view.owners(vnode).len() == 1 && !view.is_changing(vnode);
+        // It matters only for long collections.
+        let is_sole =
+            entry.value().is_some_and(|value| value.long().is_some()) && has_sole_owner(view, vnode);
         let holders = if is_sole { Holders::One } else { Holders::Several };
         let answer = match self.store.put_copy(vnode, key, entry, cause, holders, now) {
             PutOutcome::Stored { was_live } => WriteAnswer { superseded_by: None, was_live },
@@ -510,13 +532,9 @@ impl LocalReplica {
             generation: self.cluster.me().generation,
             owner: owns(&view, vnode),
             trust: self.vnodes.trust(vnode),
-            version: held.as_ref().map(Entry::version),
-            value_bytes: held.as_ref().map_or(0, Entry::value_size) as u64,
-            value_type: held
-                .as_ref()
-                .and_then(Entry::value)
-                .map(|value| value.value_type())
-                .unwrap_or_default(),
+            version: held.as_ref().map(Held::version),
+            value_bytes: held.as_ref().map_or(0, Held::value_size) as u64,
+            value_type: held.as_ref().and_then(Held::value_type).unwrap_or_default(),
             ghost,
             hinted: self.hints.pending(key),
             uses: self.store.uses(key),
@@ -549,14 +567,12 @@ impl LocalReplica {
 
     fn rebuild_pull(
         &self,
-        node: &NodeId,
-        generation: u64,
         vnodes: &[Vnode],
         after: Option<PullCursor>,
         max_bytes: u32,
         popular: bool,
+        loads: &mut Loads,
     ) -> Result<RebuildPage, Refusal> {
-        self.cluster.observe_generation(node, generation);
         if popular && !self.store.counts_uses() {
             return Ok(self.counted_page(Vec::new(), None));
         }
@@ -574,13 +590,13 @@ impl LocalReplica {
                     used += examined * limits::WARM_UP_EXAMINED_BYTES;
                     (page, next)
                 } else {
-                    self.store.scan(vnode, from, budget - used, now)
+                    self.store.scan_held(vnode, from, budget - used, now)
                 };
-                used += page.iter().map(|(key, entry)| size_of_entry(key, entry)).sum::<usize>();
-                entries.extend(
-                    page.into_iter()
-                        .filter(|(key, entry)| !self.is_gone(&view, key.as_bytes(), entry.rank().tag)),
-                );
+                used += page.iter().map(|(key, held)| size_on_wire(key, held)).sum::<usize>();
+                let kept = page
+                    .into_iter()
+                    .filter(|(key, held)| !self.is_gone(&view, key.as_bytes(), held.rank().tag));
+                entries.extend(kept.filter_map(|(key, held)| Some((key, loads.entry(held)?))));
                 // Nothing follows the largest hash, so it stands for the end of the vnode.
                 reached = Some(PullCursor { vnode, hash: next.unwrap_or(u64::MAX) });
                 match next {
@@ -598,9 +614,15 @@ pub(super) fn owns(view: &ClusterView, vnode: Vnode) -> bool {
     view.is_owner(vnode) || view.my_index().is_some_and(|me| view.holders(vnode).contains(&me))
 }
 
+/// Whether `vnode` has one owner, and no other node is about to own it.
+#[inline]
+pub(super) fn has_sole_owner(view: &ClusterView, vnode: Vnode) -> bool {
+    view.owners(vnode).len() == 1 && !view.is_changing(vnode)
+}
+
 /// About how many bytes an entry takes on the wire.
-fn size_of_entry(key: &Key, entry: &Entry) -> usize {
-    32 + key.as_bytes().len() + entry.value_size()
+fn size_on_wire(key: &Key, held: &Held) -> usize {
+    32 + key.as_bytes().len() + held.value_size()
 }
 
 /// The deliberate bug of a value that loses its end on the way.

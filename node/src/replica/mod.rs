@@ -6,12 +6,13 @@
 //! rounds of edits and remember them in `promises`, `receipt_log` and `outputs`; `staging` and `transactions` keep those on several
 //! keys whole; `sole_owner` edits without a round; `ledger` votes on ring records. `peers` keeps the links of [`shoal_peer`] to
 //! other nodes, and `server` answers theirs; `transfer` moves long collections for both. `digests` and `plain_writes` answer the batches
-//! of older releases. `activity` tells when keys were changed and used.
+//! of older releases. `activity` tells when keys were changed and used. `flash` postpones operations whose values are not in memory.
 
 mod acceptor;
 mod activity;
 mod batch;
 mod digests;
+mod flash;
 mod flush;
 mod leases;
 pub(crate) mod ledger;
@@ -42,7 +43,7 @@ mod witness;
 
 pub(crate) use acceptor::Belief;
 pub(crate) use activity::{Activity, LastUse};
-pub(crate) use batch::Detail;
+pub(crate) use batch::{Detail, OnFlash};
 pub use leases::Leases;
 pub use local::{LocalReplica, PendingHints, Reporter};
 pub(crate) use marks::{COMMITTED_KEY, Mark};
@@ -56,7 +57,7 @@ pub use promises::Promises;
 pub(crate) use promises::precedes;
 pub(crate) use regions::vnode_of_change;
 pub use server::ReplicaService;
-pub(crate) use server::{CONFIRM, Confirms, Delivers, Forwarded, KEYSPACE_SIZES, Leads};
+pub(crate) use server::{CONFIRM, Confirms, Delivers, Forwarded, KEYSPACE_SIZES, Leads, TIERS};
 pub(crate) use shoal_peer::accept_bytes;
 pub use shoal_peer::{
     Done, InboundLinks, LinkCounters, LinkCounts, Proof, ReplicaError, ReplicaRequest, ReplicaResult,
@@ -76,7 +77,7 @@ pub mod handshake {
     };
 }
 
-pub(crate) use crate::store::Seen;
+pub(crate) use crate::store::{Loads, Seen};
 use shoal_membership::ClusterView;
 pub use shoal_proto::types::Trust;
 use shoal_proto::types::{Fence, ReplicaOp, Tag, UnixMillis};
@@ -133,8 +134,10 @@ impl Replicas {
     /// Gives `request` to the member at `owner` of the view's table.
     pub fn submit(&self, view: &ClusterView, owner: u16, request: ReplicaRequest) {
         if view.my_index() == Some(owner) {
-            let answer = self.local.handle(request.stamp.as_ref(), request.op);
-            request.done.call(Ok(answer));
+            match self.local.try_handle(request.stamp.as_ref(), request.op) {
+                Ok(answer) => request.done.call(Ok(answer)),
+                Err(postponed) => self.local.finish(postponed, request.done),
+            }
         } else {
             self.peers.submit(&view.member(owner).node_id, request);
         }

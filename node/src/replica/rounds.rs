@@ -6,7 +6,7 @@
 use super::{LocalReplica, flush::last_flush};
 use crate::{
     limits,
-    store::{List, Wanted, Watermarks},
+    store::{List, Loads, Wanted, Watermarks},
 };
 use shoal_membership::hooks::buggify;
 use shoal_proto::types::{
@@ -86,12 +86,16 @@ impl LocalReplica {
         vnode: Vnode,
         hashes: &[u64],
         max_bytes: u32,
+        loads: &mut Loads,
     ) -> Result<(Vec<(Key, Entry)>, u32), Refusal> {
         self.take_part_or_refuse(stamp, vnode)?;
         let hashes = &hashes[..hashes.len().min(limits::ROUND_PAGE)];
         let max_bytes = max_bytes.min(limits::REBUILD_PAGE_BYTES) as usize;
-        let (entries, answered) = self.store.fetch(vnode, hashes, max_bytes, self.now());
-        Ok((entries, answered as u32))
+        let (held, answered) = self.store.fetch_held(vnode, hashes, max_bytes, self.now());
+        Ok((
+            held.into_iter().filter_map(|(key, held)| Some((key, loads.entry(held)?))).collect(),
+            answered as u32,
+        ))
     }
 
     /// Takes over what another owner has evicted.

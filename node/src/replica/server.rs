@@ -2,6 +2,7 @@
 
 use super::{
     Activity, Done, InboundLinks, LocalReplica, Nearby, Peers, Proof, Replicas,
+    flash::Postponed,
     handshake::Identity,
     transfer::{Asked, has_references},
 };
@@ -120,6 +121,9 @@ impl ReplicaService {
 /// Asks a node how many keys it holds of each keyspace.
 pub(crate) const KEYSPACE_SIZES: &str = "SIZES";
 
+/// Asks a node for its numbers of compression and flash.
+pub(crate) const TIERS: &str = "TIERS";
+
 /// Asks a node which members hold all the writes that it has sent.
 pub(crate) const CONFIRM: &str = "CONFIRM";
 
@@ -136,6 +140,7 @@ impl Parts {
             ([name], _) if name == KEYSPACE_SIZES => Output::Array(
                 self.local.store.keyspace_sizes().map(|it| Output::Integer(it.entries as i64)).into(),
             ),
+            ([name], _) if name == TIERS => Output::Bulk(self.local.store.tier_stats().to_bytes().into()),
             ([name, wanted], _) if name == Nearby::QUESTION => self.local.answer_transfer(wanted),
             ([name, keys @ ..], _) if let Some(asked) = Activity::named(name) => {
                 self.local.activity(asked, keys)
@@ -167,15 +172,33 @@ impl Parts {
         tokio::spawn(async move {
             let replicas = Replicas { local: parts.local.clone(), peers: parts.peers.clone() };
             let filled = replicas.fill_request(&mut op, &peer).await;
-            done.call(Ok(
-                filled.map_or_else(ReplicaAnswer::Refused, |()| parts.handle(stamp.as_ref(), op, protocol))
-            ));
+            // A request that brings values reads none.
+            let handle = |()| parts.handle(stamp.as_ref(), op, protocol).map_err(|_| Refusal::Overloaded);
+            done.call(Ok(filled.and_then(handle).unwrap_or_else(ReplicaAnswer::Refused)));
         });
         None
     }
 
+    /// Answers a request once flash has given its values.
+    fn answer_loaded(
+        &self,
+        (asked, postponed): (Asked, Box<Postponed>),
+        received: &Received<'_>,
+    ) -> Option<ReplicaAnswer> {
+        let Some(done) = received.answer_later() else {
+            return Some(ReplicaAnswer::Refused(Refusal::Overloaded));
+        };
+        self.local.finish(postponed, self.shortening(done, asked, received.protocol));
+        None
+    }
+
     /// Answers a request for this node's copies, from a peer that speaks `protocol`.
-    fn handle(&self, stamp: Option<&Fence>, op: ReplicaOp, protocol: u32) -> ReplicaAnswer {
+    fn handle(
+        &self,
+        stamp: Option<&Fence>,
+        op: ReplicaOp,
+        protocol: u32,
+    ) -> Result<ReplicaAnswer, (Asked, Box<Postponed>)> {
         let (hints_are_decided, asked) = (protocol >= PROTOCOL_OF_DECIDED_HINTS, Asked::of(&op));
         let answer = match op {
             ReplicaOp::Write { key, entry, cause: Cause::Hint } if hints_are_decided => {
@@ -187,9 +210,12 @@ impl Parts {
             {
                 ReplicaAnswer::Refused(Refusal::Full)
             }
-            op => self.local.handle(stamp, op),
+            op => match self.local.try_handle(stamp, op) {
+                Ok(answer) => answer,
+                Err(postponed) => return Err((asked, postponed)),
+            },
         };
-        self.shortened(&asked, answer, protocol)
+        Ok(self.shortened(&asked, answer, protocol))
     }
 
     fn shortened(&self, asked: &Asked, mut answer: ReplicaAnswer, protocol: u32) -> ReplicaAnswer {
@@ -198,10 +224,9 @@ impl Parts {
         answer
     }
 
-    /// `done` for the answer to `program`. That of a read has the value.
-    fn shortening(&self, done: Done, program: &Program, protocol: u32) -> Done {
-        let Some(read) = program.keys.first().filter(|_| program.is_read()) else { return done };
-        let (parts, asked) = (self.clone(), Asked::Key(read.key.clone()));
+    /// `done` for an answer that may have long collections.
+    fn shortening(&self, done: Done, asked: Asked, protocol: u32) -> Done {
+        let parts = self.clone();
         Done::new(move |outcome| done.call(outcome.map(|answer| parts.shortened(&asked, answer, protocol))))
     }
 }
@@ -228,7 +253,11 @@ impl Handler for Parts {
             (ReplicaOp::Perform(program, number), Some(leader)) => {
                 let Some(done) = received.answer_later() else { return refuse(Refusal::Overloaded) };
                 let done = if buggify("decision lost", self.me.as_str()) { Done::new(drop) } else { done };
-                let done = self.shortening(done, &program, received.protocol);
+                // The answer to a read has the value.
+                let done = match program.keys.first().filter(|_| program.is_read()) {
+                    Some(read) => self.shortening(done, Asked::Key(read.key.clone()), received.protocol),
+                    None => done,
+                };
                 let origin = Some(received.peer.clone());
                 let deadline = received.at + received.patience.min(limits::REQUEST_TIMEOUT);
                 leader.clone().lead(Forwarded { program, number, origin, deadline, done });
@@ -239,7 +268,9 @@ impl Handler for Parts {
                 Some(ReplicaAnswer::Accepted)
             }
             (op, _) if has_references(&op) => self.answer_filled(stamp, op, received),
-            (op, _) => Some(self.handle(stamp, op, received.protocol)),
+            (op, _) => self
+                .handle(stamp, op, received.protocol)
+                .map_or_else(|it| self.answer_loaded(it, received), Some),
         }
     }
 

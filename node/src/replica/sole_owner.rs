@@ -1,6 +1,6 @@
 //! This node's copy where it is the only one: what an edit in place reads and stores.
 
-use super::LocalReplica;
+use super::{LocalReplica, local::has_sole_owner};
 use crate::{limits, store::Sight};
 use shoal_membership::ClusterView;
 use shoal_proto::types::{
@@ -22,8 +22,8 @@ impl LocalReplica {
     #[inline]
     pub(crate) fn owned_alone(&self, view: &ClusterView, key: &Key) -> Option<Vnode> {
         let vnode = view.vnode_of(key.as_bytes())?;
-        let is_alone = matches!(view.owners(vnode), [owner] if Some(*owner) == view.my_index())
-            && !view.is_changing(vnode)
+        let is_alone = has_sole_owner(view, vnode)
+            && view.owners(vnode).first().copied() == view.my_index()
             && self.vnodes.trust(vnode) == Trust::Ready
             && self.time.is_trusted();
         is_alone.then(|| self.share_seed(view)).map(|()| vnode)
@@ -33,18 +33,24 @@ impl LocalReplica {
     pub(crate) fn holds_edit(&self, vnode: Vnode, key: &Key, now: UnixMillis) -> bool {
         let mut is_edit = false;
         self.store.see(vnode, key.as_bytes(), now, |sight| {
-            is_edit = matches!(sight, Sight::Held(seen) if seen.is_live() && seen.rank().ballot().is_some());
+            is_edit = match sight {
+                Sight::Held(seen) => seen.is_live() && seen.rank().ballot().is_some(),
+                Sight::Stub(stub) => stub.rank().ballot().is_some(),
+                Sight::Evicted(_) | Sight::Nothing => false,
+            };
             false
         });
         is_edit
     }
 
-    /// Reads a key for an edit. `None` for a long string, which the operations of a round copy once between them.
+    /// Reads a key for an edit. `None` for a long string, which the operations of a round copy once between them,
+    /// and for one on flash, which a round waits for.
     pub(crate) fn base(&self, view: &ClusterView, vnode: Vnode, key: &Key, now: UnixMillis) -> Option<Base> {
         let (mut entry, mut is_short) = (None, true);
         self.store.see(vnode, key.as_bytes(), now, |sight| {
             match sight {
                 Sight::Held(seen) if seen.value_len() > limits::IN_PLACE_STRING_BYTES => is_short = false,
+                Sight::Stub(_) => is_short = false,
                 Sight::Held(seen) => entry = Some(seen.to_entry()),
                 Sight::Evicted(version) => entry = Entry::from_parts(version.expired(), None),
                 Sight::Nothing => {}

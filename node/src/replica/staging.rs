@@ -112,10 +112,17 @@ impl LocalReplica {
     fn as_it_stands(&self, accept: &Accept) -> Accept {
         let (view, now, mut room) = (self.cluster.view(), self.now(), limits::SENT_RECEIPT_BYTES);
         let mut newest = |key: &Key, entry: &Entry| {
-            let held = match self.store.look(accept.vnode, key, now) {
-                Found::Held(held) => Some(held),
-                Found::Ghost(version) => Entry::from_parts(version.expired(), None),
-                Found::Nothing => None,
+            let held = match self.store.try_look(accept.vnode, key, now) {
+                Ok(Found::Held(held)) => Some(held),
+                Ok(Found::Ghost(version)) => Entry::from_parts(version.expired(), None),
+                Ok(Found::Nothing) => None,
+                // A newer plain write stays out, as where there is no room for it.
+                Err(stub) if stub.rank() > entry.rank() && stub.rank().local_ballot().is_none() => {
+                    return None;
+                }
+                // A ballot has one value of a key.
+                Err(stub) => Entry::from_parts(stub.version(), entry.value().cloned())
+                    .filter(|_| stub.rank().ballot() == Some(accept.ballot.tag)),
             };
             let Some(held) = held.filter(|held| held.rank() > entry.rank()) else {
                 return Some(entry.clone());

@@ -54,7 +54,7 @@ impl Owner {
     }
 
     fn promise(&self, ballot: u64) -> Promise {
-        self.0.prepare(self.belief(), &prepare(ballot), NOW).unwrap()
+        self.0.prepare(self.belief(), &prepare(ballot), NOW, &mut Default::default()).unwrap()
     }
 
     fn write(&self, name: &'static str, entry: &Entry) {

@@ -1,7 +1,7 @@
 //! What a rebuild carries over of the popularity of keys.
 
 use super::LocalReplica;
-use crate::limits;
+use crate::{limits, store::Held};
 use shoal_proto::types::{Entry, Key, PullCursor, RebuildPage, UnixMillis, Vnode};
 use std::cmp::Reverse;
 
@@ -24,10 +24,10 @@ impl LocalReplica {
         after: Option<u64>,
         max_bytes: usize,
         now: UnixMillis,
-    ) -> (Vec<(Key, Entry)>, Option<u64>, usize) {
+    ) -> (Vec<(Key, Held)>, Option<u64>, usize) {
         let hashes = self.store.hashes(vnode, after, limits::WARM_UP_SAMPLE);
         let popular = most_used(&hashes, &self.store.uses_of(hashes.iter().copied()));
-        let (entries, fetched) = self.store.fetch(vnode, &popular, max_bytes, now);
+        let (entries, fetched) = self.store.fetch_held(vnode, &popular, max_bytes, now);
         let next = if fetched < popular.len() {
             popular[..fetched].last()
         } else {

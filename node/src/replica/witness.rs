@@ -1,7 +1,10 @@
 //! This node's part in a guess: a round whose leader has run the operations on its own copies, and asks one owner for both phases.
 
 use super::{Belief, LocalReplica, acceptor::keys};
-use crate::{limits, mutant, store::Sight};
+use crate::{
+    mutant,
+    store::{Loads, Sight},
+};
 use shoal_membership::ClusterView;
 use shoal_peer::batch::{Answer, Guess};
 use shoal_proto::types::{
@@ -24,12 +27,12 @@ impl LocalReplica {
         belief: Belief<'_>,
         prepare: &Prepare,
         now: UnixMillis,
+        loads: &mut Loads,
     ) -> Option<OwnPromise> {
         let _agreeing = self.agreeing.lock();
         let named = prepare.keys.iter().map(|(key, _)| key);
         let view = self.admit_round(belief, prepare.vnode, prepare.ballot, named).ok()?;
-        let mut room = limits::ATOMIC_BYTES;
-        let copies: Vec<_> = self.copies(&view, prepare, now, &mut room).collect();
+        let copies = self.copies(&view, prepare, now, loads).ok()?;
         let promises = self.promises.lock();
         let is_calm = self.votes(prepare.vnode)
             && copies.iter().flatten().all(is_calm)
@@ -117,6 +120,7 @@ impl LocalReplica {
                     read.is_some_and(|read| seen.rank() == Version { value_hash: 0, ..read })
                 }
                 Sight::Held(seen) if is_there(seen.tag()) => read == Some(seen.version()),
+                Sight::Stub(stub) if is_there(stub.rank().tag) => read == Some(stub.version()),
                 Sight::Evicted(version) if is_there(version.tag) => false,
                 _ => read.is_none(),
             };

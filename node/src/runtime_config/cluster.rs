@@ -1,9 +1,10 @@
 //! Settings of the whole cluster. They outrank a node's own, which return when the cluster unsets them.
 
 use super::{
-    RuntimeConfig,
+    RuntimeConfig, compression,
     table::{ROWS, Row},
 };
+use shoal_proto::types::COMPRESSION_OF_NAMESPACE;
 use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed};
 
 impl RuntimeConfig {
@@ -12,17 +13,21 @@ impl RuntimeConfig {
         &self,
         name: &str,
         text: Option<&str>,
-    ) -> Result<(&'static str, Option<String>), String> {
+    ) -> Result<(String, Option<String>), String> {
+        if let Some(prefix) = name.strip_prefix(COMPRESSION_OF_NAMESPACE) {
+            return Ok((name.into(), compression::normalize(prefix, text)?));
+        }
         let row = row_named(name)?;
         let value = text
             .map(|text| self.parse(row, text.trim()))
             .transpose()
             .map_err(|why| format!("{}: {why}", row.name))?;
-        Ok((row.name, value.map(|value| row.notation.show(value))))
+        Ok((row.name.into(), value.map(|value| row.notation.show(value))))
     }
 
     /// Applies the settings of a ring record. A value that does not fit this node leaves its own in force.
     pub(crate) fn follow_cluster(&self, settings: &BTreeMap<String, String>) {
+        self.follow_namespaces(settings);
         let mut overridden = self.overridden.lock();
         for row in ROWS {
             let warn = |why: &String| {
@@ -45,13 +50,18 @@ impl RuntimeConfig {
     }
 
     /// All run-time settings or one, by name: the value, and whether it is the cluster's.
-    pub(crate) fn sources(
-        &self,
-        name: Option<&str>,
-    ) -> Result<BTreeMap<&'static str, (String, bool)>, String> {
-        let rows = name.map(row_named).transpose()?.map_or(ROWS, std::slice::from_ref);
+    pub(crate) fn sources(&self, name: Option<&str>) -> Result<BTreeMap<String, (String, bool)>, String> {
+        let rows = match name {
+            Some(name) if name.starts_with(COMPRESSION_OF_NAMESPACE) => &[],
+            Some(name) => std::slice::from_ref(row_named(name)?),
+            None => ROWS,
+        };
+        let namespaces =
+            self.namespace_settings().into_iter().filter(|(it, _)| name.is_none_or(|name| name == it));
         let overridden = self.overridden.lock();
-        Ok(rows.iter().map(|row| (row.name, (self.show(row), overridden.contains_key(row.name)))).collect())
+        let rows =
+            rows.iter().map(|row| (row.name.into(), (self.show(row), overridden.contains_key(row.name))));
+        Ok(rows.chain(namespaces.map(|(name, codec)| (name, (codec, true)))).collect())
     }
 }
 

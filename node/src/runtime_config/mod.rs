@@ -4,6 +4,7 @@
 //! `table` knows their names and bounds, `notation` how they are written. `cluster` applies those of the ring record.
 
 mod cluster;
+mod compression;
 mod notation;
 mod table;
 
@@ -12,7 +13,7 @@ pub use table::SetError;
 use crate::{
     config::NodeConfig,
     limits,
-    store::{EvictionPolicy, MemoryPolicy},
+    store::{Codec, EvictionPolicy, MemoryPolicy},
 };
 use parking_lot::Mutex;
 use shoal_commands::rdb::Format;
@@ -39,6 +40,8 @@ pub struct RuntimeConfig {
     told: Vec<(&'static str, String)>,
     /// This node's own values of the settings that the cluster sets. Every change holds the lock.
     overridden: Mutex<BTreeMap<&'static str, u64>>,
+    /// By prefix.
+    namespace_codecs: Mutex<BTreeMap<String, Codec>>,
     changes: watch::Sender<()>,
 }
 
@@ -62,6 +65,7 @@ impl RuntimeConfig {
             cluster_redirects: !config.told.contains(&("cluster_redirects", "false".to_owned())),
             told: config.told.clone(),
             overridden: Mutex::default(),
+            namespace_codecs: Mutex::default(),
             changes: watch::Sender::new(()),
         }
     }

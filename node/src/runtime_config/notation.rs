@@ -1,6 +1,6 @@
 //! Pure: how live settings are written, in and out of numbers.
 
-use crate::config::unit_bytes;
+use crate::{config::unit_bytes, store::Codec};
 use shoal_commands::rdb::Format;
 use shoal_proto::types::{Consistency, EventClasses};
 use std::time::Duration;
@@ -34,6 +34,8 @@ pub(super) enum Notation {
     Events,
     /// The name of a [`Format`].
     Format,
+    /// The name of a [`Codec`].
+    Codec,
     /// `true` or `false`.
     Switch,
 }
@@ -58,6 +60,7 @@ impl Notation {
             }
             Self::Switch => text.parse::<bool>().map(u64::from).map_err(|_| "expected true or false"),
             Self::Format => text.parse().map(|format: Format| format as u64),
+            Self::Codec => text.parse().map(|codec: Codec| codec as u64),
             Self::Level => {
                 text.parse::<Consistency>().map(|level| level as u64).map_err(|_| Consistency::EXPECTED)
             }
@@ -81,6 +84,7 @@ impl Notation {
             Self::Events => EventClasses::from_bits(value as u32).to_string(),
             Self::Switch => (value != 0).to_string(),
             Self::Format => Format::ALL[value as usize].name().into(),
+            Self::Codec => Codec::ALL[value as usize].name().into(),
             Self::Log => LOG_LEVELS[value as usize].into(),
         }
     }

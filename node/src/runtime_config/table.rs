@@ -1,7 +1,7 @@
 //! Which settings can be changed, under which names, and what all of them are.
 
 use super::{AS_STARTED, RuntimeConfig, notation::Notation};
-use crate::{config::NodeConfig, limits};
+use crate::{config::NodeConfig, limits, store::Codec};
 use shoal_commands::rdb::Format;
 use shoal_proto::{copies::MAX_KEEP, types::Consistency};
 use std::{
@@ -56,6 +56,7 @@ live_settings! { |config|
     hot_key_rate, "", Count, 0..=u32::MAX as u64 => first(config, "hot_key_rate", Notation::Count).unwrap_or(1_000);
     hot_copy, "", Span, 1..=MAX_KEEP.as_millis() as u64 => first(config, "hot_copy", Notation::Span).unwrap_or(100);
     max_memory, "maxmemory", Bytes, limits::MIN_MEMORY_BYTES..=u64::MAX => config.max_memory;
+    compression, "", Codec, 0..=Codec::ALL.len() as u64 - 1 => first(config, "compression", Notation::Codec).unwrap_or(0);
     source_loads, "", Count, 0..=u32::MAX as u64 => first(config, "source_loads", Notation::Count).unwrap_or(0);
     max_clients, "maxclients", Count, 1..=limits::MAX_CLIENTS => config.clients.max_clients as u64;
     idle_timeout, "timeout", Seconds, 0..=FOREVER => config.clients.idle_timeout.as_secs();

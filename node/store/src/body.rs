@@ -2,7 +2,10 @@
 //!
 //! A collection lies there as a whole. Of a string, the whole pages lie there, and the rest lies in its record.
 
-use crate::limits;
+use crate::{
+    cold::{Extent, Summary},
+    limits,
+};
 use bytes::Bytes;
 use shoal_pages::{PAGE, Page};
 use shoal_proto::types::{Collection, Value};
@@ -22,18 +25,47 @@ pub(super) enum Form {
     Shelved = 2,
     /// The ticket of a string's whole pages, then the rest of the string.
     Paged = 3,
+    /// A [`Summary`], then the compressed string.
+    Compressed = 4,
+    /// A [`Summary`], then the [`Extent`] of a string on flash.
+    Stub = 5,
+    /// The ticket of a compressed string's whole pages, a [`Summary`], then the rest of the compressed string.
+    CompressedPaged = 7,
 }
 
 impl Form {
     #[inline]
     pub(super) fn is_string(self) -> bool {
+        !matches!(self, Self::Encoded | Self::Shelved)
+    }
+
+    /// Whether it is a string as it was written.
+    #[inline]
+    pub(super) fn is_plain(self) -> bool {
         matches!(self, Self::String | Self::Paged)
+    }
+
+    /// Whether it has a [`Summary`].
+    #[inline]
+    pub(super) fn is_cold(self) -> bool {
+        matches!(self, Self::Compressed | Self::Stub | Self::CompressedPaged)
+    }
+
+    #[inline]
+    pub(super) fn has_pages(self) -> bool {
+        matches!(self, Self::Paged | Self::CompressedPaged)
     }
 
     /// The bytes of the ticket with which the record's value begins.
     #[inline]
     pub(super) fn ticket_len(self) -> usize {
-        if matches!(self, Self::Shelved | Self::Paged) { size_of::<Ticket>() } else { 0 }
+        if self == Self::Shelved || self.has_pages() { size_of::<Ticket>() } else { 0 }
+    }
+
+    /// The bytes of ticket and summary.
+    #[inline]
+    pub(super) fn prefix_len(self) -> usize {
+        self.ticket_len() + if self.is_cold() { Summary::BYTES } else { 0 }
     }
 }
 
@@ -67,6 +99,19 @@ impl<'a> Body<'a> {
         Self { form, bytes, shelved: value.filter(|_| form.ticket_len() > 0), pages: OnceCell::new() }
     }
 
+    /// A string whose bytes are `compressed`.
+    pub(super) fn compressed(summary: Summary, compressed: &'a Value) -> Self {
+        let plain = Self::of(Some(compressed));
+        let form = if plain.form.has_pages() { Form::CompressedPaged } else { Form::Compressed };
+        Self { form, bytes: [&summary.to_bytes()[..], &plain.bytes].concat().into(), ..plain }
+    }
+
+    /// A string on flash.
+    pub(super) fn stub(summary: Summary, extent: Extent) -> Self {
+        let bytes = [&summary.to_bytes()[..], &extent.to_bytes()].concat().into();
+        Self { form: Form::Stub, bytes, ..Self::default() }
+    }
+
     /// The bytes that it takes in its record.
     #[inline]
     pub(super) fn len(&self) -> usize {
@@ -82,7 +127,7 @@ impl<'a> Body<'a> {
     /// The pages of a large string. The first call copies it, so make that call outside the shard's lock.
     #[inline]
     pub(super) fn pages(&self) -> Option<&Pages> {
-        let string = self.shelved.filter(|_| self.form == Form::Paged)?.as_bytes();
+        let string = self.shelved.filter(|_| self.form.has_pages())?.as_bytes();
         Some(self.pages.get_or_init(|| copy_to_pages(string.as_chunks().0)))
     }
 }

@@ -4,6 +4,7 @@
 
 #[cfg(test)]
 mod check;
+mod cold;
 mod pieces;
 mod values;
 
@@ -14,7 +15,8 @@ use super::{
     fault,
     index::Index,
     links::{Chain, Ends},
-    order::{CHAINS, LISTS, Order},
+    order::{CHAINS, LISTS, Order, STUBS},
+    policy,
     record::{
         self, Fields, Kind,
         short::{self, Basis},
@@ -47,7 +49,7 @@ impl<'a> New<'a> {
     }
 
     #[inline]
-    fn form(&self) -> Form {
+    pub(super) fn form(&self) -> Form {
         self.body.map_or(Form::String, |body| body.form)
     }
 }
@@ -79,6 +81,7 @@ pub(super) struct Entries {
     all: Sum,
     order: Order,
     expiring: u64,
+    cold: cold::Sums,
     seed: u64,
 }
 
@@ -95,6 +98,7 @@ impl Entries {
             all: Sum::default(),
             order: Order::new(),
             expiring: 0,
+            cold: cold::Sums::default(),
             seed,
         }
     }
@@ -117,6 +121,17 @@ impl Entries {
     pub(super) fn sum_beside(&self, list: usize) -> Sum {
         let Sum { count, bytes } = self.sums[list];
         Sum { count: self.all.count - count, bytes: self.all.bytes - bytes }
+    }
+
+    /// The values that the policy knows: all but those on flash.
+    pub(super) fn in_memory(&self) -> Sum {
+        let (values, stubs) = (self.sum_beside(policy::LISTS), self.sums[STUBS]);
+        Sum { count: values.count - stubs.count, bytes: values.bytes - stubs.bytes }
+    }
+
+    /// How many vnodes the ring has.
+    pub(super) fn vnodes(&self) -> u16 {
+        self.index.vnodes()
     }
 
     pub(super) fn find(&self, vnode: Vnode, hash: u64, key: &[u8]) -> Option<Loc> {
@@ -161,6 +176,7 @@ impl Entries {
     }
 
     /// The list the entry stands in.
+    #[inline]
     pub(super) fn list(&self, at: Loc) -> usize {
         record::list(self.arena.slot(at))
     }
@@ -287,7 +303,7 @@ impl Entries {
         let links = record::list_links(self.arena.slot(at));
         let shape = self.shape(new, Some(at));
         let in_place =
-            self.fits_slots_of(at, shape) && self.ticket(at).is_none() && new.form().ticket_len() == 0;
+            self.fits_slots_of(at, shape) && self.form(at).prefix_len() == 0 && new.form().prefix_len() == 0;
         let to = if in_place { self.overwrite(at, new, shape) } else { self.write(new, shape)? };
         let head = self.arena.slot_mut(to);
         record::set_list_links(head, links);
@@ -308,6 +324,11 @@ impl Entries {
     /// The last of a list as far as its order is known.
     pub(super) fn last(&self, list: usize) -> Option<Loc> {
         self.order.last(&self.ends, list)
+    }
+
+    /// The first of a list by arrival.
+    pub(super) fn first(&self, list: usize) -> Option<Loc> {
+        self.order.first(&self.ends, list)
     }
 
     /// The entry before `at` in its list, as far as the order is known.

@@ -13,3 +13,9 @@ pub enum Found {
     /// The key has no entry and no eviction record.
     Nothing,
 }
+
+impl Found {
+    pub(crate) fn into_entry(self) -> Option<Entry> {
+        if let Self::Held(entry) = self { Some(entry) } else { None }
+    }
+}

@@ -42,6 +42,11 @@ impl Index {
         self.bytes
     }
 
+    /// How many vnodes the ring has.
+    pub(super) fn vnodes(&self) -> u16 {
+        self.vnodes
+    }
+
     /// Whether the ring has this vnode, and no other one shares its table.
     #[inline]
     pub(super) fn has_own_table(&self, vnode: Vnode) -> bool {

@@ -15,6 +15,8 @@
 //! - The limit covers everything: entries, begun pages, index, sketch. Tombstones and eviction records have a part of it that they may
 //!   not exceed. Where the policy spares keys, some writes may exceed the limit: see `shard/admission.rs`.
 //! - No value is returned past its expiry; time is an argument.
+//! - A cold string may be compressed (`compression.rs`), or leave a [`Stub`] and move to `flash/`. The methods that return whole
+//!   entries never wait for flash, so they treat a value there as evicted.
 //!
 //! Owners agree on each vnode up to its [`Watermarks`] by comparing [`Digest`]s: see [`Store::seal`]. A value that is
 //! evicted before that leaves an eviction record.
@@ -42,9 +44,12 @@ mod arena;
 mod body;
 mod census;
 mod class;
+mod cold;
+mod compression;
 mod digest;
 mod entries;
 mod fault;
+mod flash;
 mod found;
 mod index;
 pub mod limits;
@@ -71,7 +76,10 @@ mod wheel;
 #[cfg(test)]
 mod tests;
 
+pub use cold::{Held, Stub};
+pub use compression::{Codec, Compression};
 pub use digest::Digest;
+pub use flash::{FlashConfig, FlashDevice, FlashFile, FlashState, Loads};
 pub use found::Found;
 pub use list::{List, Wanted};
 pub use listener::Listener;
@@ -91,15 +99,15 @@ use loan::{Loan, Shares};
 use parking_lot::{Mutex, MutexGuard};
 use policy::steering::Steering;
 use scan::Page;
-use shard::{Layout, Limits, Place, Shard};
+use shard::{Due, Layout, Limits, Place, Shard};
 use shoal_proto::types::{
-    Cause, DATABASES, Entry, Key, KeyspaceSize, Listed, Tag, UnixMillis, Version, Vnode, WriterId,
+    Cause, DATABASES, Entry, Key, KeyspaceSize, Listed, Tag, TierStats, UnixMillis, Version, Vnode, WriterId,
 };
 use slack::Slack;
 use std::{
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicU64, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -111,6 +119,9 @@ const CLEARED_AT_ONCE: usize = 256;
 
 /// Keys whose memory is fetched side by side.
 const PREFETCHED_AT_ONCE: usize = 16;
+
+/// Steps of compression after one write. They cover the largest value, so writes cannot outrun them.
+const COOLED_AT_ONCE: usize = 16 * 1024;
 
 /// How often a thread tries a shard's lock before it sleeps.
 const TRIES: u32 = 24;
@@ -198,6 +209,9 @@ pub struct Store {
     kept: long::Kept,
     /// Counts the turns of shards in expiry.
     next_expired: AtomicUsize,
+    /// Some rule of compression names a codec.
+    compresses: AtomicBool,
+    flash: Option<Arc<flash::Flash>>,
 }
 
 /// The watermarks and digests that all shards share.
@@ -260,6 +274,8 @@ impl Store {
             loans: long::Loans::default(),
             kept: long::Kept::default(),
             next_expired: AtomicUsize::new(0),
+            compresses: AtomicBool::new(false),
+            flash: None,
         }
     }
 
@@ -282,16 +298,28 @@ impl Store {
     /// tombstone.
     #[must_use]
     pub fn read(&self, vnode: Vnode, key: &Key, now: UnixMillis) -> Found {
+        self.try_read(vnode, key, now).unwrap_or_else(|stub| Found::Ghost(stub.rank))
+    }
+
+    /// The same, or the stub of a value on flash, which counts at [`Store::read_loaded`].
+    #[doc(hidden)]
+    pub fn try_read(&self, vnode: Vnode, key: &Key, now: UnixMillis) -> Result<Found, Stub> {
         let place = self.place(vnode, key);
         let mut shard = self.lock_shard(place.hash);
-        let found = shard.look_up(place, now);
+        let found = shard.read(place, now);
         self.steer(&mut shard);
-        shard.found(place, found)
+        found
     }
 
     /// Peeks at `key`: as [`Store::read`], but leaves the order of use and the counters alone.
     #[must_use]
     pub fn look(&self, vnode: Vnode, key: &Key, now: UnixMillis) -> Found {
+        self.try_look(vnode, key, now).unwrap_or_else(|stub| Found::Ghost(stub.rank))
+    }
+
+    /// The same, or the stub of a value on flash.
+    #[doc(hidden)]
+    pub fn try_look(&self, vnode: Vnode, key: &Key, now: UnixMillis) -> Result<Found, Stub> {
         let place = self.place(vnode, key);
         let mut shard = self.lock_shard(place.hash);
         let found = shard.find(place, now);
@@ -301,11 +329,7 @@ impl Store {
     /// The entry of `key`, without eviction records. It counts like [`Store::read`].
     #[must_use]
     pub fn get(&self, vnode: Vnode, key: &Key, now: UnixMillis) -> Option<Entry> {
-        let place = self.place(vnode, key);
-        let mut shard = self.lock_shard(place.hash);
-        let found = shard.look_up(place, now);
-        self.steer(&mut shard);
-        found.map(|at| shard.held(at))
+        self.read(vnode, key, now).into_entry()
     }
 
     /// Passes the live value of `key` to `visit` in place. `visit` runs under a shard's lock, so it must be quick. If it
@@ -402,9 +426,7 @@ impl Store {
     /// The entry of `key`, without eviction records. Like [`Store::look`], it counts as no use.
     #[must_use]
     pub fn peek(&self, vnode: Vnode, key: &Key, now: UnixMillis) -> Option<Entry> {
-        let place = self.place(vnode, key);
-        let mut shard = self.lock_shard(place.hash);
-        shard.find(place, now).map(|at| shard.held(at))
+        self.look(vnode, key, now).into_entry()
     }
 
     /// Counts `times` reads of `key` that another owner has served as use of it.
@@ -456,6 +478,8 @@ impl Store {
             let mut shard = self.lock_shard(place.hash);
             let outcome = shard.put(place, (entry, &body), cause, now);
             self.steer(&mut shard);
+            drop(shard);
+            self.cool(self.shard_number(place.hash), Due::Overflow, COOLED_AT_ONCE, now);
             outcome
         };
         let refused = put();
@@ -481,6 +505,20 @@ impl Store {
         max_bytes: usize,
         now: UnixMillis,
     ) -> (Vec<(Key, Entry)>, Option<u64>) {
+        let (page, next) = self.scan_held(vnode, after, max_bytes, now);
+        (scan::in_memory(page), next)
+    }
+
+    /// The same with the stubs of values on flash.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn scan_held(
+        &self,
+        vnode: Vnode,
+        after: Option<u64>,
+        max_bytes: usize,
+        now: UnixMillis,
+    ) -> (Vec<(Key, Held)>, Option<u64>) {
         let mut page = Page::new(after, max_bytes);
         let (first, mut from) = (after.map_or(0, |hash| self.shard_number(hash)), after.unwrap_or(0));
         let end = self.shards[first..].iter().all(|shard| {
@@ -497,8 +535,8 @@ impl Store {
         self.lock_shard(place.hash).forget(place, through)
     }
 
-    /// Turns expired values into tombstones, drops tombstones and eviction records that are settled or have stood for their life, and
-    /// gives back memory beyond the limit; at most `budget` steps of all these, a few at a time from each shard in turn.
+    /// Turns expired values into tombstones, drops tombstones and eviction records that are settled or have stood for their life,
+    /// gives back memory beyond the limit, and compresses cold values; at most `budget` steps of all these, a few at a time from each shard in turn.
     /// Returns how many: fewer than `budget` means that nothing is due any more.
     pub fn expire(&self, now: UnixMillis, budget: usize) -> usize {
         self.settle_loan(now);
@@ -511,6 +549,7 @@ impl Store {
             let number = self.next_expired.fetch_add(1, Ordering::Relaxed) % self.shards.len();
             let steps = (budget - done).min(STEPS_AT_ONCE);
             let taken = self.shards[number].lock().expire(now, steps);
+            let taken = taken + self.cool(number, Due::All, steps - taken, now);
             done += taken;
             idle = if taken < steps { idle + 1 } else { 0 };
         }
@@ -543,6 +582,16 @@ impl Store {
             shard.lock().add_to(&mut stats);
         }
         StoreStats { max_bytes: self.max_bytes.load(Ordering::Relaxed), ..stats }
+    }
+
+    /// The numbers of compression and flash.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn tier_stats(&self) -> TierStats {
+        let mut stats = TierStats::default();
+        self.shards.iter().for_each(|shard| shard.lock().add_tiers_to(&mut stats));
+        self.flash.iter().for_each(|flash| flash.add_to(&mut stats));
+        stats
     }
 
     /// How many values each keyspace has, by its index.
@@ -804,6 +853,20 @@ impl Store {
         max_bytes: usize,
         now: UnixMillis,
     ) -> (Vec<(Key, Entry)>, usize) {
+        let (page, answered) = self.fetch_held(vnode, hashes, max_bytes, now);
+        (scan::in_memory(page), answered)
+    }
+
+    /// The same with the stubs of values on flash.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn fetch_held(
+        &self,
+        vnode: Vnode,
+        hashes: &[u64],
+        max_bytes: usize,
+        now: UnixMillis,
+    ) -> (Vec<(Key, Held)>, usize) {
         let mut page = Page::new(None, max_bytes);
         for (number, hash) in hashes.iter().enumerate() {
             if number > 0 && !page.has_room(*hash) {

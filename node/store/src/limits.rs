@@ -49,3 +49,39 @@ pub const TAG_BUCKET: Duration = Duration::from_secs(10);
 pub const REGION_OVERDUE_STEPS: u32 = 6;
 /// The uses that one sampled read counts for in other regions.
 pub const REGION_SAMPLE_USES: u32 = 4;
+/// Strings from this length on are compressed.
+pub(crate) const COMPRESSED_BYTES: usize = 1024;
+/// New strings stay plain in one part in so many of a shard's limit...
+pub(crate) const PLAIN_PART: u64 = 16;
+/// ...until nobody has read them for so long.
+pub(crate) const PLAIN_TIME: Duration = Duration::from_secs(10);
+/// A plain string up to this length is compressed on its way to flash, which happens under its shard's lock.
+pub(crate) const COMPRESSED_UNDER_LOCK_BYTES: usize = 64 * 1024;
+/// The value of a key of this length or more is neither compressed nor moved to flash. Its header has no room for the form.
+pub(crate) const COLD_KEY_BYTES: usize = 32 * 1024;
+/// Strings from this length on move to flash.
+pub(crate) const FLASH_VALUE_BYTES: usize = 512;
+/// Stubs may take so many times the bytes of the evictable values in memory.
+pub(crate) const STUBS_PER_VALUE_BYTE: u64 = 3;
+/// The log is reused in segments of at most so many bytes. It has at least two.
+pub const FLASH_SEGMENT_BYTES: u64 = 16 * 1024 * 1024;
+/// The default bytes a second: one write a day of a device of 2 TB.
+pub(crate) const FLASH_WRITE_RATE: u64 = 24 * 1024 * 1024;
+/// The write buffer takes one part in so many of the store's limit.
+pub(crate) const FLASH_BUFFER_PART: u64 = 16;
+/// The least and the most bytes for it. The last record may exceed them.
+pub(crate) const FLASH_BUFFER_BYTES: RangeInclusive<u64> = 512 * 1024..=64 * 1024 * 1024;
+/// The most threads that read the device.
+pub(crate) const FLASH_READERS: usize = 8;
+/// Reads that wait for them. Further ones wait for a place.
+pub(crate) const FLASH_READS: usize = 1_024;
+/// A read fails after this time, which leaves its request time to answer with a miss...
+pub(crate) const FLASH_READ_TIMEOUT: Duration = Duration::from_millis(500);
+/// ...unless the device has delivered so many bytes meanwhile. Then it is overloaded, and evicting would only lose values.
+pub(crate) const FLASH_PROGRESS_BYTES: u64 = 2 * 1024 * 1024;
+/// A write fails after this time.
+pub(crate) const FLASH_WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The longest wait of background work for room in the log, so that a slow device cannot stall a rebuild.
+pub(crate) const FLASH_PACE: Duration = Duration::from_millis(100);
+/// The pause between two log lines about the device.
+pub(crate) const FLASH_LOGGED_AGAIN: Duration = Duration::from_secs(60);

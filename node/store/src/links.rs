@@ -31,6 +31,10 @@ impl Ends {
         Self((0..lists).map(|list| [Loc::end(list); 2]).collect())
     }
 
+    pub(super) fn first(&self, list: usize) -> Option<Loc> {
+        Some(self.0[list][0]).filter(|at| at.as_end().is_none())
+    }
+
     pub(super) fn last(&self, list: usize) -> Option<Loc> {
         Some(self.0[list][1]).filter(|at| at.as_end().is_none())
     }

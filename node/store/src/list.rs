@@ -5,6 +5,8 @@ use shoal_proto::types::{Entry, Listed, Tag, UnixMillis, Value, Version};
 /// An entry or an eviction record on its way into a list.
 pub(super) enum ListItem {
     Entry(Entry),
+    /// A cold string, whose version is known without its value.
+    Cold(Version),
     EvictionRecord(Version),
 }
 
@@ -65,6 +67,7 @@ impl List {
     pub(super) fn finish(self, end: bool, now: UnixMillis) -> (Vec<Listed>, Option<u64>) {
         let each = self.all.into_iter().map(|(hash, held)| match held {
             ListItem::Entry(entry) => Listed { hash, version: entry.version().as_of(now), ghost: false },
+            ListItem::Cold(version) => Listed { hash, version: version.as_of(now), ghost: false },
             ListItem::EvictionRecord(version) => Listed { hash, version, ghost: true },
         });
         (each.collect(), self.last.filter(|_| !end))

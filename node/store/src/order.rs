@@ -12,8 +12,10 @@ use super::{
     record,
 };
 
-/// Lists that order entries for eviction. A header has three bits for their number.
-pub(super) const LISTS: usize = 8;
+/// Lists that order entries for eviction.
+pub(super) const LISTS: usize = 9;
+/// The last of them has the stubs of values on flash.
+pub(super) const STUBS: usize = LISTS - 1;
 /// Of them, those by use; in the others a header's byte of use is free for the policy.
 pub(super) const BY_USE: usize = 4;
 /// Chains behind all lists.
@@ -92,6 +94,11 @@ impl Order {
     /// The last of a list as far as its order is known.
     pub(super) fn last(&self, ends: &Ends, list: usize) -> Option<Loc> {
         self.chains(list).find_map(|chain| ends.last(chain))
+    }
+
+    /// The first of a list by arrival.
+    pub(super) fn first(&self, ends: &Ends, list: usize) -> Option<Loc> {
+        ends.first(self.newest(list))
     }
 
     /// The entry of a list by use that was not used for longest.

@@ -14,7 +14,7 @@
 
 pub(super) mod short;
 
-use super::{arena::Loc, body::Form, limits};
+use super::{arena::Loc, body::Form, limits, order::STUBS};
 use shoal_proto::types::{Tag, UnixMillis, Version, Vnode};
 use short::Basis;
 
@@ -44,6 +44,9 @@ const LENGTHS_AT: usize = 18;
 const VALUE_BITS: u32 = 15;
 const _: () = assert!(shoal_proto::types::MAX_KEY_BYTES < 1 << (u32::BITS - VALUE_BITS));
 const _: () = assert!(shoal_pages::PAGE + limits::SMALL_COLLECTION_BYTES < 1 << VALUE_BITS);
+/// No key is so long. Added to the key's length, it is the third bit of the form, which cold strings have.
+const COLD: usize = (1 << (u32::BITS - VALUE_BITS)) - limits::COLD_KEY_BYTES;
+const _: () = assert!(shoal_proto::types::MAX_KEY_BYTES < COLD);
 const FIXED: usize = 22;
 const MILLIS: usize = 6;
 const HASH: usize = 8;
@@ -132,8 +135,9 @@ impl Fields {
         bytes[USE_AT] = if flags & EVICTION_RECORD != 0 { EVICTION_RECORD_USE } else { 0 };
         bytes[TAG_AT..TAG_AT + 8].copy_from_slice(&self.tag.to_bits().to_le_bytes());
         bytes[VNODE_AT..VNODE_AT + 2]
-            .copy_from_slice(&(self.vnode.0 | (form as u16) << FORM_SHIFT).to_le_bytes());
-        let lengths = (self.key_len << VALUE_BITS | self.value_len) as u32;
+            .copy_from_slice(&(self.vnode.0 | (form as u16 % 4) << FORM_SHIFT).to_le_bytes());
+        let key_len = self.key_len + if form.is_cold() { COLD } else { 0 };
+        let lengths = (key_len << VALUE_BITS | self.value_len) as u32;
         bytes[LENGTHS_AT..FIXED].copy_from_slice(&lengths.to_le_bytes());
         let mut at = FIXED;
         if cut {
@@ -278,21 +282,33 @@ pub(super) fn vnode(bytes: &[u8], basis: Basis) -> Vnode {
 
 #[inline]
 pub(super) fn form(bytes: &[u8]) -> Form {
-    match if is_short(bytes) { 0 } else { number::<2>(bytes, VNODE_AT) >> FORM_SHIFT } {
-        0 => Form::String,
-        1 => Form::Encoded,
-        2 => Form::Shelved,
-        _ => Form::Paged,
+    if is_short(bytes) {
+        return Form::String;
     }
+    match (is_cold(bytes), number::<2>(bytes, VNODE_AT) >> FORM_SHIFT) {
+        (false, 0) => Form::String,
+        (false, 1) => Form::Encoded,
+        (false, 2) => Form::Shelved,
+        (false, _) => Form::Paged,
+        (true, 0) => Form::Compressed,
+        (true, 1) => Form::Stub,
+        (true, _) => Form::CompressedPaged,
+    }
+}
+
+/// See [`Form::is_cold`].
+#[inline]
+pub(super) fn is_cold(bytes: &[u8]) -> bool {
+    !is_short(bytes) && number::<4>(bytes, LENGTHS_AT) as usize >> VALUE_BITS >= COLD
 }
 
 #[inline]
 pub(super) fn key_len(bytes: &[u8]) -> usize {
     if is_short(bytes) {
-        short::key_len(bytes)
-    } else {
-        number::<4>(bytes, LENGTHS_AT) as usize >> VALUE_BITS
+        return short::key_len(bytes);
     }
+    let len = number::<4>(bytes, LENGTHS_AT) as usize >> VALUE_BITS;
+    len.checked_sub(COLD).unwrap_or(len)
 }
 
 /// The bytes of the value that lie in the record. `bytes` must end with the slot.
@@ -304,13 +320,17 @@ pub(super) fn value_len(bytes: &[u8]) -> usize {
     number::<4>(bytes, LENGTHS_AT) as usize % (1 << VALUE_BITS)
 }
 
-/// The list the entry stands in.
+/// The list the entry stands in. Three bits have no number for that of stubs, so it shares that of tombstones.
+#[inline]
 pub(super) fn list(bytes: &[u8]) -> usize {
-    usize::from(bytes[0] >> LIST_SHIFT)
+    match usize::from(bytes[0] >> LIST_SHIFT) {
+        list if list == STUBS - 1 && bytes[0] & TOMBSTONE == 0 => STUBS,
+        list => list,
+    }
 }
 
 pub(super) fn set_list(bytes: &mut [u8], list: usize) {
-    bytes[0] = bytes[0] & ((1 << LIST_SHIFT) - 1) | (list as u8) << LIST_SHIFT;
+    bytes[0] = bytes[0] & ((1 << LIST_SHIFT) - 1) | (list.min(STUBS - 1) as u8) << LIST_SHIFT;
 }
 
 /// The entry's neighbours in its list.

@@ -2,7 +2,7 @@
 //!
 //! Above `released` every deletion and eviction leaves a trace. So a version from there may arrive at any time, unchanged.
 
-use super::{Agreement, Holders, Store, digest::Digests, fault, record::Fields};
+use super::{Agreement, COOLED_AT_ONCE, Due, Holders, Store, digest::Digests, fault, record::Fields};
 use crate::limits;
 use parking_lot::{Mutex, MutexGuard};
 use shoal_proto::types::{
@@ -166,6 +166,7 @@ impl Store {
                 let entry = entry.as_of(now);
                 if self.prepare_put(vnode, key, &entry, Holders::Several, now) {
                     self.lock_shard(place.hash).import(place, &entry, arrival, now)?;
+                    self.cool(self.shard_number(place.hash), Due::Overflow, COOLED_AT_ONCE, now);
                 } else {
                     // The older value must not stay.
                     self.lock_shard(place.hash).invalidate(vnode, place.hash, entry.rank(), arrival, now)?;

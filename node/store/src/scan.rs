@@ -1,7 +1,8 @@
 //! Pure: collects a page of entries for a scan.
 
+use crate::cold::Held;
 use bytes::{Bytes, BytesMut};
-use shoal_proto::types::{Entry, Key, Value};
+use shoal_proto::types::{Entry, Key};
 
 /// The bytes that an entry takes on the wire beyond key and value, roughly.
 const ENVELOPE_BYTES: usize = 48;
@@ -10,7 +11,7 @@ const CHUNK_BYTES: usize = 16 * 1024;
 
 /// Entries collected in ascending order of hash until they are about as many bytes as were asked for.
 pub(super) struct Page {
-    entries: Vec<(Key, Entry)>,
+    entries: Vec<(Key, Held)>,
     /// Hash of the last entry, of this page or the one before.
     last: Option<u64>,
     bytes: usize,
@@ -44,15 +45,19 @@ impl Page {
         self.chunk.split().freeze()
     }
 
-    pub(super) fn add(&mut self, hash: u64, key: Key, entry: Entry) {
-        let value_len = entry.value().map_or(0, Value::size);
-        self.bytes += key.as_bytes().len() + value_len + ENVELOPE_BYTES;
+    pub(super) fn add(&mut self, hash: u64, key: Key, held: Held) {
+        self.bytes += key.as_bytes().len() + held.value_size() + ENVELOPE_BYTES;
         self.last = Some(hash);
-        self.entries.push((key, entry));
+        self.entries.push((key, held));
     }
 
     /// The entries, and the hash after which the next page begins unless this one is the `end`.
-    pub(super) fn finish(self, end: bool) -> (Vec<(Key, Entry)>, Option<u64>) {
+    pub(super) fn finish(self, end: bool) -> (Vec<(Key, Held)>, Option<u64>) {
         (self.entries, self.last.filter(|_| !end))
     }
+}
+
+/// The entries of a page whose values are in memory.
+pub(super) fn in_memory(page: Vec<(Key, Held)>) -> Vec<(Key, Entry)> {
+    page.into_iter().filter_map(|(key, held)| Some((key, held.in_memory()?))).collect()
 }

@@ -1,25 +1,31 @@
 //! Pure: one shard, which holds the keys of a range of hashes.
 
 mod admission;
+mod cooling;
 mod eviction_records;
 mod imports;
 mod listing;
 mod seen;
+mod stubs;
 
+pub(super) use cooling::Due;
 pub use seen::{Seen, Sight};
 
 use super::{
-    Agreement, Found, MemoryPolicy, PutOutcome,
+    Agreement, Found, MemoryPolicy, PutOutcome, TierStats,
     arena::Loc,
-    body::Body,
+    body::{Body, Form},
     census::Census,
     class,
+    cold::{Held, Stub},
     entries::{Entries, New, Sum},
     fault,
+    flash::Flash,
     index::Index,
     listener::Listening,
+    order::STUBS,
     policy::{
-        self, Policy, SPARED, Spared,
+        self, History, Policy, SPARED, Spared,
         steering::{Sample, Uses},
     },
     prefixes::PrefixBytes,
@@ -31,11 +37,16 @@ use super::{
     wheel::{self, Turn, Wheel},
 };
 use admission::Allowance;
+use cooling::Cooling;
 use eviction_records::Pass;
 use shoal_proto::types::{
     Cause, DATABASES, Entry, Key, KeyspaceSize, Tag, UnixMillis, Value, Version, Vnode,
 };
-use std::{cmp::Ordering, sync::Arc, time::Duration};
+use std::{
+    cmp::Ordering,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 /// The list of tombstones and eviction records, the first to come last.
 const TOMBSTONES: usize = policy::LISTS;
@@ -80,8 +91,8 @@ pub(super) struct Place<'a> {
 
 /// The keys of one range of hashes: a state machine without clock or lock.
 ///
-/// Every value stands in a list of the policy and, if it expires, in the wheel; every tombstone and every eviction record in the list
-/// of tombstones.
+/// Every value stands in a list of the policy, or in that of stubs, and in the wheel if it expires. Every tombstone and every eviction
+/// record stands in the list of tombstones.
 ///
 /// Threads that share a shard wait for each cache line that another one has changed. So the fields that an ordinary read
 /// changes come first, beside the lock.
@@ -112,6 +123,10 @@ pub(super) struct Shard {
     slack: Arc<Slack>,
     /// The shard's part of the slack.
     beyond: u64,
+    cooling: Cooling,
+    flash: Option<Arc<Flash>>,
+    /// Values on flash that were read once.
+    read_from_flash: History,
 }
 
 impl Shard {
@@ -143,14 +158,16 @@ impl Shard {
             listening,
             slack,
             beyond: 0,
+            cooling: Cooling::default(),
+            flash: None,
+            read_from_flash: History::default(),
         }
     }
 
-    /// Finds an entry for a user's read, which counts as a use, and as a hit or a miss.
-    pub(super) fn look_up(&mut self, place: Place<'_>, now: UnixMillis) -> Option<Loc> {
-        let found = self.find(place, now);
-        self.count_read(place, found, now);
-        found
+    /// A user's read, which counts as a use, and as a hit or a miss. A stub counts when its value is loaded.
+    pub(super) fn read(&mut self, place: Place<'_>, now: UnixMillis) -> Result<Found, Stub> {
+        let at = self.find(place, now);
+        self.found(place, at).inspect(|_| self.count_read(place, at, now))
     }
 
     #[inline]
@@ -161,22 +178,27 @@ impl Shard {
         }
     }
 
+    /// It may move any entry.
     #[inline]
     fn count_hit(&mut self, at: Loc, hash: u64, now: UnixMillis) {
         self.hits += 1;
         self.read_times.note(hash, now);
         self.note_use(at, hash, 1);
+        if record::is_cold(self.entries.head(at)) {
+            self.note_compressed_hit(at, hash, now);
+        }
     }
 
-    /// Passes a live value to `visit` in place. It counts as a user's read if `visit` returns true.
+    /// Passes a live value in memory to `visit` in place. It counts as a user's read if `visit` returns true.
     pub(super) fn visit(
         &mut self,
         place: Place<'_>,
         now: UnixMillis,
         visit: impl FnOnce(&Seen<'_>) -> bool,
     ) -> bool {
-        let found = self.find(place, now).filter(|at| self.is_live(*at));
-        let Some(at) = found.filter(|at| visit(&Seen { entries: &self.entries, at: *at })) else {
+        let found = self.find(place, now).filter(|at| self.is_live(*at) && !self.is_stub(*at));
+        let expanded = &OnceLock::new();
+        let Some(at) = found.filter(|at| visit(&Seen { entries: &self.entries, at: *at, expanded })) else {
             return false;
         };
         self.count_hit(at, place.hash, now);
@@ -186,12 +208,15 @@ impl Shard {
     /// Passes what is held to `visit` in place. It counts as a user's read if `visit` returns true.
     #[inline]
     pub(super) fn see(&mut self, place: Place<'_>, now: UnixMillis, visit: impl FnOnce(Sight<'_>) -> bool) {
-        let found = self.find(place, now);
+        let (found, expanded) = (self.find(place, now), &OnceLock::new());
         let sight = match found {
-            Some(at) => Sight::Held(Seen { entries: &self.entries, at }),
+            Some(at) => match self.stub(at) {
+                Some(stub) => Sight::Stub(stub),
+                None => Sight::Held(Seen { entries: &self.entries, at, expanded }),
+            },
             None => self.eviction_record(place).map_or(Sight::Nothing, Sight::Evicted),
         };
-        if visit(sight) {
+        if visit(sight) && !found.is_some_and(|at| self.is_stub(at)) {
             self.count_read(place, found, now);
         }
     }
@@ -219,7 +244,7 @@ impl Shard {
         self.entries.prefetch_entry(vnode, hash);
     }
 
-    /// Reports a use of a value to the policy.
+    /// Reports a use of a value in memory to the policy.
     #[inline]
     fn note_use(&mut self, at: Loc, hash: u64, times: u32) {
         self.seen.requests += 1;
@@ -228,7 +253,7 @@ impl Shard {
 
     /// Counts reads of the key that others have served as use.
     pub(super) fn used_elsewhere(&mut self, place: Place<'_>, times: u32, now: UnixMillis) {
-        if let Some(at) = self.find(place, now).filter(|at| self.is_live(*at)) {
+        if let Some(at) = self.find(place, now).filter(|at| self.is_live(*at) && !self.is_stub(*at)) {
             self.note_use(at, place.hash, times);
         }
     }
@@ -261,11 +286,11 @@ impl Shard {
         if let Some(at) = found {
             match self.compare(at, entry) {
                 Ordering::Less => {
-                    let by = self.held(at).version();
+                    let by = self.cold_version(at).unwrap_or_else(|| self.entry(at).version());
                     return PutOutcome::Superseded { by, was_live };
                 }
                 Ordering::Equal => {
-                    if was_live && cause == Cause::User {
+                    if was_live && cause == Cause::User && !self.is_stub(at) {
                         self.note_use(at, place.hash, 1);
                     }
                     return PutOutcome::Unchanged { was_live };
@@ -295,7 +320,8 @@ impl Shard {
                 return PutOutcome::Unchanged { was_live };
             }
         }
-        let new = new(place, entry, Some(body).filter(|_| entry.value().is_some()), self.spared, now);
+        let body = Some(body).filter(|_| entry.value().is_some());
+        let new = new(place, entry.rank(), body, self.spared.includes(entry), now);
         let allowance = || allowance.unwrap_or_else(|| Allowance::of(entry, cause));
         if let Some(refused) = self.refused((&new, entry), found, allowance) {
             return refused;
@@ -303,7 +329,7 @@ impl Shard {
         if let Some(at) = eviction_record {
             self.displace(at, place.vnode, place.hash);
         }
-        let kept = found.filter(|_| was_live == entry.value().is_some());
+        let kept = found.filter(|at| was_live == entry.value().is_some() && !self.is_stub(*at));
         let bytes = self.entries.bytes();
         match (kept, found) {
             (Some(at), _) => self.replace(at, &new, cause),
@@ -313,6 +339,7 @@ impl Shard {
             }
             (None, None) => self.add(&new, cause),
         }
+        self.note_plain(&new, entry.value(), (cause != Cause::Rebuild).then_some(now));
         let is_overwritten = was_live && kept.is_some() && self.entries.bytes() == bytes;
         if !is_overwritten || self.values().bytes > self.capacity() {
             self.shed(EVICTIONS, if new.fields.kind == Kind::Value { Need::Value } else { Need::Tombstone });
@@ -329,15 +356,15 @@ impl Shard {
             }
             let has_room = page.has_room(hash);
             if has_room {
-                let (key, entry) = match self.entries.small_string(at) {
+                let (key, held) = match self.entries.small_string(at) {
                     Some((key, value)) => {
                         let value = || Value::new(page.copy(value)).expect("was a value when it was stored");
                         let entry = seen::entry(self.entries.rank(at), value);
-                        (page.copy(key), entry)
+                        (page.copy(key), Held::Entry(entry))
                     }
                     None => (self.entries.key(at).into(), self.held(at)),
                 };
-                page.add(hash, Key::new(key).expect("was a key when it was stored"), entry.as_of(now));
+                page.add(hash, Key::new(key).expect("was a key when it was stored"), held.judged_at(now));
             }
             has_room
         })
@@ -478,6 +505,14 @@ impl Shard {
         self.counters.add_to(stats);
     }
 
+    /// The same for the numbers of compression and flash.
+    pub(super) fn add_tiers_to(&self, stats: &mut TierStats) {
+        stats.memory_hits += self.hits - self.counters.flash_hits;
+        stats.flash_hits += self.counters.flash_hits;
+        stats.flash_evictions += self.counters.flash_evictions;
+        self.entries.add_to(stats);
+    }
+
     /// See [`PrefixBytes::count`].
     pub(super) fn count_prefixes(&mut self, vnodes: u16) -> bool {
         self.prefixes.count(&self.entries, vnodes)
@@ -496,9 +531,11 @@ impl Shard {
 
     /// Bytes of everything.
     fn used(&self) -> u64 {
-        self.entries.bytes() + self.policy.bytes() + self.read_times.bytes() + self.fixed
+        let tables = self.read_times.bytes() + self.cooling.bytes() + self.read_from_flash.bytes();
+        self.entries.bytes() + self.policy.bytes() + tables + self.fixed
     }
 
+    /// Including stubs.
     fn values(&self) -> Sum {
         self.entries.sum_beside(TOMBSTONES)
     }
@@ -519,22 +556,35 @@ impl Shard {
     }
 
     /// A copy of the entry that was found, or else the key's eviction record.
-    pub(super) fn found(&self, place: Place<'_>, found: Option<Loc>) -> Found {
+    pub(super) fn found(&self, place: Place<'_>, found: Option<Loc>) -> Result<Found, Stub> {
         match found {
-            Some(at) => Found::Held(self.held(at)),
-            None => self.eviction_record(place).map_or(Found::Nothing, Found::Ghost),
+            Some(at) => self.stub(at).map_or_else(|| Ok(Found::Held(self.entry(at))), Err),
+            None => Ok(self.eviction_record(place).map_or(Found::Nothing, Found::Ghost)),
         }
     }
 
-    /// A copy of the entry at `at`.
-    pub(super) fn held(&self, at: Loc) -> Entry {
-        Seen { entries: &self.entries, at }.to_entry()
+    /// A copy of the entry or stub at `at`.
+    fn held(&self, at: Loc) -> Held {
+        self.stub(at).map_or_else(|| Held::Entry(self.entry(at)), Held::Stub)
     }
 
-    /// How `entry` compares with what is held.
+    /// A copy of an entry that is no stub.
+    fn entry(&self, at: Loc) -> Entry {
+        seen::entry(self.entries.rank(at), || self.entries.value(at))
+    }
+
+    /// The version of a cold string, which needs no bytes of it.
+    fn cold_version(&self, at: Loc) -> Option<Version> {
+        Some(Version { value_hash: self.entries.summary(at)?.hash, ..self.entries.rank(at) })
+    }
+
+    /// How `entry` compares with what is held. For a cold string, equal hashes count as equal values.
     fn compare(&self, at: Loc, entry: &Entry) -> Ordering {
         // Only where all else is equal does it come to the values, which have to be read for it.
-        order(entry.rank()).cmp(&order(self.entries.rank(at))).then_with(|| entry.cmp(&self.held(at)))
+        order(entry.rank()).cmp(&order(self.entries.rank(at))).then_with(|| match self.cold_version(at) {
+            Some(held) => entry.version().cmp(&held),
+            None => entry.cmp(&self.entry(at)),
+        })
     }
 
     /// The key's entry, which is no value that has expired.
@@ -558,6 +608,7 @@ impl Shard {
     fn insert(&mut self, new: &New<'_>, cause: Cause) -> bool {
         let list = match new.fields.kind {
             Kind::Value if new.is_spared => SPARED,
+            Kind::Value if new.form() == Form::Stub => STUBS,
             Kind::Value => {
                 self.seen.requests += u64::from(cause == Cause::User);
                 self.policy.list_of_new(new.hash, cause == Cause::User)
@@ -645,12 +696,15 @@ impl Shard {
         may_wait
     }
 
-    /// Evicts values and drops tombstones until the limits hold: at most `budget` values, unless there is no slack for
+    /// Moves values to flash, evicts them and drops tombstones until the limits hold: at most `budget` values, unless there is no slack for
     /// the rest.
     fn shed(&mut self, budget: usize, need: Need) {
         self.shed_tombstones();
         let mut capacity = self.capacity();
-        self.policy.settle(&mut self.entries, capacity);
+        let beside_stubs =
+            |shard: &Self, capacity: u64| capacity.saturating_sub(shard.entries.sum(STUBS).bytes);
+        let for_policy = beside_stubs(self, capacity);
+        self.policy.settle(&mut self.entries, for_policy);
         let mut done = 0;
         loop {
             let excess = self.values().bytes.saturating_sub(capacity);
@@ -658,9 +712,17 @@ impl Shard {
                 break;
             }
             done += 1;
-            let Some((at, hash)) = self.policy.victim(&mut self.entries, capacity, excess) else { break };
-            self.counters.evicted(self.entries.list(at), need);
-            self.evict(at, hash);
+            let for_policy = beside_stubs(self, capacity);
+            if let Some(at) = self.surplus_stub() {
+                self.evict_stub(at);
+            } else {
+                let Some((at, hash)) = self.policy.victim(&mut self.entries, for_policy, excess) else {
+                    break;
+                };
+                if !self.spill(at, hash) {
+                    self.evict_for(need, at, hash);
+                }
+            }
             capacity = self.capacity();
         }
         self.ceiling = self.ceiling.min(self.used()).max(self.limits.bytes);
@@ -689,11 +751,11 @@ impl Shard {
 
     /// Takes a step towards the limit, if it is exceeded: evicts a few values.
     fn catch_up(&mut self) -> bool {
-        let evictions = self.counters.evictions();
+        let victims = self.counters.evictions() + self.counters.spills;
         if self.values().bytes > self.capacity() {
             self.shed(16, Need::Limit);
         }
-        evictions != self.counters.evictions()
+        victims != self.counters.evictions() + self.counters.spills
     }
 
     /// Forgets an entry without a trace.
@@ -759,12 +821,12 @@ fn order(version: Version) -> impl Ord {
 
 fn new<'a>(
     place: Place<'a>,
-    entry: &Entry,
+    rank: Version,
     body: Option<&'a Body<'a>>,
-    spared: Spared,
+    is_spared: bool,
     now: UnixMillis,
 ) -> New<'a> {
-    let Version { tag, dead, touch, expires_at, touched_at, .. } = entry.rank();
+    let Version { tag, dead, touch, expires_at, touched_at, .. } = rank;
     let fields = Fields {
         vnode: place.vnode,
         tag,
@@ -775,7 +837,7 @@ fn new<'a>(
         key_len: place.key.len(),
         value_len: body.map_or(0, Body::len),
     };
-    New { hash: place.hash, fields, key: place.key, body, is_spared: spared.includes(entry) }
+    New { hash: place.hash, fields, key: place.key, body, is_spared }
 }
 
 #[cfg(test)]

@@ -104,6 +104,11 @@ pub(super) struct Counters {
     pub(super) eviction_records_dropped: u64,
     pub(super) settled: u64,
     pub(super) refused: Refused,
+    /// Values moved to flash.
+    pub(super) spills: u64,
+    /// The hits that came from there.
+    pub(super) flash_hits: u64,
+    pub(super) flash_evictions: u64,
 }
 
 impl Counters {
@@ -117,7 +122,7 @@ impl Counters {
     }
 
     pub(super) fn evictions(&self) -> u64 {
-        self.evictions_by_list.iter().sum()
+        self.evictions_by_list.iter().sum::<u64>() + self.flash_evictions
     }
 
     pub(super) fn add_to(&self, stats: &mut StoreStats) {

@@ -13,6 +13,7 @@ const SIMULATED: &[&str] = &[
     "node/src/listen.rs",
     "node/commands/src/lib.rs",
     "node/commands/src/table/mod.rs",
+    "node/store/src/flash/file.rs",
     "node/store/src/limits.rs",
     "node/tests/",
     "proto/src/lib.rs",

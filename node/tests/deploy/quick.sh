@@ -119,6 +119,8 @@ expect 0 "image: \"shoal:$version\"" render
 expect 1 'tag' render --values - <<<'image: {tag: 12345678901234567890}'
 expect 0 'name: temporary, mountPath: /tmp' render
 expect 0 'name: temporary, emptyDir' render
+expect 0 'flash-size=92100MiB' render --set flash.gibibytes=100
+expect 0 'storage: 100Gi' render --values - <<<'flash: {gibibytes: 100, className: local}'
 expect 0 'httpGet: .*scheme: HTTPS' render --set tlsSecret=tls
 expect 0 'health, ready, "--http=\[::1\]:7380"' render --set tlsSecret=tls,ipv6=true,settings.tls-client-ca-file=ca.crt
 expect 0 'keySecret: \{ name: "mine"' render "${everything[@]}" --set settings.tls_client_ca_file=ca.crt,monitoring.clientSecret=mine

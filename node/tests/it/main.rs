@@ -37,6 +37,7 @@ mod eviction;
 mod expiry;
 mod explain;
 mod failover;
+mod flash;
 mod founding;
 mod frontends;
 mod full_nodes;

@@ -10,6 +10,7 @@ mod region;
 mod request;
 mod ring;
 mod snapshot;
+mod tiers;
 
 use crate::types::{
     InvalidEntry, InvalidKeyDigests, InvalidNodeId, InvalidPlainWrites, InvalidRecord, KeyTooLong, Phase,

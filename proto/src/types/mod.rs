@@ -22,6 +22,7 @@ mod settings;
 mod single_slot;
 mod snapshot;
 mod stamp;
+mod tiers;
 mod time;
 mod value;
 mod version;
@@ -60,6 +61,7 @@ pub use settings::{
 pub use single_slot::SingleSlots;
 pub use snapshot::{SnapshotHead, SnapshotPage};
 pub use stamp::{Fence, Generations};
+pub use tiers::{COMPRESSION_OF_NAMESPACE, TierStats};
 pub use time::UnixMillis;
 pub use value::{
     CollectionTooLarge, MAX_COLLECTION_BYTES, MAX_VALUE_BYTES, SHORT_COLLECTION_BYTES, Value, ValueTooLong,

@@ -19,11 +19,22 @@ pub(super) fn check(
     invariant: &str,
     history: &History,
     key: KeyId,
+    witnesses: Vec<Witness<'_>>,
+) -> Vec<Violation> {
+    check_reads(invariant, history, key, witnesses, |_| true)
+}
+
+/// The same for the reads that `are_judged`.
+pub(super) fn check_reads(
+    invariant: &str,
+    history: &History,
+    key: KeyId,
     mut witnesses: Vec<Witness<'_>>,
+    are_judged: fn(&Operation) -> bool,
 ) -> Vec<Violation> {
     witnesses.sort_by_key(|witness| witness.operation.end);
     let mut reads: Vec<&Operation> =
-        history.on(key).filter(|op| !op.is_mutation() && history.is_quorum(op)).collect();
+        history.on(key).filter(|op| !op.is_mutation() && history.is_quorum(op) && are_judged(op)).collect();
     reads.sort_by_key(|read| read.start);
 
     let mut known = witnesses.iter().peekable();

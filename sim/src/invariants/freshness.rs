@@ -2,18 +2,31 @@
 //! that a deletion or an expiry explains.
 
 use super::{Violation, floor, floor::Witness};
-use crate::evidence::Evidence;
+use crate::{
+    evidence::Evidence,
+    history::{Answer, Operation},
+};
 
 /// Quorum reads that are older than an acknowledgement at QUORUM before them.
 #[must_use]
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
+    stale(evidence, |_| true)
+}
+
+/// Those of them that return a value. An eviction may explain a miss, but never an older value.
+#[must_use]
+pub fn check_hits(evidence: &Evidence) -> Vec<Violation> {
+    stale(evidence, |read| matches!(read.answer, Answer::Hit { .. }))
+}
+
+fn stale(evidence: &Evidence, are_judged: fn(&Operation) -> bool) -> Vec<Violation> {
     let history = &evidence.history;
     let stale_reads = |key| {
         let acknowledged = history.on(key).filter(|operation| history.is_quorum(operation));
         let witnesses = acknowledged
             .filter_map(|operation| Some(Witness { rank: operation.acknowledged()?, operation }))
             .collect();
-        floor::check("freshness", history, key, witnesses)
+        floor::check_reads("freshness", history, key, witnesses, are_judged)
     };
     history.keys().into_iter().flat_map(stale_reads).collect()
 }

@@ -32,7 +32,7 @@ impl Mutant {
 }
 
 /// All of them, by the rule that each breaks.
-pub const MUTANTS: [Mutant; 102] = [
+pub const MUTANTS: [Mutant; 107] = [
     // A quorum is more than half of the owners, asked under the same generations.
     mutant("write_to_one"),
     mutant("read_from_one"),
@@ -158,6 +158,13 @@ pub const MUTANTS: [Mutant; 102] = [
     // Each region keeps to its own memory.
     mutant("export_evictions"),
     mutant("keep_tombstones_for_ever"),
+    // Flash supplies only the bytes of the version that memory holds, and what it loses is an eviction.
+    mutant("flash_trusts_any_record"),
+    mutant("load_by_key"),
+    mutant("flash_drops_without_record"),
+    // A value on flash counts as held: by reads, rounds, rebuilds and snapshots.
+    mutant("answer_without_flash"),
+    mutant("snapshot_without_stubs"),
 ];
 
 /// Within how many seeds each must be caught that gets away with its script.

@@ -56,6 +56,11 @@ httpGet: { path: /health/{{ last . }}, port: http, scheme: {{ ternary "HTTP" "HT
 {{- end }}
 {{- end }}
 
+{{/* Empty without flash. An upgrade with `--reuse-values` may lack the section. */}}
+{{- define "shoal.flashGibibytes" -}}
+{{- with (.Values.flash).gibibytes }}{{ int . }}{{ end }}
+{{- end }}
+
 {{/* The settings as flags. None depends on `replicas`, so scaling restarts no pod. */}}
 {{- define "shoal.flags" -}}
 {{- $name := include "shoal.name" . }}
@@ -79,6 +84,10 @@ httpGet: { path: /health/{{ last . }}, port: http, scheme: {{ ternary "HTTP" "HT
 {{- end }}
 {{- if .Values.storage.snapshots }}
   {{- $_ := set $flags "snapshot-dir" "/var/lib/shoal/snapshot" }}
+{{- end }}
+{{- with include "shoal.flashGibibytes" . }}
+  {{- $_ := set $flags "flash-dir" "/var/lib/shoal-flash" }}
+  {{- $_ := set $flags "flash-size" (printf "%dMiB" (mul . 921)) }}
 {{- end }}
 {{- range $setting, $value := .Values.settings }}
   {{- if not (kindIs "invalid" $value) }}{{ $_ := set $flags (replace "_" "-" $setting) $value }}{{ end }}

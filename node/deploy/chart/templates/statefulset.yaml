@@ -95,6 +95,9 @@ spec:
           terminationMessagePolicy: FallbackToLogsOnError
           volumeMounts:
             - { name: state, mountPath: /var/lib/shoal }
+            {{- if include "shoal.flashGibibytes" . }}
+            - { name: flash, mountPath: /var/lib/shoal-flash }
+            {{- end }}
             # Imports pass through a temporary file.
             - { name: temporary, mountPath: /tmp }
             - { name: credentials, mountPath: /run/shoal/credentials, readOnly: true }
@@ -117,3 +120,14 @@ spec:
         {{- end }}
         resources:
           requests: { storage: {{ .Values.storage.size | quote }} }
+    {{- if include "shoal.flashGibibytes" . }}
+    - metadata:
+        name: flash
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.flash.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: { storage: {{ include "shoal.flashGibibytes" . }}Gi }
+    {{- end }}

@@ -9,6 +9,7 @@ mod cgroup;
 mod declare;
 mod fault;
 mod flags;
+mod flash;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzzing;
 mod layers;

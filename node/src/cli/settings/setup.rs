@@ -2,6 +2,7 @@ use super::{
     Layers, LogFilter, Settings,
     declare::Derived,
     fault::SettingsError,
+    flash::FlashSetup,
     regions,
     rules::{self, Complaint, Given},
     secret,
@@ -33,6 +34,8 @@ pub(crate) struct Setup {
     pub(crate) state_dir: PathBuf,
     /// Where its memory goes when it stops, if anywhere.
     pub(crate) snapshot_dir: Option<PathBuf>,
+    /// Where its evicted strings go, if anywhere.
+    pub(crate) flash: Option<FlashSetup>,
     /// What is logged.
     pub(crate) log: LogFilter,
     /// Files that are read again while it runs.
@@ -113,6 +116,7 @@ impl Setup {
             .and_then(|files| files.load().map_err(|complaint| complaints.push(complaint)).ok());
         let region_secrets = secret::REGION.read_all(files.region_secrets.as_deref(), environment)?;
         let regions = regions::config(&settings, region_secrets, &secrets, &mut complaints);
+        let flash = FlashSetup::of(&settings, &mut complaints);
         let advertise = advertise(&settings, &mut complaints);
         let node_id = node_id(&settings, &advertise, &mut complaints);
         match node_id {
@@ -121,7 +125,7 @@ impl Setup {
                 let derived =
                     Derived { secrets, credentials, tls, node_id, seeds, advertise, told: told(layers) };
                 let setup = Self::from_parts(settings, files, derived);
-                Ok(Self { options: setup.options.regions(regions), ..setup })
+                Ok(Self { options: setup.options.regions(regions), flash, ..setup })
             }
             _ => {
                 let faults = complaints.into_iter().map(|(name, why)| layers.fault(name, why));
@@ -177,6 +181,7 @@ impl Setup {
                 .io_uring(settings.io_uring.0)
                 .memory_policy(settings.eviction_policy.0),
             snapshot_dir: settings.snapshot_dir.0.clone(),
+            flash: None,
             log: settings.log.0.clone(),
             files,
             node: settings.node_config(derived),

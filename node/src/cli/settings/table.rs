@@ -12,7 +12,7 @@ use shoal_node::{
     limits,
     rdb::Format,
     region::OnGap,
-    store::MemoryPolicy,
+    store::{Codec, MemoryPolicy},
 };
 use shoal_proto::types::{Consistency, Database, EventClasses, NodeId};
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
@@ -103,6 +103,14 @@ settings! {
     max_memory: ByteSize = "1GiB", "SIZE" => node.max_memory;
     /// What is evicted when memory is full: wtinylfu, s3fifo, lru, lfu; the same after volatile-, which spares keys without expiry; volatile-ttl, volatile-random, allkeys-random; or noeviction, which refuses writes
     eviction_policy: MemoryPolicy = "wtinylfu", "POLICY" => node.eviction_policy;
+    /// Compress strings from 1 KiB as they turn cold; a namespace may have its own codec
+    compression: Codec = "off", "off|lz4|zstd";
+    /// Where strings from 512 B go that memory evicts, encrypted [default: nowhere]
+    flash_dir: Option<PathBuf> = "", "DIR";
+    /// Space that they take there
+    flash_size: Option<ByteSize> = "", "SIZE";
+    /// The most that is written there per second [default: flash_size at once, then 24MiB]
+    flash_write_rate: Option<ByteSize> = "", "SIZE";
     /// Leases that this node has out at once, which bounds the loads on the source; 0 is no limit
     source_loads: u32 = "0", "N";
     /// RESP connections served at once; further ones are told so and closed

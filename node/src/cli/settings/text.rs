@@ -1,6 +1,10 @@
 use super::units::{ByteSize, HostName, HostPort, LogFilter, Name};
 use serde::de::{self, Deserialize, Deserializer, Error as _, SeqAccess, Visitor};
-use shoal_node::{config::OnLoss, rdb::Format, store::MemoryPolicy};
+use shoal_node::{
+    config::OnLoss,
+    rdb::Format,
+    store::{Codec, MemoryPolicy},
+};
 use shoal_proto::types::{Consistency, Database, EventClasses, NodeId};
 use std::{fmt, net::SocketAddr, path::PathBuf, str::FromStr, time::Duration};
 
@@ -98,6 +102,7 @@ from_str! {
     Consistency: Consistency::EXPECTED,
     EventClasses: "expected letters out of Ag$lshzxetdKE",
     Format: "expected valkey, redis or portable",
+    Codec: "expected off, lz4 or zstd",
     PathBuf: "expected a path",
     HostName: "expected a host name or an IP address",
     bool: "expected true or false",

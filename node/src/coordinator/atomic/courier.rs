@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     limits, mutant,
-    replica::{Belief, Done, ReplicaError, ReplicaRequest, ReplicaResult, accept_bytes},
+    replica::{Belief, Done, Loads, ReplicaError, ReplicaRequest, ReplicaResult, accept_bytes},
 };
 use shoal_membership::ClusterView;
 use shoal_peer::{
@@ -148,7 +148,9 @@ impl Courier {
         let (local, belief) = (&self.leader.replicas.local, Belief::Fence(fence));
         let answer = match message {
             Message::Guess(_) => Err(Refusal::NotOwner),
-            Message::Prepare(prepare) => local.prepare(belief, prepare, now).map(ReplicaAnswer::Promise),
+            Message::Prepare(prepare) => {
+                local.prepare(belief, prepare, now, &mut Loads::default()).map(ReplicaAnswer::Promise)
+            }
             Message::Accept(offer) => {
                 local.accept(belief, &offer.whole, now).map(|()| ReplicaAnswer::Accepted)
             }

@@ -175,8 +175,8 @@ impl Slot for OwnCopy {
         let (mut after, mut page) = ((cursor << CURSOR_SHIFT).checked_sub(1), Vec::new());
         let (mut seen, mut last) = (0, cursor);
         loop {
-            let (entries, next) = store.scan(self.vnode, after, count * limits::SMALL_ENTRY_BYTES, now);
-            for (key, entry) in entries {
+            let (entries, next) = store.scan_held(self.vnode, after, count * limits::SMALL_ENTRY_BYTES, now);
+            for (key, held) in entries {
                 // A page ends only between two positions.
                 let here = position(&key);
                 if seen >= count && here != last {
@@ -184,8 +184,8 @@ impl Slot for OwnCopy {
                 }
                 (seen, last) = (seen + 1, here);
                 let is_listed = Keyspace::of(key.as_bytes()) == self.keyspace
-                    && !self.view.flushes(key.as_bytes(), entry.rank().tag);
-                page.extend(entry.value().filter(|_| is_listed).map(|value| (key, value.value_type())));
+                    && !self.view.flushes(key.as_bytes(), held.rank().tag);
+                page.extend(held.value_type().filter(|_| is_listed).map(|value_type| (key, value_type)));
             }
             after = next;
             if after.is_none() {

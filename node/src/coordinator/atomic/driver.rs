@@ -17,7 +17,7 @@ use super::{
 use crate::{
     coordinator::{plan::Plan, quorum::Goal, regions::writer},
     limits, mutant,
-    replica::{Belief, OwnPromise, ReplicaResult, Replicas, is_calm},
+    replica::{Belief, Loads, OwnPromise, ReplicaResult, Replicas, is_calm},
 };
 use shoal_commands::{TimeLimit, program::is_read_only};
 use shoal_membership::{
@@ -66,6 +66,8 @@ pub(super) struct Driver {
     ended: Vec<Ended>,
     answered: Vec<Batch>,
     heard: Vec<(Sent, ReplicaResult)>,
+    /// Batches that wait for flash.
+    loading: usize,
     /// It has left the inbox to the next driver.
     has_retired: bool,
 }
@@ -102,6 +104,7 @@ impl Driver {
             ended: Vec::new(),
             answered: Vec::new(),
             heard: Vec::new(),
+            loading: 0,
             has_retired: false,
         }
     }
@@ -171,7 +174,7 @@ impl Driver {
 
     /// Moves the rounds whose owners are silent. Returns whether nothing is in flight.
     fn wake_rounds(&mut self) -> bool {
-        let (now, mut is_idle) = (self.elapsed(), self.courier.is_idle());
+        let (now, mut is_idle) = (self.elapsed(), self.courier.is_idle() && self.loading == 0);
         self.wake = now + IDLE;
         for number in 0..self.flights.len() {
             if let Some(flight) = self.flights[number].take() {
@@ -191,6 +194,10 @@ impl Driver {
                 News::Heard(sent, outcome) => {
                     self.courier.returned(&sent, &outcome);
                     heard.push((sent, outcome));
+                }
+                News::Loaded { batch, loads, may_guess } => {
+                    self.loading = self.loading.saturating_sub(1);
+                    self.begin(batch, &self.leader.replicas.local.cluster.view(), may_guess, loads);
                 }
                 News::Proposed(vnode, ballot, proposal) => {
                     if let Some(mut flight) =
@@ -265,7 +272,12 @@ impl Driver {
                 }
                 Step::Run(evidence) => self.run_operations(&mut flight, *evidence, now),
                 Step::Retry => {
-                    return self.begin(flight.batch, &self.leader.replicas.local.cluster.view(), false);
+                    return self.begin(
+                        flight.batch,
+                        &self.leader.replicas.local.cluster.view(),
+                        false,
+                        Loads::default(),
+                    );
                 }
                 Step::End(result) => {
                     self.conclude(&flight.round, result.is_ok());
@@ -318,23 +330,37 @@ impl Driver {
         let (view, mut batches) = (self.leader.replicas.local.cluster.view(), batches.drain(..));
         while let Some(next) = batches.as_slice().chunks(limits::PREFETCHED).next() {
             self.prefetch(next.iter());
-            batches.by_ref().take(limits::PREFETCHED).for_each(|batch| self.begin(batch, &view, true));
+            batches
+                .by_ref()
+                .take(limits::PREFETCHED)
+                .for_each(|batch| self.begin(batch, &view, true, Loads::default()));
         }
     }
 
-    fn begin(&mut self, mut batch: Batch, view: &Arc<ClusterView>, may_guess: bool) {
+    fn begin(&mut self, mut batch: Batch, view: &Arc<ClusterView>, may_guess: bool, mut loads: Loads) {
         batch.refuse_late(self.now.instant);
         self.leader.discover(&mut batch, view, self.now.millis);
         let names = batch.names();
         let (count, now) = (names.ids.len(), self.elapsed());
-        match self.promise_here(&batch, names, view, may_guess, now) {
+        match self.promise_here(&batch, names, view, may_guess, now, &mut loads) {
             Ok((round, envelope, evidence)) => {
                 let mut flight = Box::new(Flight { round, envelope, batch, count });
                 evidence.into_iter().for_each(|evidence| self.run_operations(&mut flight, evidence, now));
                 self.advance(flight, now);
             }
+            Err(_) if !loads.is_complete() => self.load(batch, loads, may_guess),
             Err(why) => self.ended.push(Ended { batch, count, result: Err(why.into()) }),
         }
+    }
+
+    /// Begins the round of `batch` again once flash has given its values. Its vnode has no other round meanwhile.
+    fn load(&mut self, batch: Batch, mut loads: Loads, may_guess: bool) {
+        let leader = self.leader.clone();
+        self.loading += 1;
+        tokio::spawn(async move {
+            leader.replicas.local.store.load(&mut loads).await;
+            leader.tell(News::Loaded { batch, loads, may_guess });
+        });
     }
 
     /// Draws a ballot, and gets this owner's promise for it. A guess comes with the evidence that its operations run on.
@@ -345,6 +371,7 @@ impl Driver {
         view: &Arc<ClusterView>,
         may_guess: bool,
         now: Duration,
+        loads: &mut Loads,
     ) -> Result<(Round, Envelope, Option<Evidence>), Setback> {
         let Leader { replicas: Replicas { local, .. }, regions, .. } = &*self.leader;
         let (vnode, waiting) = (batch.vnode, &batch.waiting[..ids.len()]);
@@ -378,7 +405,7 @@ impl Driver {
             && is_small()
             && !operations.clone().any(may_be_transaction)
             && let Some(OwnPromise { promise: own, previous, cleared }) =
-                local.begin_guess(belief, &prepare, self.now.millis)
+                local.begin_guess(belief, &prepare, self.now.millis, loads)
             && own
                 .copies
                 .iter()
@@ -393,7 +420,7 @@ impl Driver {
             return Ok((Round::guess(terms, guess, witnesses, now), envelope, Some(evidence)));
         }
 
-        let own = local.prepare(belief, &prepare, self.now.millis);
+        let own = local.prepare(belief, &prepare, self.now.millis, loads);
         let own = own.inspect_err(|refusal| self.learn(view, vnode, refusal)).map_err(|it| setback(&it))?;
         note_versions(&mut prepare, &own);
         let with_writer = |owner: &u16| Some((*owner, writer(view, *owner, regions.get())?));

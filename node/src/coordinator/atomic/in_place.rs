@@ -3,7 +3,7 @@
 //! The result is the edit that a round would store, under a ballot that this owner has promised. So rounds can take over at any
 //! time. Only a client repeats such an operation, so only one with a client's number leaves a receipt.
 //!
-//! Whatever is unusual changes nothing here and takes a round: a repeat, much work, a long string, a new view.
+//! Whatever is unusual changes nothing here and takes a round: a repeat, much work, a long string, a value on flash, a new view.
 
 use super::{
     proposal::{cell, edit, receipt},

@@ -5,7 +5,7 @@ use super::{
     discovery::Discovery,
     driver::Driver,
     proposal::{Operation, Proposal},
-    queue::{Queue, Waiting},
+    queue::{Batch, Queue, Waiting},
     replies::Replies,
     vnode_locks::VnodeLocks,
     vnode_of,
@@ -17,7 +17,7 @@ use crate::{
     pubsub::Bus,
     quota::Quotas,
     region::Regions,
-    replica::{Forwarded, Leads, ReplicaResult, Replicas},
+    replica::{Forwarded, Leads, Loads, ReplicaResult, Replicas},
 };
 use parking_lot::{Mutex, MutexGuard};
 use shoal_commands::{TimeLimit, program::Call};
@@ -56,7 +56,7 @@ pub(in crate::coordinator) struct Leader {
 #[derive(Default)]
 pub(super) struct Inbox {
     pub(super) queue: Queue,
-    /// At most one for each message and each round in flight.
+    /// At most one for each message, each round and each load in flight.
     pub(super) news: Vec<News>,
     /// A driver runs. It ends when it has been idle for a while.
     pub(super) has_driver: bool,
@@ -70,6 +70,8 @@ pub(super) enum News {
     Heard(Sent, ReplicaResult),
     /// What slow programs have made of the round with this ballot; `None` if one has panicked.
     Proposed(Vnode, Tag, Option<Proposal>),
+    /// Flash has given the values that a batch needs for its round.
+    Loaded { batch: Batch, loads: Loads, may_guess: bool },
 }
 
 /// The node's runtime. A task that serves all callers must not run on that of one, which may stop.

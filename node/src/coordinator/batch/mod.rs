@@ -7,9 +7,10 @@
 //! and leaves hints. Anything else goes *apart*: `read` or `write` asks the owners again with requests whose answers say more,
 //! and repairs, learns of a newer ring or names the error.
 //!
-//! `reads` and `writes` add requests and count their answers, `votes` judges a read, and `follow_up` sees to the writes that an
+//! `reads` and `writes` add requests and count their answers, `votes` judges a read, `flash` loads this node's copies, and `follow_up` sees to the writes that an
 //! owner did not store.
 
+mod flash;
 mod follow_up;
 mod reads;
 mod votes;
@@ -24,7 +25,7 @@ use reads::Read;
 use shoal_membership::hooks::{crash_point, sometimes};
 use shoal_peer::Awaited;
 use shoal_proto::types::{Consistency, Key, UnixMillis};
-use std::{future::poll_fn, sync::Arc, time::Duration};
+use std::{future::poll_fn, sync::Arc, task::Poll, time::Duration};
 use tokio::time::{Instant, timeout};
 use writes::Write;
 
@@ -41,6 +42,7 @@ pub(crate) struct Batch {
     /// Their keys, and the values that reads have found.
     bytes: Vec<u8>,
     awaited: Awaited<Asked>,
+    loading: Option<Box<flash::Loading>>,
     waiting: usize,
     /// Requests that have not yet earned their part of the budget for hedging.
     unearned: usize,
@@ -221,6 +223,7 @@ impl Coordinator {
             requests: Vec::with_capacity(expected),
             bytes: Vec::with_capacity(expected * limits::USUAL_ENTRY_BYTES),
             awaited: Awaited::default(),
+            loading: None,
             waiting: 0,
             unearned: 0,
             has_exceptions: false,
@@ -241,8 +244,12 @@ impl Coordinator {
             let mut budget = self.budget.lock();
             (0..std::mem::take(&mut batch.unearned)).for_each(|_| budget.earn());
         }
-        let landed = poll_fn(|context| batch.awaited.poll_landed(context));
-        let _ = timeout(batch.timer.saturating_sub(batch.began.elapsed()), landed).await;
+        let patience = batch.timer.saturating_sub(batch.began.elapsed());
+        let landed = poll_fn(|context| match self.poll_flash(batch, context) {
+            Poll::Pending => batch.awaited.poll_landed(context).map(drop),
+            loaded => loaded,
+        });
+        let _ = timeout(patience, landed).await;
         (batch.now, batch.elapsed) = (self.now(), batch.began.elapsed());
         while let Some(landed) = batch.awaited.try_next() {
             for (asked, answer) in landed.answers() {

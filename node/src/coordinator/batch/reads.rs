@@ -100,16 +100,22 @@ impl Coordinator {
         }
         let (owners, floor) = (view.owners(vnode), floor(view, key, options));
         let is_binding = level.is_quorum(owners.len()) && route != Route::Here(vnode);
-        let mut read = Read::new(vnode, Votes::new(level.required(owners.len()) as u8, is_binding, floor));
+        let no_votes = || Votes::new(level.required(owners.len()) as u8, is_binding, floor);
+        let (mut read, mut unheard) = (Read::new(vnode, no_votes()), 0);
         if let Some(place) = owners.iter().position(|owner| Some(*owner) == view.my_index()) {
             read.asked = 1 << place;
             let detail = if read.votes.compares() { Detail::Both } else { Detail::Value };
-            self.replicas.local.read_in_place(view, vnode, key, batch.now, detail, |answer, seen| {
-                if read.votes.count(&answer, true) {
-                    read.value = append(&mut batch.bytes, seen.into_iter().flat_map(|seen| seen.value()));
-                }
-            });
-            if read.votes.verdict(batch.now) == Verdict::Apart {
+            let on_flash =
+                self.replicas.local.read_in_place(view, vnode, key, batch.now, detail, |answer, seen| {
+                    if read.votes.count(&answer, true) {
+                        read.value = append(&mut batch.bytes, seen.into_iter().flat_map(|seen| seen.value()));
+                    }
+                });
+            if let Some(on_flash) = on_flash {
+                (read.votes, read.owed_values, unheard) = (no_votes(), 1, 1);
+                read.hedge_at = batch.elapsed + self.config.read_patience;
+                batch.loading.get_or_insert_default().add(batch.requests.len(), on_flash);
+            } else if read.votes.verdict(batch.now) == Verdict::Apart {
                 return false;
             }
         } else if let Some(spot) = self.copied_spot(key, level) {
@@ -121,6 +127,7 @@ impl Coordinator {
             read.value = append(&mut batch.bytes, entry.value().map(Value::as_bytes));
         }
         let number = batch.push(key, level, self.patience(options), Kind::Read(read));
+        batch.requests[number].unheard = unheard;
         self.proceed(batch, number);
         true
     }

@@ -17,11 +17,8 @@ impl Config for GrpcFrontend {
         self.caller(&request, Scope::Read)?;
         let settings = self.dispatcher.config_editor().live.sources(request.get_ref().setting.as_deref());
         let settings = settings.map_err(|why| error_map::fault("setting", why))?.into_iter();
-        let settings = settings.map(|(name, (value, cluster_wide))| admin::SettingValue {
-            name: name.into(),
-            value,
-            cluster_wide,
-        });
+        let settings =
+            settings.map(|(name, (value, cluster_wide))| admin::SettingValue { name, value, cluster_wide });
         let quotas = self.gate.auth.quotas.usage().into_iter().map(|(prefix, quota, usage)| {
             let [bytes, requests] = quota.limits();
             let quota = Some(admin::Quota { prefix, bytes, requests });

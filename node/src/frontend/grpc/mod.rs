@@ -18,6 +18,7 @@ mod keyspace;
 mod leases;
 mod pipeline;
 mod session;
+mod tiers;
 mod translate;
 
 pub use access::interceptor;

@@ -5,7 +5,7 @@ use super::{
     route::{Form, ResponseSpec, Route, Served},
 };
 use crate::{
-    admin::{ClusterInfo, ClusterStatus, HotKey, HotSpot, NodeReport, NodeStatus, RegionStatus},
+    admin::{ClusterInfo, ClusterStatus, HotKey, HotSpot, NodeReport, NodeStatus, RegionStatus, TierStats},
     auth::Scope,
     limits,
 };
@@ -14,6 +14,7 @@ use axum::{
     extract::State,
     http::{HeaderName, HeaderValue, Method, header},
 };
+use futures::future::join;
 use schemars::JsonSchema;
 use serde::Serialize;
 use shoal_proto::types::NodeId;
@@ -42,7 +43,7 @@ pub(super) fn routes(info: Arc<dyn ClusterInfo>) -> Vec<Served> {
 
 /// Everybody who asks at about the same time shares one survey: see [`ClusterInfo::survey`].
 async fn cluster(State(info): State<Arc<dyn ClusterInfo>>) -> ([(HeaderName, HeaderValue); 2], Bytes) {
-    let mut reports = info.survey().await;
+    let (mut reports, tiers) = join(info.survey(), info.tiers()).await;
     let regions = info.regions().into_iter().map(Region::from).collect();
     let databases = info.single_slot_databases().await.into_iter().map(|it| Database {
         database: it.database.number(),
@@ -53,6 +54,7 @@ async fn cluster(State(info): State<Arc<dyn ClusterInfo>>) -> ([(HeaderName, Hea
     let document = Document {
         regions,
         single_slot_databases: databases.collect(),
+        tiers: tiers.into_iter().filter(|(_, stats)| stats.is_used()).map(Tiers::from).collect(),
         ..Document::new(info.status(), info.hot_spots(&reports), &mut reports)
     };
     let headers = [
@@ -82,6 +84,42 @@ struct Document {
     /// Absent without any.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     single_slot_databases: Vec<Database>,
+    /// The nodes that have flash or compressed values; absent without any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    tiers: Vec<Tiers>,
+}
+
+/// Counts are since the node's start.
+#[derive(Serialize, JsonSchema)]
+struct Tiers {
+    node_id: String,
+    memory_hits: u64,
+    flash_hits: u64,
+    flash_bytes: u64,
+    /// 0 without flash.
+    flash_size: u64,
+    flash_written_bytes_per_second: u64,
+    /// The mean; `None` before the first read.
+    flash_read_us: Option<u64>,
+    flash_errors: u64,
+    /// `None` without compressed values.
+    compression_ratio: Option<f64>,
+}
+
+impl From<(NodeId, TierStats)> for Tiers {
+    fn from((node, stats): (NodeId, TierStats)) -> Self {
+        Self {
+            node_id: node.to_string(),
+            memory_hits: stats.memory_hits,
+            flash_hits: stats.flash_hits,
+            flash_bytes: stats.flash_bytes,
+            flash_size: stats.flash_size,
+            flash_written_bytes_per_second: stats.flash_write_rate,
+            flash_read_us: stats.flash_read_time().map(|time| time.as_micros() as u64),
+            flash_errors: stats.flash_read_errors + stats.flash_write_errors,
+            compression_ratio: stats.compression_ratio(),
+        }
+    }
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -198,6 +236,7 @@ impl Document {
             nodes: nodes.collect(),
             regions: Vec::new(),
             single_slot_databases: Vec::new(),
+            tiers: Vec::new(),
             hot_spots: hot_spots.into_iter().map(Spot::from).collect(),
             cluster: status.cluster,
             cluster_id: format!("{:016x}", status.cluster_id),

@@ -101,10 +101,11 @@ impl LocalReplica {
 
     /// The version of a key; an evicted value counts as dead.
     fn held(&self, view: &ClusterView, vnode: Vnode, key: &Key, now: UnixMillis) -> Option<Version> {
-        match self.unless_gone(view, key, self.store.look(vnode, key, now)) {
-            Found::Held(entry) => Some(entry.rank()),
-            Found::Ghost(version) => Some(version.expired()),
-            Found::Nothing => None,
+        match self.unless_gone(view, key, self.store.try_look(vnode, key, now)) {
+            Ok(Found::Held(entry)) => Some(entry.rank()),
+            Err(stub) => Some(stub.rank()),
+            Ok(Found::Ghost(version)) => Some(version.expired()),
+            Ok(Found::Nothing) => None,
         }
     }
 

@@ -13,7 +13,7 @@ impl Entries {
         assert_eq!(self.arena.charged(), charged + (classes.len() * shoal_pages::PAGE) as u64);
 
         let mut due = BTreeSet::new();
-        let (mut count, mut shelved) = (0, 0);
+        let (mut count, mut shelved, mut cold) = (0, 0, cold::Sums::default());
         for list in 0..LISTS {
             let mut sum = Sum::default();
             let mut next = self.last(list);
@@ -22,6 +22,16 @@ impl Entries {
                 sum.count += 1;
                 sum.bytes += self.check_entry(at, &mut slots);
                 shelved += self.weight(at) - self.slots_weight(at);
+                assert_eq!(list == STUBS, self.form(at) == Form::Stub);
+                if record::is_cold(self.head(at)) {
+                    cold = self.cold_sums(&cold, at, u64::wrapping_add);
+                }
+                if let Some(newer) = self.before(at).filter(|_| list == STUBS) {
+                    assert!(
+                        self.extent(at).position < self.extent(newer).position,
+                        "stubs are in the order of the log"
+                    );
+                }
                 if record::due(self.arena.slot(at)).is_some() {
                     due.insert(at);
                 }
@@ -30,6 +40,7 @@ impl Entries {
             assert_eq!(self.sums[list], sum, "of list {list}");
             count += sum.count;
         }
+        assert_eq!(cold, self.cold);
         assert_eq!(shelved, self.shelf.bytes(), "shelved values that belong to no entry");
         assert_eq!(slots, BTreeSet::new(), "slots that belong to no entry");
         assert_eq!((self.index.len() as u64, self.all.count), (count, count));

@@ -54,6 +54,7 @@ impl Entries {
             source.fill(&mut slot[class::TAIL_HEADER..]);
             prev = at;
         }
+        self.count_cold(head, u64::wrapping_add);
         Some(head)
     }
 
@@ -98,6 +99,7 @@ impl Entries {
 
     /// Frees an entry that nothing points to any more.
     pub(crate) fn free(&mut self, head: Loc) {
+        self.count_cold(head, u64::wrapping_sub);
         if let Some(ticket) = self.ticket(head) {
             self.shelf.remove(ticket);
         }

@@ -16,30 +16,43 @@ impl Entries {
         pieces::whole(self.head(at)).filter(|_| self.form(at) == Form::String)
     }
 
-    /// The value: a copy, or a handle on a large collection.
+    /// The value: a copy, or a handle on a large collection. The entry is no stub.
     pub(crate) fn value(&self, at: Loc) -> Value {
         let value = match self.form(at) {
-            Form::String | Form::Paged => {
-                let mut bytes = Vec::with_capacity(self.value_len(at));
-                self.value_pieces(at).for_each(|piece| bytes.extend_from_slice(piece));
-                Value::new(bytes).ok()
+            Form::String | Form::Paged => Value::new(self.stored(at, 0)).ok(),
+            Form::Compressed | Form::CompressedPaged => {
+                self.summary(at).and_then(|it| it.expand(self.stored(at, 0)))
             }
+            Form::Stub => None,
             Form::Encoded => body::decode(&self.encoded(at)),
             Form::Shelved => self.shelved_collection(at).cloned(),
         };
         value.expect("was a value when it was stored")
     }
 
-    /// The bytes of a string. Of a collection, those in its record.
-    #[inline]
-    pub(crate) fn value_len(&self, at: Loc) -> usize {
-        let len = record::value_len(self.head(at));
-        self.pages(at).map_or(len, |pages| pages.len() * PAGE + len - size_of::<Ticket>())
+    /// A copy of a string as it lies, with room for `spare` more bytes.
+    pub(crate) fn stored(&self, at: Loc, spare: usize) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(self.stored_len(at) + spare);
+        self.value_pieces(at).for_each(|piece| bytes.extend_from_slice(piece));
+        bytes
     }
 
-    /// The [size](Value::size) of the value.
+    /// The plain bytes of a string. Of a collection, those in its record.
+    #[inline]
+    pub(crate) fn value_len(&self, at: Loc) -> usize {
+        self.summary(at).map_or_else(|| self.stored_len(at), |summary| summary.len as usize)
+    }
+
+    /// The bytes of [`Entries::value_pieces`].
+    #[inline]
+    pub(crate) fn stored_len(&self, at: Loc) -> usize {
+        let len = record::value_len(self.head(at)) - self.form(at).prefix_len();
+        len + self.pages(at).map_or(0, |pages| pages.len() * PAGE)
+    }
+
+    /// The [size](Value::size) of the value as it lies in memory.
     pub(crate) fn value_size(&self, at: Loc) -> usize {
-        if self.form(at).is_string() { self.value_len(at) } else { self.value(at).size() }
+        if self.form(at).is_string() { self.stored_len(at) } else { self.value(at).size() }
     }
 
     /// Whether the entry is a hash whose fields have all expired at `now`.
@@ -57,9 +70,9 @@ impl Entries {
         read: impl FnOnce(&[u8]) -> T,
     ) -> Option<T> {
         Some(match self.form(at) {
-            Form::String | Form::Paged => return None,
             Form::Encoded => read(Collection::encoded_field(&self.encoded(at), name, now)?.value),
             Form::Shelved => read(self.shelved_collection(at)?.collection()?.field(name, now)?.value),
+            _ => return None,
         })
     }
 
@@ -73,32 +86,35 @@ impl Entries {
     /// The whole pages with which a large string begins.
     #[inline]
     pub(crate) fn pages(&self, at: Loc) -> Option<&Pages> {
-        if self.form(at) == Form::Paged { self.shelf.pages(self.ticket(at)?) } else { None }
+        if self.form(at).has_pages() { self.shelf.pages(self.ticket(at)?) } else { None }
     }
 
     /// The part of the value that lies in its record.
     #[inline]
     pub(crate) fn value_rest(&self, at: Loc) -> impl Iterator<Item = &[u8]> {
-        let (head, ticket_len) = (self.head(at), self.form(at).ticket_len());
+        let (head, prefix_len) = (self.head(at), self.form(at).prefix_len());
         let key_len = record::key_len(head);
-        self.pieces(at, key_len + ticket_len..key_len + record::value_len(head))
+        self.pieces(at, key_len + prefix_len..key_len + record::value_len(head))
     }
 
     #[inline]
     pub(super) fn ticket(&self, at: Loc) -> Option<Ticket> {
-        (self.form(at).ticket_len() > 0).then(|| self.read_ticket(at))
+        (self.form(at).ticket_len() > 0).then(|| self.read_value_part(at, 0))
     }
 
-    #[cold]
-    fn read_ticket(&self, at: Loc) -> Ticket {
-        let (mut ticket, start) = (Ticket::default(), record::key_len(self.head(at)));
-        let bytes = self.pieces(at, start..start + ticket.len()).flatten();
-        ticket.iter_mut().zip(bytes).for_each(|(to, byte)| *to = *byte);
-        ticket
+    /// Some of the value's bytes in the record, from `offset` on.
+    #[inline(never)]
+    pub(super) fn read_value_part<const LEN: usize>(&self, at: Loc, offset: usize) -> [u8; LEN] {
+        let (mut part, start) = ([0; LEN], record::key_len(self.head(at)) + offset);
+        self.pieces(at, start..start + LEN).fold(0, |done, piece| {
+            part[done..done + piece.len()].copy_from_slice(piece);
+            done + piece.len()
+        });
+        part
     }
 
     #[inline]
-    fn form(&self, at: Loc) -> Form {
+    pub(super) fn form(&self, at: Loc) -> Form {
         record::form(self.head(at))
     }
 

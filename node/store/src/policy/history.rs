@@ -4,16 +4,18 @@
 
 /// Values held for each key that is remembered.
 const VALUES_PER_CELL: u64 = 8;
+/// A few hot keys must not keep displacing each other.
+const LEAST_RETURNING: u64 = 16;
 const FREE: u16 = 0;
 
 #[derive(Default)]
-pub(super) struct History {
+pub(crate) struct History {
     /// Empty until the first key comes, so a store that never evicts pays nothing.
     cells: Box<[u16]>,
 }
 
 impl History {
-    pub(super) fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         size_of_val(&*self.cells) as u64
     }
 
@@ -31,6 +33,15 @@ impl History {
     pub(super) fn take(&mut self, hash: u64) -> bool {
         let (cell, mark) = self.place(hash);
         self.cells.get_mut(cell).filter(|held| **held == mark).map(|held| *held = FREE).is_some()
+    }
+
+    /// Whether the key is remembered. It remembers a key that was not, and forgets one that was.
+    pub(crate) fn returns(&mut self, hash: u64, values: u64) -> bool {
+        let returns = self.take(hash);
+        if !returns {
+            self.add(hash, values.max(LEAST_RETURNING * VALUES_PER_CELL));
+        }
+        returns
     }
 
     /// The hash's upper bits choose the shard, so all keys here share them.

@@ -1,4 +1,4 @@
-use super::{Entries, Loc, Policy, Uses, sketch::Sketch, values};
+use super::{Entries, Loc, Policy, Uses, sketch::Sketch};
 
 /// Lists by how often their values were used: 0 to 1 time, 2 to 3, 4 to 7, 8 to 15.
 const CLASSES: usize = 4;
@@ -36,7 +36,7 @@ impl Policy for Lfu {
     }
 
     fn settle(&mut self, entries: &mut Entries, _capacity: u64) {
-        self.sketch.make_room(values(entries), 0);
+        self.sketch.make_room(entries.in_memory().count, 0);
     }
 
     fn victim(&mut self, entries: &mut Entries, _capacity: u64, _excess: u64) -> Option<(Loc, u64)> {

@@ -17,6 +17,7 @@ mod w_tiny_lfu;
 
 pub(super) use choice::Spared;
 pub use choice::{EvictionPolicy, MemoryPolicy};
+pub(super) use history::History;
 
 use super::{
     arena::Loc,
@@ -74,9 +75,4 @@ pub(super) trait Policy: Send {
     fn steer(&mut self, share: f64) {
         let _ = share;
     }
-}
-
-/// Values of all lists.
-fn values(entries: &Entries) -> u64 {
-    entries.sum_beside(LISTS).count
 }

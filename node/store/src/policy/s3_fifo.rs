@@ -1,7 +1,7 @@
 //! S3-FIFO (Yang et al., SOSP 2023): a short queue for new values, a main queue for those that were used in it, and a
 //! history of those that left it unused.
 
-use super::{Entries, Loc, Policy, Sum, Uses, values};
+use super::{Entries, Loc, Policy, Sum, Uses};
 use crate::{order::BY_USE, record};
 
 const SMALL: usize = BY_USE;
@@ -30,7 +30,7 @@ impl Policy for S3Fifo {
     }
 
     fn settle(&mut self, entries: &mut Entries, _capacity: u64) {
-        self.evicted.make_room(values(entries));
+        self.evicted.make_room(entries.in_memory().count);
     }
 
     fn victim(&mut self, entries: &mut Entries, capacity: u64, _excess: u64) -> Option<(Loc, u64)> {

@@ -12,7 +12,7 @@
 //!
 //! One in 128 popular candidates is always admitted, so that colliding keys cannot block admission.
 
-use super::{Entries, LISTS, Loc, Policy, Sample, Sum, Uses, history::History, sketch::Sketch, steering};
+use super::{Entries, History, Loc, Policy, Sample, Sum, Uses, sketch::Sketch, steering};
 use crate::{order::BY_USE, record};
 
 const WINDOW: usize = 0;
@@ -209,7 +209,7 @@ impl Policy for WTinyLfu {
     }
 
     fn settle(&mut self, entries: &mut Entries, capacity: u64) {
-        let Sum { count, bytes } = entries.sum_beside(LISTS);
+        let Sum { count, bytes } = entries.in_memory();
         self.values = count;
         self.sketch.make_room(count, bytes);
         let window = self.window(capacity);

@@ -98,7 +98,7 @@ impl Shard {
     }
 
     /// Whether `bytes` fit beside the spared values, of which `freed` bytes go.
-    fn fits(&self, bytes: u64, freed: u64) -> bool {
+    pub(super) fn fits(&self, bytes: u64, freed: u64) -> bool {
         self.entries.sum(SPARED).bytes + bytes <= self.capacity() + freed
     }
 

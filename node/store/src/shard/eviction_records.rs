@@ -2,6 +2,7 @@
 //! version. The record stands for the value when owners compare, and keeps older versions out.
 
 use super::*;
+use shoal_membership::hooks::sometimes;
 
 /// The pause between two passes over tombstones and eviction records, as a part of the length of a bucket.
 const PASSES: u32 = 2;
@@ -65,17 +66,19 @@ impl Shard {
                 return;
             }
             if held.kind == Kind::Value && held.rank().revision() == version.revision() {
-                let (key, entry) = (self.entries.key(at), touched(&self.held(at), version).as_of(now));
-                let outcome = self.put(
-                    Place { vnode, hash, key: &key },
-                    (&entry, &Body::of(entry.value())),
-                    Cause::Round,
-                    now,
-                );
-                if matches!(outcome, PutOutcome::Full { .. } | PutOutcome::TooLarge { .. }) {
-                    // There is no room to note when it expires, and it must not outlive the others.
-                    self.counters.evicted(self.entries.list(at), Need::Value);
-                    self.evict(at, hash);
+                let key = self.entries.key(at);
+                let outcome = self.held(at).in_memory().map(|held| {
+                    let entry = touched(&held, version).as_of(now);
+                    self.put(
+                        Place { vnode, hash, key: &key },
+                        (&entry, &Body::of(entry.value())),
+                        Cause::Round,
+                        now,
+                    )
+                });
+                if matches!(outcome, None | Some(PutOutcome::Full { .. } | PutOutcome::TooLarge { .. })) {
+                    // It lies on flash, or there is no room to note when it expires. It must not outlive the others.
+                    self.evict_for(Need::Value, at, hash);
                     if self.find_eviction_record(vnode, hash).is_some() {
                         self.put_eviction_record(vnode, hash, version, now);
                     }
@@ -169,8 +172,18 @@ impl Shard {
             && !self.agreement.remembers(vnode, version.tag)
     }
 
+    /// Evicts a value or a stub, and counts that.
+    pub(super) fn evict_for(&mut self, need: Need, at: Loc, hash: u64) {
+        if self.is_stub(at) {
+            return self.evict_stub(at);
+        }
+        self.counters.evicted(self.entries.list(at), need);
+        self.evict(at, hash);
+    }
+
     /// Evicts a value. It leaves no eviction record if it is settled, or if its vnode was never sealed.
     pub(super) fn evict(&mut self, at: Loc, hash: u64) {
+        sometimes("value evicted");
         let value = self.entries.fields(at);
         let is_open = self.agreement.marks.settled(value.vnode) < Some(value.rank().stamp())
             || self.agreement.retains(&value);

@@ -38,7 +38,7 @@ impl Shard {
     }
 
     /// The entry whose key has this hash.
-    pub(crate) fn fetch(&mut self, vnode: Vnode, hash: u64, now: UnixMillis) -> Option<(Key, Entry)> {
+    pub(crate) fn fetch(&mut self, vnode: Vnode, hash: u64, now: UnixMillis) -> Option<(Key, Held)> {
         let at = self.entries.find_by_hash(vnode, hash)?;
         if record::due(self.entries.head(at)).is_some_and(|due| due <= now) {
             self.expire_value(at, now);
@@ -49,9 +49,12 @@ impl Shard {
     }
 
     fn listed(&self, at: Loc) -> ListItem {
-        match record::is_eviction_record(self.entries.head(at)) {
-            true => ListItem::EvictionRecord(self.entries.rank(at)),
-            false => ListItem::Entry(self.held(at)),
+        match self.cold_version(at) {
+            Some(version) => ListItem::Cold(version),
+            None if record::is_eviction_record(self.entries.head(at)) => {
+                ListItem::EvictionRecord(self.entries.rank(at))
+            }
+            None => ListItem::Entry(self.entry(at)),
         }
     }
 }

@@ -1,19 +1,25 @@
 //! Pure: what a reader sees of an entry while it holds the shard's lock.
 
-use crate::{arena::Loc, body, entries::Entries, record};
+use crate::{arena::Loc, body, cold::Stub, entries::Entries, record};
 use bytes::Bytes;
+use shoal_pages::PAGE;
 use shoal_proto::types::{Entry, Tag, UnixMillis, Value, Version};
+use std::sync::OnceLock;
 
 /// A view of an entry in place, under its shard's lock.
 pub struct Seen<'a> {
     pub(super) entries: &'a Entries,
     pub(super) at: Loc,
+    /// A compressed value, once a reader has asked for its bytes.
+    pub(super) expanded: &'a OnceLock<Value>,
 }
 
 /// What a shard holds under a key, in place.
 pub enum Sight<'a> {
-    /// A value or a tombstone.
+    /// A value in memory, or a tombstone.
     Held(Seen<'a>),
+    /// A string on flash. Seeing it counts as no read.
+    Stub(Stub),
     /// An eviction record, as in [`Found::Ghost`](crate::Found::Ghost).
     Evicted(Version),
     /// Neither.
@@ -52,6 +58,9 @@ impl Seen<'_> {
     /// Its version. Computing the hash of the value reads all of it.
     #[must_use]
     pub fn version(&self) -> Version {
+        if let Some(summary) = self.entries.summary(self.at) {
+            return Version { value_hash: summary.hash, ..self.rank() };
+        }
         let whole = self.value().find(|piece| piece.len() == self.value_len() && self.is_string());
         let value_hash = whole.map_or_else(|| self.entries.value(self.at).hash(), Value::hash_of);
         Version { value_hash, ..self.rank() }
@@ -86,14 +95,34 @@ impl Seen<'_> {
     /// The value: longer ones lie in several pieces.
     #[inline]
     pub fn value(&self) -> impl Iterator<Item = &[u8]> {
-        self.entries.value_pieces(self.at)
+        self.or_expanded(self.entries.value_pieces(self.at))
     }
 
     /// A string as handles on its whole pages, if it is large, and the pieces of its rest. The handles outlive the lock and the entry.
+    /// A large string that is compressed has no such pages.
     #[doc(hidden)]
     #[inline]
     pub fn string(&self) -> Option<(impl ExactSizeIterator<Item = Bytes>, impl Iterator<Item = &[u8]>)> {
-        self.is_string().then(|| (body::share(self.entries.pages(self.at)), self.entries.value_rest(self.at)))
+        let is_shown = self.is_string() && (!self.is_compressed() || self.value_len() < PAGE);
+        let rest = || self.or_expanded(self.entries.value_rest(self.at));
+        is_shown.then(|| (body::share(self.entries.pages(self.at)), rest()))
+    }
+
+    #[inline]
+    fn is_compressed(&self) -> bool {
+        record::is_cold(self.entries.head(self.at))
+    }
+
+    /// The `stored` pieces of a plain value, or the expanded bytes of a compressed one.
+    #[inline]
+    fn or_expanded<'a>(
+        &'a self,
+        mut stored: impl Iterator<Item = &'a [u8]>,
+    ) -> impl Iterator<Item = &'a [u8]> {
+        let is_compressed = self.is_compressed();
+        let expand = || self.expanded.get_or_init(|| self.entries.value(self.at)).as_bytes();
+        let mut expanded = is_compressed.then(expand);
+        std::iter::from_fn(move || if is_compressed { expanded.take() } else { stored.next() })
     }
 }
 

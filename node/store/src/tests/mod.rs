@@ -1,4 +1,5 @@
 mod agreement;
+mod cold;
 mod collections;
 mod headers;
 mod laws;

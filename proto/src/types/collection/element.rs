@@ -6,8 +6,8 @@
 //!
 //! Lengths and the score are varints.
 
+use super::order;
 use prost::encoding::{decode_varint, encode_varint};
-use xxhash_rust::xxh3::xxh3_64;
 
 const HAS_VALUE: u64 = 2;
 const HAS_SCORE: u64 = 1;
@@ -63,7 +63,7 @@ pub(super) struct SortKeys {
 
 impl SortKeys {
     pub(super) fn of(element: Element<'_>) -> Self {
-        Self { hash: xxh3_64(element.name), score: element.score.unwrap_or_default() }
+        Self { hash: order(element.name).0, score: element.score.unwrap_or_default() }
     }
 }
 

@@ -7,6 +7,8 @@
 //! then reads the snapshot and keeps the generation. It refuses a snapshot as a whole if it is damaged, not the last one, or
 //! too large for `max_memory`.
 
+mod flash;
+
 use crate::{
     limits,
     replica::{LocalReplica, Trust, VnodeStates, packed},
@@ -81,7 +83,10 @@ pub(crate) fn save(replica: &LocalReplica, file: &dyn SnapshotFile) -> io::Resul
     let mut checksum = 0;
     file.write(&mut |file| {
         let mut out = Hashed { inner: file, hash: Xxh3Default::new() };
-        write(&mut out, &wire::Head::from(head(replica)).encode_to_vec())?;
+        write(
+            &mut out,
+            &[wire::Head::from(head(replica)).encode_to_vec(), flash::save_log(&replica.store)].concat(),
+        )?;
         for vnode in replica.cluster.view().held_vnodes() {
             if replica.vnodes.trust(vnode) != Trust::Starting {
                 save_vnode(replica, vnode, &mut out)?;
@@ -113,11 +118,13 @@ fn save_vnode(replica: &LocalReplica, vnode: Vnode, out: &mut impl Write) -> io:
     write_chunks(out, &page, &long)?;
     let mut after = None;
     loop {
-        let (mut entries, next) =
-            replica.store.scan(vnode, after, limits::REBUILD_PAGE_BYTES as usize, replica.now());
+        let (held, next) =
+            replica.store.scan_held(vnode, after, limits::REBUILD_PAGE_BYTES as usize, replica.now());
+        let mut filled = page.clone();
+        let stubs = flash::fill_page(&mut filled, held, released, &replica.store);
         // An older release reads all others.
-        let long = take_out(entries.iter_mut().filter_map(|it| it.1.value_mut()), Value::is_oversized);
-        write(out, &wire::Page::from(SnapshotPage { entries, ..page.clone() }).encode_to_vec())?;
+        let long = take_out(filled.entries.iter_mut().filter_map(|it| it.1.value_mut()), Value::is_oversized);
+        write(out, &[wire::Page::from(filled).encode_to_vec(), stubs].concat())?;
         write_chunks(out, &page, &long)?;
         after = next;
         if after.is_none() {
@@ -197,8 +204,9 @@ pub(crate) fn load(
         return Err(SnapshotError::Damaged);
     }
     let mut file = BufReader::with_capacity(1 << 20, open()?);
-    let head =
-        SnapshotHead::try_from(wire::Head::decode(&*read(&mut file)?.ok_or(SnapshotError::Damaged)?)?)?;
+    let first = read(&mut file)?.ok_or(SnapshotError::Damaged)?;
+    let (head, has_log) =
+        (SnapshotHead::try_from(wire::Head::decode(&*first)?)?, flash::load_log(&first, store)?);
     let now_ms = i128::from(clock.wall().0) - i128::from(head.wall_ahead_us / 1_000);
     if now_ms < i128::from(head.at.0) {
         return Err(SnapshotError::Clock);
@@ -214,8 +222,12 @@ pub(crate) fn load(
             resumed.transactions.insert(page.vnode, transaction);
         }
         read_chunks(&mut file, page.entries.iter_mut().filter_map(|it| it.1.value_mut()))?;
+        if has_log {
+            resumed.entries += flash::load_stubs(&bytes, page.vnode, store, head.at)?;
+        }
         resumed.take(page, store)?;
     }
+    store.sort_stubs();
     // Last, as of a rebuild: nothing is taken there any more.
     for (vnode, state) in &resumed.vnodes {
         store.adopt(*vnode, watermarks(state));

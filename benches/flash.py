@@ -1,0 +1,353 @@
+#!/usr/bin/env python3
+"""Compression and flash, on nodes of 256 MiB with values of 4 KiB.
+
+    cargo build --profile dist --bin shoal --bin shoal-traffic && benches/flash.py [PART]...
+
+| Part        | Measures |
+|-------------|----------|
+| capacity    | how many times its memory a node holds, reading every value back |
+| hits        | processor time of a hit in memory beside a node without flash, and of one on flash beside memcached's extstore |
+| latency     | p99 of hits in memory while other clients read flash as fast as they can, beside idle flash |
+| compression | how many JSON values fit, by codec. They are the metadata of this workspace's dependencies |
+| trace       | the hit ratio of TRACE, a gzip of little-endian 32-bit keys, in 32 MiB with and without flash |
+| cluster     | three full nodes through a kill and a restart of all, while clients read and write at QUORUM |
+
+SHOAL, TRAFFIC and MEMCACHED name the commands, TURNS the turns of each side, and FILL_RATE the writes a second.
+The files take 12 GB below TMPDIR. It needs Linux, and exits with 1 at the first wrong or missing value.
+"""
+
+import array
+import gzip
+import json
+import os
+import random
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+import urllib.request
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from pathlib import Path
+from statistics import median
+
+SHOAL = os.environ.get("SHOAL", "target/dist/shoal")
+TRAFFIC = os.environ.get("TRAFFIC", "target/dist/shoal-traffic")
+MEMCACHED = os.environ.get("MEMCACHED", "memcached")
+TURNS = int(os.environ.get("TURNS", "7"))
+MIB, MEMORY_MIB, VALUE_BYTES = 1 << 20, 256, 4096
+# Values that fill the memory once, and so few that they stay there.
+FULL, HOT = MEMORY_MIB * MIB // VALUE_BYTES, 5_000
+# No request waits for flash, so a fill must not outrun the device.
+FILL_RATE = int(os.environ.get("FILL_RATE", "15000"))
+
+Command = Sequence[bytes]
+
+
+class Client:
+    """Pipelines of RESP commands whose replies are strings."""
+
+    def __init__(self, port: int, level: bytes = b"ONE") -> None:
+        self.socket = socket.create_connection(("127.0.0.1", port))
+        self.replies = self.socket.makefile("rb", buffering=MIB)
+        self.send([(b"CL", level)])
+
+    def send(self, commands: Sequence[Command]) -> list[bytes | None]:
+        encoded = (b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(w), w) for w in words) for words in commands)
+        self.socket.sendall(b"".join(encoded))
+        return [self.reply() for _ in commands]
+
+    def reply(self) -> bytes | None:
+        line = self.replies.readline()
+        if line[:1] == b"$":
+            return None if line[1:2] == b"-" else self.replies.read(int(line[1:]) + 2)[:-2]
+        if line[:1] != b"+":
+            sys.exit(f"the node said {line!r}")
+        return line[1:-2]
+
+
+class Server:
+    def __init__(self, stack: ExitStack, port: int, command: list[str], log: Path | None) -> None:
+        self.port, self.command, self.log = port, command, log
+        self.start()
+        stack.callback(lambda: self.stop(kill=True))
+
+    def start(self) -> None:
+        self.process = subprocess.Popen(self.command, env={**os.environ, "SHOAL_SECRET": "a secret of this benchmark"})
+
+    def stop(self, kill: bool = False) -> None:
+        (self.process.kill if kill else self.process.terminate)()
+        self.process.wait()
+
+    def get(self, path: str) -> str:
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        with opener.open(f"http://127.0.0.1:{self.port + 1}{path}") as answer:
+            return str(answer.read().decode())
+
+    def ready(self) -> "Server":
+        while self.process.poll() is None:
+            try:
+                self.get("/health/ready")
+                return self
+            except OSError:
+                time.sleep(0.1)
+        sys.exit(f"the node on port {self.port} has ended")
+
+    def metric(self, name: str) -> float:
+        lines = (line.rsplit(" ", 1) for line in self.get("/metrics").splitlines())
+        return next(float(number) for series, number in lines if series.removeprefix("shoal_") == name)
+
+    def resident_mib(self) -> int:
+        return int(Path(f"/proc/{self.process.pid}/status").read_text().split("VmHWM:")[1].split()[0]) >> 10
+
+    def traffic(self, keys: int, *options: object) -> list[str]:
+        """The generator's command. It fails at a miss."""
+        mix = ["--memcached"] if self.command[0] == MEMCACHED else []
+        mix += ["--misses=0", "--writes=0", f"--value-size={VALUE_BYTES}", f"--keys={keys}"]
+        return [TRAFFIC, f"--ports={self.port}", f"--pids={self.process.pid}", *mix, *map(str, options)]
+
+    def turn(self, keys: int, *options: object) -> list[float]:
+        return [float(field) for field in subprocess.check_output(self.traffic(keys, *options)).split()]
+
+    def fill(self, keys: int, *options: object, rate: int = FILL_RATE) -> None:
+        self.turn(keys, "--fill", f"--rate={rate}", "--connections=1", "--pipeline=16", *options)
+        if self.log and self.command[0] == SHOAL and (refused := self.metric("flash_refused_total")):
+            sys.exit(f"the disk fell behind the fill, and {refused:.0f} values were evicted: lower FILL_RATE")
+
+    def forget_pages(self) -> None:
+        """Drops the log from the page cache, so that reads reach the device."""
+        if self.log:
+            with self.log.open("rb") as file:
+                os.fsync(file)
+                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+    def remember_pages(self) -> None:
+        """Reads the log into the page cache, which a host may have trimmed."""
+        if self.log:
+            with self.log.open("rb", buffering=0) as file:
+                block = bytearray(MIB)
+                while file.readinto(block):
+                    pass
+
+
+class Machine:
+    """Starts servers, and ends them."""
+
+    def __init__(self, stack: ExitStack) -> None:
+        self.stack, self.directory = stack, Path(stack.enter_context(tempfile.TemporaryDirectory()))
+
+    def node(self, number: int, flash_mib: int, *flags: str, memory_mib: int = MEMORY_MIB) -> Server:
+        port, home = 17379 + 10 * number, self.directory / str(number)
+        command = [SHOAL, "serve", "--threads=1", "--log=warn", f"--state-dir={home}", f"--max-memory={memory_mib}MiB"]
+        command += [f"--{name}=127.0.0.1:{port + n}" for n, name in enumerate(["resp", "http", "grpc", "gossip"])]
+        command += [f"--flash-dir={home}", f"--flash-size={flash_mib}MiB"] if flash_mib else []
+        return Server(self.stack, port, [*command, *flags], home / "node.flash" if flash_mib else None)
+
+    def alone(self, number: int, flash_mib: int, *flags: str, memory_mib: int = MEMORY_MIB) -> Server:
+        return self.node(number, flash_mib, "--bootstrap", "--replicas=1", *flags, memory_mib=memory_mib).ready()
+
+    def memcached(self, flash_mib: int) -> Server:
+        log = self.directory / "extstore"
+        options = f"ext_path={log}:{flash_mib}m,ext_threads=4,ext_max_sleep=5000,slab_automove_freeratio=0.1"
+        command = [MEMCACHED, "-l", "127.0.0.1", "-p", "17479", "-t", "1", "-m", str(MEMORY_MIB), "-o", options]
+        server = Server(self.stack, 17479, command + (["-u", "root"] if os.getuid() == 0 else []), log)
+        time.sleep(2)
+        return server
+
+
+def key(number: int) -> bytes:
+    return b"key:%012d" % number
+
+
+def value(number: int) -> bytes:
+    """The generator's value of a key."""
+    return (b"%012d" % number).ljust(VALUE_BYTES, b"v")
+
+
+def pipelines(numbers: Sequence[int], length: int = 32) -> Iterator[Sequence[int]]:
+    return (numbers[start : start + length] for start in range(0, len(numbers), length))
+
+
+def check(client: Client, numbers: Sequence[int]) -> None:
+    for some in pipelines(numbers):
+        for number, found in zip(some, client.send([(b"GET", key(n)) for n in some]), strict=True):
+            if found != value(number):
+                sys.exit(f"key {number} is {'missing' if found is None else 'wrong'}")
+
+
+def top_up(peer: Server, keys: int) -> None:
+    """Writes the keys that memcached has evicted during a fill, because its flusher lagged."""
+    with socket.create_connection(("127.0.0.1", peer.port)) as connection:
+        replies, written = connection.makefile("rb"), 1
+        while written:
+            written = 0
+            for some in pipelines(range(keys), 1_024):
+                connection.sendall(b"".join(b"mg %s\r\n" % key(n) for n in some))
+                for number in [n for n in some if replies.readline() == b"EN\r\n"]:
+                    connection.sendall(b"ms %s %d\r\n%s\r\n" % (key(number), VALUE_BYTES, value(number)))
+                    written += len(replies.readline())
+
+
+def spread(numbers: Iterable[float]) -> str:
+    ordered = sorted(numbers)
+    return f"{median(ordered):.2f} ({ordered[0]:.2f} to {ordered[-1]:.2f})"
+
+
+def in_turns(what: str, ours: Callable[[], float], theirs: Callable[[], float], turns: int = TURNS) -> None:
+    pairs = [(ours(), theirs()) for _ in range(turns)]
+    sides = " beside ".join(f"{median(side):.1f}" for side in zip(*pairs, strict=True))
+    print(f"{what}: {spread(one / other for one, other in pairs)}, {sides} us", flush=True)
+
+
+def capacity(machine: Machine) -> None:
+    plain, node = machine.alone(0, 0), machine.alone(1, 24 * MEMORY_MIB)
+    plain.fill(2 * FULL)
+    node.fill(20 * FULL)
+    check(Client(node.port), range(20 * FULL))
+    print(f"20 times the memory is readable. Peak resident: {node.resident_mib()} MiB, without flash {plain.resident_mib()}")
+
+
+def hits(machine: Machine) -> None:
+    # A skewed load moves values back and forth, and a log that is reused would evict.
+    node, plain, peer = machine.alone(0, 16 * MEMORY_MIB), machine.alone(1, 0), machine.memcached(16 * MEMORY_MIB)
+    for server, keys in [(node, 10 * FULL), (peer, 10 * FULL), (plain, 2 * FULL)]:
+        server.fill(keys)
+    top_up(peer, 10 * FULL)
+    for server in [node, plain]:
+        server.fill(HOT)
+        server.turn(HOT)
+
+    def cost(server: Server, keys: int, options: list[str], prepare: Callable[[Server], None] | None = None) -> Callable[[], float]:
+        def measure() -> float:
+            if prepare:
+                prepare(server)
+            return server.turn(keys, *options)[0]
+
+        return measure
+
+    loads = [("uniform", []), ("uniform, by 16", ["--pipeline=16"]), ("skewed", ["--skewed"])]
+    for load, options in loads:
+        # A difference of a few percent shows only in many short turns.
+        short = [*options, "--milliseconds=150"]
+        in_turns(f"memory, {load}", cost(node, HOT, short), cost(plain, HOT, short), 12 * TURNS)
+    for source, prepare in [("page cache", Server.remember_pages), ("device", Server.forget_pages)]:
+        for load, options in loads:
+            ours, theirs = (cost(server, 10 * FULL, options, prepare) for server in [node, peer])
+            in_turns(f"flash, {source}, {load}", ours, theirs)
+
+
+def latency(machine: Machine) -> None:
+    node = machine.alone(0, 16 * MEMORY_MIB)
+    node.fill(10 * FULL)
+
+    def p99(*others: str) -> float:
+        node.forget_pages()
+        node.turn(HOT, "--milliseconds=200")
+        with subprocess.Popen(node.traffic(10 * FULL, "--milliseconds=1500", *others), stdout=subprocess.DEVNULL) as load:
+            time.sleep(0.2)
+            measured = subprocess.check_output([*node.traffic(HOT, "--rate=5000", "--from-send")])
+        if load.returncode:
+            sys.exit(1)
+        return float(measured.split()[5])
+
+    for load, options in [("uniform", []), ("skewed", ["--skewed"])]:
+        in_turns(f"p99 beside {load} reads of flash", partial(p99, "--connections=16", *options), partial(p99, "--rate=1"))
+
+
+def compression(machine: Machine) -> None:
+    packages = json.loads(subprocess.check_output(["cargo", "metadata", "--format-version=1", "--locked"]))["packages"]
+    text = json.dumps(packages, separators=(",", ":")).encode()
+    records = [text[start : start + VALUE_BYTES] for start in range(0, len(text) - VALUE_BYTES, VALUE_BYTES)]
+    held = {}
+    for number, codec in enumerate(["off", "lz4", "zstd"]):
+        node = machine.alone(number, 0, f"--compression={codec}", "--eviction-policy=lru")
+        client, count = Client(node.port), (7 * FULL if number else 2 * FULL)
+        for some in pipelines(range(count)):
+            client.send([(b"SET", key(n), records[n % len(records)]) for n in some])
+        held[codec] = int(node.metric("store_entries"))
+        before, newest = node.metric("process_cpu_seconds_total"), list(range(count - held[codec] * 9 // 10, count))
+        random.shuffle(newest)
+        for some in pipelines(newest):
+            if client.send([(b"GET", key(n)) for n in some]) != [records[n % len(records)] for n in some]:
+                sys.exit(f"a value differs with {codec}")
+        cost = (node.metric("process_cpu_seconds_total") - before) / len(newest) * 1e6
+        print(f"{codec}: {held[codec]} values, {held[codec] / held['off']:.2f} times; {cost:.1f} us a hit; {node.resident_mib()} MiB resident")
+
+
+def trace(machine: Machine) -> None:
+    requests = array.array("I", gzip.decompress(Path(os.environ["TRACE"]).read_bytes()))
+    for number, flash_mib in enumerate([0, 320]):
+        client, found = Client(machine.alone(number, flash_mib, "--flash-write-rate=1GiB", memory_mib=32).port), 0
+        for some in pipelines(requests):
+            missed = [n for n, it in zip(some, client.send([(b"GET", key(n)) for n in some]), strict=True) if it is None]
+            client.send([(b"SET", key(n), value(n)) for n in missed])
+            found += len(some) - len(missed)
+        print(f"{flash_mib} MiB of flash: {100 * found / len(requests):.1f} % of {len(requests)} requests hit")
+
+
+@contextmanager
+def under_load(node: Server, keys: int) -> Iterator[None]:
+    """Reads and rewrites random keys at QUORUM meanwhile."""
+    is_over, counts = threading.Event(), []
+
+    def work() -> None:
+        client, count = Client(node.port, b"QUORUM"), 0
+        while not is_over.wait(0.01):
+            some = random.sample(range(keys), 20)
+            check(client, some)
+            client.send([(b"SET", key(some[0]), value(some[0]))])
+            count += len(some) + 1
+        counts.append(count)
+
+    worker = threading.Thread(target=work)
+    worker.start()
+    try:
+        yield
+    finally:
+        is_over.set()
+        worker.join()
+    print(f"{counts[0]} requests at QUORUM meanwhile" if counts else sys.exit("a request at QUORUM failed"))
+
+
+def cluster(machine: Machine) -> None:
+    keys, seeds = 10 * FULL, ",".join(f"127.0.0.1:{17382 + 10 * n}" for n in range(3))
+    nodes = [machine.node(n, 3_600, f"--seed={seeds}", f"--snapshot-dir={machine.directory / str(n)}") for n in range(3)]
+
+    def report(what: str, began: float) -> None:
+        held = [f"{node.ready().metric('store_entries'):.0f}" for node in nodes]
+        print(f"{what} after {time.monotonic() - began:.0f} s: {', '.join(held)} of {keys} values", flush=True)
+
+    began = time.monotonic()
+    report("started", began)
+    nodes[0].fill(keys, "--level=ALL", rate=FILL_RATE // 2)
+    report("filled", began)
+    with under_load(nodes[0], keys):
+        nodes[2].stop(kill=True)
+        time.sleep(2)
+        began = time.monotonic()
+        nodes[2].start()
+        report("refilled", began)
+    began = time.monotonic()
+    for act in [Server.stop, Server.start]:
+        for node in nodes:
+            act(node)
+    report("restarted", began)
+    check(Client(nodes[2].port, b"QUORUM"), range(keys))
+    report("read every value", began)
+
+
+def main() -> None:
+    parts = {part.__name__: part for part in [capacity, hits, latency, compression, trace, cluster]}
+    for name in sys.argv[1:] or [name for name in parts if name != "trace" or "TRACE" in os.environ]:
+        if name not in parts:
+            sys.exit(f"there is no part '{name}': expected {', '.join(parts)}")
+        print(f"# {name}", flush=True)
+        with ExitStack() as stack:
+            parts[name](Machine(stack))
+
+
+if __name__ == "__main__":
+    main()

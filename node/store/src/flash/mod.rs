@@ -1,0 +1,242 @@
+//! A log on flash for the strings that memory evicts.
+//!
+//! ```text
+//! shard ── append ──> write buffer ──> writer ──> device: a ring, whose oldest stubs are evicted before it is overwritten
+//!   │                      └──────────────┬─────────┘
+//!   └── stub ──> Loads ── load ──> read ──┘
+//! ```
+//!
+//! The stub in memory decides what a key holds; the log only supplies bytes. So whatever goes wrong with the device is an eviction.
+
+mod cipher;
+mod file;
+mod loads;
+mod log;
+mod readers;
+mod resume;
+mod writer;
+
+pub use file::FlashFile;
+pub use loads::Loads;
+pub use resume::FlashState;
+
+use crate::{
+    Store, TierStats,
+    cold::{Extent, Held, Stub, Summary},
+    limits,
+};
+use bytes::Bytes;
+use cipher::Cipher;
+use futures::future::BoxFuture;
+use log::Log;
+use parking_lot::Mutex;
+use shoal_membership::LogGate;
+use shoal_proto::types::{Entry, Value};
+use std::{
+    fmt, io,
+    panic::{RefUnwindSafe, UnwindSafe},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
+use tokio::{
+    sync::Notify,
+    time::{Instant, timeout},
+};
+
+/// The bytes under a log. A device may fail, stall, and return bytes that were never written.
+pub trait FlashDevice: fmt::Debug + Send + Sync {
+    /// Reads without blocking the caller's thread.
+    fn read(&self, offset: u64, len: usize) -> BoxFuture<'_, io::Result<Vec<u8>>>;
+
+    /// Reads on the caller's thread, for [`Store::read_blocking`].
+    ///
+    /// # Errors
+    /// Those of the device.
+    fn read_blocking(&self, offset: u64, len: usize) -> io::Result<Vec<u8>>;
+
+    /// Writes `parts` one after the other, without blocking the caller's thread. They need not survive a crash.
+    fn write(&self, offset: u64, parts: Vec<Bytes>) -> BoxFuture<'_, io::Result<()>>;
+
+    /// Whether it is new, and so lacks what an earlier start has written.
+    fn is_blank(&self) -> bool;
+}
+
+/// Where and how fast a store writes its log.
+#[derive(Debug, Clone)]
+pub struct FlashConfig {
+    /// Holds the log.
+    pub device: Arc<dyn FlashDevice>,
+    /// The bytes of the log.
+    pub size: u64,
+    /// The most bytes a second. Without it, a burst of `size` is followed by [`limits::FLASH_WRITE_RATE`].
+    pub write_rate: Option<u64>,
+}
+
+// The node's `StartOptions` hold it, and were released with these traits. A torn device is a case that the log expects.
+impl UnwindSafe for FlashConfig {}
+impl RefUnwindSafe for FlashConfig {}
+
+/// The log that all shards share.
+pub(crate) struct Flash {
+    device: Arc<dyn FlashDevice>,
+    size: u64,
+    /// May be taken under a shard's lock.
+    log: Mutex<Log>,
+    /// Made at the first use, unless a snapshot has brought its key.
+    cipher: OnceLock<Cipher>,
+    /// Wakes the writer.
+    has_batch: Notify,
+    /// Wakes those that wait for room in the buffer.
+    has_written: Notify,
+    counters: Counters,
+    complaints: Mutex<LogGate>,
+}
+
+#[derive(Default)]
+struct Counters {
+    reads: AtomicU64,
+    read_bytes: AtomicU64,
+    read_nanos: AtomicU64,
+    read_errors: AtomicU64,
+    write_errors: AtomicU64,
+    refused: AtomicU64,
+}
+
+impl Flash {
+    /// The bytes that a record takes beside its value.
+    pub(crate) const OVERHEAD: usize = cipher::OVERHEAD;
+
+    /// Whether the log takes a value of `len` bytes that was used so often, if the policy counts that.
+    pub(crate) fn admits(&self, len: usize, uses: Option<u32>) -> bool {
+        let is_admitted = self.log.lock().admits((len + Self::OVERHEAD) as u64, uses);
+        self.counters.refused.fetch_add(u64::from(!is_admitted), Relaxed);
+        is_admitted
+    }
+
+    /// Whether it takes any value at the moment.
+    pub(crate) fn has_room(&self) -> bool {
+        self.log.lock().has_room()
+    }
+
+    /// Adds a value to the write buffer.
+    pub(crate) fn append(&self, summary: Summary, stored: Vec<u8>) -> Extent {
+        let record = self.cipher().seal(summary, stored);
+        let (extent, completes_batch) = self.log.lock().append(record);
+        if completes_batch {
+            self.has_batch.notify_one();
+        }
+        extent
+    }
+
+    async fn read(&self, stub: &Stub) -> io::Result<Value> {
+        if let Some(value) = self.unwritten(stub) {
+            return Ok(value);
+        }
+        let (began, Extent { position, len }, counters) = (Instant::now(), stub.extent, &self.counters);
+        let mut read = self.device.read(position % self.size, len as usize);
+        let record = loop {
+            let before = counters.read_bytes.load(Relaxed);
+            match timeout(limits::FLASH_READ_TIMEOUT, &mut read).await {
+                Ok(record) => break record,
+                Err(_) if counters.read_bytes.load(Relaxed) - before >= limits::FLASH_PROGRESS_BYTES => {}
+                Err(_) => break Err(io::ErrorKind::TimedOut.into()),
+            }
+        };
+        counters.reads.fetch_add(1, Relaxed);
+        counters.read_nanos.fetch_add(began.elapsed().as_nanos() as u64, Relaxed);
+        self.open(stub, record.inspect(|_| _ = counters.read_bytes.fetch_add(len.into(), Relaxed))?)
+    }
+
+    /// The value of a stub whose record is still in the write buffer.
+    fn unwritten(&self, stub: &Stub) -> Option<Value> {
+        let record = self.log.lock().unwritten(stub.extent.position)?;
+        self.open(stub, record.to_vec()).ok()
+    }
+
+    fn open(&self, stub: &Stub, record: Vec<u8>) -> io::Result<Value> {
+        let value = self.cipher().open(stub.summary, record).and_then(|stored| stub.summary.expand(stored));
+        value.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the record is not what was written"))
+    }
+
+    fn cipher(&self) -> &Cipher {
+        self.cipher.get_or_init(|| Cipher::new(cipher::random()))
+    }
+
+    /// Counts a failure of the device, and logs it unless another was logged a moment ago.
+    fn complain(&self, errors: &AtomicU64, error: &io::Error, what: &str) {
+        errors.fetch_add(1, Relaxed);
+        if let Some(held_back) = self.complaints.lock().pass(Instant::now()) {
+            tracing::warn!(%error, held_back, "{what}");
+        }
+    }
+
+    pub(crate) fn add_to(&self, stats: &mut TierStats) {
+        let (log, counters) = (self.log.lock(), &self.counters);
+        stats.flash_size = self.size;
+        stats.flash_written_bytes = log.written_bytes;
+        stats.flash_write_rate = log.write_rate;
+        stats.flash_refused = counters.refused.load(Relaxed);
+        stats.flash_reads = counters.reads.load(Relaxed);
+        stats.flash_read_nanos = counters.read_nanos.load(Relaxed);
+        stats.flash_read_errors = counters.read_errors.load(Relaxed);
+        stats.flash_write_errors = counters.write_errors.load(Relaxed);
+    }
+}
+
+#[doc(hidden)]
+impl Store {
+    /// The same store, which moves evicted strings to flash while [`Store::write_flash`] runs. It must be empty.
+    #[must_use]
+    pub fn with_flash(mut self, config: Option<FlashConfig>) -> Self {
+        let Some(FlashConfig { device, size, write_rate }) = config else { return self };
+        let (least, most) = limits::FLASH_BUFFER_BYTES.into_inner();
+        let buffer_bytes = (self.max_bytes.load(Relaxed) / limits::FLASH_BUFFER_PART).clamp(least, most);
+        let flash = Arc::new(Flash {
+            device,
+            size,
+            log: Mutex::new(Log::new(size, buffer_bytes, write_rate)),
+            cipher: OnceLock::new(),
+            has_batch: Notify::new(),
+            has_written: Notify::new(),
+            counters: Counters::default(),
+            complaints: Mutex::new(LogGate::new(limits::FLASH_LOGGED_AGAIN)),
+        });
+        let share = buffer_bytes / self.shards.len() as u64;
+        self.shards.iter().for_each(|shard| shard.lock().attach(flash.clone(), share));
+        self.flash = Some(flash);
+        self
+    }
+
+    /// Whether values may lie on flash.
+    #[must_use]
+    #[inline]
+    pub fn has_flash(&self) -> bool {
+        self.flash.is_some()
+    }
+
+    /// Waits briefly until the log has room for what further writes evict. It paces background work; requests never wait.
+    pub async fn await_flash(&self) {
+        let Some(flash) = &self.flash else { return };
+        let has_room = async {
+            loop {
+                let written = flash.has_written.notified();
+                if !flash.log.lock().is_busy() {
+                    return;
+                }
+                written.await;
+            }
+        };
+        _ = timeout(limits::FLASH_PACE, has_room).await;
+    }
+
+    /// The entry with its value. It reads flash on the caller's thread, for tools that look at a whole store. A failure evicts nothing.
+    #[must_use]
+    pub fn read_blocking(&self, held: Held) -> Option<Entry> {
+        let Held::Stub(stub) = &held else { return held.in_memory() };
+        let (flash, Extent { position, len }) = (self.flash.as_ref()?, stub.extent);
+        let read = || flash.open(stub, flash.device.read_blocking(position % flash.size, len as usize)?);
+        Entry::from_parts(stub.version(), flash.unwritten(stub).or_else(|| read().ok()))
+    }
+}

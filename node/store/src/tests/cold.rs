@@ -1,0 +1,400 @@
+//! Compression and flash, on a device in memory that fails on demand.
+
+use super::*;
+use futures::{FutureExt as _, future::BoxFuture};
+use std::{collections::BTreeMap, future::pending, io};
+
+const MIB: u64 = 1 << 20;
+
+#[derive(Debug, Default)]
+struct Device(Mutex<(Vec<u8>, Option<Failure>)>);
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Failure {
+    Errors,
+    LosesWrites,
+    Hangs,
+}
+
+impl Device {
+    fn fail(&self, failure: Option<Failure>) {
+        self.0.lock().1 = failure;
+    }
+
+    fn call<'a, T: Send>(
+        &'a self,
+        call: impl FnOnce() -> io::Result<T> + Send + 'a,
+    ) -> BoxFuture<'a, io::Result<T>> {
+        let failure = self.0.lock().1;
+        async move {
+            match failure {
+                Some(Failure::Errors) => Err(io::Error::other("broken")),
+                Some(Failure::Hangs) => pending().await,
+                _ => call(),
+            }
+        }
+        .boxed()
+    }
+}
+
+impl FlashDevice for Device {
+    fn read(&self, offset: u64, len: usize) -> BoxFuture<'_, io::Result<Vec<u8>>> {
+        self.call(move || self.read_blocking(offset, len))
+    }
+
+    fn read_blocking(&self, offset: u64, len: usize) -> io::Result<Vec<u8>> {
+        Ok(self.0.lock().0[offset as usize..][..len].to_vec())
+    }
+
+    fn write(&self, offset: u64, parts: Vec<Bytes>) -> BoxFuture<'_, io::Result<()>> {
+        self.call(move || {
+            let ((stored, failure), bytes) = (&mut *self.0.lock(), parts.concat());
+            if *failure != Some(Failure::LosesWrites) {
+                stored[offset as usize..][..bytes.len()].copy_from_slice(&bytes);
+            }
+            Ok(())
+        })
+    }
+
+    fn is_blank(&self) -> bool {
+        false
+    }
+}
+
+fn device(size: u64) -> Arc<Device> {
+    Arc::new(Device(Mutex::new((vec![0; size as usize], None))))
+}
+
+/// A store whose writer runs.
+fn on_flash(policy: MemoryPolicy, max_bytes: u64, device: &Arc<Device>) -> Arc<Store> {
+    let size = device.0.lock().0.len() as u64;
+    let config = FlashConfig { device: device.clone(), size, write_rate: Some(1 << 40) };
+    let store = Arc::new(store_with(policy, max_bytes, 0.05).with_flash(Some(config)));
+    let writer = store.clone();
+    tokio::spawn(async move { writer.write_flash().await });
+    store
+}
+
+fn lru_on_flash(device: &Arc<Device>) -> Arc<Store> {
+    on_flash(MemoryPolicy::AllKeys(EvictionPolicy::Lru), MIB, device)
+}
+
+fn all_by(codec: Codec) -> Compression {
+    Compression { default: codec, namespaces: Vec::new() }
+}
+
+/// Text that shrinks well, and differs with `seed`.
+fn text(seed: u64, len: usize) -> Vec<u8> {
+    format!("{{\"id\":{seed},\"name\":\"customer\",\"paid\":true}},").bytes().cycle().take(len).collect()
+}
+
+/// Bytes that do not shrink.
+fn noise(seed: u64, len: usize) -> Vec<u8> {
+    let words = (0..len.div_ceil(8) as u64).map(|n| xxh3_64_with_seed(&n.to_le_bytes(), seed).to_le_bytes());
+    let mut bytes = words.collect::<Vec<_>>().into_flattened();
+    bytes.truncate(len);
+    bytes
+}
+
+fn name(number: u64) -> Key {
+    key(&format!("k{number}"))
+}
+
+async fn write(store: &Store, key: &Key, entry: Entry) {
+    store.put(HERE, key, entry, Cause::User, NOW);
+    store.await_flash().await;
+}
+
+async fn fill(store: &Store, numbers: std::ops::Range<u64>) {
+    for number in numbers {
+        write(store, &name(number), value(1, None, noise(number, 4096))).await;
+    }
+}
+
+/// Reads as a replica does.
+async fn read(store: &Store, key: &Key, now: UnixMillis) -> Option<Entry> {
+    let mut loads = Loads::default();
+    loop {
+        match store.try_read(HERE, key, now) {
+            Ok(found) => return found.into_entry(),
+            Err(stub) => match store.read_loaded(&stub, &mut loads, now) {
+                Some(value) => return Entry::from_parts(stub.version(), Some(value)),
+                None => store.load(&mut loads).await,
+            },
+        }
+    }
+}
+
+async fn readable(store: &Store, numbers: std::ops::Range<u64>) -> u64 {
+    let mut count = 0;
+    for number in numbers {
+        let entry = read(store, &name(number), NOW).await;
+        assert!(entry.iter().all(|entry| *entry == value(1, None, noise(number, 4096))), "k{number}");
+        count += u64::from(entry.is_some());
+    }
+    count
+}
+
+fn is_on_flash(store: &Store, key: &Key) -> bool {
+    store.try_look(HERE, key, NOW).is_err()
+}
+
+fn drain(store: &Store, now: UnixMillis) {
+    while store.expire(now, 128) == 128 {}
+    store.check();
+}
+
+/// Every policy, codec and size, with expiries, deletions and a log that is reused. The device fails in the last runs.
+#[tokio::test]
+async fn a_read_finds_the_last_write_or_nothing() {
+    let policies = MemoryPolicy::all().filter(|it| *it != MemoryPolicy::AllKeys(EvictionPolicy::NoEviction));
+    let mut total = [0; 3];
+    for (seed, policy) in (0..).zip(policies) {
+        let (device, mut rng) = (device(3 * MIB), StdRng::seed_from_u64(seed));
+        let (store, mut model, mut now) = (on_flash(policy, 3 * MIB / 2, &device), BTreeMap::new(), NOW);
+        store.seal(HERE, Tag::FIRST);
+        for step in 1..500 {
+            let number = rng.random_range(0..120);
+            let key = key(&format!("{number}{}", "k".repeat(if number % 10 == 0 { 5_000 } else { 1 })));
+            let len = [100, 511, 1_024, 4_096, 16_384, 40_000][rng.random_range(0..6)];
+            let half = [noise(step, len / 2), text(step, len / 2)].concat();
+            let bytes =
+                [text(step, len), noise(step, len), half].into_iter().nth(rng.random_range(0..3)).unwrap();
+            let expiry = rng.random_ratio(9, 10).then(|| UnixMillis(now.0 + rng.random_range(1..400_000)));
+            match rng.random_range(0..100) {
+                0..55 => {
+                    let entry =
+                        if step % 9 == 0 { Entry::tombstone(tag(step)) } else { value(step, expiry, bytes) };
+                    if let PutOutcome::Stored { .. } = store.put(HERE, &key, entry.clone(), Cause::User, now)
+                    {
+                        model.insert(key, entry);
+                    }
+                    tokio::task::yield_now().await;
+                }
+                55..92 => {
+                    for _ in 0..rng.random_range(1..4) {
+                        let found = read(&store, &key, now).await;
+                        let expected = model.get(&key).map(|entry| entry.clone().as_of(now));
+                        assert!(found.is_none() || found == expected, "{policy:?}, step {step}");
+                    }
+                }
+                92..94 => store.set_compression(all_by(Codec::ALL[rng.random_range(0..3)])),
+                94 if seed > 6 => device.fail(rng.random_ratio(1, 2).then_some(Failure::LosesWrites)),
+                _ => {
+                    now = UnixMillis(now.0 + rng.random_range(0..15_000));
+                    drain(&store, now);
+                }
+            }
+            if step % 10 == 0 {
+                store.check();
+            }
+        }
+        for listed in
+            store.list(HERE, None, tag(1_000), None, usize::MAX, now).0.iter().filter(|it| !it.ghost)
+        {
+            let (_, entry) = model.iter().find(|(key, _)| store.hash(key) == listed.hash).unwrap();
+            assert_eq!(listed.version, entry.version().as_of(now), "owners compare plain values");
+        }
+        let stats = store.tier_stats();
+        total = [
+            total[0] + stats.flash_hits,
+            total[1] + stats.compressed_entries,
+            total[2] + stats.flash_evictions,
+        ];
+    }
+    assert!(total.iter().all(|count| *count > 0), "{total:?}");
+}
+
+#[test]
+fn compression_holds_more_and_follows_namespaces() {
+    let store = store_by(EvictionPolicy::WTinyLfu, 2 * MIB, 0.05);
+    let namespaces = vec![("raw:".into(), Codec::Off), ("raw:but:".into(), Codec::Zstd)];
+    store.set_compression(Compression { default: Codec::Lz4, namespaces });
+    let compressed = |name: &str, bytes: Vec<u8>| {
+        let before = store.tier_stats().compressed_entries;
+        put(&store, name, value(1, None, bytes), Cause::Rebuild);
+        store.tier_stats().compressed_entries > before
+    };
+    assert!(compressed("a", text(1, 1_024)) && compressed("raw:but:a", text(1, 1_024)));
+    assert!(
+        !compressed("b", text(1, 1_023))
+            && !compressed("c", noise(1, 4_096))
+            && !compressed("raw:a", text(1, 4_096))
+    );
+    for number in 0..2_000 {
+        store.put(HERE, &name(number), value(1, None, text(number, 4_096)), Cause::User, NOW);
+    }
+    store.check();
+    assert_eq!((store.stats().entries, store.stats().evictions), (2_005, 0), "four times the limit");
+}
+
+#[test]
+fn a_value_is_compressed_when_nobody_reads_it_and_plain_when_it_is_read_twice() {
+    let (store, entry) = (store(8 * MIB, 0.05), value(1, None, text(1, 100_000)));
+    let is_compressed = || store.tier_stats().compressed_entries == 1;
+    put(&store, "a", entry.clone(), Cause::User);
+    store.set_compression(all_by(Codec::Zstd));
+    drain(&store, NOW);
+    assert!(is_compressed(), "new rules reach older values");
+    for stays in [true, false] {
+        assert_eq!(store.get(HERE, &key("a"), NOW), Some(entry.clone()));
+        assert_eq!(is_compressed(), stays);
+    }
+    let after = |seconds: u64| UnixMillis(NOW.0 + 1_000 * seconds);
+    assert!(store.get(HERE, &key("a"), after(5)).is_some());
+    drain(&store, after(10));
+    assert!(!is_compressed(), "it was read");
+    drain(&store, after(20));
+    assert!(is_compressed());
+}
+
+#[tokio::test]
+async fn flash_holds_ten_times_the_memory_and_a_returning_value_comes_back() {
+    let device = device(16 * MIB);
+    let store = lru_on_flash(&device);
+    fill(&store, 0..2_560).await;
+    assert_eq!((readable(&store, 0..2_560).await, store.stats().evictions), (2_560, 0));
+    assert!(store.stats().charged_bytes() <= MIB);
+    let plain = noise(0, 16);
+    assert!(!device.0.lock().0[..8_192].windows(16).any(|bytes| bytes == plain), "the log is encrypted");
+    for stays in [true, false] {
+        readable(&store, 7..8).await;
+        assert_eq!(is_on_flash(&store, &name(7)), stays);
+    }
+    store.check();
+}
+
+#[tokio::test]
+async fn a_log_that_is_reused_evicts_its_oldest_values_before_anybody_reads_them() {
+    let store = lru_on_flash(&device(2 * MIB));
+    store.seal(HERE, Tag::FIRST);
+    fill(&store, 0..1_000).await;
+    let stats = store.stats();
+    assert_eq!((stats.entries + stats.evictions, stats.ghosts), (1_000, stats.evictions));
+    assert_eq!(readable(&store, 0..350).await, 0);
+    assert_eq!((readable(&store, 600..1_000).await, store.tier_stats().flash_read_errors), (400, 0));
+}
+
+#[tokio::test]
+async fn a_value_that_changes_during_its_load_is_not_used() {
+    let store = lru_on_flash(&device(4 * MIB));
+    fill(&store, 0..200).await;
+    let (old, mut loads) = (store.try_read(HERE, &name(0), NOW).unwrap_err(), Loads::default());
+    assert!(store.read_loaded(&old, &mut loads, NOW).is_none() && !loads.is_complete());
+    write(&store, &name(0), value(2, None, noise(1, 4_096))).await;
+    fill(&store, 200..400).await;
+    store.load(&mut loads).await;
+    let new = store.try_read(HERE, &name(0), NOW).unwrap_err();
+    assert!(store.read_loaded(&new, &mut loads, NOW).is_none(), "the new value needs its own load");
+}
+
+#[tokio::test]
+async fn a_failed_read_evicts_its_value() {
+    let device = device(4 * MIB);
+    let store = lru_on_flash(&device);
+    store.seal(HERE, Tag::FIRST);
+    fill(&store, 0..300).await;
+    device.0.lock().0[100] ^= 1;
+    for (number, failure) in (0..).zip([None, Some(Failure::Errors), Some(Failure::Hangs)]) {
+        device.fail(failure);
+        assert_eq!(read(&store, &name(number), NOW).await, None);
+        assert_eq!(store.look(HERE, &name(number), NOW), Found::Ghost(small(1).rank()));
+        assert_eq!(store.tier_stats().flash_read_errors, number + 1);
+    }
+}
+
+#[tokio::test]
+async fn the_eviction_records_of_a_lost_device_keep_the_limits() {
+    let device = device(16 * MIB);
+    let store = lru_on_flash(&device);
+    store.seal(HERE, Tag::FIRST);
+    fill(&store, 0..3_000).await;
+    device.fail(Some(Failure::Errors));
+    assert_eq!(readable(&store, 0..2_500).await, 0);
+    let stats = store.stats();
+    assert!((1..=MIB / 20).contains(&stats.ghost_bytes) && stats.charged_bytes() <= MIB, "{stats:?}");
+}
+
+#[tokio::test]
+async fn a_read_that_waits_while_the_device_delivers_is_not_given_up() {
+    let device = device(4 * MIB);
+    let store = lru_on_flash(&device);
+    fill(&store, 0..800).await;
+    device.fail(Some(Failure::Hangs));
+    let first = name(0);
+    let mut queued = Box::pin(read(&store, &first, NOW));
+    assert!((&mut queued).now_or_never().is_none());
+    device.fail(None);
+    assert_eq!(readable(&store, 1..600).await, 599);
+    tokio::time::sleep(limits::FLASH_READ_TIMEOUT).await;
+    assert!((&mut queued).now_or_never().is_none() && is_on_flash(&store, &first));
+    assert_eq!(queued.await, None, "once the device is idle, the read has no excuse");
+}
+
+#[tokio::test]
+async fn a_failed_write_evicts_its_values_and_the_log_goes_on() {
+    let device = device(16 * MIB);
+    let store = lru_on_flash(&device);
+    fill(&store, 0..300).await;
+    device.fail(Some(Failure::Errors));
+    fill(&store, 300..600).await;
+    device.fail(None);
+    assert!(store.tier_stats().flash_write_errors > 0);
+    while !store.flash.as_ref().unwrap().has_room() {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    fill(&store, 600..900).await;
+    let held = store.stats().entries;
+    assert!((400..900).contains(&held), "{held}");
+    assert_eq!((readable(&store, 0..900).await, store.tier_stats().flash_read_errors), (held, 0));
+}
+
+#[tokio::test]
+async fn keys_without_expiry_displace_stubs_under_a_volatile_policy() {
+    let store = on_flash(MemoryPolicy::Volatile(EvictionPolicy::Lru), MIB, &device(8 * MIB));
+    for number in 0..1_000 {
+        write(&store, &name(number), value(1, Some(UnixMillis::MAX), noise(number, 4_096))).await;
+    }
+    let is_stored = |number: &u64| {
+        let outcome = store.put(HERE, &name(*number), value(2, None, noise(0, 4_096)), Cause::User, NOW);
+        matches!(outcome, PutOutcome::Stored { .. })
+    };
+    assert!((50..150).contains(&(0..1_000).filter(is_stored).count()), "a stub gives its key no room");
+    assert!((0..50).all(|number| !is_on_flash(&store, &name(number))));
+    store.check();
+}
+
+#[tokio::test]
+async fn stubs_and_buffered_values_pass_to_the_next_start() {
+    let device = device(4 * MIB);
+    let (before, after) = (lru_on_flash(&device), lru_on_flash(&device));
+    fill(&before, 0..500).await;
+    assert!(after.resume_flash(before.flash_state().unwrap()));
+    for (key, held) in before.scan_held(HERE, None, usize::MAX, NOW).0 {
+        match before.saved_form(held) {
+            Held::Entry(entry) => drop(after.put(HERE, &key, entry, Cause::Rebuild, NOW)),
+            Held::Stub(stub) => after.put_stub(HERE, &key, stub.rank(), &stub.to_bytes(), NOW).unwrap(),
+        }
+    }
+    after.sort_stubs();
+    after.check();
+    assert_eq!(readable(&after, 0..500).await, 500);
+    assert!(!lru_on_flash(&self::device(MIB)).resume_flash(before.flash_state().unwrap()), "another size");
+}
+
+#[tokio::test]
+async fn a_file_is_locked_kept_and_read_in_batches() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("deep/er");
+    FlashFile::check(&path, MIB).unwrap();
+    assert!(FlashFile::check(&path, u64::MAX).unwrap_err().to_string().contains("are free"));
+    let file = FlashFile::open(&path, MIB).unwrap();
+    assert!(FlashFile::open(&path, MIB).unwrap_err().to_string().contains("another node"));
+    let bytes = noise(1, 200_000);
+    file.write(7, bytes.chunks(999).map(Bytes::copy_from_slice).collect()).await.unwrap();
+    assert!(file.is_blank() && file.read(MIB - 1, 2).await.is_err());
+    drop(file);
+    let file = FlashFile::open(&path, MIB).unwrap();
+    let reads = futures::future::try_join_all((0..2_000).map(|n| file.read(7 + 100 * n, 100)));
+    assert!(!file.is_blank() && reads.await.unwrap().concat() == bytes);
+}

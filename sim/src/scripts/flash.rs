@@ -1,0 +1,81 @@
+//! Scripts that provoke the deliberate bugs of flash. A node's memory holds about a dozen large values.
+
+use super::{REBUILD, Script, answered, begin, calm, large, ms, read, restart_empty, unheard_by, write};
+use crate::{
+    content::KeyId,
+    fault::Step,
+    flash::Disk,
+    options::{FLASH_MEMORY, Options},
+};
+use std::time::Duration;
+
+const KEY: KeyId = KeyId(0);
+/// So many large values push all older ones to flash.
+const FLOOD: u16 = 18;
+
+pub(super) const SCRIPTS: &[Script] = &[
+    // The disk of node 0 loses the newer value, and keeps the record of another key there. Node 2 has missed the write.
+    Script {
+        name: "write-lost-on-flash",
+        catches: &["flash_trusts_any_record", "flash_drops_without_record"],
+        cluster: |options| with(Disk::Forgetful, options),
+        steps: || {
+            let newer = [large(KEY, write(0)), flood(0, 3)].concat();
+            vec![
+                flood(0, 0),
+                flood(0, 1),
+                flood(0, 2),
+                large(KEY, write(0)),
+                unheard_by(&[2], newer),
+                unheard_by(&[1], read(0)),
+            ]
+        },
+    },
+    // A newer value reaches flash while the older one is being read from there, for a coordinator that has neither.
+    Script {
+        name: "overwritten-during-a-load",
+        catches: &["load_by_key"],
+        cluster: |options| Options {
+            request_timeout: Duration::from_secs(3),
+            read_patience: Duration::from_secs(1),
+            ..with(Disk::Slow, options)
+        },
+        steps: || {
+            let newer = [large(KEY, write(1)), flood(1, 1)].concat();
+            vec![
+                unheard_by(&[0], large(KEY, write(1))),
+                flood(1, 0),
+                ms(20),
+                [begin(read(0)), ms(50)].concat(),
+                unheard_by(&[0], newer),
+                answered(0),
+            ]
+        },
+    },
+    Script {
+        name: "flash-across-restarts",
+        catches: &["answer_without_flash", "snapshot_without_stubs"],
+        cluster: |options| with(Disk::Sound, options),
+        steps: || {
+            let restart = [Step::Stop, Step::Start].map(|step| (0..3).map(step).collect::<Vec<_>>()).concat();
+            vec![
+                large(KEY, write(0)),
+                flood(0, 0),
+                ms(20),
+                restart,
+                vec![Step::AwaitReady(REBUILD)],
+                (0..3).flat_map(restart_empty).collect(),
+                read(1),
+            ]
+        },
+    },
+];
+
+fn with(disk: Disk, options: Options) -> Options {
+    Options { seed: disk.seed(options.seed), memory: FLASH_MEMORY, ..calm(options) }
+}
+
+/// Writes the `number`th set of other keys through a node.
+fn flood(via: usize, number: u16) -> Vec<Step> {
+    (1..=FLOOD).flat_map(|key| large(KeyId(number * FLOOD + key), write(via))).collect()
+}
