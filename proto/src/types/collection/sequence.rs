@@ -100,10 +100,12 @@ impl Sequence {
     ) -> (Spot, Option<(Spot, Element<'_>)>) {
         let (mut node, mut place) = (self, 0);
         while let Node::Branch(children) = &node.node {
-            let at = children[1..].partition_point(|child| match compare(child.first) {
-                Some(Ordering::Equal) | None => child.first().is_some_and(&is_before),
-                Some(order) => order.is_lt(),
-            });
+            // Counting loads all children at once, where a binary search waits for each.
+            let less = children[1..].iter().filter(|it| compare(it.first) == Some(Ordering::Less)).count();
+            let is_tied_before = |child: &&Self| {
+                compare(child.first) != Some(Ordering::Greater) && child.first().is_some_and(&is_before)
+            };
+            let at = less + children[1 + less..].iter().take_while(is_tied_before).count();
             place += children[..at].iter().map(Self::len).sum::<usize>();
             node = &children[at];
         }
