@@ -62,6 +62,10 @@ pub const ATOMIC_QUEUE: usize = 16_384;
 pub const ATOMIC_QUEUE_BYTES: usize = 64 * 1024 * 1024;
 /// Locks of edits in place. Further vnodes share them.
 pub(crate) const VNODE_LOCKS: usize = 1_024;
+/// Pipelined repeats of one command on one key that a sole owner runs as one operation. More would not count as small.
+pub(crate) const REPEATED_EDITS: usize = 24;
+/// The bytes of their requests.
+pub(crate) const REPEATED_EDIT_BYTES: usize = 8 * 1024;
 /// The longest string that a sole owner edits in place.
 pub(crate) const IN_PLACE_STRING_BYTES: usize = 64 * 1024;
 /// Atomic operations in one round.

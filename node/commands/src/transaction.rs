@@ -5,7 +5,7 @@ use crate::{
     program::call, table::prelude::*, touch::rank,
 };
 use bytes::Bytes;
-use shoal_proto::types::{NamedKey, Output, Program, Tag};
+use shoal_proto::types::{Key, NamedKey, Output, Program, Tag};
 use std::collections::BTreeMap;
 
 const WATCH: &str = "SHOAL.WATCH";
@@ -117,6 +117,24 @@ impl Bundle {
         }
         (self.keys.len() < self.most_keys).then(|| self.keys.push(named.clone()))
     }
+}
+
+/// A [`Bundle`] of `command` on `key`, once for each list of further arguments. The lists are equally long.
+#[doc(hidden)]
+pub fn repeated(
+    command: &Command,
+    key: Key,
+    lists: impl ExactSizeIterator<Item = impl ExactSizeIterator<Item = Bytes>>,
+) -> Program {
+    let (named, mut lists) = (NamedKey::from(key), lists.peekable());
+    let len = 2 + lists.peek().map_or(0, ExactSizeIterator::len);
+    let (count, mut arguments) = (text(len), Vec::with_capacity(2 + lists.len() * (1 + len)));
+    arguments.extend([EXEC.into(), "0".into()]);
+    for list in lists {
+        arguments.extend([count.clone(), command.name.into(), named.name.clone()]);
+        arguments.extend(list);
+    }
+    Program { keys: vec![named], arguments }
 }
 
 fn text(number: impl ToString) -> Bytes {

@@ -160,6 +160,16 @@ impl Dispatcher {
         Some(answer)
     }
 
+    /// The same for a transaction of commands on one key, which count one by one. `None` if it has changed nothing.
+    pub(super) fn try_each(&self, call: &Call, now: UnixMillis, tally: &mut Tally) -> Option<Vec<Output>> {
+        let Ok(Output::Array(outputs)) = self.coordinator.try_call(call, None, now)? else { return None };
+        for _ in &outputs {
+            self.requests.begin(tally, call.keys[0].key.as_bytes());
+            tally.answered(Operation::Atomic, Consistency::Quorum);
+        }
+        Some(outputs)
+    }
+
     /// Counts a command that has run within the atomic operation of another.
     pub(super) fn count_joined(
         &self,

@@ -184,6 +184,23 @@ async fn edits_in_place_keep_their_order_with_writes_flushes_watches_and_blocked
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn repeats_of_a_command_share_an_operation_and_keep_their_answers() {
+    let cluster = start(1, 1).await;
+    let client = &mut Raw::connect(cluster.resp(0)).await;
+    let lines = Vec::from_iter((1..=60).map(|number| format!("RPUSH list {number}"))).join("; ");
+    let numbers = Vec::from_iter((1..=60).map(|number| number.to_string()));
+    assert_eq!(pipeline(client, &lines).await, numbers);
+    assert_eq!(cluster.requests(0, "atomic"), 60);
+    assert!(cluster.metric(0, "shoal_atomic_led_total") < 30);
+    assert_eq!(pipeline(client, "LRANGE list 0 -1").await, [numbers.join(" ")]);
+
+    let answers = pipeline(client, "INCRBY n 1; INCRBY n x; INCRBY n 2; INCRBY n2 4; GET n").await;
+    assert_eq!(answers, ["1", "ERR value is not an integer or out of range", "3", "4", "3"]);
+    let lines = "SETBIT s 0 1; SETBIT s 8000000 1; SETBIT s 0 0; BITCOUNT s";
+    assert_eq!(pipeline(client, lines).await, ["0", "0", "1", "1"], "much work runs command by command");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_numbered_operation_leaves_a_receipt() {
     let cluster = start(1, 1).await;
     let coordinator = cluster.node(0).coordinator();

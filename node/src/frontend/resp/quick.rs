@@ -5,16 +5,17 @@ use super::{
     request::{Request, Span, Spans},
 };
 use crate::{coordinator::Expiry, limits};
-use bytes::{Buf as _, BytesMut};
+use bytes::{Buf as _, Bytes, BytesMut};
 use shoal_commands::{
     expiry::Timing,
     table::{
         self, Command, Route,
-        flags::{BLOCKING, WRITE},
+        flags::{BATCHABLE, BLOCKING, WRITE},
         keys::Keys,
     },
+    transaction,
 };
-use shoal_proto::types::{Key, MAX_KEY_BYTES, UnixMillis, Value};
+use shoal_proto::types::{Key, MAX_KEY_BYTES, Program, UnixMillis, Value};
 use std::ops::Range;
 
 /// Words of a request that is looked through before its turn: as many as `SET` has with everything it takes.
@@ -101,8 +102,21 @@ pub(super) struct Edit {
     pub(super) request: Request,
 }
 
-/// Takes a short one off the front of `buffer`. It leaves anything else there.
-pub(super) fn take_edit(buffer: &mut BytesMut) -> Option<Edit> {
+/// Where a short one lies at the front of a buffer.
+pub(super) struct FoundEdit {
+    pub(super) row: &'static Command,
+    spans: Spans,
+    end: usize,
+}
+
+/// Several edits with the same name, key and number of arguments, as one transaction.
+pub(super) struct Repeats {
+    pub(super) program: Program,
+    /// Where the next request begins.
+    pub(super) end: usize,
+}
+
+pub(super) fn edit(buffer: &[u8]) -> Option<FoundEdit> {
     let (bytes, mut at) = (&buffer[..buffer.len().min(limits::RESP_READ_BYTES)], 0);
     let count = number(bytes, &mut at, b'*').filter(|count| (2..=SHORT).contains(count))?;
     let name = word(bytes, &mut at)?;
@@ -115,9 +129,40 @@ pub(super) fn take_edit(buffer: &mut BytesMut) -> Option<Edit> {
     for _ in 1..count {
         spans.push(span(word(bytes, &mut at)?));
     }
-    let request = Request::of_row(row, buffer.split_to(at).freeze(), spans);
-    let key = Key::new(request.shared(1)).expect("the request is no longer than a key may be");
-    Some(Edit { row, key, request })
+    Some(FoundEdit { row, spans, end: at })
+}
+
+impl FoundEdit {
+    /// Takes it off the front of `buffer`.
+    pub(super) fn take(self, buffer: &mut BytesMut) -> Edit {
+        let request = Request::of_row(self.row, buffer.split_to(self.end).freeze(), self.spans);
+        let key = Key::new(request.shared(1)).expect("the request is no longer than a key may be");
+        Edit { row: self.row, key, request }
+    }
+
+    /// It and its repeats, `most` in all. `None` without a repeat.
+    #[inline]
+    pub(super) fn repeats(&self, buffer: &[u8], most: usize) -> Option<Repeats> {
+        let key = self.spans[1].start as usize..self.spans[1].end as usize;
+        let (front, len) = (&buffer[..key.end + 2], self.spans.len() - 2);
+        if !self.row.has(BATCHABLE) || !buffer[self.end..].starts_with(front) {
+            return None;
+        }
+        let buffer = &buffer[..buffer.len().min(limits::REPEATED_EDIT_BYTES)];
+        let (mut words, mut count, mut end) = (Vec::with_capacity(len * limits::USUAL_RUN), 0, 0);
+        while count < most.min(limits::REPEATED_EDITS) && buffer[end..].starts_with(front) {
+            let mut at = end + front.len();
+            words.extend((0..len).map_while(|_| word(buffer, &mut at)));
+            if words.len() < (count + 1) * len {
+                break;
+            }
+            (count, end) = (count + 1, at);
+        }
+        let bytes = (count > 1).then(|| Bytes::copy_from_slice(&buffer[..end]))?;
+        let rest = |place: usize| words[place * len..][..len].iter().map(|word| bytes.slice(word.clone()));
+        let program = transaction::repeated(self.row, Key::new(bytes.slice(key)).ok()?, (0..count).map(rest));
+        Some(Repeats { program, end })
+    }
 }
 
 fn expiry_option(buffer: &[u8], at: &mut usize, now: UnixMillis) -> Option<Expiry> {
@@ -202,7 +247,7 @@ mod tests {
     };
     use crate::frontend::Command;
     use proptest::prelude::*;
-    use shoal_proto::types::Program;
+    use shoal_commands::{program::Call, transaction::Bundle};
     use std::sync::Arc;
 
     fn agrees_with_parser(bytes: &[u8]) -> Result<bool, TestCaseError> {
@@ -254,7 +299,7 @@ mod tests {
             changed.iter().for_each(|(at, byte)| *at.get_mut(&mut bytes) = *byte);
             cut.iter().for_each(|at| bytes.truncate(at.index(bytes.len())));
             let (mut quick, mut ordinary) = (BytesMut::from(&bytes[..]), BytesMut::from(&bytes[..]));
-            if let Some(Edit { row, key, request: taken }) = take_edit(&mut quick) {
+            if let Some(Edit { row, key, request: taken }) = edit(&bytes).map(|found| found.take(&mut quick)) {
                 let Ok(Some(Parsed::Request(request))) = Parser::new().next(&mut ordinary) else { panic!() };
                 let (frontend, now) = (frontend(Arc::<MapBackend>::default()), UnixMillis(1_000));
                 let mut session = Session::new(1, "".into(), "".into(), now, frontend.gate.anonymous());
@@ -265,6 +310,37 @@ mod tests {
                 prop_assert!(!(line.starts_with("incr") && words.len() == 2) || changed.is_some() || cut.is_some());
             }
             prop_assert_eq!(quick, ordinary);
+        }
+
+        #[test]
+        fn repeats_are_the_transaction_of_what_the_parser_finds(
+            lines in proptest::collection::vec("(INCR k|RPUSH k [a-z]{0,12}|RPUSH k v{3000}|RPUSH k2 a|RPUSH k a b)", 1..4),
+            times in 1usize..40,
+            most in 1usize..40,
+            changed in proptest::option::of((any::<prop::sample::Index>(), any::<u8>())),
+            cut in proptest::option::of(any::<prop::sample::Index>()),
+        ) {
+            let encoded = |line: &String| {
+                let words: Vec<_> = line.split(' ').map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
+                format!("*{}\r\n{}", words.len(), words.concat()).repeat(times)
+            };
+            let mut bytes = lines.iter().map(encoded).collect::<String>().into_bytes();
+            changed.iter().for_each(|(at, byte)| *at.get_mut(&mut bytes) = *byte);
+            cut.iter().for_each(|at| bytes.truncate(at.index(bytes.len())));
+            if let Some(Repeats { program, end }) = edit(&bytes).and_then(|found| found.repeats(&bytes, most)) {
+                let (mut ordinary, mut bundle, mut count) = (BytesMut::from(&bytes[..end]), Bundle::default(), 0);
+                while !ordinary.is_empty() {
+                    let Ok(Some(Parsed::Request(request))) = Parser::new().next(&mut ordinary) else { panic!() };
+                    let keys = vec![Key::new(request.shared(1)).unwrap().into()];
+                    bundle.push(&Program { keys, arguments: request.to_vec() }).unwrap();
+                    count += 1;
+                }
+                prop_assert!((2..=most).contains(&count));
+                prop_assert_eq!(bundle.finish(&[]), Some(program.clone()));
+                prop_assert!(Call::new(Arc::new(program)).is_small());
+            } else {
+                prop_assert!(times == 1 || most == 1 || changed.is_some() || cut.is_some());
+            }
         }
 
         #[test]

@@ -14,16 +14,16 @@ use crate::{
             command::Prepared,
             pipeline::Origin,
             plan::Plan,
-            quick::{self, Edit, Get},
+            quick::{self, Edit, Get, Repeats},
             writer::Writer,
         },
     },
     limits,
 };
 use bytes::Buf as _;
-use shoal_commands::table::flags::POPS;
+use shoal_commands::{program::Call, table::flags::POPS};
 use shoal_proto::types::{Keyspace, UnixMillis};
-use std::{collections::VecDeque, ops::Range};
+use std::{collections::VecDeque, ops::Range, sync::Arc};
 
 /// The keys of the last read from the socket. Each has the bytes from its start to the end of the input, which only a read changes.
 #[derive(Default)]
@@ -69,7 +69,7 @@ impl Connection<'_> {
         if self.parser.is_within() || is_watched || is_prefixed || !self.session.reads_plainly() {
             return 0;
         }
-        let (mut begun, frontend) = (0, self.frontend);
+        let (mut begun, mut may_join, frontend) = (0, true, self.frontend);
         let reads = frontend.backend.dispatcher().map(|it| (it, it.coordinator.own_reads()));
         while begun < most && !self.input.is_empty() && self.waiting.is_none() && !self.is_full() {
             let read = match (quick::get(&self.input), &reads) {
@@ -79,16 +79,14 @@ impl Connection<'_> {
                     quick::hget(&self.input).and_then(|(get, field)| self.show("HGET", get, Some(field), now))
                 }
             };
-            let Some(name) = read.or_else(|| {
-                knows_time.then(|| self.set(now).or_else(|| self.mget(now)).or_else(|| self.edit(now)))?
-            }) else {
-                break;
-            };
+            let one = read.or_else(|| knows_time.then(|| self.set(now).or_else(|| self.mget(now)))?);
+            let edits = || knows_time.then(|| self.edit(most - begun, &mut may_join, now))?;
+            let Some((name, count)) = one.map(|name| (name, 1)).or_else(edits) else { break };
             self.session.command = name;
             if let Some(meter) = &mut self.meter {
-                meter.count(name);
+                (0..count).for_each(|_| meter.count(name));
             }
-            begun += 1;
+            begun += count;
         }
         self.pipeline.write_answered(&mut self.output);
         begun
@@ -177,19 +175,33 @@ impl Connection<'_> {
         Some(name)
     }
 
-    /// Has a sole owner edit a key in place. Otherwise it leaves its plan waiting.
-    fn edit(&mut self, now: UnixMillis) -> Option<&'static str> {
+    /// Has a sole owner edit a key in place. Otherwise it leaves its plan waiting. Says how many requests it has begun.
+    ///
+    /// Repeats of the command on that key run as one operation, which copies the top of a large collection once. Where that fails,
+    /// the rest of the turn's requests run alone.
+    fn edit(&mut self, most: usize, may_join: &mut bool, now: UnixMillis) -> Option<(&'static str, usize)> {
         let frontend = self.frontend;
         let dispatcher = frontend.backend.dispatcher().filter(|it| it.coordinator.has_sole_owners())?;
         self.session.identity.as_ref().filter(|it| it.is_unchecked() && it.scope() >= Scope::Write)?;
         if self.written != Written::Nothing || !self.pipeline.is_empty() {
             return None;
         }
-        let Edit { row, key, request } = quick::take_edit(&mut self.input)?;
+        let found = quick::edit(&self.input)?;
         dispatcher.coordinator.prefetch_edits(self.prefetched.0.drain(..).map(|(_, located)| located));
+        let may_overtake = found.row.has(POPS) && frontend.counters.blocked() > 0;
+        if *may_join
+            && !may_overtake
+            && !self.is_ahead
+            && let Some(repeats) = found.repeats(&self.input, most)
+        {
+            match self.edit_each(dispatcher, found.row.head, repeats, now) {
+                Some(count) => return Some((found.row.head, count)),
+                None => *may_join = false,
+            }
+        }
+        let Edit { row, key, request } = found.take(&mut self.input);
         let (call, (_, tally)) = (self.call.get_or_insert_default(), self.pipeline.at_once());
         let rest = (2..request.len()).map(|at| request.shared(at));
-        let may_overtake = row.has(POPS) && frontend.counters.blocked() > 0;
         let edited = call.reused(row, key, rest, |call| {
             let edited = (!may_overtake).then(|| dispatcher.try_call(call, now, tally))??;
             let answer = edited.map_or_else(Answer::Error, Answer::Output);
@@ -200,7 +212,26 @@ impl Connection<'_> {
             Some(answer) => self.write(answer),
             None => self.waiting = Some(self.prepare(request, now)),
         }
-        Some(row.head)
+        Some((row.head, 1))
+    }
+
+    /// Answers all `repeats` and says how many they are, or changes nothing.
+    fn edit_each(
+        &mut self,
+        dispatcher: &Dispatcher,
+        name: &'static str,
+        Repeats { program, end }: Repeats,
+        now: UnixMillis,
+    ) -> Option<usize> {
+        let call = Call::new(Arc::new(program));
+        let outputs = dispatcher.try_each(&call, now, self.pipeline.at_once().1)?;
+        let (count, answers) = (outputs.len(), Vec::from_iter(outputs.into_iter().map(Answer::Output)));
+        for answer in &answers {
+            self.frontend.log_reply(self.session.id, name, Some(&call.keys[0].key), answer);
+        }
+        self.input.advance(end);
+        self.write(Answer::Each(answers));
+        Some(count)
     }
 
     fn mget(&mut self, now: UnixMillis) -> Option<&'static str> {
