@@ -294,13 +294,14 @@ impl Entries {
         }
     }
 
-    /// Replaces the entry of the same key by `new`, in its list too. Neither is in the wheel. Returns the new location,
-    /// and the old slot, which the caller gives to [`Entries::free`] once an expiring value is in the wheel again.
+    /// Replaces the entry of the same key by `new`, in its list too. It is in the wheel only if it `stays_due`. Returns the new
+    /// location, and the old slot, which the caller gives to [`Entries::free`] once an expiring value is in the wheel again.
     /// Returns `None`, and changes nothing, if the arena is exhausted.
     #[inline]
-    pub(super) fn replace(&mut self, at: Loc, new: &New<'_>) -> Option<(Loc, Option<Loc>)> {
+    pub(super) fn replace(&mut self, at: Loc, new: &New<'_>, stays_due: bool) -> Option<(Loc, Option<Loc>)> {
         let (list, uses) = (self.list(at), record::uses(self.arena.slot(at)));
         let links = record::list_links(self.arena.slot(at));
+        let wheel_links = stays_due.then(|| self.ends.links(&self.arena, Chain::Wheel, at));
         let shape = self.shape(new, Some(at));
         let in_place =
             self.fits_slots_of(at, shape) && self.form(at).prefix_len() == 0 && new.form().prefix_len() == 0;
@@ -309,8 +310,14 @@ impl Entries {
         record::set_list_links(head, links);
         record::set_list(head, list);
         record::set_uses(head, uses);
+        if let Some(links) = wheel_links {
+            self.ends.restore(&mut self.arena, Chain::Wheel, to, links);
+        }
         if in_place {
             return Some((to, None));
+        }
+        if stays_due {
+            self.ends.moved(&mut self.arena, Chain::Wheel, to);
         }
         self.ends.moved(&mut self.arena, Chain::Order, to);
         self.index.rename(new.fields.vnode, new.hash, at, to);

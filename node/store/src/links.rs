@@ -77,7 +77,13 @@ impl Ends {
         self.set(arena, chain, prev, 0, at);
     }
 
-    fn links(&self, arena: &Arena, chain: Chain, at: Loc) -> [Loc; 2] {
+    /// Gives a rewritten entry the `links` that it had.
+    pub(super) fn restore(&mut self, arena: &mut Arena, chain: Chain, at: Loc, [next, prev]: [Loc; 2]) {
+        self.set(arena, chain, at, 0, next);
+        self.set(arena, chain, at, 1, prev);
+    }
+
+    pub(super) fn links(&self, arena: &Arena, chain: Chain, at: Loc) -> [Loc; 2] {
         match at.as_end() {
             Some(list) => self.0[list],
             None => {

@@ -629,18 +629,13 @@ impl Shard {
 
     /// Puts a new value in a value's place, or a new tombstone in a tombstone's.
     fn replace(&mut self, at: Loc, new: &New<'_>, cause: Cause) {
-        self.forget_due(at);
         let before = self.entries.fields_in(at, new.fields.vnode);
-        self.prefixes.remove(&self.entries, at);
-        let replaced = self.entries.replace(at, new);
-        self.prefixes.add(&self.entries, replaced.map_or(at, |(at, _)| at));
-        let Some((at, old)) = replaced else { return };
+        let Some((at, old)) = self.rewrite(at, new) else { return };
         if self.census.is_used() {
             self.census.remove(new.key, &before);
             self.census.add(new.key, &new.fields);
         }
         self.agreement.digests.replace(new.hash, Some(&before), Some(&new.fields));
-        self.wheel.add(&mut self.entries, at);
         self.notify_change(new);
         if new.fields.kind != Kind::Value {
             self.entries.move_first(at, TOMBSTONES);
@@ -655,6 +650,25 @@ impl Shard {
         if let Some(old) = old {
             self.entries.free(old);
         }
+    }
+
+    /// [Replaces](Entries::replace) an entry, in the wheel and the counts of prefixes too.
+    #[inline]
+    fn rewrite(&mut self, at: Loc, new: &New<'_>) -> Option<(Loc, Option<Loc>)> {
+        // Most edits keep their expiry, and leaving the wheel waits for the memory of both neighbours.
+        let due = new.fields.expires_at.filter(|_| new.fields.kind == Kind::Value);
+        let stays_due = due.is_some() && due == record::due(self.entries.head(at));
+        if !stays_due {
+            self.forget_due(at);
+        }
+        self.prefixes.remove(&self.entries, at);
+        let replaced = self.entries.replace(at, new, stays_due);
+        let at = replaced.map_or(at, |(at, _)| at);
+        self.prefixes.add(&self.entries, at);
+        if !stays_due {
+            self.wheel.add(&mut self.entries, at);
+        }
+        replaced
     }
 
     fn expire_value(&mut self, at: Loc, now: UnixMillis) {

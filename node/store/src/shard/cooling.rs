@@ -156,19 +156,14 @@ impl Shard {
     pub(super) fn reform(&mut self, at: Loc, hash: u64, body: &Body<'_>, list: Option<usize>) -> bool {
         let (fields, key) =
             (Fields { value_len: body.len(), ..self.entries.fields(at) }, self.entries.key(at));
-        self.forget_due(at);
-        self.prefixes.remove(&self.entries, at);
-        let replaced =
-            self.entries.replace(at, &New { hash, fields, key: &key, body: Some(body), is_spared: false });
-        let (at, old) = replaced.unwrap_or((at, None));
-        self.prefixes.add(&self.entries, at);
-        self.wheel.add(&mut self.entries, at);
-        if let Some(list) = list.filter(|_| replaced.is_some()) {
+        let new = New { hash, fields, key: &key, body: Some(body), is_spared: false };
+        let Some((at, old)) = self.rewrite(at, &new) else { return false };
+        if let Some(list) = list {
             self.entries.set_uses(at, 0);
             self.entries.move_first(at, list);
         }
         old.into_iter().for_each(|old| self.entries.free(old));
-        replaced.is_some()
+        true
     }
 
     /// Queues the next values that are older than the rules. Returns false if none is left.

@@ -318,6 +318,18 @@ fn what_is_stored_does_not_hold_on_to_the_buffer_it_came_in() {
 }
 
 #[test]
+fn values_that_keep_their_expiry_through_changes_of_size_expire() {
+    let (store, end) = (store(AMPLE / 64, 0.1), UnixMillis(NOW.0 + 100_000));
+    for (second, len) in (1..).zip([1, 2, 300, 70_000, 69_999, 5]) {
+        for name in ["a", "b", "c"] {
+            put(&store, name, value(second, Some(end), vec![7; len]), Cause::User);
+        }
+    }
+    while store.expire(end, 100) > 0 {}
+    assert_eq!((store.stats().entries, store.stats().expirations), (0, 3));
+}
+
+#[test]
 fn rounds_of_expiry_with_a_small_budget_reach_every_shard() {
     let store = store(AMPLE, 0.1);
     for i in 0..500 {
