@@ -85,6 +85,9 @@ impl Leader {
                 rehearsed = place + 1;
             }
         }
+        if rehearsed == 0 {
+            return;
+        }
         let (began, mut changed) = (Instant::now(), BTreeMap::new());
         for waiting in &mut batch.waiting[..rehearsed] {
             let program = &mut waiting.operation.program;
