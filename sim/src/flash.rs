@@ -6,7 +6,7 @@
 use crate::options::{FIRST_ATOMIC_SEED, REGION_SEEDS};
 use std::ops::Range;
 
-/// Counted within the plain, the atomic and the transfer workload. It is a multiple of [`KINDS`] in the first.
+/// Counted within the plain, the atomic and the transfer workload. It is a multiple of `KINDS` in the first.
 pub const FIRST_SEED: u64 = 5_000_040;
 /// The plain workload's seeds with flash.
 pub const SEEDS: Range<u64> = FIRST_SEED..6_000_000;

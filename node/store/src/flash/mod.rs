@@ -70,7 +70,7 @@ pub struct FlashConfig {
     pub device: Arc<dyn FlashDevice>,
     /// The bytes of the log.
     pub size: u64,
-    /// The most bytes a second. Without it, a burst of `size` is followed by [`limits::FLASH_WRITE_RATE`].
+    /// The most bytes a second. Without it, a burst of `size` is followed by `limits::FLASH_WRITE_RATE`.
     pub write_rate: Option<u64>,
 }
 
