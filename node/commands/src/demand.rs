@@ -39,6 +39,13 @@ impl Exemption {
 }
 
 impl Demand {
+    /// That of a program that has ended, and needs free memory for the keys at `places`.
+    pub(crate) fn of(has_script: bool, places: impl Iterator<Item = usize>) -> Self {
+        let mut places = SmallVec::from_iter(places);
+        places.sort_unstable();
+        Self { has_script, places, ..Self::default() }
+    }
+
     pub(crate) fn begin_script(&mut self, exemption: Exemption) {
         (self.has_script, self.exemption) = (true, exemption);
     }

@@ -41,6 +41,7 @@ pub mod program;
 pub mod pubsub;
 pub mod rate_limit;
 pub mod rdb;
+mod rehearsal;
 pub mod replace;
 #[cfg(not(madsim))]
 mod script;

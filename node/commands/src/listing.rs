@@ -30,8 +30,8 @@ pub(crate) fn count(workspace: &mut Workspace<'_>, _: &[Bytes]) -> Result {
         let mut count = 0;
         return walk(workspace, |_| count += 1).map(|()| Output::Integer(count));
     };
-    let changed = workspace.all_cells().filter(|(_, cell)| cell.is_changed);
-    let growth = changed.map(|(named, cell)| {
+    let changed = workspace.all_cells().filter(|(.., cell)| cell.is_changed);
+    let growth = changed.map(|(_, named, cell)| {
         i64::from(cell.item.is_some()) - i64::from(slot.read(&named.key, now).item.is_some())
     });
     Ok(Output::Integer(stored as i64 + growth.sum::<i64>()))
@@ -89,7 +89,7 @@ fn step(workspace: &mut Workspace<'_>, from: u64, count: usize) -> Result<Page> 
     });
     let mut page = Vec::from_iter(present);
     if next == 0 {
-        let created = workspace.all_cells().filter_map(|(named, cell)| {
+        let created = workspace.all_cells().filter_map(|(_, named, cell)| {
             let value_type = cell.item.as_ref()?.value.value_type();
             slot.read(&named.key, now).item.is_none().then(|| (named.key.clone(), value_type))
         });

@@ -2,6 +2,7 @@
 
 use crate::{
     Cell, Item, ProgramError, TOO_MUCH, Workspace, acl, event, limits,
+    rehearsal::Rehearsal,
     table::{self, Command, flags::*},
     transaction,
     undeclared::{Search, Slot},
@@ -57,6 +58,9 @@ impl Call {
     /// Runs the program. An error is an output, too, and has changed nothing.
     pub fn run(&self, workspace: &mut Workspace<'_>) -> Output {
         let Some(search) = &self.search else { return self.output(workspace) };
+        if let Some(output) = search.rehearsal.get().and_then(|it| it.as_ref()?.replay(workspace)) {
+            return output;
+        }
         workspace.begin_search(search);
         let output = self.output(workspace);
         // A run that was cut short is repeated in the same round.
@@ -104,13 +108,20 @@ impl Call {
             Arc::make_mut(&mut self.program).widen(keys.iter().cloned());
         }
         let has_missed = had_missed || missed.is_some();
-        self.search =
-            Some(Arc::new(Search { slot, seed, time, has_missed, is_first, missed: OnceLock::new() }));
+        self.search = Some(Arc::new(Search {
+            slot,
+            seed,
+            time,
+            has_missed,
+            is_first,
+            missed: OnceLock::new(),
+            rehearsal: OnceLock::new(),
+        }));
         missed.is_some()
     }
 
     /// Runs it on the leader's copy and on what earlier rehearsals have `changed`, and adds the keys that it finds. Returns whether
-    /// it has run to its end, which a long one does not.
+    /// it has run to its end, which a long one does not. [`Call::run`] takes this result if it meets the same values.
     pub fn rehearse(
         &mut self,
         slot: &dyn Slot,
@@ -121,16 +132,24 @@ impl Call {
         if !self.is_small() {
             return false;
         }
-        let cell =
-            |named: &NamedKey| changed.get(&named.key).cloned().unwrap_or_else(|| slot.read(&named.key, now));
-        let mut workspace = Workspace::new(&self.program.keys, now, Tag::FIRST, cell);
+        let mut before = Vec::with_capacity(self.program.keys.len());
+        let mut workspace = Workspace::new(&self.program.keys, now, Tag::FIRST, |named| {
+            let cell = changed.get(&named.key).cloned().unwrap_or_else(|| slot.read(&named.key, now));
+            before.push(cell.item.clone());
+            cell
+        });
         (workspace.must_be_brief, workspace.databases) = (true, databases);
         self.search.iter().for_each(|search| workspace.begin_search(search));
         workspace.findings.get_or_insert_default().earlier = std::mem::take(changed);
-        self.output(&mut workspace);
-        *changed = std::mem::take(&mut workspace.findings.get_or_insert_default().earlier);
-        for (named, cell) in workspace.all_cells().filter(|(_, cell)| cell.is_changed) {
+        let output = self.output(&mut workspace);
+        let findings = workspace.findings.get_or_insert_default();
+        *changed = std::mem::take(&mut findings.earlier);
+        let stands = findings.lacks_only_keys() && !workspace.ends_round();
+        for (_, named, cell) in workspace.all_cells().filter(|(.., cell)| cell.is_changed) {
             changed.insert(named.key.clone(), Cell { is_changed: false, ..cell.clone() });
+        }
+        if let Some(search) = self.search.as_ref().filter(|_| stands) {
+            search.rehearsal.get_or_init(|| Some(Rehearsal::new(&mut workspace, before, output)));
         }
         let (is_whole, findings) = (!workspace.ends_round(), workspace.findings.take());
         drop(workspace);

@@ -3,7 +3,7 @@
 //! A round reads its keys before it runs a program. A program that reaches a further key goes on with the leader's own copy of it, so
 //! that one run finds them all. That run is void, and the next round has these keys.
 
-use crate::{Cell, ProgramError, limits};
+use crate::{Cell, ProgramError, limits, rehearsal::Rehearsal};
 use bytes::Bytes;
 use shoal_proto::types::{Key, Keyspace, NamedKey, Output, Program, UnixMillis, ValueType};
 use std::{
@@ -50,6 +50,8 @@ pub(crate) struct Search {
     pub(crate) is_first: bool,
     /// The keys that this round has lacked, and its time.
     pub(crate) missed: OnceLock<(Vec<NamedKey>, UnixMillis)>,
+    /// `None` once it has asked for a ballot, a revision or a list of keys, which a rehearsal cannot foresee.
+    pub(crate) rehearsal: OnceLock<Option<Rehearsal>>,
 }
 
 /// What one run has found.
@@ -80,6 +82,11 @@ pub(crate) const TOO_MANY: ProgramError = ProgramError::Invalid(TOO_MANY_KEYS);
 impl Findings {
     pub(crate) fn is_void(&self) -> bool {
         !self.is_hopeless && (!self.keys.is_empty() || self.wanted.is_some() || self.is_early)
+    }
+
+    /// Whether a round that has the keys lets the program do the same.
+    pub(crate) fn lacks_only_keys(&self) -> bool {
+        !self.is_hopeless && self.wanted.is_none() && !self.is_early
     }
 
     /// Adds the key that a program with the keys `declared` calls `name`. Returns its cell.

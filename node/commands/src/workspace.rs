@@ -149,6 +149,7 @@ impl<'a> Workspace<'a> {
     /// The round's ballot. Its [ticks](Tag::ticks) are larger than those of every earlier round on these keys.
     #[must_use]
     pub fn ballot(&self) -> Tag {
+        self.need_round();
         self.ballot
     }
 
@@ -239,6 +240,7 @@ impl<'a> Workspace<'a> {
 
     /// Whether the key still has the value that a client read as `revision`; `None` asks whether it has no value.
     pub fn has_revision(&self, name: &[u8], revision: Option<Tag>) -> Result<bool, ProgramError> {
+        self.need_round();
         let cell = &self.cells[self.place(name)?];
         Ok(if revision.is_some() {
             cell.item.is_some() && cell.revision == revision
@@ -249,6 +251,7 @@ impl<'a> Workspace<'a> {
 
     /// The revision of the key's value, for a reply. Call it after the program's last change of the key.
     pub fn revision(&mut self, name: &[u8]) -> Result<Option<Tag>, ProgramError> {
+        self.need_round();
         let place = self.place(name)?;
         let cell = &mut self.cells[place];
         if cell.item.is_none() {
@@ -260,6 +263,7 @@ impl<'a> Workspace<'a> {
 
     /// The newest change that a key without a value may have had.
     pub(crate) fn last_change(&self, name: &[u8]) -> Result<Option<Tag>, ProgramError> {
+        self.need_round();
         let cell = &self.cells[self.place(name)?];
         Ok(cell.revision.or(cell.is_rewritten.then_some(self.ballot)).max(self.dropped))
     }
@@ -315,6 +319,11 @@ impl<'a> Workspace<'a> {
         self.findings.as_ref()?.search.as_deref()
     }
 
+    /// Keeps the result of a rehearsal from standing in for the run.
+    fn need_round(&self) {
+        self.search().into_iter().for_each(|search| _ = search.rehearsal.set(None));
+    }
+
     /// Makes a key usable that the program may not have declared.
     pub(crate) fn reach(&mut self, name: &[u8]) -> Result<(), ProgramError> {
         if self.find(name).is_none() {
@@ -326,6 +335,7 @@ impl<'a> Workspace<'a> {
 
     /// The leader's copy of the slot, for a program that lists keys.
     pub(crate) fn whole_slot(&mut self) -> Result<Arc<dyn Slot>, ProgramError> {
+        self.need_round();
         let findings = self.findings.get_or_insert_default();
         let Some(search) = &findings.search else {
             findings.wanted.get_or_insert_default();
@@ -340,10 +350,16 @@ impl<'a> Workspace<'a> {
         self.find(name).map(|place| &self.cells[place])
     }
 
-    /// [`Workspace::cells`], and those of the undeclared keys.
-    pub(crate) fn all_cells(&self) -> impl Iterator<Item = (&NamedKey, &Cell)> {
-        let found = self.found().iter().map(|(named, _)| named).zip(&self.cells[self.keys.len()..]);
-        found.chain(self.cells().map(|(named, cell)| (named as &NamedKey, cell)))
+    /// The place and the cell of a declared key.
+    pub(crate) fn declared(&self, named: &NamedKey) -> Option<(usize, &Cell)> {
+        self.first_place(named).map(|place| (place, &self.cells[place]))
+    }
+
+    /// [`Workspace::cells`] with their places, and those of the undeclared keys.
+    pub(crate) fn all_cells(&self) -> impl Iterator<Item = (usize, &NamedKey, &Cell)> {
+        let keys = self.keys.iter().chain(self.found().iter().map(|(named, _)| named));
+        let each = keys.zip(&self.cells).enumerate().map(|(place, (named, cell))| (place, named, cell));
+        each.filter(|(place, named, _)| *place >= self.keys.len() || self.first_place(named) == Some(*place))
     }
 
     /// Takes the value of each changed key, with its place among the keys.
@@ -389,10 +405,14 @@ impl<'a> Workspace<'a> {
         if let Some(change) = self.change_of(name) {
             change.after = item.as_ref().map(|it| it.expires_at);
         }
+        Ok(self.replace_at(place, item))
+    }
+
+    pub(crate) fn replace_at(&mut self, place: usize, item: Option<Item>) -> Option<Item> {
         let cell = &mut self.cells[place];
         // A missing key gets a tombstone, too: the owners of this round may have evicted a value that another still holds.
         (cell.revision, cell.is_rewritten, cell.is_changed) = (None, true, true);
-        Ok(std::mem::replace(&mut cell.item, item))
+        std::mem::replace(&mut cell.item, item)
     }
 
     fn place(&self, name: &[u8]) -> Result<usize, ProgramError> {
@@ -419,7 +439,8 @@ impl<'a> Workspace<'a> {
         }
     }
 
-    fn found(&self) -> &[(NamedKey, Cell)] {
+    /// The undeclared keys, each with the cell that it had before the run.
+    pub(crate) fn found(&self) -> &[(NamedKey, Cell)] {
         self.findings.as_ref().map_or(&[], |findings| &findings.keys)
     }
 }

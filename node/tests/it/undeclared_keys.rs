@@ -48,6 +48,19 @@ async fn a_queue_whose_keys_depend_on_its_data_hands_out_each_job_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_known_script_sees_what_others_have_written_between_its_runs() {
+    for owners in [1, 3, 5] {
+        let cluster = start(owners).await;
+        let (reader, writer) = (&mut cluster.connect(0).await, &mut cluster.connect(owners - 1).await);
+        let double = eval("return redis.call('INCRBY', '{n}1', redis.call('GET', '{n}1'))", "1 n");
+        for number in 1..10 {
+            check(writer, &format!("CL QUORUM SET {{n}}1 {number}"), "OK").await;
+            check(reader, &double, &(2 * number).to_string()).await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn keys_may_be_many_or_named_after_chance_and_time() {
     for owners in [1, 3] {
         let cluster = start(owners).await;

@@ -229,7 +229,7 @@ impl Ord for Value {
             Some((a, b)) if a.is_reference() != b.is_reference() => {
                 return b.is_reference().cmp(&a.is_reference());
             }
-            Some((a, b)) if self.long().is_some() && a.is_clone_of(b) && a.key_expiry == b.key_expiry => {
+            Some((a, b)) if !a.elements().is_empty() && a.is_clone_of(b) && a.key_expiry == b.key_expiry => {
                 return Ordering::Equal;
             }
             _ => {}

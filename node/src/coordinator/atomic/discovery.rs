@@ -1,7 +1,7 @@
 //! Finds the undeclared keys of operations in the leader's own store, before a round reads its keys.
 //!
 //! A run that lacks keys is void, and leaves its operation to the next round, which has them. To spare that round, the leader
-//! remembers such scripts and rehearses them: it runs the batch on its own copies, and keeps only the names of the keys.
+//! remembers such scripts and rehearses them: it runs the batch on its own copies, and keeps the keys and the results.
 
 use super::{
     leader::Leader,
