@@ -1,5 +1,5 @@
 //! Writes at ONE that this node has acknowledged, on their way to the other owners. They leave with the next message of each link,
-//! after 1 ms at the latest.
+//! after 1 ms at the latest. So do the edits for a spare owner of a single-slot database.
 
 use super::{Coordinator, RequestOptions, order_patience};
 use std::{sync::Arc, time::Duration};

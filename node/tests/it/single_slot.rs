@@ -113,6 +113,17 @@ async fn commands_are_atomic_and_in_order_through_any_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_owner_that_no_round_needs_gets_every_edit() {
+    let cluster = start(3, &[0]).await;
+    for node in 0..3 {
+        let client = &mut cluster.connect(node).await;
+        check(client, &format!("INCR a{node}; MSET b{node} 1 c{node} 1"), "1; OK").await;
+        check(client, "WAIT 2 0", "2").await;
+        assert_eq!([0, 1, 2].map(|owner| cluster.held(owner).len()), [3 * (node + 1); 3]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scripts_list_the_keys_of_their_database() {
     let cluster = start(3, &[2]).await;
     let client = &mut cluster.connect(0).await;

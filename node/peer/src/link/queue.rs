@@ -149,7 +149,7 @@ impl Link {
         Ok(())
     }
 
-    /// The same for a message of a round.
+    /// The same for a message of a round. One that `may_gather` leaves like a [gathered](Link::gather) write.
     ///
     /// # Errors
     /// When nothing is sent.
@@ -158,11 +158,19 @@ impl Link {
         &self,
         op: &Op<'_>,
         patience: Duration,
+        may_gather: bool,
         awaited: &mut Awaited<L>,
         label: impl FnOnce() -> L,
     ) -> Result<(), ReplicaError> {
-        self.pack(Some(op), patience, None, |flight, place| awaited.add(&flight.landing, label(), place))?;
-        self.make_due();
+        self.pack(Some(op), patience, None, |flight, place| {
+            awaited.add(&flight.landing, label(), place);
+            if may_gather && place == 0 {
+                self.gathered.notify_one();
+            }
+        })?;
+        if !may_gather {
+            self.make_due();
+        }
         Ok(())
     }
 

@@ -31,6 +31,14 @@ pub(super) struct Envelope {
     pub(super) deadline: Instant,
 }
 
+/// Where a message goes.
+#[derive(Clone, Copy)]
+pub(super) struct Address {
+    pub(super) owner: u16,
+    /// It may wait for the next message to that owner, for up to 1 ms.
+    pub(super) may_gather: bool,
+}
+
 /// A message on its way. It may outlive its round.
 pub(super) struct Sent {
     pub(super) envelope: Envelope,
@@ -74,7 +82,7 @@ impl Courier {
         &mut self,
         envelope: &Envelope,
         key: &Key,
-        owner: u16,
+        Address { owner, may_gather }: Address,
         message: Message,
         now: Now,
     ) -> Option<ReplicaResult> {
@@ -97,11 +105,15 @@ impl Courier {
         let links = self.leader.replicas.peers.links_of(view);
         let link = links.to(owner).map(|lanes| &lanes.operations).filter(|link| link.takes_reads());
         let Some((link, phase)) = link.and_then(|link| Some((link, self.pack(&message)?))) else {
+            // A patch on the other stream must not overtake its base.
+            link.into_iter().for_each(|link| link.send_gathered());
             return self.send_apart(sent(message)).map(|_| Err(ReplicaError::Unreachable));
         };
         let op = Op { vnode, fence, key: key.as_bytes(), action: Action::Round(phase, &self.packed) };
         let patience = deadline.saturating_duration_since(now.instant);
-        let error = link.ask_for_round(&op, patience, &mut self.batched, || sent(message.clone())).err()?;
+        let error = link
+            .ask_for_round(&op, patience, may_gather, &mut self.batched, || sent(message.clone()))
+            .err()?;
         self.follow_up(&sent(message), &Err(error));
         Some(Err(error))
     }

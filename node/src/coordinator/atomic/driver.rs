@@ -4,7 +4,7 @@
 //! that has operations and none in flight. It reads the clocks twice, however many rounds it moves.
 
 use super::{
-    courier::{Courier, Envelope, Now, Sent},
+    courier::{Address, Courier, Envelope, Now, Sent},
     evidence::Evidence,
     leader::{Allowance, Leader, News},
     phase::Terms,
@@ -26,8 +26,8 @@ use shoal_membership::{
 };
 use shoal_peer::batch::{Guess, fence};
 use shoal_proto::types::{
-    Consistency, Decision, EditBallot, Key, Owners, Prepare, Promise, Refusal, ReplicaAnswer, Setback, Tag,
-    UnixMillis, Vnode,
+    Consistency, Decision, EditBallot, Key, Keyspace, Owners, Prepare, Promise, Refusal, ReplicaAnswer,
+    Setback, Tag, UnixMillis, Vnode,
 };
 use smallvec::SmallVec;
 use std::{
@@ -265,7 +265,11 @@ impl Driver {
             match step {
                 Step::Send(owner, message) => {
                     let key = first_key(&flight.batch.waiting);
-                    if let Some(outcome) = self.courier.send(&flight.envelope, key, owner, message, self.now)
+                    let may_gather =
+                        matches!(message, Message::Accept(_)) && flight.round.terms.is_spare(owner);
+                    let address = Address { owner, may_gather };
+                    if let Some(outcome) =
+                        self.courier.send(&flight.envelope, key, address, message, self.now)
                     {
                         self.hear(&mut flight, owner, outcome, now);
                     }
@@ -455,6 +459,7 @@ impl Driver {
             goal,
             me,
             origins,
+            is_single_slot: view.single_slot(Keyspace::of(first_key(waiting).as_bytes())).is_some(),
             patience: self.leader.patience,
             deadline: deadline.saturating_duration_since(self.began),
         })

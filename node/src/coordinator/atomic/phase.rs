@@ -19,6 +19,8 @@ pub(super) struct Terms {
     pub(super) origins: Owners,
     /// The owners that count as dead.
     pub(super) dead: Owners,
+    /// The keys lie in a single-slot database, whose clients read through rounds.
+    pub(super) is_single_slot: bool,
     /// How long a phase waits for an owner before it asks another.
     pub(super) patience: Duration,
     pub(super) deadline: Duration,
@@ -51,6 +53,14 @@ impl Terms {
         witnesses.retain(|owner| is_witness(owner));
         witnesses.sort_unstable_by_key(|owner| (!self.origins.contains(owner), owner.wrapping_sub(*me)));
         witnesses
+    }
+
+    /// Whether the edits for `owner` may gather like writes at ONE: another witness completes the quorum. A queue's rounds follow
+    /// each other closely, and would each wake the third owner.
+    pub(super) fn is_spare(&self, owner: u16) -> bool {
+        self.is_single_slot
+            && !self.origins.contains(&owner)
+            && self.witnesses().iter().skip(1).any(|witness| *witness == owner)
     }
 
     /// Whether the leader and any other owner make a quorum.

@@ -39,6 +39,7 @@ fn terms(owners: u16, origins: &[u16]) -> Terms {
         me: A,
         origins: origins.into(),
         dead: Owners::new(),
+        is_single_slot: false,
         patience: PATIENCE,
         deadline: 20 * PATIENCE,
     }
@@ -207,6 +208,17 @@ fn a_witness_completes_a_quorum() {
     let witnesses = [1, 2, 3, 4, 5].map(|owners| terms(owners, &[]).witnesses().to_vec());
     assert_eq!(witnesses, [vec![], vec![B], vec![B, C], vec![], vec![]]);
     assert_eq!(Terms { dead: [B][..].into(), ..terms(3, &[]) }.witnesses()[..], [C]);
+}
+
+#[test]
+fn edits_gather_only_for_an_owner_of_a_single_slot_that_nobody_waits_for() {
+    let spare = |terms: Terms| Vec::from_iter((0..5).filter(|owner| terms.is_spare(*owner)));
+    let single = |owners, origins: &[u16]| Terms { is_single_slot: true, ..terms(owners, origins) };
+    assert_eq!([spare(single(3, &[])), spare(single(3, &[C]))], [[C], [B]]);
+    let without_b = Terms { dead: [B][..].into(), ..single(3, &[]) };
+    for terms in [terms(3, &[]), single(3, &[B, C]), single(2, &[]), single(5, &[]), without_b] {
+        assert!(spare(terms).is_empty());
+    }
 }
 
 #[test]
