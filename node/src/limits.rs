@@ -90,6 +90,8 @@ pub(crate) const SMALL_OUTPUT_BYTES: usize = 256;
 pub(crate) const LARGE_OUTPUTS_BYTES: usize = 64 * 1024 * 1024;
 /// How long it keeps one.
 pub(crate) const LARGE_OUTPUT_LIFE: Duration = Duration::from_secs(30);
+/// Bytes of the blocking pops that a node keeps for other coordinators.
+pub(crate) const KEPT_POP_BYTES: usize = 16 * 1024 * 1024;
 /// Bytes of receipts of earlier rounds in one message.
 pub const SENT_RECEIPT_BYTES: usize = 1024 * 1024;
 

@@ -113,3 +113,18 @@ pub enum CoordinatorError {
     #[error("{0}")]
     Invalid(String),
 }
+
+impl CoordinatorError {
+    /// Whether the request may have taken effect, or still may.
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        matches!(
+            self,
+            Self::Unavailable { maybe: true, .. }
+                | Self::Timeout { maybe: true, .. }
+                | Self::Flushed { maybe: true }
+                | Self::TooLate { maybe: true }
+                | Self::Unfinished { maybe: true, .. }
+                | Self::Full { maybe: true }
+        )
+    }
+}

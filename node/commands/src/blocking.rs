@@ -1,14 +1,14 @@
 //! Commands that wait for elements, as the frontend and the leader see them.
 
 use crate::{
-    ProgramError, number,
+    ProgramError, is, number,
     table::{
         self, Command,
         flags::{BLOCKING, Flags, LIST, MOVES, POPS, STREAM},
         keys::{BUT_LAST, COUNTED_BY_SECOND},
     },
 };
-use shoal_proto::types::{NamedKey, Program};
+use shoal_proto::types::{NamedKey, Output, Program};
 use std::time::Duration;
 
 /// How a blocking command arranges its arguments.
@@ -47,7 +47,33 @@ pub fn of_any_pop(program: &Program) -> Option<(Form, Wanted)> {
     describe(table::find(&program.arguments)?, POPS)
 }
 
-/// The same for a row, if it has `flag`.
+/// Whether `program` is a blocking pop from lists.
+#[must_use]
+pub fn pops_lists(program: &Program) -> bool {
+    matches!(of(program), Some((Form::Pop | Form::CountedPop, Wanted::List)))
+}
+
+/// The push that puts back what such a pop has answered; `None` if it has taken nothing.
+#[must_use]
+pub fn undo(Program { keys, arguments }: &Program, output: &Output) -> Option<Program> {
+    let Output::Array(answer) = output else { return None };
+    let [Output::Bulk(name), taken] = &answer[..] else { return None };
+    let (is_left, items) = match taken {
+        Output::Array(items) => {
+            (is(arguments.get(COUNTED_BY_SECOND.places(arguments).last()? + 1)?, "LEFT"), &items[..])
+        }
+        item => (is(arguments.first()?, "BLPOP"), std::slice::from_ref(item)),
+    };
+    let items = items
+        .iter()
+        .rev()
+        .filter_map(|it| if let Output::Bulk(item) = it { Some(item.clone()) } else { None });
+    let head = [if is_left { "LPUSH" } else { "RPUSH" }.into(), name.clone()];
+    let named = keys.iter().find(|named| named.name == name)?;
+    Some(Program { keys: vec![named.clone()], arguments: head.into_iter().chain(items).collect() })
+}
+
+/// The form and the demand of a row, if it has `flag`.
 #[must_use]
 pub fn describe(command: &Command, flag: Flags) -> Option<(Form, Wanted)> {
     let form = match () {
@@ -85,5 +111,27 @@ impl Form {
             arguments: head.iter().chain([&key.name]).chain(tail.clone()).cloned().collect(),
         };
         Some(keys.iter().map(alone).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::{keyspace, program, shown};
+
+    #[test]
+    fn undoing_a_pop_leaves_the_list_as_it_was() {
+        for line in ["blpop a b 0", "BRPOP b 0", "BLMPOP 0 2 a b left COUNT 2", "BLMPOP 0 1 b RIGHT COUNT 9"]
+        {
+            let (mut keys, pop) = (keyspace(), program(line));
+            assert!(pops_lists(&pop) && undo(&pop, &keys.run(&pop)).is_none(), "{line}");
+            keys.run(&program("RPUSH b 1 2 3"));
+            let push = undo(&pop, &keys.run(&pop)).unwrap();
+            keys.run(&push);
+            assert_eq!(shown(&keys.run(&program("LRANGE b 0 -1"))), "'1' '2' '3'", "{line}");
+        }
+        for line in ["RPOP a", "BLMOVE a b LEFT LEFT 0", "BZPOPMIN a 0"] {
+            assert!(!pops_lists(&program(line)), "{line}");
+        }
     }
 }

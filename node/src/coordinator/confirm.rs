@@ -70,7 +70,7 @@ impl Coordinator {
         Output::Array(names.map(|node| Output::Bulk(node.as_str().to_owned().into())).collect())
     }
 
-    fn confirmation_patience(&self) -> Duration {
+    pub(super) fn confirmation_patience(&self) -> Duration {
         order_patience(self.patience(&RequestOptions::default()))
     }
 }

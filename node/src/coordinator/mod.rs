@@ -37,6 +37,7 @@ mod query;
 mod quorum;
 mod read;
 mod read_sampling;
+mod redelivery;
 mod regions;
 mod resolve;
 mod route;
@@ -130,6 +131,7 @@ pub struct Coordinator {
     leader: Arc<atomic::Leader>,
     gate: Arc<cross_slot::Gate>,
     lease_queues: lease::Queues,
+    keeper: redelivery::Keeper,
     pub(crate) bus: Arc<Bus>,
     /// What may be asked of other owners beyond what requests need. Held for an addition.
     budget: Mutex<Budget>,
@@ -179,6 +181,7 @@ impl Coordinator {
             gate: Arc::new(cross_slot::Gate::new(leader.clone())),
             leader,
             lease_queues: lease::Queues::default(),
+            keeper: redelivery::Keeper::default(),
             bus,
             budget,
             operations,

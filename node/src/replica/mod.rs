@@ -57,7 +57,9 @@ pub use promises::Promises;
 pub(crate) use promises::precedes;
 pub(crate) use regions::vnode_of_change;
 pub use server::ReplicaService;
-pub(crate) use server::{CONFIRM, Confirms, Delivers, Forwarded, KEYSPACE_SIZES, Leads, TIERS};
+pub(crate) use server::{
+    CONFIRM, Confirms, Delivers, Forwarded, KEEP_POP, KEYSPACE_SIZES, KeepsPops, Leads, START, TIERS,
+};
 pub(crate) use shoal_peer::accept_bytes;
 pub use shoal_peer::{
     Done, InboundLinks, LinkCounters, LinkCounts, Proof, ReplicaError, ReplicaRequest, ReplicaResult,

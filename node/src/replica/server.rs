@@ -45,6 +45,7 @@ struct Parts {
     leader: Option<Arc<dyn Leads>>,
     bus: Option<Arc<dyn Delivers>>,
     confirmer: Option<Arc<dyn Confirms>>,
+    keeper: Option<Arc<dyn KeepsPops>>,
 }
 
 /// Gives published messages to this node's clients.
@@ -86,7 +87,10 @@ impl ReplicaService {
         peers.transfer_from(&local);
         let (me, cluster) = (identity.node_id.clone(), local.cluster.clone());
         let server = Arc::new(Server::new(identity, cluster, inbound, peers.counters(), rng, shutdown));
-        Self { server, parts: Parts { me, local, peers, leader: None, bus: None, confirmer: None } }
+        Self {
+            server,
+            parts: Parts { me, local, peers, leader: None, bus: None, confirmer: None, keeper: None },
+        }
     }
 
     /// The same service, which gives forwarded atomic operations to `leader`.
@@ -104,6 +108,12 @@ impl ReplicaService {
     /// The same service, which lets `confirmer` tell who holds this node's writes.
     pub(crate) fn with_confirmer(mut self, confirmer: Arc<dyn Confirms>) -> Self {
         self.parts.confirmer = Some(confirmer);
+        self
+    }
+
+    /// The same service, which gives the blocking pops of other coordinators to `keeper`.
+    pub(crate) fn with_keeper(mut self, keeper: Arc<dyn KeepsPops>) -> Self {
+        self.parts.keeper = Some(keeper);
         self
     }
 
@@ -132,6 +142,20 @@ pub(crate) trait Confirms: Send + Sync {
     fn confirm(self: Arc<Self>) -> BoxFuture<'static, Output>;
 }
 
+/// Asks a node to undo a blocking pop if the sender dies.
+pub(crate) const KEEP_POP: &str = "POP";
+
+/// Asks a node for the number that tells its present start from others.
+pub(crate) const START: &str = "START";
+
+/// Answers [`KEEP_POP`] and [`START`]. It lies with the coordinator.
+pub(crate) trait KeepsPops: Send + Sync {
+    /// Returns whether it has room.
+    fn keep_pop(self: Arc<Self>, coordinator: &NodeId, words: &[Bytes]) -> bool;
+
+    fn start(&self) -> u64;
+}
+
 impl Parts {
     /// See [`Peers::ask`].
     fn answer_question(&self, question: &[Bytes], received: &Received<'_>) -> Option<ReplicaAnswer> {
@@ -144,6 +168,14 @@ impl Parts {
             ([name, wanted], _) if name == Nearby::QUESTION => self.local.answer_transfer(wanted),
             ([name, keys @ ..], _) if let Some(asked) = Activity::named(name) => {
                 self.local.activity(asked, keys)
+            }
+            ([name, words @ ..], _)
+                if let Some(keeper) = self.keeper.as_ref().filter(|_| name == KEEP_POP) =>
+            {
+                Output::Integer(keeper.clone().keep_pop(received.peer, words).into())
+            }
+            ([name], _) if let Some(keeper) = self.keeper.as_ref().filter(|_| name == START) => {
+                Output::Integer(keeper.start() as i64)
             }
             ([name], Some(confirmer)) if name == CONFIRM => {
                 let Some(done) = received.answer_later() else {

@@ -133,6 +133,11 @@ impl RuntimeConfig {
         self.values.cluster_pubsub.load(Relaxed) != 0
     }
 
+    /// Whether another owner undoes the blocking pops of a coordinator that dies.
+    pub(crate) fn redeliver_pops(&self) -> bool {
+        self.values.redeliver_pops.load(Relaxed) != 0
+    }
+
     /// How `DUMP` writes hashes with expiring fields.
     pub(crate) fn dump_format(&self) -> Format {
         Format::ALL[self.values.dump_format.load(Relaxed) as usize]

@@ -4,8 +4,8 @@
 #   queues.sh [--quick | QUEUE...]      celery, rq, bullmq, sidekiq; --quick is bullmq
 #
 # JOBS       jobs for each queue; 200 by default
-# KILL       nodes that get SIGKILL in turn and come back empty, such as "1 2 0". Programs connect to node 0, whose death
-#            may cost Celery and Sidekiq the job that it was about to hand them.
+# KILL       nodes that get SIGKILL in turn and come back empty, such as "1 2 0". Programs connect to node 0.
+# REDELIVER  the value of redeliver_pops; true with KILL, and else false
 # SHOAL      the command; without it, it is built
 # REFERENCE  a redis-server or valkey-server that takes the place of the cluster
 # REPLICAS   its replicas; none by default
@@ -24,6 +24,7 @@ case ${1:-} in
     *) queues=("$@") ;;
 esac
 read -ra victims <<<"${KILL:-}"
+if [[ -n ${KILL:-} ]]; then readonly REDELIVER=${REDELIVER:-true}; else readonly REDELIVER=${REDELIVER:-false}; fi
 
 if [[ -z ${HAS_OWN_NETWORK:-} ]]; then
     "$HERE/install.sh" "${queues[@]}"
@@ -38,7 +39,8 @@ export URL=redis://127.0.0.1:$FIRST DONE=$WORK/done NODE_PATH=$OUT/node_modules 
 
 serve() {
     # On a busy machine a debug build needs more than the default. A dead leader costs a quarter of it.
-    start_node "$1" --single-slot-databases 0 --eviction-policy volatile-lru --request-timeout 10s
+    start_node "$1" --single-slot-databases 0 --eviction-policy volatile-lru --request-timeout 10s \
+        --redeliver-pops "$REDELIVER"
 }
 
 program() {

@@ -78,6 +78,7 @@ mod raw;
 mod rdb;
 mod read_sampling;
 mod rebuild;
+mod redelivery;
 mod redirects;
 mod redis_replies;
 mod redis_tools;

@@ -174,6 +174,11 @@ impl Leader {
         }
     }
 
+    /// Runs a task that serves all callers on the node's runtime.
+    pub(in crate::coordinator) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.home.spawn(task);
+    }
+
     /// Gives the driver news that it waits for.
     pub(super) fn tell(&self, news: News) {
         let mut inbox = self.inbox.lock();

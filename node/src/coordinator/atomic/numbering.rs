@@ -27,6 +27,11 @@ impl Coordinator {
 }
 
 impl Numbering<'_> {
+    /// The upper half of every id that this start of the node makes.
+    pub(in crate::coordinator) fn start(&self) -> u64 {
+        self.start
+    }
+
     /// The number that a client has made, or else a new one.
     pub(in crate::coordinator) fn of(
         &self,

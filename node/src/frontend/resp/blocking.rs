@@ -23,6 +23,9 @@ use tokio::time::{Instant, timeout};
 
 type Performed = Result<Reply, CoordinatorError>;
 
+/// How many numbers an attempt tries before it goes without a keeper. An owner that has just restarted refuses older ones.
+const NUMBERS: usize = 3;
+
 /// A blocking command.
 #[derive(Debug)]
 pub(super) struct Blocking {
@@ -161,7 +164,7 @@ impl Blocking {
         places: Range<usize>,
     ) -> Result<Performed, Found> {
         let fail = waiter.begin_attempt(places);
-        let result = self.perform(frontend, program).await;
+        let result = self.perform(frontend, program, waiter.client()).await;
         let found = match &result {
             Ok(Reply::Performed(Output::Nil | Output::NilArray)) => Found::Nothing,
             Ok(Reply::Performed(Output::Error(text)))
@@ -177,13 +180,30 @@ impl Blocking {
         Err(found)
     }
 
+    /// Another owner may keep the attempt of a `client`, to undo it if this node dies.
     async fn perform(
         &self,
         RespFrontend { backend, .. }: &RespFrontend,
         program: &Arc<Program>,
+        client: Option<u64>,
     ) -> Performed {
         let program = self.relocated(program, backend.databases().keyspace(self.demand.0))?;
-        backend.execute(Command::Perform(program, None), self.terms.options).await
+        let perform = |number| backend.execute(Command::Perform(program.clone(), number), self.terms.options);
+        let Some((coordinator, client)) = backend.dispatcher().map(|it| &it.coordinator).zip(client) else {
+            return perform(None).await;
+        };
+        for _ in 0..NUMBERS {
+            let Some(number) = coordinator.insure_pop(client, &program).await else { break };
+            match perform(Some(number)).await {
+                Err(CoordinatorError::TooLate { maybe: false }) => {}
+                Err(error) if error.is_in_doubt() => {
+                    coordinator.undo_pop(program.clone(), number);
+                    return Err(error);
+                }
+                result => return result,
+            }
+        }
+        perform(None).await
     }
 
     /// `program` on the keys of `keyspace`, which `SWAPDB` may have given to the client's database meanwhile.

@@ -244,6 +244,10 @@ impl Signal {
 }
 
 impl Waiter<'_> {
+    pub(super) fn client(&self) -> Option<u64> {
+        self.client
+    }
+
     /// How many keys the client waits on.
     pub(super) fn keys(&self) -> usize {
         self.names.len()

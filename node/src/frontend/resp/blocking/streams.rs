@@ -23,7 +23,7 @@ impl Blocking {
             let mut program = (*self.attempts()[number]).clone();
             let open = Read::parse(&program.arguments).map(|read| read.open_ids(&program.keys));
             for (place, question) in open.unwrap_or_default() {
-                match self.perform(frontend, &Arc::new(question)).await {
+                match self.perform(frontend, &Arc::new(question), None).await {
                     Ok(Reply::Performed(Output::Bulk(id))) => program.arguments[place] = id,
                     other => return Err(Box::new(other)),
                 }

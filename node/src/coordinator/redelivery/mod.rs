@@ -1,0 +1,123 @@
+//! Returns the elements of blocking pops to their lists if the replies may have reached nobody (`redeliver_pops`).
+//!
+//! Before each attempt, the coordinator has another owner keep its program and number. If the coordinator dies, that *keeper* repeats
+//! the operation, which gives it the first answer, and pushes the elements back. It cannot know whether the reply has left, so an
+//! element may be delivered twice.
+
+mod pops;
+
+use super::{Coordinator, CoordinatorError, RequestOptions, atomic::leaders};
+use crate::replica::{KEEP_POP, KeepsPops, START};
+use bytes::Bytes;
+use futures::future::join_all;
+use parking_lot::Mutex;
+use pops::{Pop, Pops};
+use shoal_commands::blocking;
+use shoal_proto::types::{NodeId, OperationNumber, Output, Program, UnixMillis};
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
+use tokio::time::{Instant, sleep};
+
+/// The pause between two checks of the coordinators.
+const PAUSE: Duration = Duration::from_millis(250);
+/// A coordinator that is silent for so long counts as dead.
+const SILENCE: Duration = Duration::from_secs(2);
+/// How long after a pop a keeper tries to undo it. Owners soon drop its receipt.
+const PERSISTENCE: Duration = Duration::from_secs(30);
+
+/// What this node keeps. A task runs while there is any.
+#[derive(Default)]
+pub(super) struct Keeper(Mutex<Option<(Pops, Instant)>>);
+
+impl Coordinator {
+    /// Has another owner keep an attempt of `client` at `program`, and returns the number for it. `None` unless `redeliver_pops` is
+    /// on and the program pops from lists.
+    pub(crate) async fn insure_pop(&self, client: u64, program: &Arc<Program>) -> Option<OperationNumber> {
+        (self.config.live.redeliver_pops() && blocking::pops_lists(program)).then_some(())?;
+        let view = self.cluster.view();
+        let vnode = view.vnode_of(program.keys.first()?.key.as_bytes())?;
+        let number = self.numbering(&view, self.known_time()?).of(None).ok()?;
+        let pop = Pop { client, number, program: program.clone() };
+        for keeper in
+            leaders(&self.replicas, &view, vnode).into_iter().filter(|it| Some(*it) != view.my_index())
+        {
+            let question = [KEEP_POP.into()].into_iter().chain(pop.words()).collect();
+            let kept =
+                self.replicas.peers.ask(&view.member(keeper).node_id, question, self.confirmation_patience());
+            if kept.await == Some(Output::Integer(1)) {
+                break;
+            }
+        }
+        Some(number)
+    }
+
+    /// Undoes an attempt of this node that has failed in doubt.
+    pub(crate) fn undo_pop(self: &Arc<Self>, program: Arc<Program>, number: OperationNumber) {
+        self.with_pops(|pops, _| pops.adopt(Pop { client: 0, number, program }));
+    }
+
+    fn with_pops<T>(self: &Arc<Self>, work: impl FnOnce(&mut Pops, Duration) -> T) -> T {
+        let mut keeper = self.keeper.0.lock();
+        let (pops, began) = keeper.get_or_insert_with(|| {
+            self.leader.spawn(watch(Arc::downgrade(self)));
+            (Pops::default(), Instant::now())
+        });
+        work(pops, began.elapsed())
+    }
+
+    /// Asks each coordinator whether it still runs, and undoes the orphans.
+    async fn check_pops(self: &Arc<Self>) {
+        let (coordinators, asked) = self.with_pops(|pops, now| (pops.coordinators(), now));
+        let check = async |coordinator: &NodeId| {
+            let start = match self.replicas.peers.ask(coordinator, vec![START.into()], SILENCE).await {
+                Some(Output::Integer(start)) => Some(start as u64),
+                _ => None,
+            };
+            self.with_pops(|pops, _| pops.hear(coordinator, start, asked));
+        };
+        join_all(coordinators.iter().map(check)).await;
+        for pop in self.with_pops(|pops, _| pops.take_orphans()) {
+            let Err(error) = self.push_back(&pop).await else { continue };
+            let is_recent = self.now().0 < pop.number.issued.0 + PERSISTENCE.as_millis() as u64;
+            if !is_recent || !self.with_pops(|pops, _| pops.adopt(pop)) {
+                tracing::warn!(%error, "a blocking pop cannot be undone: its element may be lost");
+            }
+        }
+    }
+
+    /// An attempt that has taken nothing takes an element now, which then returns too.
+    async fn push_back(&self, Pop { number, program, .. }: &Pop) -> Result<(), CoordinatorError> {
+        let (repeat, options) = (OperationNumber { is_repeat: true, ..*number }, RequestOptions::default());
+        let output = self.perform(program.clone(), Some(repeat), &options).await?;
+        let Some(push) = blocking::undo(program, &output) else { return Ok(()) };
+        match self.perform(Arc::new(push), None, &options).await? {
+            Output::Error(why) => Err(CoordinatorError::Invalid(why)),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl KeepsPops for Coordinator {
+    fn keep_pop(self: Arc<Self>, coordinator: &NodeId, words: &[Bytes]) -> bool {
+        let pop = Pop::from_words(words).filter(|pop| blocking::pops_lists(&pop.program));
+        pop.is_some_and(|pop| self.with_pops(|pops, now| pops.keep(coordinator, pop, now)))
+    }
+
+    fn start(&self) -> u64 {
+        self.numbering(&self.cluster.view(), UnixMillis::default()).start()
+    }
+}
+
+/// Runs until the keeper is empty. It does not keep a stopped node alive.
+async fn watch(node: Weak<Coordinator>) {
+    loop {
+        sleep(PAUSE).await;
+        let Some(node) = node.upgrade() else { return };
+        node.check_pops().await;
+        if node.keeper.0.lock().take_if(|(pops, _)| pops.is_empty()).is_some() {
+            return;
+        }
+    }
+}
