@@ -40,7 +40,7 @@ export URL=redis://127.0.0.1:$FIRST DONE=$WORK/done NODE_PATH=$OUT/node_modules 
 serve() {
     # On a busy machine a debug build needs more than the default. A dead leader costs a quarter of it.
     start_node "$1" --single-slot-databases 0 --eviction-policy volatile-lru --request-timeout 10s \
-        --redeliver-pops "$REDELIVER"
+        --redeliver-pops="$REDELIVER"
 }
 
 program() {
