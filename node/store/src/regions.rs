@@ -2,7 +2,7 @@
 //!
 //! Above `released` every deletion and eviction leaves a trace. So a version from there may arrive at any time, unchanged.
 
-use super::{Agreement, COOLED_AT_ONCE, Due, Holders, Store, digest::Digests, fault, record::Fields};
+use super::{Agreement, COOLED_AT_ONCE, Holders, Store, digest::Digests, fault, record::Fields, shard::Due};
 use crate::limits;
 use parking_lot::{Mutex, MutexGuard};
 use shoal_proto::types::{

@@ -7,10 +7,13 @@ mod model;
 mod sparing;
 mod stress;
 
-use super::{listener::Listening, *};
+use super::{
+    body::Body, limits::STORE_SHARD_BYTES, listener::Listening, scan::Page, shard::Limits,
+    writes::ENTRY_OVERHEAD, *,
+};
 use bytes::Bytes;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
-use shoal_proto::types::{Keyspace, Tag, Value, WriterId};
+use shoal_proto::types::{Cause, Entry, Keyspace, Listed, Tag, UnixMillis, Value, Version, WriterId};
 
 const NOW: UnixMillis = UnixMillis(1_000_000);
 const HERE: Vnode = Vnode(0);

@@ -1,0 +1,135 @@
+//! The store's part in anti-entropy: watermarks and digests.
+
+use crate::{
+    Digest, Store, Watermarks,
+    digest::{self, Digests},
+    regions,
+    watermarks::Marks,
+};
+use shoal_proto::types::{Tag, UnixMillis, Vnode, WriterId};
+use std::sync::OnceLock;
+
+/// Versions that one page sums up where digests do not suffice.
+const SUMMED_AT_ONCE: usize = 1024;
+
+/// The watermarks and digests that all shards share.
+pub(crate) struct Agreement {
+    pub(crate) marks: Marks,
+    pub(crate) digests: Digests,
+    /// Set if there are other regions.
+    pub(crate) retention: OnceLock<regions::Retention>,
+}
+
+/// Owners agree on a vnode in steps. Each seals it up to a change tag. They compare digests up to there, and list and
+/// fetch the differences. Each confirms, and once all have, each settles.
+impl Store {
+    /// Refuses writes of `vnode` with a change tag at or under `through` from now on. Once this returns, none is under
+    /// way, so only a round can still add to that range.
+    pub fn seal(&self, vnode: Vnode, through: Tag) {
+        self.agreement.marks.seal(vnode, through);
+        self.await_puts();
+    }
+
+    /// Records that this owner has every version up to `through` that any owner held at the seal: as an entry, as an
+    /// eviction record, or as something newer. Nothing is stored in that range from now on. The watermark rises no
+    /// further than the vnode is sealed.
+    pub fn confirm(&self, vnode: Vnode, through: Tag) {
+        self.agreement.marks.confirm(vnode, through);
+        self.await_puts();
+    }
+
+    /// Records that all owners have confirmed, up to the last bucket that ends at or under `through`. In that range
+    /// eviction leaves no eviction records, and [`Store::expire`] drops eviction records and tombstones. The tombstone of
+    /// an expired value goes once the watermark has passed its expiry too. The watermark rises no further than this owner
+    /// has confirmed. A late call does no harm.
+    pub fn settle(&self, vnode: Vnode, through: Tag) {
+        let Agreement { marks, digests, .. } = &*self.agreement;
+        if let Some(bucket) = marks.settle(vnode, through, digests.bucket()) {
+            digests.settle(vnode, bucket);
+        }
+    }
+
+    /// Takes over another owner's watermarks where they are higher. A rebuild begins with it, before any put.
+    pub fn adopt(&self, vnode: Vnode, watermarks: Watermarks) {
+        let Watermarks { sealed, confirmed, settled } = watermarks;
+        sealed.max(confirmed).max(settled).into_iter().for_each(|through| self.seal(vnode, through));
+        confirmed.max(settled).into_iter().for_each(|through| self.confirm(vnode, through));
+        settled.into_iter().for_each(|through| self.settle(vnode, through));
+        settled.into_iter().for_each(|through| self.agreement.marks.note_dropped(vnode, through));
+    }
+
+    /// The change tag of the newest version in `vnode` that has left no trace.
+    #[doc(hidden)]
+    pub fn newest_dropped(&self, vnode: Vnode) -> Option<Tag> {
+        self.agreement.marks.dropped(vnode)
+    }
+
+    /// Up to where `vnode` is agreed on.
+    #[must_use]
+    pub fn watermarks(&self, vnode: Vnode) -> Watermarks {
+        self.agreement.marks.of(vnode)
+    }
+
+    /// The last change tag of the last bucket that is over at `now`. A round can go up to it.
+    #[must_use]
+    pub fn last_closed(&self, now: UnixMillis) -> Option<Tag> {
+        let bucket = self.agreement.digests.bucket();
+        let first = Tag::from_bits(Tag::first_tick(now) << WriterId::BITS)?;
+        bucket.last_closed(Tag::from_bits(first.to_bits() - 1)?).map(|closed| bucket.end(closed))
+    }
+
+    /// One sum for each non-empty bucket of `vnode` that is not settled, the oldest first. An eviction record counts like
+    /// its value. In the sealed range only rounds, rebuilds, drops for room and settling change the sums.
+    ///
+    /// Owners may merge different buckets, but always neighbouring ones. They hold the same up to a change tag if their
+    /// sums up to there add up to the same.
+    #[must_use]
+    pub fn digests(&self, vnode: Vnode) -> Vec<Digest> {
+        self.agreement.digests.of(vnode)
+    }
+
+    /// One sum over the unsettled entries of `vnode` up to `through`. It adds up digests, or reads all entries if a much
+    /// later change tag has merged the digests past `through`.
+    #[must_use]
+    pub fn sum(&self, vnode: Vnode, through: Tag, now: UnixMillis) -> Digest {
+        let up_to = self.digests(vnode).into_iter().filter(|digest| digest.through <= through);
+        let nothing = Digest { through, sum: 0, count: 0 };
+        let sum = up_to.fold(nothing, |all, digest| all.plus(digest.sum, digest.count));
+        // Asked after: what is merged stays so until it is settled.
+        if self.agreement.digests.separates(vnode, through) {
+            sum
+        } else {
+            self.sum_of_all(vnode, nothing, now)
+        }
+    }
+
+    fn sum_of_all(&self, vnode: Vnode, nothing: Digest, now: UnixMillis) -> Digest {
+        let (mut sum, mut after) = (nothing, None);
+        loop {
+            let above = self.watermarks(vnode).settled;
+            let (page, next) = self.list(vnode, above, sum.through, after, SUMMED_AT_ONCE, now);
+            let each = page.iter().map(|listed| digest::of_version(listed.hash, &listed.version));
+            sum = each.fold(sum, |all, digest| all.plus(digest, 1));
+            let Some(last) = next else { return sum };
+            after = Some(last);
+        }
+    }
+
+    /// The last change tag of the oldest bucket of `vnode` in which there is something that is not settled.
+    #[must_use]
+    pub fn oldest_unsettled(&self, vnode: Vnode) -> Option<Tag> {
+        self.digests(vnode).first().map(|digest| digest.through)
+    }
+
+    /// The used part of the room for tombstones and eviction records, in the shard where it is highest. At 1 the oldest
+    /// are dropped, settled or not, so the cluster should stop waiting for an absent owner.
+    #[must_use]
+    pub fn pressure(&self) -> f64 {
+        self.shards.iter().map(|shard| shard.lock().pressure()).fold(0.0, f64::max)
+    }
+
+    /// Returns once every put has ended that may not have seen a watermark which was raised before.
+    fn await_puts(&self) {
+        self.shards.iter().for_each(|shard| drop(shard.lock()));
+    }
+}

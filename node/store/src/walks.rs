@@ -1,0 +1,110 @@
+//! Reads a vnode in pages, across all shards.
+
+use crate::{
+    Held, List, Store, Wanted,
+    scan::{self, Page},
+};
+use shoal_proto::types::{Entry, Key, Listed, Tag, UnixMillis, Vnode};
+
+impl Store {
+    /// The entries of `vnode` whose hash is larger than `after`, in ascending order of hash, about `max_bytes` of them
+    /// but at least one; and where the next page begins, `None` if there is none. An entry that is held throughout a
+    /// walk is seen exactly once, whatever happens to others meanwhile. Hashes depend on the store's seed.
+    #[must_use]
+    pub fn scan(
+        &self,
+        vnode: Vnode,
+        after: Option<u64>,
+        max_bytes: usize,
+        now: UnixMillis,
+    ) -> (Vec<(Key, Entry)>, Option<u64>) {
+        let (page, next) = self.scan_held(vnode, after, max_bytes, now);
+        (scan::in_memory(page), next)
+    }
+
+    /// The same with the stubs of values on flash.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn scan_held(
+        &self,
+        vnode: Vnode,
+        after: Option<u64>,
+        max_bytes: usize,
+        now: UnixMillis,
+    ) -> (Vec<(Key, Held)>, Option<u64>) {
+        let mut page = Page::new(after, max_bytes);
+        let (first, mut from) = (after.map_or(0, |hash| self.shard_number(hash)), after.unwrap_or(0));
+        let end = self.shards[first..].iter().all(|shard| {
+            let all = shard.lock().scan(vnode, from, now, &mut page);
+            from = 0;
+            all
+        });
+        page.finish(end)
+    }
+
+    /// Lists the entries and eviction records of `vnode` whose change tags lie above `above` and at or under `through`.
+    /// Returns at most `max` of them but at least one, in ascending order of hash beyond `after`, and where the next page
+    /// begins, if there is one.
+    #[must_use]
+    pub fn list(
+        &self,
+        vnode: Vnode,
+        above: Option<Tag>,
+        through: Tag,
+        after: Option<u64>,
+        max: usize,
+        now: UnixMillis,
+    ) -> (Vec<Listed>, Option<u64>) {
+        self.fill(vnode, List::new(Wanted::All, above, through, after, max), now)
+    }
+
+    /// The same for any list.
+    #[doc(hidden)]
+    pub fn fill(&self, vnode: Vnode, mut list: List, now: UnixMillis) -> (Vec<Listed>, Option<u64>) {
+        let after = list.last();
+        let (first, mut from) = (after.map_or(0, |hash| self.shard_number(hash)), after.unwrap_or(0));
+        let end = self.shards[first..].iter().all(|shard| {
+            let all = shard.lock().list(vnode, from, &mut list);
+            from = 0;
+            all
+        });
+        list.finish(end, now)
+    }
+
+    /// The entries of `vnode` whose keys have these hashes, as far as they are held, about `max_bytes` of them; and how many
+    /// of the hashes that answers, at least one.
+    #[must_use]
+    pub fn fetch(
+        &self,
+        vnode: Vnode,
+        hashes: &[u64],
+        max_bytes: usize,
+        now: UnixMillis,
+    ) -> (Vec<(Key, Entry)>, usize) {
+        let (page, answered) = self.fetch_held(vnode, hashes, max_bytes, now);
+        (scan::in_memory(page), answered)
+    }
+
+    /// The same with the stubs of values on flash.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn fetch_held(
+        &self,
+        vnode: Vnode,
+        hashes: &[u64],
+        max_bytes: usize,
+        now: UnixMillis,
+    ) -> (Vec<(Key, Held)>, usize) {
+        let mut page = Page::new(None, max_bytes);
+        for (number, hash) in hashes.iter().enumerate() {
+            if number > 0 && !page.has_room(*hash) {
+                return (page.finish(false).0, number);
+            }
+            let held = self.lock_shard(*hash).fetch(vnode, *hash, now);
+            if let Some((key, held)) = held {
+                page.add(*hash, key, held);
+            }
+        }
+        (page.finish(true).0, hashes.len())
+    }
+}
