@@ -13,7 +13,7 @@ mod pool;
 mod system;
 
 #[cfg(target_os = "linux")]
-pub use page_cache::{read_cached, start_writeback};
+pub use page_cache::{is_cached, read_cached, start_writeback};
 use pool::{Memory, Pool};
 use std::ops::{Deref, DerefMut};
 

@@ -1,4 +1,4 @@
-//! Two calls on the page cache of a file that the libraries lack.
+//! Calls on the page cache of a file that the libraries lack.
 
 use rustix::io::{ReadWriteFlags, preadv2};
 use std::{fs::File, io::IoSliceMut, os::fd::AsRawFd as _};
@@ -6,15 +6,18 @@ use std::{fs::File, io::IoSliceMut, os::fd::AsRawFd as _};
 /// The number of `cachestat`, which Linux has from 6.5.
 const CACHESTAT: libc::c_long = 451;
 
-/// These bytes of a file, if the page cache has all of them, and the system tells that.
+/// Whether the page cache has all these bytes of a file, and the system tells that.
+#[must_use]
+pub fn is_cached(file: &File, offset: u64, len: usize) -> bool {
+    let page = rustix::param::page_size() as u64;
+    cached_pages(file, offset, len as u64) >= (offset + len as u64).div_ceil(page) - offset / page
+}
+
+/// These bytes of a file, if the page cache has all of them.
 ///
-/// `RWF_NOWAIT` alone is not enough: it may begin to read the device, and then waits for a place in its queue.
+/// Otherwise the kernel may begin to read the device. It does not wait for the bytes, but it does wait for a place in a full queue.
 #[must_use]
 pub fn read_cached(file: &File, offset: u64, len: usize) -> Option<Vec<u8>> {
-    let page = rustix::param::page_size() as u64;
-    if cached_pages(file, offset, len as u64) < (offset + len as u64).div_ceil(page) - offset / page {
-        return None;
-    }
     let mut bytes = vec![0; len];
     let read = preadv2(file, &mut [IoSliceMut::new(&mut bytes)], offset, ReadWriteFlags::NOWAIT);
     (read == Ok(len)).then_some(bytes)
@@ -49,6 +52,7 @@ mod tests {
         file.write_all_at(&bytes, 0).unwrap();
         file.set_len(1 << 30).unwrap();
         assert!(read_cached(&file, 4_000, 9_000).is_none_or(|read| read == bytes[4_000..13_000]));
-        assert_eq!([1 << 29, (1 << 30) - 10].map(|offset| read_cached(&file, offset, 100)), [None, None]);
+        assert!(!is_cached(&file, 1 << 29, 100));
+        assert_eq!(read_cached(&file, (1 << 30) - 10, 100), None);
     }
 }

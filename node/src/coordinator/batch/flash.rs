@@ -46,6 +46,7 @@ impl Coordinator {
         loading.load = None;
         let later = loading.reads.split_off(count);
         batch.now = self.now();
+        batch.bytes.reserve(loading.reads.iter().map(|(_, read)| read.stub.value_len()).sum());
         for (request, OnFlash { held, stub }) in std::mem::replace(&mut loading.reads, later) {
             if batch.waits_for(request.into()) {
                 // A value that could not be read is evicted, which the read learns apart.

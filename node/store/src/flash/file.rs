@@ -8,6 +8,8 @@ use super::{
 };
 use bytes::Bytes;
 use futures::{FutureExt as _, future::BoxFuture};
+#[cfg(target_os = "linux")]
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::{
     fs::{self, File, TryLockError},
     io,
@@ -23,6 +25,9 @@ const BLOCK_BYTES: u64 = 512;
 /// A read of up to so many bytes in the page cache stays on its caller's thread.
 #[cfg(target_os = "linux")]
 const CACHED_BYTES: usize = 64 * 1024;
+/// After so many reads in a row from the page cache, the next one is expected there too.
+#[cfg(target_os = "linux")]
+const CACHED_STREAK: u32 = 256;
 
 /// The file `node.flash` of a directory, locked against other nodes.
 #[derive(Debug)]
@@ -32,6 +37,9 @@ pub struct FlashFile {
     readers: Readers,
     /// A write that hangs keeps its thread, and no other one begins.
     writer: Arc<Semaphore>,
+    /// The reads in a row that the page cache has served, up to [`CACHED_STREAK`].
+    #[cfg(target_os = "linux")]
+    streak: AtomicU32,
 }
 
 impl FlashFile {
@@ -85,7 +93,33 @@ impl FlashFile {
         #[cfg(target_os = "linux")]
         prepare(&file, size)?;
         let file = Arc::new(file);
-        Ok(Self { readers: Readers::start(&file)?, file, is_blank, writer: Arc::new(Semaphore::new(1)) })
+        Ok(Self {
+            readers: Readers::start(&file)?,
+            file,
+            is_blank,
+            writer: Arc::new(Semaphore::new(1)),
+            #[cfg(target_os = "linux")]
+            streak: AtomicU32::new(0),
+        })
+    }
+
+    /// Reads from the page cache on the caller's thread.
+    ///
+    /// A read that misses could wait for the device's queue, so it asks first. That costs a tenth of a hit, and is left out while
+    /// misses are rare and no read or write of this file waits for the device.
+    #[cfg(target_os = "linux")]
+    fn read_cached(&self, offset: u64, len: usize) -> Option<Vec<u8>> {
+        let streak = self.streak.load(Relaxed);
+        let is_safe =
+            streak == CACHED_STREAK && self.writer.available_permits() > 0 && self.readers.are_idle();
+        let may_read = is_safe || shoal_pages::is_cached(&self.file, offset, len);
+        let bytes = may_read.then(|| shoal_pages::read_cached(&self.file, offset, len)).flatten();
+        let next = if bytes.is_some() { CACHED_STREAK.min(streak + 1) } else { 0 };
+        // All cores share the count, so it is written only when it changes.
+        if next != streak {
+            self.streak.store(next, Relaxed);
+        }
+        bytes
     }
 }
 
@@ -100,7 +134,7 @@ impl FlashDevice for FlashFile {
     fn read(&self, offset: u64, len: usize) -> BoxFuture<'_, io::Result<Vec<u8>>> {
         #[cfg(target_os = "linux")]
         if len <= CACHED_BYTES
-            && let Some(bytes) = shoal_pages::read_cached(&self.file, offset, len)
+            && let Some(bytes) = self.read_cached(offset, len)
         {
             return std::future::ready(Ok(bytes)).boxed();
         }
@@ -133,10 +167,12 @@ fn write(file: &File, offset: u64, bytes: &[u8]) -> io::Result<()> {
     Ok(())
 }
 
-/// Reserves the blocks, so that other files cannot take them, and turns read-ahead off.
+/// Reserves the blocks, so that other files cannot take them, and turns read-ahead and access times off.
 #[cfg(target_os = "linux")]
 fn prepare(file: &File, size: u64) -> io::Result<()> {
-    use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate};
+    use rustix::fs::{Advice, FallocateFlags, OFlags, fadvise, fallocate, fcntl_setfl};
+    // Only the file's owner may.
+    _ = fcntl_setfl(file, OFlags::NOATIME);
     match fallocate(file, FallocateFlags::empty(), 0, size) {
         Ok(()) | Err(rustix::io::Errno::OPNOTSUPP) => Ok(fadvise(file, 0, None, Advice::Random)?),
         Err(error) => Err(error.into()),

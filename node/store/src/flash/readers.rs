@@ -51,6 +51,11 @@ impl Readers {
         Ok(readers)
     }
 
+    #[cfg(target_os = "linux")]
+    pub(super) fn are_idle(&self) -> bool {
+        self.places.available_permits() == limits::FLASH_READS
+    }
+
     pub(super) async fn read(&self, offset: u64, len: usize) -> io::Result<Vec<u8>> {
         let _place = self.places.clone().acquire_owned().await.map_err(io::Error::other)?;
         let (done, result) = oneshot::channel();

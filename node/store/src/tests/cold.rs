@@ -398,3 +398,24 @@ async fn a_file_is_locked_kept_and_read_in_batches() {
     let reads = futures::future::try_join_all((0..2_000).map(|n| file.read(7 + 100 * n, 100)));
     assert!(!file.is_blank() && reads.await.unwrap().concat() == bytes);
 }
+
+/// After many reads from the page cache, the file no longer asks whether the next one lies there.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_file_is_read_whole_when_its_pages_leave_the_cache() {
+    let directory = tempfile::tempdir().unwrap();
+    let (file, bytes) = (FlashFile::open(directory.path(), MIB).unwrap(), noise(2, 500_000));
+    file.write(0, vec![Bytes::copy_from_slice(&bytes)]).await.unwrap();
+    let other = std::fs::File::open(directory.path().join("node.flash")).unwrap();
+    other.sync_all().unwrap();
+    // The first cut lies inside a record.
+    for cut in [256 * 1024, 0] {
+        for _ in 0..1_000 {
+            file.read(0, 100).await.unwrap();
+        }
+        rustix::fs::fadvise(&other, cut, None, rustix::fs::Advice::DontNeed).unwrap();
+        for (offset, record) in (0..).step_by(5_000).zip(bytes.chunks(5_000)) {
+            assert!(file.read(offset, record.len()).await.unwrap() == record, "at {offset}");
+        }
+    }
+}
