@@ -18,8 +18,7 @@ const COME_BACK: Duration = Duration::from_secs(1);
 
 /// The failure of one operation of a pipeline.
 pub(in crate::frontend) fn failure(error: &CoordinatorError) -> Failure {
-    let (kind, maybe) = kind(error);
-    Failure { kind: kind.into(), message: error.to_string(), maybe }
+    Failure { kind: kind(error).into(), message: error.to_string(), maybe: error.is_in_doubt() }
 }
 
 /// The status of a failed unary call. Its details (`google.rpc`) say what a pipeline's [`Failure`] would, with numbers:
@@ -31,8 +30,8 @@ pub(in crate::frontend) fn failure(error: &CoordinatorError) -> Failure {
 /// | `BadRequest` | the field that is wrong: see [`fault`] |
 /// | `PreconditionFailure` | a tag ahead of the clock, or one that the level does not keep |
 pub(in crate::frontend) fn status(error: &CoordinatorError) -> Status {
-    let (kind, maybe) = kind(error);
-    let mut details = vec![info(kind, facts(error, maybe))];
+    let kind = kind(error);
+    let mut details = vec![info(kind, facts(error))];
     match error {
         CoordinatorError::NotReady | CoordinatorError::NoTime | CoordinatorError::Overloaded(_) => {
             details.push(RetryInfo::new(Some(COME_BACK)).into());
@@ -110,30 +109,30 @@ fn denial_kind(denial: &Denial) -> Kind {
     }
 }
 
-fn kind(error: &CoordinatorError) -> (Kind, bool) {
+fn kind(error: &CoordinatorError) -> Kind {
     match error {
-        CoordinatorError::NotReady | CoordinatorError::NoTime => (Kind::NotReady, false),
-        CoordinatorError::Unavailable { maybe, .. } => (Kind::Unavailable, *maybe),
-        CoordinatorError::Timeout { maybe, .. } => (Kind::Timeout, *maybe),
-        CoordinatorError::Overloaded(_) => (Kind::Overloaded, false),
-        CoordinatorError::TooLarge(_) => (Kind::TooLarge, false),
-        CoordinatorError::TagAhead { .. } => (Kind::TagAhead, false),
-        CoordinatorError::SessionUnmet { .. } => (Kind::SessionUnmet, false),
-        CoordinatorError::TagUnusable { .. } => (Kind::TagUnusable, false),
-        CoordinatorError::Flushed { maybe: false } => (Kind::TagFlushed, false),
-        CoordinatorError::TooLate { maybe: false } => (Kind::TagTooOld, false),
+        CoordinatorError::NotReady | CoordinatorError::NoTime => Kind::NotReady,
+        CoordinatorError::Unavailable { .. } => Kind::Unavailable,
+        CoordinatorError::Timeout { .. } => Kind::Timeout,
+        CoordinatorError::Overloaded(_) => Kind::Overloaded,
+        CoordinatorError::TooLarge(_) => Kind::TooLarge,
+        CoordinatorError::TagAhead { .. } => Kind::TagAhead,
+        CoordinatorError::SessionUnmet { .. } => Kind::SessionUnmet,
+        CoordinatorError::TagUnusable { .. } => Kind::TagUnusable,
+        CoordinatorError::Flushed { maybe: false } => Kind::TagFlushed,
+        CoordinatorError::TooLate { maybe: false } => Kind::TagTooOld,
         CoordinatorError::Flushed { maybe: true } | CoordinatorError::TooLate { maybe: true } => {
-            (Kind::Unavailable, true)
+            Kind::Unavailable
         }
-        CoordinatorError::Unfinished { maybe, .. } => (Kind::Unavailable, *maybe),
-        CoordinatorError::Full { maybe } => (Kind::OutOfMemory, *maybe),
-        CoordinatorError::Invalid(_) => (Kind::Invalid, false),
+        CoordinatorError::Unfinished { .. } => Kind::Unavailable,
+        CoordinatorError::Full { .. } => Kind::OutOfMemory,
+        CoordinatorError::Invalid(_) => Kind::Invalid,
     }
 }
 
 /// What the error counts, by name.
-fn facts(error: &CoordinatorError, maybe: bool) -> Vec<(String, String)> {
-    let mut facts = vec![said("maybe", maybe)];
+fn facts(error: &CoordinatorError) -> Vec<(String, String)> {
+    let mut facts = vec![said("maybe", error.is_in_doubt())];
     match error {
         CoordinatorError::Unavailable { level, required, available, replicas, .. } => facts.extend([
             said("level", level),
