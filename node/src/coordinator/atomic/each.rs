@@ -76,7 +76,7 @@ impl Coordinator {
                 coordinator: self,
                 program: program.clone(),
                 number: numbering.of(*number).ok()?,
-                is_clients: number.is_some(),
+                is_clients: numbering.is_foreign(*number),
                 began,
                 deadline: began + self.patience(options),
             };

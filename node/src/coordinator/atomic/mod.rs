@@ -209,7 +209,8 @@ impl Coordinator {
         if program.keys.len() > limits::ATOMIC_KEYS && program.keys.len() > self.most_keys() {
             return Err(CoordinatorError::TooLarge(undeclared::TOO_MANY_KEYS));
         }
-        let (is_clients, number) = (number.is_some(), self.numbering(&view, self.now()).of(number)?);
+        let numbering = self.numbering(&view, self.now());
+        let (is_clients, number) = (numbering.is_foreign(number), numbering.of(number)?);
         Forwarding { coordinator: self, program, number, is_clients, began: Instant::now(), deadline }
             .run(&view, vnode)
             .await

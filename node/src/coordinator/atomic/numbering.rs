@@ -32,6 +32,11 @@ impl Numbering<'_> {
         self.start
     }
 
+    /// Whether a client or another node has made the number. This node may renew only its own.
+    pub(in crate::coordinator) fn is_foreign(&self, number: Option<OperationNumber>) -> bool {
+        number.is_some_and(|number| (number.id >> 64) as u64 != self.start)
+    }
+
     /// The number that a client has made, or else a new one.
     pub(in crate::coordinator) fn of(
         &self,

@@ -23,9 +23,6 @@ use tokio::time::{Instant, timeout};
 
 type Performed = Result<Reply, CoordinatorError>;
 
-/// How many numbers an attempt tries before it goes without a keeper. An owner that has just restarted refuses older ones.
-const NUMBERS: usize = 3;
-
 /// A blocking command.
 #[derive(Debug)]
 pub(super) struct Blocking {
@@ -192,18 +189,12 @@ impl Blocking {
         let Some((coordinator, client)) = backend.dispatcher().map(|it| &it.coordinator).zip(client) else {
             return perform(None).await;
         };
-        for _ in 0..NUMBERS {
-            let Some(number) = coordinator.insure_pop(client, &program).await else { break };
-            match perform(Some(number)).await {
-                Err(CoordinatorError::TooLate { maybe: false }) => {}
-                Err(error) if error.is_in_doubt() => {
-                    coordinator.undo_pop(program.clone(), number);
-                    return Err(error);
-                }
-                result => return result,
-            }
+        let number = coordinator.insure_pop(client, &program).await;
+        let result = perform(number).await;
+        if let Some(number) = number.filter(|_| result.as_ref().is_err_and(CoordinatorError::is_in_doubt)) {
+            coordinator.undo_pop(program.clone(), number);
         }
-        perform(None).await
+        result
     }
 
     /// `program` on the keys of `keyspace`, which `SWAPDB` may have given to the client's database meanwhile.
