@@ -41,6 +41,8 @@ pub enum Call {
     Flush,
     /// Stores a large value beside the lists, so that a small memory has to evict.
     Fill,
+    /// Pops the oldest job that waits, with `redeliver_pops`. Only scripts use it, because its promise holds for one fault at a time.
+    Pop,
 }
 
 /// One call and its answer.
@@ -134,6 +136,9 @@ impl Habits {
                 together(vec![format!("SADD {balance}s 0 1 2"), format!("SORT {balance}s GET {balance}*")])
             }
             Call::Take => vec![format!("BLMOVE {} {} LEFT RIGHT 0.02", key(WAITING), key(WORKING))],
+            Call::Pop => {
+                vec!["CONFIG SET redeliver_pops true".into(), format!("BLPOP {} 0.02", key(WAITING))]
+            }
             Call::Audit => together((0..=WORKING).map(read).collect()),
             Call::Read(account) => vec![format!("CL QUORUM {}", read(account))],
             Call::Delete(account) => vec![format!("CL QUORUM DEL {}", key(account))],

@@ -63,8 +63,7 @@ pub(super) fn services(
     let replica =
         ReplicaService::new(identity.clone(), local.clone(), inbound, peers.clone(), rng, closing.clone())
             .with_leader(coordinator.leader())
-            .with_confirmer(coordinator.clone())
-            .with_keeper(coordinator.clone())
+            .with_coordinator(coordinator.clone())
             .with_bus(coordinator.bus.clone());
     let region = RegionService::new(
         core.regions.clone(),

@@ -4,14 +4,11 @@
 //! that it has sent. A member holds everything if it answers them all, none keeps a hint for it, and it has nothing left to rebuild.
 
 use super::{Coordinator, RequestOptions, order_patience};
-use crate::replica::{CONFIRM, Confirms};
-use futures::{
-    FutureExt as _,
-    future::{BoxFuture, join_all},
-};
+use crate::replica::CONFIRM;
+use futures::{FutureExt as _, future::join_all};
 use shoal_membership::{ClusterView, ring};
 use shoal_proto::types::{Keyspace, NodeId, Output, Vnode};
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// The pause between two counts.
@@ -57,7 +54,7 @@ impl Coordinator {
     }
 
     /// The names of this node and of the members that hold all that it has sent.
-    async fn confirmed(&self) -> Output {
+    pub(super) async fn confirmed(&self) -> Output {
         if let Some(answered) = self.await_writes() {
             answered.await;
         }
@@ -72,12 +69,6 @@ impl Coordinator {
 
     pub(super) fn confirmation_patience(&self) -> Duration {
         order_patience(self.patience(&RequestOptions::default()))
-    }
-}
-
-impl Confirms for Coordinator {
-    fn confirm(self: Arc<Self>) -> BoxFuture<'static, Output> {
-        async move { self.confirmed().await }.boxed()
     }
 }
 

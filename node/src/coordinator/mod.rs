@@ -34,6 +34,7 @@ mod mutants;
 mod own_reads;
 mod plan;
 mod query;
+mod questions;
 mod quorum;
 mod read;
 mod read_sampling;

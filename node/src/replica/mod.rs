@@ -58,7 +58,7 @@ pub(crate) use promises::precedes;
 pub(crate) use regions::vnode_of_change;
 pub use server::ReplicaService;
 pub(crate) use server::{
-    CONFIRM, Confirms, Delivers, Forwarded, KEEP_POP, KEYSPACE_SIZES, KeepsPops, Leads, START, TIERS,
+    CONFIRM, Coordinates, Delivers, Forwarded, KEEP_POP, KEYSPACE_SIZES, Leads, START, TIERS,
 };
 pub(crate) use shoal_peer::accept_bytes;
 pub use shoal_peer::{

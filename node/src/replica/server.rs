@@ -44,8 +44,7 @@ struct Parts {
     peers: Arc<Peers>,
     leader: Option<Arc<dyn Leads>>,
     bus: Option<Arc<dyn Delivers>>,
-    confirmer: Option<Arc<dyn Confirms>>,
-    keeper: Option<Arc<dyn KeepsPops>>,
+    coordinator: Option<Arc<dyn Coordinates>>,
 }
 
 /// Gives published messages to this node's clients.
@@ -87,10 +86,7 @@ impl ReplicaService {
         peers.transfer_from(&local);
         let (me, cluster) = (identity.node_id.clone(), local.cluster.clone());
         let server = Arc::new(Server::new(identity, cluster, inbound, peers.counters(), rng, shutdown));
-        Self {
-            server,
-            parts: Parts { me, local, peers, leader: None, bus: None, confirmer: None, keeper: None },
-        }
+        Self { server, parts: Parts { me, local, peers, leader: None, bus: None, coordinator: None } }
     }
 
     /// The same service, which gives forwarded atomic operations to `leader`.
@@ -105,15 +101,9 @@ impl ReplicaService {
         self
     }
 
-    /// The same service, which lets `confirmer` tell who holds this node's writes.
-    pub(crate) fn with_confirmer(mut self, confirmer: Arc<dyn Confirms>) -> Self {
-        self.parts.confirmer = Some(confirmer);
-        self
-    }
-
-    /// The same service, which gives the blocking pops of other coordinators to `keeper`.
-    pub(crate) fn with_keeper(mut self, keeper: Arc<dyn KeepsPops>) -> Self {
-        self.parts.keeper = Some(keeper);
+    /// The same service, which passes the questions of peers about writes and pops to `coordinator`.
+    pub(crate) fn with_coordinator(mut self, coordinator: Arc<dyn Coordinates>) -> Self {
+        self.parts.coordinator = Some(coordinator);
         self
     }
 
@@ -137,22 +127,21 @@ pub(crate) const TIERS: &str = "TIERS";
 /// Asks a node which members hold all the writes that it has sent.
 pub(crate) const CONFIRM: &str = "CONFIRM";
 
-/// Answers [`CONFIRM`]. It lies with the coordinator.
-pub(crate) trait Confirms: Send + Sync {
-    fn confirm(self: Arc<Self>) -> BoxFuture<'static, Output>;
-}
-
 /// Asks a node to undo a blocking pop if the sender dies.
 pub(crate) const KEEP_POP: &str = "POP";
 
 /// Asks a node for the number that tells its present start from others.
 pub(crate) const START: &str = "START";
 
-/// Answers [`KEEP_POP`] and [`START`]. It lies with the coordinator.
-pub(crate) trait KeepsPops: Send + Sync {
-    /// Returns whether it has room.
-    fn keep_pop(self: Arc<Self>, coordinator: &NodeId, words: &[Bytes]) -> bool;
+/// Answers the questions that concern this node's coordinator.
+pub(crate) trait Coordinates: Send + Sync {
+    /// Answers [`CONFIRM`].
+    fn confirm(self: Arc<Self>) -> BoxFuture<'static, Output>;
 
+    /// Answers [`KEEP_POP`]: whether it has room.
+    fn keep_pop(self: Arc<Self>, peer: &NodeId, words: &[Bytes]) -> bool;
+
+    /// Answers [`START`].
     fn start(&self) -> u64;
 }
 
@@ -160,7 +149,7 @@ impl Parts {
     /// See [`Peers::ask`].
     fn answer_question(&self, question: &[Bytes], received: &Received<'_>) -> Option<ReplicaAnswer> {
         let answer = |output| ReplicaAnswer::Decision(Decision::Done(output));
-        Some(answer(match (question, &self.confirmer) {
+        Some(answer(match (question, &self.coordinator) {
             ([name], _) if name == KEYSPACE_SIZES => Output::Array(
                 self.local.store.keyspace_sizes().map(|it| Output::Integer(it.entries as i64)).into(),
             ),
@@ -169,19 +158,15 @@ impl Parts {
             ([name, keys @ ..], _) if let Some(asked) = Activity::named(name) => {
                 self.local.activity(asked, keys)
             }
-            ([name, words @ ..], _)
-                if let Some(keeper) = self.keeper.as_ref().filter(|_| name == KEEP_POP) =>
-            {
-                Output::Integer(keeper.clone().keep_pop(received.peer, words).into())
+            ([name, words @ ..], Some(coordinator)) if name == KEEP_POP => {
+                Output::Integer(coordinator.clone().keep_pop(received.peer, words).into())
             }
-            ([name], _) if let Some(keeper) = self.keeper.as_ref().filter(|_| name == START) => {
-                Output::Integer(keeper.start() as i64)
-            }
-            ([name], Some(confirmer)) if name == CONFIRM => {
+            ([name], Some(coordinator)) if name == START => Output::Integer(coordinator.start() as i64),
+            ([name], Some(coordinator)) if name == CONFIRM => {
                 let Some(done) = received.answer_later() else {
                     return Some(ReplicaAnswer::Refused(Refusal::Overloaded));
                 };
-                let confirmed = confirmer.clone().confirm();
+                let confirmed = coordinator.clone().confirm();
                 tokio::spawn(async move { done.call(Ok(answer(confirmed.await))) });
                 return None;
             }

@@ -12,7 +12,7 @@ use shoal_proto::types::Output;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How many promises [`check_all`] judges.
-pub const COUNT: usize = 9;
+pub const COUNT: usize = 10;
 
 /// What one answer has shown of one list. The queue counts as the list [`WAITING`]: the moved jobs, then the others.
 struct Look<'a> {
@@ -40,8 +40,15 @@ fn check(records: &[Record], evicts: bool) -> Vec<Violation> {
     looks.sort_by_key(|look| look.by.end);
     let records = records.iter().map(|record| (record.number, record)).collect();
     let judge = Judge { records, looks, evicts };
-    let objections =
-        [judge.once(), judge.whole(), judge.kept(), judge.in_place(), judge.taken(), judge.balanced()];
+    let objections = [
+        judge.once(),
+        judge.whole(),
+        judge.kept(),
+        judge.in_place(),
+        judge.taken(),
+        judge.delivered(),
+        judge.balanced(),
+    ];
     objections.into_iter().flatten().map(|(promise, what)| Violation::new(promise, what)).collect()
 }
 
@@ -91,6 +98,7 @@ impl Judge<'_> {
         let mut known: BTreeMap<(usize, u64), SimTime> = acknowledged
             .flat_map(|it| lists(it).into_iter().map(|list| ((list, it.number), it.end)))
             .collect();
+        let popped: Vec<_> = self.pops().map(|(_, job)| (WAITING, job)).collect();
         // Nodes adopt a flush one by one, and an owner with more room keeps what others evict.
         let may_return = self.evicts || self.records.values().any(|record| record.call == Call::Flush);
         let mut gone = BTreeMap::new();
@@ -101,6 +109,7 @@ impl Judge<'_> {
                 return Some(("no return", format!("{number} is back in list {list}: {}", by.number)));
             }
             let due = known.range((*list, 0)..(list + 1, 0)).filter(|(_, since)| **since < by.start);
+            let due = due.filter(|(element, _)| !popped.contains(element));
             for (element @ (_, number), _) in due.filter(|((_, number), _)| !elements.contains(number)) {
                 if !self.may_have_lost(look, |call| [Call::Delete(*list), Call::Flush].contains(&call)) {
                     return Some(("kept", format!("list {list} has lost {number}: {}", by.number)));
@@ -147,6 +156,22 @@ impl Judge<'_> {
                 !moved.contains(job) && !self.may_have_lost(look, |call| call == Call::Flush)
             };
             (!jobs.insert(number(job)) || later.any(lacks)).then(|| ("moved once", format!("{take:?}")))
+        })
+    }
+
+    /// A job that a living node has delivered does not return.
+    fn delivered(&self) -> Objection {
+        let (pop, _) = self.pops().find(|(pop, job)| {
+            self.looks.iter().any(|look| look.by.start > pop.end && look.elements.contains(job))
+        })?;
+        Some(("delivered", format!("the job of {pop:?} is back")))
+    }
+
+    /// The pops that have delivered a job, with its number.
+    fn pops(&self) -> impl Iterator<Item = (&Record, u64)> {
+        self.records.values().filter_map(|record| match (record.call, &record.answer) {
+            (Call::Pop, Ok(Output::Array(answer))) => Some((*record, number(answer.last()?))),
+            _ => None,
         })
     }
 
@@ -281,6 +306,17 @@ mod tests {
         assert_eq!(queue(&[1], &[1]), ["once"]);
         assert_eq!(queue(&[1], &[]), ["moved once"]);
         assert_eq!(queue(&[], &[]), ["kept", "moved once"]);
+    }
+
+    #[test]
+    fn a_job_is_delivered_or_waits() {
+        let job = Output::Array(vec![Output::Bulk("list".into()), Output::Bulk("1".into())]);
+        let after = |pop, waiting| {
+            let append = (Call::Append(WAITING), Ok(Output::Integer(1)));
+            broken(&[append, (Call::Pop, pop), audit([&[], &[], &[], waiting, &[]])])
+        };
+        assert_eq!([after(Ok(job.clone()), &[]), after(Err(true), &[1])], [[""; 0]; 2]);
+        assert_eq!([after(Ok(job), &[1]), after(Err(true), &[])], [["delivered"], ["kept"]]);
     }
 
     #[test]

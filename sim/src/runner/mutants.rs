@@ -32,7 +32,7 @@ impl Mutant {
 }
 
 /// All of them, by the rule that each breaks.
-pub const MUTANTS: [Mutant; 107] = [
+pub const MUTANTS: [Mutant; 110] = [
     // A quorum is more than half of the owners, asked under the same generations.
     mutant("write_to_one"),
     mutant("read_from_one"),
@@ -139,6 +139,10 @@ pub const MUTANTS: [Mutant; 107] = [
     mutant("finish_under_floor"),
     mutant("inherit_no_transaction"),
     mutant("stage_without_tombstones"),
+    // With `redeliver_pops`, a job returns unless its client has it.
+    mutant("pop_without_keeper"),
+    mutant("keep_doubtful_pop"),
+    mutant("undo_delivered_pop"),
     // No region goes back behind what it has shown.
     mutant("late_copy_revives"),
     mutant("unguarded_comparison"),

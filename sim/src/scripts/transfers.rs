@@ -5,13 +5,14 @@
 use super::{
     Script,
     atomic::{
-        A, ACCEPTS, ALL, B, C, COMMITS, FORWARDS, Move, Moves, SETTLEMENTS, answered, losing, ms, script,
+        A, ACCEPTS, ALL, B, C, COMMITS, DECISIONS, FORWARDS, Move, Moves, PREPARES, SETTLEMENTS, answered,
+        losing, ms, script,
     },
 };
 use crate::{
     fault::Step,
     transfers::{
-        Call::{self, Append, Audit, Delete, Read, Take, Transfer},
+        Call::{self, Append, Audit, Delete, Pop, Read, Take, Transfer},
         WAITING,
     },
 };
@@ -69,6 +70,19 @@ pub(super) const SCRIPTS: &[(Script, Moves)] = &[
         let deleted = losing(&[A, B], ALL, call(C, Delete(0)));
         let staged = losing(&[C], ALL, losing(&[B], ACCEPTS, call(A, TRANSFER)));
         vec![call(A, Append(0)), deleted, ms(1_300), staged, ms(1_200), call(A, Read(0)), call(A, Audit)]
+    }),
+    // A popped job returns unless its client has it. C dies, or gives up, before it hears what A has decided.
+    (script::<2_000>("pop-of-a-dead-coordinator", &["pop_without_keeper"]), || {
+        let killed = [vec![Move::Call(C, Pop)], ms(300), vec![Move::Apply(|owners| Step::Kill(owners[C]))]];
+        let restart = vec![Move::Apply(|owners| Step::Start(owners[C])), Move::AwaitReady];
+        vec![call(A, Append(WAITING)), losing(&[A], DECISIONS, killed.concat()), ms(4_000), restart]
+    }),
+    (script::<400>("pop-in-doubt", &["keep_doubtful_pop"]), || {
+        let unheard = losing(&[A, B], DECISIONS, losing(&[A, B], PREPARES, call(C, Pop)));
+        vec![call(A, Append(WAITING)), unheard, ms(3_000)]
+    }),
+    (script::<400>("delivered-pop", &["undo_delivered_pop"]), || {
+        vec![call(A, Append(WAITING)), call(C, Pop), ms(3_000)]
     }),
 ];
 

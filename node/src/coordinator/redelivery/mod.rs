@@ -7,13 +7,16 @@
 mod pops;
 
 use super::{Coordinator, CoordinatorError, RequestOptions, atomic::leaders};
-use crate::replica::{KEEP_POP, KeepsPops, START};
+use crate::{
+    mutant,
+    replica::{KEEP_POP, START},
+};
 use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use pops::{Pop, Pops};
 use shoal_commands::blocking;
-use shoal_proto::types::{NodeId, OperationNumber, Output, Program, UnixMillis};
+use shoal_proto::types::{NodeId, OperationNumber, Output, Program};
 use std::{
     sync::{Arc, Weak},
     time::Duration,
@@ -40,9 +43,8 @@ impl Coordinator {
         let vnode = view.vnode_of(program.keys.first()?.key.as_bytes())?;
         let number = self.numbering(&view, self.known_time()?).of(None).ok()?;
         let pop = Pop { client, number, program: program.clone() };
-        for keeper in
-            leaders(&self.replicas, &view, vnode).into_iter().filter(|it| Some(*it) != view.my_index())
-        {
+        let may_keep = |owner: &u16| Some(*owner) != view.my_index() && !mutant::active("pop_without_keeper");
+        for keeper in leaders(&self.replicas, &view, vnode).into_iter().filter(may_keep) {
             let question = [KEEP_POP.into()].into_iter().chain(pop.words()).collect();
             let kept =
                 self.replicas.peers.ask(&view.member(keeper).node_id, question, self.confirmation_patience());
@@ -55,7 +57,15 @@ impl Coordinator {
 
     /// Undoes an attempt of this node that has failed in doubt.
     pub(crate) fn undo_pop(self: &Arc<Self>, program: Arc<Program>, number: OperationNumber) {
-        self.with_pops(|pops, _| pops.adopt(Pop { client: 0, number, program }));
+        if !mutant::active("keep_doubtful_pop") {
+            self.with_pops(|pops, _| pops.adopt(Pop { client: 0, number, program }));
+        }
+    }
+
+    /// Keeps the attempt that `words` describe. Returns whether it has room.
+    pub(super) fn keep_pop_of(self: &Arc<Self>, coordinator: &NodeId, words: &[Bytes]) -> bool {
+        let pop = Pop::from_words(words).filter(|pop| blocking::pops_lists(&pop.program));
+        pop.is_some_and(|pop| self.with_pops(|pops, now| pops.keep(coordinator, pop, now)))
     }
 
     fn with_pops<T>(self: &Arc<Self>, work: impl FnOnce(&mut Pops, Duration) -> T) -> T {
@@ -96,17 +106,6 @@ impl Coordinator {
             Output::Error(why) => Err(CoordinatorError::Invalid(why)),
             _ => Ok(()),
         }
-    }
-}
-
-impl KeepsPops for Coordinator {
-    fn keep_pop(self: Arc<Self>, coordinator: &NodeId, words: &[Bytes]) -> bool {
-        let pop = Pop::from_words(words).filter(|pop| blocking::pops_lists(&pop.program));
-        pop.is_some_and(|pop| self.with_pops(|pops, now| pops.keep(coordinator, pop, now)))
-    }
-
-    fn start(&self) -> u64 {
-        self.numbering(&self.cluster.view(), UnixMillis::default()).start()
     }
 }
 

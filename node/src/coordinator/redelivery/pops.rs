@@ -1,6 +1,6 @@
 //! Pure: the blocking pops that this node keeps for their coordinators. Times count from a moment of the caller's choice.
 
-use crate::limits;
+use crate::{limits, mutant};
 use bytes::{Buf as _, BufMut as _, Bytes};
 use shoal_proto::types::{Key, NamedKey, NodeId, OperationNumber, Program, UnixMillis};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -91,7 +91,7 @@ impl Pops {
             false => *arrived <= asked,
         };
         for (_, (pop, _)) in kept.extract_if(.., |_, it| is_over(it)) {
-            match start == Some(pop.start()) {
+            match start == Some(pop.start()) && !mutant::active("undo_delivered_pop") {
                 true => self.bytes -= pop.bytes(),
                 false => self.orphans.push(pop),
             }
