@@ -10,6 +10,7 @@
 | latency     | p99 of hits in memory while other clients read flash as fast as they can, beside idle flash |
 | compression | how many JSON values fit, by codec. They are the metadata of this workspace's dependencies |
 | trace       | the hit ratio of TRACE, a gzip of little-endian 32-bit keys, in 32 MiB with and without flash |
+| refill      | the time that a killed node needs for a value if its sources read the device, beside the page cache |
 | cluster     | three full nodes through a kill and a restart of all, while clients read and write at QUORUM |
 
 SHOAL, TRAFFIC and MEMCACHED name the commands, TURNS the turns of each side, and FILL_RATE the writes a second.
@@ -148,6 +149,11 @@ class Machine:
 
     def alone(self, number: int, flash_mib: int, *flags: str, memory_mib: int = MEMORY_MIB) -> Server:
         return self.node(number, flash_mib, "--bootstrap", "--replicas=1", *flags, memory_mib=memory_mib).ready()
+
+    def three(self, flash_mib: int) -> list[Server]:
+        seeds = ",".join(f"127.0.0.1:{17382 + 10 * n}" for n in range(3))
+        nodes = [self.node(n, flash_mib, f"--seed={seeds}", f"--snapshot-dir={self.directory / str(n)}") for n in range(3)]
+        return [node.ready() for node in nodes]
 
     def memcached(self, flash_mib: int) -> Server:
         log = self.directory / "extstore"
@@ -312,16 +318,31 @@ def under_load(node: Server, keys: int) -> Iterator[None]:
     print(f"{counts[0]} requests at QUORUM meanwhile" if counts else sys.exit("a request at QUORUM failed"))
 
 
+def refill(machine: Machine) -> None:
+    keys, nodes = 4 * FULL, machine.three(2_048)
+    nodes[0].fill(keys, "--level=ALL", rate=FILL_RATE // 2)
+
+    def cost(prepare: Callable[[Server], None]) -> float:
+        nodes[2].stop(kill=True)
+        for source in nodes[:2]:
+            prepare(source)
+        began = time.monotonic()
+        nodes[2].start()
+        if nodes[2].ready().metric("store_entries") != keys:
+            sys.exit("the refill has lost values")
+        return (time.monotonic() - began) / keys * 1e6
+
+    in_turns("refill", partial(cost, Server.forget_pages), partial(cost, Server.remember_pages))
+
+
 def cluster(machine: Machine) -> None:
-    keys, seeds = 10 * FULL, ",".join(f"127.0.0.1:{17382 + 10 * n}" for n in range(3))
-    nodes = [machine.node(n, 3_600, f"--seed={seeds}", f"--snapshot-dir={machine.directory / str(n)}") for n in range(3)]
+    keys, nodes = 10 * FULL, machine.three(3_600)
 
     def report(what: str, began: float) -> None:
         held = [f"{node.ready().metric('store_entries'):.0f}" for node in nodes]
         print(f"{what} after {time.monotonic() - began:.0f} s: {', '.join(held)} of {keys} values", flush=True)
 
     began = time.monotonic()
-    report("started", began)
     nodes[0].fill(keys, "--level=ALL", rate=FILL_RATE // 2)
     report("filled", began)
     with under_load(nodes[0], keys):
@@ -340,7 +361,7 @@ def cluster(machine: Machine) -> None:
 
 
 def main() -> None:
-    parts = {part.__name__: part for part in [capacity, hits, latency, compression, trace, cluster]}
+    parts = {part.__name__: part for part in [capacity, hits, latency, compression, trace, refill, cluster]}
     for name in sys.argv[1:] or [name for name in parts if name != "trace" or "TRACE" in os.environ]:
         if name not in parts:
             sys.exit(f"there is no part '{name}': expected {', '.join(parts)}")
