@@ -3,6 +3,7 @@
 //! A cell holds the last read of any of its keys. So a key may seem to be read later than it was, but never earlier.
 
 use crate::limits;
+use prefetch_index::prefetch_index;
 use shoal_proto::types::UnixMillis;
 
 /// Unix seconds by the low bits of a key's hash.
@@ -21,6 +22,12 @@ impl ReadTimes {
         if *cell < second {
             *cell = second;
         }
+    }
+
+    /// Prefetches the key's cell.
+    #[inline]
+    pub(super) fn prefetch(&self, hash: u64) {
+        prefetch_index(&self.0, self.place(hash));
     }
 
     /// The start of the second of the key's last read.

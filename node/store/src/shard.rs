@@ -227,11 +227,12 @@ impl Shard {
         self.entries.prefetch_table(vnode);
     }
 
-    /// Prefetches the key's cell in the index, and its use count.
+    /// Prefetches the key's cell in the index, its use count and its read time.
     #[inline]
     pub(super) fn prefetch_cell(&self, vnode: Vnode, hash: u64) {
         self.entries.prefetch_cell(vnode, hash);
         self.policy.prefetch(hash);
+        self.read_times.prefetch(hash);
     }
 
     /// Prefetches the key's use count.
