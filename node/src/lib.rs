@@ -88,6 +88,7 @@ pub mod ring;
 pub mod runtime_config;
 mod snapshot;
 pub mod store;
+mod tasks;
 #[cfg(any(test, fuzzing))]
 mod test_support;
 pub mod timekeeper;

@@ -372,6 +372,8 @@ pub const HINT_BYTES_PER_TARGET: usize = 128 * 1024 * 1024;
 pub const HINT_MEMORY_DIVISOR: u64 = 10;
 /// Hints being replayed to one target at once.
 pub const HINTS_IN_FLIGHT: usize = 8;
+/// How long a node that stops waits for its connections before it cuts them off.
+pub(crate) const DRAIN: Duration = Duration::from_secs(5);
 /// How long a node that stops tries to get rid of its hints.
 pub const HINT_FAREWELL: Duration = Duration::from_secs(3);
 /// How long a hint is worth keeping.

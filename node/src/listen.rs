@@ -7,6 +7,8 @@ mod accept;
 mod handshakes;
 
 #[cfg(not(madsim))]
+mod cutoff;
+#[cfg(not(madsim))]
 mod frames;
 #[cfg(not(madsim))]
 mod unproven;
@@ -30,6 +32,7 @@ use crate::{
     metrics::{Connections, Metrics, SecuredFrontend},
     region::RegionService,
     replica::ReplicaService,
+    tasks::Tasks,
     tls::Tls,
 };
 use accept::{Accepted, Adopter, Branch, Direct, accept};
@@ -53,10 +56,9 @@ use tokio::{
     task::JoinHandle,
 };
 use tokio_stream::wrappers::ReceiverStream;
-use tokio_util::{
-    sync::{CancellationToken, WaitForCancellationFutureOwned},
-    task::TaskTracker,
-};
+use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
+#[cfg(not(madsim))]
+use tokio_util::task::TaskTracker;
 #[cfg(not(madsim))]
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server;
@@ -259,17 +261,17 @@ impl Sockets {
             opening.open(SecuredFrontend::Grpc, self.grpc, direct, |incoming| {
                 let incoming = incoming.map(|(stream, _)| Ok(stream));
                 let incoming = places::admit(incoming, grpc_connections.clone(), limits::GRPC_CLIENTS);
-                let peers = TaskTracker::new();
-                let incoming = frames::divert(incoming, framed.clone(), peers.clone());
+                let (peers, cutoff) = (TaskTracker::new(), cutoff::Cutoff::default());
+                let incoming = frames::divert(incoming, framed.clone(), peers.clone(), cutoff.clone());
                 let serving =
                     router.clone().serve_with_incoming_shutdown(incoming, shutdown.clone().cancelled_owned());
-                async move {
+                cutoff.drain(shutdown.clone(), async move {
                     if let Err(error) = serving.await {
                         tracing::error!(%error, "gRPC door failed");
                     }
                     peers.close();
                     peers.wait().await;
-                }
+                })
             });
             if let Some(listener) = self.memcached {
                 let batcher = |core: &Core| Batcher::start(core, tries_io_uring, None);
@@ -465,7 +467,7 @@ impl tonic::transport::server::Connected for crate::tls::Stream<tokio::net::TcpS
     }
 }
 
-/// Has `serve` see to every connection until shutdown, and waits until each has ended.
+/// Has `serve` see to every connection until shutdown, and waits until each has ended or is cut off.
 async fn serve_each<S, F>(
     mut incoming: impl Stream<Item = Accepted<S>> + Unpin,
     shutdown: CancellationToken,
@@ -473,7 +475,7 @@ async fn serve_each<S, F>(
 ) where
     F: Future<Output = io::Result<()>> + Send + 'static,
 {
-    let connections = TaskTracker::new();
+    let mut connections = Tasks::default();
     loop {
         let accepted = tokio::select! {
             biased;
@@ -482,13 +484,12 @@ async fn serve_each<S, F>(
         };
         let Some((stream, peer)) = accepted else { break };
         let served = serve((stream, peer), shutdown.clone().cancelled_owned());
-        tokio::spawn(connections.track_future(async move {
+        connections.spawn(async move {
             if let Err(error) = served.await {
                 tracing::debug!(%peer, %error, "connection ended");
             }
-        }));
+        });
     }
     drop(incoming);
-    connections.close();
-    connections.wait().await;
+    connections.drain_connections().await;
 }

@@ -2,7 +2,7 @@
 
 use super::{
     NodeError, StartOptions,
-    resume::resume,
+    resume::{Start, UnspentSnapshot, resume},
     upkeep::{expire, resize, write_flash},
 };
 use crate::{
@@ -35,6 +35,7 @@ pub(super) struct Core {
     pub(super) identity: Identity,
     /// Which start of the node this is.
     pub(super) incarnation: u64,
+    pub(super) unspent: Option<UnspentSnapshot>,
     pub(super) live: Arc<RuntimeConfig>,
     pub(super) auth: Arc<Auth>,
     pub(super) metrics: Arc<Metrics>,
@@ -62,7 +63,7 @@ impl Core {
             config.hint_window,
             metrics.clone(),
         ));
-        let (local, incarnation) = local_replica(config, options, env, hints.clone(), live.clone())?;
+        let (local, incarnation, unspent) = local_replica(config, options, env, hints.clone(), live.clone())?;
         let cluster = local.cluster.clone();
         let identity = Identity {
             cluster: config.cluster.clone(),
@@ -105,6 +106,7 @@ impl Core {
         Ok(Self {
             identity,
             incarnation,
+            unspent,
             auth,
             live,
             metrics,
@@ -194,15 +196,16 @@ fn changing_vnodes(cluster: &Cluster) -> u64 {
     (0..vnodes).filter(|vnode| view.is_changing(Vnode(*vnode))).count() as u64
 }
 
-/// This node's own copy, with what its last start has left; and the number of this start.
+/// This node's own copy, with what its last start has left; the number of this start; and the snapshot.
 fn local_replica(
     config: &NodeConfig,
     options: &StartOptions,
     env: &Env,
     hints: Arc<Hints>,
     live: Arc<RuntimeConfig>,
-) -> Result<(Arc<LocalReplica>, u64), NodeError> {
-    let (state, store, resumed) = resume(config, options, env, &live)?;
+) -> Result<(Arc<LocalReplica>, u64, Option<UnspentSnapshot>), NodeError> {
+    let Start { state, store, resumed } = resume(config, options, env, &live)?;
+    let (resumed, unspent) = resumed.unzip();
     let cluster = Arc::new(Cluster::new(describe(config, &state)));
     let clock = Arc::<HybridClock>::default();
     let vnodes = Arc::new(VnodeStates::new(config.vnodes));
@@ -210,7 +213,7 @@ fn local_replica(
     let mut wall_ahead_us = 0;
     if let Some(resumed) = &resumed {
         resumed.restore(&vnodes, &clock);
-        wall_ahead_us = resumed.wall_ahead_us();
+        wall_ahead_us = resumed.time().wall_ahead_us;
     }
     let ledger = Arc::new(RingLedger::new(
         state,
@@ -236,7 +239,7 @@ fn local_replica(
         hints,
     });
     resumed.iter().for_each(|resumed| resumed.restore_promises(&local));
-    Ok((local, incarnation))
+    Ok((local, incarnation, unspent))
 }
 
 fn describe(config: &NodeConfig, state: &NodeState) -> NodeInfo {

@@ -46,4 +46,27 @@ pub enum NodeError {
     /// Gossip ended by itself.
     #[error("gossip ended: {0}")]
     GossipEnded(String),
+    /// The snapshot does not fit a lower limit, or another policy. It stays valid for the next start.
+    #[error(
+        "max_memory lacks {missing} bytes for the keys of the snapshot that the eviction policy spares: raise it, or remove node.snapshot from snapshot_dir to start empty"
+    )]
+    SnapshotTooLarge {
+        /// The bytes to add.
+        missing: u64,
+    },
+    /// The system does not let it read the snapshot, which stays valid for the next start.
+    #[error(
+        "cannot read the snapshot: {0}; mend that, or remove node.snapshot from snapshot_dir to start empty"
+    )]
+    SnapshotUnreadable(String),
+    /// A node that has stopped could not leave all that it held to its next start.
+    #[error("{values} values of {bytes} bytes are not kept for the next start: {cause}")]
+    NotKept {
+        /// How many values are lost, or at risk.
+        values: u64,
+        /// Their size.
+        bytes: u64,
+        /// What went wrong.
+        cause: String,
+    },
 }

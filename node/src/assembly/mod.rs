@@ -12,7 +12,7 @@ mod upkeep;
 pub use error::NodeError;
 pub use running::{RunningNode, StoppedNode};
 
-use self::core::Core;
+use self::{core::Core, resume::UnspentSnapshot};
 use crate::{
     config::NodeConfig,
     listen::{Security, Sockets, start_cores},
@@ -103,10 +103,11 @@ impl Node {
         env: Env,
         sockets: Sockets,
     ) -> Result<RunningNode, NodeError> {
-        let core = Core::new(&config, &options, &env)?;
+        let mut core = Core::new(&config, &options, &env)?;
         // Gossip first: if it cannot start, no frontend has been opened.
         let gossip =
             Gossip::start(gossip_settings(&config, core.incarnation)?, core.cluster.clone(), &env).await?;
+        let resumed_from = core.unspent.take().map(UnspentSnapshot::spend);
         let (auth, closing) = (core.auth.clone(), core.shutdown.child_token());
         let (services, info) = frontends::services(&core, &config, &env, &gossip, &auth, &closing);
         cluster_config::follow(&core, &services.resp);
@@ -130,7 +131,18 @@ impl Node {
         let cores = start_cores(options.own_threads, &core.shutdown);
         let frontends = sockets.open(services, &security, cores, !options.avoids_io_uring, &closing);
         let (gossip, leave_on_stop, snapshot) = (Some(gossip), config.leave_on_stop, env.snapshot);
-        Ok(RunningNode { auth, info, core, gossip, closing, frontends, workers, leave_on_stop, snapshot })
+        Ok(RunningNode {
+            auth,
+            info,
+            core,
+            gossip,
+            closing,
+            frontends,
+            workers,
+            leave_on_stop,
+            snapshot,
+            resumed_from,
+        })
     }
 }
 

@@ -1,4 +1,7 @@
 //! What a start takes over from the last one: the state file, and the snapshot if there is one.
+//!
+//! A snapshot is valid while the state file has its checksum. A start that goes on to serve removes that, whether it has used the
+//! snapshot or not. One that fails or is interrupted before leaves both to the next.
 
 use super::{NodeError, StartOptions};
 use crate::{
@@ -6,12 +9,28 @@ use crate::{
     limits, mutant,
     region::RegionConfig,
     runtime_config::RuntimeConfig,
-    snapshot::{self, Resumed},
+    snapshot::{self, KnownTime, Resumed, SnapshotError},
     store::{Store, StoreConfig},
 };
 use rand::Rng as _;
 use shoal_membership::{Env, hooks::sometimes};
 use shoal_proto::types::NodeState;
+use std::io::ErrorKind;
+
+/// A start that has been counted.
+pub(super) struct Start {
+    pub(super) state: NodeState,
+    pub(super) store: Store,
+    pub(super) resumed: Option<(Resumed, UnspentSnapshot)>,
+}
+
+/// The snapshot of a node that has taken it back, and has served nobody yet. Dropping this makes it valid again.
+pub(super) struct UnspentSnapshot {
+    env: Env,
+    /// With the checksum.
+    state: Option<NodeState>,
+    time: KnownTime,
+}
 
 /// Counts this start, and returns its state and its memory.
 pub(super) fn resume(
@@ -19,10 +38,10 @@ pub(super) fn resume(
     options: &StartOptions,
     env: &Env,
     live: &RuntimeConfig,
-) -> Result<(NodeState, Store, Option<Resumed>), NodeError> {
-    let start = next_start(config, env)?;
+) -> Result<Start, NodeError> {
+    let last = last_state(config, env)?;
     // The snapshot may need all the memory that the cluster has granted.
-    start.state.record.iter().for_each(|record| live.follow_cluster(&record.settings().config().settings));
+    last.record.iter().for_each(|record| live.follow_cluster(&record.settings().config().settings));
     let store_config = StoreConfig {
         max_bytes: live.max_memory(),
         policy: config.eviction_policy,
@@ -32,77 +51,105 @@ pub(super) fn resume(
         marker_share: limits::TOMBSTONE_SHARE,
     };
     let regions = options.regions.as_ref().map(RegionConfig::ids).unwrap_or_default();
-    take_back(start, env, || {
+    let new_store = || {
         let store = Store::with_policy(store_config, config.settle_step, live.memory_policy());
         store.set_compression(live.compression());
         store.with_regions(&regions).with_flash(options.flash.clone())
-    })
+    };
+    let taken = take_back(&last, env, new_store)?;
+    let state = next_state(&last, taken.is_some());
+    // Durably, before anyone hears of this start.
+    env.state.save(&state)?;
+    let Some((store, resumed)) = taken else { return Ok(Start { state, store: new_store(), resumed: None }) };
+    let unspent = UnspentSnapshot {
+        env: env.clone(),
+        state: Some(NodeState { snapshot: last.snapshot, ..state.clone() }),
+        time: resumed.time(),
+    };
+    Ok(Start { state, store, resumed: Some((resumed, unspent)) })
 }
 
-/// A start that has been counted.
-struct Start {
-    state: NodeState,
-    /// The checksum of the memory that the last one has left, and its generation.
-    left: Option<(u64, u64)>,
-}
-
-/// Counts this start of the node, durably, before anyone hears of it, and before anything is made of what the last one has
-/// left: that is good for one start.
-fn next_start(config: &NodeConfig, env: &Env) -> Result<Start, NodeError> {
+fn last_state(config: &NodeConfig, env: &Env) -> Result<NodeState, NodeError> {
     let node_id = config.node_id.clone();
     // Salted: a node that lost its state file must not take a generation it had before, under which its empty memory would
     // be believed.
     let new = || NodeState::new(node_id.clone(), env.rng("generation").next_u64());
-    let mut state = env.state.load()?.unwrap_or_else(new);
+    let state = env.state.load()?.unwrap_or_else(new);
     if state.node_id != node_id {
         return Err(NodeError::OtherNode { found: state.node_id, expected: node_id });
     }
-    let left = state.snapshot.map(|checksum| (checksum, state.generation));
-    if !mutant::active("resume_again") {
-        state.snapshot = None;
-    }
-    state.incarnation = state.next_generation();
-    if state.record.is_none() || !mutant::active("keep_generation") {
-        state.generation = state.incarnation;
-    }
-    env.state.save(&state)?;
-    Ok(Start { state, left })
+    Ok(state)
 }
 
-/// Takes up the memory that the last start has left, and its generation with it; otherwise the node begins with an empty one.
+/// A node keeps its generation only with its memory.
+fn next_state(last: &NodeState, has_memory: bool) -> NodeState {
+    let incarnation = last.next_generation();
+    let keeps_generation = has_memory || (last.record.is_some() && mutant::active("keep_generation"));
+    NodeState {
+        incarnation,
+        generation: if keeps_generation { last.generation } else { incarnation },
+        snapshot: last.snapshot.filter(|_| mutant::active("resume_again")),
+        ..last.clone()
+    }
+}
+
+/// The memory that the last start has left. Where an operator can still save it, the node rather fails than begins empty.
 fn take_back(
-    Start { mut state, left }: Start,
+    last: &NodeState,
     env: &Env,
     new_store: impl Fn() -> Store,
-) -> Result<(NodeState, Store, Option<Resumed>), NodeError> {
-    let store = new_store();
-    let (Some((checksum, generation)), Some(file)) = (left, &env.snapshot) else {
-        return Ok((state, store, None));
+) -> Result<Option<(Store, Resumed)>, NodeError> {
+    let Some(checksum) = last.snapshot else { return Ok(None) };
+    let Some(file) = &env.snapshot else {
+        tracing::warn!(
+            "the last start has left a snapshot, but snapshot_dir is not set: this node begins empty"
+        );
+        return Ok(None);
     };
-    if let Some(record) = &state.record {
+    let store = new_store();
+    if let Some(record) = &last.record {
         store.share_seed(record.settings().hash_seed);
     }
-    let loaded = snapshot::load(&**file, checksum, &*env.clock, &store);
-    if !mutant::active("resume_again")
-        && let Err(error) = file.remove()
-    {
-        tracing::warn!(%error, "the snapshot of the last start is still there");
-    }
-    match loaded {
+    match snapshot::load(&**file, checksum, &*env.clock, &store) {
         Ok(resumed) => {
-            state.generation = generation;
-            env.state.save(&state)?;
-            tracing::info!(
-                entries = resumed.entries,
-                stopped_at_ms = resumed.at().0,
-                "took back what this node held"
-            );
+            let Resumed { entries, evicted, .. } = resumed;
+            tracing::info!(entries, stopped_at_ms = resumed.time().at.0, "took back what this node held");
+            if evicted > 0 {
+                tracing::warn!(evicted, "values of the snapshot have no room any more, and are evicted");
+            }
             sometimes("memory taken back");
-            Ok((state, store, Some(resumed)))
+            Ok(Some((store, resumed)))
+        }
+        Err(SnapshotError::Memory { missing }) if !mutant::active("snapshot_gives_up_when_full") => {
+            Err(NodeError::SnapshotTooLarge { missing })
+        }
+        Err(SnapshotError::Io(error)) if error.kind() != ErrorKind::NotFound => {
+            Err(NodeError::SnapshotUnreadable(error.to_string()))
         }
         Err(error) => {
-            tracing::warn!(%error, "the snapshot of the last start is refused: this node begins empty");
-            Ok((state, new_store(), None))
+            tracing::error!(%error, "the snapshot of the last start is refused: this node begins empty, and leaves the file alone");
+            Ok(None)
+        }
+    }
+}
+
+impl UnspentSnapshot {
+    /// Removes the file: the node's memory is about to change. Returns when it was written.
+    pub(super) fn spend(mut self) -> KnownTime {
+        self.state = None;
+        if let Some(file) = self.env.snapshot.as_ref().filter(|_| !mutant::active("resume_again"))
+            && let Err(error) = file.remove()
+        {
+            tracing::warn!(%error, "the snapshot of the last start is still there");
+        }
+        self.time
+    }
+}
+
+impl Drop for UnspentSnapshot {
+    fn drop(&mut self) {
+        if let Some(Err(error)) = self.state.take().map(|state| self.env.state.save(&state)) {
+            tracing::error!(%error, "the snapshot cannot be kept for the next start");
         }
     }
 }

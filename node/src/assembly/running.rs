@@ -2,8 +2,15 @@
 
 use super::{NodeError, core::Core};
 use crate::{
-    admin::ClusterInfo, auth::Auth, coordinator::Coordinator, info::NodeFacts, limits, replica::LocalReplica,
-    runtime_config::RuntimeConfig, snapshot,
+    admin::ClusterInfo,
+    auth::Auth,
+    coordinator::Coordinator,
+    info::NodeFacts,
+    limits,
+    replica::LocalReplica,
+    runtime_config::RuntimeConfig,
+    snapshot::{self, KnownTime},
+    tasks::Tasks,
 };
 use futures::future::join_all;
 use shoal_membership::{
@@ -15,8 +22,8 @@ use std::{sync::Arc, time::Duration};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-/// How long requests in progress have to be answered when the node stops.
-const DRAIN: Duration = Duration::from_secs(5);
+/// How long connections that are cut off may take to end. Only a blocked thread makes them wait.
+const CUT_OFF: Duration = Duration::from_secs(15);
 /// How long the workers then have to end before they are dropped.
 const STOP: Duration = Duration::from_secs(2);
 
@@ -29,15 +36,18 @@ pub struct RunningNode {
     /// Closes the frontends.
     pub(super) closing: CancellationToken,
     pub(super) frontends: Vec<JoinHandle<()>>,
-    pub(super) workers: Vec<JoinHandle<()>>,
+    pub(super) workers: Tasks,
     pub(super) leave_on_stop: Duration,
     pub(super) snapshot: Option<Arc<dyn SnapshotFile>>,
+    /// The time of the snapshot that it has taken back.
+    pub(super) resumed_from: Option<KnownTime>,
 }
 
 /// A node that has stopped, and what it held.
 pub struct StoppedNode {
     local: Arc<LocalReplica>,
     snapshot: Option<Arc<dyn SnapshotFile>>,
+    resumed_from: Option<KnownTime>,
     /// Nothing of it runs any more.
     is_still: bool,
 }
@@ -130,22 +140,19 @@ impl RunningNode {
         }
     }
 
-    /// Stops: frontends close, requests in progress are answered, hints are handed over, workers end, gossip falls silent.
+    /// Stops: frontends close, requests in progress are answered, stalled clients are cut off, hints are handed over, workers end,
+    /// gossip falls silent.
     pub async fn shutdown(mut self) -> StoppedNode {
         self.closing.cancel();
         let frontends = std::mem::take(&mut self.frontends);
-        let answered = tokio::time::timeout(DRAIN, join_all(frontends)).await.is_ok();
-        if !answered {
-            tracing::warn!("some requests were not answered in time");
-        }
+        let is_still = tokio::time::timeout(limits::DRAIN + CUT_OFF, join_all(frontends)).await.is_ok();
         self.core.coordinator.send_gathered();
         self.core.hints.hand_over(&self.core.replicas, &self.core.cluster, limits::HINT_FAREWELL).await;
         // Not before: requests in progress and hints need the links to their owners.
         self.core.shutdown.cancel();
-        let workers = std::mem::take(&mut self.workers);
-        let ended = tokio::time::timeout(STOP, join_all(workers)).await.is_ok();
-        if !ended {
-            tracing::warn!("some workers did not stop in time");
+        let workers = std::mem::take(&mut self.workers).finish(STOP).await;
+        if workers > 0 {
+            tracing::warn!(workers, "some workers did not stop in time, and are dropped");
         }
         if let Some(gossip) = self.gossip.take() {
             gossip.shutdown().await;
@@ -153,7 +160,8 @@ impl RunningNode {
         StoppedNode {
             local: self.core.replicas.local.clone(),
             snapshot: self.snapshot.clone(),
-            is_still: answered && ended,
+            resumed_from: self.resumed_from,
+            is_still,
         }
     }
 }
@@ -162,25 +170,52 @@ impl StoppedNode {
     /// Leaves what the node held to its next start, if there is a place for it. Takes as long as writing all of it does.
     /// Returns whether the next start has all of it.
     pub fn leave_memory(self) -> bool {
-        if self.local.cluster.view().my_index().is_none() {
+        self.try_leave_memory()
+            .inspect_err(|error| tracing::error!(%error, "this node loses what it held"))
+            .unwrap_or(false)
+    }
+
+    /// The same, which tells a failure from a node that has no place for a snapshot, or has never served.
+    ///
+    /// # Errors
+    /// [`NodeError::NotKept`].
+    pub fn try_leave_memory(self) -> Result<bool, NodeError> {
+        let local = &self.local;
+        if local.cluster.view().my_index().is_none() {
             // It held nothing.
-            return true;
+            return Ok(true);
         }
-        let Some(file) = self.snapshot.filter(|_| self.is_still && self.local.time.is_trusted()) else {
-            return false;
-        };
-        let left = snapshot::save(&self.local, &*file)
+        // A node that still waits for the others does not know the time, but holds all of its last snapshot.
+        let now =
+            local.time.wall_error_us().map(|wall_ahead_us| KnownTime { at: local.now(), wall_ahead_us });
+        let (Some(file), Some(time)) = (&self.snapshot, now.or(self.resumed_from)) else { return Ok(false) };
+        let (stats, tiers) = (local.store.stats(), local.store.tier_stats());
+        // A failure of flash must not cost the memory, too. The next start evicts what it cannot read.
+        let synced = local.store.sync_flash();
+        self.write_snapshot(&**file, time).map_err(|cause| NodeError::NotKept {
+            values: stats.entries,
+            bytes: stats.bytes + tiers.flash_bytes,
+            cause: format!("the snapshot cannot be written: {cause}"),
+        })?;
+        synced.map_err(|error| NodeError::NotKept {
+            values: tiers.flash_entries,
+            bytes: tiers.flash_bytes,
+            cause: format!("flash cannot be synced: {error}"),
+        })?;
+        let compressed = local.store.saves_compressed();
+        tracing::info!(values = stats.entries, compressed, "what this node held is kept for its next start");
+        Ok(true)
+    }
+
+    fn write_snapshot(&self, file: &dyn SnapshotFile, time: KnownTime) -> Result<(), String> {
+        if !self.is_still {
+            return Err("a thread still serves requests".into());
+        }
+        snapshot::save(&self.local, time, file)
             .map_err(|error| error.to_string())
-            .and_then(|checksum| self.local.ring.leave_snapshot(checksum).map_err(|error| error.to_string()));
-        match &left {
-            Ok(()) => tracing::info!("what this node held is kept for its next start"),
-            Err(error) => {
-                tracing::warn!(error, "what this node held cannot be kept for its next start");
-                // Half of it would only take room. If it cannot go either, it is known to be of no use.
-                let _ = file.remove();
-            }
-        }
-        left.is_ok()
+            .and_then(|checksum| self.local.ring.leave_snapshot(checksum).map_err(|error| error.to_string()))
+            // Half of it would only take room. If it cannot go either, it is known to be of no use.
+            .inspect_err(|_| drop(file.remove()))
     }
 }
 

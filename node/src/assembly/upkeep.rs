@@ -7,6 +7,8 @@ use tokio_util::sync::CancellationToken;
 /// How often expired entries are reclaimed, and after how many of them whoever else waits for the thread has its turn.
 const EXPIRE_EVERY: Duration = Duration::from_millis(100);
 const EXPIRE_STEPS: usize = 128;
+/// How long a node that stops goes on writing its log.
+const FLASH_DRAIN: Duration = Duration::from_secs(1);
 
 /// Reclaims expired entries and outputs, and compresses cold values.
 pub(super) async fn expire(local: Arc<LocalReplica>, shutdown: CancellationToken) {
@@ -33,11 +35,15 @@ pub(super) async fn expire(local: Arc<LocalReplica>, shutdown: CancellationToken
     }
 }
 
-/// Writes the log. The records that are still in its buffer at shutdown go into the snapshot.
+/// Writes the log. The records that a slow device leaves in its buffer at shutdown go into the snapshot.
 pub(super) async fn write_flash(local: Arc<LocalReplica>, shutdown: CancellationToken) {
+    let drained = async {
+        shutdown.cancelled().await;
+        _ = tokio::time::timeout(FLASH_DRAIN, local.store.drain_flash()).await;
+    };
     tokio::select! {
         biased;
-        () = shutdown.cancelled() => {}
+        () = drained => {}
         () = local.store.write_flash() => {}
     }
 }

@@ -31,6 +31,7 @@ mod run;
 mod scan;
 mod serve;
 mod settings;
+mod snapshot_space;
 mod status;
 mod tiers;
 mod tls_options;

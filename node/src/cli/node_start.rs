@@ -11,7 +11,7 @@ use shoal_membership::{
     env::{DiskSnapshot, DiskState, SnapshotFile, SystemClock},
 };
 use shoal_node::{Node, RunningNode, Sockets};
-use std::sync::Arc;
+use std::{path::PathBuf, sync::Arc};
 
 /// A node whose sockets are bound.
 pub(crate) struct Bound {
@@ -27,6 +27,10 @@ impl Bound {
     pub(crate) async fn new(setup: Setup) -> anyhow::Result<Self> {
         let sockets = Sockets::bind(&setup.node.listen).await?;
         Ok(Self { setup, sockets })
+    }
+
+    pub(crate) fn snapshot_dir(&self) -> Option<PathBuf> {
+        self.setup.snapshot_dir.clone()
     }
 
     /// Starts the node. Comes with what takes over changes in its files.

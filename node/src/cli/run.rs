@@ -1,4 +1,5 @@
-use super::{node_start::Bound, reload};
+use super::{node_start::Bound, reload, snapshot_space};
+use anyhow::{Context as _, anyhow};
 use futures::{
     StreamExt as _,
     future::{self, join_all, try_join_all},
@@ -21,8 +22,8 @@ use tokio_stream::wrappers::WatchStream;
 use tracing::{info, warn};
 use tracing_subscriber::EnvFilter;
 
-/// How long nodes may take to stop before they are dropped.
-const SHUTDOWN_PATIENCE: Duration = Duration::from_secs(15);
+/// How long nodes may take to stop before they are dropped: longer than all steps of a stop together.
+const SHUTDOWN_PATIENCE: Duration = Duration::from_secs(30);
 /// How often it is asked whether the nodes are ready.
 const READY_POLL: Duration = Duration::from_millis(10);
 
@@ -78,7 +79,7 @@ pub(crate) fn start_logs(filter: EnvFilter) -> SetLogLevel {
 /// makes them read their files again. After a signal to stop, the nodes serve until `before_stop` returns.
 ///
 /// # Errors
-/// When a node cannot start or cannot go on, and what `on_ready` returns.
+/// When a node cannot start, cannot go on or loses its snapshot, and what `on_ready` returns.
 pub(crate) async fn run(
     nodes: Vec<Bound>,
     set_log_level: SetLogLevel,
@@ -87,6 +88,7 @@ pub(crate) async fn run(
 ) -> anyhow::Result<()> {
     let mut signals = Signals::install()?;
     let mut hangup = signal(SignalKind::hangup())?;
+    let snapshot_dirs: Vec<_> = nodes.iter().map(Bound::snapshot_dir).collect();
     let nodes = tokio::select! {
         biased;
         () = signals.received() => return Ok(()),
@@ -99,6 +101,7 @@ pub(crate) async fn run(
         error = first_fatal(&nodes) => Err(error),
         never = reload::follow(reloads, &mut hangup) => match never {},
         Err(error) = serve(&nodes, on_ready) => Err(error),
+        never = snapshot_space::watch(&nodes, &snapshot_dirs) => match never {},
         never = follow_log_levels(&nodes, set_log_level) => match never {},
     };
     info!("stopping");
@@ -106,27 +109,34 @@ pub(crate) async fn run(
         if outcome.is_ok() {
             before_stop(&nodes).await;
         }
-        stop(nodes).await;
+        stop(nodes).await
     };
-    tokio::select! {
+    let stopped = tokio::select! {
         biased;
-        () = signals.received() => warn!("stopping at once"),
-        () = stopped => {}
+        stopped = stopped => stopped,
+        () = signals.received() => {
+            warn!("stopping at once");
+            match snapshot_dirs.iter().any(Option::is_some) {
+                true => Err(anyhow!("a second signal has ended the node before its snapshot was written")),
+                false => Ok(()),
+            }
+        }
+    };
+    if let (Err(_), Err(error)) = (&outcome, &stopped) {
+        warn!(%error, "the stop has failed, too");
     }
-    outcome
+    outcome.and(stopped)
 }
 
-async fn stop(nodes: Vec<RunningNode>) {
+async fn stop(nodes: Vec<RunningNode>) -> anyhow::Result<()> {
     join_all(nodes.iter().map(RunningNode::leave)).await;
-    let stopped = join_all(nodes.into_iter().map(RunningNode::shutdown));
-    let Ok(stopped) = time::timeout(SHUTDOWN_PATIENCE, stopped).await else {
-        warn!(patience = ?SHUTDOWN_PATIENCE, "nodes did not stop in time");
-        return;
-    };
-    for node in stopped {
-        // Can only fail by a panic, which has been told.
-        let _ = tokio::task::spawn_blocking(|| node.leave_memory()).await;
+    let stopped = time::timeout(SHUTDOWN_PATIENCE, join_all(nodes.into_iter().map(RunningNode::shutdown)));
+    let stopped = stopped.await.context("the node did not stop in time, and leaves no snapshot")?;
+    let writes = stopped.into_iter().map(|node| tokio::task::spawn_blocking(|| node.try_leave_memory()));
+    for written in join_all(writes).await {
+        written.context("the snapshot was not written")??;
     }
+    Ok(())
 }
 
 /// Returns only when `on_ready` fails.

@@ -1,5 +1,6 @@
 //! Peers open streams of frames on the gRPC port. The first byte of a connection tells them from gRPC.
 
+use super::cutoff::{Cutoff, Severable};
 use crate::{frontend::places::Placed, limits, replica::ReplicaService};
 use futures::{Stream, StreamExt as _, future::ready};
 use shoal_peer::{PREFACE, Socket};
@@ -12,7 +13,8 @@ pub(super) fn divert<S: Socket>(
     incoming: impl Stream<Item = io::Result<Placed<S>>>,
     service: ReplicaService,
     peers: TaskTracker,
-) -> impl Stream<Item = io::Result<Placed<S>>> {
+    cutoff: Cutoff,
+) -> impl Stream<Item = io::Result<Severable<Placed<S>>>> {
     let sniff = async |placed: io::Result<Placed<S>>| {
         let mut placed = placed?;
         // gRPC sees to a client that is silent or has failed.
@@ -23,10 +25,10 @@ pub(super) fn divert<S: Socket>(
     incoming.map(sniff).buffer_unordered(limits::GRPC_CLIENTS + 1).filter_map(move |sniffed| {
         ready(match sniffed {
             Ok((true, placed)) => {
-                peers.spawn(service.clone().serve_frames(placed.writing_at_once()));
+                peers.spawn(cutoff.task(service.clone().serve_frames(placed.writing_at_once())));
                 None
             }
-            other => Some(other.map(|(_, placed)| placed)),
+            other => Some(other.map(|(_, placed)| cutoff.socket(placed))),
         })
     })
 }

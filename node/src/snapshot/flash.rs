@@ -111,3 +111,8 @@ pub(super) fn load_stubs(
     }
     Ok(count)
 }
+
+/// How many stubs follow `page`.
+pub(super) fn count_stubs(page: &[u8]) -> Result<u64, SnapshotError> {
+    Ok(PageAppendix::decode(page)?.stubs.len() as u64)
+}

@@ -3,16 +3,17 @@
 //! To the others the node has then merely been asleep: it is of the same generation, and holds what it has acknowledged under
 //! that. So a snapshot is good for the very next start, and as a whole or not at all. Which one is, the state file says.
 //!
-//! The snapshot has the watermarks and the clock, and the state file has its checksum. The next start removes the checksum,
-//! then reads the snapshot and keeps the generation. It refuses a snapshot as a whole if it is damaged, not the last one, or
-//! too large for `max_memory`.
+//! The snapshot has the watermarks and the clock, and the state file has its checksum. The next start reads the snapshot,
+//! and removes the checksum before it serves: see `assembly/resume.rs`.
 
+mod compressed;
 mod flash;
+mod room;
 
 use crate::{
     limits,
     replica::{LocalReplica, Trust, VnodeStates, packed},
-    store::{PutOutcome, Store, Watermarks},
+    store::{Restore, SavedPage, Store, Watermarks},
 };
 use bytes::Bytes;
 use prost::Message;
@@ -24,8 +25,8 @@ use shoal_peer::batch;
 use shoal_proto::{
     convert::DecodeError,
     types::{
-        Cause, Collection, EditBallot, Promise, RebuildState, SnapshotHead, SnapshotPage, Tag, UnixMillis,
-        Value, Vnode, WriterId,
+        Collection, EditBallot, Promise, RebuildState, SnapshotHead, SnapshotPage, Tag, UnixMillis, Value,
+        Vnode, WriterId,
     },
     wire::{replica::v1 as replica, snapshot::v1 as wire},
 };
@@ -35,7 +36,7 @@ use std::{
 };
 use xxhash_rust::xxh3::Xxh3Default;
 
-/// A snapshot that cannot be used. The node starts empty then.
+/// A snapshot that cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SnapshotError {
     /// The operating system refused, or there is less than there should be.
@@ -54,8 +55,8 @@ pub(crate) enum SnapshotError {
     #[error("this machine's clock has been set back to before it was written")]
     Clock,
     /// The node has less memory now.
-    #[error("what it holds does not fit into max_memory any more")]
-    Memory,
+    #[error("max_memory lacks {missing} bytes for the keys that the eviction policy spares")]
+    Memory { missing: u64 },
 }
 
 /// A field that follows those of a vnode's first page. The page's type is released, and older releases skip the field.
@@ -76,20 +77,32 @@ pub(crate) struct Resumed {
     transactions: BTreeMap<Vnode, Promise>,
     /// How many entries there were.
     pub(crate) entries: u64,
+    /// How many of them the policy has evicted.
+    pub(crate) evicted: u64,
+}
+
+/// A moment at which a node knew the cluster's time.
+#[derive(Clone, Copy)]
+pub(crate) struct KnownTime {
+    pub(crate) at: UnixMillis,
+    /// How far its wall clock was ahead, in microseconds.
+    pub(crate) wall_ahead_us: i64,
 }
 
 /// Writes what `replica` holds; nobody may change it meanwhile. Returns the checksum by which the next start knows it.
-pub(crate) fn save(replica: &LocalReplica, file: &dyn SnapshotFile) -> io::Result<u64> {
-    let mut checksum = 0;
+pub(crate) fn save(replica: &LocalReplica, time: KnownTime, file: &dyn SnapshotFile) -> io::Result<u64> {
+    let (store, mut checksum) = (&replica.store, 0);
+    let keeps_compressed = store.saves_compressed();
     file.write(&mut |file| {
         let mut out = Hashed { inner: file, hash: Xxh3Default::new() };
-        write(
-            &mut out,
-            &[wire::Head::from(head(replica)).encode_to_vec(), flash::save_log(&replica.store)].concat(),
-        )?;
+        if keeps_compressed {
+            write(&mut out, compressed::MARK)?;
+        }
+        let head = wire::Head::from(head(replica, time)).encode_to_vec();
+        write(&mut out, &[head, flash::save_log(store), room::save(store)].concat())?;
         for vnode in replica.cluster.view().held_vnodes() {
             if replica.vnodes.trust(vnode) != Trust::Starting {
-                save_vnode(replica, vnode, &mut out)?;
+                save_vnode(replica, vnode, keeps_compressed, time.at, &mut out)?;
             }
         }
         checksum = out.hash.digest();
@@ -98,15 +111,17 @@ pub(crate) fn save(replica: &LocalReplica, file: &dyn SnapshotFile) -> io::Resul
     Ok(checksum)
 }
 
-fn head(replica: &LocalReplica) -> SnapshotHead {
-    SnapshotHead {
-        at: replica.now(),
-        wall_ahead_us: replica.time.wall_error_us().unwrap_or_default(),
-        latest: Tag::from_ticks(replica.clock.ticks(), WriterId::client(0)),
-    }
+fn head(replica: &LocalReplica, KnownTime { at, wall_ahead_us }: KnownTime) -> SnapshotHead {
+    SnapshotHead { at, wall_ahead_us, latest: Tag::from_ticks(replica.clock.ticks(), WriterId::client(0)) }
 }
 
-fn save_vnode(replica: &LocalReplica, vnode: Vnode, out: &mut impl Write) -> io::Result<()> {
+fn save_vnode(
+    replica: &LocalReplica,
+    vnode: Vnode,
+    keeps_compressed: bool,
+    now: UnixMillis,
+    out: &mut impl Write,
+) -> io::Result<()> {
     let state = replica.rebuild_state(vnode);
     let released = state.regions.as_ref().map_or(state.settled, |marks| marks.released.min(state.settled));
     let page = SnapshotPage { vnode, state: Some(state), entries: Vec::new(), ghosts: Vec::new() };
@@ -118,13 +133,21 @@ fn save_vnode(replica: &LocalReplica, vnode: Vnode, out: &mut impl Write) -> io:
     write_chunks(out, &page, &long)?;
     let mut after = None;
     loop {
-        let (held, next) =
-            replica.store.scan_held(vnode, after, limits::REBUILD_PAGE_BYTES as usize, replica.now());
+        let SavedPage { compressed, held, next } = replica.store.scan_saved(
+            vnode,
+            after,
+            limits::REBUILD_PAGE_BYTES as usize,
+            keeps_compressed,
+            now,
+        );
         let mut filled = page.clone();
         let stubs = flash::fill_page(&mut filled, held, released, &replica.store);
         // An older release reads all others.
         let long = take_out(filled.entries.iter_mut().filter_map(|it| it.1.value_mut()), Value::is_oversized);
-        write(out, &[wire::Page::from(filled).encode_to_vec(), stubs].concat())?;
+        write(
+            out,
+            &[wire::Page::from(filled).encode_to_vec(), stubs, compressed::save(compressed)].concat(),
+        )?;
         write_chunks(out, &page, &long)?;
         after = next;
         if after.is_none() {
@@ -133,8 +156,7 @@ fn save_vnode(replica: &LocalReplica, vnode: Vnode, out: &mut impl Write) -> io:
     }
     let Some(through) = Tag::from_bits(u64::MAX) else { return Ok(()) };
     loop {
-        let (listed, next) =
-            replica.store.list(vnode, released, through, after, limits::ROUND_PAGE, replica.now());
+        let (listed, next) = replica.store.list(vnode, released, through, after, limits::ROUND_PAGE, now);
         let ghosts = listed.into_iter().filter(|listed| listed.ghost).collect::<Vec<_>>();
         if !ghosts.is_empty() {
             write(out, &wire::Page::from(SnapshotPage { ghosts, ..page.clone() }).encode_to_vec())?;
@@ -204,14 +226,21 @@ pub(crate) fn load(
         return Err(SnapshotError::Damaged);
     }
     let mut file = BufReader::with_capacity(1 << 20, open()?);
-    let first = read(&mut file)?.ok_or(SnapshotError::Damaged)?;
+    let mut first = read(&mut file)?.ok_or(SnapshotError::Damaged)?;
+    let has_compressed = first == compressed::MARK;
+    if has_compressed {
+        first = read(&mut file)?.ok_or(SnapshotError::Damaged)?;
+    }
     let (head, has_log) =
         (SnapshotHead::try_from(wire::Head::decode(&*first)?)?, flash::load_log(&first, store)?);
     let now_ms = i128::from(clock.wall().0) - i128::from(head.wall_ahead_us / 1_000);
     if now_ms < i128::from(head.at.0) {
         return Err(SnapshotError::Clock);
     }
-    let mut resumed = Resumed { head, vnodes: Vec::new(), transactions: BTreeMap::new(), entries: 0 };
+    let mut resumed =
+        Resumed { head, vnodes: Vec::new(), transactions: BTreeMap::new(), entries: 0, evicted: 0 };
+    // As of when it was written: whatever has expired since is found to have once the time is known.
+    let mut restore = store.restore(room::load(&first, store)?, head.at);
     while let Some(bytes) = read(&mut file)? {
         let mut page = SnapshotPage::try_from(wire::Page::decode(&*bytes)?)?;
         if page.state.is_some()
@@ -224,9 +253,17 @@ pub(crate) fn load(
         read_chunks(&mut file, page.entries.iter_mut().filter_map(|it| it.1.value_mut()))?;
         if has_log {
             resumed.entries += flash::load_stubs(&bytes, page.vnode, store, head.at)?;
+        } else {
+            let stubs = flash::count_stubs(&bytes)?;
+            resumed.entries += stubs;
+            resumed.evicted += stubs;
         }
-        resumed.take(page, store)?;
+        if has_compressed {
+            resumed.entries += compressed::load(&bytes, page.vnode, &mut restore)?;
+        }
+        resumed.take(page, store, &mut restore);
     }
+    resumed.evicted += restore.finish().map_err(|missing| SnapshotError::Memory { missing })?;
     store.sort_stubs();
     // Last, as of a rebuild: nothing is taken there any more.
     for (vnode, state) in &resumed.vnodes {
@@ -236,8 +273,7 @@ pub(crate) fn load(
 }
 
 impl Resumed {
-    fn take(&mut self, page: SnapshotPage, store: &Store) -> Result<(), SnapshotError> {
-        // As of when it was written: whatever has expired since is found to have once the time is known.
+    fn take(&mut self, page: SnapshotPage, store: &Store, restore: &mut Restore<'_>) {
         let now = self.head.at;
         if let Some(state) = page.state {
             store.adopt(page.vnode, Watermarks { confirmed: None, ..watermarks(&state) });
@@ -246,15 +282,11 @@ impl Resumed {
         }
         self.entries += page.entries.len() as u64;
         for (key, entry) in page.entries {
-            match store.put(page.vnode, &key, entry, Cause::Rebuild, now) {
-                PutOutcome::Full { .. } | PutOutcome::TooLarge { .. } => return Err(SnapshotError::Memory),
-                _ => {}
-            }
+            restore.put(page.vnode, &key, entry);
         }
         for eviction_record in page.ghosts {
             store.put_eviction_record(page.vnode, eviction_record.hash, eviction_record.version, now);
         }
-        Ok(())
     }
 
     /// Has the node stand where it stood.
@@ -281,14 +313,9 @@ impl Resumed {
         }
     }
 
-    /// How far the node's wall clock was ahead of the cluster's time, in microseconds.
-    pub(crate) fn wall_ahead_us(&self) -> i64 {
-        self.head.wall_ahead_us
-    }
-
     /// When the node stopped.
-    pub(crate) fn at(&self) -> UnixMillis {
-        self.head.at
+    pub(crate) fn time(&self) -> KnownTime {
+        KnownTime { at: self.head.at, wall_ahead_us: self.head.wall_ahead_us }
     }
 }
 

@@ -75,10 +75,10 @@ pub(crate) const FLASH_BUFFER_BYTES: RangeInclusive<u64> = 512 * 1024..=64 * 102
 pub(crate) const FLASH_READERS: usize = 8;
 /// Reads that wait for them. Further ones wait for a place.
 pub(crate) const FLASH_READS: usize = 1_024;
-/// A read fails after this time, which leaves its request time to answer with a miss...
+/// A read fails once the device has finished none for this time, which leaves its request time to answer with a miss.
 pub(crate) const FLASH_READ_TIMEOUT: Duration = Duration::from_millis(500);
-/// ...unless the device has delivered so many bytes meanwhile. Then it is overloaded, and evicting would only lose values.
-pub(crate) const FLASH_PROGRESS_BYTES: u64 = 2 * 1024 * 1024;
+/// That time passes in so many steps. A pause of the whole process takes only one, and is not blamed on the device.
+pub(crate) const FLASH_READ_STEPS: u32 = 5;
 /// A write fails after this time.
 pub(crate) const FLASH_WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest wait of background work for room in the log, so that a slow device cannot stall a rebuild.

@@ -1,6 +1,6 @@
 //! Pure: collects a page of entries for a scan.
 
-use crate::cold::Held;
+use crate::{Compressed, cold::Held};
 use bytes::{Bytes, BytesMut};
 use shoal_proto::types::{Entry, Key};
 
@@ -12,6 +12,8 @@ const CHUNK_BYTES: usize = 16 * 1024;
 /// Entries collected in ascending order of hash until they are about as many bytes as were asked for.
 pub(super) struct Page {
     entries: Vec<(Key, Held)>,
+    /// A page that has this list takes compressed strings as they lie.
+    pub(super) compressed: Option<Vec<Compressed>>,
     /// Hash of the last entry, of this page or the one before.
     last: Option<u64>,
     bytes: usize,
@@ -21,7 +23,14 @@ pub(super) struct Page {
 
 impl Page {
     pub(super) fn new(after: Option<u64>, max_bytes: usize) -> Self {
-        Self { entries: Vec::new(), last: after, bytes: 0, max_bytes, chunk: BytesMut::new() }
+        Self {
+            entries: Vec::new(),
+            compressed: None,
+            last: after,
+            bytes: 0,
+            max_bytes,
+            chunk: BytesMut::new(),
+        }
     }
 
     /// The hash beyond which to go on.
@@ -32,7 +41,7 @@ impl Page {
     /// Whether an entry may be added. One of the last entry's hash is never refused: the next page begins after that
     /// hash.
     pub(super) fn has_room(&self, hash: u64) -> bool {
-        self.entries.is_empty() || self.bytes < self.max_bytes || self.last == Some(hash)
+        self.bytes == 0 || self.bytes < self.max_bytes || self.last == Some(hash)
     }
 
     /// Copies a small key or value. An allocation for each takes a quarter of a rebuild's time.
@@ -49,6 +58,12 @@ impl Page {
         self.bytes += key.as_bytes().len() + held.value_size() + ENVELOPE_BYTES;
         self.last = Some(hash);
         self.entries.push((key, held));
+    }
+
+    pub(super) fn add_compressed(&mut self, hash: u64, string: Compressed) {
+        self.bytes += string.key.as_bytes().len() + string.bytes.len() + ENVELOPE_BYTES;
+        self.last = Some(hash);
+        self.compressed.get_or_insert_default().push(string);
     }
 
     /// The entries, and the hash after which the next page begins unless this one is the `end`.

@@ -6,6 +6,7 @@ mod eviction_records;
 mod imports;
 mod listing;
 mod seen;
+mod snapshot;
 mod stubs;
 
 pub(super) use cooling::Due;
@@ -321,6 +322,9 @@ impl Shard {
                 return PutOutcome::Unchanged { was_live };
             }
         }
+        if found.is_some_and(|at| self.is_stub(at) && self.renew_stub(at, place, entry, now)) {
+            return PutOutcome::Stored { was_live };
+        }
         let body = Some(body).filter(|_| entry.value().is_some());
         let new = new(place, entry.rank(), body, self.spared.includes(entry), now);
         let allowance = || allowance.unwrap_or_else(|| Allowance::of(entry, cause));
@@ -356,7 +360,7 @@ impl Shard {
                 return true;
             }
             let has_room = page.has_room(hash);
-            if has_room {
+            if has_room && !self.scan_compressed(at, hash, now, page) {
                 let (key, held) = match self.entries.small_string(at) {
                     Some((key, value)) => {
                         let value = || Value::new(page.copy(value)).expect("was a value when it was stored");

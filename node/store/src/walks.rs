@@ -33,13 +33,19 @@ impl Store {
         now: UnixMillis,
     ) -> (Vec<(Key, Held)>, Option<u64>) {
         let mut page = Page::new(after, max_bytes);
+        let end = self.fill_page(vnode, &mut page, now);
+        page.finish(end)
+    }
+
+    /// Returns whether the vnode ends with this page.
+    pub(crate) fn fill_page(&self, vnode: Vnode, page: &mut Page, now: UnixMillis) -> bool {
+        let after = page.last();
         let (first, mut from) = (after.map_or(0, |hash| self.shard_number(hash)), after.unwrap_or(0));
-        let end = self.shards[first..].iter().all(|shard| {
-            let all = shard.lock().scan(vnode, from, now, &mut page);
+        self.shards[first..].iter().all(|shard| {
+            let all = shard.lock().scan(vnode, from, now, page);
             from = 0;
             all
-        });
-        page.finish(end)
+        })
     }
 
     /// Lists the entries and eviction records of `vnode` whose change tags lie above `above` and at or under `through`.

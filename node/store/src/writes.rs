@@ -123,7 +123,11 @@ impl Store {
 /// The bytes charged for an entry: key, value and overhead.
 #[must_use]
 pub fn weight(key: &Key, entry: &Entry) -> u64 {
-    let (version, body, key_len) = (entry.rank(), Body::of(entry.value()), key.as_bytes().len());
+    weight_of(key, entry.rank(), &Body::of(entry.value()))
+}
+
+pub(crate) fn weight_of(key: &Key, version: Version, body: &Body<'_>) -> u64 {
+    let key_len = key.as_bytes().len();
     let len = record::short::len(&version, body.form, key_len, body.len())
         .unwrap_or_else(|| record::len(&version, key_len + body.len()));
     class::charge(len) + body.shelved_bytes() + ENTRY_OVERHEAD

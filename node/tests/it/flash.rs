@@ -5,10 +5,11 @@ use crate::{
     cluster::{TestCluster, ask, at, eventually, for_edits},
     raw::http_get,
 };
+use futures::future::BoxFuture;
 use redis::aio::MultiplexedConnection as Connection;
-use shoal_node::store::{FlashConfig, FlashFile};
+use shoal_node::store::{FlashConfig, FlashDevice, FlashFile};
 use shoal_proto::types::Consistency::{self, One, Quorum};
-use std::{fs, ops::Range, os::unix::fs::FileExt as _, sync::Arc};
+use std::{fs, io, ops::Range, os::unix::fs::FileExt as _, sync::Arc};
 use tempfile::TempDir;
 
 const MEMORY: u64 = 2 << 20;
@@ -245,4 +246,46 @@ async fn settings_that_make_no_flash_are_refused_with_the_cause() {
             assert!(said.code == Some(2) && said.stderr.contains(cause), "{line}: {}", said.stderr);
         }
     }
+}
+
+/// A file that cannot be synced.
+#[derive(Debug)]
+struct Unsynced(Arc<dyn FlashDevice>);
+
+impl FlashDevice for Unsynced {
+    fn read(&self, offset: u64, len: usize) -> BoxFuture<'_, io::Result<Vec<u8>>> {
+        self.0.read(offset, len)
+    }
+
+    fn read_blocking(&self, offset: u64, len: usize) -> io::Result<Vec<u8>> {
+        self.0.read_blocking(offset, len)
+    }
+
+    fn write(&self, offset: u64, parts: Vec<bytes::Bytes>) -> BoxFuture<'_, io::Result<()>> {
+        self.0.write(offset, parts)
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        Err(io::Error::other("bad block"))
+    }
+
+    fn is_blank(&self) -> bool {
+        false
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stop_syncs_flash_and_reports_a_failure_but_keeps_its_snapshot() {
+    let mut flashed = Flashed::start(1).await;
+    flashed.cluster.stop_node(0).await;
+    let flash = flashed.cluster.nodes[0].options.flash.as_mut().unwrap();
+    flash.device = Arc::new(Unsynced(flash.device.clone()));
+    flashed.cluster.start_node(0).await;
+    flashed.cluster.wait_ready().await;
+    flashed.fill(0..200).await;
+    let stopped = flashed.cluster.nodes[0].running.take().unwrap().shutdown().await;
+    let error = stopped.try_leave_memory().unwrap_err().to_string();
+    assert!(error.ends_with("flash cannot be synced: bad block"), "{error}");
+    flashed.cluster.start_node(0).await;
+    assert_eq!(flashed.cluster.held(0).len(), 200);
 }

@@ -96,6 +96,7 @@ mod smart_client;
 mod snapshots;
 mod sole_owner;
 mod stampede;
+mod stops;
 mod stranger;
 mod streams;
 mod survey;

@@ -3,7 +3,7 @@
 use crate::cluster::{TestCluster, at, eventually};
 use redis::aio::MultiplexedConnection;
 use shoal_membership::env::SnapshotFile as _;
-use shoal_node::config::NodeConfig;
+use shoal_node::{config::NodeConfig, store::EvictionPolicy};
 use shoal_proto::types::Consistency;
 use std::time::Duration;
 
@@ -124,4 +124,38 @@ async fn who_was_away_for_too_long_does_not_bring_back_what_was_deleted() {
         assert_eq!(get(&mut client, "k").await, None);
         assert!(cluster.held(i).is_empty(), "{i}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_stops_again_before_it_knows_the_time_keeps_its_memory() {
+    let mut cluster = start(|config| config.vnodes = 16).await;
+    cluster.wait_known().await;
+    at(Consistency::All, "SET").arg("k").arg(1).exec_async(&mut cluster.connect(0).await).await.unwrap();
+    for i in 0..3 {
+        cluster.stop_node(i).await;
+    }
+    for _ in 0..2 {
+        cluster.start_node(0).await;
+        assert!(!cluster.node(0).local().time.is_trusted());
+        assert_eq!(cluster.held(0).len(), 1);
+        cluster.stop_node(0).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_beyond_its_reserve_takes_back_all_that_it_held() {
+    let mut cluster = TestCluster::prepare(1, |config| {
+        (config.vnodes, config.max_memory) = (16, 8 << 20);
+        config.eviction_policy = EvictionPolicy::NoEviction;
+    });
+    cluster.nodes[0].snapshot = Some(Default::default());
+    cluster.start_node(0).await;
+    cluster.wait_ready().await;
+    crate::stops::fill(&mut cluster.connect(0).await, 0..100).await.unwrap();
+    // So does a long collection that borrows from a full shard.
+    cluster.node(0).local().store.set_max_bytes(2 << 20);
+    cluster.nodes[0].config.max_memory = 2 << 20;
+    cluster.stop_node(0).await;
+    cluster.start_node(0).await;
+    assert_eq!(cluster.held(0).len(), 100);
 }

@@ -5,6 +5,7 @@ mod leftover;
 use crate::{
     limits,
     metrics::{Connections, Ending},
+    tasks::Tasks,
 };
 use axum::Router;
 use futures::{Stream, StreamExt as _};
@@ -26,7 +27,7 @@ use tokio::{
     time::timeout,
 };
 use tokio_io_timeout::TimeoutWriter;
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tokio_util::sync::CancellationToken;
 
 /// What a client is told for whom there is no place.
 const BUSY: &[u8] =
@@ -74,7 +75,7 @@ async fn serve_with<S: Connection>(
     connections: Arc<Connections>,
     closing: CancellationToken,
 ) {
-    let tasks = TaskTracker::new();
+    let mut tasks = Tasks::default();
     loop {
         let accepted = tokio::select! {
             biased;
@@ -87,7 +88,7 @@ async fn serve_with<S: Connection>(
             continue;
         };
         let (router, closing) = (router.clone(), closing.clone());
-        tokio::spawn(tasks.track_future(async move {
+        tasks.spawn(async move {
             let (mut place, stopping) = (place, closing.clone());
             let ended = serve_one(grants, stream, router, closing).await;
             place.ending = match &ended {
@@ -98,11 +99,10 @@ async fn serve_with<S: Connection>(
             if let Err(error) = ended {
                 tracing::debug!(%error, "HTTP connection ended");
             }
-        }));
+        });
     }
     drop(incoming);
-    tasks.close();
-    tasks.wait().await;
+    tasks.drain_connections().await;
 }
 
 async fn serve_one(

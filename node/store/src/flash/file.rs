@@ -92,6 +92,8 @@ impl FlashFile {
         }
         #[cfg(target_os = "linux")]
         prepare(&file, size)?;
+        // A snapshot relies on the file's name, too.
+        File::open(directory)?.sync_all()?;
         let file = Arc::new(file);
         Ok(Self {
             readers: Readers::start(&file)?,
@@ -155,6 +157,10 @@ impl FlashDevice for FlashFile {
         .boxed()
     }
 
+    fn sync(&self) -> io::Result<()> {
+        self.file.sync_data()
+    }
+
     fn is_blank(&self) -> bool {
         self.is_blank
     }
@@ -173,8 +179,42 @@ fn prepare(file: &File, size: u64) -> io::Result<()> {
     use rustix::fs::{Advice, FallocateFlags, OFlags, fadvise, fallocate, fcntl_setfl};
     // Only the file's owner may.
     _ = fcntl_setfl(file, OFlags::NOATIME);
-    match fallocate(file, FallocateFlags::empty(), 0, size) {
+    let allocate = |offset, len| fallocate(file, FallocateFlags::empty(), offset, len);
+    match reserve(size, file.metadata()?.blocks() * BLOCK_BYTES, allocate) {
         Ok(()) | Err(rustix::io::Errno::OPNOTSUPP) => Ok(fadvise(file, 0, None, Advice::Random)?),
         Err(error) => Err(error.into()),
+    }
+}
+
+/// Allocates what a file of `size` bytes lacks. XFS wants free space for the whole range of a call, even where the file has its
+/// blocks, so the ranges are short.
+#[cfg(target_os = "linux")]
+fn reserve<E>(
+    size: u64,
+    allocated: u64,
+    mut allocate: impl FnMut(u64, u64) -> Result<(), E>,
+) -> Result<(), E> {
+    const STEP: u64 = 64 << 20;
+    if allocated >= size {
+        return Ok(());
+    }
+    (0..size).step_by(STEP as usize).try_for_each(|offset| allocate(offset, STEP.min(size - offset)))
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_that_fills_its_volume_is_reserved_again_and_grows() {
+        const VOLUME: u64 = 10 << 30;
+        let mut allocated = 0;
+        for size in [9 << 30, 9 << 30, VOLUME - 7, VOLUME - 7] {
+            let reserved = reserve(size, allocated, |offset, len| {
+                let has_space = len <= VOLUME - allocated;
+                has_space.then(|| allocated = allocated.max(offset + len)).ok_or("no space, says XFS")
+            });
+            assert_eq!((reserved, allocated), (Ok(()), size));
+        }
     }
 }

@@ -97,6 +97,10 @@ impl Log {
         (extent, !had_batch && self.has_batch())
     }
 
+    pub(super) fn is_written(&self) -> bool {
+        self.buffer.is_empty()
+    }
+
     pub(super) fn has_batch(&self) -> bool {
         self.buffered_bytes >= self.buffer_limit / BATCH_PART
     }

@@ -27,7 +27,7 @@ use crate::{
 };
 use bytes::Bytes;
 use cipher::Cipher;
-use futures::future::BoxFuture;
+use futures::{FutureExt as _, future::BoxFuture};
 use log::Log;
 use parking_lot::Mutex;
 use shoal_membership::LogGate;
@@ -58,6 +58,14 @@ pub trait FlashDevice: fmt::Debug + Send + Sync {
 
     /// Writes `parts` one after the other, without blocking the caller's thread. They need not survive a crash.
     fn write(&self, offset: u64, parts: Vec<Bytes>) -> BoxFuture<'_, io::Result<()>>;
+
+    /// Makes what was written survive a power cut, on the caller's thread.
+    ///
+    /// # Errors
+    /// Those of the device.
+    fn sync(&self) -> io::Result<()> {
+        Ok(())
+    }
 
     /// Whether it is new, and so lacks what an earlier start has written.
     fn is_blank(&self) -> bool;
@@ -97,7 +105,8 @@ pub(crate) struct Flash {
 #[derive(Default)]
 struct Counters {
     reads: AtomicU64,
-    read_bytes: AtomicU64,
+    /// Reads that have waited for the device, and got their bytes. Those of the page cache say nothing about it.
+    delivered: AtomicU64,
     read_nanos: AtomicU64,
     read_errors: AtomicU64,
     write_errors: AtomicU64,
@@ -120,6 +129,22 @@ impl Flash {
         self.log.lock().has_room()
     }
 
+    /// Whether a record lies in the eighth of the log that is reused next.
+    pub(crate) fn overwrites_soon(&self, extent: Extent) -> bool {
+        self.log.lock().head - extent.position > self.size - self.size / 8
+    }
+
+    /// Waits until the writer has brought the log into such a state.
+    async fn until(&self, holds: fn(&Log) -> bool) {
+        loop {
+            let written = self.has_written.notified();
+            if holds(&self.log.lock()) {
+                return;
+            }
+            written.await;
+        }
+    }
+
     /// Adds a value to the write buffer.
     pub(crate) fn append(&self, summary: Summary, stored: Vec<u8>) -> Extent {
         let record = self.cipher().seal(summary, stored);
@@ -136,17 +161,27 @@ impl Flash {
         }
         let (began, Extent { position, len }, counters) = (Instant::now(), stub.extent, &self.counters);
         let mut read = self.device.read(position % self.size, len as usize);
-        let record = loop {
-            let before = counters.read_bytes.load(Relaxed);
-            match timeout(limits::FLASH_READ_TIMEOUT, &mut read).await {
-                Ok(record) => break record,
-                Err(_) if counters.read_bytes.load(Relaxed) - before >= limits::FLASH_PROGRESS_BYTES => {}
-                Err(_) => break Err(io::ErrorKind::TimedOut.into()),
-            }
+        let record = match (&mut read).now_or_never() {
+            Some(record) => record,
+            None => self.await_device(read).await,
         };
         counters.reads.fetch_add(1, Relaxed);
         counters.read_nanos.fetch_add(began.elapsed().as_nanos() as u64, Relaxed);
-        self.open(stub, record.inspect(|_| _ = counters.read_bytes.fetch_add(len.into(), Relaxed))?)
+        self.open(stub, record?)
+    }
+
+    /// Waits for as long as the device finishes other reads: it is busy then, and evicting would only lose values.
+    async fn await_device(&self, mut read: BoxFuture<'_, io::Result<Vec<u8>>>) -> io::Result<Vec<u8>> {
+        let (delivered, mut silent_steps) = (&self.counters.delivered, 0);
+        while silent_steps < limits::FLASH_READ_STEPS {
+            let before = delivered.load(Relaxed);
+            match timeout(limits::FLASH_READ_TIMEOUT / limits::FLASH_READ_STEPS, &mut read).await {
+                Ok(record) => return record.inspect(|_| _ = delivered.fetch_add(1, Relaxed)),
+                Err(_) if delivered.load(Relaxed) == before => silent_steps += 1,
+                Err(_) => silent_steps = 0,
+            }
+        }
+        Err(io::ErrorKind::TimedOut.into())
     }
 
     /// The value of a stub whose record is still in the write buffer.
@@ -219,16 +254,7 @@ impl Store {
     /// Waits briefly until the log has room for what further writes evict. It paces background work; requests never wait.
     pub async fn await_flash(&self) {
         let Some(flash) = &self.flash else { return };
-        let has_room = async {
-            loop {
-                let written = flash.has_written.notified();
-                if !flash.log.lock().is_busy() {
-                    return;
-                }
-                written.await;
-            }
-        };
-        _ = timeout(limits::FLASH_PACE, has_room).await;
+        _ = timeout(limits::FLASH_PACE, flash.until(|log| !log.is_busy())).await;
     }
 
     /// The entry with its value. It reads flash on the caller's thread, for tools that look at a whole store. A failure evicts nothing.

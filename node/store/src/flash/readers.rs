@@ -10,6 +10,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 /// The most reads of one batch.
 const BATCH: usize = 64;
+/// A batch ends with the read that reaches so many bytes. Its answers leave together, and a slow device must show progress in time.
+const BATCH_BYTES: usize = 1024 * 1024;
 /// There is a thread for so many cores.
 const CORES_PER_THREAD: usize = 4;
 
@@ -87,7 +89,13 @@ impl Queue {
         let mut reads = self.reads.lock();
         self.has_reads.wait_while(&mut reads, |reads| reads.as_ref().is_some_and(VecDeque::is_empty));
         let reads = reads.as_mut()?;
-        Some(reads.drain(..reads.len().min(BATCH)).filter(|read| !read.done.is_closed()).collect())
+        let mut bytes = 0;
+        let has_room = |read: &&Read| {
+            bytes += read.len;
+            bytes - read.len < BATCH_BYTES
+        };
+        let count = reads.iter().take(BATCH).take_while(has_room).count();
+        Some(reads.drain(..count).filter(|read| !read.done.is_closed()).collect())
     }
 }
 

@@ -1,12 +1,16 @@
 //! Passes the log on to the next start, in a snapshot. Without one the key is gone, and the log begins anew.
 
-use super::cipher::{Cipher, Secret};
+use super::{
+    cipher::{Cipher, Secret},
+    log::Log,
+};
 use crate::{
     Store,
     cold::{Extent, Held, Summary},
     limits::COLD_KEY_BYTES,
 };
 use shoal_proto::types::{Entry, Key, UnixMillis, Version, Vnode};
+use std::io;
 
 /// What the stubs of a snapshot refer to. It contains the key of the log.
 pub struct FlashState {
@@ -25,6 +29,22 @@ impl Store {
     pub fn flash_state(&self) -> Option<FlashState> {
         let flash = self.flash.as_ref()?;
         Some(FlashState { secret: flash.cipher().secret, size: flash.size, head: flash.log.lock().head })
+    }
+
+    /// Waits until [`Store::write_flash`] has emptied the write buffer.
+    pub async fn drain_flash(&self) {
+        if let Some(flash) = &self.flash {
+            flash.has_batch.notify_one();
+            flash.until(Log::is_written).await;
+        }
+    }
+
+    /// Makes the log survive a power cut. It blocks.
+    ///
+    /// # Errors
+    /// Those of the device.
+    pub fn sync_flash(&self) -> io::Result<()> {
+        self.flash.as_ref().map_or(Ok(()), |flash| flash.device.sync())
     }
 
     /// What a snapshot keeps of `held`: for a stub the whole entry, if the device does not have the value yet.

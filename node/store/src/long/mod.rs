@@ -102,6 +102,12 @@ impl Store {
         has_room
     }
 
+    /// Gives a collection of a snapshot the loan that it had, whatever others have borrowed.
+    pub(super) fn lend_back(&self, vnode: Vnode, key: &Key, collection: &Collection, now: UnixMillis) {
+        let is_granted = self.lend(vnode, key, collection, true, now);
+        debug_assert!(is_granted);
+    }
+
     /// Drops the versions that are of no more use. Those of keys that the store does not hold share no memory with it, and go sooner.
     pub(super) fn sweep_versions(&self, now: UnixMillis) {
         let (keys, swept) = &mut *self.kept.0.lock();

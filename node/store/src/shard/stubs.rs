@@ -55,6 +55,30 @@ impl Shard {
         }
     }
 
+    /// Gives a stub the version of an edit or a new expiry that leaves its value as it is. Returns false for any other entry.
+    ///
+    /// One round may store thousands of values anew. In memory they would displace others faster than the log takes those.
+    #[cold]
+    pub(super) fn renew_stub(&mut self, at: Loc, place: Place<'_>, entry: &Entry, now: UnixMillis) -> bool {
+        let (Some(flash), Some(Stub { summary, extent, .. }), Some(value)) =
+            (&self.flash, self.stub(at), entry.value())
+        else {
+            return false;
+        };
+        let is_renewed = entry.rank().touched_at.is_some()
+            && !self.spared.includes(entry)
+            && !flash.overwrites_soon(extent)
+            && value.as_bytes().len() == summary.len as usize
+            && Value::hash_of(value.as_bytes()) == summary.hash;
+        if is_renewed {
+            let body = Body::stub(summary, extent);
+            // The policy does not know stubs, so this is no use.
+            self.replace(at, &new(place, entry.rank(), Some(&body), false, now), Cause::Repair);
+            self.shed(EVICTIONS, Need::Value);
+        }
+        is_renewed
+    }
+
     /// The oldest stub, if stubs have outgrown their share of the memory that the policy manages.
     #[inline]
     pub(super) fn surplus_stub(&self) -> Option<Loc> {

@@ -14,6 +14,7 @@ enum Failure {
     Errors,
     LosesWrites,
     Hangs,
+    Slow,
 }
 
 impl Device {
@@ -30,6 +31,10 @@ impl Device {
             match failure {
                 Some(Failure::Errors) => Err(io::Error::other("broken")),
                 Some(Failure::Hangs) => pending().await,
+                Some(Failure::Slow) => {
+                    tokio::time::sleep(Duration::from_millis(20)).await;
+                    call()
+                }
                 _ => call(),
             }
         }
@@ -324,11 +329,30 @@ async fn a_read_that_waits_while_the_device_delivers_is_not_given_up() {
     let first = name(0);
     let mut queued = Box::pin(read(&store, &first, NOW));
     assert!((&mut queued).now_or_never().is_none());
-    device.fail(None);
-    assert_eq!(readable(&store, 1..600).await, 599);
-    tokio::time::sleep(limits::FLASH_READ_TIMEOUT).await;
-    assert!((&mut queued).now_or_never().is_none() && is_on_flash(&store, &first));
+    device.fail(Some(Failure::Slow));
+    tokio::select! {
+        biased;
+        _ = &mut queued => panic!("given up"),
+        count = readable(&store, 1..40) => assert_eq!(count, 39),
+    }
     assert_eq!(queued.await, None, "once the device is idle, the read has no excuse");
+}
+
+#[tokio::test]
+async fn values_that_a_round_stores_anew_stay_on_flash_and_evict_nothing() {
+    let store = lru_on_flash(&device(16 * MIB));
+    fill(&store, 0..800).await;
+    let edit = |seed| Entry::edit(tag(1), tag(2), Some((Value::new(noise(seed, 4096)).unwrap(), None)));
+    for number in 0..500 {
+        let outcome = store.put(HERE, &name(number), edit(number.max(1)), Cause::User, NOW);
+        assert_eq!(outcome, PutOutcome::Stored { was_live: true });
+    }
+    store.check();
+    assert_eq!(store.stats().evictions, 0);
+    for number in 0..500 {
+        assert_eq!(is_on_flash(&store, &name(number)), number > 0, "only the first has another value");
+        assert_eq!(read(&store, &name(number), NOW).await, Some(edit(number.max(1))));
+    }
 }
 
 #[tokio::test]

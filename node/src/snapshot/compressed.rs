@@ -1,0 +1,57 @@
+//! The compressed strings in a snapshot.
+
+use super::SnapshotError;
+use crate::store::{Compressed, Restore};
+use bytes::Bytes;
+use prost::Message;
+use shoal_proto::{
+    types::{Key, Vnode},
+    wire::replica::v1 as replica,
+};
+
+/// The first message of a snapshot that has such strings. It is no protobuf, so an earlier release refuses the snapshot and
+/// rebuilds. Otherwise it would skip them, and vouch for a memory that lacks them.
+pub(super) const MARK: &[u8] = b"\0compressed";
+
+/// A field that follows those of a page.
+#[derive(Message)]
+struct PageAppendix {
+    #[prost(message, repeated, tag = "103")]
+    strings: Vec<SavedString>,
+}
+
+/// See [`Compressed`].
+#[derive(Message)]
+struct SavedString {
+    #[prost(bytes = "bytes", tag = "1")]
+    key: Bytes,
+    #[prost(message, required, tag = "2")]
+    version: replica::Version,
+    #[prost(bytes = "vec", tag = "3")]
+    summary: Vec<u8>,
+    #[prost(bytes = "vec", tag = "4")]
+    bytes: Vec<u8>,
+}
+
+/// The appendix of a page.
+pub(super) fn save(strings: Vec<Compressed>) -> Vec<u8> {
+    let saved = |Compressed { key, rank, summary, bytes }| SavedString {
+        key: key.into_bytes(),
+        version: rank.into(),
+        summary,
+        bytes,
+    };
+    PageAppendix { strings: strings.into_iter().map(saved).collect() }.encode_to_vec()
+}
+
+/// Takes the strings that follow `page`. Returns how many there were.
+pub(super) fn load(page: &[u8], vnode: Vnode, restore: &mut Restore<'_>) -> Result<u64, SnapshotError> {
+    let strings = PageAppendix::decode(page)?.strings;
+    let count = strings.len() as u64;
+    for SavedString { key, version, summary, bytes } in strings {
+        let key = Key::new(key).map_err(|_| SnapshotError::Damaged)?;
+        let string = Compressed { key, rank: version.try_into()?, summary, bytes };
+        restore.put_compressed(vnode, string).ok_or(SnapshotError::Damaged)?;
+    }
+    Ok(count)
+}

@@ -1,0 +1,180 @@
+//! Hands entries to a snapshot as they lie in memory, and takes them back.
+//!
+//! What a shard admits depends on the order of writes, and a snapshot has another order. So no shard is asked here: the keys that
+//! the policy spares have one budget for the whole store.
+
+use crate::{
+    Held, PutOutcome, Store,
+    body::Body,
+    cold::Summary,
+    limits::{COLD_KEY_BYTES, STORE_RESERVE_PART},
+    policy::Spared,
+    scan::Page,
+    writes::weight_of,
+};
+use shoal_proto::types::{Cause, Entry, Key, UnixMillis, Value, Version, Vnode};
+use std::sync::atomic::Ordering::Relaxed;
+
+/// A compressed string.
+pub struct Compressed {
+    /// Its key.
+    pub key: Key,
+    /// Its version without the hash of the value.
+    pub rank: Version,
+    /// Codec, length and hash of the plain bytes.
+    pub summary: Vec<u8>,
+    /// The compressed bytes.
+    pub bytes: Vec<u8>,
+}
+
+/// Some entries of a vnode.
+pub struct SavedPage {
+    /// The strings that stay compressed.
+    pub compressed: Vec<Compressed>,
+    /// All others.
+    pub held: Vec<(Key, Held)>,
+    /// Where the next page begins, if there is one.
+    pub next: Option<u64>,
+}
+
+/// How a store's limit and policy compare with those under which a snapshot was written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RoomSince {
+    /// The store has held all of it under no better conditions.
+    NoLess,
+    /// The limit is lower, or the policy differs.
+    Changed,
+    /// The snapshot does not say.
+    Unknown,
+}
+
+/// Fills an empty store from a snapshot.
+pub struct Restore<'a> {
+    store: &'a Store,
+    now: UnixMillis,
+    /// Beyond so many spared bytes it only counts, so that a snapshot of any size can be refused.
+    budget: u64,
+    spared_bytes: u64,
+    /// Of the entries for which their shard had no address left.
+    unplaced_bytes: u64,
+    refused_values: u64,
+}
+
+#[doc(hidden)]
+impl Store {
+    /// Whether a snapshot has to keep values compressed. Earlier releases read only one that does not.
+    #[must_use]
+    pub fn saves_compressed(&self) -> bool {
+        let (stats, tiers) = (self.stats(), self.tier_stats());
+        let expanded = stats.charged_bytes() + tiers.compressed_plain_bytes - tiers.compressed_bytes;
+        tiers.compressed_entries > 0 && (self.compresses.load(Relaxed) || expanded > stats.max_bytes)
+    }
+
+    /// As [`Store::scan_held`], but it expands no value if it `keeps_compressed`.
+    #[must_use]
+    pub fn scan_saved(
+        &self,
+        vnode: Vnode,
+        after: Option<u64>,
+        max_bytes: usize,
+        keeps_compressed: bool,
+        now: UnixMillis,
+    ) -> SavedPage {
+        let mut page = Page::new(after, max_bytes);
+        page.compressed = keeps_compressed.then(Vec::new);
+        let end = self.fill_page(vnode, &mut page, now);
+        let compressed = page.compressed.take().unwrap_or_default();
+        let (held, next) = page.finish(end);
+        SavedPage { compressed, held, next }
+    }
+
+    /// Begins to take back a snapshot that was written at `now`.
+    #[must_use]
+    pub fn restore(&self, room: RoomSince, now: UnixMillis) -> Restore<'_> {
+        let limit = self.max_bytes.load(Relaxed);
+        let budget = match room {
+            RoomSince::NoLess => u64::MAX,
+            RoomSince::Changed => limit.saturating_add(limit / STORE_RESERVE_PART),
+            // Earlier releases let long collections borrow from shards that were full.
+            RoomSince::Unknown => limit.saturating_mul(2),
+        };
+        Restore { store: self, now, budget, spared_bytes: 0, unplaced_bytes: 0, refused_values: 0 }
+    }
+}
+
+impl Restore<'_> {
+    /// Takes a value or a tombstone.
+    pub fn put(&mut self, vnode: Vnode, key: &Key, entry: Entry) {
+        let (store, rank) = (self.store, entry.rank());
+        match entry.value() {
+            None => self.place(vnode, key, rank, None, false),
+            Some(value) if store.layout.policy.spared().includes(&entry) => {
+                self.put_spared(vnode, key, rank, value)
+            }
+            Some(_) => {
+                let outcome = store.put(vnode, key, entry, Cause::Rebuild, self.now);
+                if matches!(outcome, PutOutcome::Full { .. } | PutOutcome::TooLarge { .. }) {
+                    store.put_eviction_record(vnode, store.hash(key), rank, self.now);
+                    self.refused_values += 1;
+                }
+            }
+        }
+    }
+
+    /// Takes a compressed string. `None` if it is malformed.
+    #[must_use]
+    pub fn put_compressed(
+        &mut self,
+        vnode: Vnode,
+        Compressed { key, rank, summary, bytes }: Compressed,
+    ) -> Option<()> {
+        let (summary, bytes) = (Summary::from_bytes(&summary)?, Value::new(bytes).ok()?);
+        let is_spared = match self.store.layout.policy.spared() {
+            Spared::None => false,
+            Spared::WithoutExpiry => rank.expires_at.is_none(),
+            Spared::All => true,
+        };
+        (!rank.dead && key.as_bytes().len() < COLD_KEY_BYTES)
+            .then(|| self.place(vnode, &key, rank, Some(&Body::compressed(summary, &bytes)), is_spared))
+    }
+
+    /// Returns how many values the policy has evicted.
+    ///
+    /// # Errors
+    /// The bytes that the limit lacks for what the policy spares. The store is of no use then.
+    pub fn finish(self) -> Result<u64, u64> {
+        let stats = self.store.stats();
+        if self.spared_bytes > self.budget || self.unplaced_bytes > 0 {
+            return Err(self.spared_bytes.saturating_sub(stats.max_bytes).max(self.unplaced_bytes));
+        }
+        Ok(stats.evictions + self.refused_values)
+    }
+
+    fn put_spared(&mut self, vnode: Vnode, key: &Key, rank: Version, value: &Value) {
+        let (store, plain) = (self.store, value.as_bytes());
+        if let Some(collection) = value.collection() {
+            store.lend_back(vnode, key, collection, self.now);
+        }
+        // Earlier releases wrote all values plain, and the budget is for the compressed bytes.
+        let codec = store.lock_shard(store.hash(key)).codec_for(key.as_bytes(), plain.len());
+        let compressed = codec.compress(plain).and_then(|bytes| Value::new(bytes).ok());
+        let body = match &compressed {
+            Some(compressed) => Body::compressed(Summary::of(plain, codec), compressed),
+            None => Body::of(Some(value)),
+        };
+        self.place(vnode, key, rank, Some(&body), true);
+    }
+
+    fn place(&mut self, vnode: Vnode, key: &Key, rank: Version, body: Option<&Body<'_>>, is_spared: bool) {
+        let (place, bytes) =
+            (self.store.place(vnode, key), weight_of(key, rank, body.unwrap_or(&Body::default())));
+        if is_spared {
+            self.spared_bytes += bytes;
+        }
+        if self.spared_bytes <= self.budget
+            && !self.store.lock_shard(place.hash).restore(place, rank, body, is_spared, self.now)
+        {
+            self.unplaced_bytes += bytes;
+        }
+    }
+}
