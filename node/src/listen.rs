@@ -46,7 +46,9 @@ use shoal_proto::wire::{
     region::v1::region_server::RegionServer, replica::v1::replica_server::ReplicaServer,
 };
 #[cfg(not(madsim))]
-use shoal_socket::{Batcher, Core, Preview};
+pub(crate) use shoal_socket::Core;
+#[cfg(not(madsim))]
+use shoal_socket::{Batcher, Preview};
 #[cfg(not(madsim))]
 use std::os::fd::AsRawFd as _;
 use std::{io, net::SocketAddr, sync::Arc};
@@ -392,7 +394,7 @@ pub(crate) struct Core;
 
 #[cfg(madsim)]
 impl Core {
-    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
         tokio::spawn(task)
     }
 

@@ -7,8 +7,8 @@ use cli::{Cli, output};
 use std::process::ExitCode;
 use tokio::runtime::Runtime;
 
-/// Requests between nodes make many short-lived allocations, which it serves faster than the system's allocator. The store keeps
-/// to the system's, which holds less memory while the sizes of values drift.
+/// Requests between nodes make many short-lived allocations, which it serves faster than the system's allocator. `cli/heap.rs`
+/// bounds what it holds on to.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -16,6 +16,7 @@ mod system;
 pub use page_cache::{is_cached, read_cached, start_writeback};
 use pool::{Memory, Pool};
 use std::ops::{Deref, DerefMut};
+pub use system::keep_huge_pages_to_pool;
 
 /// The bytes of a page.
 pub const PAGE: usize = 16 * 1024;
@@ -64,5 +65,10 @@ pub fn prepare() {
 
 /// Returns some of the unused pages to the system. Call it regularly.
 pub fn release_unused() {
-    POOL.release_unused();
+    POOL.release_unused(system::pages_per_frame());
+}
+
+/// Returns all but a few of them, which takes a second for some gigabytes.
+pub fn release_all_unused() {
+    while POOL.release_unused(system::pages_per_frame()) {}
 }

@@ -4,6 +4,7 @@ use crate::{
     PAGE,
     system::{self, HUGE_PAGE},
 };
+use std::collections::BTreeMap;
 use std::sync::{
     Mutex, MutexGuard, PoisonError,
     atomic::{AtomicBool, Ordering::Relaxed},
@@ -28,6 +29,8 @@ pub(crate) struct Pool {
 struct Unused {
     /// Pages that take memory.
     resident: Vec<Memory>,
+    /// More of them, by frame: a page of the system may hold several, and is released only as a whole.
+    waiting: BTreeMap<usize, Vec<Memory>>,
     /// Pages that take none until they are written.
     released: Vec<Memory>,
     /// Addresses that are not cut into pages yet.
@@ -37,14 +40,20 @@ struct Unused {
 
 impl Pool {
     pub(crate) const fn new() -> Self {
-        let unused = Unused { resident: Vec::new(), released: Vec::new(), reserved: &mut [], cut_bytes: 0 };
+        let unused = Unused {
+            resident: Vec::new(),
+            waiting: BTreeMap::new(),
+            released: Vec::new(),
+            reserved: &mut [],
+            cut_bytes: 0,
+        };
         Self { unused: Mutex::new(unused), is_low: AtomicBool::new(false) }
     }
 
     pub(crate) fn take(&self) -> Memory {
         loop {
             let mut unused = self.lock();
-            let Some(memory) = unused.resident.pop().or_else(|| unused.released.pop()) else {
+            let Some(memory) = unused.pop() else {
                 self.grow(unused);
                 continue;
             };
@@ -69,15 +78,20 @@ impl Pool {
         }
     }
 
-    pub(crate) fn release_unused(&self) {
+    /// Takes one step. Returns false if there was none to take.
+    pub(crate) fn release_unused(&self, pages_per_frame: usize) -> bool {
         let mut unused = self.lock();
         let kept = unused.resident.len().saturating_sub(RELEASED_AT_ONCE).max(KEPT_PAGES);
-        if unused.resident.len() > kept {
-            let mut pages = unused.resident.split_off(kept);
-            drop(unused);
-            pages.iter_mut().for_each(|page| system::release(page));
-            self.lock().released.append(&mut pages);
+        if unused.resident.len() <= kept {
+            return false;
         }
+        let pages = unused.resident.split_off(kept).into_iter();
+        let mut frames: Vec<_> =
+            pages.filter_map(|page| unused.complete_frame(page, pages_per_frame)).collect();
+        drop(unused);
+        frames.iter_mut().for_each(|frame| system::release(frame));
+        self.lock().released.extend(frames.into_iter().flatten());
+        true
     }
 
     /// Cuts one more huge page. Other threads do not wait for the system to clear it.
@@ -102,8 +116,27 @@ impl Pool {
 }
 
 impl Unused {
+    /// At least so many.
     fn len(&self) -> usize {
-        self.resident.len() + self.released.len()
+        self.resident.len() + self.waiting.len() + self.released.len()
+    }
+
+    /// Prefers a page that takes memory anyway.
+    fn pop(&mut self) -> Option<Memory> {
+        if self.resident.is_empty()
+            && let Some((_, pages)) = self.waiting.pop_first()
+        {
+            self.resident.extend(pages);
+        }
+        self.resident.pop().or_else(|| self.released.pop())
+    }
+
+    /// Adds a page to its frame. Returns the frame's pages once all are unused.
+    fn complete_frame(&mut self, page: Memory, pages_per_frame: usize) -> Option<Vec<Memory>> {
+        let frame = page.as_ptr().addr() / (PAGE * pages_per_frame);
+        let pages = self.waiting.entry(frame).or_default();
+        pages.push(page);
+        if pages.len() == pages_per_frame { self.waiting.remove(&frame) } else { None }
     }
 }
 
@@ -143,12 +176,26 @@ mod tests {
             numbered(&pool, count).into_iter().enumerate().partition(|(number, _)| number % 2 == 0);
         unused.into_iter().for_each(|(_, page)| pool.give(page));
         let resident = [(); 3].map(|()| {
-            pool.release_unused();
+            pool.release_unused(1);
             pool.lock().resident.len()
         });
         assert_eq!(resident, [KEPT_PAGES + 128, KEPT_PAGES, KEPT_PAGES]);
         numbered(&pool, count / 2);
         assert_eq!(pool.lock().cut_bytes, count * PAGE);
+        assert!(used.iter().all(|(number, page)| has_number(page, *number)));
+    }
+
+    #[test]
+    fn a_frame_of_64_kib_is_released_once_all_its_pages_are_unused() {
+        let pool = Pool::new();
+        numbered(&pool, KEPT_PAGES + 1_024).into_iter().rev().for_each(|page| pool.give(page));
+        let (used, unused): (Vec<_>, Vec<_>) =
+            numbered(&pool, 1_024).into_iter().enumerate().partition(|(number, _)| number % 8 == 1);
+        unused.into_iter().for_each(|(_, page)| pool.give(page));
+        while pool.release_unused(4) {}
+        assert_eq!(pool.lock().released.iter().filter(|page| has_number(page, 0)).count(), 512);
+        numbered(&pool, KEPT_PAGES + 3 * used.len());
+        assert_eq!(pool.lock().released.len(), 512, "the gaps in used frames are filled first");
         assert!(used.iter().all(|(number, page)| has_number(page, *number)));
     }
 

@@ -129,7 +129,7 @@ impl Node {
         let workers = workers.into_iter().map(|worker| core.workers.start(worker)).collect();
         let security = Security { tls: config.tls, metrics: core.metrics.clone() };
         let cores = start_cores(options.own_threads, &core.shutdown);
-        let frontends = sockets.open(services, &security, cores, !options.avoids_io_uring, &closing);
+        let frontends = sockets.open(services, &security, cores.clone(), !options.avoids_io_uring, &closing);
         let (gossip, leave_on_stop, snapshot) = (Some(gossip), config.leave_on_stop, env.snapshot);
         Ok(RunningNode {
             auth,
@@ -142,6 +142,7 @@ impl Node {
             leave_on_stop,
             snapshot,
             resumed_from,
+            cores,
         })
     }
 }

@@ -6,7 +6,7 @@ use crate::{
     auth::Auth,
     coordinator::Coordinator,
     info::NodeFacts,
-    limits,
+    limits, listen,
     replica::LocalReplica,
     runtime_config::RuntimeConfig,
     snapshot::{self, KnownTime},
@@ -36,6 +36,7 @@ pub struct RunningNode {
     /// Closes the frontends.
     pub(super) closing: CancellationToken,
     pub(super) frontends: Vec<JoinHandle<()>>,
+    pub(super) cores: Vec<listen::Core>,
     pub(super) workers: Tasks,
     pub(super) leave_on_stop: Duration,
     pub(super) snapshot: Option<Arc<dyn SnapshotFile>>,
@@ -103,6 +104,12 @@ impl RunningNode {
             }
         }
         entries
+    }
+
+    /// Makes a call on each thread that serves connections.
+    #[doc(hidden)]
+    pub async fn on_each_core(&self, call: fn()) {
+        join_all(self.cores.iter().map(|core| core.spawn(async move { call() }))).await;
     }
 
     /// Drops every stream to a peer; each is opened again.

@@ -10,6 +10,7 @@ mod dev;
 mod explain;
 mod flush;
 mod health;
+mod heap;
 mod hot_keys;
 mod http_client;
 mod key_argument;

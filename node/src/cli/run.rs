@@ -1,4 +1,4 @@
-use super::{node_start::Bound, reload, snapshot_space};
+use super::{heap, node_start::Bound, reload, snapshot_space};
 use anyhow::{Context as _, anyhow};
 use futures::{
     StreamExt as _,
@@ -102,6 +102,7 @@ pub(crate) async fn run(
         never = reload::follow(reloads, &mut hangup) => match never {},
         Err(error) = serve(&nodes, on_ready) => Err(error),
         never = snapshot_space::watch(&nodes, &snapshot_dirs) => match never {},
+        never = heap::watch(&nodes) => match never {},
         never = follow_log_levels(&nodes, set_log_level) => match never {},
     };
     info!("stopping");

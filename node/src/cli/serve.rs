@@ -1,4 +1,5 @@
 use super::{
+    heap,
     kubernetes::PodOptions,
     node_start::Bound,
     run,
@@ -42,6 +43,7 @@ impl Serve {
         let layers = Layers::read(&self.flags, &environment)?.within_cgroup();
         let mut setup = Setup::new(&layers, &environment)?;
         setup.options.own_threads = threads.get() - 1;
+        heap::fit_to_threads(threads.get(), setup.node.max_memory);
         let set_log_level = run::start_logs(setup.log.filter());
         run::allow_open_files(&setup.node);
         for variable in settings::unknown_variables(&environment) {

@@ -9,7 +9,7 @@ use crate::{
 use bytes::Bytes;
 use shoal_pages::{PAGE, Page};
 use shoal_proto::types::{Collection, Value};
-use std::{borrow::Cow, cell::OnceCell, collections::BTreeMap, sync::Arc};
+use std::{borrow::Cow, cell::OnceCell, collections::BTreeMap, ops::Range, sync::Arc};
 
 /// The bytes that a value takes in the shelf's tree, whose nodes are at least half full.
 const SHELF_ENTRY_BYTES: usize = 2 * size_of::<(Ticket, Value)>() + 16;
@@ -173,6 +173,19 @@ impl Shelf {
             Some(pages) => charge_pages(pages.len()),
             None => self.collection(ticket).map_or(0, charge),
         }
+    }
+
+    pub(super) fn has_collections(&self) -> bool {
+        !self.collections.is_empty()
+    }
+
+    /// Moves these bytes of a collection to new allocations, which leaves its charge as it is. Returns its size.
+    pub(super) fn reallocate(&mut self, ticket: Ticket, bytes: Range<usize>) -> Option<usize> {
+        let value = self.collections.get_mut(&ticket)?;
+        let mut collection = value.collection()?.clone();
+        collection.reallocate(bytes);
+        *value = collection.try_into().ok()?;
+        Some(value.size())
     }
 
     pub(super) fn bytes(&self) -> u64 {

@@ -46,6 +46,7 @@ mod body;
 mod census;
 mod class;
 mod cold;
+mod compaction;
 mod compression;
 mod digest;
 mod entries;

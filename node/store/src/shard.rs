@@ -8,6 +8,7 @@ mod listing;
 mod seen;
 mod snapshot;
 mod stubs;
+mod trees;
 
 pub(super) use cooling::Due;
 pub use seen::{Seen, Sight};

@@ -31,7 +31,10 @@ const CRATES: &Edges = &[
         "shoal_node",
         &["shoal_commands", "shoal_membership", "shoal_peer", "shoal_proto", "shoal_socket", "shoal_store"],
     ),
-    ("shoal", &["shoal_client", "shoal_commands", "shoal_membership", "shoal_node", "shoal_proto"]),
+    (
+        "shoal",
+        &["shoal_client", "shoal_commands", "shoal_membership", "shoal_node", "shoal_pages", "shoal_proto"],
+    ),
     ("shoal_benches", &["shoal_node", "shoal_proto"]),
     ("shoal_models", &["shoal_proto"]),
     ("shoal_sim", &["shoal_client", "shoal_membership", "shoal_models", "shoal_node", "shoal_proto"]),

@@ -83,6 +83,7 @@ mod redirects;
 mod redis_replies;
 mod redis_tools;
 mod regions;
+mod resident_memory;
 mod rest;
 mod rest_bad_input;
 mod rest_client;

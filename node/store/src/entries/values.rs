@@ -8,7 +8,7 @@ use crate::{
 };
 use shoal_pages::PAGE;
 use shoal_proto::types::{Collection, UnixMillis, Value};
-use std::borrow::Cow;
+use std::{borrow::Cow, ops::Range};
 
 impl Entries {
     /// Key and value where they lie, if that is in one piece and the value is no collection.
@@ -116,6 +116,15 @@ impl Entries {
     #[inline]
     pub(super) fn form(&self, at: Loc) -> Form {
         record::form(self.head(at))
+    }
+
+    pub(crate) fn has_trees(&self) -> bool {
+        self.shelf.has_collections()
+    }
+
+    /// See [`Shelf::reallocate`](body::Shelf::reallocate).
+    pub(crate) fn reallocate(&mut self, at: Loc, bytes: Range<usize>) -> Option<usize> {
+        self.shelf.reallocate(self.ticket(at)?, bytes)
     }
 
     fn shelved_collection(&self, at: Loc) -> Option<&Value> {

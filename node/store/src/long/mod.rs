@@ -130,6 +130,11 @@ impl Store {
         });
     }
 
+    /// Drops the versions of `key` that nobody uses at the moment. Returns false, and drops none, during a transfer.
+    pub(super) fn drop_idle_versions(&self, key: &Key, now: UnixMillis) -> bool {
+        self.kept.0.lock().0.get_mut(key).is_none_or(|versions| versions.drop_idle(now))
+    }
+
     fn held_collection(&self, vnode: Vnode, key: &Key, now: UnixMillis) -> Option<(Tag, Collection)> {
         let held = self.peek(vnode, key, now)?;
         Some((held.rank().revision().exported(), held.value()?.long()?.clone()))

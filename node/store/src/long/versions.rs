@@ -99,6 +99,17 @@ impl Versions {
         }
     }
 
+    /// Keeps only the pins that are in use. Returns false, and keeps all, during a transfer.
+    pub(super) fn drop_idle(&mut self, now: UnixMillis) -> bool {
+        let mut transferred = self.pins.iter().filter(|it| it.1 == Reason::Transferred);
+        let is_idle = transferred.all(|(kept, _)| now.saturating_since(kept.used) >= IN_USE);
+        if is_idle {
+            self.forget_past();
+            self.expire(IN_USE, now);
+        }
+        is_idle
+    }
+
     pub(super) fn forget_past(&mut self) {
         (self.past, self.past_bytes) = Default::default();
     }

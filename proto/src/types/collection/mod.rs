@@ -178,6 +178,14 @@ impl Collection {
         self.by_score.splice(ranks, None);
     }
 
+    /// Moves a part of its [size](Collection::size) to new allocations. Elements, shape and memory stay the same.
+    #[doc(hidden)]
+    pub fn reallocate(&mut self, bytes: Range<usize>) {
+        let before = self.elements.bytes();
+        self.by_score.reallocate(bytes.start.saturating_sub(before)..bytes.end.saturating_sub(before));
+        self.elements.reallocate(bytes);
+    }
+
     /// Puts `items` where those at `places` of a list are.
     pub fn splice<'a>(&mut self, places: Range<usize>, items: impl IntoIterator<Item = &'a [u8]>) {
         self.elements.splice(places, items.into_iter().map(Element::named));

@@ -10,6 +10,8 @@ use std::{cmp::Ordering, ops::Range, sync::Arc};
 const LEAF_BYTES: usize = if cfg!(test) { 24 } else { 1024 };
 /// A change copies every child of the branches on its path, so a narrow tree changes faster.
 const FANOUT: usize = if cfg!(test) { 4 } else { 8 };
+/// A larger leaf shares no page of the allocator with others, so moving it frees nothing.
+const MOVED_LEAF_BYTES: usize = 512 * 1024;
 
 /// Elements in a row.
 #[derive(Debug, Clone, Default)]
@@ -193,6 +195,23 @@ impl Sequence {
         };
         let shared = |child: &Self| child.memory - if is_shared(child) { 0 } else { child.unshared_memory() };
         self.memory - self.children().iter().map(shared).sum::<usize>()
+    }
+
+    /// Moves the leaves that begin within these packed bytes to new allocations, and the branches above them.
+    pub(super) fn reallocate(&mut self, mut bytes: Range<usize>) {
+        match &mut self.node {
+            Node::Leaf(packed) if bytes.contains(&0) && packed.len() <= MOVED_LEAF_BYTES => {
+                *packed = Arc::from(&packed[..])
+            }
+            Node::Branch(children) if bytes.start < bytes.end.min(self.bytes) => {
+                *children = Arc::from(&children[..]);
+                for child in Arc::make_mut(children) {
+                    child.reallocate(bytes.clone());
+                    bytes = bytes.start.saturating_sub(child.bytes)..bytes.end.saturating_sub(child.bytes);
+                }
+            }
+            _ => {}
+        }
     }
 
     /// Equal for two sequences only if they share their root.

@@ -1,0 +1,109 @@
+//! Keeps the process near the memory that its stores count.
+//!
+//! The allocator holds on to freed memory, for each thread and each size, and the stores' pages cannot use that. So the *excess*
+//! of resident over counted bytes is watched. When it grows, free memory goes back to the system, and collections move together.
+
+use shoal_node::{RunningNode, metrics::resident_bytes};
+use std::{convert::Infallible, time::Duration};
+use tokio::{
+    task::spawn_blocking,
+    time::{Instant, sleep},
+};
+
+const MIB: u64 = 1 << 20;
+const CHECK_EVERY: Duration = Duration::from_millis(200);
+/// So much excess is left alone, and one part in [`TOLERATED_PART`] of the limit.
+const TOLERATED_BYTES: u64 = 48 * MIB;
+const TOLERATED_PART: u64 = 8;
+/// A change of the excess counts from one part in so many of what is tolerated.
+const NOTABLE_PART: u64 = 4;
+/// After a compaction that has gained nothing, the next waits so many times as long as it took.
+const REST: u32 = 8;
+/// An excess that has not gone may be in use, and be freed at any time. It is offered to the system so often.
+const RELEASE_AGAIN: Duration = Duration::from_secs(5);
+/// What the heap of a busy thread takes on huge pages: four times as much as without them.
+const THREAD_BYTES: u64 = 8 * MIB;
+/// The allocator's smallest unit.
+const SLICE_KIB: std::ffi::c_long = 64;
+
+/// Huge pages speed up the index, so the heap keeps them where the threads cannot waste much of the memory.
+pub(super) fn fit_to_threads(threads: usize, max_memory: u64) {
+    if (threads as u64).saturating_mul(THREAD_BYTES) > tolerated(max_memory) / 2 {
+        use_small_pages();
+    }
+}
+
+pub(super) async fn watch(nodes: &[RunningNode]) -> Infallible {
+    // The part of the excess that a compaction cannot reach, as far as is known.
+    let mut floor = 0;
+    let (mut next_release, mut next_compaction) = (Instant::now(), Instant::now());
+    loop {
+        sleep(CHECK_EVERY).await;
+        let tolerated: u64 = nodes.iter().map(|node| tolerated(node.live().max_memory())).sum();
+        let (notable, found) = (tolerated / NOTABLE_PART, excess(nodes));
+        floor = found.min(floor);
+        let bound = tolerated.max(floor + notable);
+        if found <= tolerated || (found <= bound && Instant::now() < next_release) {
+            continue;
+        }
+        let has_trees = nodes.iter().any(|node| node.local().store.has_trees());
+        if has_trees || found > 2 * tolerated {
+            use_small_pages();
+        }
+        release(nodes).await;
+        let (before, began) = (excess(nodes), Instant::now());
+        next_release = began + RELEASE_AGAIN;
+        if !has_trees {
+            floor = before;
+        } else if before > bound && began >= next_compaction {
+            compact(nodes).await;
+            release(nodes).await;
+            let after = excess(nodes);
+            tracing::debug!(before, after, took = ?began.elapsed(), "collections compacted");
+            // If the excess has grown meanwhile, the next compaction has new work.
+            if after.abs_diff(before) < notable {
+                (floor, next_compaction) = (before.min(after), Instant::now() + began.elapsed() * REST);
+            }
+        }
+    }
+}
+
+fn tolerated(max_memory: u64) -> u64 {
+    TOLERATED_BYTES + max_memory / TOLERATED_PART
+}
+
+/// Zero where the system does not tell.
+fn excess(nodes: &[RunningNode]) -> u64 {
+    let counted = nodes.iter().map(|node| node.local().store.stats().charged_bytes()).sum();
+    resident_bytes().unwrap_or(0).saturating_sub(counted)
+}
+
+fn use_small_pages() {
+    shoal_pages::keep_huge_pages_to_pool();
+    // Otherwise it returns only whole huge pages.
+    mimalloc::option_set(mimalloc::sys::mi_option_arena_purge_min_size, SLICE_KIB);
+}
+
+async fn release(nodes: &[RunningNode]) {
+    for node in nodes {
+        // Only a page's own thread can give it up, and an idle one never does.
+        node.on_each_core(|| mimalloc::collect(false)).await;
+    }
+    in_background(shoal_pages::release_all_unused).await;
+}
+
+async fn compact(nodes: &[RunningNode]) {
+    for local in nodes.iter().map(RunningNode::local) {
+        in_background(move || local.store.compact(|| local.now())).await;
+    }
+}
+
+/// Works beside the cores, and then returns the free pages of the heap.
+async fn in_background(work: impl FnOnce() + Send + 'static) {
+    let done = spawn_blocking(|| {
+        work();
+        mimalloc::collect(true);
+    });
+    // A panic has been reported already.
+    _ = done.await;
+}
