@@ -149,7 +149,9 @@ impl Attempt<'_> {
                             CoordinatorError::TooLate { maybe }
                         }
                         Some(Refusal::Invalid(why)) if !taken => CoordinatorError::Invalid(why),
-                        Some(Refusal::Full) => CoordinatorError::Full { maybe: taken },
+                        Some(Refusal::Full) => CoordinatorError::Full {
+                            maybe: taken || !Box::pin(self.are_all_full(unheard, outcomes)).await,
+                        },
                         _ => plan.unavailable(tracker.possible(), true),
                     };
                     return Ended::Settled(Err(error));
@@ -209,6 +211,19 @@ impl Attempt<'_> {
                 }
             }
         }
+    }
+
+    /// Whether the owners that have not answered yet refuse a write, too. One that has room takes it, and passes it on later.
+    async fn are_all_full(&self, mut unheard: Owners, mut outcomes: Outcomes) -> bool {
+        let began = Instant::now();
+        let patience = order_patience(self.deadline.saturating_duration_since(began));
+        while unheard.iter().any(|owner| self.coordinator.replicas.lives(&self.view, *owner))
+            && let Ok((owner, Ok(ReplicaAnswer::Refused(Refusal::Full)))) =
+                timeout(patience.saturating_sub(began.elapsed()), outcomes.next()).await
+        {
+            unheard.retain(|other| *other != owner);
+        }
+        unheard.is_empty()
     }
 
     /// Whether a deletion has met a value on an owner that its level does not need. That owner may have acknowledged a write alone.
