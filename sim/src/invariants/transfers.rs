@@ -70,10 +70,22 @@ impl Judge<'_> {
     }
 
     /// An audit finds a transfer in both accounts, unless one has begun anew since.
+    ///
+    /// A flush in doubt may take effect long after it has drawn its tag, and spares the keys that rounds have raised above that
+    /// tag since. It does so once: a transfer that begins after an audit has shown that is whole.
     fn whole(&self) -> Objection {
         let audits = self.looks.iter().filter(|look| look.by.call == Call::Audit);
+        let mut flushes = self.records.values().filter(|it| it.call == Call::Flush && it.answer == Err(true));
+        let mut flushed_by = None;
         audits.clone().find_map(|look| {
             let beside = audits.clone().filter(|other| other.by.number == look.by.number).collect::<Vec<_>>();
+            let mut may_be_flushed = |transfer: &Record| {
+                if flushed_by < Some(transfer.start) {
+                    flushed_by =
+                        flushes.next().filter(|flush| flush.start <= look.by.end).map(|_| look.by.end);
+                }
+                flushed_by.is_some()
+            };
             let is_torn = |transfer: &&Record| {
                 let mut lacking = beside.iter().filter(|other| {
                     lists(transfer).contains(&other.list) && !other.elements.contains(&transfer.number)
@@ -83,7 +95,7 @@ impl Judge<'_> {
                     let is_older =
                         first.is_some_and(|first| first.answer.is_ok() && first.end < transfer.start);
                     let may_be_deleted = self.may_have_lost(other, |call| call == Call::Delete(other.list));
-                    is_older || !(may_be_deleted || self.follows_failed_flush(other))
+                    is_older || !(may_be_deleted || may_be_flushed(transfer))
                 })
             };
             let torn =
@@ -191,13 +203,6 @@ impl Judge<'_> {
         })
     }
 
-    /// Such a flush may take effect long after it has drawn its tag. It spares the keys that rounds have raised above that tag since.
-    fn follows_failed_flush(&self, look: &Look<'_>) -> bool {
-        self.records
-            .values()
-            .any(|it| it.call == Call::Flush && it.answer == Err(true) && it.start <= look.by.end)
-    }
-
     /// Whether nodes evict, or a call of this kind has begun before `look` has ended.
     fn may_have_lost(&self, look: &Look<'_>, is_cause: impl Fn(Call) -> bool) -> bool {
         self.evicts || self.records.values().any(|it| is_cause(it.call) && it.start <= look.by.end)
@@ -289,6 +294,16 @@ mod tests {
             [Ok(Output::Nil), Err(false), Err(true)].map(after),
             [vec!["whole"], vec!["whole"], vec![]]
         );
+    }
+
+    #[test]
+    fn a_flush_in_doubt_spares_an_account_only_once() {
+        let (transfer, flush) = ((Call::Transfer(0, 1), Err(true)), (Call::Flush, Err(true)));
+        let half = |numbers| audit([numbers, &[], &[], &[], &[]]);
+        let calls = [flush.clone(), transfer.clone(), half(&[2]), half(&[2]), transfer];
+        assert_eq!(broken(&calls), [""; 0]);
+        assert_eq!(broken(&[&calls[..], &[half(&[2, 5])]].concat()), ["whole"]);
+        assert_eq!(broken(&[&calls[..], &[flush, half(&[2, 5])]].concat()), [""; 0]);
     }
 
     #[test]
