@@ -76,6 +76,8 @@ struct Member {
     clock: Arc<SkewedClock>,
     running: Slot,
     stopping: Arc<Stopping>,
+    /// The `max_memory` of the next start.
+    memory: Arc<AtomicU64>,
 }
 
 /// How a node is told to stop, and tells that it has, and whether its next start has all that it held.
@@ -92,8 +94,18 @@ type Slot = Arc<Mutex<Option<Arc<RunningNode>>>>;
 impl Cluster {
     /// Starts all nodes. They still have to find each other.
     pub(crate) fn boot(options: &Options, epoch: UnixMillis) -> Self {
-        let member =
-            |node| Member::create(node, node_config(node, options), StartOptions::default(), options, epoch);
+        Self::boot_with(options, epoch, &StartOptions::default(), Duration::ZERO)
+    }
+
+    /// The same with further settings.
+    pub(crate) fn boot_with(
+        options: &Options,
+        epoch: UnixMillis,
+        start: &StartOptions,
+        dead_node_grace: Duration,
+    ) -> Self {
+        let config = |node| NodeConfig { dead_node_grace, ..node_config(node, options) };
+        let member = |node| Member::create(node, config(node), start.clone(), options, epoch);
         let members = (0..options.nodes).map(member).collect();
         let epoch = UnixMillis(epoch.0.saturating_add_signed(Skew::cluster_offset_ms(&options.skews)));
         Self { members, keys: options.keys, epoch, newest_record: AtomicU64::new(0) }
@@ -203,6 +215,11 @@ impl Cluster {
             hint_bytes: stats.hint_bytes,
             max_hint_bytes: stats.max_bytes / limits::HINT_MEMORY_DIVISOR,
         })
+    }
+
+    /// Sets the `max_memory` with which a node starts from now on.
+    pub(crate) fn set_memory(&self, node: usize, bytes: u64) {
+        self.members[node].memory.store(bytes, Ordering::Relaxed);
     }
 
     /// The tasks that run on each node.
@@ -459,7 +476,9 @@ impl Member {
             set_ms: AtomicI64::new(0),
             leapt_us: AtomicU64::new(0),
         });
+        let memory = Arc::new(AtomicU64::new(config.max_memory));
         let boot = Arc::new(Boot {
+            memory: memory.clone(),
             config,
             start,
             clock: clock.clone(),
@@ -473,7 +492,7 @@ impl Member {
         let handle = Handle::current();
         let machine = handle.create_node().name(name.as_str()).ip(ip);
         let machine = machine.init(move || boot.clone().run()).build();
-        Self { machine: machine.id(), name, clock, running, stopping }
+        Self { machine: machine.id(), name, clock, running, stopping, memory }
     }
 
     fn running(&self) -> Option<Arc<RunningNode>> {
@@ -494,6 +513,8 @@ struct Boot {
     state: Arc<dyn StateFile>,
     snapshot: Arc<MemorySnapshot>,
     stopping: Arc<Stopping>,
+    /// The `max_memory` of the next start.
+    memory: Arc<AtomicU64>,
     boots: AtomicU64,
     running: Slot,
 }
@@ -536,7 +557,8 @@ impl Boot {
 
     async fn start(&self, env: Env) -> Result<RunningNode, NodeError> {
         let sockets = Sockets::bind(&self.config.listen).await?;
-        Node::start_with(self.start.clone(), self.config.clone(), env, sockets).await
+        let config = NodeConfig { max_memory: self.memory.load(Ordering::Relaxed), ..self.config.clone() };
+        Node::start_with(self.start.clone(), config, env, sockets).await
     }
 }
 

@@ -16,7 +16,7 @@
 //! - [`scenario`] fixes by hand what seeds leave to chance; [`scripts`] do so for deliberate bugs.
 //! - `workload` and `nemesis` drive them; `run` strings the phases together.
 //! - [`history`] and [`snapshot`] are the evidence, [`invariants`] judge it, [`report`] and [`timeline`] tell.
-//! - [`regions`] runs several clusters, with steps and promises of its own.
+//! - [`regions`] runs several clusters, with steps and promises of its own. [`full`] does so for nodes that are full.
 //! - [`watermark`] and [`handover`] are apart from all that: models of one rule each, in the package `shoal-models`.
 //! - `runner` (plain builds) compiles the simulation and runs one process per seed.
 //!
@@ -80,6 +80,7 @@ pub mod content;
 pub mod evidence;
 pub mod fault;
 pub mod flash;
+pub mod full;
 pub mod history;
 pub mod invariants;
 pub mod millis;

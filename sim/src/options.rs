@@ -28,6 +28,8 @@ pub const FIRST_ATOMIC_SEED: u64 = 10_000_000;
 pub const TRANSFER_SEEDS: std::ops::Range<u64> = 20_000_000..30_000_000;
 /// These seeds draw runs of [regions](crate::regions) instead.
 pub const REGION_SEEDS: std::ops::Range<u64> = 30_000_000..40_000_000;
+/// These seeds draw runs of [full nodes](crate::full) instead.
+pub const FULL_SEEDS: std::ops::Range<u64> = 40_000_000..50_000_000;
 
 /// Which runs to draw.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

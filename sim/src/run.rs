@@ -68,6 +68,30 @@ pub struct Outcome {
     pub evidence: Evidence,
 }
 
+impl Outcome {
+    /// That of a run with judges of its own. Its evidence stays empty.
+    pub(crate) fn judged(options: Options, journal: &Journal, violations: Vec<Violation>) -> Self {
+        let (operations, _, incidents, trace_hash) = journal.close();
+        let history = History {
+            replicas: options.replicas,
+            epoch: journal.epoch(),
+            clock_bound: Options::CLOCK_BOUND,
+            call_timeout: options.request_timeout,
+            operations,
+        };
+        let (changes, tenures, peaks, at_heal, converged) = Default::default();
+        let evidence =
+            Evidence { history, incidents, changes, tenures, peaks, evicts: false, at_heal, converged };
+        let report = Report {
+            simulated_ms: journal.elapsed().as_millis() as u64,
+            messages: journal.messages(),
+            trace_hash,
+            ..Report::new(options, &evidence, violations)
+        };
+        Self { report, evidence }
+    }
+}
+
 /// Makes the run that `scenario` describes, after `prepare` has set up what else the process needs.
 ///
 /// A process runs one seed: libraries keep process-wide state that would leak into the next run. And nothing may come
@@ -75,23 +99,22 @@ pub struct Outcome {
 /// which order a watch channel wakes its receivers): a hash map made earlier would take its seed from the machine.
 #[must_use]
 pub fn run_scenario(scenario: &Scenario, prepare: impl FnOnce()) -> Outcome {
-    simulate(scenario, prepare, run(scenario.clone(), None, None))
+    simulate(scenario.options.seed, prepare, run(scenario.clone(), None, None))
 }
 
 /// The same with atomic operations in the place of plain calls. `moves` are made beside the scenario's faults.
 #[must_use]
 pub fn run_atomic(scenario: &Scenario, moves: Vec<Move>, prepare: impl FnOnce()) -> Outcome {
-    simulate(scenario, prepare, run(scenario.clone(), Some(moves), None))
+    simulate(scenario.options.seed, prepare, run(scenario.clone(), Some(moves), None))
 }
 
 /// The same with processes that load rows from a source.
 #[must_use]
 pub fn run_loaders(scenario: &Scenario, moves: Vec<leases::Move>, prepare: impl FnOnce()) -> Outcome {
-    simulate(scenario, prepare, run(scenario.clone(), None, Some(moves)))
+    simulate(scenario.options.seed, prepare, run(scenario.clone(), None, Some(moves)))
 }
 
-fn simulate(scenario: &Scenario, prepare: impl FnOnce(), run: impl Future<Output = Outcome>) -> Outcome {
-    let seed = scenario.options.seed;
+pub(crate) fn simulate(seed: u64, prepare: impl FnOnce(), run: impl Future<Output = Outcome>) -> Outcome {
     let mut runtime = Runtime::with_seed_and_config(seed, madsim::Config::default());
     runtime.set_time_limit(RUN_LIMIT);
     prepare();
@@ -129,7 +152,8 @@ async fn run(scenario: Scenario, atomic: Option<Vec<Move>>, loads: Option<Vec<le
         tokio::spawn(phases.cluster.clone().heat_keys());
         sleep(HEATING).await;
     }
-    if phases.options.flash().is_some() && phases.atomic.is_none() {
+    if phases.options.evicts() && phases.atomic.is_none() {
+        // An eviction excuses a miss, but no value that was replaced or deleted.
         phases.scenario.judges.push(invariants::freshness::check_hits);
     }
     // All nodes run the same tasks; the busiest has opened every stream.

@@ -4,8 +4,8 @@
 
 use anyhow::{Context, bail};
 use shoal_sim::{
-    ending,
-    options::{Cut, FIRST_ATOMIC_SEED, Options, Profile, REGION_SEEDS},
+    ending, full,
+    options::{Cut, FIRST_ATOMIC_SEED, FULL_SEEDS, Options, Profile, REGION_SEEDS},
     regions, run_atomic, run_loaders, run_scenario,
     scenario::Scenario,
     scripts::{self, Script},
@@ -40,6 +40,11 @@ fn run(words: impl Iterator<Item = String>) -> anyhow::Result<ExitCode> {
     let active = env::var(MUTANT).ok();
     if mutant.is_some() && mutant != active {
         return again_with(mutant.as_deref().unwrap_or_default());
+    }
+    if script.is_none() && FULL_SEEDS.contains(&seed) {
+        let mut outcome = full::run(Options::draw(seed, profile), log_to_stderr);
+        outcome.report.mutant = active;
+        return Ok(ending::tell(&outcome, None, &replay));
     }
     let drawn = || REGION_SEEDS.contains(&seed).then(|| regions::Plan::draw(seed));
     if let Some(plan) = script.map_or_else(drawn, scripts::regions::plan) {

@@ -2,7 +2,7 @@
 
 pub(crate) mod atomic;
 pub(crate) mod loaders;
-mod resp;
+pub(crate) mod resp;
 pub(crate) mod transfers;
 
 use crate::{
@@ -189,7 +189,7 @@ pub(crate) async fn read_all_owners(world: &World) {
     _ = machine(number).spawn(reads).await;
 }
 
-fn machine(client: u16) -> NodeHandle {
+pub(crate) fn machine(client: u16) -> NodeHandle {
     let [high, low] = client.to_be_bytes();
     let ip = Ipv4Addr::new(10, 1, high, low);
     Handle::current().create_node().name(format!("client-{client}")).ip(ip.into()).build()

@@ -6,12 +6,9 @@ use super::{
 };
 use crate::{
     cluster::{Cluster, set_weather, until},
-    evidence::Evidence,
     fault::{self, How, Quirk::SlowOwner},
-    history::History,
     journal::Journal,
     options::Options,
-    report::Report,
     run::Outcome,
     scripts::calm,
     skew::Skew,
@@ -310,28 +307,10 @@ impl World {
         }
     }
 
-    /// The evidence stays empty: its judges know one cluster.
     fn report(self, options: Options) -> Outcome {
-        let (operations, _, incidents, trace_hash) = self.journal.close();
-        let history = History {
-            replicas: options.replicas,
-            epoch: self.journal.epoch(),
-            clock_bound: CLOCKS_APART,
-            call_timeout: options.request_timeout,
-            operations,
-        };
-        let (changes, tenures, peaks, at_heal, converged) = Default::default();
-        let evidence =
-            Evidence { history, incidents, changes, tenures, peaks, evicts: false, at_heal, converged };
-        let report = Report {
-            operations: self.calls,
-            simulated_ms: self.journal.elapsed().as_millis() as u64,
-            messages: self.journal.messages(),
-            trace_hash,
-            checked: promises::COUNT,
-            ..Report::new(options, &evidence, self.promises.violations)
-        };
-        Outcome { report, evidence }
+        let mut outcome = Outcome::judged(options, &self.journal, self.promises.violations);
+        (outcome.report.operations, outcome.report.checked) = (self.calls, promises::COUNT);
+        outcome
     }
 }
 

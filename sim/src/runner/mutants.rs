@@ -2,7 +2,7 @@
 
 use super::{Seed, Simulation, batch::in_parallel, process::broken_promise};
 use crate::{
-    options::{Cut, Profile},
+    options::{Cut, FULL_SEEDS, Profile},
     scripts::{self, Script},
 };
 use std::{
@@ -223,7 +223,8 @@ pub fn catch_all(
         caught
     };
     let search = |mutant: &Mutant| {
-        let seeds: Vec<u64> = (1..=SEEDS).filter(|seed| *seed != mutant.seed).collect();
+        let base = if FULL_SEEDS.contains(&mutant.seed) { FULL_SEEDS.start } else { 0 };
+        let seeds: Vec<u64> = (base + 1..=base + SEEDS).filter(|seed| *seed != mutant.seed).collect();
         let mut chunks = seeds.chunks(jobs.max(1));
         chunks.find_map(|chunk| {
             in_parallel(jobs, chunk, |seed| attempt(mutant, *seed)).into_iter().flatten().next()
@@ -307,8 +308,9 @@ mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
 
     #[test]
-    fn every_mutant_has_one_script() {
+    fn every_mutant_has_one_script_or_a_seed_of_full_nodes() {
         let mut caught: Vec<&str> = scripts::all().flat_map(|script| script.catches).copied().collect();
+        caught.extend(MUTANTS.iter().filter(|it| FULL_SEEDS.contains(&it.seed)).map(|it| it.name));
         let mut names = mutant_names();
         caught.sort_unstable();
         names.sort_unstable();

@@ -57,8 +57,34 @@ pub(super) async fn exchange(
         .map_err(|error| (is_sent, error.to_string()))
 }
 
+/// Sends commands whose words are separated by spaces, and returns all answers. An error tells whether they were sent.
+pub(crate) async fn pipeline(
+    address: SocketAddr,
+    lines: &[String],
+    patience: Duration,
+) -> Vec<Result<Output, bool>> {
+    let mut request = String::new();
+    for line in lines {
+        let words: Vec<_> = line.split(' ').map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
+        request.extend([format!("*{}\r\n", words.len())].into_iter().chain(words));
+    }
+    let Ok(Ok(stream)) = timeout(patience, TcpStream::connect(address)).await else {
+        return vec![Err(false); lines.len()];
+    };
+    let (mut stream, mut answers) = (BufReader::new(stream), Vec::new());
+    if stream.write_all(request.as_bytes()).await.is_ok() && stream.flush().await.is_ok() {
+        while answers.len() < lines.len()
+            && let Ok(Ok(answer)) = timeout(patience, read(&mut stream)).await
+        {
+            answers.push(Ok(answer));
+        }
+    }
+    answers.resize(lines.len(), Err(true));
+    answers
+}
+
 /// Sends any command as one line.
-pub(super) async fn send(address: SocketAddr, line: &str) -> io::Result<Output> {
+pub(crate) async fn send(address: SocketAddr, line: &str) -> io::Result<Output> {
     let mut stream = TcpStream::connect(address).await?;
     stream.write_all(format!("{line}\r\n").as_bytes()).await?;
     stream.flush().await?;

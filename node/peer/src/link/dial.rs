@@ -12,7 +12,7 @@ use futures::{
     stream::{FuturesUnordered, StreamExt as _},
 };
 use rand::{Rng as _, rngs::StdRng};
-use shoal_membership::{Cluster, LogGate};
+use shoal_membership::{Cluster, LogGate, hooks::buggify};
 use shoal_proto::{
     types::NodeId,
     wire::replica::v1::{
@@ -159,6 +159,9 @@ impl Dialler {
 
 impl Caller {
     async fn connect(&self) -> Result<(String, Box<dyn Socket>), LinkError> {
+        if buggify("takes no connections", self.target.as_str()) {
+            return Err(LinkError::ConnectTimeout);
+        }
         let view = self.cluster.view();
         let member = view.members().iter().find(|m| m.node_id == self.target).map(|m| m.peer_address.clone());
         let address = member

@@ -1,0 +1,307 @@
+//! The keys of a run, and the Redis clients that call on them.
+
+use super::{
+    plan::{Plan, Work, pick},
+    promises::{Answer, Call, Expected},
+};
+use crate::{
+    atomic::collection::is_in_doubt,
+    cluster::Cluster,
+    invariants::{Violation, availability::Share},
+    journal::Journal,
+    workload::resp,
+};
+use futures::future::join_all;
+use rand::{RngExt as _, rngs::StdRng};
+use shoal_proto::types::Output;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use tokio::time::sleep;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// The database that has a single slot.
+pub(super) const SINGLE_SLOT: u8 = 1;
+/// Few large values and long keys fill a node at little cost.
+const FILLER_BYTES: usize = 16 << 10;
+const LONG_KEY_BYTES: usize = 3_000;
+/// So many jobs of so many bytes make a long collection.
+const BACKLOG: (usize, usize) = (9, 8_000);
+/// Between two calls on a key. Clocks differ by less, so the later write wins.
+const PAUSE: Duration = Duration::from_millis(100);
+/// How often a healthy cluster is asked, a second apart, until it must have answered.
+const ATTEMPTS: usize = 10;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Queue,
+    Session,
+    /// A string with an expiry beyond the run.
+    Page,
+    Set,
+    Hash,
+}
+
+struct Key {
+    name: String,
+    kind: Kind,
+    database: u8,
+    expected: Expected,
+    /// The calls so far.
+    timeline: Vec<String>,
+}
+
+/// A call on the key of this index, whose element has so many bytes.
+type Request = (usize, Call, usize);
+
+/// Clients with keys of their own.
+pub(super) struct Clients {
+    name: &'static str,
+    plan: Arc<Plan>,
+    cluster: Arc<Cluster>,
+    journal: Arc<Journal>,
+    rng: StdRng,
+    keys: Vec<Key>,
+    /// So many keys are called on again and again. The fillers follow them.
+    lasting: usize,
+    numbers: u64,
+    /// Where the policy spares keys, `OOM` is an answer to a call that adds something.
+    pub(super) answered: Share,
+    pub(super) violations: Vec<Violation>,
+}
+
+impl Clients {
+    pub(super) fn new(
+        name: &'static str,
+        lasting: usize,
+        plan: Arc<Plan>,
+        cluster: Arc<Cluster>,
+        journal: Arc<Journal>,
+    ) -> Self {
+        let (rng, (keys, numbers, answered, violations)) = (plan.options.stream(name), Default::default());
+        let mut clients =
+            Self { name, plan, cluster, journal, rng, keys, lasting, numbers, answered, violations };
+        let kinds = [Kind::Queue, Kind::Session, Kind::Page, Kind::Set, Kind::Hash];
+        for kind in kinds.into_iter().cycle().take(lasting) {
+            let database = pick(&mut clients.rng, &[0, 0, SINGLE_SLOT]);
+            clients.add_key(kind, database);
+        }
+        clients
+    }
+
+    /// Does `work` through some of `nodes`.
+    pub(super) async fn work(&mut self, work: Work, nodes: &[usize]) {
+        let via = pick(&mut self.rng, nodes);
+        match work {
+            Work::Populate => {
+                let requests = (0..self.lasting).map(|key| (key, self.write(key), 0)).collect();
+                self.call(requests, nodes).await;
+            }
+            Work::Calls(percent) => {
+                let keys = 0..self.lasting;
+                let draw = |key| self.rng.random_ratio(percent, 100).then(|| (key, self.draw_call(key), 0));
+                let requests = keys.filter_map(draw).collect();
+                self.call(requests, nodes).await;
+            }
+            Work::Backlog => {
+                let requests = (0..BACKLOG.0).map(|_| (0, self.write(0), BACKLOG.1)).collect();
+                self.call(requests, &[via]).await;
+            }
+            Work::Store(percent) => self.fill(Kind::Session, percent, via).await,
+            Work::Cache(percent) => self.fill(Kind::Page, percent, via).await,
+            Work::Favour(node) => {
+                let ordinary = self.keys[..self.lasting].iter().filter(|key| key.database == 0);
+                let reads = ordinary.map(|key| key.line((Call::Read, 0), &mut self.rng)).collect();
+                self.send(node, "CL ONE", reads).await;
+            }
+            Work::Purge(percent) | Work::Churn(percent) => {
+                let lines = (0..self.count(percent, LONG_KEY_BYTES)).map(|_| {
+                    let key = padded(self.rng.random(), LONG_KEY_BYTES);
+                    if work == Work::Purge(percent) {
+                        format!("DEL {key}")
+                    } else {
+                        format!("SET {key} 1 PX 50")
+                    }
+                });
+                let lines = lines.collect();
+                self.send(via, "CL QUORUM", lines).await;
+                sleep(PAUSE).await;
+            }
+        }
+    }
+
+    /// Reads the lasting keys through each node, and the fillers that must be there through any.
+    pub(super) async fn audit(&mut self, nodes: &[usize]) {
+        for node in nodes {
+            self.insist((0..self.lasting).collect(), |_, _| Call::Read, &[*node]).await;
+        }
+        self.insist(self.spared_fillers(), |_, _| Call::Read, nodes).await;
+    }
+
+    /// Full nodes must take deletions, and writes after them.
+    pub(super) async fn drain(&mut self, nodes: &[usize]) {
+        self.insist([vec![0], self.spared_fillers()].concat(), |_, _| Call::Delete, nodes).await;
+        self.insist((0..self.lasting.min(5)).collect(), Self::write, nodes).await;
+    }
+
+    fn spared_fillers(&self) -> Vec<usize> {
+        (self.lasting..self.keys.len())
+            .filter(|key| self.plan.spares(self.keys[*key].kind == Kind::Page))
+            .collect()
+    }
+
+    async fn insist(&mut self, mut keys: Vec<usize>, call: fn(&mut Self, usize) -> Call, nodes: &[usize]) {
+        for _ in 0..ATTEMPTS {
+            let requests = keys.iter().map(|key| (*key, call(self, *key), 0)).collect();
+            keys = self.call(requests, nodes).await;
+            if keys.is_empty() {
+                return;
+            }
+            sleep(Duration::from_secs(1)).await;
+        }
+        self.object("service", keys[0], "calls fail with all nodes back");
+    }
+
+    async fn fill(&mut self, kind: Kind, percent: u64, via: usize) {
+        let database = pick(&mut self.rng, &[0, 0, 0, SINGLE_SLOT]);
+        let requests = (0..self.count(percent, FILLER_BYTES)).map(|_| {
+            let key = self.add_key(kind, database);
+            (key, self.write(key), FILLER_BYTES)
+        });
+        for some in requests.collect::<Vec<_>>().chunks(8) {
+            self.call(some.to_vec(), &[via]).await;
+        }
+    }
+
+    /// How many entries of this size take so much of the cluster's memory.
+    fn count(&self, percent: u64, bytes: usize) -> usize {
+        let options = &self.plan.options;
+        (options.memory * percent / 100) as usize * options.nodes / options.replicas / bytes
+    }
+
+    fn add_key(&mut self, kind: Kind, database: u8) -> usize {
+        // Keys that differ in one digit would share a vnode.
+        let name = format!("{}:{kind:?}:{}", self.name, self.keys.len());
+        let name = format!("{name}:{:04x}", xxh3_64(name.as_bytes()) as u16);
+        let expected = Expected::new(self.plan.spares(kind == Kind::Page));
+        self.keys.push(Key { name, kind, database, expected, timeline: Vec::new() });
+        self.keys.len() - 1
+    }
+
+    fn write(&mut self, key: usize) -> Call {
+        self.numbers += 1;
+        match self.keys[key].kind {
+            Kind::Session | Kind::Page => Call::Set(self.numbers),
+            Kind::Queue | Kind::Set | Kind::Hash => Call::Add(self.numbers),
+        }
+    }
+
+    fn draw_call(&mut self, key: usize) -> Call {
+        match (self.rng.random_range(0..10), self.write(key)) {
+            (0 | 1, _) => Call::Read,
+            (2, _) | (3, Call::Set(_)) => Call::Delete,
+            (3..7, Call::Set(value)) => Call::Replace(value),
+            (3..7, _) if self.keys[key].kind == Kind::Queue => Call::Pop,
+            (3..7, write) => self.keys[key].expected.stored().pop().map_or(write, Call::Remove),
+            (_, write) => write,
+        }
+    }
+
+    /// Makes the calls at once, in a pipeline for each node and database. Returns the keys of those that have failed.
+    async fn call(&mut self, requests: Vec<Request>, nodes: &[usize]) -> Vec<usize> {
+        let mut pipelines: BTreeMap<(usize, u8), Vec<(usize, Call, String)>> = BTreeMap::new();
+        for (index, call, bytes) in requests {
+            let key = &self.keys[index];
+            let line = key.line((call, bytes), &mut self.rng);
+            pipelines
+                .entry((pick(&mut self.rng, nodes), key.database))
+                .or_default()
+                .push((index, call, line));
+        }
+        let sent = pipelines.iter().map(|((via, database), calls)| {
+            let first = if *database == SINGLE_SLOT { "SELECT 1" } else { "CL QUORUM" };
+            self.send(*via, first, calls.iter().map(|(.., line)| line.clone()).collect())
+        });
+        let (outputs, mut failed) = (join_all(sent).await, Vec::new());
+        for (((via, _), calls), outputs) in pipelines.into_iter().zip(outputs) {
+            for ((key, call, line), output) in calls.into_iter().zip(outputs) {
+                if !self.judge(key, call, &format!("node {via}: {line:.44}"), &output) {
+                    failed.push(key);
+                }
+            }
+        }
+        sleep(PAUSE).await;
+        failed
+    }
+
+    /// Returns whether the call has succeeded.
+    fn judge(&mut self, key: usize, call: Call, request: &str, output: &Result<Output, bool>) -> bool {
+        let (answer, error) =
+            (answer(output), if let Ok(Output::Error(error)) = output { error.as_str() } else { "" });
+        let has_succeeded = matches!(answer, Answer::Done(_) | Answer::Missing);
+        let adds = matches!(call, Call::Set(_) | Call::Replace(_) | Call::Add(_));
+        self.answered.whole += 1;
+        self.answered.part +=
+            u64::from(has_succeeded || (error.starts_with("OOM") && adds && self.plan.spares(false)));
+        let line = format!("{request} -> {answer:?} {error}");
+        self.journal.trace(&line);
+        self.keys[key].timeline.push(format!("{} {line}", self.journal.now()));
+        if let Err((promise, element)) = self.keys[key].expected.judge(call, &answer) {
+            self.object(promise, key, &format!("element {element}"));
+        }
+        has_succeeded
+    }
+
+    fn object(&mut self, promise: &str, key: usize, what: &str) {
+        let Key { name, database, timeline, .. } = &self.keys[key];
+        let what = format!("{name} in database {database} under {}: {what}", self.plan.policy.name());
+        self.violations.push(Violation { timeline: timeline.clone(), ..Violation::new(promise, what) });
+    }
+
+    async fn send(&self, via: usize, first: &str, mut lines: Vec<String>) -> Vec<Result<Output, bool>> {
+        lines.insert(0, first.to_owned());
+        let patience = 3 * self.plan.options.request_timeout;
+        resp::pipeline(self.cluster.resp_address(via), &lines, patience).await.split_off(1)
+    }
+}
+
+impl Key {
+    fn line(&self, (call, bytes): (Call, usize), rng: &mut StdRng) -> String {
+        let (name, expiry) = (&self.name, if self.kind == Kind::Page { " EX 3600" } else { "" });
+        match (call, self.kind) {
+            (Call::Read, Kind::Queue) => format!("LRANGE {name} 0 -1"),
+            (Call::Read, Kind::Set) => format!("SMEMBERS {name}"),
+            (Call::Read, Kind::Hash) => format!("HKEYS {name}"),
+            (Call::Read, _) => format!("GET {name}"),
+            (Call::Set(value), _) => format!("SET {name} {}{expiry}", padded(value, bytes)),
+            (Call::Replace(value), _) => format!("SET {name} {value} XX{expiry}"),
+            (Call::Add(member), Kind::Set) => format!("SADD {name} {member}"),
+            (Call::Add(field), Kind::Hash) => format!("HSET {name} {field} 1"),
+            (Call::Add(job), _) => format!("RPUSH {name} {}", padded(job, bytes)),
+            (Call::Remove(member), Kind::Set) => format!("SREM {name} {member}"),
+            (Call::Remove(field), _) => format!("HDEL {name} {field}"),
+            (Call::Pop, _) => format!("LPOP {name}"),
+            (Call::Delete, _) if rng.random_ratio(1, 4) => format!("PEXPIRE {name} 1"),
+            (Call::Delete, _) => format!("DEL {name}"),
+        }
+    }
+}
+
+fn padded(number: u64, bytes: usize) -> String {
+    format!("{number}{}", ".".repeat(bytes))
+}
+
+fn answer(output: &Result<Output, bool>) -> Answer {
+    match output {
+        Err(true) => Answer::InDoubt,
+        Ok(Output::Error(error)) if is_in_doubt(error) => Answer::InDoubt,
+        Err(false) | Ok(Output::Error(_)) => Answer::Refused,
+        Ok(Output::Nil | Output::Integer(0)) => Answer::Missing,
+        Ok(Output::Array(items)) => Answer::Done(items.iter().filter_map(element).collect()),
+        Ok(single) => Answer::Done(element(single).into_iter().collect()),
+    }
+}
+
+/// A damaged element gives 0, which nobody has written.
+fn element(output: &Output) -> Option<u64> {
+    let Output::Bulk(bytes) = output else { return None };
+    Some(String::from_utf8_lossy(bytes.split(|byte| *byte == b'.').next()?).parse().unwrap_or(0))
+}

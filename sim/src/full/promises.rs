@@ -1,0 +1,193 @@
+//! Pure: what the answers on one key promise. Its calls follow each other, all at a quorum.
+//!
+//! Every value, member and job is a number that is written once, an *element*.
+//!
+//! - **Nothing returns:** an element that was deleted, replaced, popped or refused is never seen, whatever was evicted. It does
+//!   not matter whether the removal has found it.
+//! - **Spared keys stay:** where the policy spares the key, an element that was acknowledged or seen stays until it is removed.
+//!
+//! A call in doubt may take effect once, at any later time.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A call on a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Call {
+    Read,
+    Set(u64),
+    /// Sets it if it exists.
+    Replace(u64),
+    Add(u64),
+    Remove(u64),
+    Pop,
+    Delete,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Answer {
+    /// The call has succeeded, and shows these elements.
+    Done(Vec<u64>),
+    /// It has succeeded, and found nothing.
+    Missing,
+    Refused,
+    InDoubt,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum State {
+    /// Its write is in doubt.
+    Pending,
+    Stored,
+    /// Its removal is in doubt.
+    Leaving,
+}
+
+/// The promise that was broken, and the element.
+pub(super) type Broken = (&'static str, u64);
+
+/// What a key may hold.
+#[derive(Debug, Default)]
+pub(super) struct Expected {
+    is_spared: bool,
+    /// Any other may not be seen.
+    elements: BTreeMap<u64, State>,
+    /// Those that take the place of all others.
+    values: BTreeSet<u64>,
+    pops_in_doubt: u32,
+    deletions_in_doubt: u32,
+}
+
+impl Expected {
+    pub(super) fn new(is_spared: bool) -> Self {
+        Self { is_spared, ..Self::default() }
+    }
+
+    /// The elements that were acknowledged or seen, and not removed.
+    pub(super) fn stored(&self) -> Vec<u64> {
+        self.elements.iter().filter(|(_, state)| **state != State::Pending).map(|(it, _)| *it).collect()
+    }
+
+    pub(super) fn judge(&mut self, call: Call, answer: &Answer) -> Result<(), Broken> {
+        if let Call::Set(value) | Call::Replace(value) = call {
+            self.values.insert(value);
+        }
+        match (call, answer) {
+            (_, Answer::Refused) => {}
+            (_, Answer::InDoubt) => self.doubt(call),
+            (Call::Read | Call::Pop, Answer::Missing) => self.shows(&[])?,
+            (Call::Read, Answer::Done(elements)) => self.shows(elements)?,
+            (Call::Pop, Answer::Done(jobs)) => {
+                for job in jobs {
+                    self.sees(*job)?;
+                    self.elements.remove(job);
+                }
+            }
+            (Call::Replace(_), Answer::Missing) => {
+                self.shows(&[])?;
+                self.clear();
+            }
+            (Call::Set(new) | Call::Replace(new) | Call::Add(new), _) => self.store(new),
+            (Call::Remove(member), _) => {
+                if *answer == Answer::Missing {
+                    self.misses(member)?;
+                }
+                self.elements.remove(&member);
+            }
+            (Call::Delete, _) => self.clear(),
+        }
+        Ok(())
+    }
+
+    fn doubt(&mut self, call: Call) {
+        match call {
+            Call::Read => {}
+            Call::Set(new) | Call::Replace(new) | Call::Add(new) => {
+                _ = self.elements.insert(new, State::Pending)
+            }
+            Call::Remove(member) => {
+                _ = self.elements.entry(member).and_modify(|state| *state = State::Leaving)
+            }
+            Call::Pop => self.pops_in_doubt += 1,
+            Call::Delete => self.deletions_in_doubt += 1,
+        }
+    }
+
+    fn shows(&mut self, elements: &[u64]) -> Result<(), Broken> {
+        elements.iter().try_for_each(|element| self.sees(*element))?;
+        self.stored().into_iter().filter(|it| !elements.contains(it)).try_for_each(|it| self.misses(it))
+    }
+
+    fn sees(&mut self, element: u64) -> Result<(), Broken> {
+        if *self.elements.get(&element).ok_or(("nothing returns", element))? == State::Pending {
+            self.store(element);
+        }
+        Ok(())
+    }
+
+    /// A key that some owners have evicted may be missed now, and found later.
+    fn misses(&mut self, element: u64) -> Result<(), Broken> {
+        if !self.is_spared || self.elements.remove(&element) != Some(State::Stored) {
+            return Ok(());
+        }
+        if self.pops_in_doubt > 0 {
+            self.pops_in_doubt -= 1;
+            return Ok(());
+        }
+        self.deletions_in_doubt =
+            self.deletions_in_doubt.checked_sub(1).ok_or(("spared keys stay", element))?;
+        self.elements.extend(self.stored().into_iter().map(|other| (other, State::Leaving)));
+        Ok(())
+    }
+
+    fn store(&mut self, element: u64) {
+        if self.values.contains(&element) {
+            self.clear();
+        }
+        self.elements.insert(element, State::Stored);
+    }
+
+    fn clear(&mut self) {
+        self.elements.retain(|_, state| *state == State::Pending);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Answer::*, Call::*, *};
+
+    const OK: Answer = Done(Vec::new());
+    const RETURNS: Result<(), Broken> = Err(("nothing returns", 1));
+
+    fn judge(is_spared: bool, calls: &[(Call, Answer)]) -> Result<(), Broken> {
+        let mut expected = Expected::new(is_spared);
+        calls.iter().try_for_each(|(call, answer)| expected.judge(*call, answer))
+    }
+
+    #[test]
+    fn what_was_removed_stays_away_even_if_the_removal_found_nothing() {
+        let after = |first, second| judge(false, &[(first, OK), second, (Read, Done(vec![1]))]);
+        assert_eq!(after(Add(1), (Remove(1), Missing)), RETURNS);
+        assert_eq!(after(Add(1), (Pop, Done(vec![1]))), RETURNS);
+        assert_eq!(after(Set(1), (Replace(2), Missing)), RETURNS);
+        assert_eq!(after(Set(1), (Delete, Missing)), RETURNS);
+        assert_eq!(after(Set(1), (Set(2), OK)), RETURNS);
+        assert_eq!(after(Set(1), (Delete, InDoubt)), Ok(()));
+        assert_eq!(after(Set(1), (Read, Missing)), Ok(()));
+    }
+
+    #[test]
+    fn only_a_key_that_may_be_evicted_may_vanish() {
+        let calls = [(Set(1), OK), (Set(2), InDoubt), (Delete, Refused), (Read, Missing)];
+        assert_eq!([judge(false, &calls), judge(true, &calls)], [Ok(()), Err(("spared keys stay", 1))]);
+    }
+
+    #[test]
+    fn a_call_in_doubt_takes_effect_once_and_a_refused_one_never() {
+        let late = |answer| judge(true, &[(Set(1), answer), (Set(2), OK), (Read, Done(vec![1]))]);
+        assert_eq!([late(InDoubt), late(Refused)], [Ok(()), RETURNS]);
+        for call in [Pop, Delete] {
+            let calls = [(call, InDoubt), (Add(1), OK), (Read, Missing), (Add(2), OK), (Read, Missing)];
+            assert_eq!(judge(true, &calls), Err(("spared keys stay", 2)));
+        }
+    }
+}

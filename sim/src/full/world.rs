@@ -1,0 +1,283 @@
+//! Takes the steps of a plan on real nodes, as faults and as their operator.
+
+use super::{
+    clients::{Clients, SINGLE_SLOT},
+    plan::{Outage, Plan, Step, Work},
+};
+use crate::{
+    cluster::{Cluster, set_weather, until},
+    fault::{self, How, Quirk::SlowOwner, Weather},
+    invariants::{Violation, availability::Share},
+    journal::Journal,
+    options::Options,
+    run::{Outcome, simulate},
+    workload::{self, resp},
+};
+use futures::future::{join, join_all};
+use parking_lot::Mutex;
+use shoal_membership::hooks::{self, Quirk};
+use shoal_node::{StartOptions, admin::ClusterStatus, coordinator::RequestOptions, limits::MIN_MEMORY_BYTES};
+use shoal_proto::types::{Database, NodeId, Phase};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+use tokio::time::{Instant, sleep};
+
+/// Nothing returns, spared keys stay, orderly stop, recovery and service.
+const PROMISES: usize = 5;
+/// The keys that the steps call on, and those that are called on all the while.
+const KEYS: (usize, usize) = (25, 5);
+const THINK: Duration = Duration::from_millis(300);
+/// How long nodes may take to recover.
+const LIMIT: Duration = Duration::from_secs(60);
+/// After so long the operator gives more memory to a node that is too full to become ready.
+const OPERATOR: Duration = Duration::from_secs(4);
+/// Anti-entropy spreads what one owner has kept within this time.
+const SPREAD: Duration = Duration::from_secs(3);
+/// The share of all calls that must be answered.
+const ANSWERED_FLOOR: f64 = 0.7;
+const UNREACHABLE: &str = "takes no connections";
+
+struct World {
+    plan: Arc<Plan>,
+    cluster: Arc<Cluster>,
+    journal: Arc<Journal>,
+    away: Mutex<BTreeMap<usize, Outage>>,
+}
+
+/// Makes the run of the seed of `drawn`. See [`run_scenario`](crate::run_scenario) for `prepare`.
+#[must_use]
+pub fn run(drawn: Options, prepare: impl FnOnce()) -> Outcome {
+    simulate(drawn.seed, prepare, async {
+        let world = World::boot(Plan::draw(drawn));
+        workload::machine(0).spawn(world.play()).await.expect("nobody kills the clients")
+    })
+}
+
+impl World {
+    fn boot(plan: Plan) -> Self {
+        let journal = Journal::new();
+        set_weather(plan.options.weather);
+        journal.trace(&format!("{} nodes, {}", plan.options.nodes, plan.policy.name()));
+        let start = StartOptions::default()
+            .memory_policy(plan.policy)
+            .single_slot_databases(Database::new(SINGLE_SLOT).into_iter().collect());
+        let cluster = Cluster::boot_with(&plan.options, journal.epoch(), &start, plan.dead_node_grace);
+        Self { plan: plan.into(), cluster: cluster.into(), journal: journal.into(), away: Mutex::default() }
+    }
+
+    async fn play(self) -> Outcome {
+        let clients = |name, keys| {
+            Clients::new(name, keys, self.plan.clone(), self.cluster.clone(), self.journal.clone())
+        };
+        let (mut planned, mut steady) = (clients("a", KEYS.0), clients("b", KEYS.1));
+        let ending = self.phases(&mut planned, &mut steady).await;
+        let answered = Share {
+            part: planned.answered.part + steady.answered.part,
+            whole: planned.answered.whole + steady.answered.whole,
+        };
+        let mut violations =
+            [planned.violations, steady.violations, ending.err().into_iter().collect()].concat();
+        if answered.ratio() < ANSWERED_FLOOR {
+            let what = format!("{} of {} calls were answered", answered.part, answered.whole);
+            violations.push(Violation::new("service", what));
+        }
+        let mut outcome = Outcome::judged(self.plan.options.clone(), &self.journal, violations);
+        let report = &mut outcome.report;
+        (report.operations, report.checked) = (answered.whole, PROMISES);
+        (report.usefulness.quorum, report.situations) = (answered, hooks::met());
+        outcome
+    }
+
+    async fn phases(&self, planned: &mut Clients, steady: &mut Clients) -> Result<(), Violation> {
+        self.recover().await?;
+        let is_over = AtomicBool::new(false);
+        let steps = async {
+            let ending = self.follow_plan(planned).await;
+            is_over.store(true, Ordering::Relaxed);
+            ending
+        };
+        let meanwhile = async {
+            while !is_over.load(Ordering::Relaxed) {
+                self.work(steady, Work::Calls(25)).await;
+                sleep(THINK).await;
+            }
+        };
+        join(steps, meanwhile).await.0?;
+        sleep(SPREAD).await;
+        self.recover().await?;
+        self.journal.trace(&"audit");
+        let nodes = self.present();
+        join(planned.audit(&nodes), steady.audit(&nodes)).await;
+        planned.drain(&nodes).await;
+        Ok(())
+    }
+
+    async fn follow_plan(&self, clients: &mut Clients) -> Result<(), Violation> {
+        for step in self.plan.steps.iter().copied() {
+            self.journal.trace(&format!("step {step:?}"));
+            match step {
+                Step::Work(work) => self.work(clients, work).await,
+                // More copies were refused, so no owner can be spared.
+                Step::Away(..) if self.status().is_some_and(|status| status.replicas < 3) => {}
+                Step::Away(node, outage) => self.take_away(node, outage).await?,
+                Step::Back(node) => self.bring_back(node).await,
+                Step::Latency(latency_max_ms) => {
+                    set_weather(Weather { latency_max_ms, ..self.plan.options.weather })
+                }
+                Step::Slow(node, millis) => {
+                    let how = How::Slow(Duration::from_millis(millis));
+                    self.cluster.apply(fault::Step::Misbehave { node, quirk: SlowOwner, how });
+                }
+                Step::Memory(percent) => {
+                    let bytes = self.plan.options.memory * percent / 100;
+                    self.nodes().for_each(|node| self.cluster.set_memory(node, bytes));
+                }
+                Step::RestartAll => {
+                    let stops =
+                        join_all(self.nodes().map(|node| self.take_away(node, Outage::Stopped))).await;
+                    stops.into_iter().collect::<Result<(), _>>()?;
+                }
+                Step::Leave(_) | Step::Join(_) => _ = self.ask(step).await,
+                Step::Replicas(replicas) => {
+                    while self.status().is_some_and(|it| it.replicas as usize != replicas)
+                        && self.ask(step).await
+                    {
+                        self.recover().await?;
+                    }
+                }
+                Step::Recover => self.recover().await?,
+                Step::Wait(millis) => sleep(Duration::from_millis(millis)).await,
+            }
+        }
+        Ok(())
+    }
+
+    async fn work(&self, clients: &mut Clients, work: Work) {
+        let nodes = self.present();
+        if !nodes.is_empty() {
+            clients.work(work, &nodes).await;
+        }
+    }
+
+    async fn take_away(&self, node: usize, outage: Outage) -> Result<(), Violation> {
+        self.away.lock().insert(node, outage);
+        match outage {
+            Outage::Paused => self.cluster.apply(fault::Step::Pause(node)),
+            Outage::Isolated => self.on_links(node, |from, to| fault::Step::Cut { from, to }),
+            Outage::Unreachable => {
+                hooks::arm(UNREACHABLE, self.cluster.name(node), Quirk::Percent(100));
+                self.nodes().for_each(|any| self.cluster.apply(fault::Step::BreakStreams(any)));
+            }
+            Outage::Killed => self.cluster.apply(fault::Step::Kill(node)),
+            Outage::Stopped if self.cluster.stop(node).await => {}
+            Outage::Stopped => {
+                return Err(Violation::new("orderly stop", format!("node {node} left no snapshot")));
+            }
+        }
+        Ok(())
+    }
+
+    async fn bring_back(&self, node: usize) {
+        let Some(outage) = self.away.lock().remove(&node) else { return };
+        match outage {
+            Outage::Paused => self.cluster.apply(fault::Step::Resume(node)),
+            Outage::Isolated => self.on_links(node, |from, to| fault::Step::Mend { from, to }),
+            Outage::Unreachable => hooks::disarm(UNREACHABLE, self.cluster.name(node)),
+            Outage::Killed | Outage::Stopped => self.cluster.apply(fault::Step::Start(node)),
+        }
+        until(OPERATOR, || self.cluster.up().contains(&node)).await;
+    }
+
+    fn on_links(&self, node: usize, step: fn(usize, usize) -> fault::Step) {
+        for other in self.nodes().filter(|other| *other != node) {
+            self.cluster.apply(step(node, other));
+            self.cluster.apply(step(other, node));
+        }
+    }
+
+    /// Asks one node after the other for a change. Returns whether one has begun it.
+    async fn ask(&self, change: Step) -> bool {
+        let id = |node| NodeId::new(self.cluster.name(node)).expect("a node runs under this name");
+        let options = RequestOptions { timeout: Some(OPERATOR), ..RequestOptions::default() };
+        for running in self.present().into_iter().filter_map(|node| self.cluster.machine(node).1) {
+            let coordinator = running.coordinator();
+            let members = &coordinator.operations().members;
+            let answer = match change {
+                Step::Leave(node) => members.remove(&id(node), false, &options).await,
+                Step::Join(node) => members.add(&id(node), None, &options).await,
+                Step::Replicas(replicas) => members.set_replicas(replicas, &options).await,
+                _ => return false,
+            };
+            self.journal.trace(&format!("step {change:?}: {answer:?}"));
+            if answer.is_ok() {
+                return true;
+            }
+            sleep(THINK).await;
+        }
+        false
+    }
+
+    async fn recover(&self) -> Result<(), Violation> {
+        self.nodes().for_each(|node| self.cluster.apply(fault::Step::Behave { node, quirk: SlowOwner }));
+        join_all(self.nodes().map(|node| self.bring_back(node))).await;
+        let began = Instant::now();
+        while !until(OPERATOR, || self.is_whole()).await {
+            let unready = self.cluster.unready();
+            if began.elapsed() > LIMIT {
+                let records: Vec<_> = self.statuses().map(|it| (it.epoch, it.phase)).collect();
+                let what = format!(
+                    "after {LIMIT:?}, nodes {unready:?} are not ready; epochs and phases: {records:?}"
+                );
+                return Err(Violation::new("recovery", what));
+            }
+            for node in unready {
+                self.add_memory_if_full(node).await;
+            }
+        }
+        set_weather(self.plan.options.weather);
+        Ok(())
+    }
+
+    /// A node does not become ready without the keys that the policy spares.
+    async fn add_memory_if_full(&self, node: usize) {
+        if self.plan.spares(false) && self.cluster.held(node).is_some_and(|held| held.bytes > held.max_bytes)
+        {
+            let bytes = MIN_MEMORY_BYTES;
+            self.cluster.set_memory(node, bytes);
+            let answer =
+                resp::send(self.cluster.resp_address(node), &format!("CONFIG SET maxmemory {bytes}")).await;
+            self.journal.trace(&format!("step: more memory for node {node}: {answer:?}"));
+        }
+    }
+
+    fn is_whole(&self) -> bool {
+        self.cluster.unready().is_empty()
+            && self.status().is_some_and(|newest| {
+                newest.phase == Phase::New.number() && self.statuses().all(|it| it.epoch == newest.epoch)
+            })
+    }
+
+    fn status(&self) -> Option<ClusterStatus> {
+        self.statuses().max_by_key(|status| status.epoch)
+    }
+
+    fn statuses(&self) -> impl Iterator<Item = ClusterStatus> {
+        self.nodes().filter_map(|node| Some(self.cluster.machine(node).1?.info().status()))
+    }
+
+    fn nodes(&self) -> std::ops::Range<usize> {
+        0..self.cluster.size()
+    }
+
+    /// The nodes to which a load balancer sends clients.
+    fn present(&self) -> Vec<usize> {
+        let (unready, away) = (self.cluster.unready(), self.away.lock());
+        self.nodes().filter(|node| !unready.contains(node) && !away.contains_key(node)).collect()
+    }
+}
