@@ -21,6 +21,7 @@ pub use shoal_peer::limits::{
     BULK_BYTES, LOGGED_AGAIN, PEER_BATCH_BYTES, PEER_BATCH_OPS, PEER_CALLS, PEER_HANDSHAKE, PEER_QUEUE,
     PEER_QUEUE_BYTES, UNPROVEN_PEER_BYTES, UNPROVEN_PEERS, WRITES,
 };
+pub(crate) use shoal_store::limits::HURRY_AT_PRESSURE;
 
 /// How often one operation waits for flash before it is refused.
 pub(crate) const FLASH_LOADS: usize = 8;

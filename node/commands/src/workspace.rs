@@ -369,6 +369,12 @@ impl<'a> Workspace<'a> {
         changed.map(|(place, cell)| (place, cell.item.take()))
     }
 
+    /// Has the round store a declared key, although the program has not changed it.
+    #[doc(hidden)]
+    pub fn store_anew(&mut self, named: &NamedKey) {
+        self.first_place(named).into_iter().for_each(|place| self.cells[place].is_rewritten = true);
+    }
+
     /// Whether a command that needs free memory has changed this key.
     #[doc(hidden)]
     pub fn needs_room(&self, named: &NamedKey) -> bool {

@@ -14,7 +14,7 @@ use std::fmt;
 /// The lowest peer protocol this node speaks.
 pub const PROTOCOL_LOWEST: u32 = 1;
 /// The highest peer protocol this node speaks.
-pub const PROTOCOL_HIGHEST: u32 = 3;
+pub const PROTOCOL_HIGHEST: u32 = 4;
 /// The first peer protocol with atomic operations.
 pub const PROTOCOL_OF_EDITS: u32 = 2;
 /// The first peer protocol with large outputs in receipts, rounds without edits, and reports of rival rounds.
@@ -25,6 +25,8 @@ pub const PROTOCOL_OF_APPLICATIONS: u32 = 3;
 pub const PROTOCOL_OF_DECIDED_HINTS: u32 = 3;
 /// The first peer protocol with frames and batches.
 pub(crate) const PROTOCOL_OF_FRAMES: u32 = 3;
+/// The first protocol whose batches tell writes at ONE from others.
+pub(crate) const PROTOCOL_OF_LEVELS: u32 = 4;
 /// Bytes of a nonce.
 pub const NONCE_BYTES: usize = 16;
 

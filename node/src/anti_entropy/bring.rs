@@ -107,17 +107,28 @@ impl Bringing<'_> {
         });
         let answers = self.settle.ask(self.view, self.group, each).await;
         let mut declined = Vec::new();
-        for ((to, missing, ..), answer) in writes.iter().zip(answers) {
+        let (mut spared, store) = (0, &self.settle.replicas.local.store);
+        for ((to, missing, _, entry), answer) in writes.iter().zip(answers) {
             match answer? {
                 ReplicaAnswer::Write(_) => sometimes("round brought an entry"),
                 ReplicaAnswer::Refused(Refusal::Full | Refusal::Invalid(_)) => {
                     self.settle.metrics.rounds_declined.inc();
+                    spared += usize::from(store.never_evicts(entry));
                     declined.push(Missing { from: None, to: vec![*to], ..(*missing).clone() });
                 }
                 _ => return None,
             }
         }
         self.spend(writes.iter().map(|(_, _, key, entry)| bytes_of(key, entry)).sum()).await;
+        if spared > 0 {
+            // The owner that is away may have the only other copy, and would give it up after this round.
+            (self.group.owners.len() == self.view.owners(self.vnode).len()).then_some(())?;
+            tracing::warn!(
+                vnode = self.vnode.0,
+                copies = spared,
+                "a full owner has no room for copies of keys that are never evicted"
+            );
+        }
         Some(declined)
     }
 
@@ -144,7 +155,11 @@ impl Bringing<'_> {
 
     async fn spend(&self, bytes: usize) {
         self.settle.metrics.rounds_bytes.inc_by(bytes as u64);
-        self.settle.pace.lock().await.spend(bytes).await;
+        let mut pace = self.settle.pace.lock().await;
+        // Every moment costs values then.
+        if !(self.group.settles && self.settle.replicas.local.store.is_crowded()) {
+            pace.spend(bytes).await;
+        }
     }
 }
 

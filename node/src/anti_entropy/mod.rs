@@ -6,8 +6,8 @@
 //!
 //! [`decide`] says whose turn it is and what answers come to, [`mend`] what is missing where; this drives, and `bring` sends
 //! what is missing. Any owner may drive a round, and two at once do no harm: an owner takes part under one vector of
-//! generations, and raises its watermarks only. A round needs every owner. While one is away its vnodes stay as they
-//! are, until the members agree to go on without what it holds.
+//! generations, and raises its watermarks only. Settling needs every owner. While one is away the others only compare
+//! and mend, until the members agree to go on without what it holds.
 
 mod bring;
 pub mod decide;
@@ -26,7 +26,7 @@ use decide::Comparison;
 use futures::{StreamExt as _, stream};
 use pace::Pace;
 use rand::{RngExt, rngs::StdRng};
-use shoal_membership::{Cluster, ClusterView, cluster_time, hooks::sometimes};
+use shoal_membership::{Cluster, ClusterView, LogGate, cluster_time, hooks::sometimes};
 use shoal_proto::types::{Fence, ReplicaAnswer, ReplicaOp, Round, RoundAction, RoundState, Tag, Vnode};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::{sync::Mutex, time::Instant};
@@ -38,6 +38,8 @@ const MARGIN: Duration = Duration::from_secs(1);
 const SKEW: Duration = cluster_time::DISAGREEMENT;
 /// How often it is looked whether anything can be settled, as a part of the length of a bucket.
 const LOOKS: u32 = 4;
+/// The same while tombstones fill up.
+const HURRIED_LOOKS: u32 = 20;
 
 /// The driver of the rounds of one node.
 pub struct AntiEntropy {
@@ -51,6 +53,11 @@ pub struct AntiEntropy {
     /// Held for as long as what was sent is worth, so that all together keep the pace.
     pace: Mutex<Pace>,
     started: Instant,
+    /// Up to where the living owners of a vnode have mended each other while it could not be settled.
+    mended: BTreeMap<Vnode, Tag>,
+    /// This node's generation at its last turn.
+    generation: u64,
+    complaints: LogGate,
 }
 
 /// The first name of [`AntiEntropy`].
@@ -62,6 +69,8 @@ struct Group {
     owners: Vec<u16>,
     stamp: Fence,
     vnodes: Vec<Vnode>,
+    /// No owner that counts is missing.
+    settles: bool,
 }
 
 impl AntiEntropy {
@@ -76,14 +85,17 @@ impl AntiEntropy {
         rng: StdRng,
     ) -> Self {
         let pace = Mutex::new(Pace::new(replicas.peers.counters()));
-        Self { cluster, replicas, live, metrics, bucket, rng, pace, started: Instant::now() }
+        let (generation, complaints) = (cluster.me().generation, LogGate::new(limits::LOGGED_AGAIN));
+        let (started, mended) = (Instant::now(), BTreeMap::new());
+        Self { cluster, replicas, live, metrics, bucket, rng, pace, started, mended, generation, complaints }
     }
 
     /// Drives rounds until shutdown.
     pub async fn run(mut self, shutdown: CancellationToken) {
         loop {
+            let looks = if self.is_hurried() { HURRIED_LOOKS } else { LOOKS };
             // Not all nodes at the same moment.
-            let pause = (self.bucket / LOOKS).mul_f64(self.rng.random_range(0.75..1.25));
+            let pause = (self.bucket / looks).mul_f64(self.rng.random_range(0.75..1.25));
             tokio::select! {
                 biased;
                 () = shutdown.cancelled() => return,
@@ -97,8 +109,12 @@ impl AntiEntropy {
         }
     }
 
+    fn is_hurried(&self) -> bool {
+        self.replicas.local.store.guarded_pressure() >= limits::HURRY_AT_PRESSURE
+    }
+
     /// A round for every vnode whose turn it is.
-    async fn turn(&self) {
+    async fn turn(&mut self) {
         if !self.replicas.local.time.is_trusted() || mutant::active("no_rounds") {
             return;
         }
@@ -106,46 +122,74 @@ impl AntiEntropy {
         let now = self.replicas.local.now();
         let horizon = decide::horizon(now, self.live.request_timeout(), SKEW + MARGIN);
         let Some(bound) = self.replicas.local.store.last_closed(horizon) else { return };
-        for group in self.due(&view, bound) {
+        let store = &self.replicas.local.store;
+        if store.is_crowded() && self.complaints.pass(Instant::now()).is_some() {
+            let stats = store.stats();
+            let bytes = stats.marker_bytes + stats.ghost_bytes;
+            tracing::warn!(bytes, "unsettled tombstones take the memory of values: is an owner away?");
+        }
+        // The others may have left this node behind because only it can open links.
+        let me = self.cluster.me();
+        let has_returned =
+            me.ready && std::mem::replace(&mut self.generation, me.generation) != me.generation;
+        for group in self.due(&view, bound, has_returned) {
             for vnodes in group.vnodes.chunks(limits::ROUND_VNODES) {
-                self.round(&view, &group, vnodes, bound).await;
+                let agreed = self.mend(&view, &group, vnodes, bound).await.unwrap_or_default();
+                if group.settles {
+                    self.settle(&view, &group, &agreed, bound).await;
+                } else {
+                    self.mended.extend(agreed.into_iter().map(|vnode| (vnode, bound)));
+                }
             }
         }
     }
 
-    /// The vnodes whose turn it is, by their owners: all of which can be asked.
-    fn due(&self, view: &ClusterView, bound: Tag) -> Vec<Group> {
-        let local = &self.replicas.local;
-        let mut groups: BTreeMap<Vec<u16>, Vec<Vnode>> = BTreeMap::new();
+    /// The vnodes whose turn it is, by those of their owners that can be asked.
+    fn due(&self, view: &ClusterView, bound: Tag, drives_all: bool) -> Vec<Group> {
+        let (local, is_hurried) = (&self.replicas.local, self.is_hurried());
+        let mut groups: BTreeMap<(&[u16], Vec<u16>, bool), Vec<Vnode>> = BTreeMap::new();
         for vnode in view.my_vnodes() {
+            // New owners would have to agree on what they are still being told.
+            if view.is_changing(vnode) || local.vnodes.trust(vnode) != Trust::Ready {
+                continue;
+            }
             // What others have gone on without has no say until it has been begun anew.
-            let counts = |owner: &u16| !view.member(*owner).left_behind;
-            let owners: Vec<u16> = view.owners(vnode).iter().copied().filter(counts).collect();
-            if view.is_changing(vnode) {
-                // Its new owners would have to agree on what they are still being told.
-                continue;
-            }
-            let is_ready = local.vnodes.trust(vnode) == Trust::Ready;
-            if !is_ready || !owners.iter().all(|owner| self.replicas.can_ask(view, *owner)) {
-                continue;
-            }
-            // All of them live, or there would be no round.
-            let place = owners.iter().position(|owner| Some(*owner) == view.my_index()).unwrap_or(0);
-            let settled = local.store.watermarks(vnode).settled;
-            let behind = decide::behind(settled, bound, self.started.elapsed());
-            if decide::is_due(place, behind, self.bucket) {
-                groups.entry(owners).or_default().push(vnode);
+            let counted = view.owners(vnode).iter().copied().filter(|owner| !view.member(*owner).left_behind);
+            let (owners, away): (Vec<u16>, Vec<u16>) =
+                counted.partition(|owner| self.replicas.can_ask(view, *owner));
+            let settles = away.is_empty() && local.covers_left_behind(view, vnode, Some(bound));
+            let place =
+                owners.iter().position(|owner| Some(*owner) == view.my_index() || drives_all).unwrap_or(0);
+            let reached = local
+                .store
+                .watermarks(vnode)
+                .settled
+                .max(self.mended.get(&vnode).copied().filter(|_| !settles));
+            let behind = decide::behind(reached, bound, self.started.elapsed());
+            let is_due =
+                decide::is_due(place, behind, self.bucket) || (settles && is_hurried && behind > self.bucket);
+            if is_due && (settles || owners.len() > 1) {
+                groups.entry((view.owners(vnode), owners, settles)).or_default().push(vnode);
             }
         }
-        let each = groups.into_iter().filter_map(|(owners, vnodes)| {
+        let each = groups.into_iter().filter_map(|((_, owners, settles), vnodes)| {
             let stamp = view.stamp(*vnodes.first()?)?;
-            Some(Group { owners, stamp, vnodes })
+            Some(Group { owners, stamp, vnodes, settles })
         });
         each.collect()
     }
 
-    async fn round(&self, view: &ClusterView, group: &Group, vnodes: &[Vnode], bound: Tag) {
-        let Some(sealed) = self.ask_all(view, group, RoundAction::Seal, bound, vnodes).await else { return };
+    /// Sends the owners of `group` what they lack up to `bound`. Returns the vnodes on which they agree then.
+    async fn mend(
+        &self,
+        view: &ClusterView,
+        group: &Group,
+        vnodes: &[Vnode],
+        bound: Tag,
+    ) -> Option<Vec<Vnode>> {
+        // A seal would refuse the hints that an owner brings when it returns.
+        let action = if group.settles { RoundAction::Seal } else { RoundAction::Compare };
+        let sealed = self.ask_all(view, group, action, bound, vnodes).await?;
         let (mut agreed, mut differing) = (Vec::new(), Vec::new());
         let mut lagging: BTreeMap<Tag, Vec<Vnode>> = BTreeMap::new();
         for (place, vnode) in vnodes.iter().enumerate() {
@@ -169,10 +213,15 @@ impl AntiEntropy {
         let mended: Vec<Option<Vnode>> = stream::iter(mends).buffered(limits::ROUND_MENDS).collect().await;
         agreed.extend(mended.into_iter().flatten());
         for (settled, vnodes) in lagging {
-            // Compared next time.
+            // Compared next time. An owner that has gone on after a loss has not even confirmed so far.
+            self.ask_all(view, group, RoundAction::Confirm, settled, &vnodes).await;
             self.ask_all(view, group, RoundAction::Settle, settled, &vnodes).await;
         }
-        let confirmed = self.ask_all(view, group, RoundAction::Confirm, bound, &agreed).await;
+        Some(agreed)
+    }
+
+    async fn settle(&self, view: &ClusterView, group: &Group, agreed: &[Vnode], bound: Tag) {
+        let confirmed = self.ask_all(view, group, RoundAction::Confirm, bound, agreed).await;
         let Some(confirmed) = confirmed.filter(|_| !agreed.is_empty()) else { return };
         let everyone = |place: &usize| confirmed.iter().all(|of_owner| of_owner[*place].took_part);
         let complete: Vec<Vnode> = (0..agreed.len()).filter(everyone).map(|place| agreed[place]).collect();

@@ -8,7 +8,7 @@
 //! The change has a stamp of its own beside the tag: owners that have agreed on everything up to some time take nothing
 //! older any more, and a value may be as old as it likes when its expiry is changed.
 //!
-//! The change is an atomic operation instead if it has a condition, or if the value is the result of one.
+//! The change is an atomic operation instead if it has a condition, if the value is the result of one, or if a quorum finds nothing.
 
 use super::{
     Coordinator, CoordinatorError, Elements, ExistedReply, Expiry, ExpiryCondition, GetReply, Outcome,
@@ -119,6 +119,10 @@ impl Coordinator {
         let read = self.read_to_change(&key, level, deadline, options).await;
         let read = self.counted(level, read)?;
         let found = read.entry.as_ref().map(Entry::version);
+        // The owners that were read may have evicted a value that another one still holds.
+        let replicas = self.cluster.glance().record().map_or(0, |record| record.table().replicas());
+        let may_be_elsewhere =
+            found.is_none() && write.is_quorum(replicas) && usize::from(read.answered) < replicas;
         let reply = self.get_reply(read, level, options);
         let is_collection = reply.value.as_ref().and_then(Value::collection).is_some();
         if is_collection && change.read.is_some() {
@@ -126,7 +130,7 @@ impl Coordinator {
             return Ok(Touched { value: reply.value, changed: false, outcome: reply.outcome });
         }
         let is_edit = |version: Option<Version>| version.is_some_and(|version| version.ballot().is_some());
-        let is_atomic = is_conditional || (is_edit(found) && reply.value.is_some());
+        let is_atomic = is_conditional || may_be_elsewhere || (is_edit(found) && reply.value.is_some());
         if is_collection || (is_atomic && self.has_atomic_operations()) {
             return self.touch_atomically(key, change, reply.outcome, deadline).await;
         }
@@ -160,6 +164,13 @@ impl Coordinator {
             if held.expires_at.or(expires_at).is_some() { Self::written } else { Self::conclude_write };
         let outcome = conclude(self, &key, &entry, written, write, false);
         Ok(Touched { value: Some(value), changed: true, outcome })
+    }
+
+    /// Whether a key that a read has missed is missing for good. A round that may write makes sure, so this asks for a change of
+    /// expiry whose condition never holds.
+    pub(super) async fn stays_missing(&self, key: &Key, deadline: Instant) -> Result<bool, CoordinatorError> {
+        let program = Arc::new(touch::program(key.clone(), None, touch::rank(None)..=0, false));
+        Ok(touch::Touched::of(self.perform_by(program, None, deadline).await?).is_none())
     }
 
     /// Has the key's leader make the change. `read` is the outcome of the read before.

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::metrics::Operation;
 use shoal_membership::ClusterView;
-use shoal_proto::types::{Cause, Consistency, Entry, Key, Refusal, UnixMillis, Value, Vnode};
+use shoal_proto::types::{Consistency, Entry, Key, Refusal, UnixMillis, Value, Vnode};
 use std::sync::Arc;
 
 impl Coordinator {
@@ -115,7 +115,7 @@ impl Coordinator {
             return Err(CoordinatorError::Flushed { maybe: false });
         }
         let local = &self.replicas.local;
-        match local.write_copy(view, vnode, key, entry, Cause::User, now) {
+        match local.write_for_user(view, vnode, key, entry, level != Consistency::One, now) {
             Ok(answer) => {
                 let asked = view.owners(vnode).len() as u8;
                 let mut outcome = WriteOutcome { asked, ..WriteOutcome::default() };

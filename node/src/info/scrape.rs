@@ -130,6 +130,11 @@ fn store(parts: &Parts, node: &NodeStats) -> Vec<Family> {
         Family::gauge("store_markers", "Tombstones and expired markers held").value(stats.markers),
         Family::gauge("store_ghosts", "Traces held of what was evicted before it was settled")
             .value(stats.ghosts),
+        Family::gauge(
+            "store_tombstone_pressure",
+            "Unsettled tombstones over their room; above 1 they displace values",
+        )
+        .value(Value::Real(parts.local.store.guarded_pressure())),
         Family::gauge("store_bytes", "Bytes charged against the limit").value(stats.charged_bytes()),
         by("kind", Family::gauge("store_kind_bytes", "The same bytes, by what they are for"), &kinds),
         Family::gauge("store_max_bytes", "The limit on the bytes charged").value(stats.max_bytes),

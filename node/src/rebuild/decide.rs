@@ -139,6 +139,61 @@ pub fn decide(
     }
 }
 
+/// What becomes of the memory of an owner that was left behind.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Memory {
+    /// Nobody has settled without it, so it stays.
+    Current,
+    /// A round has gone on without it, so any one co-owner replaces it.
+    Covered,
+    /// It may be out of date, and enough co-owners are ready for an ordinary rebuild.
+    Replaceable,
+    /// It may be out of date, but stays, because nobody can replace it.
+    LastCopy,
+}
+
+/// Judges it by its own watermarks and those of the `others`; `None` if it has to ask again.
+pub(super) fn memory(
+    sealed: Option<Tag>,
+    confirmed: Option<Tag>,
+    others: &[CoOwner],
+    has_timed_out: bool,
+) -> Option<Memory> {
+    let answers = || others.iter().filter_map(|other| Some(&other.answer.as_ref()?.1));
+    let ready = || answers().filter(|state| state.ready);
+    let has_heard_all = answers().count() == others.len();
+    // A round with this owner seals here before anyone confirms, and confirms here before anyone settles.
+    if ready().any(|state| state.confirmed > sealed || state.settled > confirmed) {
+        return Some(Memory::Covered);
+    }
+    let sources = ready().count();
+    if sources > 0 && (has_heard_all || ready().all(|state| state.confirmed <= confirmed)) {
+        Some(Memory::Current)
+    } else if sources >= sources_needed(others.len() + 1) {
+        Some(Memory::Replaceable)
+    } else {
+        (has_heard_all || (has_timed_out && answers().count() > 0)).then_some(Memory::LastCopy)
+    }
+}
+
+/// `decision` for a vnode that is [covered](Memory::Covered): it takes the usual sources if they are there, and else one.
+pub(super) fn with_one_source(decision: Decision, others: &[CoOwner]) -> Decision {
+    let source = others.iter().find_map(|other| {
+        other
+            .answer
+            .as_ref()
+            .filter(|(_, state)| state.ready)
+            .map(|(generation, _)| (other.node.clone(), *generation))
+    });
+    match (decision, source) {
+        (Decision::Wait { .. } | Decision::Lost, _) if others.iter().any(|other| other.pulled) => {
+            Decision::Finished
+        }
+        (Decision::Wait { .. }, Some(source)) => Decision::Pull(vec![source]),
+        (decision, _) => decision,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

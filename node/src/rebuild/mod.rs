@@ -2,6 +2,7 @@
 //! decides, this drives.
 
 mod decide;
+mod suspended;
 mod warm_up;
 
 pub use decide::{CoOwner, Decision, decide};
@@ -61,6 +62,8 @@ pub struct Rebuild {
     pulled: BTreeMap<Vnode, BTreeSet<NodeId>>,
     /// When there last were enough co-owners that hold memory of a vnode; its beginning if there never were.
     hopeful: BTreeMap<Vnode, Instant>,
+    /// The vnodes that any one co-owner can fill: see [`suspended`].
+    covered: BTreeSet<Vnode>,
 }
 
 impl Rebuild {
@@ -72,7 +75,15 @@ impl Rebuild {
         metrics: Arc<Metrics>,
         config: RebuildConfig,
     ) -> Self {
-        Self { cluster, replicas, metrics, config, pulled: BTreeMap::new(), hopeful: BTreeMap::new() }
+        Self {
+            cluster,
+            replicas,
+            metrics,
+            config,
+            pulled: BTreeMap::new(),
+            hopeful: BTreeMap::new(),
+            covered: BTreeSet::new(),
+        }
     }
 
     /// Works until every vnode this node owns is ready, and again whenever it comes to own more; until shutdown.
@@ -126,12 +137,18 @@ impl Rebuild {
             self.replicas.local.forget_transaction(vnode);
             self.pulled.remove(&vnode);
             self.hopeful.remove(&vnode);
+            self.covered.remove(&vnode);
             tokio::task::yield_now().await;
         }
     }
 
     /// Asks every co-owner once, acts on what they say. Returns whether any vnode came further.
     async fn round(&mut self, view: &ClusterView, open: &[Vnode]) -> bool {
+        let (suspended, open): &(Vec<Vnode>, Vec<Vnode>) =
+            &open.iter().partition(|vnode| self.replicas.local.vnodes.is_suspended(**vnode));
+        if self.judge_suspended(view, suspended).await {
+            return true;
+        }
         let my_generation = self.cluster.me().generation;
         let newcomer = is_first_incarnation(view, my_generation);
         let answers = if newcomer { BTreeMap::new() } else { self.ask_all(view, open).await };
@@ -149,7 +166,10 @@ impl Rebuild {
             let co_owners = co_owners(view, vnode, &answers, self.pulled.get(&vnode));
             let hopeful = *self.hopeful.entry(vnode).or_insert_with(Instant::now);
             let lost_patience = hopeful.elapsed() > self.config.patience;
-            let decision = decide(my_place(view, vnode), my_generation, &co_owners, lost_patience);
+            let mut decision = decide(my_place(view, vnode), my_generation, &co_owners, lost_patience);
+            if self.covered.contains(&vnode) {
+                decision = decide::with_one_source(decision, &co_owners);
+            }
             self.trust_writes(view, vnode, &decision, &co_owners);
             match decision {
                 Decision::Wait { .. } => {}

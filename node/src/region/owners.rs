@@ -31,8 +31,10 @@ impl<'a> Owners<'a> {
 
     /// Whether this node compares the vnode now. A comparison needs every owner, as anti-entropy does.
     pub(super) fn are_led_here(&self) -> bool {
+        let local = &self.replicas.local;
         self.members.first().is_some_and(|first| Some(*first) == self.view.my_index())
             && !self.view.is_changing(self.vnode)
+            && local.covers_left_behind(&self.view, self.vnode, local.store.watermarks(self.vnode).settled)
             && self.members.iter().all(|owner| self.replicas.can_ask(&self.view, *owner))
     }
 

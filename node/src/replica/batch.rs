@@ -7,7 +7,7 @@ use crate::{
 };
 use shoal_membership::ClusterView;
 use shoal_peer::batch::{Action, Answer, AnswersMut, Held, Op, Ops, Phase, fence};
-use shoal_proto::types::{Cause, UnixMillis, Vnode, WriteAnswer};
+use shoal_proto::types::{UnixMillis, Vnode, WriteAnswer};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
@@ -142,7 +142,8 @@ impl LocalReplica {
     ) -> Option<WriteAnswer> {
         // A read under the wrong vnode only misses. A write would stay where nobody finds it.
         let (key, entry) = ops.written(op).filter(|_| view.vnode_of(op.key) == Some(op.vnode))?;
-        self.write_copy(view, op.vnode, &key, &entry, Cause::User, now).ok()
+        let is_above_one = matches!(op.action, Action::Write { is_above_one: true, .. });
+        self.write_for_user(view, op.vnode, &key, &entry, is_above_one, now).ok()
     }
 }
 

@@ -5,10 +5,13 @@ use parking_lot::Mutex;
 use shoal_membership::{
     Cluster, HybridClock, StateError, StateFile, hooks::sometimes, ring::ballot::Acceptor,
 };
-use shoal_proto::types::{Ballot, ClusterConfig, NodeState, RingRecord, RingVote};
+use shoal_proto::types::{Ballot, ClusterConfig, NodeId, NodeState, RingRecord, RingVote};
 use std::{
     collections::BTreeSet,
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicU64, Ordering::SeqCst},
+    },
 };
 
 /// Applies a changed configuration. It runs under the ledger's lock.
@@ -33,6 +36,7 @@ pub struct RingLedger {
     /// How far that memory can be trusted: no longer where a record gives a vnode to others.
     trust: Arc<VnodeStates>,
     follower: OnceLock<ConfigFollower>,
+    left_behind_at: AtomicU64,
 }
 
 /// A record cannot be adopted.
@@ -83,6 +87,7 @@ impl RingLedger {
         let (state, first_voters) = (Mutex::new(state), Mutex::new(founders.clone()));
         let notice = Mutex::default();
         Ok(Self {
+            left_behind_at: AtomicU64::new(clock.ticks()),
             state,
             file,
             cluster,
@@ -151,6 +156,11 @@ impl RingLedger {
         self.cluster.view().record().cloned()
     }
 
+    /// The ticks of the clock when this node last learnt that a member is left behind.
+    pub(super) fn left_behind_at(&self) -> u64 {
+        self.left_behind_at.load(SeqCst)
+    }
+
     /// The highest ballot round promised so far.
     #[must_use]
     pub fn highest_round(&self) -> u64 {
@@ -199,9 +209,16 @@ impl RingLedger {
         self.trust.follow(state.record.as_ref(), &record, &state.node_id);
         if generation != state.generation {
             sometimes("memory begun anew after too long an absence");
-            tracing::warn!("the others went on without what this node held: it takes that over from them");
-            self.trust.disown_all();
+            tracing::warn!(
+                "this node was left behind: it asks the others whether its memory is still of use"
+            );
+            self.trust.suspend_all(record.epoch());
             self.cluster.begin_anew(generation);
+        }
+        let leaves_behind = !left_behind(&record).eq(state.record.iter().flat_map(left_behind));
+        if leaves_behind {
+            // Writes under the old record are taken until the new one is published.
+            self.left_behind_at.store(u64::MAX, SeqCst);
         }
         *state = next;
         tracing::info!(
@@ -212,6 +229,9 @@ impl RingLedger {
         );
         move_past_flush(&self.clock, &record);
         self.cluster.publish_record(Arc::new(record));
+        if leaves_behind {
+            self.left_behind_at.store(self.clock.ticks(), SeqCst);
+        }
         Ok(true)
     }
 
@@ -260,6 +280,11 @@ impl RingLedger {
         }
         vote
     }
+}
+
+/// The members that were left behind, each with the generation from which it counts again.
+fn left_behind(record: &RingRecord) -> impl Iterator<Item = (&NodeId, u64)> {
+    record.members().iter().filter(|it| it.left_behind).map(|it| (&it.node_id, it.generation_floor))
 }
 
 /// Whether what the node holds counts no longer.

@@ -456,14 +456,41 @@ impl LocalReplica {
         cause: Cause,
         now: UnixMillis,
     ) -> Result<WriteAnswer, Refusal> {
+        self.write_as(view, vnode, key, entry, (cause, Holders::of(cause)), now)
+    }
+
+    /// The same for a client's write whose level is known.
+    #[inline]
+    pub(crate) fn write_for_user(
+        &self,
+        view: &Arc<ClusterView>,
+        vnode: Vnode,
+        key: &Key,
+        entry: &Entry,
+        is_above_one: bool,
+        now: UnixMillis,
+    ) -> Result<WriteAnswer, Refusal> {
+        let holders = if is_above_one { Holders::Quorum } else { Holders::Several };
+        self.write_as(view, vnode, key, entry, (Cause::User, holders), now)
+    }
+
+    fn write_as(
+        &self,
+        view: &Arc<ClusterView>,
+        vnode: Vnode,
+        key: &Key,
+        entry: &Entry,
+        kind: (Cause, Holders),
+        now: UnixMillis,
+    ) -> Result<WriteAnswer, Refusal> {
         self.share_seed(view);
         let version @ Version { tag, .. } = entry.rank();
-        let answer = self.put(view, vnode, key, entry, cause, now)?;
+        let answer = self.put(view, vnode, key, entry, kind, now)?;
         self.tell_leases(vnode, || self.store.hash(key), &version);
         let newest = self.cluster.glance();
         if !Arc::ptr_eq(view, &newest) {
             self.reconsider(view, vnode, key, tag);
-            if self.vnodes.trust(vnode) == Trust::Starting {
+            if self.vnodes.trust(vnode) == Trust::Starting && !self.vnodes.is_suspended(vnode) {
                 // The vnode was disowned meanwhile, and may have been forgotten before this was stored.
                 self.store.forget(vnode, key, tag);
             }
@@ -482,7 +509,7 @@ impl LocalReplica {
         vnode: Vnode,
         key: &Key,
         entry: &Entry,
-        cause: Cause,
+        (cause, holders): (Cause, Holders),
         now: UnixMillis,
     ) -> Result<WriteAnswer, Refusal> {
         let tag = entry.rank().tag;
@@ -501,10 +528,7 @@ impl LocalReplica {
             self.store.forget(vnode, key, tag);
             return Ok(WriteAnswer { superseded_by: None, was_live: true });
         }
-        // It matters only for long collections.
-        let is_sole =
-            entry.value().is_some_and(|value| value.long().is_some()) && has_sole_owner(view, vnode);
-        let holders = if is_sole { Holders::One } else { Holders::Several };
+        let holders = if has_sole_owner(view, vnode) { Holders::One } else { holders };
         let answer = match self.store.put_copy(vnode, key, entry, cause, holders, now) {
             PutOutcome::Stored { was_live } => WriteAnswer { superseded_by: None, was_live },
             PutOutcome::Unchanged { was_live } => WriteAnswer { superseded_by: None, was_live },
@@ -549,6 +573,10 @@ impl LocalReplica {
         let Some(record) = view.record() else {
             return ReplicaAnswer::Refused(Refusal::Behind { epoch: 0, phase: 0 });
         };
+        if vnodes.iter().any(|vnode| self.vnodes.is_suspended(*vnode)) {
+            // It is not ready, but must not pass for empty.
+            return ReplicaAnswer::Refused(Refusal::Starting);
+        }
         ReplicaAnswer::RebuildStates(RebuildStates {
             generation: self.cluster.me().generation,
             number: record.number(),

@@ -5,12 +5,12 @@
 
 use super::{LocalReplica, flush::last_flush};
 use crate::{
-    limits,
+    limits, mutant,
     store::{List, Loads, Wanted, Watermarks},
 };
-use shoal_membership::hooks::buggify;
+use shoal_membership::{ClusterView, hooks::buggify};
 use shoal_proto::types::{
-    Entry, Fence, Key, Listing, ReadAnswer, RebuildState, Refusal, ReplicaAnswer, Round, RoundAction,
+    Cause, Entry, Fence, Key, Listing, ReadAnswer, RebuildState, Refusal, ReplicaAnswer, Round, RoundAction,
     RoundState, Tag, Trust, Version, Vnode,
 };
 
@@ -39,6 +39,10 @@ impl LocalReplica {
         match action {
             // Nobody may seal the time to come: every write would be refused until then.
             RoundAction::Seal if through.millis() > self.now() => refused,
+            RoundAction::Seal if !self.covers_left_behind(&self.cluster.glance(), vnode, Some(through)) => {
+                refused
+            }
+            RoundAction::Compare => self.summed(vnode, through),
             RoundAction::Seal => {
                 self.store.seal(vnode, through);
                 self.summed(vnode, through)
@@ -55,6 +59,14 @@ impl LocalReplica {
                 RoundState { took_part: true, ..refused }
             }
         }
+    }
+
+    /// Whether `through` lies above every write that this node has acknowledged together with an owner that is left behind. Only
+    /// such a round may go on without that owner: it leaves each of the others with all that the owner has to give up.
+    pub(crate) fn covers_left_behind(&self, view: &ClusterView, vnode: Vnode, through: Option<Tag>) -> bool {
+        view.owners(vnode).iter().all(|owner| !view.member(*owner).left_behind)
+            || through.is_some_and(|through| through.ticks() >= self.ring.left_behind_at())
+            || mutant::active("left_behind_without_agreement")
     }
 
     /// What there is up to `through`, as one sum.
@@ -107,16 +119,20 @@ impl LocalReplica {
     ) -> Result<(), Refusal> {
         self.take_part_or_refuse(stamp, vnode)?;
         for (hash, version) in eviction_records {
-            self.take_eviction_record(vnode, *hash, *version);
+            self.copy_eviction_record(vnode, *hash, *version, Cause::Round);
         }
         Ok(())
     }
 
     /// Takes over one eviction record of another owner.
     pub fn take_eviction_record(&self, vnode: Vnode, hash: u64, version: Version) {
+        self.copy_eviction_record(vnode, hash, version, Cause::Rebuild);
+    }
+
+    fn copy_eviction_record(&self, vnode: Vnode, hash: u64, version: Version, cause: Cause) {
         self.clock.observe(version.stamp());
         self.note_copy(vnode, &version);
-        self.store.put_eviction_record(vnode, hash, version, self.now());
+        self.store.copy_eviction_record(vnode, hash, version, cause, self.now());
         self.tell_leases(vnode, || hash, &version);
     }
 

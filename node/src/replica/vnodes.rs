@@ -16,6 +16,8 @@ pub struct VnodeStates {
     founding: Mutex<BTreeMap<Vnode, Generations>>,
     /// What the memory still has to forget before it is trusted anew. Held while trust changes; never across an await.
     disowned: Mutex<BTreeSet<Vnode>>,
+    /// What was ready when this node was left behind, with the epoch that told it so. It changes only under `disowned`.
+    suspended: Mutex<BTreeMap<Vnode, u64>>,
 }
 
 impl VnodeStates {
@@ -27,6 +29,7 @@ impl VnodeStates {
             ready: AtomicU32::new(0),
             founding: Mutex::default(),
             disowned: Mutex::default(),
+            suspended: Mutex::default(),
         }
     }
 
@@ -40,11 +43,11 @@ impl VnodeStates {
         }
     }
 
-    /// Raises the trust in `vnode`; a lower one is ignored, and any in what was disowned and not yet forgotten.
+    /// Raises the trust in `vnode`; a lower one is ignored, and any in what is suspended, or disowned and not yet forgotten.
     pub fn raise(&self, vnode: Vnode, to: Trust) {
         let Some(trust) = self.trust.get(usize::from(vnode.0)) else { return };
         let disowned = self.disowned.lock();
-        if disowned.contains(&vnode) {
+        if disowned.contains(&vnode) || self.is_suspended(vnode) {
             return;
         }
         let before = trust.fetch_max(to as u8, Ordering::AcqRel);
@@ -90,10 +93,41 @@ impl VnodeStates {
         (0..self.trust.len() as u16).map(Vnode).for_each(|vnode| self.disown(vnode));
     }
 
-    fn disown(&self, vnode: Vnode) {
+    /// Keeps the memory of ready vnodes, but trusts it no longer: from `epoch` on, others may have settled without this node.
+    pub(super) fn suspend_all(&self, epoch: u64) {
+        for (vnode, trust) in (0..).map(Vnode).zip(&self.trust) {
+            let mut disowned = self.disowned.lock();
+            let was_ready = trust.swap(Trust::Starting as u8, Ordering::AcqRel) == Trust::Ready as u8;
+            self.ready.fetch_sub(was_ready.into(), Ordering::AcqRel);
+            if was_ready || self.is_suspended(vnode) {
+                self.suspended.lock().insert(vnode, epoch);
+            } else {
+                disowned.insert(vnode);
+            }
+        }
+    }
+
+    pub(crate) fn is_suspended(&self, vnode: Vnode) -> bool {
+        self.suspended.lock().contains_key(&vnode)
+    }
+
+    /// Trusts a suspended vnode again, unless it was judged by an `epoch` before its suspension.
+    pub(crate) fn reinstate(&self, vnode: Vnode, epoch: u64) {
+        let _disowned = self.disowned.lock();
+        let mut suspended = self.suspended.lock();
+        if suspended.get(&vnode).is_some_and(|since| *since <= epoch) {
+            self.trust[usize::from(vnode.0)].store(Trust::Ready as u8, Ordering::Release);
+            self.ready.fetch_add(1, Ordering::AcqRel);
+            suspended.remove(&vnode);
+        }
+    }
+
+    /// Has the memory forget `vnode` before it is trusted again.
+    pub(crate) fn disown(&self, vnode: Vnode) {
         let Some(trust) = self.trust.get(usize::from(vnode.0)) else { return };
         let mut disowned = self.disowned.lock();
         disowned.insert(vnode);
+        self.suspended.lock().remove(&vnode);
         self.founding.lock().remove(&vnode);
         if trust.swap(Trust::Starting as u8, Ordering::AcqRel) == Trust::Ready as u8 {
             self.ready.fetch_sub(1, Ordering::AcqRel);

@@ -27,6 +27,8 @@ struct Absence {
     since: Instant,
     /// The member's last known generation.
     generation: u64,
+    /// It gossips, but this node cannot reach it.
+    gossips: bool,
 }
 
 impl Absence {
@@ -89,18 +91,26 @@ impl Absences {
     async fn go_on(&self, view: &ClusterView, away: &Away) {
         let Some(record) = view.record().filter(|_| !away.is_empty()) else { return };
         let now = Instant::now();
-        let for_longer_than = |patience: Duration| {
-            away.iter().filter(move |(_, absence)| absence.has_lasted(patience, now)).map(|(node, _)| node)
-        };
         let AbsencePatience { forget_after, remove_after } = self.patience;
-        let is_needed = self.local.store.pressure() >= limits::FORGET_AT_PRESSURE;
-        let forget_after = if is_needed { Duration::ZERO } else { forget_after };
-        let mut gone = for_longer_than(forget_after + turn(view));
-        if let Some(node) = gone.find(|node| can_be_left_behind(record, node, view)) {
-            return self.leave_behind(view, node).await;
+        let store = &self.local.store;
+        for (node, absence) in away {
+            // Another owner may reach a member that gossips, and settle with it.
+            let (pressure, least) = if absence.gossips {
+                (store.guarded_pressure(), GOSSIP_LAG)
+            } else {
+                (store.pressure(), Duration::ZERO)
+            };
+            let wait = if pressure >= limits::FORGET_AT_PRESSURE { least } else { forget_after.max(least) };
+            if absence.has_lasted(wait + turn(view), now) && can_be_left_behind(record, node, view) {
+                return self.leave_behind(view, node).await;
+            }
         }
-        let mut dead = for_longer_than(remove_after + turn(view)).filter(|_| !remove_after.is_zero());
-        if let Some(node) = dead.find(|node| can_be_replaced(record, node, view)) {
+        let is_dead = |it: &Absence| {
+            !it.gossips && !remove_after.is_zero() && it.has_lasted(remove_after + turn(view), now)
+        };
+        if let Some((node, _)) =
+            away.iter().find(|(node, it)| is_dead(it) && can_be_replaced(record, node, view))
+        {
             self.remove(node).await;
         }
     }
@@ -111,7 +121,7 @@ impl Absences {
             Ok(record) if !record.members().iter().any(|it| it.node_id == *node && it.left_behind) => {}
             Ok(_) => {
                 sometimes("member left behind");
-                tracing::warn!(%node, "a member is away for too long: it will have to take over anew what it owns");
+                tracing::warn!(%node, "a member is away for too long: anti-entropy goes on without it");
             }
             Err(error) => self.complain(node, &error, "the members cannot go on without one that is away"),
         }
@@ -139,23 +149,23 @@ impl Absences {
     }
 }
 
-/// Pure: who is away now, with since when. Only gossip's word counts, for what this node cannot reach others may; and only while
-/// a majority is there, for whoever is cut off himself knows nothing of the others.
+/// Pure: who is dead or out of reach now, with since when. Nobody is unless a majority is there: a node that is cut off knows
+/// nothing of the others.
 fn still_away(view: &ClusterView, before: &Away, now: Instant) -> Away {
-    let is_there = |node: &NodeId| view.nodes().get(node).is_some_and(|info| info.live);
-    let is_away = |member: &&MemberView| member.node_id != *view.me() && !is_there(&member.node_id);
-    let away: Vec<&MemberView> = view.members().iter().filter(is_away).collect();
+    let away: Vec<&MemberView> = view.members().iter().filter(|member| !member.live).collect();
     if 2 * away.len() >= view.members().len() {
         return Away::new();
     }
     let absence = |member: &MemberView| {
+        let gossips = view.nodes().get(&member.node_id).is_some_and(|info| info.live);
         let since = match before.get(&member.node_id) {
             // It has restarted, and may have acknowledged writes since.
             Some(known) if member.generation > known.generation && !member.left_behind => now + GOSSIP_LAG,
-            Some(known) => known.since,
+            Some(known) if known.gossips == gossips => known.since,
+            Some(known) => known.since.max(now),
             None => now,
         };
-        (member.node_id.clone(), Absence { since, generation: member.generation })
+        (member.node_id.clone(), Absence { since, generation: member.generation, gossips })
     };
     away.into_iter().map(absence).collect()
 }
@@ -167,7 +177,9 @@ fn can_be_left_behind(record: &RingRecord, node: &NodeId, view: &ClusterView) ->
     // Gossip may still tell of a generation whose memory is gone.
     let is_ready = |info: &NodeInfo, member| info.ready && info.generation >= view.member(member).generation;
     let is_whole = |info: &NodeInfo| {
-        !info.live || record.index_of(&info.node_id).is_none_or(|member| is_ready(info, member))
+        !info.live
+            || info.node_id == *node
+            || record.index_of(&info.node_id).is_none_or(|member| is_ready(info, member))
     };
     counts
         && record.handover().is_none()

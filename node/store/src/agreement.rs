@@ -3,11 +3,15 @@
 use crate::{
     Digest, Store, Watermarks,
     digest::{self, Digests},
+    policy::Spared,
     regions,
     watermarks::Marks,
 };
-use shoal_proto::types::{Tag, UnixMillis, Vnode, WriterId};
-use std::sync::OnceLock;
+use shoal_proto::types::{Entry, Key, Tag, UnixMillis, Vnode, WriterId};
+use std::sync::{
+    OnceLock,
+    atomic::{AtomicIsize, AtomicU8, Ordering::Relaxed},
+};
 
 /// Versions that one page sums up where digests do not suffice.
 const SUMMED_AT_ONCE: usize = 1024;
@@ -18,6 +22,35 @@ pub(crate) struct Agreement {
     pub(crate) digests: Digests,
     /// Set if there are other regions.
     pub(crate) retention: OnceLock<regions::Retention>,
+    /// The shards whose guarded tombstones exceed their room.
+    pub(crate) crowded_shards: AtomicIsize,
+    evictions: AtomicU8,
+}
+
+/// Whether a store lacks values that other owners may hold, although it has missed no write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Evictions {
+    /// It lacks none.
+    None,
+    /// It was filled from a snapshot or from other owners, who may have evicted some.
+    Unknown,
+    /// It has evicted some, or had no room for them.
+    Some,
+}
+
+impl Agreement {
+    pub(crate) fn new(marks: Marks, digests: Digests) -> Self {
+        let (crowded_shards, evictions) = Default::default();
+        Self { marks, digests, retention: OnceLock::new(), crowded_shards, evictions }
+    }
+
+    #[inline]
+    pub(crate) fn note_evictions(&self, evictions: Evictions) {
+        // A load leaves the cache line shared between cores.
+        if self.evictions.load(Relaxed) < evictions as u8 {
+            self.evictions.fetch_max(evictions as u8, Relaxed);
+        }
+    }
 }
 
 /// Owners agree on a vnode in steps. Each seals it up to a change tag. They compare digests up to there, and list and
@@ -56,6 +89,20 @@ impl Store {
         confirmed.max(settled).into_iter().for_each(|through| self.confirm(vnode, through));
         settled.into_iter().for_each(|through| self.settle(vnode, through));
         settled.into_iter().for_each(|through| self.agreement.marks.note_dropped(vnode, through));
+        if settled.is_some() && self.layout.policy.spared() != Spared::All {
+            self.agreement.note_evictions(Evictions::Unknown);
+        }
+    }
+
+    /// Ask after the read that has found no value.
+    #[doc(hidden)]
+    #[inline]
+    pub fn evictions(&self) -> Evictions {
+        match self.agreement.evictions.load(Relaxed) {
+            0 => Evictions::None,
+            1 => Evictions::Unknown,
+            _ => Evictions::Some,
+        }
     }
 
     /// The change tag of the newest version in `vnode` that has left no trace.
@@ -121,11 +168,37 @@ impl Store {
         self.digests(vnode).first().map(|digest| digest.through)
     }
 
-    /// The used part of the room for tombstones and eviction records, in the shard where it is highest. At 1 the oldest
-    /// are dropped, settled or not, so the cluster should stop waiting for an absent owner.
+    /// The used part of the room for tombstones and eviction records, in the shard where it is highest. From 1 on they
+    /// are dropped or displace values, so the cluster should stop waiting for an absent owner.
     #[must_use]
     pub fn pressure(&self) -> f64 {
         self.shards.iter().map(|shard| shard.lock().pressure()).fold(0.0, f64::max)
+    }
+
+    /// The same for those that stay until they are settled.
+    #[doc(hidden)]
+    pub fn guarded_pressure(&self) -> f64 {
+        self.shards.iter().map(|shard| shard.lock().guarded_pressure()).fold(0.0, f64::max)
+    }
+
+    /// Whether that is above 1. It takes no lock.
+    #[doc(hidden)]
+    #[inline]
+    pub fn is_crowded(&self) -> bool {
+        self.agreement.crowded_shards.load(Relaxed) > 0
+    }
+
+    /// Whether the leader of a round has room to remember an edit of `key` until that is settled.
+    #[doc(hidden)]
+    pub fn admits_guarded(&self, vnode: Vnode, key: &Key, has_value: bool) -> bool {
+        let place = self.place(vnode, key);
+        self.lock_shard(place.hash).admits_guarded(place, has_value)
+    }
+
+    /// Whether the policy never evicts `entry`.
+    #[doc(hidden)]
+    pub fn never_evicts(&self, entry: &Entry) -> bool {
+        self.layout.policy.spared().includes(entry)
     }
 
     /// Returns once every put has ended that may not have seen a watermark which was raised before.

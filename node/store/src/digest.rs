@@ -275,6 +275,7 @@ mod tests {
             expires_at: None,
             touched_at: None,
             kind: Kind::Value,
+            is_guarded: false,
             key_len: 1,
             value_len: 1,
         };

@@ -15,8 +15,7 @@ use super::{
     fault,
     index::Index,
     links::{Chain, Ends},
-    order::{CHAINS, LISTS, Order, STUBS},
-    policy,
+    order::{CHAINS, GUARDED, LISTS, Order, STUBS, TOMBSTONES},
     record::{
         self, Fields, Kind,
         short::{self, Basis},
@@ -117,15 +116,21 @@ impl Entries {
         self.sums[list]
     }
 
-    /// The entries and bytes of all other lists.
-    pub(super) fn sum_beside(&self, list: usize) -> Sum {
-        let Sum { count, bytes } = self.sums[list];
+    /// All tombstones and eviction records.
+    pub(super) fn tombstones(&self) -> Sum {
+        let (others, guarded) = (self.sums[TOMBSTONES], self.sums[GUARDED]);
+        Sum { count: others.count + guarded.count, bytes: others.bytes + guarded.bytes }
+    }
+
+    /// All values, including stubs.
+    pub(super) fn values(&self) -> Sum {
+        let Sum { count, bytes } = self.tombstones();
         Sum { count: self.all.count - count, bytes: self.all.bytes - bytes }
     }
 
     /// The values that the policy knows: all but those on flash.
     pub(super) fn in_memory(&self) -> Sum {
-        let (values, stubs) = (self.sum_beside(policy::LISTS), self.sums[STUBS]);
+        let (values, stubs) = (self.values(), self.sums[STUBS]);
         Sum { count: values.count - stubs.count, bytes: values.bytes - stubs.bytes }
     }
 
@@ -179,6 +184,15 @@ impl Entries {
     #[inline]
     pub(super) fn list(&self, at: Loc) -> usize {
         record::list(self.arena.slot(at))
+    }
+
+    /// Makes the entry [guarded](Fields::is_guarded).
+    pub(super) fn guard(&mut self, at: Loc) {
+        match self.list(at) {
+            GUARDED => {}
+            TOMBSTONES => self.move_first(at, GUARDED),
+            _ => record::guard(self.arena.slot_mut(at)),
+        }
     }
 
     pub(super) fn set_uses(&mut self, at: Loc, uses: u8) {

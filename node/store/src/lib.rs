@@ -12,8 +12,8 @@
 //!
 //! - A key holds a value or a tombstone (deleted or expired), and only ever moves up in the order of versions, until it is
 //!   evicted or its tombstone is dropped.
-//! - The limit covers everything: entries, begun pages, index, sketch. Tombstones and eviction records have a part of it that they may
-//!   not exceed. Where the policy spares keys, some writes may exceed the limit: see `shard/admission.rs`.
+//! - The limit covers everything: entries, begun pages, index, sketch. Tombstones and eviction records have a part of it: see
+//!   `shard/tombstones.rs`. Where the policy spares keys, some writes may exceed the limit: see `shard/admission.rs`.
 //! - No value is returned past its expiry; time is an argument.
 //! - A cold string may be compressed (`compression.rs`), or leave a [`Stub`] and move to `flash/`. The methods that return whole
 //!   entries never wait for flash, so they treat a value there as evicted.
@@ -53,6 +53,7 @@ mod entries;
 mod fault;
 mod flash;
 mod found;
+mod holders;
 mod index;
 pub mod limits;
 mod links;
@@ -85,15 +86,16 @@ mod writes;
 #[cfg(test)]
 mod tests;
 
+pub use agreement::Evictions;
 pub use cold::{Held, Stub};
 pub use compression::{Codec, Compression};
 pub use digest::Digest;
 pub use flash::{FlashConfig, FlashDevice, FlashFile, FlashState, Loads};
 pub use found::Found;
+#[doc(hidden)]
+pub use holders::Holders;
 pub use list::{List, Wanted};
 pub use listener::Listener;
-#[doc(hidden)]
-pub use long::Holders;
 pub use policy::{EvictionPolicy, MemoryPolicy};
 pub use shard::{Seen, Sight};
 pub use snapshot::{Compressed, Restore, RoomSince, SavedPage};
@@ -142,7 +144,8 @@ pub struct StoreConfig {
     pub seed: u64,
     /// How long a tombstone or an eviction record stands at most: less if it is settled before.
     pub marker_life: Duration,
-    /// The part of `max_bytes` that tombstones and eviction records may take together, 0 to 1.
+    /// The part of `max_bytes` that tombstones and eviction records may take together, 0 to 1. Those that another owner may
+    /// still need take more if they must.
     pub marker_share: f64,
 }
 
@@ -201,8 +204,7 @@ impl Store {
         } = config;
         let count = shard_count(max_bytes);
         let digests = Digests::new(vnodes, Bucket::new(bucket));
-        let agreement =
-            Arc::new(Agreement { marks: Marks::new(vnodes), digests, retention: OnceLock::new() });
+        let agreement = Arc::new(Agreement::new(Marks::new(vnodes), digests));
         let common_bytes = (agreement.marks.bytes() + agreement.digests.bytes()) / count;
         let layout = Layout { vnodes, seed, common_bytes, shared_bits: count.ilog2(), policy };
         let limits = shard_limits(max_bytes / count, tombstone_share, tombstone_life);

@@ -43,6 +43,12 @@ pub(crate) const READ_TIME_BYTES: u64 = 16 * 1024;
 pub(crate) const READ_TIMES_PER_VALUE: u64 = 64;
 /// ...in one part in so many of its limit.
 pub(crate) const READ_TIMES_PART: u64 = 64;
+/// Owners settle as soon as they can once guarded tombstones take this part of their room.
+pub const HURRY_AT_PRESSURE: f64 = 0.5;
+/// Once they take this part of a shard, it refuses guarded writes of further keys...
+pub(crate) const GUARDED_PERCENT_FOR_VALUES: u64 = 50;
+/// ...but deletions only from here on: a refused invalidation does more harm.
+pub(crate) const GUARDED_PERCENT_FOR_DELETIONS: u64 = 75;
 /// The span of change tags that one digest covers.
 pub const TAG_BUCKET: Duration = Duration::from_secs(10);
 /// After so many settle steps without a comparison, a dropped eviction record counts as a gap.

@@ -13,10 +13,14 @@ use super::{
 };
 
 /// Lists that order entries for eviction.
-pub(super) const LISTS: usize = 9;
-/// The last of them has the stubs of values on flash.
-pub(super) const STUBS: usize = LISTS - 1;
-/// Of them, those by use; in the others a header's byte of use is free for the policy.
+pub(super) const LISTS: usize = 10;
+/// Behind those of the policy: the tombstones and eviction records that may be dropped for room, the first to come last.
+pub(super) const TOMBSTONES: usize = super::policy::LISTS;
+/// The stubs of values on flash.
+pub(super) const STUBS: usize = TOMBSTONES + 1;
+/// The tombstones and eviction records that stay until they are settled.
+pub(super) const GUARDED: usize = STUBS + 1;
+/// The lists by use; in the others a header's byte of use is free for the policy.
 pub(super) const BY_USE: usize = 4;
 /// Chains behind all lists.
 pub(super) const CHAINS: usize = BY_USE * KEPT as usize + LISTS - BY_USE;

@@ -10,11 +10,16 @@
 //! An eviction record is a tombstone with a hash in place of its key. A flag in the byte of use marks it, since only
 //! values count uses.
 //!
-//! Pieces behind the first begin with 7 bytes: a zero, where the piece before lies, where the next one.
+//! Pieces behind the first begin with 7 bytes: [`TAIL`], where the piece before lies, where the next one.
 
 pub(super) mod short;
 
-use super::{arena::Loc, body::Form, limits, order::STUBS};
+use super::{
+    arena::Loc,
+    body::Form,
+    limits,
+    order::{GUARDED, STUBS, TOMBSTONES},
+};
 use shoal_proto::types::{Tag, UnixMillis, Version, Vnode};
 use short::Basis;
 
@@ -22,8 +27,13 @@ use short::Basis;
 const EVICTION_RECORD: u16 = 1 << 8;
 /// In the byte of use of a tombstone: it is an eviction record.
 const EVICTION_RECORD_USE: u8 = 1;
+/// There, too: it stands in the list of guarded tombstones.
+const GUARDED_USE: u8 = 2;
 
-const HEAD: u8 = 1;
+/// No header begins so, since only values have [`GUARDED_VALUE`].
+pub(super) const TAIL: u8 = u8::MAX;
+
+const GUARDED_VALUE: u8 = 1;
 const TOMBSTONE: u8 = 4;
 const EXPIRY: u8 = 2;
 const CUT: u8 = 8;
@@ -67,6 +77,8 @@ pub(super) struct Fields {
     pub(super) touched_at: Option<Tag>,
     /// Whether it is a value, a tombstone or an eviction record.
     pub(super) kind: Kind,
+    /// Its tombstone or eviction record must stay until it is settled.
+    pub(super) is_guarded: bool,
     pub(super) key_len: usize,
     pub(super) value_len: usize,
 }
@@ -96,7 +108,17 @@ impl Fields {
             (false, true) => Kind::EvictionRecord { hash: eviction_record_hash(bytes) },
         };
         let (key_len, value_len) = (key_len(bytes), value_len(bytes));
-        Self { vnode, tag, touch, expires_at, touched_at, kind, key_len, value_len }
+        Self {
+            vnode,
+            tag,
+            touch,
+            expires_at,
+            touched_at,
+            kind,
+            is_guarded: is_guarded(bytes),
+            key_len,
+            value_len,
+        }
     }
 
     /// The version, but for the hash of the value: that is computed when it is needed, and a local read or write does without.
@@ -114,7 +136,7 @@ impl Fields {
 
     fn flags(&self, cut: bool) -> u16 {
         let flag = |present: bool, flag: u8| u16::from(if present { flag } else { 0 });
-        u16::from(HEAD)
+        flag(self.is_guarded && self.kind == Kind::Value, GUARDED_VALUE)
             | flag(self.kind != Kind::Value, TOMBSTONE)
             | flag(self.expires_at.is_some(), EXPIRY)
             | flag(cut, CUT)
@@ -204,7 +226,18 @@ pub(super) fn len_of(bytes: &[u8]) -> usize {
 }
 
 pub(super) fn is_head(bytes: &[u8]) -> bool {
-    bytes[0] & HEAD != 0
+    bytes[0] != TAIL
+}
+
+/// See [`Fields::is_guarded`].
+#[inline]
+pub(super) fn is_guarded(bytes: &[u8]) -> bool {
+    if is_value(bytes) { bytes[0] & GUARDED_VALUE != 0 } else { bytes[USE_AT] & GUARDED_USE != 0 }
+}
+
+/// Guards a value. A tombstone changes its list instead.
+pub(super) fn guard(bytes: &mut [u8]) {
+    bytes[0] |= GUARDED_VALUE;
 }
 
 #[inline]
@@ -214,7 +247,7 @@ pub(super) fn is_short(bytes: &[u8]) -> bool {
 
 #[inline]
 fn flags(bytes: &[u8]) -> u8 {
-    bytes[0] & if is_short(bytes) { HEAD | EXPIRY } else { u8::MAX }
+    bytes[0] & if is_short(bytes) { EXPIRY } else { u8::MAX }
 }
 
 /// Whether it is a value.
@@ -226,7 +259,7 @@ pub(super) fn is_value(bytes: &[u8]) -> bool {
 /// Whether it is an eviction record.
 #[inline]
 pub(super) fn is_eviction_record(bytes: &[u8]) -> bool {
-    !is_value(bytes) && uses(bytes) == EVICTION_RECORD_USE
+    !is_value(bytes) && bytes[USE_AT] & EVICTION_RECORD_USE != 0
 }
 
 /// The hash that an eviction record has in the place of a key.
@@ -320,17 +353,23 @@ pub(super) fn value_len(bytes: &[u8]) -> usize {
     number::<4>(bytes, LENGTHS_AT) as usize % (1 << VALUE_BITS)
 }
 
-/// The list the entry stands in. Three bits have no number for that of stubs, so it shares that of tombstones.
+/// The list the entry stands in. Those of stubs and guarded tombstones share the last number of three bits.
 #[inline]
 pub(super) fn list(bytes: &[u8]) -> usize {
     match usize::from(bytes[0] >> LIST_SHIFT) {
-        list if list == STUBS - 1 && bytes[0] & TOMBSTONE == 0 => STUBS,
+        TOMBSTONES if bytes[0] & TOMBSTONE == 0 => STUBS,
+        TOMBSTONES if bytes[USE_AT] & GUARDED_USE != 0 => GUARDED,
         list => list,
     }
 }
 
 pub(super) fn set_list(bytes: &mut [u8], list: usize) {
-    bytes[0] = bytes[0] & ((1 << LIST_SHIFT) - 1) | (list.min(STUBS - 1) as u8) << LIST_SHIFT;
+    bytes[0] = bytes[0] & ((1 << LIST_SHIFT) - 1) | (list.min(TOMBSTONES) as u8) << LIST_SHIFT;
+    match list {
+        TOMBSTONES => bytes[USE_AT] &= !GUARDED_USE,
+        GUARDED => bytes[USE_AT] |= GUARDED_USE,
+        _ => {}
+    }
 }
 
 /// The entry's neighbours in its list.

@@ -8,13 +8,14 @@ mod listing;
 mod seen;
 mod snapshot;
 mod stubs;
+mod tombstones;
 mod trees;
 
 pub(super) use cooling::Due;
 pub use seen::{Seen, Sight};
 
 use super::{
-    Agreement, Found, MemoryPolicy, PutOutcome, TierStats,
+    Agreement, Found, Holders, MemoryPolicy, PutOutcome, TierStats,
     arena::Loc,
     body::{Body, Form},
     census::Census,
@@ -25,9 +26,9 @@ use super::{
     flash::Flash,
     index::Index,
     listener::Listening,
-    order::STUBS,
+    order::{GUARDED, STUBS, TOMBSTONES},
     policy::{
-        self, History, Policy, SPARED, Spared,
+        History, Policy, SPARED, Spared,
         steering::{Sample, Uses},
     },
     prefixes::PrefixBytes,
@@ -40,7 +41,6 @@ use super::{
 };
 use admission::Allowance;
 use cooling::Cooling;
-use eviction_records::Pass;
 use shoal_proto::types::{
     Cause, DATABASES, Entry, Key, KeyspaceSize, Tag, UnixMillis, Value, Version, Vnode,
 };
@@ -49,9 +49,8 @@ use std::{
     sync::{Arc, OnceLock},
     time::Duration,
 };
+use tombstones::Pass;
 
-/// The list of tombstones and eviction records, the first to come last.
-const TOMBSTONES: usize = policy::LISTS;
 /// The most values that one step evicts while there is slack for the rest.
 const EVICTIONS: usize = 128;
 /// Requests between two samples of the policy.
@@ -64,7 +63,7 @@ pub(super) struct Limits {
     pub(super) bytes: u64,
     /// Of them, the loans of long collections, which lie beside the arena.
     pub(super) lent: u64,
-    /// Of them, bytes of tombstones and eviction records.
+    /// Of them, bytes of tombstones and eviction records. Only guarded ones take more.
     pub(super) tombstone_bytes: u64,
     /// How long a tombstone stands.
     pub(super) tombstone_life: Duration,
@@ -94,7 +93,7 @@ pub(super) struct Place<'a> {
 /// The keys of one range of hashes: a state machine without clock or lock.
 ///
 /// Every value stands in a list of the policy, or in that of stubs, and in the wheel if it expires. Every tombstone and every eviction
-/// record stands in the list of tombstones.
+/// record stands in a list of tombstones.
 ///
 /// Threads that share a shard wait for each cache line that another one has changed. So the fields that an ordinary read
 /// changes come first, beside the lock.
@@ -114,9 +113,11 @@ pub(super) struct Shard {
     counters: Counters,
     census: Census,
     pub(super) prefixes: PrefixBytes,
-    /// The eviction records in the list of tombstones.
+    /// The eviction records in the lists of tombstones.
     eviction_records: Sum,
     pass: Pass,
+    /// Guarded tombstones exceed their room.
+    is_crowded: bool,
     /// The shard's fixed overhead, in bytes.
     fixed: u64,
     /// The limit. After that was lowered, the shard's size, which later steps bring down.
@@ -155,6 +156,7 @@ impl Shard {
             prefixes: PrefixBytes::default(),
             eviction_records: Sum::default(),
             pass: Pass::default(),
+            is_crowded: false,
             fixed: FIXED + layout.common_bytes,
             ceiling: limits.bytes,
             listening,
@@ -267,9 +269,10 @@ impl Shard {
         place: Place<'_>,
         entry: (&Entry, &Body<'_>),
         cause: Cause,
+        holders: Holders,
         now: UnixMillis,
     ) -> PutOutcome {
-        self.put_within(None, place, entry, cause, now)
+        self.put_within(None, place, entry, cause, holders, now)
     }
 
     /// The same with another allowance than that of its cause.
@@ -279,6 +282,7 @@ impl Shard {
         place: Place<'_>,
         (entry, body): (&Entry, &Body<'_>),
         cause: Cause,
+        holders: Holders,
         now: UnixMillis,
     ) -> PutOutcome {
         self.policy.prefetch(place.hash);
@@ -286,6 +290,10 @@ impl Shard {
         self.entries.note_time(now);
         let found = self.find(place, now);
         let was_live = found.is_some_and(|at| self.is_live(at));
+        let eviction_record =
+            if found.is_none() { self.find_eviction_record(place.vnode, place.hash) } else { None };
+        let known = found.or(eviction_record);
+        let is_guarded = self.guard(place.vnode, known, &entry.rank(), holders);
         if let Some(at) = found {
             match self.compare(at, entry) {
                 Ordering::Less => {
@@ -301,8 +309,6 @@ impl Shard {
                 Ordering::Greater => {}
             }
         }
-        let eviction_record =
-            if found.is_none() { self.find_eviction_record(place.vnode, place.hash) } else { None };
         // Who takes over another's memory has not evicted anything itself yet: the value is better than its eviction record.
         let revived =
             eviction_record.filter(|_| cause == Cause::Rebuild).and_then(|at| self.revived(at, entry, now));
@@ -313,9 +319,9 @@ impl Shard {
         if let Some(outcome) = barred.or_else(|| (!is_tombstone).then(|| closed(self)).flatten()) {
             return outcome;
         }
-        if cause != Cause::Rebuild && self.lacks_value_of(place.vnode, found.or(eviction_record), entry) {
+        if cause != Cause::Rebuild && self.lacks_value_of(place.vnode, known, entry) {
             if entry.rank().ballot().is_none() {
-                self.put_eviction_record(place.vnode, place.hash, entry.rank(), now);
+                self.put_eviction_record(place.vnode, place.hash, entry.rank(), holders, now);
                 return PutOutcome::Unchanged { was_live };
             }
             // An edit has a value of its own. But a late copy may have lost to a tombstone that is dropped by now.
@@ -327,8 +333,11 @@ impl Shard {
             return PutOutcome::Stored { was_live };
         }
         let body = Some(body).filter(|_| entry.value().is_some());
-        let new = new(place, entry.rank(), body, self.spared.includes(entry), now);
-        let allowance = || allowance.unwrap_or_else(|| Allowance::of(entry, cause));
+        let new = new(place, entry.rank(), body, self.spared.includes(entry), is_guarded, now);
+        if let Some(refused) = self.crowded_out(&new, known, cause) {
+            return refused;
+        }
+        let allowance = || allowance.unwrap_or_else(|| Allowance::of(entry, cause, new.is_spared));
         if let Some(refused) = self.refused((&new, entry), found, allowance) {
             return refused;
         }
@@ -406,6 +415,7 @@ impl Shard {
     /// Turns expired values into tombstones, drops tombstones and eviction records that have outlived their life or their purpose and
     /// catches up with a limit that is exceeded; at most `budget` steps of all these.
     pub(super) fn expire(&mut self, now: UnixMillis, budget: usize) -> usize {
+        self.note_crowding();
         for done in 0..budget {
             match self.wheel.turn(&mut self.entries, now) {
                 Turn::Due(at) => self.expire_value(at, now),
@@ -493,7 +503,7 @@ impl Shard {
 
     /// Adds this shard's numbers to `stats`.
     pub(super) fn add_to(&self, stats: &mut StoreStats) {
-        let (values, tombstones) = (self.values(), self.entries.sum(TOMBSTONES));
+        let (values, tombstones) = (self.values(), self.entries.tombstones());
         stats.entries += values.count;
         stats.expiring += self.entries.expiring();
         stats.markers += tombstones.count - self.eviction_records.count;
@@ -530,11 +540,6 @@ impl Shard {
         self.census.add_to(all, sizes);
     }
 
-    /// The used part of the room for tombstones and eviction records.
-    pub(super) fn pressure(&self) -> f64 {
-        self.entries.sum(TOMBSTONES).bytes as f64 / self.limits.tombstone_bytes.max(1) as f64
-    }
-
     /// Bytes of everything.
     fn used(&self) -> u64 {
         let tables = self.read_times.bytes() + self.cooling.bytes() + self.read_from_flash.bytes();
@@ -543,14 +548,14 @@ impl Shard {
 
     /// Including stubs.
     fn values(&self) -> Sum {
-        self.entries.sum_beside(TOMBSTONES)
+        self.entries.values()
     }
 
     /// Bytes that values may take: what all else leaves them. Tombstones cannot displace spared values, so their part stays free.
     fn capacity(&self) -> u64 {
         let for_tombstones = match self.spared {
             Spared::None => 0,
-            _ => self.limits.tombstone_bytes.saturating_sub(self.entries.sum(TOMBSTONES).bytes),
+            _ => self.limits.tombstone_bytes.saturating_sub(self.entries.tombstones().bytes),
         };
         let others = self.used() - self.values().bytes;
         self.limits.bytes.saturating_sub(others + for_tombstones)
@@ -619,14 +624,14 @@ impl Shard {
                 self.seen.requests += u64::from(cause == Cause::User);
                 self.policy.list_of_new(new.hash, cause == Cause::User)
             }
-            Kind::Tombstone { .. } | Kind::EvictionRecord { .. } => TOMBSTONES,
+            Kind::Tombstone { .. } | Kind::EvictionRecord { .. } => self.list_of_tombstone(&new.fields),
         };
         let Some(at) = self.entries.insert(new, list) else { return false };
         self.census.add(new.key, &new.fields);
         self.prefixes.add(&self.entries, at);
         self.wheel.add(&mut self.entries, at);
         self.notify_change(new);
-        if list == TOMBSTONES && record::is_eviction_record(self.entries.head(at)) {
+        if matches!(new.fields.kind, Kind::EvictionRecord { .. }) {
             self.eviction_records.count += 1;
             self.eviction_records.bytes += self.entries.weight(at);
         }
@@ -644,7 +649,7 @@ impl Shard {
         self.agreement.digests.replace(new.hash, Some(&before), Some(&new.fields));
         self.notify_change(new);
         if new.fields.kind != Kind::Value {
-            self.entries.move_first(at, TOMBSTONES);
+            self.entries.move_first(at, self.list_of_tombstone(&new.fields));
         } else if new.is_spared != (self.entries.list(at) == SPARED) {
             let list =
                 if new.is_spared { SPARED } else { self.policy.list_of_new(new.hash, cause == Cause::User) };
@@ -692,20 +697,6 @@ impl Shard {
         self.shed(EVICTIONS, Need::Tombstone);
     }
 
-    /// Time ends a tombstone only where owners have never begun to agree, because an owner may be away for longer.
-    fn outlived_tombstone(&self, now: UnixMillis) -> Option<Loc> {
-        let at = self.entries.last(TOMBSTONES)?;
-        let fields = self.entries.fields(at);
-        if self.agreement.marks.sealed(fields.vnode).is_some() {
-            return None;
-        }
-        let since = match fields {
-            Fields { kind: Kind::Tombstone { since }, .. } => since,
-            eviction_record => eviction_record.rank().stamp().millis(),
-        };
-        (now.saturating_since(since) >= self.limits.tombstone_life).then_some(at)
-    }
-
     /// Whether what is held beyond the ceiling may stay until later steps.
     fn may_wait(&mut self) -> bool {
         let beyond = self.used().saturating_sub(self.ceiling);
@@ -748,24 +739,6 @@ impl Shard {
         self.ceiling = self.ceiling.min(self.used()).max(self.limits.bytes);
         if self.beyond > 0 {
             self.may_wait();
-        }
-    }
-
-    fn shed_tombstones(&mut self) {
-        while self.entries.sum(TOMBSTONES).bytes > self.limits.tombstone_bytes
-            && !fault::active("keep_tombstones_for_ever")
-            && let Some(at) = self.least_needed_tombstone()
-        {
-            self.agreement.note_drop(&self.entries.fields(at));
-            match (
-                self.is_settled(&self.entries.fields(at)),
-                record::is_eviction_record(self.entries.head(at)),
-            ) {
-                (true, _) => self.counters.settled += 1,
-                (false, true) => self.counters.eviction_records_dropped += 1,
-                (false, false) => self.counters.tombstones_dropped += 1,
-            }
-            self.remove(at);
         }
     }
 
@@ -844,6 +817,7 @@ fn new<'a>(
     rank: Version,
     body: Option<&'a Body<'a>>,
     is_spared: bool,
+    is_guarded: bool,
     now: UnixMillis,
 ) -> New<'a> {
     let Version { tag, dead, touch, expires_at, touched_at, .. } = rank;
@@ -854,6 +828,7 @@ fn new<'a>(
         expires_at,
         touched_at,
         kind: if dead { Kind::Tombstone { since: now } } else { Kind::Value },
+        is_guarded,
         key_len: place.key.len(),
         value_len: body.map_or(0, Body::len),
     };
@@ -865,9 +840,15 @@ impl Shard {
     /// Checks that all structures agree and that the limits hold.
     pub(super) fn check(&self) {
         self.entries.check(wheel::BUCKETS);
-        assert_eq!(self.eviction_records, self.entries.count_eviction_records(TOMBSTONES));
+        assert_eq!(self.eviction_records, self.entries.count_eviction_records());
         let has_evictable = self.values().count > self.entries.sum(SPARED).count;
-        assert!(self.used() <= self.ceiling + self.beyond || (self.spared != Spared::None && !has_evictable));
-        assert!(self.entries.sum(TOMBSTONES).bytes <= self.limits.tombstone_bytes);
+        assert!(
+            self.used() <= self.ceiling + self.beyond
+                || ((self.spared != Spared::None || self.is_crowded) && !has_evictable)
+        );
+        assert!(
+            self.entries.tombstones().bytes
+                <= self.limits.tombstone_bytes.max(self.entries.sum(GUARDED).bytes)
+        );
     }
 }

@@ -32,7 +32,7 @@ pub enum PutOutcome {
         /// Up to where the vnode is sealed.
         through: Tag,
     },
-    /// The store's policy evicts nothing for the entry. Nothing changed.
+    /// The store's policy evicts nothing for the entry, or unsettled tombstones leave no room. Nothing changed.
     Full {
         /// The bytes that the entry would be charged.
         bytes: u64,
@@ -57,7 +57,7 @@ impl Store {
     /// tombstone of a value that is held is taken everywhere. A change of expiry of a value that was confirmed and is not
     /// held leaves an eviction record, because the value was evicted or deleted since.
     pub fn put(&self, vnode: Vnode, key: &Key, entry: Entry, cause: Cause, now: UnixMillis) -> PutOutcome {
-        self.put_copy(vnode, key, &entry, cause, Holders::Several, now)
+        self.put_copy(vnode, key, &entry, cause, Holders::of(cause), now)
     }
 
     /// The same for a caller that keeps `entry`.
@@ -83,7 +83,7 @@ impl Store {
         body.pages();
         let put = || {
             let mut shard = self.lock_shard(place.hash);
-            let outcome = shard.put(place, (entry, &body), cause, now);
+            let outcome = shard.put(place, (entry, &body), cause, holders, now);
             self.steer(&mut shard);
             drop(shard);
             self.cool(self.shard_number(place.hash), Due::Overflow, COOLED_AT_ONCE, now);
@@ -110,7 +110,20 @@ impl Store {
     /// Takes over an eviction record of another owner. It removes an older entry, and refuses older puts. It has no
     /// effect at or under what this owner has confirmed.
     pub fn put_eviction_record(&self, vnode: Vnode, hash: u64, version: Version, now: UnixMillis) {
-        self.lock_shard(hash).put_eviction_record(vnode, hash, version, now);
+        self.copy_eviction_record(vnode, hash, version, Cause::Rebuild, now);
+    }
+
+    /// The same for a caller that knows how it came.
+    #[doc(hidden)]
+    pub fn copy_eviction_record(
+        &self,
+        vnode: Vnode,
+        hash: u64,
+        version: Version,
+        cause: Cause,
+        now: UnixMillis,
+    ) {
+        self.lock_shard(hash).put_eviction_record(vnode, hash, version, Holders::of(cause), now);
     }
 
     /// The first name of [`Self::put_eviction_record`].

@@ -65,6 +65,7 @@ mod migration;
 mod monitoring;
 mod namespaces;
 mod nobody;
+mod nothing_returns;
 mod one_server;
 mod open_files;
 mod openapi;

@@ -274,6 +274,7 @@ impl From<Round> for replica::Round {
             RoundAction::Seal => replica::RoundAction::Seal,
             RoundAction::Confirm => replica::RoundAction::Confirm,
             RoundAction::Settle => replica::RoundAction::Settle,
+            RoundAction::Compare => replica::RoundAction::Compare,
         };
         let through = round.through.to_bits();
         Self { action: action.into(), through, vnodes: vnodes_to_wire(round.vnodes) }
@@ -288,6 +289,7 @@ impl TryFrom<replica::Round> for Round {
             Ok(replica::RoundAction::Seal) => RoundAction::Seal,
             Ok(replica::RoundAction::Confirm) => RoundAction::Confirm,
             Ok(replica::RoundAction::Settle) => RoundAction::Settle,
+            Ok(replica::RoundAction::Compare) => RoundAction::Compare,
             Ok(replica::RoundAction::Unspecified) | Err(_) => return Err(DecodeError::Missing("action")),
         };
         Ok(Self { action, through: required_tag(round.through)?, vnodes: vnodes(round.vnodes)? })

@@ -64,6 +64,8 @@ pub enum RoundAction {
     Confirm,
     /// All owners have confirmed.
     Settle,
+    /// Answer as to a seal, but raise no watermark.
+    Compare,
 }
 
 /// A step of a round about some vnodes that have the same owners.

@@ -260,7 +260,8 @@ pub(crate) fn op() -> impl Strategy<Value = ReplicaOp> {
 }
 
 fn round() -> impl Strategy<Value = Round> {
-    let action = select(vec![RoundAction::Seal, RoundAction::Confirm, RoundAction::Settle]);
+    let action =
+        select(vec![RoundAction::Seal, RoundAction::Confirm, RoundAction::Settle, RoundAction::Compare]);
     (action, tag(), vnodes()).prop_map(|(action, through, vnodes)| Round { action, through, vnodes })
 }
 

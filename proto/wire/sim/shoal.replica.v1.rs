@@ -1299,6 +1299,8 @@ pub enum RoundAction {
     Seal = 1,
     Confirm = 2,
     Settle = 3,
+    /// Answer as to a seal, but raise no watermark. From protocol 4 on.
+    Compare = 4,
 }
 impl RoundAction {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1311,6 +1313,7 @@ impl RoundAction {
             Self::Seal => "ROUND_ACTION_SEAL",
             Self::Confirm => "ROUND_ACTION_CONFIRM",
             Self::Settle => "ROUND_ACTION_SETTLE",
+            Self::Compare => "ROUND_ACTION_COMPARE",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1320,6 +1323,7 @@ impl RoundAction {
             "ROUND_ACTION_SEAL" => Some(Self::Seal),
             "ROUND_ACTION_CONFIRM" => Some(Self::Confirm),
             "ROUND_ACTION_SETTLE" => Some(Self::Settle),
+            "ROUND_ACTION_COMPARE" => Some(Self::Compare),
             _ => None,
         }
     }

@@ -10,6 +10,8 @@
 //! SHOAL_MODEL_STATES=8000000 SHOAL_MODEL_WALKS=1000000 cargo test --release -p shoal-models watermark -- --nocapture
 //! ```
 
+#[cfg(test)]
+mod absence;
 pub mod atomic;
 pub mod handover;
 pub mod model;

@@ -12,6 +12,7 @@ const WRITE: u8 = 3;
 const PREPARE: u8 = 4;
 const ACCEPT: u8 = 5;
 const GUESS: u8 = 6;
+const WRITE_ABOVE_ONE: u8 = 7;
 
 /// A plain read or write of one key, or a message of one round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,6 +42,8 @@ pub enum Action<'a> {
         expires_at: Option<UnixMillis>,
         /// Its bytes.
         value: &'a [u8],
+        /// Its level needs several owners.
+        is_above_one: bool,
     },
     /// Takes part in a round of edits. [`Ops::unpack`] reads the message.
     Round(Phase, &'a [u8]),
@@ -100,7 +103,12 @@ impl<'a> Op<'a> {
         let action = match kind {
             READ => Action::Read,
             READ_VERSION => Action::ReadVersion,
-            WRITE => Action::Write { tag: bytes.tag()??, expires_at: bytes.expiry()?, value: bytes.0 },
+            WRITE | WRITE_ABOVE_ONE => Action::Write {
+                tag: bytes.tag()??,
+                expires_at: bytes.expiry()?,
+                value: bytes.0,
+                is_above_one: kind == WRITE_ABOVE_ONE,
+            },
             PREPARE => Action::Round(Phase::Prepare, bytes.0),
             ACCEPT => Action::Round(Phase::Accept, bytes.0),
             GUESS => Action::Round(Phase::Guess, bytes.0),
@@ -123,7 +131,8 @@ impl OpsMut {
             head[0] = match op.action {
                 Action::Read => READ,
                 Action::ReadVersion => READ_VERSION,
-                Action::Write { .. } => WRITE,
+                Action::Write { is_above_one: false, .. } => WRITE,
+                Action::Write { .. } => WRITE_ABOVE_ONE,
                 Action::Round(Phase::Prepare, _) => PREPARE,
                 Action::Round(Phase::Accept, _) => ACCEPT,
                 Action::Round(Phase::Guess, _) => GUESS,
@@ -133,7 +142,7 @@ impl OpsMut {
             head[11..].copy_from_slice(&(op.key.len() as u32).to_le_bytes());
             bytes.extend_from_slice(&head);
             bytes.extend_from_slice(op.key);
-            if let Action::Write { tag, expires_at, value } = op.action {
+            if let Action::Write { tag, expires_at, value, .. } = op.action {
                 bytes.extend_from_slice(
                     [tag.to_bits().to_le_bytes(), expiry_bytes(expires_at)].as_flattened(),
                 );
@@ -179,7 +188,7 @@ impl Ops {
     #[must_use]
     #[inline]
     pub fn written(&self, op: &Op<'_>) -> Option<(Key, Entry)> {
-        let Action::Write { tag, expires_at, value } = op.action else { return None };
+        let Action::Write { tag, expires_at, value, .. } = op.action else { return None };
         let (key, value) =
             (Key::new(self.0.slice_ref(op.key)).ok()?, Value::new(self.0.slice_ref(value)).ok()?);
         Some((key, Entry::live(tag, 0, expires_at, value)))

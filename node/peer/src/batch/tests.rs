@@ -34,7 +34,7 @@ proptest! {
         let mut packed = OpsMut::with_capacity(0);
         let mut sent = Vec::new();
         for (kind, (vnode, fence), key, tag, expires_at, value) in &parts {
-            let actions = [Action::Read, Action::ReadVersion, Action::Write { tag: *tag, expires_at: *expires_at, value }];
+            let actions = [Action::Read, Action::ReadVersion, Action::Write { tag: *tag, expires_at: *expires_at, value, is_above_one: value.len() % 2 == 0 }];
             let op = Op { vnode: Vnode(*vnode), fence: *fence, key, action: actions[*kind as usize] };
             prop_assert_eq!(packed.push(&op), sent.len());
             sent.push(Some(op));

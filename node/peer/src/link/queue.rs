@@ -10,6 +10,7 @@ use super::{
 use crate::{
     ReplicaError, ReplicaRequest,
     batch::{Action, Op},
+    handshake::PROTOCOL_OF_LEVELS,
     limits, payload_bytes,
 };
 use std::{
@@ -142,7 +143,12 @@ impl Link {
         resend: &Arc<dyn Resend>,
         (awaited, label): (&mut Awaited<L>, L),
     ) -> Result<(), ReplicaError> {
-        self.pack(Some(op), patience, Some(resend), |flight, place| {
+        let mut op = *op;
+        if let Action::Write { is_above_one, .. } = &mut op.action {
+            // An older peer would send every such write apart.
+            *is_above_one &= self.protocol().is_none_or(|protocol| protocol >= PROTOCOL_OF_LEVELS);
+        }
+        self.pack(Some(&op), patience, Some(resend), |flight, place| {
             awaited.add(&flight.landing, label, place)
         })?;
         self.make_due();

@@ -388,7 +388,7 @@ impl Driver {
         let unknown = keys.iter().map(|key| (key.clone(), None)).collect();
         let mut prepare = Prepare { vnode, ballot, keys: unknown, operations: ids, issued };
         let repeats: Vec<_> = operations.clone().filter(|it| it.number.is_repeat).cloned().collect();
-        let has_regions = regions.get().is_some();
+        let (has_regions, owners) = (regions.get().is_some(), terms.goal.targets.len());
         let evidence = |goal, own, writers| Evidence {
             ballot,
             keys,
@@ -396,6 +396,8 @@ impl Driver {
             promises: vec![(me, own)],
             writers,
             has_regions,
+            owners,
+            evictions: local.store.evictions(),
         };
 
         let witnesses = terms.witnesses();

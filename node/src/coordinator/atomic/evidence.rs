@@ -3,7 +3,7 @@
 use crate::{
     coordinator::quorum::Goal,
     mutant,
-    replica::{COMMITTED_KEY, Mark, is_large_output, last_transaction, precedes},
+    replica::{COMMITTED_KEY, Evictions, Mark, is_large_output, last_transaction, precedes},
 };
 use shoal_commands::program;
 use shoal_proto::types::{
@@ -26,6 +26,10 @@ pub(super) struct Evidence {
     /// Each owner with the writer id of its ballots. A first attempt needs them too, when its repeat has overtaken it.
     pub(super) writers: SmallVec<[(u16, WriterId); 4]>,
     pub(super) has_regions: bool,
+    /// How many owners there are, old and new.
+    pub(super) owners: usize,
+    /// Those of the leader.
+    pub(super) evictions: Evictions,
 }
 
 /// The newest version of a key, which the round builds on.
@@ -98,6 +102,20 @@ impl Evidence {
         self.keys.partition_point(|other| other < key)
     }
 
+    /// Whether the key at `place` is missing, but perhaps only evicted: an owner that has not promised may still hold it.
+    #[inline]
+    pub(super) fn may_be_elsewhere(&self, place: usize) -> bool {
+        self.evictions != Evictions::None
+            && self.copies(place).all(|copy| copy.is_evicted || Some(copy.version) < self.newest(place))
+            && self.promises.iter().filter(|(_, promise)| promise.votes).count() < self.owners
+            && !mutant::active("missing_key_leaves_no_tombstone")
+    }
+
+    /// Whether such a key gets a tombstone. That deletes it in other regions too, so there a mere doubt is not enough.
+    pub(super) fn deletes_missing_keys(&self) -> bool {
+        !self.has_regions || self.evictions == Evictions::Some
+    }
+
     /// The base of the key at `place`.
     pub(super) fn base(&self, place: usize, now: UnixMillis) -> Result<Base, ValueLeftOut> {
         let Some(newest) = self.newest(place).map(|version| version.as_of(now)) else {
@@ -129,10 +147,15 @@ impl Evidence {
         let is_undecided = is_evicted || (!is_on_quorum && !mutant::active("trust_undecided_edit"));
         let ends_by_edit = (may_store_anew || mutant::active("expiry_makes_an_edit"))
             && !mutant::active("forget_expired_edit");
+        // A quorum has evicted it, so a client may keep reading a miss and failing its compare-and-set.
+        let is_restored = is_settled
+            && may_store_anew
+            && !(newest.dead || is_evicted)
+            && self.goal.is_met(|owner| self.promise(owner).is_some_and(|it| it.copies[place].is_none()));
         Ok(Base {
             entry: Some(entry.ok_or(ValueLeftOut)?),
             needs_spreading: may_spread && !is_on_quorum && !is_settled,
-            needs_deciding: (is_edit && is_undecided) || (is_expired && ends_by_edit),
+            needs_deciding: (is_edit && is_undecided) || (is_expired && ends_by_edit) || is_restored,
             may_store_anew,
             is_evicted,
         })

@@ -75,6 +75,8 @@ pub(super) struct Proposal {
     pub(super) horizon: Option<Tag>,
     /// An operation on several keys has changed one. Owners have to stage the edits, so that all take effect or none.
     pub(super) is_transaction: bool,
+    /// An answer rests on a missing key that [may be elsewhere](Evidence::may_be_elsewhere).
+    pub(super) lacks_owners: bool,
     /// The answers once a quorum has accepted the edits: of the first operation, and of those that fit the round with it. There
     /// is none if the first was not brief, or has lacked keys.
     pub(super) decisions: Vec<Decision>,
@@ -95,6 +97,7 @@ struct Draft<'a> {
     receipts: Vec<Arc<Receipt>>,
     is_closed: bool,
     is_transaction: bool,
+    lacks_owners: bool,
     effects: Effects,
     recalled: Vec<u128>,
 }
@@ -119,6 +122,7 @@ pub(super) fn propose<'a>(
         receipts: Vec::new(),
         is_closed: false,
         is_transaction: false,
+        lacks_owners: false,
         effects: Vec::new(),
         recalled: Vec::new(),
     };
@@ -157,11 +161,22 @@ pub(super) fn propose<'a>(
             *entry = draft.keys[evidence.place(&named.key)].as_ref().and_then(|(base, _)| base.entry.clone());
         }
     }
-    let Draft { mut receipts, is_transaction, effects, recalled, .. } = draft;
+    let Draft { mut receipts, is_transaction, lacks_owners, effects, recalled, .. } = draft;
     if is_transaction {
         receipts.iter_mut().for_each(|receipt| Arc::make_mut(receipt).keys.push(COMMITTED_KEY));
     }
-    Proposal { bases, edits, patches, receipts, horizon, is_transaction, decisions, effects, recalled }
+    Proposal {
+        bases,
+        edits,
+        patches,
+        receipts,
+        horizon,
+        is_transaction,
+        lacks_owners,
+        decisions,
+        effects,
+        recalled,
+    }
 }
 
 /// The version that stands above `base` and all that owners have dropped, and below every plain write that the round has not seen.
@@ -236,6 +251,9 @@ impl Draft<'_> {
             // Libraries expect the winner of a lock to hear first, and the answers of one round leave in any order.
             return Err(Misfit);
         }
+        if !self.confirm_misses(program, &mut workspace) {
+            return Ok(Decision::Failed { why: Setback::Full, maybe: number.is_repeat });
+        }
         if is_contested && !has_changed && workspace.cells().any(|(_, cell)| !cell.is_rewritten) {
             return Ok(UNKNOWN);
         }
@@ -265,6 +283,25 @@ impl Draft<'_> {
         }
         self.is_closed = workspace.ends_round();
         Ok(decision)
+    }
+
+    /// A program that may write has acted on every miss: `SREM` has removed nothing. So a value that a silent owner holds must not
+    /// return, and the key gets a tombstone. False if there is no room for one.
+    fn confirm_misses(&mut self, program: &Call, workspace: &mut Workspace<'_>) -> bool {
+        let evidence = self.evidence;
+        let missing = workspace.cells().filter(|(_, cell)| cell.item.is_none() && !cell.is_rewritten);
+        let unsure =
+            missing.map(|(named, _)| named).filter(|it| evidence.may_be_elsewhere(evidence.place(&it.key)));
+        let unsure = Vec::from_iter(unsure);
+        if unsure.is_empty() || program::is_query(program) {
+            return true;
+        }
+        self.lacks_owners = true;
+        if program::is_read_only(program) || !evidence.deletes_missing_keys() {
+            return true;
+        }
+        unsure.iter().for_each(|named| workspace.store_anew(named));
+        self.circumstances.room.as_ref().is_none_or(|room| room.can_guard(workspace))
     }
 
     /// A key as the operations so far have left it.

@@ -25,11 +25,11 @@ impl Room {
     /// `None` if nothing can refuse an operation.
     pub(super) fn new(local: &Arc<LocalReplica>, quotas: Option<&Arc<Quotas>>) -> Option<Self> {
         let quotas = quotas.filter(|quotas| !quotas.is_empty()).cloned();
-        (quotas.is_some() || local.store.can_fill_up() || local.store.lends_much()).then(|| Self {
-            local: local.clone(),
-            quotas,
-            taken: 0,
-        })
+        (quotas.is_some()
+            || local.store.can_fill_up()
+            || local.store.lends_much()
+            || local.store.is_crowded())
+        .then(|| Self { local: local.clone(), quotas, taken: 0 })
     }
 
     /// Runs `operation`, and undoes it if there is no room for its changes.
@@ -46,7 +46,20 @@ impl Room {
         admitted.unwrap_or_else(identity)
     }
 
+    /// Whether unsettled tombstones leave room for the keys that the round stores.
+    pub(super) fn can_guard(&self, workspace: &Workspace<'_>) -> bool {
+        let LocalReplica { store, cluster, .. } = &*self.local;
+        !store.is_crowded()
+            || workspace.cells().filter(|(_, cell)| cell.is_rewritten).all(|(named, cell)| {
+                let vnode = cluster.glance().vnode_of(named.key.as_bytes());
+                vnode.is_none_or(|vnode| store.admits_guarded(vnode, &named.key, cell.item.is_some()))
+            })
+    }
+
     fn admit(&mut self, workspace: &Workspace<'_>, before: &[i64]) -> Result<(), Decision> {
+        if !self.can_guard(workspace) && workspace.cells().any(|(_, cell)| cell.is_changed) {
+            return Err(Decision::Failed { why: Setback::Full, maybe: false });
+        }
         let changed = workspace.cells().zip(before).filter(|((_, cell), _)| cell.is_changed);
         let changes = Vec::from_iter(changed.map(|((named, cell), before)| Growth {
             key: &named.key,

@@ -258,6 +258,7 @@ impl Round {
             receipts,
             horizon,
             is_transaction,
+            lacks_owners,
             decisions,
             effects,
             recalled,
@@ -273,7 +274,7 @@ impl Round {
         if let Stage::Run(Some(guess)) = mem::replace(&mut self.stage, Stage::Retry) {
             let accept = offer.as_ref().map(|offer| offer.sent().clone());
             let is_small = accept.as_deref().map_or(0, accept_bytes) <= limits::BULK_BYTES;
-            if bases.is_empty() && is_small && !is_transaction {
+            if bases.is_empty() && is_small && !is_transaction && !lacks_owners {
                 self.stage = Stage::Guess(Arc::new(Guess { accept, ..guess }), offer);
                 (self.phase.is_silent, self.phase.wake) = (false, self.terms.wake(now));
             }
@@ -308,7 +309,7 @@ impl Round {
         };
     }
 
-    /// Asks as few owners as a quorum needs, and more when one is slow or the fate of an operation is in doubt.
+    /// Asks as few owners as a quorum needs, and more when one is slow, a key is missing or the fate of an operation is in doubt.
     fn prepare(&mut self, now: Duration) -> Option<Step> {
         let Self { terms, repeats, phase, stage: Stage::Prepare(prepare, evidence), .. } = self else {
             return None;
@@ -318,8 +319,9 @@ impl Round {
             matches!(evidence.fate(&it.program, it.number), Some(UNKNOWN | Decision::TooOld(_)))
         };
         let is_in_doubt = has_quorum && repeats.iter().any(has_no_answer);
+        let lacks_key = (0..evidence.keys.len()).any(|place| evidence.may_be_elsewhere(place));
         // A repeat may come from a silent leader, which is the first owner that this one would ask.
-        let asks_all = phase.is_silent || !repeats.is_empty();
+        let asks_all = phase.is_silent || !repeats.is_empty() || lacks_key;
         let is_possible = evidence.suffices(&phase.awaited);
         if let Some(owner) = phase.ask_if(|owner| asks_all || !is_possible || terms.origins.contains(&owner))
         {
@@ -329,7 +331,9 @@ impl Round {
             let (is_over, why) = (!is_possible || phase.is_lost() || now >= terms.deadline, phase.setback);
             return is_over.then(|| self.end(Err(why)));
         }
-        if phase.waits_for(now, |owner| is_in_doubt || terms.origins.contains(owner)) {
+        if phase.waits_for(now, |owner| {
+            is_in_doubt || terms.origins.contains(owner) || (lacks_key && !terms.dead.contains(owner))
+        }) {
             return None;
         }
         let Stage::Prepare(prepare, evidence) = mem::replace(&mut self.stage, Stage::Run(None)) else {

@@ -81,6 +81,8 @@ impl Play {
             promises: vec![(A, own)],
             writers: Default::default(),
             has_regions: false,
+            owners: 3,
+            evictions: crate::replica::Evictions::None,
         };
         Self(Round::new(terms, prepare(), evidence, Vec::new(), Duration::ZERO), Duration::ZERO, run)
     }

@@ -97,6 +97,8 @@ fn evidence(promises: &[Promise]) -> Evidence {
         promises: (0..).zip(promises.iter().cloned()).collect(),
         writers: Default::default(),
         has_regions: false,
+        owners: 3,
+        evictions: crate::replica::Evictions::None,
     }
 }
 

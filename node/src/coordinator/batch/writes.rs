@@ -118,8 +118,10 @@ impl Coordinator {
         let Batch { links, requests, awaited, .. } = batch;
         let (request, view) = (&mut requests[number], links.view());
         let Write { key, entry, required, outcome, .. } = &mut *write;
-        let (op, asked) =
-            (write_op(view, vnode, key, entry), Asked { request: number as u16, with_value: false });
+        let (op, asked) = (
+            write_op(view, vnode, key, entry, *required > 1),
+            Asked { request: number as u16, with_value: false },
+        );
         let is_minimal = buggify("minimal quorum", view.me().as_str());
         let targets = if is_minimal { required.saturating_sub(outcome.answered).into() } else { usize::MAX };
         if mutant::active("leak_a_task") {
@@ -254,7 +256,7 @@ impl Coordinator {
         if view.owners(vnode).len() == 1 {
             return;
         }
-        let (links, op) = (self.replicas.peers.links_of(view), write_op(view, vnode, key, entry));
+        let (links, op) = (self.replicas.peers.links_of(view), write_op(view, vnode, key, entry, false));
         let patience = self.patience(&RequestOptions::default());
         let is_large = entry.value().is_none_or(|value| is_large(key, value));
         for owner in view.co_owners(vnode) {
@@ -296,8 +298,14 @@ fn is_large(key: &Key, value: &Value) -> bool {
 }
 
 #[inline]
-fn write_op<'a>(view: &ClusterView, vnode: Vnode, key: &'a Key, entry: &'a Entry) -> Op<'a> {
+fn write_op<'a>(
+    view: &ClusterView,
+    vnode: Vnode,
+    key: &'a Key,
+    entry: &'a Entry,
+    is_above_one: bool,
+) -> Op<'a> {
     let (rank, value) = (entry.rank(), entry.value().map_or(&[][..], Value::as_bytes));
-    let action = Action::Write { tag: rank.tag, expires_at: rank.expires_at, value };
+    let action = Action::Write { tag: rank.tag, expires_at: rank.expires_at, value, is_above_one };
     Op { vnode, fence: fence(view, vnode), key: key.as_bytes(), action }
 }

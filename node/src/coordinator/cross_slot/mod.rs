@@ -94,6 +94,10 @@ impl Coordinator {
         let is_held = |key: &Key| holds.iter().any(|hold| hold.key == key);
         let reads = read_all(program, |key| self.read_base(key, is_held(key), deadline)).await?;
         let (output, steps, effects) = steps(program, &reads, self.now());
+        if steps.is_empty() {
+            drop(holds);
+            return Ok(self.misses_stand(program, &reads, deadline).await?.then_some(output));
+        }
         let mut stored = None;
         for step in steps.iter().rev() {
             // Half a move is worse than a late answer.
@@ -113,6 +117,25 @@ impl Coordinator {
         }
         self.bus.publish_effects(&effects);
         Ok(Some(output))
+    }
+
+    /// Whether the keys that `program` might have changed, and has found missing, are missing for good.
+    async fn misses_stand(
+        &self,
+        program: &Program,
+        reads: &[GetReply],
+        deadline: Instant,
+    ) -> Result<bool, CoordinatorError> {
+        let changed = program::changed_keys(program);
+        for (named, read) in program.keys.iter().zip(reads) {
+            if read.value.is_none()
+                && changed.contains(&named.key)
+                && !self.stays_missing(&named.key, deadline).await?
+            {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Reads a key at QUORUM. The leader reads a held key, behind the operations that it had queued before the hold.

@@ -57,18 +57,13 @@ impl Entries {
         assert_eq!(due, BTreeSet::new(), "values that expire, but not by the wheel");
     }
 
-    /// How much of a list is eviction records.
-    pub(crate) fn count_eviction_records(&self, list: usize) -> Sum {
-        let mut sum = Sum::default();
-        let mut next = self.last(list);
-        while let Some(at) = next {
-            if record::is_eviction_record(self.head(at)) {
-                sum.count += 1;
-                sum.bytes += self.weight(at);
-            }
-            next = self.before(at);
-        }
-        sum
+    /// How much of the lists is eviction records.
+    pub(crate) fn count_eviction_records(&self) -> Sum {
+        let each = |list| std::iter::successors(self.last(list), |at| self.before(*at));
+        let records =
+            each(TOMBSTONES).chain(each(GUARDED)).filter(|at| record::is_eviction_record(self.head(*at)));
+        records
+            .fold(Sum::default(), |sum, at| Sum { count: sum.count + 1, bytes: sum.bytes + self.weight(at) })
     }
 
     /// Takes the entry's slots out of `slots`; returns what they are charged.

@@ -48,7 +48,7 @@ impl Entries {
             };
             self.set_next(head, prev, at);
             let slot = self.arena.slot_mut(at);
-            slot[0] = 0;
+            slot[0] = record::TAIL;
             prev.write(&mut slot[record::TAIL_PREV_AT..]);
             Loc::NONE.write(&mut slot[record::TAIL_NEXT_AT..]);
             source.fill(&mut slot[class::TAIL_HEADER..]);

@@ -4,7 +4,7 @@
 mod room;
 mod versions;
 
-use super::{Store, limits};
+use super::{Holders, Store, limits};
 use parking_lot::Mutex;
 use shoal_proto::types::{Collection, Entry, Key, Tag, UnixMillis, Value, Vnode};
 use std::{collections::BTreeMap, time::Duration};
@@ -14,15 +14,6 @@ pub(super) use room::Loans;
 
 /// How often unused versions are looked for.
 const SWEEP: Duration = Duration::from_secs(1);
-
-/// How many nodes of this region hold a vnode.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Holders {
-    /// No other owner can miss an edit, so only another region needs replaced versions.
-    One,
-    /// Another owner may ask for what it has missed.
-    Several,
-}
 
 /// The versions of all keys, and when they were last swept. A shard's lock may be taken under it.
 #[derive(Default)]
@@ -76,7 +67,7 @@ impl Store {
         now: UnixMillis,
     ) -> bool {
         let Some(new) = entry.value().and_then(Value::collection) else { return true };
-        let keeps_past = holders == Holders::Several || self.has_regions();
+        let keeps_past = holders != Holders::One || self.has_regions();
         let is_plain =
             new.size() <= limits::WITHOUT_PAST_BYTES || !(keeps_past || room::needed(new).is_some());
         !new.is_reference() && (is_plain || self.prepare_long_put(vnode, key, (entry, new), keeps_past, now))

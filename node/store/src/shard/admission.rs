@@ -16,6 +16,8 @@ const EXPIRY_BYTES: u64 = 32;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Allowance {
     Limit,
+    /// Half of the reserve, too.
+    HalfReserve,
     /// The reserve, too. The write that exhausts it may be of any size.
     Reserve,
     /// Any: [`Shard::takes_edit`] has admitted its round as a whole.
@@ -23,7 +25,7 @@ pub(crate) enum Allowance {
 }
 
 impl Allowance {
-    pub(super) fn of(entry: &Entry, cause: Cause) -> Self {
+    pub(super) fn of(entry: &Entry, cause: Cause, is_spared: bool) -> Self {
         match cause {
             Cause::User if entry.rank().local_ballot().is_some() => Self::Granted,
             // An owner that had no room for a value must not keep clients from reading it, or from changing its expiry.
@@ -31,6 +33,8 @@ impl Allowance {
             Cause::Repair => Self::Reserve,
             // The source may have used its reserve.
             Cause::Rebuild => Self::Reserve,
+            // Owners fill up at slightly different moments, which must not cost a key its copies.
+            Cause::Round if is_spared => Self::HalfReserve,
             Cause::User | Cause::Hint | Cause::Round => Self::Limit,
         }
     }
@@ -67,6 +71,7 @@ impl Shard {
             || self.is_no_larger(entry, found)
             || match allowance() {
                 Allowance::Limit => false,
+                Allowance::HalfReserve => self.overdraft() < self.reserve() / 2,
                 Allowance::Reserve => self.overdraft() < self.reserve(),
                 Allowance::Granted => true,
             };
@@ -112,20 +117,20 @@ impl Shard {
     }
 
     /// Bytes beyond the limit that no eviction would free.
-    fn overdraft(&self) -> u64 {
+    pub(super) fn overdraft(&self) -> u64 {
         let evictable = self.values().bytes - self.entries.sum(SPARED).bytes;
         self.used().saturating_sub(self.limits.bytes + evictable)
     }
 
     /// It covers what changes of expiry may have added, so that a snapshot of small values fits again.
-    fn reserve(&self) -> u64 {
+    pub(super) fn reserve(&self) -> u64 {
         let for_expiries = self.entries.expiring() * EXPIRY_BYTES;
         let own = self.limits.bytes - self.limits.lent;
         (own / STORE_RESERVE_PART + for_expiries).min(MOST_BYTES - own)
     }
 
     /// Counts a refusal.
-    fn counted(&mut self, is_taken: bool) -> bool {
+    pub(super) fn counted(&mut self, is_taken: bool) -> bool {
         self.counters.refused.full += u64::from(!is_taken);
         is_taken
     }

@@ -2,29 +2,8 @@
 //! version. The record stands for the value when owners compare, and keeps older versions out.
 
 use super::*;
+use crate::Evictions;
 use shoal_membership::hooks::sometimes;
-
-/// The pause between two passes over tombstones and eviction records, as a part of the length of a bucket.
-const PASSES: u32 = 2;
-
-/// A pass over all tombstones and eviction records in search of what is settled.
-#[derive(Default)]
-pub(super) struct Pass {
-    /// How many are still to visit.
-    left: u64,
-    began: Option<UnixMillis>,
-    /// How often anything had been settled by then.
-    settlings: u64,
-}
-
-impl Pass {
-    /// Counts one visit; false if no pass is under way.
-    pub(super) fn advance(&mut self) -> bool {
-        let is_under_way = self.left > 0;
-        self.left -= u64::from(is_under_way);
-        is_under_way
-    }
-}
 
 impl Shard {
     /// The version that was evicted under a key that is not held.
@@ -39,7 +18,15 @@ impl Shard {
 
     /// Takes over another owner's eviction record: it removes what is older, and stands where nothing is held. Of the very value that
     /// is held, it changes the expiry: an owner may never have had that value, and take it for one that it has evicted.
-    pub(crate) fn put_eviction_record(&mut self, vnode: Vnode, hash: u64, version: Version, now: UnixMillis) {
+    pub(crate) fn put_eviction_record(
+        &mut self,
+        vnode: Vnode,
+        hash: u64,
+        version: Version,
+        holders: Holders,
+        now: UnixMillis,
+    ) {
+        let here = self.entries.find_by_hash(vnode, hash).or_else(|| self.find_eviction_record(vnode, hash));
         let eviction_record = Fields {
             vnode,
             tag: version.tag,
@@ -47,6 +34,7 @@ impl Shard {
             expires_at: version.expires_at,
             touched_at: version.touched_at,
             kind: Kind::EvictionRecord { hash },
+            is_guarded: self.guard(vnode, here, &version, holders),
             key_len: 0,
             value_len: 0,
         };
@@ -55,12 +43,11 @@ impl Shard {
         {
             return;
         }
-        let here = self.entries.find_by_hash(vnode, hash).or_else(|| self.find_eviction_record(vnode, hash));
         if let Some(at) = here {
             let held = self.entries.fields(at);
             if record::due(self.entries.head(at)).is_some_and(|due| due <= now) {
                 self.expire_value(at, now);
-                return self.put_eviction_record(vnode, hash, version, now);
+                return self.put_eviction_record(vnode, hash, version, holders, now);
             }
             if held.rank() >= eviction_record.rank() {
                 return;
@@ -73,6 +60,7 @@ impl Shard {
                         Place { vnode, hash, key: &key },
                         (&entry, &Body::of(entry.value())),
                         Cause::Round,
+                        holders,
                         now,
                     )
                 });
@@ -80,13 +68,14 @@ impl Shard {
                     // It lies on flash, or there is no room to note when it expires. It must not outlive the others.
                     self.evict_for(Need::Value, at, hash);
                     if self.find_eviction_record(vnode, hash).is_some() {
-                        self.put_eviction_record(vnode, hash, version, now);
+                        self.put_eviction_record(vnode, hash, version, holders, now);
                     }
                 }
                 return;
             }
             self.displace(at, vnode, hash);
         }
+        self.agreement.note_evictions(Evictions::Some);
         self.add(&New::without_value(hash, eviction_record, &[]), Cause::Round);
         self.shed(EVICTIONS, Need::Tombstone);
     }
@@ -184,6 +173,7 @@ impl Shard {
     /// Evicts a value. It leaves no eviction record if it is settled, or if its vnode was never sealed.
     pub(super) fn evict(&mut self, at: Loc, hash: u64) {
         sometimes("value evicted");
+        self.agreement.note_evictions(Evictions::Some);
         let value = self.entries.fields(at);
         let is_open = self.agreement.marks.settled(value.vnode) < Some(value.rank().stamp())
             || self.agreement.retains(&value);
@@ -199,49 +189,6 @@ impl Shard {
             self.counters.eviction_records_dropped += 1;
         }
         self.shed_tombstones();
-    }
-
-    /// Whether a tombstone or an eviction record has served its purpose.
-    pub(super) fn is_settled(&self, held: &Fields) -> bool {
-        let version = held.rank();
-        let Some(settled) = self.agreement.marks.settled(held.vnode) else { return false };
-        // An owner whose clock is slow may show an expired value for as long as others do not remember its expiry.
-        let may_show = version.dead && version.expires_at.is_some_and(|at| at > settled.millis());
-        version.stamp() <= settled && !may_show
-    }
-
-    /// Visits the next tombstone or eviction record of a pass, and drops it if it is settled. A pass begins only when
-    /// more has been settled. Returns whether there was anything to visit.
-    pub(super) fn drop_settled(&mut self, now: UnixMillis) -> bool {
-        if self.pass.left == 0 && !self.begin_pass(now) {
-            return false;
-        }
-        let Some(at) = self.entries.last(TOMBSTONES) else {
-            self.pass.left = 0;
-            return false;
-        };
-        self.pass.advance();
-        let held = self.entries.fields(at);
-        if self.is_settled(&held) && !self.agreement.retains(&held) {
-            self.remove(at);
-            self.counters.settled += 1;
-        } else {
-            // All of them go round once, which leaves them in their order.
-            self.entries.move_first(at, TOMBSTONES);
-        }
-        true
-    }
-
-    fn begin_pass(&mut self, now: UnixMillis) -> bool {
-        let settlings = self.agreement.marks.settlings();
-        let pause = self.agreement.digests.bucket().length() / PASSES;
-        // A clock that was set back does not make it rest any longer.
-        let rests = self.pass.began.is_some_and(|began| began <= now && now.saturating_since(began) < pause);
-        if rests || settlings == self.pass.settlings {
-            return false;
-        }
-        self.pass = Pass { left: self.entries.sum(TOMBSTONES).count, began: Some(now), settlings };
-        self.pass.left > 0
     }
 }
 

@@ -3,9 +3,6 @@
 use super::*;
 use shoal_proto::types::{Arrival, Refusal};
 
-/// How many unsettled tombstones a full shard passes over in search of a settled one.
-const SPARED: usize = 64;
-
 impl Shard {
     pub(crate) fn import(
         &mut self,
@@ -23,11 +20,12 @@ impl Shard {
             place,
             (entry, &Body::of(entry.value())),
             Cause::Rebuild,
+            Holders::Several,
             now,
         ) {
             // The older value must not stay.
             PutOutcome::Full { .. } | PutOutcome::TooLarge { .. } => {
-                self.put_eviction_record(place.vnode, place.hash, entry.rank(), now)
+                self.put_eviction_record(place.vnode, place.hash, entry.rank(), Holders::Several, now)
             }
             PutOutcome::Stored { .. } if arrival == Arrival::Copy => self.used_elsewhere(place, 1, now),
             _ => {}
@@ -45,7 +43,7 @@ impl Shard {
     ) -> Result<(), Refusal> {
         let known = self.entries.find_by_hash(vnode, hash).or_else(|| self.find_eviction_record(vnode, hash));
         if self.admits(vnode, known, Version { dead: false, value_hash: 0, ..version }, arrival)? {
-            self.put_eviction_record(vnode, hash, version, now);
+            self.put_eviction_record(vnode, hash, version, Holders::Several, now);
         }
         Ok(())
     }
@@ -85,23 +83,5 @@ impl Shard {
             _ => version.tag,
         };
         Ok(has_value || self.agreement.remembers(vnode, survived))
-    }
-
-    /// The tombstone or eviction record that a full shard drops next. Those that only other regions need go first.
-    pub(super) fn least_needed_tombstone(&mut self) -> Option<Loc> {
-        let spared = if self.agreement.retention.get().is_some() { SPARED } else { 0 };
-        let oldest = self.entries.last(TOMBSTONES)?;
-        for _ in 0..spared {
-            let at = self.entries.last(TOMBSTONES)?;
-            if self.is_settled(&self.entries.fields(at)) {
-                return Some(at);
-            }
-            // Outside a pass the list is in order, and the next one is no older.
-            if !self.pass.advance() {
-                break;
-            }
-            self.entries.move_first(at, TOMBSTONES);
-        }
-        Some(oldest)
     }
 }

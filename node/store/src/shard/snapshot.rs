@@ -34,7 +34,7 @@ impl Shard {
         now: UnixMillis,
     ) -> bool {
         self.entries.note_time(now);
-        let new = new(place, rank, body, is_spared, now);
+        let new = new(place, rank, body, is_spared, true, now);
         if !self.insert(&new, Cause::Rebuild) {
             return false;
         }

@@ -73,7 +73,7 @@ impl Shard {
         if is_renewed {
             let body = Body::stub(summary, extent);
             // The policy does not know stubs, so this is no use.
-            self.replace(at, &new(place, entry.rank(), Some(&body), false, now), Cause::Repair);
+            self.replace(at, &new(place, entry.rank(), Some(&body), false, true, now), Cause::Repair);
             self.shed(EVICTIONS, Need::Value);
         }
         is_renewed
@@ -150,7 +150,7 @@ impl Shard {
         self.entries.note_time(now);
         if self.find(place, now).is_none() && self.eviction_record(place).is_none() {
             let body = Body::stub(parts.0, parts.1);
-            self.add(&new(place, rank, Some(&body), false, now), Cause::Rebuild);
+            self.add(&new(place, rank, Some(&body), false, true, now), Cause::Rebuild);
             self.shed(EVICTIONS, Need::Value);
         }
     }

@@ -149,7 +149,7 @@ fn a_pass_over_tombstones_that_are_not_settled_leaves_them_in_their_order() {
     let store = store(1 << 20, 3.5 * CHARGE as f64 / f64::from(1 << 20));
     store.seal(HERE, tag(1));
     for name in ["a", "b", "c"] {
-        put(&store, name, Entry::tombstone(tag(5)), Cause::User);
+        store.put_copy(HERE, &key(name), &Entry::tombstone(tag(5)), Cause::User, Holders::One, NOW);
     }
     store.seal(Vnode(1), tag(20));
     store.confirm(Vnode(1), tag(20));
@@ -158,6 +158,41 @@ fn a_pass_over_tombstones_that_are_not_settled_leaves_them_in_their_order() {
     put(&store, "d", Entry::tombstone(tag(5)), Cause::User);
     assert_eq!(held(&store), "bcd", "the oldest goes first");
     assert!(store.pressure() > 0.8 && store.pressure() <= 1.0);
+}
+
+#[test]
+fn unsettled_deletions_displace_values_and_are_then_refused_until_they_are_settled() {
+    let store = store(1 << 20, 0.05);
+    store.seal(HERE, tag(1));
+    for n in 0..900 {
+        put(&store, &format!("v{n}"), value(2, None, vec![0; 1_000]), Cause::User);
+    }
+    let delete =
+        |n: u64, seconds, cause| put(&store, &format!("{n:100}"), Entry::tombstone(tag(seconds)), cause);
+    let taken = (0..100_000).find(|n| matches!(delete(*n, 5, Cause::User), PutOutcome::Full { .. })).unwrap();
+    let stats = store.stats();
+    assert_eq!((stats.markers, stats.markers_dropped, stats.ghosts_dropped), (taken, 0, 0));
+    assert!(stats.evictions_for.markers > 500 && stats.charged_bytes() <= stats.max_bytes, "{stats:?}");
+    assert!(store.is_crowded() && !store.admits_guarded(HERE, &key("new"), true));
+    let stored = PutOutcome::Stored { was_live: false };
+    assert_eq!([delete(0, 6, Cause::User), delete(taken, 5, Cause::Round)], [stored; 2]);
+    agree(&store, 25);
+    sweep(&store, NOW);
+    assert_eq!((delete(taken + 1, 30, Cause::User), store.is_crowded()), (stored, false));
+}
+
+#[test]
+fn a_write_at_one_is_guarded_only_in_the_place_of_a_guarded_one() {
+    let store = store(1 << 20, 0.0);
+    store.seal(HERE, tag(1));
+    let expiring = Entry::live(tag(6), 0, Some(UnixMillis(NOW.0 + 1)), Value::new("v").unwrap());
+    put(&store, "a", small(5), Cause::User);
+    for name in ["a", "b", "c"] {
+        store.put_copy(HERE, &key(name), &expiring, Cause::User, Holders::Several, NOW);
+    }
+    put(&store, "b", Entry::tombstone(tag(5)), Cause::User);
+    sweep(&store, UnixMillis(NOW.0 + 1_000));
+    assert_eq!(["a", "b", "c"].map(|name| peek(&store, name) == Found::Nothing), [false, false, true]);
 }
 
 #[test]
