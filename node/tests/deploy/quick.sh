@@ -119,6 +119,8 @@ expect 0 "image: \"shoal:$version\"" render
 expect 1 'tag' render --values - <<<'image: {tag: 12345678901234567890}'
 expect 0 'name: temporary, mountPath: /tmp' render
 expect 0 'name: temporary, emptyDir' render
+expect 0 'threads=4' render
+expect 0 'threads=6' render --set resources.requests.cpu=2600m
 expect 0 'flash-size=92100MiB' render --set flash.gibibytes=100
 expect 0 'storage: 100Gi' render --values - <<<'flash: {gibibytes: 100, className: local}'
 expect 0 'httpGet: .*scheme: HTTPS' render --set tlsSecret=tls

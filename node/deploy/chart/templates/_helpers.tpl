@@ -82,6 +82,11 @@ httpGet: { path: /health/{{ last . }}, port: http, scheme: {{ ternary "HTTP" "HT
   {{- end }}
   {{- $_ := set $flags "tls-peer-name" (include "shoal.host" .) }}
 {{- end }}
+{{- if not ((.Values.resources).limits).cpu }}
+  {{- $request := ((.Values.resources).requests).cpu | default 0 | toString }}
+  {{- $cores := divf (trimSuffix "m" $request) (ternary 1000 1 (hasSuffix "m" $request)) }}
+  {{- $_ := set $flags "threads" (mulf $cores 2 | ceil | int | max 4) }}
+{{- end }}
 {{- if .Values.storage.snapshots }}
   {{- $_ := set $flags "snapshot-dir" "/var/lib/shoal/snapshot" }}
 {{- end }}

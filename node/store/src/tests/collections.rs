@@ -93,3 +93,23 @@ fn a_sole_owner_keeps_no_past_versions() {
     });
     assert_eq!(kept, [false, true]);
 }
+
+#[test]
+fn a_compaction_moves_every_element_and_changes_nothing_else() {
+    let names: Vec<_> = (0..3_000).map(|number| format!("{number:>50}")).collect();
+    let members = names.iter().map(|name| Element::scored(name.as_bytes(), 1.0)).collect();
+    let (store, old) = (store(8 << 20, 0.05), Collection::of(ValueType::SortedSet, members));
+    let entry = Entry::edit(tag(1), tag(2), Some((old.clone().try_into().unwrap(), None)));
+    put(&store, "set", entry.clone(), Cause::User);
+    (0..1_000).for_each(|number| _ = put(&store, &number.to_string(), small(1), Cause::User));
+    store.compact(|| NOW);
+    store.check();
+    let moved = store.peek(HERE, &key("set"), NOW).unwrap();
+    let new = moved.value().unwrap().collection().unwrap();
+    assert!(moved == entry && new.memory() == old.memory());
+    for row in [Collection::elements, Collection::by_score] {
+        assert!(
+            row(&old).iter().zip(row(new).iter()).all(|(old, new)| old.name.as_ptr() != new.name.as_ptr())
+        );
+    }
+}
