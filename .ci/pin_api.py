@@ -15,6 +15,7 @@ from typing import Any
 Json = Any
 
 CRATES = ["proto", "membership", "client", "node"]
+INNER_CRATES = re.compile(r"node/\w+/src/")
 # docs/CHANGELOG.md lets these gain variants and fields. Every other enum and struct is pinned whole.
 GROWING_ENUMS = re.compile(r"shoal_(node|proto)::")
 GROWING_STRUCTS = re.compile(
@@ -47,6 +48,12 @@ HOLE = "«_»"
 def variant(tagged: Json) -> tuple[str, Json]:
     """The name and the content of a value of one of rustdoc's enums."""
     return (tagged, None) if isinstance(tagged, str) else next(iter(tagged.items()))
+
+
+def is_internal(item: Json) -> bool:
+    """Whether it is a hidden member that only serves between the node and its inner crates."""
+    is_inner = INNER_CRATES.search((item["span"] or {}).get("filename", ""))
+    return bool(is_inner) and {"other": "#[doc(hidden)]"} in item["attrs"]
 
 
 def identifier(name: str) -> str:
@@ -233,7 +240,7 @@ def pin_fields(types: Types, path: str, kind: Json, is_whole: bool) -> str:
     if it is None:
         return f"{path} => {{}}"
     every = [types.crate.item(number) for number in (it if shape == "tuple" else it["fields"])]
-    fields = [field for field in every if field["visibility"] in ("public", "default")]
+    fields = [field for field in every if field["visibility"] in ("public", "default") and not is_internal(field)]
     rest = [] if is_whole and fields == every else [".."]
     names = [f"f{field['name']}" if shape == "tuple" else identifier(field["name"]) for field in fields]
     if shape == "tuple":
@@ -267,12 +274,12 @@ def pin_type(types: Types, item: Json, path: str) -> list[str]:
     lines = [f"fn _shape{generics}(it: &{this}){where} {{ match it {{", *indented(arms), "} }"] if arms else []
 
     traits, members = defaultdict(set), defaultdict(list)
-    for block in (crate.item(number)["inner"]["impl"] for number in it["impls"]):
+    for block in (each["inner"]["impl"] for each in map(crate.item, it["impls"]) if not is_internal(each)):
         if not block["trait"]:
             owner = types.type(block["for"])
             for member in map(crate.item, block["items"]):
                 name = f"<{owner}>::{identifier(member['name'])}"
-                if member["visibility"] != "public":
+                if member["visibility"] != "public" or is_internal(member):
                     continue
                 if constant := member["inner"].get("assoc_const"):
                     type_ = types.within(owner).type(constant["type"])

@@ -7,14 +7,14 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-readonly RELEASED=a29bb7a
+readonly RELEASED=25a8092
 readonly CRATES=(proto membership client node)
 # docs/CHANGELOG.md announces that enums, results and generated messages of these crates gain variants and fields.
 readonly GROWING_CRATES='proto|node'
 readonly GROWTH='enum_variant_added|enum_struct_variant_field_added|constructible_struct_adds_field'
 readonly OUT=${SHOAL_SEMVER_DIR:-$PWD/target/semver}
 
-# cargo-semver-checks does not follow a re-export into another crate. So each crate below `node/` becomes a module of the node.
+# cargo-semver-checks does not follow a re-export into another crate. So each crate below `node/` becomes a private module of the node.
 fold_inner_crates() {
     local manifest folder package module
     for manifest in node/*/Cargo.toml; do
@@ -24,7 +24,7 @@ fold_inner_crates() {
         grep -q "^${package}[ .]" node/Cargo.toml || continue
         find "$folder/src" -name '*.rs' -exec sed -i "s/\bcrate::/$module::/g" {} +
         find node/src node/*/src -name '*.rs' -exec sed -i "s/\b$module\b/crate::$module/g" {} +
-        printf '#[path = "../../%s/src/lib.rs"]\npub mod %s;\n' "$folder" "$module" >>node/src/lib.rs
+        printf '#[path = "../../%s/src/lib.rs"]\nmod %s;\n' "$folder" "$module" >>node/src/lib.rs
         # A table of its own for its dependencies, under a condition that always holds.
         printf '\n[target."cfg(not(%s))".dependencies]\n' "$module" >>node/Cargo.toml
         sed -n '/^\[\(.*\.\)\?dependencies\]/,/^$/{/^[a-z]/p}' "$manifest" >>node/Cargo.toml

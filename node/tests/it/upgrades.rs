@@ -28,6 +28,7 @@ use tempfile::TempDir;
 
 pub(crate) const FIRST_RELEASE: &str = "fefa150";
 const RELEASE_WITH_EDITS: &str = "a29bb7a";
+pub(crate) const LAST_RELEASE: &str = "25a8092";
 
 /// A file of a release.
 fn released(name: &str) -> PathBuf {

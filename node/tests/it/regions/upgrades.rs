@@ -1,11 +1,11 @@
-//! Regions whose members run a release that knows no regions.
+//! Regions whose members run a release.
 
 use super::{
     SMALL,
     refusals::{beside, says},
     world::Region,
 };
-use crate::upgrades::{FIRST_RELEASE, command_of};
+use crate::upgrades::{FIRST_RELEASE, LAST_RELEASE, command_of};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs the releases in SHOAL_RELEASED"]
@@ -24,4 +24,30 @@ async fn regions_begin_when_every_member_is_upgraded() {
     eu.running[1].kill();
     eu.running[1] = eu.serve(1, None);
     us.shows("GET early", Some("1")).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the releases in SHOAL_RELEASED"]
+async fn a_region_of_25a8092_exchanges_changes_with_one_of_today() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut eu = Region::new(1, SMALL);
+    let mut us = beside(&eu, "us", SMALL);
+    eu.name("eu", &format!("us={}", us.listen[0].grpc));
+    eu.running = vec![eu.serve(0, Some(&command_of(LAST_RELEASE, &folder)))];
+    eu.ready().await;
+    eu.run("SET early 1").await;
+    us.start();
+    us.linked(1).await;
+    us.shows("GET early", Some("1")).await;
+    for (from, to, name) in [(&eu, &us, "eu"), (&us, &eu, "us")] {
+        for (change, read, expected) in [
+            (format!("SET {name} v"), format!("GET {name}"), Some("v")),
+            (format!("DEL {name}"), format!("GET {name}"), None),
+            (format!("HSET hash {name} v"), format!("HGET hash {name}"), Some("v")),
+            (format!("XADD log:{name} MAXLEN 1 * f v"), format!("XLEN log:{name}"), Some("1")),
+        ] {
+            from.run(&change).await;
+            to.shows(&read, expected).await;
+        }
+    }
 }

@@ -1,13 +1,13 @@
 //! Today's nodes open what the releases have stored: state files, snapshots and backups.
 
-use super::{FIRST_RELEASE, RELEASE_WITH_EDITS, released};
+use super::{FIRST_RELEASE, LAST_RELEASE, RELEASE_WITH_EDITS, command_of, released};
 use crate::{
     child::{self, Process},
     cluster::{PATIENCE, TestCluster, connect, eventually},
     databases::{ask, check},
     hosts::{in_own_network, run},
     processes::serve,
-    raw::http_get,
+    raw::{http_get, metric},
     users::refused,
 };
 use redis::aio::MultiplexedConnection;
@@ -18,6 +18,7 @@ use tempfile::TempDir;
 
 /// When the keys and fields with an expiry expire, in Unix time.
 const EXPIRY: u64 = 4_000_000_000;
+const OPTIONS: [&str; 4] = ["--max-memory", "64MiB", "--request-timeout", "20s"];
 
 #[tokio::test]
 #[ignore = "needs the releases in SHOAL_RELEASED, and network namespaces"]
@@ -42,27 +43,90 @@ async fn the_state_and_snapshots_of_a29bb7a_open_whole() {
     let (listen, _nodes) = start_nodes(folder.path()).await;
     for node in &listen {
         let client = &mut connect_at_quorum(node.resp).await;
-        check_keys_of_a29bb7a(client).await;
-        check_namespace_of_a29bb7a(node.grpc).await;
-        let quota = the_only("quota", node.grpc).await;
-        assert_eq!([&quota["prefix"], &quota["max_bytes"]], [&json!("shop:"), &json!(1 << 20)]);
-        check(client, "CONFIG GET max_clients", "[max_clients 777]").await;
-        refused(client, "AUTH shop guess", "invalid username-password pair").await;
-        check(client, "AUTH shop a-long-password-of-the-shop; GET shop:1", "OK; nil").await;
-        refused(client, "GET plain:1", "no permissions").await;
+        check_keys_of_a29bb7a(client, 0).await;
+        check_state_of_a29bb7a(node).await;
     }
+}
+
+/// Then a node of the release rebuilds all of it from today's nodes, and one of today beside that node.
+#[tokio::test]
+#[ignore = "needs the releases in SHOAL_RELEASED, and network namespaces"]
+async fn the_state_and_snapshots_of_25a8092_open_whole() {
+    if !in_own_network("upgrades::stored::the_state_and_snapshots_of_25a8092_open_whole") {
+        return;
+    }
+    let folder = unpack(LAST_RELEASE);
+    let (listen, mut nodes) = start_nodes(folder.path()).await;
+    for node in &listen {
+        check_state_of_a29bb7a(node).await;
+    }
+    check_data_of_25a8092(&listen[0], "QUORUM").await;
+    for (i, program) in
+        [(1, command_of(LAST_RELEASE, &folder).into()), (2, child::shoal().get_program().to_owned())]
+    {
+        nodes[i].kill();
+        let ours = serve(&listen, listen[i], &folder.path().join(format!("state-{i}")));
+        let mut command = Command::new(program);
+        command.env_clear().args(ours.get_args()).args(OPTIONS);
+        command.envs(ours.get_envs().filter_map(|(name, value)| Some((name, value?))));
+        nodes[i] = Process::start(format!("node {i}"), &mut command);
+        ready(&listen[i]).await;
+        check_data_of_25a8092(&listen[i], "ONE").await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs the releases in SHOAL_RELEASED, and network namespaces"]
+async fn the_flash_of_25a8092_opens_whole() {
+    if !in_own_network("upgrades::stored::the_flash_of_25a8092_opens_whole") {
+        return;
+    }
+    let (folder, [listen, ..]) = (unpack(LAST_RELEASE), default_addresses());
+    let arguments = "serve --bootstrap --state-dir state-0 --snapshot-dir snapshot-0 --max-memory 16MiB --flash-dir log \
+                     --flash-size 32MiB --request-timeout 20s";
+    let _node = Process::start(
+        "node",
+        child::shoal().current_dir(folder.path().join("flash")).args(arguments.split(' ')),
+    );
+    ready(&listen).await;
+    let values = (0..4_000).map(|n| (format!("cold:{n}"), format!("{n:08}").repeat(512)));
+    check_values(&mut connect(listen.resp).await, values).await;
+    assert!(metric(&http_get(listen.http, "/metrics").await.1, "shoal_flash_reads_total") > 0);
+}
+
+async fn check_state_of_a29bb7a(node: &ListenAddresses) {
+    let client = &mut connect_at_quorum(node.resp).await;
+    check_namespace_of_a29bb7a(node.grpc).await;
+    let quota = listed("quota", "shop:", node.grpc).await;
+    assert_eq!(quota["max_bytes"], json!(1 << 20));
+    check(client, "CONFIG GET max_clients", "[max_clients 777]").await;
+    refused(client, "AUTH shop guess", "invalid username-password pair").await;
+    check(client, "AUTH shop a-long-password-of-the-shop; GET shop:1", "OK; nil").await;
+    refused(client, "GET plain:1", "no permissions").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs the releases in SHOAL_RELEASED"]
 async fn the_backup_of_a29bb7a_restores_whole() {
-    let folder = unpack(RELEASE_WITH_EDITS);
+    let cluster = restore(RELEASE_WITH_EDITS).await;
+    check_keys_of_a29bb7a(&mut connect_at_quorum(cluster.resp(0)).await, 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the releases in SHOAL_RELEASED"]
+async fn the_backup_of_25a8092_restores_whole() {
+    let cluster = restore(LAST_RELEASE).await;
+    check_data_of_25a8092(&cluster.nodes[0].config.listen, "QUORUM").await;
+}
+
+async fn restore(release: &str) -> TestCluster {
+    let folder = unpack(release);
     let cluster = TestCluster::start_with(1, |config| config.request_timeout = PATIENCE).await;
     let (backup, grpc) = (folder.path().join("backup.rdb"), cluster.nodes[0].config.listen.grpc);
     let said = child::run(&["restore", backup.to_str().unwrap(), "--node", &grpc.to_string()], b"").await;
     assert_eq!(said.code, Some(0), "{}{}", said.text(), said.stderr);
-    check_keys_of_a29bb7a(&mut connect_at_quorum(cluster.resp(0)).await).await;
     check_namespace_of_a29bb7a(grpc).await;
+    cluster
 }
 
 fn unpack(release: &str) -> TempDir {
@@ -72,22 +136,31 @@ fn unpack(release: &str) -> TempDir {
     folder
 }
 
-/// Starts three nodes on the directories in `folder`. Their state names the default ports, so they need a network of their own.
-async fn start_nodes(folder: &Path) -> ([ListenAddresses; 3], [Process; 3]) {
+/// The stored state names the default ports, so its nodes need a network of their own.
+fn default_addresses() -> [ListenAddresses; 3] {
     run("ip link set lo up");
-    let listen = [0, 100, 200].map(|step| {
+    [0, 100, 200].map(|step| {
         let [resp, http, grpc, gossip] =
             [7379, 7380, 7381, 7382].map(|port| SocketAddr::from(([127, 0, 0, 1], port + step)));
         ListenAddresses { resp, http, grpc, gossip, memcached: None }
-    });
+    })
+}
+
+async fn ready(node: &ListenAddresses) {
+    let is_ready = async || http_get(node.http, "/health/ready").await.0 == 200;
+    eventually(&format!("{} is ready", node.gossip), is_ready).await;
+}
+
+/// Starts three nodes on the directories in `folder`.
+async fn start_nodes(folder: &Path) -> ([ListenAddresses; 3], [Process; 3]) {
+    let listen = default_addresses();
     let nodes = [0, 1, 2].map(|i| {
         let mut command = serve(&listen, listen[i], &folder.join(format!("state-{i}")));
-        command.args(["--max-memory", "64MiB", "--request-timeout", "20s", "--snapshot-dir"]);
+        command.args(OPTIONS).arg("--snapshot-dir");
         Process::start(format!("node {i}"), command.arg(folder.join(format!("snapshot-{i}"))))
     });
     for node in &listen {
-        let is_ready = async || http_get(node.http, "/health/ready").await.0 == 200;
-        eventually(&format!("{} is ready", node.gossip), is_ready).await;
+        ready(node).await;
     }
     (listen, nodes)
 }
@@ -114,7 +187,32 @@ async fn check_keys_of_fefa150(client: &mut MultiplexedConnection) {
     }
 }
 
-async fn check_keys_of_a29bb7a(client: &mut MultiplexedConnection) {
+async fn check_data_of_25a8092(node: &ListenAddresses, level: &str) {
+    let client = &mut connect(node.resp).await;
+    check(client, &format!("CL {level}"), "OK").await;
+    check_keys_of_a29bb7a(client, 101).await;
+    let events = Vec::from_iter((1..300).map(|n| format!("[{n}-1 [n {n}]]"))).join(" ");
+    check(client, "XRANGE events - +", &format!("[{events}]")).await;
+    refused(client, "XADD events 300-1 n 300", "equal or smaller").await;
+    check(client, "XPENDING events workers; FCALL length 1 events", "[9 2-1 10-1 [[first 9]]]; 299").await;
+    check_values(client, (0..100).map(|n| (format!("report:{n}"), format!("report {n} ").repeat(400)))).await;
+    assert_eq!(listed("namespace", "report:", node.grpc).await["compression"], "zstd");
+
+    // Only a single-slot database lets a script use both keys.
+    let both = "EVAL return(redis.call('MGET','a','b')) 2 a b";
+    check(client, &format!("SELECT 1; {both}; LLEN long"), "OK; [1 2]; 10000").await;
+    for first in (0..10_000).step_by(2_000) {
+        let found: Vec<String> =
+            redis::cmd("LRANGE").arg("long").arg(first).arg(first + 1_999).query_async(client).await.unwrap();
+        assert!(
+            found.into_iter().eq((first..first + 2_000).map(|n| format!("{n:010}").repeat(100))),
+            "from {first}"
+        );
+    }
+}
+
+/// Database 0 has `further` keys beside them.
+async fn check_keys_of_a29bb7a(client: &mut MultiplexedConnection, further: usize) {
     check_plain_keys(client, 500).await;
     check(client, "SELECT 3; MGET plain:1 plain:2; SELECT 0", "OK; [in three nil]; OK").await;
     for n in 0..100 {
@@ -134,7 +232,7 @@ async fn check_keys_of_a29bb7a(client: &mut MultiplexedConnection) {
         redis::cmd("HGETALL").arg("large").query_async(client).await.unwrap();
     assert!(large == (1..20_000).map(|n| (format!("f{n}"), format!("v{n}"))).collect());
     check(client, "PFCOUNT hll; GEOSEARCH geo FROMLONLAT 13.4 52.5 BYRADIUS 1 m", "3; [berlin]").await;
-    assert_eq!(ask(client, "KEYS *").await.split(' ').count(), 450 + 5 * 100 + 3);
+    assert_eq!(ask(client, "KEYS *").await.split(' ').count(), 450 + 5 * 100 + 3 + further);
 }
 
 /// Every tenth of them was deleted.
@@ -151,13 +249,13 @@ async fn check_values(client: &mut MultiplexedConnection, pairs: impl Iterator<I
 }
 
 async fn check_namespace_of_a29bb7a(node: SocketAddr) {
-    let namespace = the_only("namespace", node).await;
+    let namespace = listed("namespace", "session:", node).await;
     assert_eq!(["prefix", "read", "write"].map(|field| &namespace[field]), ["session:", "QUORUM", "QUORUM"]);
 }
 
-/// The one entry that `shoal WHAT list` prints.
-async fn the_only(what: &str, node: SocketAddr) -> Value {
+/// What `shoal WHAT list` prints for `prefix`.
+async fn listed(what: &str, prefix: &str, node: SocketAddr) -> Value {
     let list = child::run(&[what, "list", "--json", "--node", &node.to_string()], b"").await.json();
-    assert_eq!(list.as_array().map(Vec::len), Some(1), "{list}");
-    list[0].clone()
+    let found = list.as_array().unwrap().iter().find(|entry| entry["prefix"] == prefix);
+    found.unwrap_or_else(|| panic!("no {prefix} in {list}")).clone()
 }
