@@ -73,6 +73,15 @@ pub fn undo(Program { keys, arguments }: &Program, output: &Output) -> Option<Pr
     Some(Program { keys: vec![named.clone()], arguments: head.into_iter().chain(items).collect() })
 }
 
+/// That push as a script that may use the reserve of a full node. Every release can run it.
+#[must_use]
+pub fn in_reserve(Program { keys, arguments }: &Program) -> Program {
+    const SCRIPT: &str = "#!lua flags=allow-oom
+        for i = 3, #ARGV, 1000 do redis.call(ARGV[1], ARGV[2], unpack(ARGV, i, math.min(i + 999, #ARGV))) end";
+    let head = ["EVAL".into(), SCRIPT.into(), "0".into()];
+    Program { keys: keys.clone(), arguments: [&head[..], arguments].concat() }
+}
+
 /// The form and the demand of a row, if it has `flag`.
 #[must_use]
 pub fn describe(command: &Command, flag: Flags) -> Option<(Form, Wanted)> {

@@ -27,7 +27,7 @@ use tokio::time::{Instant, sleep};
 const PAUSE: Duration = Duration::from_millis(250);
 /// A coordinator that is silent for so long counts as dead.
 const SILENCE: Duration = Duration::from_secs(2);
-/// How long after a pop a keeper tries to undo it. Owners soon drop its receipt.
+/// How long after a pop a keeper tries to learn its elements. Owners soon drop its receipt.
 const PERSISTENCE: Duration = Duration::from_secs(30);
 
 /// What this node keeps. A task runs while there is any.
@@ -55,10 +55,10 @@ impl Coordinator {
         Some(number)
     }
 
-    /// Undoes an attempt of this node that has failed in doubt.
+    /// Undoes an attempt of this node that has failed in doubt, or whose client has left.
     pub(crate) fn undo_pop(self: &Arc<Self>, program: Arc<Program>, number: OperationNumber) {
         if !mutant::active("keep_doubtful_pop") {
-            self.with_pops(|pops, _| pops.adopt(Pop { client: 0, number, program }));
+            self.adopt_pop(Pop { client: 0, number, program });
         }
     }
 
@@ -85,26 +85,73 @@ impl Coordinator {
                 Some(Output::Integer(start)) => Some(start as u64),
                 _ => None,
             };
-            self.with_pops(|pops, _| pops.hear(coordinator, start, asked));
+            self.with_pops(|pops, now| {
+                // A wait that ends this late shows that the keeper has paused, and says nothing of the coordinator.
+                if start.is_some() || now < asked + SILENCE + PAUSE {
+                    pops.hear(coordinator, start, asked);
+                }
+            });
         };
         join_all(coordinators.iter().map(check)).await;
         for pop in self.with_pops(|pops, _| pops.take_orphans()) {
-            let Err(error) = self.push_back(&pop).await else { continue };
-            let is_recent = self.now().0 < pop.number.issued.0 + PERSISTENCE.as_millis() as u64;
-            if !is_recent || !self.with_pops(|pops, _| pops.adopt(pop)) {
-                tracing::warn!(%error, "a blocking pop cannot be undone: its element may be lost");
+            if blocking::pops_lists(&pop.program) {
+                self.recover_elements(pop).await
+            } else {
+                self.push_back(pop).await
             }
         }
     }
 
     /// An attempt that has taken nothing takes an element now, which then returns too.
-    async fn push_back(&self, Pop { number, program, .. }: &Pop) -> Result<(), CoordinatorError> {
-        let (repeat, options) = (OperationNumber { is_repeat: true, ..*number }, RequestOptions::default());
-        let output = self.perform(program.clone(), Some(repeat), &options).await?;
-        let Some(push) = blocking::undo(program, &output) else { return Ok(()) };
-        match self.perform(Arc::new(push), None, &options).await? {
-            Output::Error(why) => Err(CoordinatorError::Invalid(why)),
-            _ => Ok(()),
+    async fn recover_elements(self: &Arc<Self>, pop: Pop) {
+        match self.repeat_kept(&pop).await {
+            Ok(output) => {
+                if let Some(push) = blocking::undo(&pop.program, &output) {
+                    self.push_back(pop.followed_by(Arc::new(push), pop.number.issued)).await;
+                }
+            }
+            Err(_) if self.now().0 < pop.number.issued.0 + PERSISTENCE.as_millis() as u64 => {
+                self.adopt_pop(pop)
+            }
+            Err(error) => tracing::warn!(%error, "a blocking pop cannot be undone: its element may be lost"),
+        }
+    }
+
+    /// Keeps the push for as long as its list lacks a quorum or room.
+    async fn push_back(self: &Arc<Self>, push: Pop) {
+        use CoordinatorError::{Full, Invalid, TooLate, Unfinished};
+        let renewed = || push.followed_by(push.program.clone(), self.now());
+        match self.repeat_kept(&push).await {
+            Ok(Output::Error(error)) | Err(Invalid(error)) => {
+                tracing::warn!(%error, bytes = push.program.bytes(), "popped elements are lost: their list refuses them");
+            }
+            Ok(_) => {}
+            // Producers have taken the room that the pop has freed.
+            Err(Full { .. }) => {
+                let script = Arc::new(blocking::in_reserve(&push.program));
+                if !matches!(self.perform(script, None, &RequestOptions::default()).await, Ok(Output::Nil)) {
+                    self.adopt_pop(renewed());
+                }
+            }
+            // No repeat will tell whether it has run. Twice is better than never.
+            Err(TooLate { .. } | Unfinished { .. }) => self.adopt_pop(renewed()),
+            Err(_) => self.adopt_pop(push),
+        }
+    }
+
+    async fn repeat_kept(&self, Pop { number, program, .. }: &Pop) -> Result<Output, CoordinatorError> {
+        let number = OperationNumber { is_repeat: true, ..*number };
+        self.perform(program.clone(), Some(number), &RequestOptions::default()).await
+    }
+
+    /// Leaves `orphan` to the next check.
+    fn adopt_pop(self: &Arc<Self>, orphan: Pop) {
+        let bytes = orphan.program.bytes();
+        if !self.with_pops(|pops, _| pops.adopt(orphan)) {
+            tracing::warn!(
+                bytes,
+                "too many blocking pops wait to be undone: the elements of one may be lost"
+            );
         }
     }
 }

@@ -4,11 +4,12 @@ use crate::{limits, mutant};
 use bytes::{Buf as _, BufMut as _, Bytes};
 use shoal_proto::types::{Key, NamedKey, NodeId, OperationNumber, Program, UnixMillis};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use xxhash_rust::xxh3::xxh3_128;
 
 /// A pop counts as delivered if its coordinator lives so much longer. Celery needs a further command before it is sure of a job.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// One attempt of a client at a blocking pop.
+/// One attempt of a client at a blocking pop, or the push that undoes it.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Pop {
     pub(super) client: u64,
@@ -32,6 +33,13 @@ impl Pop {
     /// The start of the coordinator that has numbered it.
     fn start(&self) -> u64 {
         (self.number.id >> 64) as u64
+    }
+
+    /// The operation that follows it. Every node derives the same number, so it runs once, however many undo the pop.
+    pub(super) fn followed_by(&self, program: Arc<Program>, issued: UnixMillis) -> Self {
+        let number =
+            OperationNumber { id: xxh3_128(&self.number.id.to_le_bytes()), issued, is_repeat: false };
+        Self { client: self.client, number, program }
     }
 
     fn bytes(&self) -> usize {

@@ -73,7 +73,7 @@ impl Blocking {
             match served {
                 Ok(answer) => answer,
                 Err(_) if self.terms.mute => Answer::Nothing,
-                Err(Unblocked::Closed) => Answer::Nothing,
+                Err(Unblocked::Closed | Unblocked::Left) => Answer::Nothing,
                 Err(Unblocked::Error) => Answer::Untold("UNBLOCKED client unblocked via CLIENT UNBLOCK"),
                 Err(Unblocked::Timeout) => Answer::written(context(), |writer| writer.null_array()),
             }
@@ -161,7 +161,7 @@ impl Blocking {
         places: Range<usize>,
     ) -> Result<Performed, Found> {
         let fail = waiter.begin_attempt(places);
-        let result = self.perform(frontend, program, waiter.client()).await;
+        let result = self.perform(frontend, program, Some(waiter)).await;
         let found = match &result {
             Ok(Reply::Performed(Output::Nil | Output::NilArray)) => Found::Nothing,
             Ok(Reply::Performed(Output::Error(text)))
@@ -177,21 +177,28 @@ impl Blocking {
         Err(found)
     }
 
-    /// Another owner may keep the attempt of a `client`, to undo it if this node dies.
+    /// Another owner may keep the attempt of a `waiter`, to undo it if this node dies. This node undoes it if the client has left.
     async fn perform(
         &self,
         RespFrontend { backend, .. }: &RespFrontend,
         program: &Arc<Program>,
-        client: Option<u64>,
+        waiter: Option<&Waiter<'_>>,
     ) -> Performed {
         let program = self.relocated(program, backend.databases().keyspace(self.demand.0))?;
         let perform = |number| backend.execute(Command::Perform(program.clone(), number), self.terms.options);
-        let Some((coordinator, client)) = backend.dispatcher().map(|it| &it.coordinator).zip(client) else {
+        let coordinator = backend.dispatcher().map(|it| &it.coordinator);
+        let (Some(coordinator), Some(waiter), Some(client)) =
+            (coordinator, waiter, waiter.and_then(Waiter::client))
+        else {
             return perform(None).await;
         };
-        let number = coordinator.insure_pop(client, &program).await;
-        let result = perform(number).await;
-        if let Some(number) = number.filter(|_| result.as_ref().is_err_and(CoordinatorError::is_in_doubt)) {
+        let Some(number) = coordinator.insure_pop(client, &program).await else { return perform(None).await };
+        let result = perform(Some(number)).await;
+        if matches!(result, Ok(Reply::Performed(Output::Array(_)))) && waiter.has_left().await {
+            coordinator.undo_pop(program.clone(), number);
+            return Err(CoordinatorError::Invalid("the client has closed its connection".into()));
+        }
+        if result.as_ref().is_err_and(CoordinatorError::is_in_doubt) {
             coordinator.undo_pop(program.clone(), number);
         }
         result

@@ -93,6 +93,9 @@ where
         connection.input.clear();
         Box::pin(connection.finish()).await;
     }
+    if frontend.live.redeliver_pops() {
+        connection.finish_pop().await;
+    }
     place.ending = *ended.as_ref().unwrap_or(&Ending::Failed);
     let (peer, ending) = (&connection.session.peer, place.ending.name());
     match place.ending {
@@ -374,8 +377,10 @@ impl<'a> Connection<'a> {
             // What follows `SWAPDB` must find its keyspace in a later turn.
             if self.is_full() || self.pipeline.is_about_all() {
                 // A blocked client that has left takes no element, and its further commands do not run.
-                self.session.closing |= self.stopping.is_some()
-                    && self.frontend.waiters.unblock(self.session.id, Unblocked::Closed);
+                self.session.closing |= self.stopping.is_some_and(|ending| {
+                    let why = if ending == Ending::Shutdown { Unblocked::Closed } else { Unblocked::Left };
+                    self.frontend.waiters.unblock(self.session.id, why)
+                });
                 break Turn::Wait;
             }
             if self.has_nothing_to_run() {
@@ -454,6 +459,14 @@ impl<'a> Connection<'a> {
             } else {
                 tokio::task::yield_now().await;
             }
+        }
+    }
+
+    /// Lets the attempt of a blocking command end, so that it returns what it has taken.
+    async fn finish_pop(&mut self) {
+        self.session.closing |= self.frontend.waiters.unblock(self.session.id, Unblocked::Left);
+        if self.session.closing && self.pipeline.is_about_all() {
+            self.pipeline.next().await;
         }
     }
 

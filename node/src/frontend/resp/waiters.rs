@@ -24,8 +24,10 @@ use tokio::sync::Notify;
 pub(super) enum Unblocked {
     Timeout,
     Error,
-    /// The client has left, or the node stops.
+    /// The node stops. The client still gets the answer of an attempt that is under way.
     Closed,
+    /// The client has left.
+    Left,
 }
 
 /// What an attempt has found in place of an element.
@@ -295,6 +297,15 @@ impl Waiter<'_> {
     pub(super) fn forget_checksums(&self) {
         let mut table = self.waiters.table.lock();
         self.names.iter().for_each(|name| table.queue(name, self.demand).checksum = None);
+    }
+
+    /// Whether the client has left, after its connection has had a look at the socket.
+    pub(super) async fn has_left(&self) -> bool {
+        // The runtime polls its sockets, their task reads, and the connection finds the end.
+        for _ in 0..3 {
+            tokio::task::yield_now().await;
+        }
+        self.unblocked() == Some(Unblocked::Left)
     }
 
     pub(super) fn has_waited(&self) -> bool {
