@@ -142,3 +142,18 @@ async fn watch_notices_a_missing_key_that_came_and_went() {
     check(watcher, exec, "OK; QUEUED; QUEUED; nil").await;
     check(idle, "MULTI; SET untouched 1; EXEC", "OK; QUEUED; [OK]").await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_transaction_of_one_read_needs_a_quorum() {
+    let mut cluster = crate::undeclared_keys::start(3).await;
+    let client = &mut cluster.connect(0).await;
+    check(client, "CL ALL SET n 1; MULTI; GET n; EXEC", "OK; OK; QUEUED; [1]").await;
+    for node in [1, 2] {
+        cluster.kill_node(node).await;
+    }
+    check(client, "CONFIG SET request_timeout 200ms; GET n", "OK; 1").await;
+    for read in ["GET n", "MGET n", "EXISTS n", "TTL n", "STRLEN n", "TYPE n", "HGETALL h", "PING; GET n"] {
+        let answer = ask(client, &format!("MULTI; {read}; EXEC")).await;
+        assert!(answer.contains("QUORUM"), "{read}: {answer}");
+    }
+}

@@ -43,6 +43,8 @@ pub(super) struct Step {
     /// Plain reads and writes of keys.
     reads: usize,
     writes: usize,
+    /// By itself, a plain read would ask fewer owners than a quorum.
+    has_weak_read: bool,
     /// A plain command is to reach every owner, which an atomic operation does not.
     needs_all_owners: bool,
     /// A plain command is to tell its outcome, which an atomic operation does not.
@@ -146,6 +148,8 @@ impl Step {
                 _ => self.writes += 1,
             }
             let level = frontend.backend.level(command, &plan.terms.options);
+            self.has_weak_read |=
+                is_read(command) && matches!(level, Some(Consistency::One | Consistency::Two));
             self.needs_all_owners |= matches!(level, Some(Consistency::Three | Consistency::All));
             self.needs_outcome |= plan.terms.with_outcome;
         }
@@ -153,7 +157,7 @@ impl Step {
 
     fn is_useful(&self) -> bool {
         let is_unfit = self.needs_outcome || (self.needs_all_owners && self.may_write);
-        self.is_required || (!is_unfit && self.reads + self.writes > 1)
+        self.is_required || (!is_unfit && (self.has_weak_read || self.reads + self.writes > 1))
     }
 
     /// Whether the commands may run one after another, now that the operation has failed. Plain writes work without a
@@ -161,7 +165,10 @@ impl Step {
     pub(super) fn may_split(&self, error: &CoordinatorError) -> bool {
         use CoordinatorError::{Full, Invalid, Timeout, TooLarge, Unavailable};
         match error {
-            _ if self.is_required || !self.may_write => false,
+            _ if self.is_required => false,
+            // Nothing can come between one read.
+            TooLarge(_) if self.reads + self.writes == 1 => true,
+            _ if !self.may_write => false,
             TooLarge(_) | Invalid(_) => true,
             Unavailable { maybe, .. } | Timeout { maybe, .. } | Full { maybe } => !maybe && self.reads == 0,
             _ => false,
