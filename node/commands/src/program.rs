@@ -83,6 +83,12 @@ impl Call {
         calls(self.command, self).any(|(command, arguments)| finds_keys(command, arguments))
     }
 
+    /// The undeclared keys that its leader has added. They follow a repeat of its first key.
+    pub fn found_keys(&self) -> impl Iterator<Item = &Key> {
+        let keys = if self.search.is_some() { &self.keys[..] } else { &[] };
+        keys.iter().skip(1).skip_while(|named| **named != keys[0]).skip(1).map(|named| &named.key)
+    }
+
     /// Each of its scripts, and the name of each other command that finds keys.
     pub fn codes(&self) -> impl Iterator<Item = &Bytes> {
         let finders = calls(self.command, self).filter(|(command, arguments)| finds_keys(command, arguments));

@@ -407,6 +407,7 @@ impl<'a> Workspace<'a> {
 
     fn replace(&mut self, name: &[u8], item: Option<Item>) -> Result<Option<Item>, ProgramError> {
         let place = self.place(name)?;
+        self.restriction.iter().try_for_each(|restriction| restriction.check_write(name))?;
         self.demand.note_change(place);
         if let Some(change) = self.change_of(name) {
             change.after = item.as_ref().map(|it| it.expires_at);

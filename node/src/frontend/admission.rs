@@ -63,6 +63,11 @@ impl Authorizer {
         Ok(self.auth.quotas.admit(&keys, &|prefix| commands.iter().any(|command| command.adds_to(prefix)))?)
     }
 
+    /// The same for a request that only looks at these keys, and is no [`Command`].
+    pub(super) fn charge_keys<'a>(&self, keys: impl IntoIterator<Item = &'a [u8]>) -> Result<(), Denial> {
+        Ok(self.auth.quotas.admit_requests(keys)?)
+    }
+
     /// Whether a quick path may answer the read `command`. Otherwise the ordinary path decides.
     #[inline]
     pub(super) fn reads_freely(&self, identity: &Identity, command: &'static str, key: &[u8]) -> bool {

@@ -1,7 +1,7 @@
 //! Limits the memory and the requests of key prefixes across the cluster.
 //!
 //! The node that receives a request decides alone. It goes by the usage that all nodes `report` twice a second, so a burst may
-//! exceed a quota for that long. The leader that runs a script decides whether its changes fit.
+//! exceed a quota for that long. The leader that runs a script counts its undeclared keys, and decides whether its changes fit.
 
 mod rate;
 mod report;
@@ -11,7 +11,7 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use rate::Bucket;
-use shoal_proto::types::{Key, Keyspace, Quota};
+use shoal_proto::types::{Key, Keyspace, Output, Quota};
 use smallvec::SmallVec;
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::{sync::Notify, time::Instant};
@@ -79,6 +79,15 @@ pub(crate) enum Exceeded {
     Requests { prefix: Bytes, limit: u64 },
 }
 
+impl From<Exceeded> for Output {
+    fn from(why: Exceeded) -> Self {
+        Self::Error(match why {
+            Exceeded::Memory { .. } => format!("OOM {why}"),
+            Exceeded::Requests { .. } => format!("TRYAGAIN {why}"),
+        })
+    }
+}
+
 impl Quotas {
     pub(crate) fn replace(&self, quotas: &BTreeMap<Bytes, Quota>) {
         let before = self.meters.load();
@@ -110,6 +119,14 @@ impl Quotas {
             meter.state.lock().bucket.add(*count);
         }
         Ok(())
+    }
+
+    /// The same for keys that only count as requests.
+    pub(crate) fn admit_requests<'a>(
+        &self,
+        keys: impl IntoIterator<Item = &'a [u8]>,
+    ) -> Result<(), Exceeded> {
+        self.admit(&SmallVec::<[_; 4]>::from_iter(keys), &|_| false)
     }
 
     /// Admits the changes of a script that has run.

@@ -1,8 +1,9 @@
 //! Scripts use keys of their slot that they have not declared.
 
 use crate::{
-    cluster::{TestCluster, for_edits},
+    cluster::{TestCluster, eventually, for_edits},
     databases::{ask, check},
+    users::refused,
 };
 use futures::future::join_all;
 
@@ -108,5 +109,49 @@ async fn sort_reads_the_keys_that_its_patterns_name_if_its_user_may() {
     for command in ["SORT_RO l ALPHA GET {l}w:*".into(), eval("return redis.call('GET', '{l}w:a')", "1 l")] {
         let refused = ask(client, &command).await;
         assert!(refused.contains("User u"), "{refused}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_operand_that_looks_like_an_option_hides_no_destination() {
+    let cluster = crate::single_slot::start(1, &[0]).await;
+    let client = &mut cluster.connect(0).await;
+    check(client, "SET price:1 100; RPUSH articles 1; GEOADD area 1 1 shop", "OK; 1; 1").await;
+    check(client, "COMMAND GETKEYS GEORADIUS area 1 1 1 km STORE store ASC", "[area store]").await;
+    check(client, "ACL SETUSER app on nopass ~a* %R~price:* +@all; AUTH app any", "OK; OK").await;
+    for commands in [
+        "SORT articles STORE price:1 GET price:* GET store asc",
+        "SORT articles STORE price:1 GET price:* BY store alpha",
+        "MULTI; GET price:1; SORT articles STORE price:1 GET store asc; EXEC",
+    ] {
+        refused(client, commands, "no permissions to access the 'price:1' key").await;
+    }
+    check(client, "SORT articles STORE all GET price:* GET store desc; GET price:1", "2; 100").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn keys_that_a_command_finds_count_against_the_quota_of_requests() {
+    for nodes in [1, 3] {
+        let cluster = crate::single_slot::start(nodes, &[1]).await;
+        let client = &mut cluster.connect(0).await;
+        let script = |rest| eval("return redis.call('INCR', ARGV[1])", rest);
+        check(client, "RPUSH {t}list 1", "1").await;
+        for (prefix, database, commands) in [
+            ("a:", 0, script("0 a:n")),
+            ("b:", 0, script("1 {t} b:{t}")),
+            ("c:", 1, script("0 c:n")),
+            ("d:", 1, format!("MULTI; GET other; {}; EXEC", script("0 d:n"))),
+            ("e:", 0, "SORT_RO {t}list GET e:{t}*".into()),
+            ("f:", 0, "OBJECT IDLETIME f:n".into()),
+            ("g:", 0, "WATCH g:n; UNWATCH".into()),
+        ] {
+            assert_eq!(cluster.shoal(&format!("quota set {prefix} --requests 1")).await.code, Some(0));
+            let commands = format!("SELECT {database}; {commands}");
+            for is_refused in [false, true] {
+                let holds =
+                    async || ask(client, &commands).await.contains("quota of 1 requests") == is_refused;
+                eventually(&commands, holds).await;
+            }
+        }
     }
 }

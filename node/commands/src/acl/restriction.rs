@@ -39,6 +39,10 @@ impl Restriction {
             .map_err(|it| self.refusal(&it))
     }
 
+    pub(crate) fn check_write(&self, name: &[u8]) -> Result<(), ProgramError> {
+        self.permissions.check_key(name, KeyAccess::Write).map_err(|it| self.refusal(&it))
+    }
+
     pub(crate) fn may_read(&self, key: &Key) -> bool {
         self.permissions.check_key(Keyspace::name_of(key.as_bytes()), KeyUse::Read.into()).is_ok()
     }

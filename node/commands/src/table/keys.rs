@@ -141,12 +141,21 @@ impl Keys {
                 let count = usize::try_from(integer(arguments.get(at)?).ok()?).ok()?.checked_mul(width)?;
                 (count < len - at).then(|| at + 1..at + 1 + count)
             }
-            Movable::StoredFrom(from, words) => {
-                let stores = |at: &usize| words.iter().any(|word| is(&arguments[at - 1], word));
-                (from + 1..len).rfind(stores).map(|at| at..at + 1)
-            }
+            Movable::StoredFrom(from, words) => destination(arguments, from, words).map(|at| at..at + 1),
             Movable::StreamsFrom(_) => Read::parse(arguments).ok().map(|read| read.places()),
         });
         fixed.chain(movable.unwrap_or_default().step_by(width))
     }
+}
+
+/// The place after the last of the options `stores`. A key or a pattern may be spelled like an option, so it skips operands.
+fn destination(arguments: &[Bytes], mut at: usize, stores: &[&str]) -> Option<usize> {
+    let mut found = None;
+    while let Some([option, _, ..]) = arguments.get(at..) {
+        let is_store = stores.iter().any(|word| is(option, word));
+        found = is_store.then_some(at + 1).or(found);
+        // All other operands are numbers.
+        at += if is_store || is(option, "BY") || is(option, "GET") { 2 } else { 1 };
+    }
+    found
 }

@@ -125,7 +125,7 @@ impl Coordinator {
         workspace.dropped = hidden.max(local.store.newest_dropped(vnode));
         let run = |workspace: &mut Workspace<'_>| Decision::Done(call.run(workspace));
         let decision = match Room::new(local, self.leader.quotas.get()) {
-            Some(mut room) => room.run(&mut workspace, run),
+            Some(mut room) => room.run(call, &mut workspace, run),
             None => run(&mut workspace),
         };
         if needs_round(&workspace, &decision) {

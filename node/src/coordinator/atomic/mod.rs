@@ -101,6 +101,11 @@ impl Coordinator {
                 None if program.keys.is_empty() => {
                     match Box::pin(self.perform_here(keyspace, program.clone(), deadline)).await {
                         Ok(ControlFlow::Continue(first)) => {
+                            let quotas = self.leader.quotas.get();
+                            if let Some(Err(why)) = quotas.map(|it| it.admit_requests([first.key.as_bytes()]))
+                            {
+                                break Ok(why.into());
+                            }
                             Arc::make_mut(&mut program).keys.push(first);
                             continue;
                         }

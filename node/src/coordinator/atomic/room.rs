@@ -6,8 +6,8 @@ use crate::{
     quota::{Growth, Quotas},
     replica::LocalReplica,
 };
-use shoal_commands::{Cell, Workspace};
-use shoal_proto::types::{Decision, NamedKey, Output, Setback};
+use shoal_commands::{Cell, Workspace, program::Call};
+use shoal_proto::types::{Decision, Key, NamedKey, Setback};
 use std::{convert::identity, sync::Arc};
 
 /// About what an entry takes beside its key and value.
@@ -32,15 +32,17 @@ impl Room {
         .then(|| Self { local: local.clone(), quotas, taken: 0 })
     }
 
-    /// Runs `operation`, and undoes it if there is no room for its changes.
+    /// Runs `operation` for `call`, and undoes it if a quota refuses it or there is no room for its changes.
     pub(super) fn run(
         &mut self,
+        call: &Call,
         workspace: &mut Workspace<'_>,
         operation: impl FnOnce(&mut Workspace<'_>) -> Decision,
     ) -> Decision {
         let before: Vec<i64> = workspace.cells().map(bytes).collect();
         let admitted = workspace.all_or_nothing(|workspace| {
             let decision = operation(workspace);
+            self.admit_found_keys(call, workspace)?;
             self.admit(workspace, &before).map(|()| decision)
         });
         admitted.unwrap_or_else(identity)
@@ -54,6 +56,13 @@ impl Room {
                 let vnode = cluster.glance().vnode_of(named.key.as_bytes());
                 vnode.is_none_or(|vnode| store.admits_guarded(vnode, &named.key, cell.item.is_some()))
             })
+    }
+
+    /// The coordinator has counted only the declared keys. A run that has to be repeated does not count.
+    fn admit_found_keys(&self, call: &Call, workspace: &Workspace<'_>) -> Result<(), Decision> {
+        let is_repeated = workspace.is_void() || (workspace.must_be_brief && workspace.ends_round());
+        let Some(quotas) = self.quotas.as_ref().filter(|_| !is_repeated) else { return Ok(()) };
+        quotas.admit_requests(call.found_keys().map(Key::as_bytes)).map_err(|why| Decision::Done(why.into()))
     }
 
     fn admit(&mut self, workspace: &Workspace<'_>, before: &[i64]) -> Result<(), Decision> {
@@ -80,9 +89,7 @@ impl Room {
             }
         }
         if let Some(quotas) = self.quotas.as_ref().filter(|_| workspace.demand.has_script) {
-            quotas
-                .admit_script(&changes)
-                .map_err(|why| Decision::Done(Output::Error(format!("OOM {why}"))))?;
+            quotas.admit_script(&changes).map_err(|why| Decision::Done(why.into()))?;
         }
         self.taken = taken;
         Ok(())

@@ -66,17 +66,19 @@ pub(in crate::frontend::resp) fn charge(frontend: &RespFrontend, session: &Sessi
     if session.identity.as_ref().is_none_or(Identity::is_unchecked) || session.transaction == Phase::Running {
         return;
     }
-    let attempts: Vec<Command>;
-    let commands = match &*prepared {
-        Prepared::Plan(plan) => plan.commands(),
-        Prepared::Blocking(blocking) => {
-            attempts =
-                blocking.attempts().iter().map(|program| Command::Perform(program.clone(), None)).collect();
-            &attempts
+    let charge_all = |commands: &[Command]| frontend.gate.charge(&Vec::from_iter(commands));
+    let charged = match &*prepared {
+        Prepared::Plan(plan) => charge_all(plan.commands()),
+        Prepared::Blocking(blocking) => charge_all(&Vec::from_iter(
+            blocking.attempts().iter().map(|it| Command::Perform(it.clone(), None)),
+        )),
+        Prepared::Async(_, request) => {
+            let arguments = request.to_vec();
+            frontend.gate.charge_keys(request.command().into_iter().flat_map(|row| row.keys_in(&arguments)))
         }
         _ => return,
     };
-    if let Err(denial) = frontend.gate.charge(&Vec::from_iter(commands)) {
+    if let Err(denial) = charged {
         *prepared = Prepared::Refused(denial.into());
     }
 }

@@ -50,6 +50,7 @@ pub(in crate::frontend::resp::command) fn watch(
 
 /// The keys of the request that are not watched yet. They share no buffer with it, since they stay.
 fn new_keys(context: &Context<'_>, request: &Request) -> Result<Vec<NamedKey>, CommandError> {
+    context.frontend.gate.charge_keys(request.arguments().skip(1))?;
     let watched = &context.transaction.guard.watched;
     let mut keys: Vec<_> = watched.iter().map(|watched| watched.named.clone()).collect();
     for name in request.arguments().skip(1) {
