@@ -123,3 +123,41 @@ async fn a_taken_port_and_a_damaged_state_end_the_process_with_their_names() {
     );
     assert_eq!(error, expected);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_file_may_use_the_types_of_toml() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("shoal.toml");
+    for (line, shown) in [
+        ("single_slot_databases = [0]", "0"),
+        ("single_slot_databases = [1, '2', 0xf,]", "1,2,15"),
+        ("single_slot_databases = 3", "3"),
+        ("region_invalidate = [2026, 'page:']", "2026,page:"),
+        (
+            "regions = { ap = 'localhost:1', us = ['localhost:2', 'localhost:3'] }",
+            "ap=localhost:1,us=localhost:2,us=localhost:3",
+        ),
+        ("max_memory = 1_000_000_000", "1000000000"),
+        ("max_memory = 2e9", "2000000000"),
+        ("dead_node_grace = 0", "0"),
+        ("gossip_phi = 8.5", "8.5"),
+        ("zone = 1", "1"),
+        ("compression = false", "off"),
+        ("log = false", "off"),
+        ("redeliver_pops = 'Yes'", "true"),
+        ("io_uring = 0", "false"),
+        ("on_loss = 'STOP'", "STOP"),
+    ] {
+        fs::write(&path, format!("bootstrap = true\nregion = 'eu'\n{line}\n")).unwrap();
+        let mut command = shoal();
+        command
+            .args(["check-config", "--config"])
+            .arg(&path)
+            .env("SHOAL_REGION_SECRET", "a secret of these regions");
+        let mut process = Process::start("shoal check-config", &mut command);
+        assert!(process.ended().await.success(), "{line}: {}", process.stderr());
+        let (name, told) = (line.split(' ').next().unwrap(), process.stdout());
+        let shows = |row: &str| [name, shown].iter().all(|word| row.split_whitespace().any(|it| it == *word));
+        assert!(told.lines().any(shows), "{line}: {told}");
+    }
+}

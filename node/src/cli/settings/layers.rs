@@ -3,6 +3,7 @@ use super::{
     declare::Setting,
     fault::{Fault, SettingsError},
     flags::Flags,
+    spelling::{canonical, show},
     table::{self, SETTINGS},
     text_file,
 };
@@ -119,7 +120,10 @@ impl Provider for Layer {
     }
 
     fn data(&self) -> Result<Map<Profile, Dict>, figment::Error> {
-        Ok(Profile::Default.collect(self.values.clone()))
+        let values = SETTINGS
+            .iter()
+            .filter_map(|it| Some((it.name.to_owned(), canonical(it, self.values.get(it.name)?))));
+        Ok(Profile::Default.collect(values.collect()))
     }
 }
 
@@ -154,21 +158,4 @@ fn read_file(path: &Path) -> Result<Layer, SettingsError> {
 /// What word processors and web pages put in the place of blanks and quotation marks.
 fn is_lookalike(letter: &char) -> bool {
     matches!(letter, '\u{a0}' | '\u{200b}'..='\u{200d}' | '\u{2018}'..='\u{201f}' | '\u{202f}' | '\u{feff}')
-}
-
-/// A value as its user wrote it.
-fn show(value: &Value) -> String {
-    match value {
-        Value::String(_, text) => text.clone(),
-        Value::Bool(_, value) => value.to_string(),
-        Value::Array(_, values) => values.iter().map(show).collect::<Vec<_>>().join(","),
-        Value::Num(_, number) => number
-            .to_i128()
-            .map(|n| n.to_string())
-            .or_else(|| number.to_u128().map(|n| n.to_string()))
-            .or_else(|| number.to_f64().map(|n| n.to_string()))
-            .unwrap_or_default(),
-        Value::Dict(..) => "a table".into(),
-        other => other.to_actual().to_string(),
-    }
 }

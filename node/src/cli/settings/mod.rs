@@ -17,6 +17,7 @@ mod regions;
 mod rules;
 mod secret;
 mod setup;
+mod spelling;
 mod table;
 mod text;
 pub(crate) mod text_file;

@@ -1,12 +1,12 @@
 use super::units::{ByteSize, HostName, HostPort, LogFilter, Name};
-use serde::de::{self, Deserialize, Deserializer, Error as _, SeqAccess, Visitor};
+use serde::de::{Deserialize, Deserializer, Error as _};
 use shoal_node::{
     config::OnLoss,
     rdb::Format,
     store::{Codec, MemoryPolicy},
 };
 use shoal_proto::types::{Consistency, Database, EventClasses, NodeId};
-use std::{fmt, net::SocketAddr, path::PathBuf, str::FromStr, time::Duration};
+use std::{net::SocketAddr, path::PathBuf, str::FromStr, time::Duration};
 
 /// A value that is read from text wherever it stands, so that `replicas = 3`, `SHOAL_REPLICAS=3` and `--replicas 3`
 /// go the same way and fail with the same words.
@@ -26,7 +26,8 @@ pub(crate) fn read<T: FromText>(text: &str) -> Result<T, String> {
 
 impl<'de, T: FromText> Deserialize<'de> for Text<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = deserializer.deserialize_any(AsText)?;
+        let text =
+            String::deserialize(deserializer).map_err(|_| D::Error::custom("expected a value or a list"))?;
         T::from_text(text.trim()).map(Text).map_err(D::Error::custom)
     }
 }
@@ -67,7 +68,7 @@ impl FromText for Duration {
 
 impl FromText for OnLoss {
     fn from_text(text: &str) -> Result<Self, String> {
-        match text {
+        match text.to_ascii_lowercase().as_str() {
             "reset" => Ok(Self::Reset),
             "stop" => Ok(Self::Stop),
             _ => Err("expected reset or stop".into()),
@@ -110,42 +111,4 @@ from_str! {
     u32: "expected a whole number up to 4294967295",
     usize: "expected a whole number",
     f64: "expected a number",
-}
-
-struct AsText;
-
-impl<'de> Visitor<'de> for AsText {
-    type Value = String;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a single value")
-    }
-
-    fn visit_str<E: de::Error>(self, value: &str) -> Result<String, E> {
-        Ok(value.to_owned())
-    }
-
-    fn visit_bool<E: de::Error>(self, value: bool) -> Result<String, E> {
-        Ok(value.to_string())
-    }
-
-    fn visit_i64<E: de::Error>(self, value: i64) -> Result<String, E> {
-        Ok(value.to_string())
-    }
-
-    fn visit_u64<E: de::Error>(self, value: u64) -> Result<String, E> {
-        Ok(value.to_string())
-    }
-
-    fn visit_f64<E: de::Error>(self, value: f64) -> Result<String, E> {
-        Ok(value.to_string())
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut values: A) -> Result<String, A::Error> {
-        let mut parts = Vec::new();
-        while let Some(part) = values.next_element::<String>()? {
-            parts.push(part);
-        }
-        Ok(parts.join(","))
-    }
 }
