@@ -94,6 +94,7 @@ mod series;
 mod sessions;
 mod sharded;
 mod single_slot;
+mod slow_links;
 mod smart_client;
 mod snapshots;
 mod sole_owner;

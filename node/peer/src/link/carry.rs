@@ -85,7 +85,12 @@ impl Driver {
             // The old stream is closed for requests by now. Those that it took are still answered.
             let last_id = outgoing.last_id;
             past.push(async move {
-                let ended = timeout(LINGER, join(writer.close(), receiving)).await;
+                let mut closing = pin!(join(writer.close(), receiving));
+                let mut ended = timeout(LINGER, &mut closing).await;
+                // On a slow network, a large write may need all of its own timeout.
+                while ended.is_err() && link.is_bulk && has_writes(in_flight, last_id) {
+                    ended = timeout(LINGER, &mut closing).await;
+                }
                 tracing::debug!(target: LOG, peer = %link.target, ?ended, "replaced peer stream ended");
                 disconnect(in_flight, last_id);
             });
@@ -159,17 +164,25 @@ async fn falls_silent(link: &Link, pulse: &Mutex<Pulse>) {
 
 /// Ends the operations up to `last_id`, whose stream is gone.
 fn disconnect(in_flight: &Mutex<InFlightById>, last_id: u64) {
-    for operation in take_out(in_flight, |id, _| id <= last_id) {
-        operation.fail(ReplicaError::Disconnected);
+    for (_, operation) in take_out(in_flight, |id, _| id <= last_id) {
+        operation.waiter.fail(ReplicaError::Disconnected);
     }
 }
 
+/// Whether a write of a user is among the unanswered operations up to `last_id`.
+fn has_writes(in_flight: &Mutex<InFlightById>, last_id: u64) -> bool {
+    in_flight.lock().iter().any(|(id, operation)| *id <= last_id && operation.slot.has_write())
+}
+
 /// Takes those out that are meant, in the order in which they were sent.
-fn take_out(in_flight: &Mutex<InFlightById>, is_meant: impl Fn(u64, &InFlight) -> bool) -> Vec<InFlight> {
+fn take_out(
+    in_flight: &Mutex<InFlightById>,
+    is_meant: impl Fn(u64, &InFlight) -> bool,
+) -> Vec<(u64, InFlight)> {
     let meant = |id: &u64, operation: &mut InFlight| is_meant(*id, operation);
     let mut taken: Vec<_> = in_flight.lock().extract_if(meant).collect();
     taken.sort_unstable_by_key(|(id, _)| *id);
-    taken.into_iter().map(|(_, operation)| operation).collect()
+    taken
 }
 
 /// Takes whatever has queued into as few messages as their bounds allow, never waiting for more. Nothing is lost when it
@@ -182,6 +195,10 @@ async fn transmit(
     cluster: &Cluster,
     pulse: &Mutex<Pulse>,
 ) -> LinkError {
+    // The stream before this one may only be slow. Another owner has acknowledged its writes, so no request may overtake them.
+    while has_writes(in_flight, outgoing.last_id) {
+        tokio::time::sleep(SWEEP).await;
+    }
     let mut taken = Vec::new();
     loop {
         while !link.is_due() {
@@ -374,10 +391,16 @@ async fn sweep(in_flight: &Mutex<InFlightById>, pulse: &Mutex<Pulse>, link: &Lin
         }
         tokio::time::sleep(SWEEP).await;
         let now = Instant::now();
-        for late in take_out(in_flight, |_, operation| operation.deadline <= now) {
+        for (id, InFlight { waiter, slot, .. }) in
+            take_out(in_flight, |_, operation| operation.deadline <= now)
+        {
             sometimes("request outlived its deadline");
             pulse.lock().missed();
-            late.fail(ReplicaError::Timeout);
+            if link.is_bulk && slot.has_write() && !matches!(waiter, Waiter::Nobody) {
+                // Requests on its key keep following it.
+                in_flight.lock().insert(id, InFlight { deadline: now + STALL, waiter: Waiter::Nobody, slot });
+            }
+            waiter.fail(ReplicaError::Timeout);
         }
         let [is_silent, has_stalled] = [SILENCE, STALL].map(|patience| pulse.lock().fails(now, patience));
         if is_silent && !was_silent {

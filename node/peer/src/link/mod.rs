@@ -15,8 +15,9 @@
 //! Requests on a key follow its large write on that stream, behind whatever else it carries. Both ends hold each value in
 //! memory as a whole.
 //!
-//! If a peer owes answers for 0.5 s, the node sends further requests over a new stream. After 1 s it asks this peer last, and
-//! after 3 s it closes the old stream. Requests on a closed stream fail, but may have been done.
+//! If a peer owes answers for 0.5 s, the node sends further requests over a new stream, once the writes on the old one are answered
+//! or have timed out. After 1 s it asks this peer last, and after 3 s it closes the old stream.
+//! Requests on a closed stream fail, but may have been done.
 
 mod carry;
 mod dial;
@@ -98,8 +99,7 @@ pub struct LinkParts {
 /// The handle of a link: what is queued and in flight on it.
 pub struct Link {
     target: NodeId,
-    /// Of the links to a peer one tells the cluster whether it can be reached.
-    tells: bool,
+    is_bulk: bool,
     // Held to add one operation. No outcome is reported under it.
     queue: Mutex<Queue>,
     /// Somebody waits for what is queued.
@@ -136,13 +136,16 @@ struct InFlight {
 enum Waiter {
     Request(Done),
     Batch(Flight),
+    /// A large write has timed out, and may still be on its way.
+    Nobody,
 }
 
-impl InFlight {
+impl Waiter {
     fn fail(self, error: ReplicaError) {
-        match self.waiter {
-            Waiter::Request(done) => done.call(Err(error)),
-            Waiter::Batch(mut flight) => flight.land(Err(error)),
+        match self {
+            Self::Request(done) => done.call(Err(error)),
+            Self::Batch(mut flight) => flight.land(Err(error)),
+            Self::Nobody => {}
         }
     }
 }
@@ -160,7 +163,7 @@ impl Link {
         let writes = Arc::new(PendingWrites::new(is_bulk));
         let link = Arc::new(Self {
             target,
-            tells: !is_bulk,
+            is_bulk,
             queue: Mutex::default(),
             is_due: AtomicBool::new(false),
             due: Notify::new(),
@@ -229,7 +232,7 @@ impl Link {
     }
 
     fn tell(&self, cluster: &Cluster, reachable: bool) {
-        if self.tells {
+        if !self.is_bulk {
             cluster.observe_reachable(&self.target, reachable);
         }
     }

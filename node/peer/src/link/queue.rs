@@ -82,6 +82,11 @@ impl Outstanding {
 }
 
 impl Slot {
+    /// Whether its request or batch has a write of a user.
+    pub(super) fn has_write(&self) -> bool {
+        self.write.is_some()
+    }
+
     #[inline]
     fn grow(&mut self, bytes: usize) {
         self.bytes += bytes;
