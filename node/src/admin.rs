@@ -7,7 +7,7 @@ pub use shoal_proto::types::{
 };
 
 use futures::{future::BoxFuture, stream::BoxStream};
-use shoal_proto::types::{Database, Namespace, NodeId};
+use shoal_proto::types::{Database, Namespace, NodeId, OwnerTable};
 use std::collections::BTreeMap;
 
 /// A run of hash slots with the same owners.
@@ -133,6 +133,14 @@ pub struct SingleSlotDatabase {
     pub keys: Option<u64>,
 }
 
+/// The share of the vnodes, and so of the keys, of which no majority of the owners `votes`.
+#[doc(hidden)]
+pub fn share_without_quorum(table: &OwnerTable, votes: impl Fn(u16) -> bool) -> f64 {
+    let lacks_quorum =
+        |owners: &&[u16]| 2 * owners.iter().filter(|owner| votes(**owner)).count() <= owners.len();
+    table.places().chunks(table.replicas()).filter(lacks_quorum).count() as f64 / f64::from(table.vnodes())
+}
+
 /// Read-only facts for the frontends.
 pub trait ClusterInfo: Send + Sync + 'static {
     /// This node.
@@ -173,6 +181,10 @@ pub trait ClusterInfo: Send + Sync + 'static {
     /// is nothing to tell.
     fn notice(&self) -> Option<String> {
         None
+    }
+    /// The share of the keys, from 0 to 1, of which no majority of the owners is up and ready.
+    fn keys_without_quorum(&self) -> f64 {
+        0.0
     }
     /// The state of this node's background workers.
     fn workers(&self) -> Vec<WorkerStatus> {

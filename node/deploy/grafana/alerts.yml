@@ -13,6 +13,47 @@ groups:
           description: >-
             Too few owners can be asked or answer in time. `shoal status` tells which nodes are down or rebuild.
 
+      - alert: ShoalKeysWithoutQuorum
+        expr: max by (job) (shoal_keys_without_quorum_ratio) > 0
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.job }}: {{ $value | humanizePercentage }} of the keys have no quorum"
+          description: >-
+            As at least one node sees it, half of their owners or more are down or rebuild. Requests at QUORUM and atomic operations
+            on these keys fail there. `shoal status` names the members.
+
+      - alert: ShoalMemberDown
+        expr: max by (job) (shoal_members - shoal_members_live) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.job }}: members are down: {{ $value }}"
+          description: >-
+            They are dead, or some node cannot reach them. One more failure may leave keys without a quorum. `shoal status` names them.
+
+      # It does not use `up`, because service discovery may drop dead targets. After you delete a cluster, silence it for a day.
+      - alert: ShoalClusterDown
+        expr: count by (job) (last_over_time(shoal_members[1d])) unless count by (job) (shoal_members)
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.job }}: no node answers"
+          description: >-
+            All nodes are dead, or Prometheus cannot scrape them.
+
+      - alert: ShoalTombstonesDropped
+        expr: increase(shoal_store_markers_dropped_total[10m]) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} dropped tombstones before all owners had them"
+          description: >-
+            Their memory was full while an owner was away. Bring that owner back or remove it, and give the nodes more memory.
+
       - alert: ShoalNodeNotReady
         expr: shoal_ready == 0
         for: 5m
@@ -45,8 +86,9 @@ groups:
             For longer than a change takes to spread, some nodes have another idea of who owns what. A node that cannot
             reach the others keeps an old record; two records of one epoch must never be.
 
+      # A node may count them before its first scrape, which `increase` does not see.
       - alert: ShoalVnodesLost
-        expr: increase(shoal_rebuild_lost_vnodes_total[15m]) > 0
+        expr: increase(shoal_rebuild_lost_vnodes_total[15m]) > 0 or (shoal_rebuild_lost_vnodes_total > 0 and shoal_uptime_seconds < 900)
         labels:
           severity: critical
         annotations:

@@ -10,8 +10,9 @@ use super::{
 };
 use clap::Args;
 use serde::Serialize;
-use shoal_client::{LocalStatus, NodeReport, NodeStatus};
+use shoal_client::{LocalStatus, NodeReport, NodeStatus, Topology};
 use shoal_membership::cluster_time::DISAGREEMENT;
+use shoal_node::admin::share_without_quorum;
 use std::{process::ExitCode, time::Duration};
 
 /// `shoal status`.
@@ -34,6 +35,10 @@ struct Cluster<'a> {
     replicas: u32,
     answered_by: &'a str,
     nodes: Vec<Node<'a>>,
+    /// The members that are dead, or out of the answering node's reach.
+    members_down: Vec<&'a str>,
+    /// The share of the keys, from 0 to 1, of which no majority of the owners is up and ready.
+    keys_without_quorum_ratio: f64,
     local: LocalReport,
     namespaces: Vec<namespace::ValueInfo>,
     /// What the answering node waits for, or what is wrong with its place in the cluster. Absent if nothing is.
@@ -117,6 +122,7 @@ impl Status {
         let workers = activity.workers.into_iter().map(Worker::from).collect();
         let regions = activity.regions.into_iter().map(Region::from).collect();
         let cluster = Cluster {
+            keys_without_quorum_ratio: keys_without_quorum(&remote.ring().await?),
             notice: activity.notice,
             workers,
             regions,
@@ -138,6 +144,7 @@ impl Status {
 
 impl<'a> From<&'a shoal_client::Status> for Cluster<'a> {
     fn from(status: &'a shoal_client::Status) -> Self {
+        let down = status.nodes.iter().filter(|node| node.member && !node.live);
         Self {
             cluster: &status.cluster,
             cluster_id: format!("{:016x}", status.cluster_id),
@@ -147,6 +154,8 @@ impl<'a> From<&'a shoal_client::Status> for Cluster<'a> {
             replicas: status.replicas,
             answered_by: status.node_id.as_str(),
             nodes: status.nodes.iter().map(Node::from).collect(),
+            members_down: down.map(|node| node.node_id.as_str()).collect(),
+            keys_without_quorum_ratio: 0.0,
             local: status.local.into(),
             namespaces: Vec::new(),
             notice: None,
@@ -156,6 +165,11 @@ impl<'a> From<&'a shoal_client::Status> for Cluster<'a> {
             tiers: Vec::new(),
         }
     }
+}
+
+fn keys_without_quorum(ring: &Topology) -> f64 {
+    let votes = |owner: u16| ring.nodes.get(usize::from(owner)).is_some_and(|node| node.live && node.ready);
+    ring.table.as_ref().map_or(0.0, |table| share_without_quorum(table, votes))
 }
 
 /// How a node is, in a word.
@@ -232,6 +246,7 @@ impl From<LocalStatus> for LocalReport {
 impl Cluster<'_> {
     fn print(&self) -> anyhow::Result<()> {
         output::line(self.summary())?;
+        self.print_outage()?;
         if let Some(notice) = &self.notice {
             output::line(format!("this node {notice}"))?;
         }
@@ -258,6 +273,24 @@ impl Cluster<'_> {
         database::print(&self.single_slot_databases)?;
         regions::print(&self.regions)?;
         namespace::print(&self.namespaces)
+    }
+
+    fn print_outage(&self) -> anyhow::Result<()> {
+        let (down, share) = (self.members_down.len(), self.keys_without_quorum_ratio);
+        if down > 0 {
+            let members = self.nodes.iter().filter(|node| node.role == "member").count();
+            let are = if down == 1 { "is" } else { "are" };
+            output::line(format!(
+                "{down} of {members} members {are} down: {}",
+                self.members_down.join(", ")
+            ))?;
+        }
+        if share > 0.0 {
+            output::line(format!("{} of the keys have no quorum", percent(share.max(0.001))))?;
+        } else if down > 0 {
+            output::line("all keys have a quorum")?;
+        }
+        Ok(())
     }
 
     fn summary(&self) -> String {

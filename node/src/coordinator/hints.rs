@@ -8,6 +8,7 @@
 //! memory of its value until it is sent, and one message then.
 
 mod hand_over;
+mod log;
 
 use super::plan::Plan;
 use crate::{
@@ -17,6 +18,7 @@ use crate::{
     replica::{Done, PendingHints, ReplicaRequest, Replicas},
 };
 use bytes::Bytes;
+use log::{Fate, Log};
 use parking_lot::Mutex;
 use shoal_membership::{Cluster, ClusterView, hooks::sometimes};
 use shoal_proto::types::{
@@ -45,6 +47,7 @@ pub struct Hints {
     /// How long a hint is kept.
     window: Duration,
     metrics: Arc<Metrics>,
+    log: Arc<Log>,
 }
 
 #[derive(Default)]
@@ -60,15 +63,19 @@ struct Hint {
 
 impl Hint {
     fn bytes(&self, key: &Key) -> usize {
-        OVERHEAD + key.as_bytes().len() + self.entry.value_size()
+        bytes_of(key, &self.entry)
     }
+}
+
+fn bytes_of(key: &Key, entry: &Entry) -> usize {
+    OVERHEAD + key.as_bytes().len() + entry.value_size()
 }
 
 impl Hints {
     /// No hints yet.
     #[must_use]
     pub fn new(bytes_per_target: usize, bytes: usize, window: Duration, metrics: Arc<Metrics>) -> Self {
-        Self { targets: Mutex::default(), bytes_per_target, bytes, window, metrics }
+        Self { targets: Mutex::default(), bytes_per_target, bytes, window, metrics, log: Arc::default() }
     }
 
     pub(super) fn has_any(&self, target: &NodeId) -> bool {
@@ -82,7 +89,7 @@ impl Hints {
         let Some((key, entry)) = detached(key, entry) else { return false };
         let mut targets = self.targets.lock();
         let total: usize = targets.values().map(|target| target.bytes).sum();
-        let target = targets.entry(target.clone()).or_default();
+        let (node, target) = (target, targets.entry(target.clone()).or_default());
         let older = target.hints.get(&key).map(|hint| (hint.entry.version(), hint.bytes(&key)));
         if older.is_some_and(|(version, _)| version >= entry.version()) {
             return true;
@@ -94,6 +101,7 @@ impl Hints {
         if too_many && !mutant::active("unbounded_hints") {
             sometimes("hint refused");
             self.metrics.hints_dropped.inc();
+            self.log.note(node, Fate::Dropped("no room for more hints"), 1, hint.bytes(&key));
             return false;
         }
         target.bytes = bytes;
@@ -127,7 +135,7 @@ impl Hints {
         loop {
             tokio::select! {
                 biased;
-                () = shutdown.cancelled() => return,
+                () = shutdown.cancelled() => return self.log.write_all(),
                 () = tokio::time::sleep(ROUND) => {}
             }
             let waiting = self.targets();
@@ -139,6 +147,7 @@ impl Hints {
             for target in waiting.into_iter().filter(|target| replicas.peers.is_up(target)) {
                 self.replay_to(&target, &replicas, &cluster).await;
             }
+            self.log.write_due();
         }
     }
 
@@ -166,9 +175,10 @@ impl Hints {
 
     /// Past the window a hint is not worth its memory.
     fn drop_old(&self, target: &NodeId) {
-        let dropped = self.keep_only(target, |_, hint| hint.stored.elapsed() < self.window);
+        let (dropped, bytes) = self.keep_only(target, |_, hint| hint.stored.elapsed() < self.window);
         if dropped > 0 {
             sometimes("hint expired");
+            self.log.note(target, Fate::Dropped("the member was away for too long"), dropped, bytes);
         }
         self.metrics.hints_expired.inc_by(dropped);
     }
@@ -180,18 +190,18 @@ impl Hints {
         self.keep_only(target, |key, hint| is_member && !view.flushes(key.as_bytes(), hint.entry.rank().tag));
     }
 
-    /// Drops the hints for `target` that are not worth keeping; returns how many.
-    fn keep_only(&self, target: &NodeId, worth_keeping: impl Fn(&Key, &Hint) -> bool) -> u64 {
+    /// Drops the hints for `target` that are not worth keeping; returns how many, and their bytes.
+    fn keep_only(&self, target: &NodeId, worth_keeping: impl Fn(&Key, &Hint) -> bool) -> (u64, usize) {
         let mut targets = self.targets.lock();
-        let Some(kept) = targets.get_mut(target) else { return 0 };
-        let before = kept.hints.len();
+        let Some(kept) = targets.get_mut(target) else { return (0, 0) };
+        let (before, bytes_before) = (kept.hints.len(), kept.bytes);
         let bytes = &mut kept.bytes;
         kept.hints.retain(|key, hint| {
             let keep = worth_keeping(key, hint);
             *bytes -= if keep { 0 } else { hint.bytes(key) };
             keep
         });
-        let dropped = (before - kept.hints.len()) as u64;
+        let dropped = ((before - kept.hints.len()) as u64, bytes_before - kept.bytes);
         if kept.hints.is_empty() {
             targets.remove(target);
         }
@@ -224,27 +234,38 @@ impl Hints {
             return drop(settled.try_send((key, version)));
         }
         let entry = if mutant::active("hint_new_tag") { retagged(entry, replicas) } else { entry };
+        let (log, bytes) = (self.log.clone(), bytes_of(&key, &entry));
         let op = ReplicaOp::Write { key: key.clone(), entry, cause: Cause::Hint };
         let (local, node, metrics) = (replicas.local.clone(), target.clone(), self.metrics.clone());
         let (stamp, vnode) = (plan.stamp, plan.vnode);
         let done = Done::new(move |outcome| {
-            match outcome {
+            let fate = match outcome {
                 Ok(ReplicaAnswer::Write(_)) => {
                     sometimes("hint replayed");
                     metrics.hints_replayed.inc();
+                    Fate::Replayed
                 }
                 Ok(ReplicaAnswer::Refused(Refusal::Invalid(why))) => {
                     tracing::warn!(target = %node, %why, "hint can never be replayed");
+                    Fate::Dropped("the member refuses them")
                 }
-                // The owners have agreed without it, or have had it from another.
-                Ok(ReplicaAnswer::Refused(Refusal::Sealed { .. })) => drop(metrics.hints_expired.inc()),
-                // No owner has this version of a long collection any more.
-                Ok(ReplicaAnswer::Refused(Refusal::LacksBase)) => drop(metrics.hints_expired.inc()),
+                Ok(ReplicaAnswer::Refused(Refusal::Sealed { .. })) => {
+                    metrics.hints_expired.inc();
+                    Fate::Dropped("the owners have compared their copies since")
+                }
+                Ok(ReplicaAnswer::Refused(Refusal::LacksBase)) => {
+                    metrics.hints_expired.inc();
+                    Fate::Dropped("no owner has that version of the collection any more")
+                }
                 // Read repair brings the target up once it has room.
-                Ok(ReplicaAnswer::Refused(Refusal::Full)) => {}
+                Ok(ReplicaAnswer::Refused(Refusal::Full)) => {
+                    metrics.hints_dropped.inc();
+                    Fate::Dropped("the member is full")
+                }
                 Ok(ReplicaAnswer::Refused(refusal)) => return local.learn(&view, vnode, refusal),
                 _ => return,
-            }
+            };
+            log.note(&node, fate, 1, bytes);
             let _ = settled.try_send((key, version));
         });
         let deadline = Instant::now() + REPLAY_TIMEOUT;

@@ -1,6 +1,7 @@
 //! [`ClusterInfo`] over the parts of a running node.
 
 mod databases;
+mod outages;
 mod scrape;
 mod survey;
 mod tiers;
@@ -118,9 +119,9 @@ impl NodeFacts {
         vnodes.iter().map(lag).max().unwrap_or_default()
     }
 
-    /// Feels the node's pulse and updates its hot keys every second, until shutdown.
+    /// Feels the node's pulse and updates its hot keys every second, and logs outages, until shutdown.
     pub(crate) async fn watch(self: Arc<Self>, shutdown: CancellationToken) {
-        let mut before = Instant::now();
+        let (mut before, mut outages) = (Instant::now(), outages::Outages::default());
         loop {
             tokio::select! {
                 biased;
@@ -128,6 +129,7 @@ impl NodeFacts {
                 () = tokio::time::sleep(PULSE) => {}
             }
             let (now, requests) = (Instant::now(), &self.parts.metrics.requests);
+            outages.observe(&self.parts.cluster.view(), now.duration_since(self.started));
             let mut hot_keys = requests.hottest(limits::HOT_KEYS_REPORTED, now.duration_since(before));
             self.parts.hot.update(now.duration_since(before));
             // Clients that keep a hot key ask for it too rarely to be sampled.
@@ -309,6 +311,10 @@ impl ClusterInfo for NodeFacts {
 
     fn notice(&self) -> Option<String> {
         self.parts.local.ring.notice()
+    }
+
+    fn keys_without_quorum(&self) -> f64 {
+        outages::keys_without_quorum(&self.parts.cluster.view())
     }
 
     fn regions(&self) -> Vec<RegionStatus> {

@@ -229,6 +229,10 @@ fn membership(parts: &Parts) -> Vec<Family> {
     vec![
         Family::gauge("members", "Members of the ring").value(view.members().len()),
         Family::gauge("members_live", "Members that seem to live").value(live),
+        Family::gauge("members_down", "Members that are dead or out of this node's reach")
+            .value(view.members().len() - live),
+        Family::gauge("keys_without_quorum_ratio", "Share of the keys without a majority of ready owners")
+            .value(Value::Real(super::outages::keys_without_quorum(&view))),
         Family::gauge("gateways", "Nodes in sight that are no members").value(gateways),
         Family::gauge("ring_epoch", "Epoch of the ring record, 0 without one").value(epoch),
         Family::gauge("ring_phase", "Phase of the ring record").value(phase),

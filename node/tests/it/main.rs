@@ -70,6 +70,7 @@ mod one_server;
 mod open_files;
 mod openapi;
 mod order;
+mod outages;
 mod peer_bad_input;
 mod pipelined_edits;
 mod ports;

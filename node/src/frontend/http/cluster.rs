@@ -52,6 +52,7 @@ async fn cluster(State(info): State<Arc<dyn ClusterInfo>>) -> ([(HeaderName, Hea
         keys: it.keys,
     });
     let document = Document {
+        keys_without_quorum_ratio: info.keys_without_quorum(),
         regions,
         single_slot_databases: databases.collect(),
         tiers: tiers.into_iter().filter(|(_, stats)| stats.is_used()).map(Tiers::from).collect(),
@@ -76,6 +77,10 @@ struct Document {
     replicas: u32,
     answered_by: String,
     nodes: Vec<Node>,
+    /// The members that are dead, or out of the answering node's reach.
+    members_down: Vec<String>,
+    /// The share of the keys, from 0 to 1, of which no majority of the owners is up and ready.
+    keys_without_quorum_ratio: f64,
     /// The keys that copies serve.
     hot_spots: Vec<Spot>,
     /// The other regions as the answering node sees them; absent without any.
@@ -232,8 +237,11 @@ impl Document {
             let report = reports.remove(&node.info.node_id).map(Report::from);
             Node::new(node, fair(node), report)
         });
+        let down = status.nodes.iter().filter(|node| node.member && !node.live);
         Self {
             nodes: nodes.collect(),
+            members_down: down.map(|node| node.info.node_id.to_string()).collect(),
+            keys_without_quorum_ratio: 0.0,
             regions: Vec::new(),
             single_slot_databases: Vec::new(),
             tiers: Vec::new(),

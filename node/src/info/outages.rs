@@ -1,0 +1,82 @@
+//! Logs which members are down, and how many keys that leaves without a quorum.
+
+use crate::admin::share_without_quorum;
+use shoal_membership::ClusterView;
+use shoal_proto::types::NodeId;
+use std::{collections::BTreeMap, time::Duration};
+
+/// A node that has just started has not heard of the living members yet.
+const FIRST_GOSSIP: Duration = Duration::from_secs(5);
+
+/// What the log has told so far.
+#[derive(Default)]
+pub(super) struct Outages {
+    members: BTreeMap<NodeId, Seen>,
+    share: f64,
+}
+
+#[derive(Clone, Copy)]
+enum Seen {
+    Up { generation: u64 },
+    Down { since: Duration },
+}
+
+/// See [`crate::admin::ClusterInfo::keys_without_quorum`].
+pub(super) fn keys_without_quorum(view: &ClusterView) -> f64 {
+    let is_ready = |node| view.nodes().get(node).is_some_and(|node| node.ready);
+    let votes = Vec::from_iter(view.members().iter().map(|member| member.live && is_ready(&member.node_id)));
+    view.record()
+        .map_or(0.0, |record| share_without_quorum(record.table(), |owner| votes[usize::from(owner)]))
+}
+
+impl Outages {
+    /// Logs what has changed since the last view.
+    pub(super) fn observe(&mut self, view: &ClusterView, uptime: Duration) {
+        let before = std::mem::take(&mut self.members);
+        for it in view.members().iter().filter(|member| member.node_id != *view.me()) {
+            let (member, up) = (&it.node_id, Seen::Up { generation: it.generation });
+            let seen = match (before.get(member).copied(), it.live) {
+                (None, false) if uptime < FIRST_GOSSIP => continue,
+                (Some(down @ Seen::Down { .. }), false) => down,
+                (_, false) => {
+                    tracing::warn!(%member, "member is down");
+                    Seen::Down { since: uptime }
+                }
+                (Some(Seen::Down { since }), true) => {
+                    tracing::info!(%member, down_seconds = (uptime - since).as_secs(), "member is up");
+                    up
+                }
+                (Some(Seen::Up { generation }), true) if generation != it.generation => {
+                    tracing::info!(%member, "member is up after a restart");
+                    up
+                }
+                (_, true) => up,
+            };
+            self.members.insert(member.clone(), seen);
+        }
+        let members_down = self.members.values().filter(|seen| matches!(seen, Seen::Down { .. })).count();
+        // The members of a new cluster are not ready either, which is no outage.
+        let share = if members_down > 0 || self.share > 0.0 { keys_without_quorum(view) } else { 0.0 };
+        if std::mem::replace(&mut self.share, share) == share {
+            return;
+        }
+        if share > 0.0 {
+            tracing::error!(percent = (1_000.0 * share).ceil() / 10.0, members_down, "keys have no quorum");
+        } else {
+            tracing::info!("all keys have a quorum again");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use shoal_proto::types::OwnerTable;
+
+    #[test]
+    fn a_vnode_counts_once_half_of_its_owners_are_away() {
+        let table = OwnerTable::new(3, vec![0, 1, 2, 1, 2, 3, 2, 3, 4, 3, 4, 0]).unwrap();
+        let share = |away: &[u16]| share_without_quorum(&table, |owner| !away.contains(&owner));
+        assert_eq!([share(&[2]), share(&[0, 1]), share(&[2, 3]), share(&[0, 2, 3])], [0.0, 0.25, 0.5, 1.0]);
+    }
+}
