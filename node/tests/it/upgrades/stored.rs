@@ -59,6 +59,7 @@ async fn the_state_and_snapshots_of_25a8092_open_whole() {
     let (listen, mut nodes) = start_nodes(folder.path()).await;
     for node in &listen {
         check_state_of_a29bb7a(node).await;
+        assert_eq!(listed("namespace", "report:", node.grpc).await["compression"], "zstd");
     }
     check_data_of_25a8092(&listen[0], "QUORUM").await;
     for (i, program) in
@@ -196,7 +197,6 @@ async fn check_data_of_25a8092(node: &ListenAddresses, level: &str) {
     refused(client, "XADD events 300-1 n 300", "equal or smaller").await;
     check(client, "XPENDING events workers; FCALL length 1 events", "[9 2-1 10-1 [[first 9]]]; 299").await;
     check_values(client, (0..100).map(|n| (format!("report:{n}"), format!("report {n} ").repeat(400)))).await;
-    assert_eq!(listed("namespace", "report:", node.grpc).await["compression"], "zstd");
 
     // Only a single-slot database lets a script use both keys.
     let both = "EVAL return(redis.call('MGET','a','b')) 2 a b";
