@@ -48,11 +48,12 @@ groups:
       - alert: ShoalTombstonesDropped
         expr: increase(shoal_store_markers_dropped_total[10m]) > 0
         labels:
-          severity: critical
+          severity: warning
         annotations:
-          summary: "{{ $labels.instance }} dropped tombstones before all owners had them"
+          summary: "{{ $labels.instance }} dropped tombstones before the owners had compared them"
           description: >-
-            Their memory was full while an owner was away. Bring that owner back or remove it, and give the nodes more memory.
+            Their memory was full. An owner that has missed a write at ONE and its hint may keep the older value. Bring absent
+            members back, or give the nodes more memory.
 
       - alert: ShoalNodeNotReady
         expr: shoal_ready == 0
