@@ -145,7 +145,8 @@ fn a_snapshot_keeps_the_last_round() {
         let (before, after, file) = (Owner::new(), Owner::new(), MemorySnapshot::default());
         before.accept(&transaction(10, 1, marks)).unwrap();
         before.promise(20);
-        let checksum = snapshot::save(&before.0, &file).unwrap();
+        let time = snapshot::KnownTime { at: before.0.now(), wall_ahead_us: 0 };
+        let checksum = snapshot::save(&before.0, time, &file).unwrap();
         after.0.share_seed(&after.0.cluster.view());
         let resumed = snapshot::load(&file, checksum, &ManualClock::new(NOW), &after.0.store).unwrap();
         resumed.restore_promises(&after.0);

@@ -394,7 +394,7 @@ fn entries_are_walked_in_the_order_of_whole_hashes() {
     let names: Vec<_> = (0..2_000).map(|n| n.to_string()).collect();
     for name in &names {
         let place = Place { vnode: HERE, hash: hash_of(name), key: name.as_bytes() };
-        shard.put(place, (&small(1), &Body::of(small(1).value())), Cause::User, NOW);
+        shard.put(place, (&small(1), &Body::of(small(1).value())), Cause::User, Holders::Several, NOW);
     }
     shard.check();
     // Hashes that agree in all bits cannot be found in a test: those that agree in what the index keeps will do.
