@@ -148,7 +148,7 @@ impl Plan {
         let mut steps = [
             tombstones(rng),
             self.flood(rng),
-            Step::Wait(rng.random_range(0..6_000)),
+            Step::Wait(rng.random_range(0..8_000)),
             Step::Work(Work::Calls(20)),
             Step::Back(node),
         ];
@@ -163,6 +163,8 @@ impl Plan {
         self.steps.extend([Step::Back(nodes[0]), Step::Away(nodes[1], keeping_memory(rng))]);
         self.steps.extend(rng.random_ratio(1, 2).then(|| Step::Slow(nodes[0], rng.random_range(20..150))));
         self.steps.extend([Step::Wait(1_000), tombstones(rng), Step::Wait(rng.random_range(2_000..7_000))]);
+        self.work(rng.random_ratio(1, 2).then_some(Work::Calls(30)));
+        self.steps.extend(rng.random_ratio(1, 4).then_some(Step::Back(nodes[1])));
         self.steps.extend([Step::Away(nodes[2], Outage::Killed), Step::Wait(rng.random_range(0..500))]);
     }
 

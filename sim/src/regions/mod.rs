@@ -155,8 +155,7 @@ impl Plan {
             3 => vec![Step::Wipe],
             4 => vec![Step::Flush],
             5 | 6 if is_small => vec![Step::Flood],
-            // Within a region, too, a tombstone that is dropped before it has settled may let a value return.
-            7 | 8 if is_small => vec![Step::Wait(SETTLED_MS), Step::Purge],
+            7 | 8 if is_small => vec![Step::Purge],
             10.. => vec![Step::Stall(node)],
             _ => vec![Step::Wait(rng.random_range(0..6_000))],
         };

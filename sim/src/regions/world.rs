@@ -1,7 +1,7 @@
 //! Takes the steps of a plan on real nodes.
 
 use super::{
-    Call, KEYS, Look, Plan, Step,
+    Call, KEYS, Look, Plan, SETTLED_MS, Step,
     promises::{self, Promises},
 };
 use crate::{
@@ -229,6 +229,8 @@ impl World {
             self.at(region, write).await;
             self.promises.writes += 1;
         }
+        // Unsettled tombstones stay beyond their room. Those that only another region needs do not.
+        sleep(Duration::from_millis(SETTLED_MS)).await;
         for (region, node) in self.nodes() {
             let stats = node.local().store.stats();
             if (stats.marker_bytes + stats.ghost_bytes) as f64
