@@ -64,6 +64,7 @@ impl Core {
             metrics.clone(),
         ));
         let (local, incarnation, unspent) = local_replica(config, options, env, hints.clone(), live.clone())?;
+        live.protect(&local.store);
         let cluster = local.cluster.clone();
         let identity = Identity {
             cluster: config.cluster.clone(),

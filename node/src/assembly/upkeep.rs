@@ -9,6 +9,8 @@ const EXPIRE_EVERY: Duration = Duration::from_millis(100);
 const EXPIRE_STEPS: usize = 128;
 /// How long a node that stops goes on writing its log.
 const FLASH_DRAIN: Duration = Duration::from_secs(1);
+/// Losses are logged at one in so many of these turns.
+const LOSS_TURNS: u64 = 10;
 
 /// Reclaims expired entries and outputs, and compresses cold values.
 pub(super) async fn expire(local: Arc<LocalReplica>, shutdown: CancellationToken) {
@@ -18,11 +20,16 @@ pub(super) async fn expire(local: Arc<LocalReplica>, shutdown: CancellationToken
         () = shutdown.cancelled() => return,
         () = local.time.wait_trusted() => {}
     }
-    loop {
+    for turn in 0u64.. {
         tokio::select! {
             biased;
             () = shutdown.cancelled() => return,
             () = tokio::time::sleep(EXPIRE_EVERY) => {}
+        }
+        if turn.is_multiple_of(LOSS_TURNS)
+            && let (keys @ 1.., bytes) = local.store.take_lost()
+        {
+            tracing::error!(keys, bytes, "this node has lost copies that its eviction policy spares");
         }
         local.promises.lock().expire(local.now());
         if mutant::active("serve_expired") {

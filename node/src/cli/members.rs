@@ -75,7 +75,7 @@ impl Join {
         let begun = remote.add_member(&node, self.replace.as_ref()).await?.epoch;
         let status = finished(&remote, begun).await?;
         if !is_member(&status, &node) {
-            bail!("{node} was gone for too long while it joined: everything is as it was");
+            bail!("{node} ran out of room or was gone for too long while it joined: everything is as it was");
         }
         report(&self.target, &status, &node, "joined")
     }
@@ -111,7 +111,9 @@ impl Replicas {
             let begun = remote.set_replicas(self.replicas).await?.epoch;
             let now = finished(&remote, begun).await?.replicas;
             if now == replicas {
-                bail!("an owner was gone for too long while it took over: keys have {now} owners as before");
+                bail!(
+                    "an owner ran out of room or was gone for too long while it took over: keys have {now} owners as before"
+                );
             }
             replicas = now;
         }
@@ -128,7 +130,9 @@ async fn remove(remote: &Remote, node: &NodeId, accept_loss: bool) -> anyhow::Re
     let begun = remote.remove_member(node, accept_loss).await?.epoch;
     let status = finished(remote, begun).await?;
     if is_member(&status, node) {
-        bail!("a node that was to take over from {node} was gone for too long: everything is as it was");
+        bail!(
+            "a node that was to take over from {node} ran out of room or was gone for too long: everything is as it was"
+        );
     }
     Ok(status)
 }

@@ -310,7 +310,7 @@ impl ClusterInfo for NodeFacts {
     }
 
     fn notice(&self) -> Option<String> {
-        self.parts.local.ring.notice()
+        self.parts.local.shortage_notice().or_else(|| self.parts.local.ring.notice())
     }
 
     fn keys_without_quorum(&self) -> f64 {
@@ -366,8 +366,13 @@ fn stop_risk(view: &ClusterView) -> Option<StopRisk> {
     if record.handover().is_some() {
         return Some(StopRisk::Changing);
     }
-    let is_ready =
-        |member: &u16| view.nodes().get(&view.member(*member).node_id).is_some_and(|node| node.ready);
+    let is_ready = |member: &u16| {
+        let member = view.member(*member);
+        // Gossip may still tell of a generation whose memory is gone.
+        view.nodes()
+            .get(&member.node_id)
+            .is_some_and(|node| node.ready && node.generation >= member.generation)
+    };
     let others = view.living().into_iter().filter(|member| *member != me);
     let ready: BTreeSet<u16> = others.filter(is_ready).collect();
     let alone = view.my_vnodes().into_iter().filter(|vnode| !meets_every_quorum(view.owners(*vnode), &ready));

@@ -8,7 +8,7 @@ use crate::{
     auth::{Rule, User},
     limits,
     request::{CoordinatorError, RequestOptions},
-    runtime_config::RuntimeConfig,
+    runtime_config::{MemorySettings, RuntimeConfig},
 };
 use bytes::Bytes;
 use shoal_peer::handshake::{PROTOCOL_OF_APPLICATIONS, PROTOCOL_OF_EDITS};
@@ -57,7 +57,10 @@ impl ConfigEditor {
         let (agreement, deadline) = (&self.agreement, Instant::now() + patience(options));
         let view = agreement.cluster.view();
         let record = view.record().ok_or(CoordinatorError::NotReady)?;
-        if change.successor(record)?.is_some() {
+        if let Some(next) = change.successor(record)? {
+            if matches!(change, ConfigChange::Setting(name, _) if MemorySettings::include(name)) {
+                self.check_room(record, &next, options).await?;
+            }
             if let Some(node) = agreement.replicas.peers.without_edits() {
                 return Err(older_release(&node));
             }
@@ -73,6 +76,23 @@ impl ConfigEditor {
         change.successor(&record)?;
         let adopted = agreement.adopted(&record, deadline).await?;
         Ok((record, adopted))
+    }
+
+    /// Fails if the spared keys of a living member would not fit under the settings of `next`.
+    async fn check_room(
+        &self,
+        record: &RingRecord,
+        next: &RingRecord,
+        options: &RequestOptions,
+    ) -> Result<(), CoordinatorError> {
+        for (node, room) in self.agreement.replicas.rooms(None, patience(options) / 4).await {
+            let Some(room) = room else { continue };
+            let [now, then] =
+                [record, next].map(|record| room.own.under(&record.settings().config().settings));
+            let refused = |why| CoordinatorError::Invalid(format!("nothing was changed: {node} {why}"));
+            now.check(then, &room.footprint).map_err(refused)?;
+        }
+        Ok(())
     }
 }
 

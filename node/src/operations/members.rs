@@ -5,14 +5,17 @@ use super::{
     config::default_levels,
     namespace::within_reach,
 };
-use crate::request::{CoordinatorError, RequestOptions};
+use crate::{
+    request::{CoordinatorError, RequestOptions},
+    ring::{check_room, stayers},
+};
 use shoal_membership::{
     Cluster, ClusterView, NodeInfo,
     hooks::sometimes,
     ring::change::{self, ChangeError},
 };
 use shoal_proto::types::{Keyspace, Member, NodeId, RingRecord, WriterId};
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout};
 
 /// A change of the members that has begun, or was not needed.
@@ -83,7 +86,7 @@ impl Members {
                 (Some(_), _) => Ok(None),
             }
         };
-        self.change_members(join, options).await
+        self.change_members(join, Some(node), options).await
     }
 
     /// Has a member leave. The others take over what it holds, from itself if it lives; then it is a member no longer. With
@@ -113,13 +116,13 @@ impl Members {
         if !accept_loss {
             self.refuse_loss(options).await?;
         }
-        let lost = if accept_loss { out_of_reach(&view) } else { 0 };
+        let is_cut_off = accept_loss && (out_of_reach(&view) > 0 || cannot_catch_up(&view, record, node));
         let leave = |record: &RingRecord| match record.index_of(node) {
-            Some(_) if lost > 0 => change::cut_off(record, node).map(Some),
+            Some(_) if is_cut_off => change::cut_off(record, node).map(Some),
             Some(member) if !change::is_leaving(record, member) => change::leave(record, node).map(Some),
             _ => Ok(None),
         };
-        self.change_members(leave, options).await
+        self.change_members(leave, None, options).await
     }
 
     /// Has keys have another number of owners: more at once, fewer by one, after which it is to be asked for again.
@@ -143,7 +146,7 @@ impl Members {
             true => Ok(None),
             false => change::resize(record, replicas).map(Some),
         };
-        self.change_members(resize, options).await
+        self.change_members(resize, None, options).await
     }
 
     /// Has this node leave, and returns once the others have taken over what it held.
@@ -195,18 +198,36 @@ impl Members {
         )))
     }
 
-    /// Has the members agree on a change, after the one that is under way, and adopt the record that begins it.
+    /// Has the members agree on a change, after the one that is under way, and adopt the record that begins it. A change
+    /// that does not fit is refused.
     async fn change_members(
         &self,
         change: impl Fn(&RingRecord) -> Result<Option<RingRecord>, ChangeError>,
+        newcomer: Option<&NodeId>,
         options: &RequestOptions,
     ) -> Result<MembersReply, CoordinatorError> {
         let deadline = Instant::now() + patience(options);
         let mut views = self.cluster.subscribe();
+        let is_needed = self.cluster.view().record().is_some_and(|record| change(record) != Ok(None));
+        let rooms = match is_needed {
+            true => self.agreement.replicas.rooms(newcomer, patience(options) / 4).await,
+            false => BTreeMap::new(),
+        };
+        let obstacle = |begun: &RingRecord| match rooms.iter().find(|(_, room)| room.is_none()) {
+            Some((node, _)) if !stayers(begun).is_empty() => Some(format!(
+                "{node} runs an older release, which may lose writes when keys get fewer owners: upgrade it first"
+            )),
+            _ => check_room(begun, &rooms).err().map(|error| error.to_string()),
+        };
         loop {
             views.borrow_and_update();
-            let record = self.agreement.edit(|record| change(record).ok().flatten(), deadline).await?;
+            let begin =
+                |record: &RingRecord| change(record).ok().flatten().filter(|it| obstacle(it).is_none());
+            let record = self.agreement.edit(begin, deadline).await?;
             match change(&record) {
+                Ok(Some(begun)) if let Some(why) = obstacle(&begun) => {
+                    return Err(CoordinatorError::Invalid(format!("nothing was changed: {why}")));
+                }
                 Ok(_) => {
                     sometimes("change of members begun");
                     self.agreement.adopted(&record, deadline).await?;
@@ -231,4 +252,12 @@ impl Members {
 /// Of how many vnodes too few owners live, as this node sees them, to take over everything from.
 fn out_of_reach(view: &ClusterView) -> usize {
     view.record().map_or(0, |record| change::out_of_reach(record, &view.living()))
+}
+
+/// Whether keys would get fewer owners, and those that stay would wait in vain for the memory of a dead `leaver`.
+fn cannot_catch_up(view: &ClusterView, record: &RingRecord, leaver: &NodeId) -> bool {
+    let mut sources = view.living();
+    let is_dead = record.index_of(leaver).is_some_and(|leaver| !sources.contains(&leaver));
+    sources.retain(|member| view.nodes().get(&view.member(*member).node_id).is_some_and(|node| node.ready));
+    is_dead && !change::keeps_replicas(record) && change::out_of_reach(record, &sources) > 0
 }

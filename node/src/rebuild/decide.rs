@@ -194,6 +194,20 @@ pub(super) fn with_one_source(decision: Decision, others: &[CoOwner]) -> Decisio
     }
 }
 
+/// From whom an owner that `stays` among fewer has yet to copy; `None` once it has caught up. Its own memory counts as one
+/// source. Those that go are copied whenever they answer, since they may hold the only copy of a write at ONE.
+pub(super) fn catch_up(others: &[CoOwner], stays: impl Fn(&NodeId) -> bool) -> Option<Vec<(NodeId, u64)>> {
+    let pulled = 1 + others.iter().filter(|other| other.pulled).count();
+    let needed = sources_needed(others.len() + 1).saturating_sub(pulled);
+    let untapped = others.iter().filter(|other| !other.pulled).filter_map(|other| {
+        let (generation, _) = other.answer.as_ref().filter(|(_, state)| state.ready)?;
+        Some((other.node.clone(), *generation))
+    });
+    let (staying, mut sources): (Vec<_>, Vec<_>) = untapped.partition(|(node, _)| stays(node));
+    sources.extend(staying.into_iter().take(needed.saturating_sub(sources.len())));
+    (needed > 0 || !sources.is_empty()).then_some(sources)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

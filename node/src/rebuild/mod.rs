@@ -1,7 +1,10 @@
 //! Fills the memory of a restarted node from its co-owners, and that of a new owner from those before it. [`decide`]
-//! decides, this drives.
+//! decides, this drives. `catch_up` serves owners that stay among fewer, `stalled` waits for room, and `journal` logs.
 
+mod catch_up;
 mod decide;
+mod journal;
+mod stalled;
 mod suspended;
 mod warm_up;
 
@@ -14,12 +17,15 @@ use crate::{
     mutant,
     replica::{Done, Pace, ReplicaRequest, Replicas, Trust},
 };
+use catch_up::CatchUp;
 use futures::{StreamExt as _, future::join_all, stream};
+use journal::Journal;
 use shoal_membership::{Cluster, ClusterView, hooks::sometimes};
 use shoal_proto::types::{
     EditBallot, Fence, Listed, Listing, NodeId, Prepare, PullCursor, RebuildPage, RebuildState,
     RebuildStates, Refusal, ReplicaAnswer, ReplicaOp, Tag, UnixMillis, Vnode,
 };
+use stalled::{Refused, Stalled};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -64,6 +70,9 @@ pub struct Rebuild {
     hopeful: BTreeMap<Vnode, Instant>,
     /// The vnodes that any one co-owner can fill: see [`suspended`].
     covered: BTreeSet<Vnode>,
+    catch_up: CatchUp,
+    stalled: Stalled,
+    journal: Journal,
 }
 
 impl Rebuild {
@@ -83,6 +92,9 @@ impl Rebuild {
             pulled: BTreeMap::new(),
             hopeful: BTreeMap::new(),
             covered: BTreeSet::new(),
+            catch_up: CatchUp::default(),
+            stalled: Stalled::new(),
+            journal: Journal::default(),
         }
     }
 
@@ -100,8 +112,16 @@ impl Rebuild {
             self.forget_disowned().await;
             let open = self.open_vnodes(&view);
             let can_be_read = view.my_vnodes().iter().all(|vnode| open.binary_search(vnode).is_err());
+            let mut behind = self.catch_up.follow(&view);
+            behind.retain(|vnode| open.binary_search(vnode).is_err());
+            let is_wanted =
+                |vnode: &Vnode| open.binary_search(vnode).is_ok() || behind.binary_search(vnode).is_ok();
+            self.stalled.follow(&self.replicas.local, &view, is_wanted);
+            if !is_first_incarnation(&view, self.cluster.me().generation) {
+                self.journal.write(open.len() + behind.len(), view.held_vnodes().len(), &self.metrics);
+            }
             self.cluster.set_ready(view.record().is_some() && can_be_read);
-            if open.is_empty() {
+            if open.is_empty() && behind.is_empty() {
                 tokio::select! {
                     biased;
                     () = shutdown.cancelled() => return,
@@ -116,11 +136,20 @@ impl Rebuild {
             tokio::select! {
                 biased;
                 () = shutdown.cancelled() => return,
-                advanced = self.round(&view, &open) => if !advanced {
+                advanced = self.step(&view, open, behind) => if !advanced {
                     tokio::time::sleep(ROUND).await;
                 },
             }
         }
+    }
+
+    /// Works on the vnodes that do not wait for room. Returns whether any came further.
+    async fn step(&mut self, view: &ClusterView, mut open: Vec<Vnode>, mut behind: Vec<Vnode>) -> bool {
+        open.retain(|vnode| !self.stalled.is_paused(*vnode));
+        behind.retain(|vnode| !self.stalled.is_paused(*vnode));
+        let rebuilt = !open.is_empty() && self.round(view, &open).await;
+        let caught_up = !behind.is_empty() && self.catch_up(view, &behind).await;
+        rebuilt || caught_up
     }
 
     fn open_vnodes(&self, view: &ClusterView) -> Vec<Vnode> {
@@ -174,6 +203,10 @@ impl Rebuild {
             match decision {
                 Decision::Wait { .. } => {}
                 Decision::Found(generations) => {
+                    if has_restarted(view, vnode, &generations) {
+                        self.metrics.rebuild_lost_vnodes.inc();
+                        self.journal.emptied += 1;
+                    }
                     self.adopt_watermarks(vnode, &co_owners);
                     self.replicas.local.vnodes.found(vnode, generations);
                     advanced = true;
@@ -193,23 +226,34 @@ impl Rebuild {
                 }
                 Decision::Lost if self.config.on_loss == OnLoss::Reset => {
                     self.metrics.rebuild_lost_vnodes.inc();
-                    tracing::error!(
-                        vnode = vnode.0,
-                        "too few owners hold memory of a vnode: going on with what survives"
-                    );
+                    self.journal.incomplete += 1;
                     advanced |= self.finish(vnode, &co_owners);
                 }
                 Decision::Lost => {}
             }
         }
-        let warm = OnceCell::new();
-        let each: Vec<_> = pulls.keys().map(|source| self.pull(source, &pulls, &warm)).collect();
-        let pulled: Vec<_> = stream::iter(each).buffer_unordered(limits::REBUILD_SOURCES).collect().await;
-        for (vnode, source) in pulled.into_iter().flatten() {
+        for (vnode, source) in self.pull_all(view, &pulls, true).await {
             self.pulled.entry(vnode).or_default().insert(source);
             advanced = true;
         }
         advanced
+    }
+
+    /// Takes over what the sources hold. Returns the vnodes that came to their end, each with its source.
+    async fn pull_all(&mut self, view: &ClusterView, pulls: &Pulls, warms_up: bool) -> Vec<(Vnode, NodeId)> {
+        let (began, warm) = (Instant::now(), OnceCell::new_with((!warms_up).then_some(())));
+        let each: Vec<_> = pulls.keys().map(|source| self.pull(view, source, pulls, &warm)).collect();
+        let pulled: Vec<_> = stream::iter(each).buffer_unordered(limits::REBUILD_SOURCES).collect().await;
+        let mut refused = Refused::new();
+        for (vnode, bytes) in pulled.iter().flat_map(|(_, refused)| refused) {
+            // The sources hold mostly the same keys.
+            let most = refused.entry(*vnode).or_default();
+            *most = (*most).max(*bytes);
+            // The wait for room must not use up the patience with sources.
+            self.hopeful.remove(vnode);
+        }
+        self.stalled.note(&self.replicas.local, view, refused, began);
+        pulled.into_iter().flat_map(|(complete, _)| complete).collect()
     }
 
     /// Takes writes of a vnode from the moment on at which enough co-owners know of this incarnation.
@@ -307,11 +351,17 @@ impl Rebuild {
         answers
     }
 
-    /// Takes over what one source of `pulls` holds. Returns the vnodes that came to their end, each with the source.
-    /// As soon as there is more than one page, the node warms up from all sources, once.
-    async fn pull(&self, from: &(NodeId, u64), pulls: &Pulls, warm: &OnceCell<()>) -> Vec<(Vnode, NodeId)> {
+    /// Takes over what one source of `pulls` holds. Returns the vnodes that came to their end, each with the source, and
+    /// what had no room. As soon as there is more than one page, the node warms up from all sources, once.
+    async fn pull(
+        &self,
+        view: &ClusterView,
+        from: &(NodeId, u64),
+        pulls: &Pulls,
+        warm: &OnceCell<()>,
+    ) -> (Vec<(Vnode, NodeId)>, Refused) {
         let ((source, generation), told) = (from, &pulls[from]);
-        let mut complete = Vec::new();
+        let (mut complete, mut refused) = (Vec::new(), Refused::new());
         let vnodes: Vec<Vnode> = told.iter().map(|(vnode, _)| *vnode).collect();
         let mut after = None;
         let mut failures = 0;
@@ -326,14 +376,19 @@ impl Rebuild {
                 pace = Pace::new();
                 continue;
             };
+            if change_of(view) != 0 && change_of(view) != change_of(&self.cluster.view()) {
+                // Anti-entropy goes on after a change, and may have dropped a tombstone that outranks an entry of this page.
+                break;
+            }
             after = page.next;
             self.metrics.rebuild_entries.inc_by(page.entries.len() as u64);
-            self.take_over(page).await;
+            self.take_over(page, &mut refused).await;
             // What lies before the cursor has been sent in full: it need not be sent again if the rest fails.
             let reached = after.map_or(vnodes.len(), |cursor| vnodes.partition_point(|v| *v < cursor.vnode));
             // After the entries: what was evicted since is among them.
             for told in told[ended..reached.max(ended)].chunks(limits::ROUND_IN_FLIGHT) {
                 let pull_rest = async |(vnode, _): &Confirmed| {
+                    (!refused.contains_key(vnode)).then_some(())?;
                     self.pull_eviction_records(source, *vnode).await?;
                     self.pull_transaction(source, *vnode).await
                 };
@@ -353,7 +408,7 @@ impl Rebuild {
                 pace = Pace::new();
             }
         }
-        complete
+        (complete, refused)
     }
 
     /// Takes over what `source` remembers to have evicted of a vnode. `None` if that did not come to its end.
@@ -399,12 +454,19 @@ impl Rebuild {
         Some(())
     }
 
-    async fn take_over(&self, page: RebuildPage) {
-        self.replicas.local.store.await_flash().await;
-        let mut uses = page.uses.into_iter();
-        for (key, entry) in page.entries {
-            self.replicas.local.take_over_uses(&key, uses.next().unwrap_or(0));
-            self.replicas.local.take_over(&key, entry);
+    async fn take_over(&self, page: RebuildPage, refused: &mut Refused) {
+        let local = &self.replicas.local;
+        local.store.await_flash().await;
+        let (view, uses) = (self.cluster.view(), page.uses.into_iter().chain(std::iter::repeat(0)));
+        for ((key, entry), uses) in page.entries.iter().zip(uses) {
+            let Some(vnode) = view.vnode_of(key.as_bytes()) else { continue };
+            if local.vnodes.trust(vnode) == Trust::Ready && !local.has_missed(vnode, key, entry) {
+                continue;
+            }
+            local.take_over_uses(key, uses);
+            if let Err(bytes) = local.try_take_over(key, entry) {
+                *refused.entry(vnode).or_default() += bytes;
+            }
         }
     }
 
@@ -451,6 +513,18 @@ fn is_first_incarnation(view: &ClusterView, my_generation: u64) -> bool {
     view.record().zip(view.my_index()).is_some_and(|(record, index)| {
         record.epoch() == 1 && record.members()[usize::from(index)].generation_floor == my_generation
     })
+}
+
+/// Whether an owner of `vnode` has had an earlier memory than that of these generations.
+fn has_restarted(view: &ClusterView, vnode: Vnode, generations: &[u64]) -> bool {
+    let floor =
+        |owner: &u16| view.record().map_or(0, |it| it.members()[usize::from(*owner)].generation_floor);
+    view.owners(vnode).iter().map(floor).zip(generations).any(|(floor, now)| floor != 0 && floor != *now)
+}
+
+/// The epoch in which the present change of members began; 0 if there is none.
+fn change_of(view: &ClusterView) -> u64 {
+    view.record().and_then(|record| record.handover()).map_or(0, |handover| handover.began)
 }
 
 /// This node's place among those who are read; `None` while it is still to become an owner.

@@ -1,6 +1,6 @@
 //! Copies the most used entries ahead of the rest. A rebuilding owner answers reads at ONE with the values that it has.
 
-use super::{Pace, Pulls, Rebuild};
+use super::{Pace, Pulls, Rebuild, Refused};
 use shoal_proto::types::Vnode;
 
 impl Rebuild {
@@ -15,8 +15,9 @@ impl Rebuild {
                 let Some(page) = page.filter(|page| page.uses.len() == page.entries.len()) else { break };
                 self.metrics.rebuild_warm_entries.inc_by(page.entries.len() as u64);
                 after = page.next;
-                self.take_over(page).await;
-                if after.is_none() {
+                let mut refused = Refused::new();
+                self.take_over(page, &mut refused).await;
+                if after.is_none() || !refused.is_empty() {
                     break;
                 }
                 pace.rest().await;

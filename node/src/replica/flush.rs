@@ -9,7 +9,7 @@ use crate::{
     store::{Found, Stub},
 };
 use shoal_membership::ClusterView;
-use shoal_proto::types::{Cause, ClockReading, Entry, Key, Tag, UnixMillis, Version, Vnode};
+use shoal_proto::types::{ClockReading, Entry, Key, Tag, UnixMillis, Version, Vnode};
 use std::{sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
 
@@ -47,21 +47,6 @@ impl LocalReplica {
             Err(stub) => stub.rank().tag,
         };
         if self.is_gone(view, key.as_bytes(), tag) { Ok(Found::Nothing) } else { found }
-    }
-
-    /// Takes over what another owner holds, unless it is gone.
-    pub fn take_over(&self, key: &Key, entry: Entry) {
-        let tag = entry.rank().tag;
-        self.clock.observe(entry.rank().stamp());
-        let view = self.cluster.view();
-        let Some(vnode) = view.vnode_of(key.as_bytes()).filter(|_| !self.is_gone(&view, key.as_bytes(), tag))
-        else {
-            return;
-        };
-        self.share_seed(&view);
-        self.note_copy(vnode, &entry.rank());
-        self.store.put(vnode, key, entry, Cause::Rebuild, self.now());
-        self.reconsider(&view, vnode, key, tag);
     }
 
     /// Forgets what was stored under `view` if a record adopted meanwhile says that it is gone: the sweep may have been

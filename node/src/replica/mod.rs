@@ -7,6 +7,7 @@
 //! keys whole; `sole_owner` edits without a round; `ledger` votes on ring records. `peers` keeps the links of [`shoal_peer`] to
 //! other nodes, and `server` answers theirs; `transfer` moves long collections for both. `digests` and `plain_writes` answer the batches
 //! of older releases. `activity` tells when keys were changed and used. `flash` postpones operations whose values are not in memory.
+//! `take_over` stores what a rebuild copies, and `room` tells whether that fits.
 
 mod acceptor;
 mod activity;
@@ -28,11 +29,13 @@ mod promises;
 mod query;
 mod receipt_log;
 mod regions;
+mod room;
 mod rounds;
 mod server;
 mod sole_owner;
 mod staging;
 pub mod stamp;
+mod take_over;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -56,6 +59,7 @@ pub use plain_writes::add_write;
 pub use promises::Promises;
 pub(crate) use promises::precedes;
 pub(crate) use regions::vnode_of_change;
+pub(crate) use room::{Room, Shortage};
 pub use server::ReplicaService;
 pub(crate) use server::{
     CONFIRM, Coordinates, Delivers, Forwarded, KEEP_POP, KEYSPACE_SIZES, Leads, START, TIERS,

@@ -4,6 +4,7 @@ use super::{
     Activity, Done, InboundLinks, LocalReplica, Nearby, Peers, Proof, Replicas,
     flash::Postponed,
     handshake::Identity,
+    room::{PROGRESS, ROOM},
     transfer::{Asked, has_references},
 };
 use crate::limits;
@@ -154,6 +155,8 @@ impl Parts {
                 self.local.store.keyspace_sizes().map(|it| Output::Integer(it.entries as i64)).into(),
             ),
             ([name], _) if name == TIERS => Output::Bulk(self.local.store.tier_stats().to_bytes().into()),
+            ([name], _) if name == ROOM => self.local.tell_room(),
+            ([name], _) if name == PROGRESS => self.local.tell_progress(),
             ([name, wanted], _) if name == Nearby::QUESTION => self.local.answer_transfer(wanted),
             ([name, keys @ ..], _) if let Some(asked) = Activity::named(name) => {
                 self.local.activity(asked, keys)

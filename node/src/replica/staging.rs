@@ -37,9 +37,9 @@ impl LocalReplica {
         for (key, entry) in accept.entries.iter().chain(patched) {
             match self.store_admitted(view, accept.vnode, key, entry, now) {
                 Ok(()) => {}
-                // Only a transaction that is being finished gets here. The older value must not outlive it.
+                // Only a transaction that is being finished gets here.
                 Err(Refusal::Full | Refusal::Invalid(_)) => {
-                    self.store.put_eviction_record(accept.vnode, self.store.hash(key), entry.rank(), now);
+                    self.store.put_decided(accept.vnode, key, entry, now);
                 }
                 Err(refusal) => result = Err(refusal),
             }

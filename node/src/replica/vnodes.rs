@@ -1,5 +1,6 @@
 //! How far this node's memory of each vnode can be trusted since it started empty.
 
+use super::room::Standing;
 use parking_lot::Mutex;
 use shoal_proto::types::{Generations, NodeId, Phase, RebuildState, RingRecord, Trust, Vnode};
 use std::{
@@ -18,6 +19,8 @@ pub struct VnodeStates {
     disowned: Mutex<BTreeSet<Vnode>>,
     /// What was ready when this node was left behind, with the epoch that told it so. It changes only under `disowned`.
     suspended: Mutex<BTreeMap<Vnode, u64>>,
+    /// No other lock is taken under it.
+    pub(crate) standing: Mutex<Standing>,
 }
 
 impl VnodeStates {
@@ -30,6 +33,7 @@ impl VnodeStates {
             founding: Mutex::default(),
             disowned: Mutex::default(),
             suspended: Mutex::default(),
+            standing: Mutex::default(),
         }
     }
 

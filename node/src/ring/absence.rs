@@ -1,8 +1,11 @@
 //! Has the others go on when a member is away for long: first without what it holds, and where others can take its place, in
 //! the end without the member.
 
-use super::{EditError, RingEditor, turn};
-use crate::{limits, replica::LocalReplica};
+use super::{RingEditor, check_room, turn};
+use crate::{
+    limits,
+    replica::{LocalReplica, Replicas},
+};
 use parking_lot::Mutex;
 use shoal_membership::{
     Cluster, ClusterView, LogGate, NodeInfo, hooks::sometimes, ring::change, view::MemberView,
@@ -128,6 +131,12 @@ impl Absences {
     }
 
     async fn remove(&self, node: &NodeId) {
+        let replicas = Replicas { local: self.local.clone(), peers: self.editor.electorate.peers.clone() };
+        let rooms = replicas.rooms(None, LOOK).await;
+        let begun = self.cluster.view().record().and_then(|record| change::leave(record, node).ok());
+        if let Some(Err(error)) = begun.map(|begun| check_room(&begun, &rooms)) {
+            return self.complain(node, &error, "a member that is dead cannot be removed yet");
+        }
         let leave =
             |record: &RingRecord| change::leave(record, node).ok().filter(|_| !has_left(record, node));
         match self.editor.edit(leave, Instant::now() + AGREEMENT).await {
@@ -142,7 +151,7 @@ impl Absences {
     }
 
     /// Once and then seldom, for it is tried again and again.
-    fn complain(&self, node: &NodeId, error: &EditError, what: &str) {
+    fn complain(&self, node: &NodeId, error: &dyn std::error::Error, what: &str) {
         if let Some(held_back) = self.complaints.lock().pass(Instant::now()) {
             tracing::warn!(%node, %error, held_back, "{what}");
         }

@@ -46,7 +46,7 @@ pub enum EditError {
 
 /// Proposes changes of the record on behalf of this node, one at a time.
 pub struct RingEditor {
-    electorate: Electorate,
+    pub(super) electorate: Electorate,
     // Drawn from once per lost election.
     rng: Mutex<StdRng>,
     /// Whose turn it is: edits of one node would only outbid each other.

@@ -1,8 +1,13 @@
 //! Drives a change of the members from step to step. Every member does, the first that lives before the others: a step is an
 //! edit of the very record for which it was found to be due, so that two who take it do no harm.
 
-use super::{RingEditor, tell, turn};
+use super::{
+    RingEditor,
+    stayers::{can_do_without, stayers},
+    tell, turn,
+};
 use crate::{limits, mutant, replica::Replicas};
+use futures::future::join_all;
 use parking_lot::Mutex;
 use shoal_membership::{Cluster, ClusterView, LogGate, hooks::sometimes, ring::change};
 use shoal_proto::types::{Phase, ReplicaAnswer, ReplicaOp, RingRecord};
@@ -38,6 +43,13 @@ struct Watch {
     adopted: BTreeSet<u16>,
     /// When new owners were last heard of.
     heard: BTreeMap<u16, Instant>,
+}
+
+/// What becomes of a change while the old owners are read.
+enum Verdict {
+    Wait,
+    Advance,
+    Abandon,
 }
 
 impl Handovers {
@@ -92,15 +104,14 @@ impl Handovers {
         self.bring_up(view, watch).await;
         let record = watch.record.clone();
         let next = match record.phase() {
-            Phase::WriteBothReadOld if self.have_joined(view, watch).await => change::advance(&record),
-            Phase::WriteBothReadOld if watch.has_lost(self.patience) => {
-                sometimes("change of members given up");
-                tracing::warn!(
-                    epoch = record.epoch(),
-                    "a new owner is gone: its change of members is given up"
-                );
-                change::abandon(&record)
-            }
+            Phase::WriteBothReadOld => match self.judge(view, watch).await {
+                Verdict::Wait => return,
+                Verdict::Advance => change::advance(&record),
+                Verdict::Abandon => {
+                    sometimes("change of members given up");
+                    change::abandon(&record)
+                }
+            },
             Phase::WriteBothReadNew if change::has_passed(&record, &watch.adopted) => {
                 change::advance(&record)
             }
@@ -130,6 +141,50 @@ impl Handovers {
         let missing: Vec<u16> = all.filter(|member| !watch.adopted.contains(member)).collect();
         let adopted = tell(&self.replicas, view, &watch.record, missing, Instant::now() + ANSWER).await;
         watch.adopted.extend(adopted);
+    }
+
+    async fn judge(&self, view: &ClusterView, watch: &mut Watch) -> Verdict {
+        let have_joined = self.have_joined(view, watch).await;
+        let record = watch.record.clone();
+        let (joiners, stayers) = (change::joiners(&record), stayers(&record));
+        if have_joined && stayers.is_empty() {
+            return Verdict::Advance;
+        }
+        let (epoch, began) = (record.epoch(), record.handover().map_or(0, |handover| handover.began));
+        let asked = BTreeSet::from_iter(joiners.keys().chain(stayers.keys()).copied());
+        let ask = |member: &u16| self.replicas.progress(&view.member(*member).node_id, ANSWER);
+        let questions = Vec::from_iter(asked.iter().map(ask));
+        let (mut behind, mut failed) = (BTreeSet::new(), BTreeMap::new());
+        for (member, progress) in asked.into_iter().zip(join_all(questions).await) {
+            let heard = watch.heard.entry(member).or_insert(watch.since);
+            if progress.is_some() && !joiners.contains_key(&member) {
+                *heard = Instant::now();
+            }
+            if progress.is_none_or(|it| it.caught_up < began) {
+                behind.insert(member);
+            }
+            let missing = progress.filter(|it| it.missing_in == began).map_or(0, |it| it.missing);
+            if missing > 0 || heard.elapsed() > self.patience {
+                failed.insert(member, missing);
+            }
+        }
+        if have_joined && can_do_without(&record, &behind) {
+            return Verdict::Advance;
+        }
+        if !failed.keys().any(|member| joiners.contains_key(member))
+            && can_do_without(&record, &failed.keys().copied().collect())
+        {
+            return Verdict::Wait;
+        }
+        for (member, missing_bytes) in failed {
+            let node = &view.member(member).node_id;
+            if missing_bytes > 0 {
+                tracing::warn!(epoch, %node, missing_bytes, "a new owner has no room: its change of members is given up");
+            } else {
+                tracing::warn!(epoch, %node, "a new owner is gone: its change of members is given up");
+            }
+        }
+        Verdict::Abandon
     }
 
     /// Whether all new owners hold what they need to be read.
@@ -176,10 +231,5 @@ impl Watch {
         let heard = std::mem::take(&mut self.heard);
         let is_same = began(&record) == began(&self.record);
         *self = Self { heard: if is_same { heard } else { BTreeMap::new() }, ..Self::new(record) };
-    }
-
-    /// Whether a new owner has been silent for longer than that.
-    fn has_lost(&self, patience: Duration) -> bool {
-        self.heard.values().any(|heard| heard.elapsed() > patience)
     }
 }

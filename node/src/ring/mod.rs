@@ -1,6 +1,7 @@
 //! Agreement on the ring record: the replica's [`RingLedger`] votes and remembers.
 //! `agent` founds the cluster, when `founding` says so, and catches up. `editor` changes what was agreed. Both hold an `election`.
 //! `handover` takes a change of the members to its end. `absence` lets the others go on when a member is away for long.
+//! `room` says whether a change fits, and `stayers` who catches up during it.
 
 mod absence;
 mod agent;
@@ -8,14 +9,18 @@ mod editor;
 mod election;
 mod founding;
 mod handover;
+mod room;
 mod single_slots;
+mod stayers;
 
 pub use crate::replica::ledger::{LearnError, RingLedger};
 pub use absence::{AbsencePatience, Absences};
 pub use agent::{RingAgent, RingSettings};
 pub use editor::{EditError, RingEditor};
 pub use handover::Handovers;
+pub(crate) use room::check_room;
 pub(crate) use single_slots::choose_slot;
+pub(crate) use stayers::stayers;
 
 use crate::replica::{ReplicaResult, Replicas};
 use shoal_membership::ClusterView;

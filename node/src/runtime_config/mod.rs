@@ -5,22 +5,28 @@
 
 mod cluster;
 mod compression;
+mod memory;
 mod notation;
 mod table;
 
+pub(crate) use memory::MemorySettings;
 pub use table::SetError;
 
 use crate::{
     config::NodeConfig,
     limits,
-    store::{Codec, EvictionPolicy, MemoryPolicy},
+    store::{Codec, EvictionPolicy, MemoryPolicy, Store},
 };
 use parking_lot::Mutex;
 use shoal_commands::rdb::Format;
 use shoal_proto::types::{Consistency, EventClasses};
 use std::{
     collections::BTreeMap,
-    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    panic::AssertUnwindSafe,
+    sync::{
+        OnceLock, Weak,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
     time::Duration,
 };
 use tokio::sync::watch;
@@ -43,6 +49,8 @@ pub struct RuntimeConfig {
     /// By prefix.
     namespace_codecs: Mutex<BTreeMap<String, Codec>>,
     changes: watch::Sender<()>,
+    /// It is only read from here.
+    store: AssertUnwindSafe<OnceLock<Weak<Store>>>,
 }
 
 /// The log follows the filter it was started with.
@@ -67,6 +75,7 @@ impl RuntimeConfig {
             overridden: Mutex::default(),
             namespace_codecs: Mutex::default(),
             changes: watch::Sender::new(()),
+            store: AssertUnwindSafe::default(),
         }
     }
 

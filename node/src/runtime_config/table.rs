@@ -1,6 +1,6 @@
 //! Which settings can be changed, under which names, and what all of them are.
 
-use super::{AS_STARTED, RuntimeConfig, notation::Notation};
+use super::{AS_STARTED, MemorySettings, RuntimeConfig, notation::Notation};
 use crate::{config::NodeConfig, limits, store::Codec};
 use shoal_commands::rdb::Format;
 use shoal_proto::{copies::MAX_KEEP, types::Consistency};
@@ -145,6 +145,10 @@ impl RuntimeConfig {
                 ));
             }
             changes.push((row, value));
+        }
+        if let Some((row, _)) = changes.iter().find(|(row, _)| MemorySettings::include(row.name)) {
+            let refused = |why| SetError::Refused { name: row.name.into(), why: format!("this node {why}") };
+            self.check_room(&changes).map_err(refused)?;
         }
         for (row, value) in changes {
             (row.field)(self).store(value, Relaxed);

@@ -89,7 +89,9 @@ pub struct Compression {
 }
 
 impl Compression {
-    pub(crate) fn is_on(&self) -> bool {
+    /// Whether any key gets a codec.
+    #[must_use]
+    pub fn is_on(&self) -> bool {
         self.default != Codec::Off || self.namespaces.iter().any(|(_, codec)| *codec != Codec::Off)
     }
 

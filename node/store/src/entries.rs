@@ -6,6 +6,7 @@
 mod check;
 mod cold;
 mod pieces;
+mod spared;
 mod values;
 
 use super::{
@@ -81,6 +82,7 @@ pub(super) struct Entries {
     order: Order,
     expiring: u64,
     cold: cold::Sums,
+    spared: spared::Sums,
     seed: u64,
 }
 
@@ -98,6 +100,7 @@ impl Entries {
             order: Order::new(),
             expiring: 0,
             cold: cold::Sums::default(),
+            spared: spared::Sums::default(),
             seed,
         }
     }
@@ -296,11 +299,13 @@ impl Entries {
         let at = self.write(new, self.shape(new, None))?;
         self.index.insert(new.fields.vnode, new.hash, at);
         self.push_first(at, list);
+        self.count_spared(at, new.fields.vnode, u64::wrapping_add);
         Some(at)
     }
 
     /// Forgets the entry, whose key has this hash and which stands in a list but not in the wheel.
     pub(super) fn remove(&mut self, at: Loc, vnode: Vnode, hash: u64) {
+        self.count_spared(at, vnode, u64::wrapping_sub);
         self.unlist(at);
         self.index.remove(vnode, hash, at);
         if !fault::active("leak_bytes") {
@@ -339,6 +344,8 @@ impl Entries {
         for sum in [&mut self.sums[list], &mut self.all] {
             sum.bytes = sum.bytes + grown - weight;
         }
+        self.count_spared(at, new.fields.vnode, u64::wrapping_sub);
+        self.count_spared(to, new.fields.vnode, u64::wrapping_add);
         Some((to, Some(at)))
     }
 
@@ -389,8 +396,11 @@ impl Entries {
 
     /// Makes an entry the first of a list, its own or another.
     pub(super) fn move_first(&mut self, at: Loc, list: usize) {
+        let vnode = (list == policy::SPARED || self.list(at) == policy::SPARED).then(|| self.vnode(at));
+        vnode.into_iter().for_each(|vnode| self.count_spared(at, vnode, u64::wrapping_sub));
         self.unlist(at);
         self.push_first(at, list);
+        vnode.into_iter().for_each(|vnode| self.count_spared(at, vnode, u64::wrapping_add));
     }
 
     /// Makes an entry the first of a list by use: by a mere note where it is in it already. Returns whether it was not

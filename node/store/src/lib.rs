@@ -76,6 +76,7 @@ mod shard;
 mod shares;
 mod slack;
 mod snapshot;
+mod spared;
 mod stats;
 mod upkeep;
 mod walks;
@@ -99,6 +100,8 @@ pub use listener::Listener;
 pub use policy::{EvictionPolicy, MemoryPolicy};
 pub use shard::{Seen, Sight};
 pub use snapshot::{Compressed, Restore, RoomSince, SavedPage};
+#[doc(hidden)]
+pub use spared::Footprint;
 pub use stats::{EvictedFor, Refused, StoreStats};
 pub use watermarks::Watermarks;
 pub use writes::{PutOutcome, weight};
@@ -171,6 +174,8 @@ pub struct Store {
     loan: Mutex<Option<Loan>>,
     loans: long::Loans,
     kept: long::Kept,
+    /// The bytes of the largest spared value that came from another owner.
+    largest_taken: AtomicU64,
     /// Counts the turns of shards in expiry.
     next_expired: AtomicUsize,
     /// Some rule of compression names a codec.
@@ -228,6 +233,7 @@ impl Store {
             loan: Mutex::new(None),
             loans: long::Loans::default(),
             kept: long::Kept::default(),
+            largest_taken: AtomicU64::new(0),
             next_expired: AtomicUsize::new(0),
             compresses: AtomicBool::new(false),
             flash: None,

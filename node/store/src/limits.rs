@@ -17,6 +17,8 @@ pub(crate) const STORE_RESERVE_PART: u64 = 4;
 pub const SMALL_COLLECTION_BYTES: usize = 4096;
 /// The part of a store's limit that collections beyond one message may borrow together.
 pub(crate) const LOAN_PERCENT: u64 = 85;
+/// The part for spared ones that would otherwise be lost.
+pub(crate) const SPARED_LOAN_PERCENT: u64 = 95;
 /// The part up to which a leader lets them grow.
 pub(crate) const LEADER_LOAN_PERCENT: u64 = 75;
 /// Loans change by so many bytes, because each change visits every shard.

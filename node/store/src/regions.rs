@@ -168,6 +168,9 @@ impl Store {
                     self.lock_shard(place.hash).import(place, &entry, arrival, now)?;
                     self.cool(self.shard_number(place.hash), Due::Overflow, COOLED_AT_ONCE, now);
                 } else {
+                    if self.spares(&entry) {
+                        self.lock_shard(place.hash).note_lost(crate::weight(key, &entry));
+                    }
                     // The older value must not stay.
                     self.lock_shard(place.hash).invalidate(vnode, place.hash, entry.rank(), arrival, now)?;
                 }

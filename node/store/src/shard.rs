@@ -2,6 +2,7 @@
 
 mod admission;
 mod cooling;
+mod edited;
 mod eviction_records;
 mod imports;
 mod listing;
@@ -41,6 +42,7 @@ use super::{
 };
 use admission::Allowance;
 use cooling::Cooling;
+use edited::Edited;
 use shoal_proto::types::{
     Cause, DATABASES, Entry, Key, KeyspaceSize, Tag, UnixMillis, Value, Version, Vnode,
 };
@@ -130,6 +132,9 @@ pub(super) struct Shard {
     flash: Option<Arc<Flash>>,
     /// Values on flash that were read once.
     read_from_flash: History,
+    edited: Edited,
+    /// The spared values that were dropped since this was last reported.
+    pub(super) lost: Sum,
 }
 
 impl Shard {
@@ -141,12 +146,15 @@ impl Shard {
         listening: Listening,
     ) -> Self {
         let index = Index::new(layout.vnodes, layout.shared_bits);
+        let mut entries = Entries::new(index, layout.vnodes, layout.seed, wheel::BUCKETS);
+        let counts =
+            if layout.policy.spared() == Spared::None { 0 } else { entries.measure_spared(layout.vnodes) };
         Self {
             hits: 0,
             seen: Uses::default(),
             limits,
             agreement,
-            entries: Entries::new(index, layout.vnodes, layout.seed, wheel::BUCKETS),
+            entries,
             wheel: Wheel::default(),
             policy: layout.policy.for_shard(layout.seed),
             read_times: ReadTimes::new(limits.bytes),
@@ -157,7 +165,7 @@ impl Shard {
             eviction_records: Sum::default(),
             pass: Pass::default(),
             is_crowded: false,
-            fixed: FIXED + layout.common_bytes,
+            fixed: FIXED + layout.common_bytes + counts,
             ceiling: limits.bytes,
             listening,
             slack,
@@ -165,6 +173,8 @@ impl Shard {
             cooling: Cooling::default(),
             flash: None,
             read_from_flash: History::default(),
+            edited: Edited::default(),
+            lost: Sum::default(),
         }
     }
 
@@ -355,6 +365,7 @@ impl Shard {
             (None, None) => self.add(&new, cause),
         }
         self.note_plain(&new, entry.value(), (cause != Cause::Rebuild).then_some(now));
+        self.edited.note(place.hash, cause == Cause::User && entry.rank().ballot().is_some());
         let is_overwritten = was_live && kept.is_some() && self.entries.bytes() == bytes;
         if !is_overwritten || self.values().bytes > self.capacity() {
             self.shed(EVICTIONS, if new.fields.kind == Kind::Value { Need::Value } else { Need::Tombstone });
@@ -612,6 +623,8 @@ impl Shard {
     fn add(&mut self, new: &New<'_>, cause: Cause) {
         if self.insert(new, cause) {
             self.agreement.digests.add(new.hash, &new.fields);
+        } else {
+            self.note_lost((new.key.len() + new.fields.value_len) as u64);
         }
     }
 
@@ -641,7 +654,9 @@ impl Shard {
     /// Puts a new value in a value's place, or a new tombstone in a tombstone's.
     fn replace(&mut self, at: Loc, new: &New<'_>, cause: Cause) {
         let before = self.entries.fields_in(at, new.fields.vnode);
-        let Some((at, old)) = self.rewrite(at, new) else { return };
+        let Some((at, old)) = self.rewrite(at, new) else {
+            return self.note_lost((new.key.len() + new.fields.value_len) as u64);
+        };
         if self.census.is_used() {
             self.census.remove(new.key, &before);
             self.census.add(new.key, &new.fields);
@@ -727,7 +742,7 @@ impl Shard {
             if let Some(at) = self.surplus_stub() {
                 self.evict_stub(at);
             } else {
-                let Some((at, hash)) = self.policy.victim(&mut self.entries, for_policy, excess) else {
+                let Some((at, hash)) = self.victim(for_policy, excess, done == 1) else {
                     break;
                 };
                 if !self.spill(at, hash) {

@@ -109,7 +109,7 @@ const NODE: &Edges = &[
     ("shoal_node::rdb", &[]),
     ("shoal_node::pubsub", &["limits", "metrics", "replica", "runtime_config"]),
     ("shoal_node::quota", &["limits", "metrics"]),
-    ("shoal_node::rebuild", &["config", "limits", "metrics", "mutant", "replica"]),
+    ("shoal_node::rebuild", &["config", "limits", "metrics", "mutant", "replica", "ring"]),
     (
         "shoal_node::region",
         &["anti_entropy", "config", "limits", "metrics", "mutant", "replica", "ring", "timekeeper", "tls"],

@@ -89,6 +89,7 @@ mod resident_memory;
 mod rest;
 mod rest_bad_input;
 mod rest_client;
+mod room;
 mod rotation;
 mod rounds;
 mod series;

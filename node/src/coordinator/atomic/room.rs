@@ -75,14 +75,16 @@ impl Room {
             bytes: bytes((named, cell)) - before,
             needs_room: workspace.needs_room(named),
         }));
-        let is_oversized = |cell: &Cell| cell.item.as_ref().is_some_and(|item| item.value.is_oversized());
-        let oversized = Vec::from_iter(workspace.cells().filter(|it| is_oversized(it.1)).map(|it| &it.0.key));
+        let oversized = Vec::from_iter(workspace.cells().filter_map(|(named, cell)| {
+            let item = cell.item.as_ref().filter(|item| item.value.is_oversized())?;
+            Some((&named.key, item.value.collection()?))
+        }));
         let mut taken = self.taken;
         for Growth { key, bytes, needs_room } in changes.iter().filter(|change| change.bytes > 0) {
             taken += bytes.unsigned_abs();
-            let is_admitted = match oversized.contains(key) {
-                true => self.local.store.admits_long_growth(key, taken, !needs_room),
-                false => self.local.store.admits_growth(key, taken, !needs_room),
+            let is_admitted = match oversized.iter().find(|(long, _)| long == key) {
+                Some((_, grown)) => self.local.store.admits_long_growth(key, grown, taken, !needs_room),
+                None => self.local.store.admits_growth(key, taken, !needs_room),
             };
             if !is_admitted {
                 return Err(Decision::Failed { why: Setback::Full, maybe: false });

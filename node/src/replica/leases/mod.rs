@@ -30,7 +30,7 @@ pub struct Leases {
     /// By vnode, whether it may have leases. A grant sets it before it reads the store, and a write reads it after it has stored.
     /// So the grant sees the write, or the write sees the lease.
     watched: Box<[AtomicBool]>,
-    live: Arc<RuntimeConfig>,
+    pub(super) live: Arc<RuntimeConfig>,
 }
 
 impl Leases {

@@ -41,6 +41,7 @@ impl Entries {
             count += sum.count;
         }
         assert_eq!(cold, self.cold);
+        self.check_spared();
         assert_eq!(shelved, self.shelf.bytes(), "shelved values that belong to no entry");
         assert_eq!(slots, BTreeSet::new(), "slots that belong to no entry");
         assert_eq!((self.index.len() as u64, self.all.count), (count, count));

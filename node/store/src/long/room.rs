@@ -1,7 +1,7 @@
 //! Room for collections that may outgrow a shard. All shards lend equal parts of it to the shard of such a collection.
 
 use super::{Store, detached};
-use crate::limits::{LEADER_LOAN_PERCENT, LOAN_PERCENT, LOAN_STEP_BYTES};
+use crate::limits::{LEADER_LOAN_PERCENT, LOAN_PERCENT, LOAN_STEP_BYTES, SPARED_LOAN_PERCENT};
 use parking_lot::Mutex;
 use shoal_proto::types::{Collection, Key, MAX_VALUE_BYTES, UnixMillis, Vnode};
 use std::{
@@ -34,35 +34,60 @@ impl Store {
         self.loans.bytes.load(Relaxed) > self.percent(LEADER_LOAN_PERCENT) / 2
     }
 
-    /// Whether the leader of a round may add `bytes` to a collection that then needs a loan. It leaves some room to owners whose
-    /// trees are less dense.
-    pub fn admits_long_growth(&self, key: &Key, bytes: u64, may_use_reserve: bool) -> bool {
+    /// Whether the leader of a round may add `bytes` to a collection that has then `grown` beyond one message. It leaves some
+    /// room to owners whose trees are less dense.
+    pub fn admits_long_growth(
+        &self,
+        key: &Key,
+        grown: &Collection,
+        bytes: u64,
+        may_use_reserve: bool,
+    ) -> bool {
         let most = self.percent(if may_use_reserve { LOAN_PERCENT } else { LEADER_LOAN_PERCENT });
+        // Every shard gives its part of a larger loan, and none can evict spared values for it.
+        let all_can_lend = || {
+            let part = self.loan_growth(key, grown) / self.shares().count;
+            let own = self.shard_number(self.hash(key));
+            let mut others = self.shards.iter().enumerate().filter(|(number, _)| *number != own);
+            part == 0 || others.all(|(_, shard)| shard.lock().admits_growth(part, may_use_reserve))
+        };
         self.loans.bytes.load(Relaxed) + bytes <= most
             && self.admits_growth(key, bytes / self.shares().count, may_use_reserve)
+            && (!self.can_fill_up() || all_can_lend())
     }
 }
 
 impl Store {
-    /// Raises the loan of `key` to what `new` needs; false if there is no room. A collection that `shrinks` always gets it.
+    /// Raises the loan of `key` to what `new` needs; false if there is no room. One that `is_due` is never refused.
     pub(super) fn lend(
         &self,
         vnode: Vnode,
         key: &Key,
         new: &Collection,
-        shrinks: bool,
+        is_due: bool,
         now: UnixMillis,
     ) -> bool {
         let Some(bytes) = needed(new).filter(|bytes| *bytes > self.loan_of(key)) else { return true };
         self.settle_loans(now);
         let mut loan = self.loan.lock();
-        let is_granted = shrinks || self.can_lend(key, new) == Some(true);
+        let is_granted = is_due || self.can_lend(key, new) == Some(true);
         if is_granted {
             self.loans.each.lock().insert(detached(key), Loan { vnode, bytes, granted: now });
             let single = loan.take();
             self.divide(&mut loan, single);
         }
         is_granted
+    }
+
+    /// The same for a spared collection that another owner holds, perhaps in a denser tree.
+    pub(crate) fn lend_to_spared(&self, vnode: Vnode, key: &Key, new: &Collection, now: UnixMillis) -> bool {
+        let loans = self.loans.bytes.load(Relaxed) + self.loan_growth(key, new);
+        self.lend(vnode, key, new, loans <= self.percent(SPARED_LOAN_PERCENT), now)
+    }
+
+    /// What `collection` needs beyond the loan that its key has.
+    pub(crate) fn loan_growth(&self, key: &Key, collection: &Collection) -> u64 {
+        needed(collection).map_or(0, |bytes| bytes.saturating_sub(self.loan_of(key)))
     }
 
     /// Whether `collection` would get its loan; `None` if it needs none.

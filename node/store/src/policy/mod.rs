@@ -44,6 +44,11 @@ pub(super) trait Policy: Send {
     /// The next victim and the hash of its key, where `excess` bytes must go; `None` if there is none.
     fn victim(&mut self, entries: &mut Entries, capacity: u64, excess: u64) -> Option<(Loc, u64)>;
 
+    /// The list for a victim from `list` that stays because it is being edited.
+    fn list_of_edited(&self, list: usize) -> usize {
+        list
+    }
+
     /// Prefetches the key's use count.
     fn prefetch(&self, hash: u64) {
         let _ = hash;

@@ -29,6 +29,10 @@ impl Policy for Sparing {
         self.0.victim(entries, left(entries, capacity), excess)
     }
 
+    fn list_of_edited(&self, list: usize) -> usize {
+        self.0.list_of_edited(list)
+    }
+
     fn prefetch(&self, hash: u64) {
         self.0.prefetch(hash);
     }

@@ -261,6 +261,10 @@ impl Policy for WTinyLfu {
         Some((last, hash))
     }
 
+    fn list_of_edited(&self, _list: usize) -> usize {
+        PROTECTED
+    }
+
     fn prefetch(&self, hash: u64) {
         self.sketch.prefetch(hash);
     }

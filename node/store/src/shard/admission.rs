@@ -22,6 +22,8 @@ pub(crate) enum Allowance {
     Reserve,
     /// Any: [`Shard::takes_edit`] has admitted its round as a whole.
     Granted,
+    /// Whatever the arena can address: the store as a whole has room for a spared value.
+    Arena,
 }
 
 impl Allowance {
@@ -46,7 +48,7 @@ impl Shard {
         &mut self,
         (new, entry): (&New<'_>, &Entry),
         found: Option<Loc>,
-        allowance: impl FnOnce() -> Allowance,
+        allowance: impl Fn() -> Allowance,
     ) -> Option<PutOutcome> {
         if new.fields.kind != Kind::Value {
             return None;
@@ -58,7 +60,10 @@ impl Shard {
             return None;
         }
         let bytes = class::cost(len, |_| false) + shelved;
-        if bytes > limit {
+        // Loans may have left the shard smaller than a value that it must keep.
+        if bytes > limit
+            && !(new.is_spared && (allowance() == Allowance::Arena || self.is_no_larger(entry, found)))
+        {
             self.counters.refused.too_large += 1;
             return Some(PutOutcome::TooLarge { bytes, limit });
         }
@@ -74,8 +79,32 @@ impl Shard {
                 Allowance::HalfReserve => self.overdraft() < self.reserve() / 2,
                 Allowance::Reserve => self.overdraft() < self.reserve(),
                 Allowance::Granted => true,
+                Allowance::Arena => self.used() < MOST_BYTES + self.limits.lent,
             };
         (!self.counted(is_taken)).then_some(PutOutcome::Full { bytes, limit: self.limits.bytes })
+    }
+
+    /// A put that neither the limit nor the reserve of this shard refuses.
+    pub(crate) fn put_spared(
+        &mut self,
+        place: Place<'_>,
+        entry: (&Entry, &Body<'_>),
+        cause: Cause,
+        now: UnixMillis,
+    ) -> PutOutcome {
+        self.put_within(Some(Allowance::Arena), place, entry, cause, Holders::of(cause), now)
+    }
+
+    pub(crate) fn add_footprint_to(&self, footprint: &mut crate::Footprint) {
+        footprint.limit += self.limits.bytes;
+        footprint.fixed += self.fixed;
+        self.entries.add_spared_to(footprint);
+    }
+
+    /// Counts a value that is gone although the policy has not chosen it.
+    pub(crate) fn note_lost(&mut self, bytes: u64) {
+        self.lost.count += 1;
+        self.lost.bytes += bytes;
     }
 
     /// The bytes that it could give to one entry.
@@ -117,13 +146,13 @@ impl Shard {
     }
 
     /// Bytes beyond the limit that no eviction would free.
-    pub(super) fn overdraft(&self) -> u64 {
+    pub(crate) fn overdraft(&self) -> u64 {
         let evictable = self.values().bytes - self.entries.sum(SPARED).bytes;
         self.used().saturating_sub(self.limits.bytes + evictable)
     }
 
     /// It covers what changes of expiry may have added, so that a snapshot of small values fits again.
-    pub(super) fn reserve(&self) -> u64 {
+    pub(crate) fn reserve(&self) -> u64 {
         let for_expiries = self.entries.expiring() * EXPIRY_BYTES;
         let own = self.limits.bytes - self.limits.lent;
         (own / STORE_RESERVE_PART + for_expiries).min(MOST_BYTES - own)

@@ -15,8 +15,10 @@ impl Shard {
         if !self.admits(place.vnode, known, entry.rank(), arrival)? {
             return Ok(());
         }
+        // A refusal would cost the key its older value, too.
+        let is_spared = known.is_some_and(|at| self.entries.list(at) == SPARED);
         match self.put_within(
-            Some(Allowance::Limit),
+            Some(if is_spared { Allowance::Reserve } else { Allowance::Limit }),
             place,
             (entry, &Body::of(entry.value())),
             Cause::Rebuild,
@@ -24,7 +26,10 @@ impl Shard {
             now,
         ) {
             // The older value must not stay.
-            PutOutcome::Full { .. } | PutOutcome::TooLarge { .. } => {
+            PutOutcome::Full { bytes, .. } | PutOutcome::TooLarge { bytes, .. } => {
+                if self.spared.includes(entry) {
+                    self.note_lost(bytes);
+                }
                 self.put_eviction_record(place.vnode, place.hash, entry.rank(), Holders::Several, now)
             }
             PutOutcome::Stored { .. } if arrival == Arrival::Copy => self.used_elsewhere(place, 1, now),
@@ -52,6 +57,9 @@ impl Shard {
     pub(crate) fn evict_through(&mut self, vnode: Vnode, hash: u64, through: Tag) {
         let found = self.entries.find_by_hash(vnode, hash);
         if let Some(at) = found.filter(|at| self.is_live(*at) && self.entries.tag(*at) <= through) {
+            if self.entries.list(at) == SPARED {
+                self.note_lost(self.entries.weight(at));
+            }
             self.evict(at, hash);
         }
     }

@@ -20,11 +20,13 @@ pub enum Sentence {
     TakeOverAnew,
     /// The old owners are let go only once too few are left, of those who know of no better, to answer a read.
     OldOwnersHavePassed,
+    /// Fewer owners are read only once a quorum of them has taken over like new ones. One that stays is its own source, too.
+    StayersCatchUp,
 }
 
 impl Sentence {
     /// All of them.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::WriteBoth,
         Self::ReadSpreadsToBoth,
         Self::RefuseOlder,
@@ -33,6 +35,7 @@ impl Sentence {
         Self::SourcesHaveAdopted,
         Self::TakeOverAnew,
         Self::OldOwnersHavePassed,
+        Self::StayersCatchUp,
     ];
 }
 

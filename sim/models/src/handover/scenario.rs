@@ -30,6 +30,13 @@ impl Record {
     pub fn joiners(&self) -> Nodes {
         if self.phase == Phase::WriteBothReadOld { self.also - self.read } else { Nodes::NONE }
     }
+
+    /// Who has to catch up, because it stays among fewer owners.
+    #[must_use]
+    pub fn stayers(&self) -> Nodes {
+        let shrinks = self.phase == Phase::WriteBothReadOld && self.also.count() < self.read.count();
+        if shrinks { self.also & self.read } else { Nodes::NONE }
+    }
 }
 
 /// A row of records.
@@ -54,6 +61,12 @@ const fn change(old: Nodes, new: Nodes) -> [Record; 4] {
     [Record::alone(old), read_old(old, new), read_new(old, new), Record::alone(new)]
 }
 
+/// Two changes in a row.
+const fn changes(old: Nodes, between: Nodes, new: Nodes) -> [Record; 7] {
+    let ([a, b, c, d], [_, e, f, g]) = (change(old, between), change(between, new));
+    [a, b, c, d, e, f, g]
+}
+
 const FIRST: Nodes = Nodes::of(&[0, 1, 2]);
 const ONE_MOVED: Nodes = Nodes::of(&[0, 1, 3]);
 const TWO_MOVED: Nodes = Nodes::of(&[0, 3, 4]);
@@ -61,7 +74,8 @@ const ALL_MOVED: Nodes = Nodes::of(&[3, 4, 5]);
 const TWO: Nodes = Nodes::of(&[0, 1]);
 
 /// Everything that is tried.
-pub const ALL: [Scenario; 6] = [ONE, GIVEN_UP, BOTH_OTHERS, STRANGERS, FEWER, MORE];
+pub const ALL: [Scenario; 8] =
+    [ONE, GIVEN_UP, BOTH_OTHERS, STRANGERS, FEWER, MORE, THREE_TO_ONE, FIVE_TO_THREE];
 
 /// Another takes the place of one owner.
 pub const ONE: Scenario = Scenario { name: "one owner is replaced", records: &change(FIRST, ONE_MOVED) };
@@ -88,3 +102,12 @@ const STRANGERS: Scenario =
 const FEWER: Scenario = Scenario { name: "three owners become two", records: &change(FIRST, TWO) };
 
 const MORE: Scenario = Scenario { name: "two owners become three", records: &change(TWO, FIRST) };
+
+/// Owners become fewer twice, and nothing mends them in between.
+pub const THREE_TO_ONE: Scenario =
+    Scenario { name: "three owners become one", records: &changes(FIRST, TWO, Nodes::of(&[0])) };
+
+const FIVE_TO_THREE: Scenario = Scenario {
+    name: "five owners become three",
+    records: &changes(Nodes::of(&[0, 1, 2, 3, 4]), Nodes::of(&[0, 1, 2, 3]), FIRST),
+};

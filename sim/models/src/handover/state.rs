@@ -47,7 +47,7 @@ impl Nodes {
         Self(self.0 | (1 << node))
     }
 
-    fn count(self) -> u32 {
+    pub(super) fn count(self) -> u32 {
         self.0.count_ones()
     }
 
@@ -187,10 +187,14 @@ impl World {
         let (now, next) = (self.record(state.chosen), self.record(state.chosen + 1));
         match (now.phase, next.phase) {
             (Phase::WriteBothReadOld, Phase::WriteBothReadNew) if self.rule.has(Sentence::NewOwnersHold) => {
-                now.joiners().each().all(|node| {
-                    state.adopted[node] == state.chosen
-                        && state.taken_over[node].meets_every_quorum_of(now.read)
-                })
+                let holds = |node: &usize| {
+                    state.adopted[*node] == state.chosen
+                        && state.taken_over[*node].with(*node).meets_every_quorum_of(now.read)
+                };
+                let whole = now.also.each().filter(holds).fold(Nodes::NONE, Nodes::with);
+                let waits_for_stayers =
+                    now.stayers() != Nodes::NONE && self.rule.has(Sentence::StayersCatchUp);
+                now.joiners() - whole == Nodes::NONE && (!waits_for_stayers || whole.is_quorum_of(now.also))
             }
             (Phase::WriteBothReadNew, Phase::New) if self.rule.has(Sentence::OldOwnersHavePassed) => {
                 let passed = now.also.each().filter(|node| state.adopted[*node] == state.chosen);
@@ -221,6 +225,9 @@ impl World {
         } else {
             holds(number)
         };
+        if self.record(number).stayers().has(node) {
+            state.taken_over[node] = Nodes::NONE;
+        }
         // What others own is forgotten, and so is what was held before such a time.
         if !held_on {
             state.held = state.held - Nodes::NONE.with(node);
@@ -274,7 +281,7 @@ impl World {
         let record = self.record(change);
         let has_adopted =
             state.adopted[from] >= self.began(change) || !self.rule.has(Sentence::SourcesHaveAdopted);
-        if !record.joiners().has(to) || !record.read.has(from) || !has_adopted {
+        if !(record.joiners() | record.stayers()).has(to) || !record.read.has(from) || !has_adopted {
             return false;
         }
         state.taken_over[to] = state.taken_over[to].with(from);

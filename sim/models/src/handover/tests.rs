@@ -26,6 +26,7 @@ const NEEDED: [(Sentence, Scenario); Sentence::ALL.len()] = [
     (Sentence::SourcesHaveAdopted, scenario::ONE),
     (Sentence::TakeOverAnew, scenario::GIVEN_UP),
     (Sentence::OldOwnersHavePassed, scenario::ONE),
+    (Sentence::StayersCatchUp, scenario::THREE_TO_ONE),
 ];
 
 #[test]

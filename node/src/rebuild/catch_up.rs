@@ -1,0 +1,74 @@
+//! Copies what an owner has missed before keys get fewer owners. It votes meanwhile, and counts as one of its own sources.
+
+use super::{Pulls, Rebuild, change_of, co_owners, decide};
+use crate::ring;
+use shoal_membership::{ClusterView, hooks::sometimes};
+use shoal_proto::types::{EditBallot, NodeId, Vnode};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// This node's part in one change of members.
+#[derive(Default)]
+pub(super) struct CatchUp {
+    change: u64,
+    /// The vnodes that are left.
+    behind: BTreeMap<Vnode, Behind>,
+}
+
+#[derive(Default)]
+struct Behind {
+    pulled: BTreeSet<NodeId>,
+    /// What each co-owner had promised when it first answered. Its later rounds need a quorum of the new owners.
+    promised: BTreeMap<NodeId, Option<EditBallot>>,
+}
+
+impl CatchUp {
+    /// The vnodes to catch up on by `view`.
+    pub(super) fn follow(&mut self, view: &ClusterView) -> Vec<Vnode> {
+        let mine =
+            view.record().zip(view.my_index()).and_then(|(record, me)| ring::stayers(record).remove(&me));
+        if mine.is_none() || self.change != change_of(view) {
+            let behind = mine.into_iter().flatten().map(|vnode| (vnode, Behind::default())).collect();
+            *self = Self { change: change_of(view), behind };
+        }
+        self.behind.keys().copied().collect()
+    }
+}
+
+impl Rebuild {
+    /// Asks every co-owner once about `vnodes`, which are ready, and copies from enough. Returns whether any vnode came further.
+    pub(super) async fn catch_up(&mut self, view: &ClusterView, vnodes: &[Vnode]) -> bool {
+        let answers = self.ask_all(view, vnodes).await;
+        let (local, mut pulls, mut advanced) = (self.replicas.local.clone(), Pulls::new(), false);
+        for vnode in vnodes.iter().copied() {
+            let Some(behind) = self.catch_up.behind.get_mut(&vnode) else { continue };
+            let co_owners = co_owners(view, vnode, &answers, Some(&behind.pulled));
+            for co_owner in &co_owners {
+                let Some((_, state)) = co_owner.answer.as_ref().filter(|(_, state)| state.ready) else {
+                    continue;
+                };
+                behind.promised.entry(co_owner.node.clone()).or_insert(state.promised);
+                state.promised.into_iter().for_each(|promised| local.learn_promise(vnode, promised));
+            }
+            let stays = |node: &NodeId| {
+                view.owner_sets(vnode).all(|set| set.iter().any(|it| view.member(*it).node_id == *node))
+            };
+            if let Some(sources) = decide::catch_up(&co_owners, stays) {
+                sources.into_iter().for_each(|source| pulls.entry(source).or_default().push((vnode, None)));
+                continue;
+            }
+            // It may lack the receipts of those rounds. Said this late, that concerns few operations that are still under way.
+            behind.promised.values().flatten().for_each(|promised| local.inherit_promise(vnode, *promised));
+            self.catch_up.behind.remove(&vnode);
+            advanced = true;
+        }
+        if self.catch_up.behind.is_empty() {
+            sometimes("owner caught up for fewer copies");
+            local.vnodes.standing.lock().progress.caught_up = self.catch_up.change;
+        }
+        for (vnode, source) in self.pull_all(view, &pulls, false).await {
+            self.catch_up.behind.entry(vnode).or_default().pulled.insert(source);
+            advanced = true;
+        }
+        advanced
+    }
+}
