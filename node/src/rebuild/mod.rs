@@ -1,6 +1,8 @@
 //! Fills the memory of a restarted node from its co-owners, and that of a new owner from those before it. [`decide`]
-//! decides, this drives. `catch_up` serves owners that stay among fewer, `stalled` waits for room, and `journal` logs.
+//! decides, this drives. `catch_up` serves owners that stay among fewer, `awaited` keeps room, `stalled` waits
+//! for it, and `journal` logs.
 
+mod awaited;
 mod catch_up;
 mod decide;
 mod journal;
@@ -17,6 +19,7 @@ use crate::{
     mutant,
     replica::{Done, Pace, ReplicaRequest, Replicas, Trust},
 };
+use awaited::Awaited;
 use catch_up::CatchUp;
 use futures::{StreamExt as _, future::join_all, stream};
 use journal::Journal;
@@ -71,6 +74,7 @@ pub struct Rebuild {
     /// The vnodes that any one co-owner can fill: see [`suspended`].
     covered: BTreeSet<Vnode>,
     catch_up: CatchUp,
+    awaited: Awaited,
     stalled: Stalled,
     journal: Journal,
 }
@@ -93,6 +97,7 @@ impl Rebuild {
             hopeful: BTreeMap::new(),
             covered: BTreeSet::new(),
             catch_up: CatchUp::default(),
+            awaited: Awaited::default(),
             stalled: Stalled::new(),
             journal: Journal::default(),
         }
@@ -116,6 +121,7 @@ impl Rebuild {
             behind.retain(|vnode| open.binary_search(vnode).is_err());
             let is_wanted =
                 |vnode: &Vnode| open.binary_search(vnode).is_ok() || behind.binary_search(vnode).is_ok();
+            self.awaited.follow(&self.replicas.local, &open);
             self.stalled.follow(&self.replicas.local, &view, is_wanted);
             if !is_first_incarnation(&view, self.cluster.me().generation) {
                 self.journal.write(open.len() + behind.len(), view.held_vnodes().len(), &self.metrics);
@@ -231,6 +237,9 @@ impl Rebuild {
                 }
                 Decision::Lost => {}
             }
+        }
+        if !pulls.is_empty() || !(advanced || answers.is_empty()) {
+            self.awaited.measure(&self.replicas, open, !pulls.is_empty()).await;
         }
         for (vnode, source) in self.pull_all(view, &pulls, true).await {
             self.pulled.entry(vnode).or_default().insert(source);
@@ -382,6 +391,7 @@ impl Rebuild {
             }
             after = page.next;
             self.metrics.rebuild_entries.inc_by(page.entries.len() as u64);
+            self.awaited.count(&self.replicas.local, source, &page);
             self.take_over(page, &mut refused).await;
             // What lies before the cursor has been sent in full: it need not be sent again if the rest fails.
             let reached = after.map_or(vnodes.len(), |cursor| vnodes.partition_point(|v| *v < cursor.vnode));

@@ -17,6 +17,7 @@ use super::{
     index::Index,
     links::{Chain, Ends},
     order::{CHAINS, GUARDED, LISTS, Order, STUBS, TOMBSTONES},
+    policy::SPARED,
     record::{
         self, Fields, Kind,
         short::{self, Basis},
@@ -396,7 +397,7 @@ impl Entries {
 
     /// Makes an entry the first of a list, its own or another.
     pub(super) fn move_first(&mut self, at: Loc, list: usize) {
-        let vnode = (list == policy::SPARED || self.list(at) == policy::SPARED).then(|| self.vnode(at));
+        let vnode = (list == SPARED || self.list(at) == SPARED).then(|| self.vnode(at));
         vnode.into_iter().for_each(|vnode| self.count_spared(at, vnode, u64::wrapping_sub));
         self.unlist(at);
         self.push_first(at, list);

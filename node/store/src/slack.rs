@@ -8,13 +8,15 @@ const PART: u64 = 32;
 
 /// Bytes beyond the limits of shards.
 pub(super) struct Slack {
+    /// Each shard's part of the spared bytes that a rebuild has yet to bring.
+    pub(super) awaited: AtomicU64,
     most: AtomicU64,
     taken: AtomicU64,
 }
 
 impl Slack {
     pub(super) fn new(max_bytes: u64) -> Self {
-        Self { most: AtomicU64::new(max_bytes / PART), taken: AtomicU64::new(0) }
+        Self { awaited: AtomicU64::new(0), most: AtomicU64::new(max_bytes / PART), taken: AtomicU64::new(0) }
     }
 
     /// The store has another limit.

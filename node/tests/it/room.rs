@@ -82,6 +82,26 @@ async fn a_rebuild_without_room_says_so_and_goes_on_when_there_is_some() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_writes_leave_a_restarted_node_the_room_for_what_it_held() {
+    let mut cluster =
+        start(prepare(3, &[4; 3], |it| it.rebuild_patience = Duration::from_secs(3600)), 100).await;
+    // Two empty owners wait for each other, and take writes meanwhile.
+    cluster.kill_node(1).await;
+    cluster.kill_node(2).await;
+    cluster.start_node(1).await;
+    cluster.start_node(2).await;
+    let (store, key) = (cluster.node(2).local().store.clone(), Key::new("new").unwrap());
+    eventually("it knows what is to come", async || !store.admits_growth(&key, 2 * MIB, false)).await;
+    let (client, value) = (&mut cluster.connect(0).await, "v".repeat(VALUE_BYTES));
+    eventually("it takes writes", async || ask(client, "CL ALL SET new 1").await == "OK").await;
+    for n in 0..100 {
+        ask(client, &format!("CL QUORUM SET new{n} {value}")).await;
+    }
+    eventually("some have arrived", async || entries(&cluster, 2) > 5).await;
+    assert!(entries(&cluster, 2) < 45, "{}", entries(&cluster, 2));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn changes_of_members_that_cannot_fit_are_refused_with_the_missing_bytes() {
     let cluster = start(prepare(4, &[4, 4, 4, 4, 2, 4], |_| ()), 132).await;
     let replace = format!("join --replace {}", cluster.nodes[3].config.node_id);

@@ -72,7 +72,8 @@ impl Shard {
         }
         let freed =
             found.filter(|at| self.entries.list(*at) == SPARED).map_or(0, |at| self.entries.weight(at));
-        let is_taken = self.fits(self.entries.cost(new) + shelved, freed)
+        let cost = self.entries.cost(new) + shelved;
+        let is_taken = (self.fits(cost, freed) && (!new.is_spared || self.fits_beside_awaited(cost, freed)))
             || self.is_no_larger(entry, found)
             || match allowance() {
                 Allowance::Limit => false,
@@ -127,13 +128,20 @@ impl Shard {
         self.counted(if may_use_reserve {
             self.overdraft() < self.reserve() / 2
         } else {
-            self.fits(bytes, 0)
+            self.fits(bytes, 0) && self.fits_beside_awaited(bytes, 0)
         })
     }
 
     /// Whether `bytes` fit beside the spared values, of which `freed` bytes go.
     pub(super) fn fits(&self, bytes: u64, freed: u64) -> bool {
         self.entries.sum(SPARED).bytes + bytes <= self.capacity() + freed
+    }
+
+    /// The same beside those that a rebuild has yet to bring. A write may replace one of them, so it gets half of the reserve.
+    #[inline]
+    fn fits_beside_awaited(&self, bytes: u64, freed: u64) -> bool {
+        let awaited = self.slack.awaited.load(std::sync::atomic::Ordering::Relaxed);
+        awaited == 0 || self.fits(bytes + awaited, freed + self.reserve() / 2)
     }
 
     fn is_no_larger(&self, entry: &Entry, found: Option<Loc>) -> bool {

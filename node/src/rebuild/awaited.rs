@@ -1,0 +1,68 @@
+//! Keeps room for the spared keys that a rebuild has yet to copy. An empty node would otherwise fill up with the writes that its
+//! full co-owners refuse.
+
+use crate::replica::{LocalReplica, Replicas};
+use parking_lot::Mutex;
+use shoal_proto::types::{NodeId, RebuildPage, Vnode};
+use std::{collections::BTreeMap, time::Duration};
+use tokio::time::Instant;
+
+/// How long members have to tell the sizes, and how often a rebuild that waits asks them.
+const ASKING: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+pub(super) struct Awaited {
+    vnodes: Mutex<BTreeMap<Vnode, Bytes>>,
+    asked: Option<Instant>,
+}
+
+/// The spared bytes of one vnode.
+#[derive(Default)]
+struct Bytes {
+    /// At its fullest owner.
+    held: u64,
+    sent: BTreeMap<NodeId, u64>,
+}
+
+impl Awaited {
+    /// Asks the other members how large the `open` vnodes are: always if a copy `begins`, and otherwise now and then.
+    pub(super) async fn measure(&mut self, replicas: &Replicas, open: &[Vnode], begins: bool) {
+        if !replicas.local.store.can_fill_up()
+            || !(begins || self.asked.is_none_or(|at| at.elapsed() >= ASKING))
+        {
+            return;
+        }
+        let mut rooms = replicas.rooms(None, ASKING).await;
+        rooms.remove(replicas.local.cluster.view().me());
+        self.asked = Some(Instant::now());
+        for vnode in open {
+            let sizes =
+                rooms.values().flatten().filter_map(|it| it.footprint.vnodes.get(usize::from(vnode.0)));
+            self.vnodes.get_mut().entry(*vnode).or_default().held = sizes.copied().max().unwrap_or(0);
+        }
+        self.tell(&replicas.local);
+    }
+
+    /// Counts a page that `source` has sent.
+    pub(super) fn count(&self, local: &LocalReplica, source: &NodeId, page: &RebuildPage) {
+        let (view, mut vnodes) = (local.cluster.view(), self.vnodes.lock());
+        for (key, entry) in page.entries.iter().filter(|(_, entry)| local.store.spares(entry)) {
+            if let Some(bytes) = view.vnode_of(key.as_bytes()).and_then(|vnode| vnodes.get_mut(&vnode)) {
+                *bytes.sent.entry(source.clone()).or_default() += local.charge(key, entry);
+            }
+        }
+        drop(vnodes);
+        self.tell(local);
+    }
+
+    /// Awaits nothing of other vnodes than the `open` ones.
+    pub(super) fn follow(&mut self, local: &LocalReplica, open: &[Vnode]) {
+        self.vnodes.get_mut().retain(|vnode, _| open.binary_search(vnode).is_ok());
+        self.tell(local);
+    }
+
+    fn tell(&self, local: &LocalReplica) {
+        let left = |bytes: &Bytes| bytes.held.saturating_sub(bytes.sent.values().copied().max().unwrap_or(0));
+        local.store.await_spared(self.vnodes.lock().values().map(left).fold(0, u64::saturating_add));
+    }
+}
