@@ -9,7 +9,7 @@ const PART: u64 = 32;
 /// Bytes beyond the limits of shards.
 pub(super) struct Slack {
     /// Each shard's part of the spared bytes that a rebuild has yet to bring.
-    pub(super) awaited: AtomicU64,
+    awaited: AtomicU64,
     most: AtomicU64,
     taken: AtomicU64,
 }
@@ -17,6 +17,15 @@ pub(super) struct Slack {
 impl Slack {
     pub(super) fn new(max_bytes: u64) -> Self {
         Self { awaited: AtomicU64::new(0), most: AtomicU64::new(max_bytes / PART), taken: AtomicU64::new(0) }
+    }
+
+    #[inline]
+    pub(super) fn awaited(&self) -> u64 {
+        self.awaited.load(Relaxed)
+    }
+
+    pub(super) fn set_awaited(&self, bytes: u64) {
+        self.awaited.store(bytes, Relaxed);
     }
 
     /// The store has another limit.

@@ -48,7 +48,7 @@ impl Store {
     /// Keeps room for so many bytes of spared values that [`Store::take_over`] has yet to get.
     pub fn await_spared(&self, bytes: u64) {
         let bytes = bytes.min(self.max_bytes.load(Relaxed).saturating_mul(2));
-        self.slack.awaited.store(bytes / self.shards.len() as u64, Relaxed);
+        self.slack.set_awaited(bytes / self.shards.len() as u64);
     }
 
     /// Stores another owner's entry. A value that has no room counts as evicted, unless it is spared.

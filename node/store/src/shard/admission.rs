@@ -140,7 +140,7 @@ impl Shard {
     /// The same beside those that a rebuild has yet to bring. A write may replace one of them, so it gets half of the reserve.
     #[inline]
     fn fits_beside_awaited(&self, bytes: u64, freed: u64) -> bool {
-        let awaited = self.slack.awaited.load(std::sync::atomic::Ordering::Relaxed);
+        let awaited = self.slack.awaited();
         awaited == 0 || self.fits(bytes + awaited, freed + self.reserve() / 2)
     }
 
