@@ -10,6 +10,7 @@ use shoal_proto::types::{
     Cause, Entry, Key, Listing, Refusal, ReplicaAnswer, ReplicaOp, Tag, Version, Vnode,
 };
 use std::collections::BTreeMap;
+use tokio::time::Instant;
 
 /// About what one line of a list takes on the wire.
 const LISTED_BYTES: usize = 48;
@@ -91,11 +92,40 @@ impl Bringing<'_> {
                     None => evicted.push(missing.clone()),
                 }
             }
+            let mut declined = Vec::new();
             for writes in writes.chunks(limits::ROUND_IN_FLIGHT) {
-                evicted.extend(self.write(writes).await?);
+                declined.extend(self.write(writes).await?);
             }
+            let store = &self.settle.replicas.local.store;
+            let is_spared =
+                |hash: &u64| by_hash.get(hash).is_some_and(|(_, entry)| store.never_evicts(entry));
+            let spared = Vec::from_iter(declined.iter().map(|missing| missing.hash).filter(is_spared));
+            if !spared.is_empty() && !self.can_do_without(&spared) {
+                return None;
+            }
+            evicted.extend(declined);
         }
         Some(evicted)
+    }
+
+    /// Whether the round may go on although full owners have declined copies of spared keys, one for each of these hashes.
+    fn can_do_without(&self, declined: &[u64]) -> bool {
+        let owners = self.view.owners(self.vnode).len();
+        // An owner that is away may have the only other copy, and would give it up after this round.
+        if self.group.owners.len() < owners {
+            return false;
+        }
+        // Eviction records replace older values. On half of the owners, they would let a quorum miss the key.
+        let settles = declined.chunk_by(u64::eq).all(|copies| 2 * copies.len() < owners);
+        if settles || self.settle.shortages.lock().pass(Instant::now()).is_some() {
+            tracing::warn!(
+                vnode = self.vnode.0,
+                copies = declined.len(),
+                settles,
+                "a full owner has no room for copies of keys that are never evicted"
+            );
+        }
+        settles
     }
 
     /// Writes entries each to an owner. Returns what those had no room for: to take it and evict it at once would leave as
@@ -107,28 +137,17 @@ impl Bringing<'_> {
         });
         let answers = self.settle.ask(self.view, self.group, each).await;
         let mut declined = Vec::new();
-        let (mut spared, store) = (0, &self.settle.replicas.local.store);
-        for ((to, missing, _, entry), answer) in writes.iter().zip(answers) {
+        for ((to, missing, ..), answer) in writes.iter().zip(answers) {
             match answer? {
                 ReplicaAnswer::Write(_) => sometimes("round brought an entry"),
                 ReplicaAnswer::Refused(Refusal::Full | Refusal::Invalid(_)) => {
                     self.settle.metrics.rounds_declined.inc();
-                    spared += usize::from(store.never_evicts(entry));
                     declined.push(Missing { from: None, to: vec![*to], ..(*missing).clone() });
                 }
                 _ => return None,
             }
         }
         self.spend(writes.iter().map(|(_, _, key, entry)| bytes_of(key, entry)).sum()).await;
-        if spared > 0 {
-            // The owner that is away may have the only other copy, and would give it up after this round.
-            (self.group.owners.len() == self.view.owners(self.vnode).len()).then_some(())?;
-            tracing::warn!(
-                vnode = self.vnode.0,
-                copies = spared,
-                "a full owner has no room for copies of keys that are never evicted"
-            );
-        }
         Some(declined)
     }
 

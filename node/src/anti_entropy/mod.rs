@@ -58,6 +58,8 @@ pub struct AntiEntropy {
     /// This node's generation at its last turn.
     generation: u64,
     complaints: LogGate,
+    /// A round that full owners have ended is tried again at every turn.
+    shortages: parking_lot::Mutex<LogGate>,
 }
 
 /// The first name of [`AntiEntropy`].
@@ -86,8 +88,22 @@ impl AntiEntropy {
     ) -> Self {
         let pace = Mutex::new(Pace::new(replicas.peers.counters()));
         let (generation, complaints) = (cluster.me().generation, LogGate::new(limits::LOGGED_AGAIN));
+        let shortages = LogGate::new(limits::LOGGED_AGAIN).into();
         let (started, mended) = (Instant::now(), BTreeMap::new());
-        Self { cluster, replicas, live, metrics, bucket, rng, pace, started, mended, generation, complaints }
+        Self {
+            cluster,
+            replicas,
+            live,
+            metrics,
+            bucket,
+            rng,
+            pace,
+            started,
+            mended,
+            generation,
+            complaints,
+            shortages,
+        }
     }
 
     /// Drives rounds until shutdown.

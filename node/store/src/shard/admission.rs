@@ -16,7 +16,7 @@ const EXPIRY_BYTES: u64 = 32;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Allowance {
     Limit,
-    /// Half of the reserve, too.
+    /// Half of the reserve, too, beside the tombstones in it: those may be waiting for this copy.
     HalfReserve,
     /// The reserve, too. The write that exhausts it may be of any size.
     Reserve,
@@ -77,7 +77,10 @@ impl Shard {
             || self.is_no_larger(entry, found)
             || match allowance() {
                 Allowance::Limit => false,
-                Allowance::HalfReserve => self.overdraft() < self.reserve() / 2,
+                Allowance::HalfReserve => {
+                    self.overdraft()
+                        < self.reserve().min(self.reserve() / 2 + self.entries.sum(GUARDED).bytes)
+                }
                 Allowance::Reserve => self.overdraft() < self.reserve(),
                 Allowance::Granted => true,
                 Allowance::Arena => self.used() < MOST_BYTES + self.limits.lent,
