@@ -198,9 +198,9 @@ impl<'a> ReadAttempt<'a> {
         }
         match gathered {
             Ended::Settled(Ok(())) => match self.settle().await {
-                Ended::Settled(Err(error @ CoordinatorError::Unavailable { .. })) => {
-                    Box::pin(self.widen(error)).await
-                }
+                Ended::Settled(Err(
+                    error @ (CoordinatorError::Unavailable { .. } | CoordinatorError::Full { .. }),
+                )) => Box::pin(self.widen(error)).await,
                 ended => ended,
             },
             Ended::Settled(Err(error)) => Ended::Settled(Err(error)),
@@ -211,11 +211,26 @@ impl<'a> ReadAttempt<'a> {
     /// A lagging owner is full or gone, and cannot be repaired. The owners that have not answered may complete the quorum.
     async fn widen(&mut self, error: CoordinatorError) -> Ended<ReadOutcome> {
         self.least_answers = self.answers.len() + 1;
-        match self.gather().await {
-            Ended::Settled(Ok(())) if !self.wants_more() => self.settle().await,
-            Ended::Settled(_) => Ended::Settled(Err(error)),
-            Ended::Stale => Ended::Stale,
+        loop {
+            match self.gather().await {
+                Ended::Settled(Ok(())) if !self.wants_more() => match self.settle().await {
+                    Ended::Settled(Err(
+                        CoordinatorError::Unavailable { .. } | CoordinatorError::Full { .. },
+                    )) => {}
+                    ended => return ended,
+                },
+                Ended::Settled(_) => break,
+                Ended::Stale => return Ended::Stale,
+            }
+            self.least_answers = self.answers.len() + 1;
         }
+        // Any quorum will do. One that lacks the newest version shows that no quorum has acknowledged or read it.
+        let newest = self.answers.iter().filter_map(|(_, answer)| answer.version).max();
+        self.answers.retain(|(_, answer)| answer.version != newest);
+        if self.answers.len() < self.attempt.plan.required {
+            return Ended::Settled(Err(error));
+        }
+        self.settle().await
     }
 
     /// Whether a quorum of answers is not enough.

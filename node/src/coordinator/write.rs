@@ -150,7 +150,7 @@ impl Attempt<'_> {
                         }
                         Some(Refusal::Invalid(why)) if !taken => CoordinatorError::Invalid(why),
                         Some(Refusal::Full) => CoordinatorError::Full {
-                            maybe: taken || !Box::pin(self.are_all_full(unheard, outcomes)).await,
+                            maybe: taken || repeated || !Box::pin(self.are_all_full(unheard, outcomes)).await,
                         },
                         _ => plan.unavailable(tracker.possible(), true),
                     };
