@@ -3,7 +3,7 @@
 
 use shoal_sim::{
     flash,
-    options::{FIRST_ATOMIC_SEED, HOT_SEEDS, Profile, REGION_SEEDS, TRANSFER_SEEDS},
+    options::{FIRST_ATOMIC_SEED, FULL_SEEDS, HOT_SEEDS, Profile, REGION_SEEDS, TRANSFER_SEEDS},
     runner::{Batch, Plan, build, try_scripts},
     scripts,
 };
@@ -19,6 +19,8 @@ const ATOMIC_SEEDS: u64 = 16;
 const HOT_RUNS: usize = 4;
 /// Runs with flash, one on each kind of disk, in the plain and in the atomic workload.
 const FLASH_RUNS: usize = 5;
+/// Runs of full nodes.
+const FULL_RUNS: usize = 24;
 /// A change to the code changes what seeds meet. What none of them met is looked for in those up to this one, so many at a time.
 const SEEDS_MAX: u64 = 500;
 const MORE: u64 = 20;
@@ -39,6 +41,7 @@ fn clusters_keep_their_promises_under_faults() {
     batch.merge(plan.run_these(FIRST_ATOMIC_SEED..FIRST_ATOMIC_SEED + ATOMIC_SEEDS, &simulation, || {}));
     batch.merge(plan.run_these(TRANSFER_SEEDS.take(ATOMIC_SEEDS as usize), &simulation, || {}));
     batch.merge(plan.run_these(HOT_SEEDS.take(HOT_RUNS), &simulation, || {}));
+    batch.merge(plan.run_these(FULL_SEEDS.take(FULL_RUNS), &simulation, || {}));
     // Seven apart, they differ in policy and compression too.
     let with_flash =
         flash::SEEDS.step_by(7).take(FLASH_RUNS).flat_map(|seed| [seed, FIRST_ATOMIC_SEED + seed]);
@@ -48,7 +51,9 @@ fn clusters_keep_their_promises_under_faults() {
         let mut next = seeds + 1;
         while batch.is_good() && !batch.never_met().is_empty() && next <= SEEDS_MAX {
             let more = (next..next + MORE).filter(|seed| !RARE.contains(seed));
-            let more = more.flat_map(|seed| [seed, FIRST_ATOMIC_SEED + seed, TRANSFER_SEEDS.start + seed]);
+            let more = more.flat_map(|seed| {
+                [0, FIRST_ATOMIC_SEED, TRANSFER_SEEDS.start, FULL_SEEDS.start].map(|first| first + seed)
+            });
             batch.merge(plan.run_these(more, &simulation, || {}));
             next += MORE;
         }
@@ -62,7 +67,7 @@ fn clusters_keep_their_promises_under_faults() {
         assert_eq!(batch.never_met(), [""; 0], "situations that no seed has met");
     }
     assert!(batch.totals().superseded.part > 0, "no writer was told of a larger version");
-    for report in &batch.reports {
+    for report in batch.reports.iter().filter(|report| !FULL_SEEDS.contains(&report.options.seed)) {
         let (seed, operations) = (report.options.seed, report.operations);
         assert!((3..=7).contains(&report.options.nodes), "seed {seed}");
         assert!(report.options.faults.len() >= FAULTS, "seed {seed}");

@@ -48,6 +48,8 @@ struct World {
     cluster: Arc<Cluster>,
     journal: Arc<Journal>,
     away: Mutex<BTreeMap<usize, Outage>>,
+    /// The `max_memory` with which each node has last gone away.
+    limits: Mutex<BTreeMap<usize, u64>>,
 }
 
 /// Makes the run of the seed of `drawn`. See [`run_scenario`](crate::run_scenario) for `prepare`.
@@ -68,7 +70,13 @@ impl World {
             .memory_policy(plan.policy)
             .single_slot_databases(Database::new(SINGLE_SLOT).into_iter().collect());
         let cluster = Cluster::boot_with(&plan.options, journal.epoch(), &start, plan.dead_node_grace);
-        Self { plan: plan.into(), cluster: cluster.into(), journal: journal.into(), away: Mutex::default() }
+        Self {
+            plan: plan.into(),
+            cluster: cluster.into(),
+            journal: journal.into(),
+            away: Mutex::default(),
+            limits: Mutex::default(),
+        }
     }
 
     async fn play(self) -> Outcome {
@@ -167,6 +175,7 @@ impl World {
 
     async fn take_away(&self, node: usize, outage: Outage) -> Result<(), Violation> {
         self.away.lock().insert(node, outage);
+        self.limits.lock().extend(self.cluster.held(node).map(|held| (node, held.max_bytes)));
         match outage {
             Outage::Paused => self.cluster.apply(fault::Step::Pause(node)),
             Outage::Isolated => self.on_links(node, |from, to| fault::Step::Cut { from, to }),
@@ -191,7 +200,12 @@ impl World {
             Outage::Unreachable => hooks::disarm(UNREACHABLE, self.cluster.name(node)),
             Outage::Killed | Outage::Stopped => self.cluster.apply(fault::Step::Start(node)),
         }
-        until(OPERATOR, || self.cluster.up().contains(&node)).await;
+        if !until(THINK, || self.cluster.up().contains(&node)).await {
+            // It may refuse to start with less memory than its snapshot needs, but not with as much as it had.
+            self.journal.trace(&format!("step: node {node} gets its memory back"));
+            self.cluster.set_memory(node, self.limits.lock()[&node]);
+            self.cluster.apply(fault::Step::Start(node));
+        }
     }
 
     fn on_links(&self, node: usize, step: fn(usize, usize) -> fault::Step) {
@@ -241,7 +255,21 @@ impl World {
             }
         }
         set_weather(self.plan.options.weather);
-        Ok(())
+        // A node gives up only after a long wait, and metrics are dear.
+        match self.nodes().find(|node| began.elapsed() > OPERATOR && self.has_given_up(*node)) {
+            Some(node) => Err(Violation::new(
+                "recovery",
+                format!("node {node} has waited in vain for owners with memory"),
+            )),
+            None => Ok(()),
+        }
+    }
+
+    fn has_given_up(&self, node: usize) -> bool {
+        let metrics = self.cluster.machine(node).1.map(|node| node.info().metrics_text()).unwrap_or_default();
+        metrics
+            .lines()
+            .any(|line| line.starts_with("shoal_rebuild_lost_vnodes_total") && !line.ends_with(" 0"))
     }
 
     /// A node does not become ready without the keys that the policy spares.

@@ -65,7 +65,7 @@ fn keeps(evidence: &Evidence, promised: &Operation, rank: Rank, final_entry: Opt
                 || version.tag == rank.tag
                     && evidence.history.may_be_touched(promised.key, rank.tag, evidence.converged.at)
         }
-        None => evidence.history.may_be_dead(promised.key, rank.tag, evidence.converged.at),
+        None => rank.dead || evidence.history.may_be_dead(promised.key, rank.tag, evidence.converged.at),
     }
 }
 

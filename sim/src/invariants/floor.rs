@@ -54,13 +54,13 @@ pub(super) fn check_reads(
     violations
 }
 
-/// A miss that names no tombstone is right only if what it should have found may be dead.
+/// A miss that names no tombstone is right only if what it should have found is or may be dead.
 fn satisfies(history: &History, read: &Operation, floor: Rank) -> bool {
     match read.seen() {
         Some(seen) if seen.tag == floor.tag && seen < floor => {
             history.may_be_touched(read.key, floor.tag, read.end)
         }
         Some(seen) => seen >= floor,
-        None => history.may_be_dead(read.key, floor.tag, read.end),
+        None => floor.dead || history.may_be_dead(read.key, floor.tag, read.end),
     }
 }

@@ -46,6 +46,8 @@ struct World {
     journal: Journal,
     promises: Promises,
     rejoining: Option<JoinHandle<()>>,
+    /// Nodes may have evicted values.
+    is_overfilled: bool,
     calls: u64,
     answered: u64,
 }
@@ -84,6 +86,7 @@ impl World {
             journal,
             promises: Promises::default(),
             rejoining: None,
+            is_overfilled: false,
             calls: 0,
             answered: 0,
         }
@@ -196,7 +199,8 @@ impl World {
         self.at(region, |node| run_program(node, look, name.clone())).await;
         let nodes = self.nodes().into_iter().filter(|(other, _)| *other == region);
         let held = nodes.flat_map(|(_, node)| node.dump()).filter(|(other, _)| *other == name);
-        self.promises.looked(region, key, held.map(|(_, entry)| entry));
+        let may_delete = self.is_overfilled && matches!(look, Look::FailedDeletion | Look::FailedPop);
+        self.promises.looked(region, key, may_delete, held.map(|(_, entry)| entry));
     }
 
     async fn flush(&mut self, region: usize) {
@@ -216,6 +220,7 @@ impl World {
     }
 
     async fn overfill(&mut self, region: usize, step: Step) {
+        self.is_overfilled = true;
         self.promises.has_forgotten |= step == Step::Purge;
         for number in 0..40 {
             let write = |node: Arc<Coordinator>| async move {

@@ -32,7 +32,7 @@ impl Mutant {
 }
 
 /// All of them, by the rule that each breaks.
-pub const MUTANTS: [Mutant; 110] = [
+pub const MUTANTS: [Mutant; 116] = [
     // A quorum is more than half of the owners, asked under the same generations.
     mutant("write_to_one"),
     mutant("read_from_one"),
@@ -169,6 +169,14 @@ pub const MUTANTS: [Mutant; 110] = [
     // A value on flash counts as held: by reads, rounds, rebuilds and snapshots.
     mutant("answer_without_flash"),
     mutant("snapshot_without_stubs"),
+    // What the policy spares outlasts snapshots, rebuilds and fewer copies.
+    on_full_nodes("snapshot_gives_up_when_full", 24),
+    on_full_nodes("rebuild_ignores_full", 11),
+    on_full_nodes("resize_skips_catch_up", 98),
+    // Nothing returns, whatever is evicted and whoever is away.
+    on_full_nodes("missing_key_leaves_no_tombstone", 82),
+    on_full_nodes("left_behind_without_agreement", 96),
+    on_full_nodes("unsettled_tombstones_dropped", 30),
 ];
 
 /// Within how many seeds each must be caught that gets away with its script.
@@ -177,6 +185,11 @@ const SEEDS: u64 = 200;
 /// A mutant that a script provokes, with any seed.
 const fn mutant(name: &'static str) -> Mutant {
     Mutant { name, seed: 1 }
+}
+
+/// A mutant that drawn runs of [full nodes](crate::full) catch, most likely that of `full:seed`.
+const fn on_full_nodes(name: &'static str, seed: u64) -> Mutant {
+    Mutant { name, seed: FULL_SEEDS.start + seed }
 }
 
 /// What all of them are called.
