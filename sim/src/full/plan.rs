@@ -173,6 +173,7 @@ impl Plan {
         self.work([Work::Populate]);
         self.steps.push(Step::Wait(rng.random_range(SETTLED_MS / 2..2 * SETTLED_MS)));
         (0..3).for_each(|_| self.work([Work::Favour(node), Work::Cache(40)]));
+        self.steps.extend(rng.random_ratio(1, 3).then(|| Step::Away(node, keeping_memory(rng))));
         self.work([Work::Calls(100)]);
     }
 
