@@ -117,7 +117,9 @@ impl LocalReplica {
             let is_lost = buggify("answer to a commit lost", view.me().as_str());
             return if is_lost { Err(Refusal::Starting) } else { Ok(()) };
         }
-        if !self.store.takes_edits(vnode, accept.entries.iter().chain(&patched)) {
+        let edits = accept.entries.iter().chain(&patched);
+        let is_finishing = Mark::Finishing.is_on(accept) && self.store.can_finish(edits.clone());
+        if !is_finishing && !self.store.takes_edits(vnode, edits) {
             return Err(Refusal::Full);
         }
         for (place, (key, entry)) in accept.entries.iter().chain(&patched).enumerate() {

@@ -13,6 +13,8 @@ pub const STORE_SHARD_BYTES_MIN: u64 = 16 * 1024 * 1024;
 pub const STORE_SHARD_BYTES_MAX: u64 = 96 * 1024 * 1024;
 /// A shard that cannot evict has a reserve beyond its limit, of one part in so many, for the writes that drain or refill it.
 pub(crate) const STORE_RESERVE_PART: u64 = 4;
+/// Beyond its reserve it takes so much of the edits that reads have to decide.
+pub(crate) const FINISHING_BYTES: u64 = 1024 * 1024;
 /// The store packs a collection up to this size like a string, and copies it for each read and edit.
 pub const SMALL_COLLECTION_BYTES: usize = 4096;
 /// The part of a store's limit that collections beyond one message may borrow together.

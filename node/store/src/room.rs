@@ -24,6 +24,12 @@ impl Store {
             .unwrap_or_else(|| super::weight(key, entry) <= self.lock_shard(self.hash(key)).room_when_empty())
     }
 
+    /// Whether this owner has room for edits that another one holds already. Nobody can read their keys until a quorum has them.
+    #[doc(hidden)]
+    pub fn can_finish<'a>(&self, mut entries: impl Iterator<Item = &'a (Key, Entry)>) -> bool {
+        entries.all(|(key, _)| self.lock_shard(self.hash(key)).can_finish())
+    }
+
     /// Whether this owner has room for all entries of a round. Ask before storing the first: half of a move would lose an element.
     #[doc(hidden)]
     pub fn takes_edits<'a>(&self, vnode: Vnode, mut entries: impl Iterator<Item = &'a (Key, Entry)>) -> bool {

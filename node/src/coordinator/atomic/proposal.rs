@@ -77,6 +77,8 @@ pub(super) struct Proposal {
     pub(super) is_transaction: bool,
     /// An answer rests on a missing key that [may be elsewhere](Evidence::may_be_elsewhere).
     pub(super) lacks_owners: bool,
+    /// Owners may be full, and its edits only decide what some of them hold already.
+    pub(super) only_decides: bool,
     /// The answers once a quorum has accepted the edits: of the first operation, and of those that fit the round with it. There
     /// is none if the first was not brief, or has lacked keys.
     pub(super) decisions: Vec<Decision>,
@@ -98,6 +100,7 @@ struct Draft<'a> {
     is_closed: bool,
     is_transaction: bool,
     lacks_owners: bool,
+    has_changed: bool,
     effects: Effects,
     recalled: Vec<u128>,
 }
@@ -123,6 +126,7 @@ pub(super) fn propose<'a>(
         is_closed: false,
         is_transaction: false,
         lacks_owners: false,
+        has_changed: false,
         effects: Vec::new(),
         recalled: Vec::new(),
     };
@@ -161,6 +165,7 @@ pub(super) fn propose<'a>(
             *entry = draft.keys[evidence.place(&named.key)].as_ref().and_then(|(base, _)| base.entry.clone());
         }
     }
+    let only_decides = !draft.has_changed && !edits.is_empty() && draft.circumstances.room.is_some();
     let Draft { mut receipts, is_transaction, lacks_owners, effects, recalled, .. } = draft;
     if is_transaction {
         receipts.iter_mut().for_each(|receipt| Arc::make_mut(receipt).keys.push(COMMITTED_KEY));
@@ -173,6 +178,7 @@ pub(super) fn propose<'a>(
         horizon,
         is_transaction,
         lacks_owners,
+        only_decides,
         decisions,
         effects,
         recalled,
@@ -262,6 +268,7 @@ impl Draft<'_> {
             let output = output.filter(|output| self.circumstances.keeps(output));
             self.receipts.push(receipt(program, number.id, &workspace, output));
         }
+        self.has_changed |= has_changed;
         self.is_transaction |= has_changed
             && workspace.cells().nth(1).is_some()
             && !self.circumstances.has_older_owner

@@ -259,6 +259,7 @@ impl Round {
             horizon,
             is_transaction,
             lacks_owners,
+            only_decides,
             decisions,
             effects,
             recalled,
@@ -280,6 +281,7 @@ impl Round {
             }
             return;
         }
+        let offer = offer.map(|offer| if only_decides { offer.marked(Mark::Finishing) } else { offer });
         if is_transaction {
             self.kind = Kind::Transaction { full: 0 };
         }

@@ -4,7 +4,7 @@
 //! entry may need a longer header or a page of another class. Some other writes may use a reserve beyond the limit.
 
 use super::*;
-use crate::limits::{STORE_RESERVE_PART, STORE_SHARD_BYTES_MAX};
+use crate::limits::{FINISHING_BYTES, STORE_RESERVE_PART, STORE_SHARD_BYTES_MAX};
 
 /// The reserve of the largest shard ends here, which leaves the arena room for one more round.
 const MOST_BYTES: u64 = STORE_SHARD_BYTES_MAX + 8 * 1024 * 1024;
@@ -123,6 +123,11 @@ impl Shard {
             || self.overdraft() < self.reserve()
             || self.is_no_larger(entry, self.entries.find(place.vnode, place.hash, place.key));
         self.counted(is_taken)
+    }
+
+    /// Whether this owner takes an edit that a read has to decide.
+    pub(crate) fn can_finish(&self) -> bool {
+        self.overdraft() < self.reserve() + FINISHING_BYTES && self.used() < MOST_BYTES + self.limits.lent
     }
 
     /// Whether the leader of a round may add `bytes`. It leaves half of the reserve to owners that are fuller: an edit that only
