@@ -224,13 +224,32 @@ impl<'a> ReadAttempt<'a> {
             }
             self.least_answers = self.answers.len() + 1;
         }
-        // Any quorum will do. One that lacks the newest version shows that no quorum has acknowledged or read it.
+        self.without_newest(error).await
+    }
+
+    /// Any quorum will do. One that lacks the newest version shows that no quorum has acknowledged or read it.
+    async fn without_newest(&mut self, error: CoordinatorError) -> Ended<ReadOutcome> {
         let newest = self.answers.iter().filter_map(|(_, answer)| answer.version).max();
-        self.answers.retain(|(_, answer)| answer.version != newest);
-        if self.answers.len() < self.attempt.plan.required {
+        let older: Owners = self
+            .answers
+            .drain(..)
+            .filter(|(_, answer)| answer.version != newest)
+            .map(|(owner, _)| owner)
+            .collect();
+        let (required, owners) = (self.attempt.plan.required, self.attempt.plan.owners.len());
+        if older.len() < required {
             return Ended::Settled(Err(error));
         }
-        self.settle().await
+        // They have left out values older than this node's, so they are asked again.
+        (self.known, self.least_answers, self.asked) = (None, 0, owners);
+        (self.outcomes, self.tracker) = (Outcomes::default(), QuorumTracker::new(required, owners));
+        (older.len()..owners).for_each(|_| _ = self.tracker.fail());
+        older.into_iter().for_each(|owner| self.ask(owner));
+        match self.gather().await {
+            Ended::Settled(Ok(())) => self.settle().await,
+            Ended::Settled(Err(_)) => Ended::Settled(Err(error)),
+            Ended::Stale => Ended::Stale,
+        }
     }
 
     /// Whether a quorum of answers is not enough.
