@@ -23,7 +23,7 @@ use awaited::Awaited;
 use catch_up::CatchUp;
 use futures::{StreamExt as _, future::join_all, stream};
 use journal::Journal;
-use shoal_membership::{Cluster, ClusterView, hooks::sometimes};
+use shoal_membership::{Cluster, ClusterView, hooks::sometimes, view::MemberView};
 use shoal_proto::types::{
     EditBallot, Fence, Listed, Listing, NodeId, Prepare, PullCursor, RebuildPage, RebuildState,
     RebuildStates, Refusal, ReplicaAnswer, ReplicaOp, Tag, UnixMillis, Vnode,
@@ -336,6 +336,12 @@ impl Rebuild {
             let vnodes = shared.get(&from).filter(|vnodes| vnodes.len() == states.states.len());
             let (Some(vnodes), Some(record)) = (vnodes, view.record()) else { continue };
             self.cluster.observe_generation(&from, states.generation);
+            let is_outdated =
+                |it: &MemberView| it.node_id == from && (it.left_behind || states.generation < it.generation);
+            if self.cluster.view().members().iter().any(is_outdated) {
+                // It has yet to hear that it was left behind, and may hold values whose tombstones are gone.
+                continue;
+            }
             if states.number > record.number() {
                 // Its answer is about a ring this node does not know yet; gossip brings the record.
                 continue;
