@@ -155,6 +155,8 @@ struct ReadAttempt<'a> {
     known: Option<Entry>,
     /// Owners that had to be told of the record first, and were asked again.
     brought_up: Owners,
+    /// Owners with a newer version that too few others take. They need no repair.
+    ahead: Owners,
     asked: usize,
     /// It waits for so many answers, even with a quorum.
     least_answers: usize,
@@ -184,6 +186,7 @@ impl<'a> ReadAttempt<'a> {
             answers: Vec::with_capacity(replicas),
             known: None,
             brought_up: Owners::new(),
+            ahead: Owners::new(),
             asked: 0,
             least_answers: 0,
             wanted,
@@ -227,16 +230,16 @@ impl<'a> ReadAttempt<'a> {
         self.without_newest(error).await
     }
 
-    /// Any quorum will do. One that lacks the newest version shows that no quorum has acknowledged or read it.
+    /// Answers from the owners that lack the newest version. If they meet every quorum, none has acknowledged or read it.
     async fn without_newest(&mut self, error: CoordinatorError) -> Ended<ReadOutcome> {
         let newest = self.answers.iter().filter_map(|(_, answer)| answer.version).max();
-        let older: Owners = self
-            .answers
-            .drain(..)
-            .filter(|(_, answer)| answer.version != newest)
-            .map(|(owner, _)| owner)
-            .collect();
-        let (required, owners) = (self.attempt.plan.required, self.attempt.plan.owners.len());
+        let mut older = Owners::new();
+        for (owner, answer) in self.answers.drain(..) {
+            if answer.version == newest { &mut self.ahead } else { &mut older }.push(owner);
+        }
+        let (plan, owners) = (&self.attempt.plan, self.attempt.plan.owners.len());
+        let is_majority = matches!(plan.level, Consistency::Quorum | Consistency::Linearizable);
+        let required = if is_majority { owners.div_ceil(2) } else { plan.required };
         if older.len() < required {
             return Ended::Settled(Err(error));
         }
@@ -474,10 +477,11 @@ impl<'a> ReadAttempt<'a> {
         }
         let now = mutants::judged_at(self.attempt.coordinator.now());
         mutants::forget_expired(&mut self.answers, now);
-        let Resolution { winner, holders, lagging } = match resolve(&self.answers, self.known.as_ref(), now) {
-            Ok(resolution) => resolution,
-            Err(error) => return Ended::Settled(Err(CoordinatorError::Invalid(error.to_string()))),
-        };
+        let Resolution { winner, mut holders, lagging } =
+            match resolve(&self.answers, self.known.as_ref(), now) {
+                Ok(resolution) => resolution,
+                Err(error) => return Ended::Settled(Err(CoordinatorError::Invalid(error.to_string()))),
+            };
         let mut outcome = ReadOutcome {
             entry: winner.clone(),
             asked: self.asked as u8,
@@ -496,6 +500,7 @@ impl<'a> ReadAttempt<'a> {
         if winner.rank().local_ballot().is_some() && self.attempt.coordinator.has_atomic_operations() {
             return Ended::Settled(Box::pin(self.decided(winner.version(), outcome)).await);
         }
+        holders.extend_from_slice(&self.ahead);
         let goal = plan.spread_goal(&holders, &lagging).filter(|_| plan.level.is_quorum(plan.replicas()));
         let Some(goal) = goal.filter(|_| !mutants::skip_repair(&winner)) else {
             return Ended::Settled(Ok(outcome));
