@@ -86,7 +86,7 @@ pub mod handshake {
 pub(crate) use crate::store::{Loads, Seen};
 use shoal_membership::ClusterView;
 pub use shoal_proto::types::Trust;
-use shoal_proto::types::{Fence, ReplicaOp, Tag, UnixMillis};
+use shoal_proto::types::{Fence, ReplicaAnswer, ReplicaOp, Tag, UnixMillis};
 use std::sync::Arc;
 use tokio::{
     sync::mpsc,
@@ -142,12 +142,28 @@ impl Replicas {
     /// Gives `request` to the member at `owner` of the view's table.
     pub fn submit(&self, view: &ClusterView, owner: u16, request: ReplicaRequest) {
         if view.my_index() == Some(owner) {
-            match self.local.try_handle(request.stamp.as_ref(), request.op) {
-                Ok(answer) => request.done.call(Ok(answer)),
-                Err(postponed) => self.local.finish(postponed, request.done),
+            match transfer::has_references(&request.op) {
+                true => drop(tokio::spawn(self.clone().fill_and_handle(request))),
+                false => self.handle(request),
             }
         } else {
             self.peers.submit(&view.member(owner).node_id, request);
+        }
+    }
+
+    #[inline]
+    fn handle(&self, request: ReplicaRequest) {
+        match self.local.try_handle(request.stamp.as_ref(), request.op) {
+            Ok(answer) => request.done.call(Ok(answer)),
+            Err(postponed) => self.local.finish(postponed, request.done),
+        }
+    }
+
+    /// This node passes on the references that it has read, also to itself. Its store would refuse them.
+    async fn fill_and_handle(self, mut request: ReplicaRequest) {
+        match self.fill_request(&mut request.op, None).await {
+            Ok(()) => self.handle(request),
+            Err(refusal) => request.done.call(Ok(ReplicaAnswer::Refused(refusal))),
         }
     }
 

@@ -191,7 +191,7 @@ impl Parts {
             (self.clone(), stamp.cloned(), received.peer.clone(), received.protocol);
         tokio::spawn(async move {
             let replicas = Replicas { local: parts.local.clone(), peers: parts.peers.clone() };
-            let filled = replicas.fill_request(&mut op, &peer).await;
+            let filled = replicas.fill_request(&mut op, Some(&peer)).await;
             // A request that brings values reads none.
             let handle = |()| parts.handle(stamp.as_ref(), op, protocol).map_err(|_| Refusal::Overloaded);
             done.call(Ok(filled.and_then(handle).unwrap_or_else(ReplicaAnswer::Refused)));

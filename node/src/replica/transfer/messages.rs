@@ -73,7 +73,7 @@ impl Replicas {
     pub(in crate::replica) async fn fill_request(
         &self,
         op: &mut ReplicaOp,
-        sender: &NodeId,
+        sender: Option<&NodeId>,
     ) -> Result<(), Refusal> {
         let need = match op {
             ReplicaOp::Accept(_) => Need::Accept,
@@ -81,7 +81,7 @@ impl Replicas {
             _ => Need::Write,
         };
         for (key, entry) in entries(op) {
-            self.fill(key, entry, need, &Nearby::new(self, Some(sender))).await?;
+            self.fill(key, entry, need, &Nearby::new(self, sender)).await?;
         }
         Ok(())
     }
