@@ -148,3 +148,57 @@ async fn an_owner_without_room_keeps_nobody_from_agreeing() {
         assert!(found.is_some(), "key {n}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_driver_of_a_round_fetches_a_long_collection_that_it_lacks() {
+    let cluster = start().await;
+    let mut client = cluster.connect(0).await;
+    let push = redis::cmd("RPUSH").arg("list").arg(vec!["j".repeat(10_000); 8]).to_owned();
+    eventually("the list is stored", async || push.exec_async(&mut client).await.is_ok()).await;
+    let values = |i| cluster.node(i).dump().into_iter().filter_map(|(_, entry)| entry.into_value());
+    let list = (0..3).flat_map(values).next().unwrap();
+    // The keys share a vnode, so its driver lacks two of them.
+    for i in 0..3 {
+        let (owner, key) = (cluster.node(i).local(), Key::new(format!("{{list}}{i}")).unwrap());
+        let entry = Entry::live(next_tag(&owner), 0, None, list.clone());
+        assert!(matches!(write(&owner, &key, entry), ReplicaAnswer::Write(_)));
+    }
+    for i in 0..3 {
+        eventually("every owner holds every list", async || values(i).count() == 4).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_write_that_most_owners_have_no_room_for_leaves_them_the_older_value() {
+    let mut cluster = TestCluster::prepare(3, |config| {
+        often(config);
+        (config.eviction_policy, config.max_memory) = (EvictionPolicy::NoEviction, 1 << 20);
+    });
+    cluster.nodes[0].config.max_memory = 16 << 20;
+    for i in 0..3 {
+        cluster.start_node(i).await;
+    }
+    cluster.wait_ready().await;
+    let (owners, keys) = ([0, 1, 2].map(|i| cluster.node(i).local()), 0..100);
+    for n in keys.clone() {
+        for (bytes, owners) in [(1, &owners[..]), (20_000, &owners[..1])] {
+            let entry = Entry::live(next_tag(&owners[0]), 0, None, Value::new(vec![7; bytes]).unwrap());
+            assert!(
+                owners.iter().all(|it| matches!(write(it, &key(n), entry.clone()), ReplicaAnswer::Write(_)))
+            );
+        }
+    }
+    let declined = || (0..3).map(|i| cluster.metric(i, "shoal_rounds_declined_entries_total")).sum::<u64>();
+    eventually("the full owners decline copies", async || declined() >= 60).await;
+    for i in 0..2 {
+        let mut client = cluster.connect(i).await;
+        for n in keys.clone() {
+            let get = at(Consistency::Quorum, "GET").arg(format!("key {n}")).to_owned();
+            eventually("a quorum answers", async || {
+                let found = get.query_async::<Option<Vec<u8>>>(&mut client).await;
+                found.inspect(|value| assert!(value.is_some(), "key {n} is lost")).is_ok()
+            })
+            .await;
+        }
+    }
+}
