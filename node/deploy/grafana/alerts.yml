@@ -45,15 +45,16 @@ groups:
           description: >-
             All nodes are dead, or Prometheus cannot scrape them.
 
-      - alert: ShoalTombstonesDropped
-        expr: increase(shoal_store_markers_dropped_total[10m]) > 0
+      - alert: ShoalTombstonesDisplaceValues
+        expr: shoal_store_tombstone_pressure > 1
+        for: 2m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} dropped tombstones before the owners had compared them"
+          summary: "Unsettled tombstones take the memory of values on {{ $labels.instance }}"
           description: >-
-            Their memory was full. An owner that has missed a write at ONE and its hint may keep the older value. Bring absent
-            members back, or give the nodes more memory.
+            From 10 on, or sooner if no value can be evicted, the node refuses writes above ONE. Bring absent members back, remove
+            them, or add memory.
 
       - alert: ShoalNodeNotReady
         expr: shoal_ready == 0

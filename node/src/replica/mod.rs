@@ -93,8 +93,6 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-pub(crate) use crate::store::Evictions;
-
 /// What is known of a value that is read where it lies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ValueInfo {

@@ -10,7 +10,7 @@ use crate::{
 use shoal_proto::types::{Entry, Key, Tag, UnixMillis, Vnode, WriterId};
 use std::sync::{
     OnceLock,
-    atomic::{AtomicIsize, AtomicU8, Ordering::Relaxed},
+    atomic::{AtomicBool, AtomicIsize, Ordering::Relaxed},
 };
 
 /// Versions that one page sums up where digests do not suffice.
@@ -23,33 +23,27 @@ pub(crate) struct Agreement {
     /// Set if there are other regions.
     pub(crate) retention: OnceLock<regions::Retention>,
     /// The shards whose guarded tombstones exceed their room.
-    pub(crate) crowded_shards: AtomicIsize,
-    evictions: AtomicU8,
-}
-
-/// Whether a store lacks values that other owners may hold, although it has missed no write.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Evictions {
-    /// It lacks none.
-    None,
-    /// It was filled from a snapshot or from other owners, who may have evicted some.
-    Unknown,
-    /// It has evicted some, or had no room for them.
-    Some,
+    crowded_shards: AtomicIsize,
+    may_have_evicted: AtomicBool,
 }
 
 impl Agreement {
     pub(crate) fn new(marks: Marks, digests: Digests) -> Self {
-        let (crowded_shards, evictions) = Default::default();
-        Self { marks, digests, retention: OnceLock::new(), crowded_shards, evictions }
+        let (crowded_shards, may_have_evicted) = Default::default();
+        Self { marks, digests, retention: OnceLock::new(), crowded_shards, may_have_evicted }
     }
 
     #[inline]
-    pub(crate) fn note_evictions(&self, evictions: Evictions) {
+    pub(crate) fn note_eviction(&self) {
         // A load leaves the cache line shared between cores.
-        if self.evictions.load(Relaxed) < evictions as u8 {
-            self.evictions.fetch_max(evictions as u8, Relaxed);
+        if !self.may_have_evicted.load(Relaxed) {
+            self.may_have_evicted.store(true, Relaxed);
         }
+    }
+
+    /// Counts a shard that has become crowded, or is so no longer.
+    pub(crate) fn note_crowding(&self, is_crowded: bool) {
+        self.crowded_shards.fetch_add(if is_crowded { 1 } else { -1 }, Relaxed);
     }
 }
 
@@ -90,19 +84,16 @@ impl Store {
         settled.into_iter().for_each(|through| self.settle(vnode, through));
         settled.into_iter().for_each(|through| self.agreement.marks.note_dropped(vnode, through));
         if settled.is_some() && self.layout.policy.spared() != Spared::All {
-            self.agreement.note_evictions(Evictions::Unknown);
+            // The source of its values may have.
+            self.agreement.note_eviction();
         }
     }
 
-    /// Ask after the read that has found no value.
+    /// Whether it may lack values that other owners hold, although it has missed no write. Ask after the read that has found none.
     #[doc(hidden)]
     #[inline]
-    pub fn evictions(&self) -> Evictions {
-        match self.agreement.evictions.load(Relaxed) {
-            0 => Evictions::None,
-            1 => Evictions::Unknown,
-            _ => Evictions::Some,
-        }
+    pub fn may_have_evicted(&self) -> bool {
+        self.agreement.may_have_evicted.load(Relaxed)
     }
 
     /// The change tag of the newest version in `vnode` that has left no trace.

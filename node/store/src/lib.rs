@@ -87,7 +87,6 @@ mod writes;
 #[cfg(test)]
 mod tests;
 
-pub use agreement::Evictions;
 pub use cold::{Held, Stub};
 pub use compression::{Codec, Compression};
 pub use digest::Digest;

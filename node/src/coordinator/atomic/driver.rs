@@ -397,7 +397,7 @@ impl Driver {
             writers,
             has_regions,
             owners,
-            evictions: local.store.evictions(),
+            may_have_evicted: local.store.may_have_evicted(),
         };
 
         let witnesses = terms.witnesses();

@@ -3,7 +3,7 @@
 use crate::{
     coordinator::quorum::Goal,
     mutant,
-    replica::{COMMITTED_KEY, Evictions, Mark, is_large_output, last_transaction, precedes},
+    replica::{COMMITTED_KEY, Mark, is_large_output, last_transaction, precedes},
 };
 use shoal_commands::program;
 use shoal_proto::types::{
@@ -28,8 +28,8 @@ pub(super) struct Evidence {
     pub(super) has_regions: bool,
     /// How many owners there are, old and new.
     pub(super) owners: usize,
-    /// Those of the leader.
-    pub(super) evictions: Evictions,
+    /// The leader may have evicted values.
+    pub(super) may_have_evicted: bool,
 }
 
 /// The newest version of a key, which the round builds on.
@@ -105,15 +105,10 @@ impl Evidence {
     /// Whether the key at `place` is missing, but perhaps only evicted: an owner that has not promised may still hold it.
     #[inline]
     pub(super) fn may_be_elsewhere(&self, place: usize) -> bool {
-        self.evictions != Evictions::None
+        self.may_have_evicted
             && self.copies(place).all(|copy| copy.is_evicted || Some(copy.version) < self.newest(place))
             && self.promises.iter().filter(|(_, promise)| promise.votes).count() < self.owners
             && !mutant::active("missing_key_leaves_no_tombstone")
-    }
-
-    /// Whether such a key gets a tombstone. That deletes it in other regions too, so there a mere doubt is not enough.
-    pub(super) fn deletes_missing_keys(&self) -> bool {
-        !self.has_regions || self.evictions == Evictions::Some
     }
 
     /// The base of the key at `place`.

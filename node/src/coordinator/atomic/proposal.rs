@@ -304,7 +304,8 @@ impl Draft<'_> {
             return true;
         }
         self.lacks_owners = true;
-        if program::is_read_only(program) || !evidence.deletes_missing_keys() {
+        // A tombstone would undo what another region has made of the key.
+        if program::is_read_only(program) || evidence.has_regions {
             return true;
         }
         unsure.iter().for_each(|named| workspace.store_anew(named));

@@ -82,7 +82,7 @@ impl Play {
             writers: Default::default(),
             has_regions: false,
             owners: 3,
-            evictions: crate::replica::Evictions::None,
+            may_have_evicted: false,
         };
         Self(Round::new(terms, prepare(), evidence, Vec::new(), Duration::ZERO), Duration::ZERO, run)
     }

@@ -98,7 +98,7 @@ fn evidence(promises: &[Promise]) -> Evidence {
         writers: Default::default(),
         has_regions: false,
         owners: 3,
-        evictions: crate::replica::Evictions::None,
+        may_have_evicted: false,
     }
 }
 

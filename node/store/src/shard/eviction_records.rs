@@ -2,7 +2,6 @@
 //! version. The record stands for the value when owners compare, and keeps older versions out.
 
 use super::*;
-use crate::Evictions;
 use shoal_membership::hooks::sometimes;
 
 impl Shard {
@@ -75,7 +74,7 @@ impl Shard {
             }
             self.displace(at, vnode, hash);
         }
-        self.agreement.note_evictions(Evictions::Some);
+        self.agreement.note_eviction();
         self.add(&New::without_value(hash, eviction_record, &[]), Cause::Round);
         self.shed(EVICTIONS, Need::Tombstone);
     }
@@ -173,7 +172,7 @@ impl Shard {
     /// Evicts a value. It leaves no eviction record if it is settled, or if its vnode was never sealed.
     pub(super) fn evict(&mut self, at: Loc, hash: u64) {
         sometimes("value evicted");
-        self.agreement.note_evictions(Evictions::Some);
+        self.agreement.note_eviction();
         let value = self.entries.fields(at);
         let is_open = self.agreement.marks.settled(value.vnode) < Some(value.rank().stamp())
             || self.agreement.retains(&value);

@@ -8,7 +8,6 @@
 
 use super::*;
 use crate::limits::{GUARDED_PERCENT_FOR_DELETIONS, GUARDED_PERCENT_FOR_VALUES, HURRY_AT_PRESSURE};
-use std::sync::atomic::Ordering::Relaxed;
 
 /// The pause between two passes, as a part of the length of a bucket.
 const PASSES: u32 = 2;
@@ -138,7 +137,7 @@ impl Shard {
         let is_crowded = self.entries.sum(GUARDED).bytes > self.limits.tombstone_bytes;
         if is_crowded != self.is_crowded {
             self.is_crowded = is_crowded;
-            self.agreement.crowded_shards.fetch_add(if is_crowded { 1 } else { -1 }, Relaxed);
+            self.agreement.note_crowding(is_crowded);
         }
     }
 

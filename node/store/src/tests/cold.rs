@@ -317,7 +317,7 @@ async fn the_eviction_records_of_a_lost_device_keep_the_limits() {
     device.fail(Some(Failure::Errors));
     assert_eq!(readable(&store, 0..2_500).await, 0);
     let stats = store.stats();
-    assert!((1..=MIB / 20).contains(&stats.ghost_bytes) && stats.charged_bytes() <= MIB, "{stats:?}");
+    assert!(stats.ghosts >= 2_500 && stats.ghosts_dropped == 0 && stats.charged_bytes() <= MIB, "{stats:?}");
 }
 
 #[tokio::test]
