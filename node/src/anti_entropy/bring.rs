@@ -97,8 +97,7 @@ impl Bringing<'_> {
                 declined.extend(self.write(writes).await?);
             }
             let store = &self.settle.replicas.local.store;
-            let is_spared =
-                |hash: &u64| by_hash.get(hash).is_some_and(|(_, entry)| store.never_evicts(entry));
+            let is_spared = |hash: &u64| by_hash.get(hash).is_some_and(|(_, entry)| store.spares(entry));
             let spared = Vec::from_iter(declined.iter().map(|missing| missing.hash).filter(is_spared));
             if !spared.is_empty() && !self.can_do_without(&spared) {
                 return None;

@@ -7,7 +7,7 @@ use crate::{
     regions,
     watermarks::Marks,
 };
-use shoal_proto::types::{Entry, Key, Tag, UnixMillis, Vnode, WriterId};
+use shoal_proto::types::{Key, Tag, UnixMillis, Vnode, WriterId};
 use std::sync::{
     OnceLock,
     atomic::{AtomicBool, AtomicIsize, Ordering::Relaxed},
@@ -184,12 +184,6 @@ impl Store {
     pub fn admits_guarded(&self, vnode: Vnode, key: &Key, has_value: bool) -> bool {
         let place = self.place(vnode, key);
         self.lock_shard(place.hash).admits_guarded(place, has_value)
-    }
-
-    /// Whether the policy never evicts `entry`.
-    #[doc(hidden)]
-    pub fn never_evicts(&self, entry: &Entry) -> bool {
-        self.layout.policy.spared().includes(entry)
     }
 
     /// Returns once every put has ended that may not have seen a watermark which was raised before.
