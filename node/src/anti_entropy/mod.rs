@@ -163,7 +163,7 @@ impl AntiEntropy {
     /// The vnodes whose turn it is, by those of their owners that can be asked.
     fn due(&self, view: &ClusterView, bound: Tag, drives_all: bool) -> Vec<Group> {
         let (local, is_hurried) = (&self.replicas.local, self.is_hurried());
-        let mut groups: BTreeMap<(&[u16], Vec<u16>, bool), Vec<Vnode>> = BTreeMap::new();
+        let mut groups: BTreeMap<_, Vec<Vnode>> = BTreeMap::new();
         for vnode in view.my_vnodes() {
             // New owners would have to agree on what they are still being told.
             if view.is_changing(vnode) || local.vnodes.trust(vnode) != Trust::Ready {
