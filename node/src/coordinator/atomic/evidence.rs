@@ -65,6 +65,12 @@ pub(super) enum LastTransaction {
 pub(super) const UNKNOWN: Decision = Decision::Failed { why: Setback::Unknown, maybe: true };
 
 impl Evidence {
+    /// Adds the promise of another owner. A leader that has never evicted may have missed the value that this one has evicted.
+    pub(super) fn add(&mut self, owner: u16, promise: Promise) {
+        self.may_have_evicted |= promise.copies.iter().flatten().any(|copy| copy.is_evicted);
+        self.promises.push((owner, promise));
+    }
+
     /// Whether enough owners have promised, counting those that are `awaited` as if they had.
     pub(super) fn suffices(&self, awaited: &[u16]) -> bool {
         let counts = |owner: u16, must_vote: bool| {
@@ -107,8 +113,15 @@ impl Evidence {
     pub(super) fn may_be_elsewhere(&self, place: usize) -> bool {
         self.may_have_evicted
             && self.copies(place).all(|copy| copy.is_evicted || Some(copy.version) < self.newest(place))
-            && self.promises.iter().filter(|(_, promise)| promise.votes).count() < self.owners
+            && (self.promises.iter().filter(|(_, promise)| promise.votes).count() < self.owners
+                || self.may_be_hinted(place))
             && !mutant::active("missing_key_leaves_no_tombstone")
+    }
+
+    /// Whether a hint may still bring the evicted value to an owner that has missed it.
+    fn may_be_hinted(&self, place: usize) -> bool {
+        let knowing = self.copies(place).filter(|copy| Some(copy.version) == self.newest(place)).count();
+        !self.has_regions && (1..self.owners).contains(&knowing)
     }
 
     /// The base of the key at `place`.

@@ -223,7 +223,7 @@ impl Round {
             (Ok(ReplicaAnswer::Promise(promise)), Stage::Prepare(_, evidence))
                 if promise.copies.len() == evidence.keys.len() =>
             {
-                evidence.promises.push((owner, promise));
+                evidence.add(owner, promise);
             }
             (Ok(ReplicaAnswer::Promise(promise)), Stage::Fetch(_, ballot)) => {
                 if let Some(unfinished) = contents(&promise).filter(|it| it.ballot.tag == *ballot) {
