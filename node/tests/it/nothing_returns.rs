@@ -89,9 +89,15 @@ async fn wait_settled(cluster: &TestCluster, nodes: &[usize]) {
         .await;
 }
 
-/// Fills the memory of the small nodes with other values.
+/// Writes other values until nodes 0 and 1 hold nothing else.
 async fn evict_all(cluster: &TestCluster) {
-    check_each(cluster, (0, "ALL"), 60, &format!("SET page# {}", "+".repeat(50)), "OK").await;
+    // The key that was edited last is evicted last.
+    let commands = format!("INCR pages; SET page# {}", "+".repeat(50));
+    eventually("the small nodes have evicted all keys", async || {
+        each(cluster, (0, "ALL"), 60, &commands).await;
+        (0..2).all(|i| cluster.held(i).keys().all(|key| key.starts_with(b"page")))
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -105,7 +111,6 @@ async fn a_removal_holds_when_only_the_third_owner_has_the_key() {
     }
     eventually("all owners hold all keys", async || (0..3).all(|i| cluster.held(i).len() == 12 * KEYS)).await;
     evict_all(&cluster).await;
-    assert!((0..2).all(|i| cluster.held(i).keys().all(|key| key.starts_with(b"page"))));
     wait_settled(&cluster, &[0, 1]).await;
 
     let change = "SREM @set# admin; HDEL @hash# f; SET @string# newer XX; PEXPIRE @brief# 999999; SMOVE @from# @to# admin; \

@@ -103,7 +103,7 @@ fn requests() {
     assert_eq!(why_not(Op::Round(round.clone())), out_of_range("vnode", 70_000));
     let without_bound = replica::Round { through: 0, ..round.clone() };
     assert_eq!(why_not(Op::Round(without_bound)), DecodeError::Missing("tag"));
-    for action in [0, 4] {
+    for action in [0, 5] {
         let round = replica::Round { action, ..round.clone() };
         assert_eq!(why_not(Op::Round(round)), DecodeError::Missing("action"));
     }

@@ -207,7 +207,7 @@ impl Clients {
 
     /// Makes the calls at once, in a pipeline for each node and database. Returns the keys of those that have failed.
     async fn call(&mut self, requests: Vec<Request>, nodes: &[usize]) -> Vec<usize> {
-        let mut pipelines: BTreeMap<(usize, u8), Vec<(usize, Call, String)>> = BTreeMap::new();
+        let mut pipelines: BTreeMap<(usize, u8), Vec<_>> = BTreeMap::new();
         for (index, call, bytes) in requests {
             let key = &self.keys[index];
             let line = key.line((call, bytes), &mut self.rng);

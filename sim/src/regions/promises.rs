@@ -105,25 +105,12 @@ impl Promises {
         }
     }
 
-    /// Judges what the owners of a region hold of a key after a program that changes nothing. One that `may_delete` leaves a
-    /// tombstone for a missing key, lest a silent owner bring back what the others have evicted.
-    pub(super) fn looked(
-        &mut self,
-        region: usize,
-        key: usize,
-        may_delete: bool,
-        mut held: impl Iterator<Item = Entry>,
-    ) {
+    /// Judges what the owners of a region hold of a key after a program that changes nothing.
+    pub(super) fn looked(&mut self, region: usize, key: usize, mut held: impl Iterator<Item = Entry>) {
         if self.keys[key].editors.contains(&region) {
             // The program may have stored the region's own edit anew.
             self.writes += 1;
         } else if let Some(edit) = held.find(|entry| entry.rank().local_ballot().is_some()) {
-            if may_delete && edit.value().is_none() {
-                self.keys[key].editors.insert(region);
-                self.keys[key].is_uncertain = true;
-                self.writes += 1;
-                return;
-            }
             self.object("reads make no version", format!("region {region} holds key {key} as {edit:?}"));
         }
     }

@@ -46,8 +46,6 @@ struct World {
     journal: Journal,
     promises: Promises,
     rejoining: Option<JoinHandle<()>>,
-    /// Nodes may have evicted values.
-    is_overfilled: bool,
     calls: u64,
     answered: u64,
 }
@@ -86,7 +84,6 @@ impl World {
             journal,
             promises: Promises::default(),
             rejoining: None,
-            is_overfilled: false,
             calls: 0,
             answered: 0,
         }
@@ -199,8 +196,7 @@ impl World {
         self.at(region, |node| run_program(node, look, name.clone())).await;
         let nodes = self.nodes().into_iter().filter(|(other, _)| *other == region);
         let held = nodes.flat_map(|(_, node)| node.dump()).filter(|(other, _)| *other == name);
-        let may_delete = self.is_overfilled && matches!(look, Look::FailedDeletion | Look::FailedPop);
-        self.promises.looked(region, key, may_delete, held.map(|(_, entry)| entry));
+        self.promises.looked(region, key, held.map(|(_, entry)| entry));
     }
 
     async fn flush(&mut self, region: usize) {
@@ -220,7 +216,6 @@ impl World {
     }
 
     async fn overfill(&mut self, region: usize, step: Step) {
-        self.is_overfilled = true;
         self.promises.has_forgotten |= step == Step::Purge;
         for number in 0..40 {
             let write = |node: Arc<Coordinator>| async move {
