@@ -179,7 +179,11 @@ impl Operation {
     /// It was, or may have been, given this tag.
     #[must_use]
     pub fn is_of(&self, tag: Tag) -> bool {
-        self.own_tag().is_none_or(|own| own == tag)
+        self.own_tag().is_none_or(|own| own == tag || (self.is_touch() && is_raised(own, tag)))
+    }
+
+    fn is_touch(&self) -> bool {
+        matches!(self.action, Action::Touch { .. })
     }
 
     /// The tag it was given, if it was told. A change of expiry has that of its value, also where it failed because the value
@@ -192,6 +196,12 @@ impl Operation {
             _ => None,
         }
     }
+}
+
+/// Whether a round may have raised the tag of a value `from` one `to` the other. A change of expiry takes a round if a quorum has
+/// evicted the value, and no edit has a tag under the settled bound, which is the last tag of a millisecond.
+pub(crate) fn is_raised(from: Tag, to: Tag) -> bool {
+    from < to && to.next().is_some_and(|next| next.millis() > to.millis())
 }
 
 /// Whether this client carries a session from call to call, over all its connections.
@@ -303,7 +313,7 @@ impl History {
         let fastest = self.wall(by.plus(self.clock_bound));
         self.on(key).filter(|operation| operation.may_have_happened() && operation.start <= by).any(
             |operation| {
-                let large_enough = operation.own_tag().is_none_or(|tag| tag >= at_least);
+                let large_enough = operation.own_tag() >= Some(at_least) || operation.is_of(at_least);
                 let dead = match (operation.action, &operation.answer) {
                     (Action::Delete | Action::Flush, _) => true,
                     (_, Answer::Acknowledged { expires_at, .. }) => {
@@ -333,7 +343,7 @@ impl History {
     /// value had been flushed: then it is a miss that names the value's tag.
     pub fn touches(&self, key: KeyId) -> impl Iterator<Item = &Operation> {
         self.on(key).filter(|operation| {
-            matches!(operation.action, Action::Touch { .. })
+            operation.is_touch()
                 && matches!(
                     operation.answer,
                     Answer::Acknowledged { .. }

@@ -100,10 +100,11 @@ impl Session {
             }
             Action::Touch { ttl } => {
                 let touched = self.client.expire(key, ttl, &options).await?;
-                if touched.existed {
-                    acknowledged(touched.outcome)?
-                } else {
-                    Answer::Miss { tag: touched.outcome.tag, reached: touched.outcome.reached }
+                match (touched.existed, touched.outcome.tag) {
+                    (true, Some(_)) => acknowledged(touched.outcome)?,
+                    // The read missed a value that the round then found. A round tells no tag.
+                    (true, None) => Answer::Failed { maybe: true, error: "changed in a round".to_owned() },
+                    (false, tag) => Answer::Miss { tag, reached: touched.outcome.reached },
                 }
             }
             Action::Delete => acknowledged(self.client.delete(key, &options).await?.outcome)?,

@@ -1,11 +1,11 @@
 //! Every value that is seen was written to that key by one write, and is seen under that write's one tag and expiry
-//! wherever it turns up: in acknowledgements, in hits, in stores. Changes of expiry may explain another one.
+//! wherever it turns up: in acknowledgements, in hits, in stores. Changes of expiry may explain another expiry, and a raised tag.
 
 use super::Violation;
 use crate::{
     content::{self, Content, KeyId, WriteId},
     evidence::Evidence,
-    history::{Action, Answer, History, Operation, SimTime},
+    history::{Action, Answer, History, Operation, SimTime, is_raised},
     snapshot::Snapshot,
 };
 use shoal_proto::types::{Tag, UnixMillis};
@@ -147,8 +147,12 @@ impl<'a> Judge<'a> {
         self.expiries.entry((write.key, stamp.0)).or_default().insert(stamp.1);
         let (first, _) = self.stamps.entry(write).or_insert_with(|| (stamp, describe()));
         let first = *first;
-        let touched = first.0 == stamp.0
-            && [first, stamp].into_iter().any(|stamp| self.is_touched(write.key, stamp, at));
+        let is_touched = |stamp| self.is_touched(write.key, stamp, at);
+        let (older, newer) = (first.min(stamp), first.max(stamp));
+        let touched = match older.0 == newer.0 {
+            true => is_touched(older) || is_touched(newer),
+            false => is_raised(older.0, newer.0) && is_touched(newer),
+        };
         if first != stamp && !touched {
             let seen = &self.stamps[&write].1;
             let what = format!("one value under two stamps: {seen}, but {}", describe());
@@ -194,6 +198,17 @@ mod tests {
         let seen = read_of(&written(5), 5).expiring(800);
         assert_eq!(invented(vec![written(5), seen.clone(), change(5)]), 0);
         assert_eq!(invented(vec![written(5), seen, change(6)]), 1);
+    }
+
+    #[test]
+    fn only_a_change_of_expiry_raises_a_tag_and_only_to_a_settled_bound() {
+        let bound = (1 << 22) - 1;
+        let seen = |number| read_of(&written(5), number);
+        for change in [touch(1, 12..18, 5), touch(1, 12..18, 5).maybe()] {
+            assert_eq!(invented(vec![written(5), change.clone(), seen(bound)]), 0);
+            assert_eq!(invented(vec![written(5), change, seen(bound - 1)]), 1);
+        }
+        assert_eq!(invented(vec![written(5), seen(bound)]), 1);
     }
 
     #[test]
