@@ -1,6 +1,6 @@
 //! Pure: makes tags from the cluster's time, whatever the client's own clock says.
 
-use shoal_proto::types::{Tag, UnixMillis, WriterId};
+use shoal_proto::types::{Tag, UnixMicros, UnixMillis, WriterId};
 use std::time::Duration;
 
 /// The cluster's hybrid clock as far as answers tell: the last reading plus the time since, and past every tag made or
@@ -10,17 +10,18 @@ use std::time::Duration;
 #[derive(Debug, Default)]
 pub(crate) struct ClusterClock {
     /// What the node said, and when.
-    reading: Option<(UnixMillis, Duration)>,
+    reading: Option<(UnixMicros, Duration)>,
     /// The largest tick made or seen.
     ticks: u64,
 }
 
 impl ClusterClock {
-    /// A node said what its clock reads, at most `age` ago: it is that by now, or up to `age` more. What is known changes only
-    /// if it cannot be right, and by no more than that takes. Zero says nothing.
+    /// A node said which millisecond its clock reads, at most `age` ago: it is that by now, or up to `age` more. What is known changes
+    /// only if it cannot be right, and by no more than that takes. Zero says nothing.
     pub(crate) fn hear(&mut self, reading: UnixMillis, age: Duration, now: Duration) {
-        let known = self.read(now);
-        let told = known.map_or(reading, |known| known.clamp(reading, reading.saturating_add(age)));
+        let (known, least) = (self.read_micros(now), UnixMicros::from(reading));
+        let most = UnixMicros(least.0.saturating_add(micros(age)).saturating_add(999));
+        let told = known.map_or(least, |known| known.clamp(least, most));
         if reading.0 > 0 && known != Some(told) {
             self.reading = Some((told, now));
         }
@@ -33,8 +34,13 @@ impl ClusterClock {
 
     /// The cluster's time; `None` until a node has told it.
     pub(crate) fn read(&self, now: Duration) -> Option<UnixMillis> {
+        self.read_micros(now).map(UnixMicros::millis)
+    }
+
+    fn read_micros(&self, now: Duration) -> Option<UnixMicros> {
         let (reading, at) = self.reading?;
-        reading.checked_add(now.saturating_sub(at))
+        let time = UnixMicros(reading.0.saturating_add(micros(now.saturating_sub(at))));
+        Some(time).filter(|time| time.millis() <= UnixMillis::MAX)
     }
 
     /// A tag from `lag` ago that is larger than `seen`; `None` until a node has told the time.
@@ -52,11 +58,15 @@ impl ClusterClock {
 
     /// Makes a tag larger than every tag made or seen here; `None` until a node has told the time.
     pub(crate) fn tick(&mut self, now: Duration, writer: WriterId) -> Option<Tag> {
-        let ticks = Tag::first_tick(self.read(now)?).max(self.ticks + 1);
+        let ticks = self.read_micros(now)?.tick().max(self.ticks + 1);
         let tag = Tag::from_ticks(ticks, writer)?;
         self.ticks = ticks;
         Some(tag)
     }
+}
+
+fn micros(duration: Duration) -> u64 {
+    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]
@@ -125,6 +135,17 @@ mod tests {
         clock.hear(UnixMillis(4_000), Duration::ZERO, Duration::from_millis(30));
         assert_eq!(clock.read(Duration::from_millis(30)), Some(UnixMillis(4_000)));
         assert!(clock.tick(Duration::from_millis(30), ME()).unwrap() > tag);
+    }
+
+    #[test]
+    fn readings_in_milliseconds_tell_the_microsecond() {
+        let (mut clock, start) = (ClusterClock::default(), 5_000_700);
+        for now in (0..3_000).step_by(100) {
+            let told = UnixMicros(start + now).millis();
+            clock.hear(told, Duration::from_micros(50), Duration::from_micros(now));
+        }
+        let tag = clock.tick(Duration::from_micros(3_150), ME()).unwrap();
+        assert_eq!(tag.ticks(), UnixMicros(start + 3_150).tick());
     }
 
     #[test]

@@ -1,19 +1,17 @@
 //! The hybrid clock that makes tags.
 
-use shoal_proto::types::{Tag, UnixMillis, WriterId};
+use shoal_proto::types::{Tag, UnixMicros, UnixMillis, WriterId};
 use std::sync::{
     OnceLock,
-    atomic::{
-        AtomicU64,
-        Ordering::{Relaxed, SeqCst},
-    },
+    atomic::{AtomicU64, Ordering::SeqCst},
 };
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The writer bits of a tick that no further tag may share. No member has them.
 const CLOSED: u64 = (1 << WriterId::BITS) - 1;
-/// Writes in one millisecond that get a tick each: half of its ticks.
-const UNSHARED: u64 = 512;
+/// Writes get a tick each until the clock is so many ahead of time. That is less than a round trip, so the next write through
+/// another node still wins.
+const LEAD: u64 = 32;
 /// Keys fall into so many groups. About 80 writes share a tick before two of one group meet.
 const GROUPS: usize = 4_096;
 
@@ -23,8 +21,6 @@ const GROUPS: usize = 4_096;
 pub struct HybridClock {
     /// The bits of a tag with the largest tick. Its writer may give it to further keys.
     newest: AtomicU64,
-    /// The latest millisecond with writes, times 1,024, plus their number up to [`UNSHARED`]. Threads may lose counts.
-    writes: AtomicU64,
     /// The last shared tick that each group of keys has got.
     groups: OnceLock<Box<[AtomicU64]>>,
 }
@@ -32,28 +28,33 @@ pub struct HybridClock {
 impl HybridClock {
     /// Makes a tag larger than every tag made or seen here; `None` after the year 2109.
     pub fn tick(&self, now: UnixMillis, writer: WriterId) -> Option<Tag> {
-        Tag::from_ticks(self.advance(now, CLOSED)?, writer)
+        self.tick_at(None, now.into(), writer)
     }
 
-    /// The same for a write of `key`, except that a busy member gives one tag to several keys. Otherwise a million writes a second
-    /// would take the clock ahead of time without bound.
+    /// The same for a write of `key`: see [`Self::tick_at`].
+    #[doc(hidden)]
+    pub fn tick_for(&self, key: &[u8], now: UnixMillis, writer: WriterId) -> Option<Tag> {
+        self.tick_at(Some(key), now.into(), writer)
+    }
+
+    /// The same to the microsecond. A busy member gives the tag of a write of `key` to other keys too. Otherwise a million writes a
+    /// second would take the clock ahead of time without bound.
     #[doc(hidden)]
     #[inline]
-    pub fn tick_for(&self, key: &[u8], now: UnixMillis, writer: WriterId) -> Option<Tag> {
-        let writes = self.writes.load(Relaxed).max(Tag::first_tick(now));
-        if writes % Tag::first_tick(UnixMillis(1)) < UNSHARED || writer.is_client() {
-            self.writes.store(writes + u64::from(!writer.is_client()), Relaxed);
-            return self.tick(now, writer);
+    pub fn tick_at(&self, key: Option<&[u8]>, now: UnixMicros, writer: WriterId) -> Option<Tag> {
+        let now = now.tick();
+        let is_busy = || self.newest.load(SeqCst) >> WriterId::BITS >= now + LEAD;
+        match key.filter(|_| !writer.is_client() && is_busy()) {
+            Some(key) => self.share(key, now, writer),
+            None => Tag::from_ticks(self.advance(now, CLOSED)?, writer),
         }
-        self.share(key, now, writer)
     }
 
-    fn share(&self, key: &[u8], now: UnixMillis, writer: WriterId) -> Option<Tag> {
+    fn share(&self, key: &[u8], now: u64, writer: WriterId) -> Option<Tag> {
         let groups = self.groups.get_or_init(|| (0..GROUPS).map(|_| AtomicU64::new(0)).collect());
         let group = &groups[xxh3_64(key) as usize % GROUPS];
         loop {
-            let open = Tag::from_bits(self.newest.load(SeqCst))
-                .filter(|tag| tag.writer() == writer && tag.millis() >= now);
+            let open = Tag::from_bits(self.newest.load(SeqCst)).filter(|tag| tag.writer() == writer);
             if let Some(tag) = open.filter(|tag| group.fetch_max(tag.ticks(), SeqCst) < tag.ticks()) {
                 return Some(tag);
             }
@@ -61,9 +62,9 @@ impl HybridClock {
         }
     }
 
-    /// Moves to the next tick, and returns it.
-    fn advance(&self, now: UnixMillis, writer_bits: u64) -> Option<u64> {
-        let next = |newest: u64| Tag::first_tick(now).max((newest >> WriterId::BITS) + 1);
+    /// Moves to the next tick, at least to the tick `now`, and returns it.
+    fn advance(&self, now: u64, writer_bits: u64) -> Option<u64> {
+        let next = |newest: u64| now.max((newest >> WriterId::BITS) + 1);
         let bits = |newest| Some(next(newest).checked_mul(CLOSED + 1)? | writer_bits);
         self.newest.fetch_update(SeqCst, SeqCst, bits).ok().map(next)
     }
@@ -106,6 +107,15 @@ mod tests {
     }
 
     #[test]
+    fn the_later_write_of_two_members_wins_also_after_a_burst() {
+        let (busy, idle) = (HybridClock::default(), HybridClock::default());
+        let [high, low] = [9, 1].map(|id| WriterId::member(id).unwrap());
+        let now = UnixMicros::from(NOW);
+        let burst = (0..500_u64).map(|n| busy.tick_at(Some(&n.to_le_bytes()), now, high)).max().flatten();
+        assert!(burst.is_some() && idle.tick_at(Some(b"k"), UnixMicros(now.0 + 50), low) > burst);
+    }
+
+    #[test]
     fn threads_never_give_one_key_the_same_tag_twice() {
         let (clock, writer) = (HybridClock::default(), WriterId::member(3).unwrap());
         let write =
@@ -123,7 +133,7 @@ mod tests {
             steps in proptest::collection::vec((0..8, 0..4_u8, 0..2_u64, 1..6_u16), 1..200)
         ) {
             let (clock, me) = (HybridClock::default(), WriterId::member(3).unwrap());
-            (0..=UNSHARED).for_each(|n| assert!(clock.tick_for(&n.to_le_bytes(), NOW, me).is_some()));
+            (0..=LEAD).for_each(|n| assert!(clock.tick_for(&n.to_le_bytes(), NOW, me).is_some()));
             let mut newest = clock.tick(NOW, me).unwrap();
             let mut floors = [newest; 4];
             for (step, key, ahead, writer) in steps {

@@ -15,6 +15,7 @@ pub const SITUATIONS: &[&str] = &[
     "change of members given up",
     "collection took several chunks",
     "crash point reached",
+    "deletion repeated above a value",
     "digest mismatch",
     "edit in place",
     "edit sent as a patch",

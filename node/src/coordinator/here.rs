@@ -9,7 +9,7 @@ use super::{
 };
 use crate::metrics::Operation;
 use shoal_membership::ClusterView;
-use shoal_proto::types::{Consistency, Entry, Key, Refusal, UnixMillis, Value, Vnode};
+use shoal_proto::types::{Consistency, Entry, Key, Refusal, UnixMicros, UnixMillis, Value, Vnode};
 use std::sync::Arc;
 
 impl Coordinator {
@@ -52,10 +52,10 @@ impl Coordinator {
         expiry: Expiry,
         options: &RequestOptions,
     ) -> Option<Result<SetReply, CoordinatorError>> {
-        self.try_set_at(key, value, expiry, options, self.known_time()?)
+        self.try_set_at(key, value, expiry, options, self.known_micros()?)
     }
 
-    /// The same at a [`Coordinator::known_time`], which the writes of one pipeline share.
+    /// The same at a [`Coordinator::known_micros`], which the writes of one pipeline share.
     #[inline]
     pub(crate) fn try_set_at(
         &self,
@@ -63,7 +63,7 @@ impl Coordinator {
         value: &Value,
         expiry: Expiry,
         options: &RequestOptions,
-        now: UnixMillis,
+        now: UnixMicros,
     ) -> Option<Result<SetReply, CoordinatorError>> {
         let view = self.cluster.glance();
         let level =
@@ -81,7 +81,7 @@ impl Coordinator {
         (key, value, expiry): (&Key, &Value, Expiry),
         level: Consistency,
         options: &RequestOptions,
-        now: UnixMillis,
+        now: UnixMicros,
     ) -> Option<Result<SetReply, CoordinatorError>> {
         if expiry == Expiry::Keep
             || !self.replicas.local.takes_writes(vnode)
@@ -90,7 +90,8 @@ impl Coordinator {
             return None;
         }
         self.move_past(options);
-        let entry = match self.tag_at(view, Some(key), options.tag, now) {
+        let (tag, now) = (self.tag_at(view, Some(key), options.tag, now), now.millis());
+        let entry = match tag {
             Ok(tag) => Entry::live(tag, 0, expires_at(expiry, None, || now), value.clone()),
             Err(error) => return Some(Err(error)),
         };

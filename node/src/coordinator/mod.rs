@@ -89,14 +89,14 @@ use batch::FollowUp;
 use parking_lot::Mutex;
 use read::{Floor, ReadOutcome};
 use samples::Samples;
-use shoal_membership::{Budget, Cluster, ClusterView};
+use shoal_membership::{Budget, Cluster, ClusterView, hooks::sometimes};
 use shoal_peer::Resend;
-use shoal_proto::types::{Consistency, Databases, Entry, Key, KeyEvent, UnixMillis, Version};
+use shoal_proto::types::{Consistency, Databases, Entry, Key, KeyEvent, UnixMicros, UnixMillis, Version};
 use std::{
     sync::{Arc, atomic::AtomicU64},
     time::Duration,
 };
-use tags::needs_another_tag;
+use tags::{is_outranked_by_value, needs_another_tag};
 use tokio::time::Instant;
 use write::WriteOutcome;
 
@@ -219,7 +219,12 @@ impl Coordinator {
     /// The cluster's time if the node knows it by now.
     #[must_use]
     pub fn known_time(&self) -> Option<UnixMillis> {
-        self.replicas.local.time.is_trusted().then(|| self.now())
+        self.known_micros().map(UnixMicros::millis)
+    }
+
+    /// The same to the microsecond, for the tags of writes.
+    pub(crate) fn known_micros(&self) -> Option<UnixMicros> {
+        self.replicas.local.time.is_trusted().then(|| self.replicas.local.now_micros())
     }
 
     /// Waits until the node knows the cluster's time: before that it makes no tag and judges no expiry. It knows as soon
@@ -346,12 +351,15 @@ impl Coordinator {
         // Where ONE will do in the end, half of the time is kept for it.
         let left = deadline.saturating_duration_since(Instant::now());
         let first = if chosen.is_none() { deadline - left / 2 } else { deadline };
-        let mut degraded = false;
+        let (mut degraded, mut is_repeat, mut was_live) = (false, false, false);
         let (entry, mut result) = loop {
             let tag = self.counted(level, self.next_tag(&key, level, first, options).await)?;
             let entry = Entry::tombstone(tag);
-            let result = self.write(&key, &entry, level, first, false).await;
-            if !needs_another_tag(&result, level, options) {
+            let result = self.write(&key, &entry, level, first, is_repeat).await;
+            if !is_repeat && is_outranked_by_value(&result, level, options) {
+                sometimes("deletion repeated above a value");
+                (is_repeat, was_live) = (true, result.is_ok_and(|outcome| outcome.was_live));
+            } else if !needs_another_tag(&result, level, options) {
                 break (entry, result);
             }
         };
@@ -363,7 +371,8 @@ impl Coordinator {
             result = self.write(&key, &entry, Consistency::One, deadline, true).await;
         }
         let reached = if degraded { Consistency::One } else { level };
-        let outcome = self.counted(reached, result)?;
+        let mut outcome = self.counted(reached, result)?;
+        outcome.was_live |= was_live;
         let existed = outcome.was_live;
         Ok(ExistedReply { existed, outcome: self.written(&key, &entry, outcome, reached, degraded) })
     }

@@ -3,7 +3,7 @@
 use super::{Coordinator, CoordinatorError, Expiry, RequestOptions, write::WriteOutcome};
 use crate::mutant;
 use shoal_membership::{ClusterView, cluster_time};
-use shoal_proto::types::{Consistency, Key, Tag, UnixMillis, Version, WriterId};
+use shoal_proto::types::{Consistency, Key, Tag, UnixMicros, UnixMillis, Version, WriterId};
 use std::time::Duration;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
@@ -45,7 +45,7 @@ impl Coordinator {
         view: &ClusterView,
         made_by_client: Option<Tag>,
     ) -> Result<Tag, CoordinatorError> {
-        self.tag_at(view, None, made_by_client, self.now())
+        self.tag_at(view, None, made_by_client, self.replicas.local.now_micros())
     }
 
     /// The same for a caller that has read the time. The tag of a plain write of `key` may serve other keys too.
@@ -55,7 +55,7 @@ impl Coordinator {
         view: &ClusterView,
         key: Option<&Key>,
         made_by_client: Option<Tag>,
-        now: UnixMillis,
+        now: UnixMicros,
     ) -> Result<Tag, CoordinatorError> {
         let local = &self.replicas.local;
         let Some(tag) = made_by_client else {
@@ -63,10 +63,7 @@ impl Coordinator {
                 .my_index()
                 .and_then(|me| super::regions::writer(view, me, self.regions()))
                 .unwrap_or_else(|| WriterId::client(xxh3_64(view.me().as_str().as_bytes())));
-            let tag = match key {
-                Some(key) => local.clock.tick_for(key.as_bytes(), now, writer),
-                None => local.clock.tick(now, writer),
-            };
+            let tag = local.clock.tick_at(key.map(Key::as_bytes), now, writer);
             return tag.ok_or_else(|| CoordinatorError::Invalid("the clock is past the year 2109".into()));
         };
         if !tag.writer().is_client() {
@@ -125,4 +122,19 @@ pub(super) fn needs_another_tag(
         _ => false,
     };
     options.tag.is_none() && overtaken
+}
+
+/// Whether a deletion under a tag of this node's own has lost to a plain write. That may have been acknowledged before the deletion
+/// began, through a node whose clock is ahead. A second tombstone outranks every such write that the first has met.
+///
+/// An edit does not count: it may be a lock that was taken once the first tombstone stood. At LINEARIZABLE the write is concurrent.
+pub(super) fn is_outranked_by_value(
+    result: &Result<WriteOutcome, CoordinatorError>,
+    level: Consistency,
+    options: &RequestOptions,
+) -> bool {
+    let winner = result.as_ref().ok().and_then(|outcome| outcome.superseded_by);
+    options.tag.is_none()
+        && !level.is_linearizable()
+        && winner.is_some_and(|version| !version.dead && version.ballot().is_none())
 }

@@ -120,7 +120,7 @@ impl Coordinator {
     /// Reads keys as [`Coordinator::get`] does, as far as that can be done together. Of those that are still to be read it tells
     /// how much time is left for them.
     pub async fn get_together(&self, gets: &[(&Key, &RequestOptions)]) -> Vec<Result<GetReply, Duration>> {
-        let (began, now) = (Instant::now(), self.known_time());
+        let (began, now) = (Instant::now(), self.known_micros());
         let mut batch = self.batch(now.unwrap_or_default(), gets.len());
         let add = |(key, options): &(&Key, &RequestOptions)| {
             let number = batch.len();
@@ -139,7 +139,7 @@ impl Coordinator {
     /// Stores values as [`Coordinator::set`] does, as far as that can be done together. Says for each what it has come to, or what is
     /// left to be [finished](Self::finish_set).
     pub async fn set_together(&self, sets: Vec<Set>) -> Vec<Result<SetReply, Box<UnfinishedSet>>> {
-        let (began, now) = (Instant::now(), self.known_time());
+        let (began, now) = (Instant::now(), self.known_micros());
         let mut batch = self.batch(now.unwrap_or_default(), sets.len());
         let add = |(key, value, expiry, options): &Set| {
             let number = batch.len();

@@ -134,8 +134,13 @@ impl Attempt<'_> {
                     if outcome.hinted {
                         crash_point("hinted, not acknowledged", me).await;
                     }
-                    if cause == Cause::User && entry.value().is_none() && !outcome.was_live {
-                        outcome.was_live = Box::pin(self.was_live_elsewhere(unheard, outcomes)).await;
+                    if cause == Cause::User
+                        && entry.value().is_none()
+                        && !outcome.was_live
+                        && let Some(answer) = Box::pin(self.live_elsewhere(unheard, outcomes)).await
+                    {
+                        outcome.was_live = true;
+                        outcome.superseded_by = outcome.superseded_by.max(answer.superseded_by);
                     }
                     return Ended::Settled(Ok(outcome));
                 }
@@ -226,11 +231,11 @@ impl Attempt<'_> {
         unheard.is_empty()
     }
 
-    /// Whether a deletion has met a value on an owner that its level does not need. That owner may have acknowledged a write alone.
-    async fn was_live_elsewhere(&self, mut unheard: Owners, mut outcomes: Outcomes) -> bool {
+    /// The answer of an owner that a deletion's level does not need, if it had a value. That owner may have acknowledged a write alone.
+    async fn live_elsewhere(&self, mut unheard: Owners, mut outcomes: Outcomes) -> Option<WriteAnswer> {
         let (began, coordinator) = (Instant::now(), self.coordinator);
         if !coordinator.writes_to_minority(self.key, &RequestOptions::default()) {
-            return false;
+            return None;
         }
         let patience = order_patience(self.deadline.saturating_duration_since(began));
         let patience = patience.min(coordinator.config.read_patience);
@@ -238,12 +243,12 @@ impl Attempt<'_> {
             && let Ok((owner, result)) =
                 timeout(patience.saturating_sub(began.elapsed()), outcomes.next()).await
         {
-            if matches!(result, Ok(ReplicaAnswer::Write(WriteAnswer { was_live: true, .. }))) {
-                return true;
+            if let Ok(ReplicaAnswer::Write(answer @ WriteAnswer { was_live: true, .. })) = result {
+                return Some(answer);
             }
             unheard.retain(|other| *other != owner);
         }
-        false
+        None
     }
 
     /// Writes to one owner. A failure leaves a hint, whether or not anyone still listens to `tell`.

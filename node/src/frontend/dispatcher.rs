@@ -17,7 +17,7 @@ use futures::{
     stream::{BoxStream, StreamExt as _},
 };
 use shoal_commands::program::Call;
-use shoal_proto::types::{Consistency, Databases, Key, Keyspace, Output, UnixMillis, Value};
+use shoal_proto::types::{Consistency, Databases, Key, Keyspace, Output, UnixMicros, UnixMillis, Value};
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
@@ -168,6 +168,28 @@ impl Dispatcher {
             tally.answered(Operation::Atomic, Consistency::Quorum);
         }
         Some(outputs)
+    }
+
+    /// [`Backend::try_set`] at a time that the writes of one pipeline share.
+    #[inline]
+    pub(super) fn try_set_at(
+        &self,
+        (key, value, expiry): (&Key, &Value, Expiry),
+        options: &RequestOptions,
+        now: UnixMicros,
+        tally: &mut Tally,
+    ) -> Option<Result<(), CoordinatorError>> {
+        let stored = self.coordinator.try_set_at(key, value, expiry, options, now)?;
+        let level = match &stored {
+            Ok(reply) => reply.outcome.reached,
+            Err(error) => {
+                self.requests.failed(Operation::Set, failure_label(error));
+                self.coordinator.level(Operation::Set, key, options)
+            }
+        };
+        self.requests.begin(tally, key.as_bytes());
+        tally.answered(Operation::Set, level);
+        Some(stored.map(drop))
     }
 
     /// Counts a command that has run within the atomic operation of another.
@@ -389,20 +411,10 @@ impl Backend for Dispatcher {
         value: &Value,
         expiry: Expiry,
         options: &RequestOptions,
-        now: UnixMillis,
+        _now: UnixMillis,
         tally: &mut Tally,
     ) -> Option<Result<(), CoordinatorError>> {
-        let stored = self.coordinator.try_set_at(key, value, expiry, options, now)?;
-        let level = match &stored {
-            Ok(reply) => reply.outcome.reached,
-            Err(error) => {
-                self.requests.failed(Operation::Set, failure_label(error));
-                self.coordinator.level(Operation::Set, key, options)
-            }
-        };
-        self.requests.begin(tally, key.as_bytes());
-        tally.answered(Operation::Set, level);
-        Some(stored.map(drop))
+        self.try_set_at((key, value, expiry), options, self.coordinator.known_micros()?, tally)
     }
 
     fn batched_reads(&self, now: UnixMillis) -> BatchedReads {

@@ -14,8 +14,8 @@ use parking_lot::Mutex;
 use shoal_membership::{Cluster, ClusterTime, ClusterView, HybridClock, hooks::sometimes};
 use shoal_proto::types::{
     Cause, Entry, Fence, Inspection, Key, NodeId, NodeReport, PullCursor, ReadAnswer, RebuildPage,
-    RebuildStates, Refusal, ReplicaAnswer, ReplicaOp, Tag, Trust, UnixMillis, Value, Version, Vnode,
-    WriteAnswer,
+    RebuildStates, Refusal, ReplicaAnswer, ReplicaOp, Tag, Trust, UnixMicros, UnixMillis, Value, Version,
+    Vnode, WriteAnswer,
 };
 use std::sync::{Arc, OnceLock, Weak};
 use tokio::sync::watch;
@@ -68,7 +68,16 @@ impl LocalReplica {
     /// The cluster's time, which no tag moves.
     #[must_use]
     pub fn now(&self) -> UnixMillis {
-        if mutant::active("time_by_wall_clock") { self.time.wall() } else { self.time.now() }
+        self.now_micros().millis()
+    }
+
+    /// The same to the microsecond.
+    pub(crate) fn now_micros(&self) -> UnixMicros {
+        if mutant::active("time_by_wall_clock") {
+            self.time.wall().into()
+        } else {
+            UnixMicros(self.time.now_us().0)
+        }
     }
 
     /// Does what a coordinator, another node or this one, asks for. It refuses what would have to wait for flash.

@@ -1,10 +1,11 @@
-//! Nodes whose wall clocks are wrong, in a cluster that keeps its own time.
+//! The cluster keeps its own time, and orders writes by it, whatever the clocks of its nodes show.
 
 use crate::{
-    cluster::{TestCluster, at},
+    cluster::{TestCluster, at, for_edits},
+    databases::{ask, check},
     raw::metric_sum,
 };
-use shoal_proto::types::Consistency::Quorum;
+use shoal_proto::types::{Consistency::Quorum, Key, Tag, UnixMillis, WriterId};
 use std::sync::atomic::Ordering;
 
 const HOUR_MS: i64 = 3_600_000;
@@ -69,4 +70,40 @@ async fn wall_clocks_an_hour_off_neither_order_writes_nor_make_values_vanish() {
     };
     assert!((0..3).all(|node| superseded(node) == 0));
     assert!((0..3).all(|node| cluster.metric(node, "shoal_clock_steps_total") == 0));
+}
+
+/// Otherwise the ids of their coordinators would decide between two writes of one millisecond.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_tag_is_no_older_than_the_microsecond_of_its_request() {
+    let cluster = TestCluster::start_with(3, for_edits).await;
+    let (local, mut client) = (cluster.node(0).local(), cluster.connect(0).await);
+    let key = Key::new("k").unwrap();
+    let vnode = local.cluster.view().vnode_of(key.as_bytes()).unwrap();
+    for level in ["ONE", "QUORUM"] {
+        check(&mut client, &format!("CL {level}"), "OK").await;
+        for command in ["SET k v", "MSET k v", "SET k v KEEPTTL", "DEL k"].repeat(50) {
+            let (sent, _) = local.time.now_us();
+            ask(&mut client, command).await;
+            let tag = local.store.peek(vnode, &key, local.now()).unwrap().rank().tag;
+            let least = Tag::first_tick(UnixMillis(sent / 1_000)) + sent % 1_000;
+            assert!(tag.ticks() >= least, "{command} at {level} was sent at {sent}, and got {tag:?}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deletion_outranks_the_write_of_a_node_whose_clock_is_ahead() {
+    let cluster = TestCluster::start_with(4, for_edits).await;
+    let (mut writer, mut deleter) = (cluster.connect(0).await, cluster.connect(1).await);
+    let (local, view) = (cluster.node(0).local(), cluster.node(1).local().cluster.view());
+    // An owner would move its clock past the write.
+    let is_foreign = |key: &String| !view.is_owner(view.vnode_of(key.as_bytes()).unwrap());
+    let keys = (0..).map(|number| format!("k{number}")).filter(is_foreign);
+    for (key, delete) in keys.zip(["DEL", "CL QUORUM DEL", "CL ALL UNLINK"]) {
+        let ahead = local.clock.latest().max(local.now()).0 + 60_000;
+        local.clock.tick(UnixMillis(ahead), WriterId::client(7));
+        check(&mut writer, &format!("CL QUORUM SET {key} v"), "OK").await;
+        check(&mut deleter, &format!("{delete} {key}"), "1").await;
+        check(&mut writer, &format!("CL QUORUM GET {key}"), "nil").await;
+    }
 }

@@ -62,7 +62,7 @@ pub use single_slot::SingleSlots;
 pub use snapshot::{SnapshotHead, SnapshotPage};
 pub use stamp::{Fence, Generations};
 pub use tiers::{COMPRESSION_OF_NAMESPACE, TierStats};
-pub use time::UnixMillis;
+pub use time::{UnixMicros, UnixMillis};
 pub use value::{
     CollectionTooLarge, MAX_COLLECTION_BYTES, MAX_VALUE_BYTES, SHORT_COLLECTION_BYTES, Value, ValueTooLong,
     ValueType,

@@ -1,3 +1,4 @@
+use super::Tag;
 use std::time::Duration;
 
 /// Milliseconds since the Unix epoch, as one node's clock reads them.
@@ -25,5 +26,33 @@ impl UnixMillis {
     #[must_use]
     pub fn saturating_since(self, earlier: Self) -> Duration {
         Duration::from_millis(self.0.saturating_sub(earlier.0))
+    }
+}
+
+/// Microseconds since the Unix epoch. Tags are made from them, since a millisecond holds many requests in a row.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub struct UnixMicros(pub u64);
+
+impl UnixMicros {
+    /// The millisecond that this instant lies in.
+    #[must_use]
+    #[inline]
+    pub fn millis(self) -> UnixMillis {
+        UnixMillis(self.0 / 1_000)
+    }
+
+    /// The tick of a hybrid clock at this instant.
+    #[must_use]
+    #[inline]
+    pub fn tick(self) -> u64 {
+        Tag::first_tick(self.millis()) + self.0 % 1_000
+    }
+}
+
+impl From<UnixMillis> for UnixMicros {
+    #[inline]
+    fn from(millis: UnixMillis) -> Self {
+        Self(millis.0.saturating_mul(1_000))
     }
 }

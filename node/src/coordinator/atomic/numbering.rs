@@ -46,7 +46,7 @@ impl Numbering<'_> {
         if let Some(number) = made_by_client {
             return coordinator.check_not_ahead(number.issued).map(|()| number);
         }
-        let tag = coordinator.tag_at(view, None, None, now)?;
+        let tag = coordinator.tag_at(view, None, None, now.into())?;
         let id = u128::from(start) << 64 | u128::from(tag.to_bits());
         Ok(OperationNumber { id, issued: tag.millis(), is_repeat: false })
     }

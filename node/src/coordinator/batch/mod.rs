@@ -24,7 +24,7 @@ use crate::{limits, replica::Links};
 use reads::Read;
 use shoal_membership::hooks::{crash_point, sometimes};
 use shoal_peer::Awaited;
-use shoal_proto::types::{Consistency, Key, UnixMillis};
+use shoal_proto::types::{Consistency, Key, UnixMicros, UnixMillis};
 use std::{future::poll_fn, sync::Arc, task::Poll, time::Duration};
 use tokio::time::{Instant, timeout};
 use writes::Write;
@@ -32,6 +32,8 @@ use writes::Write;
 /// Requests that are answered together, under one view of the cluster. They are numbered from 0, as they were added.
 pub(crate) struct Batch {
     links: Arc<Links>,
+    /// A time after the arrival of its requests, for the tags of its writes.
+    arrived: UnixMicros,
     now: UnixMillis,
     began: Instant,
     /// As of the last wait.
@@ -212,11 +214,12 @@ impl Batch {
 }
 
 impl Coordinator {
-    /// An empty batch with room for so many requests. `now` is a [`Coordinator::known_time`] from after their arrival.
-    pub(crate) fn batch(&self, now: UnixMillis, expected: usize) -> Batch {
+    /// An empty batch with room for so many requests. `now` is a [`Coordinator::known_micros`] from after their arrival.
+    pub(crate) fn batch(&self, now: UnixMicros, expected: usize) -> Batch {
         Batch {
             links: Arc::clone(&self.replicas.peers.links_of(&self.cluster.glance())),
-            now,
+            arrived: now,
+            now: now.millis(),
             began: Instant::now(),
             elapsed: Duration::ZERO,
             timer: self.config.read_patience,

@@ -302,7 +302,7 @@ impl Coordinator {
         options: &RequestOptions,
     ) -> Result<GetReply, CoordinatorError> {
         let mut left = self.patience(options);
-        if let Some(mut batch) = self.known_time().map(|now| self.batch(now, 1))
+        if let Some(mut batch) = self.known_micros().map(|now| self.batch(now, 1))
             && self.add_get(&mut batch, key.as_bytes(), options)
         {
             self.settle(&mut batch).await;

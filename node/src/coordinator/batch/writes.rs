@@ -54,7 +54,7 @@ impl Coordinator {
         let (status, write) = match Route::new(view, Access::Write, key.as_bytes(), level) {
             _ if batch.is_full() => return false,
             Route::Here(vnode) => {
-                match self.set_here(view, vnode, (key, value, expiry), level, options, batch.now) {
+                match self.set_here(view, vnode, (key, value, expiry), level, options, batch.arrived) {
                     Some(Ok(reply)) => (Some(Status::Stored(Box::new(reply.outcome))), None),
                     Some(Err(error)) => (Some(Status::Failed(Box::new(error))), None),
                     None => return false,
@@ -102,7 +102,7 @@ impl Coordinator {
         }
         self.move_past(options);
         let tag = self
-            .tag_at(view, Some(key), options.tag, now)
+            .tag_at(view, Some(key), options.tag, batch.arrived)
             .ok()
             .filter(|tag| !view.flushes(key.as_bytes(), *tag))?;
         let entry = Entry::live(tag, 0, expires_at(expiry, None, || now), value.clone());
@@ -229,7 +229,7 @@ impl Coordinator {
         expiry: Expiry,
         options: &RequestOptions,
     ) -> Result<SetReply, CoordinatorError> {
-        let unfinished = if let Some(mut batch) = self.known_time().map(|now| self.batch(now, 1))
+        let unfinished = if let Some(mut batch) = self.known_micros().map(|now| self.batch(now, 1))
             && self.add_set(&mut batch, (&key, &value, expiry), options)
         {
             self.settle(&mut batch).await;

@@ -12,7 +12,7 @@ use futures::{
     future::BoxFuture,
     stream::{self, FuturesUnordered, StreamExt as _},
 };
-use shoal_proto::types::{Consistency, Key, UnixMillis, Value};
+use shoal_proto::types::{Consistency, Key, UnixMicros, Value};
 use std::time::Duration;
 
 /// The requests of a batch that have not been answered yet.
@@ -35,7 +35,7 @@ impl Dispatcher {
     }
 
     fn begin_each(&self, commands: Vec<Waiting>) -> Box<Unanswered> {
-        let (coordinator, now) = (&self.coordinator, self.coordinator.known_time());
+        let (coordinator, now) = (&self.coordinator, self.coordinator.known_micros());
         let mut all = self.unanswered(coordinator.batch(now.unwrap_or_default(), commands.len()), Vec::new());
         for (place, command, options) in commands {
             let is_added = now.is_some()
@@ -67,7 +67,7 @@ impl Dispatcher {
     }
 
     /// See [`Coordinator::batch`](crate::coordinator::Coordinator::batch).
-    pub(in crate::frontend) fn batch(&self, now: UnixMillis, expected: usize) -> Batch {
+    pub(in crate::frontend) fn batch(&self, now: UnixMicros, expected: usize) -> Batch {
         self.coordinator.batch(now, expected)
     }
 

@@ -35,7 +35,7 @@ use crate::{
 use bytes::{Buf as _, BytesMut};
 use futures::FutureExt as _;
 use shoal_commands::program;
-use shoal_proto::types::{Databases, UnixMillis};
+use shoal_proto::types::{Databases, UnixMicros, UnixMillis};
 use shortcuts::Prefetched;
 use std::{
     future::pending,
@@ -349,8 +349,12 @@ impl<'a> Connection<'a> {
             self.settle(None);
             return Turn::Wait;
         }
-        let known_time = self.frontend.backend.known_time();
-        let now = known_time.unwrap_or_else(|| self.frontend.backend.now());
+        let backend = &self.frontend.backend;
+        let known_time = match backend.dispatcher() {
+            Some(dispatcher) => dispatcher.coordinator.known_micros(),
+            None => backend.known_time().map(UnixMicros::from),
+        };
+        let now = known_time.map_or_else(|| backend.now(), UnixMicros::millis);
         self.follow_swaps();
         let wrong_passwords = self.wrong_passwords;
         let mut received = usize::from(self.redirect(now));
@@ -369,7 +373,7 @@ impl<'a> Connection<'a> {
                 break Turn::Rest;
             }
             if self.waiting.is_none() {
-                received += self.take_shortcuts(limits::RESP_BATCH - received, now, known_time.is_some());
+                received += self.take_shortcuts(limits::RESP_BATCH - received, now, known_time);
             }
             if received == limits::RESP_BATCH {
                 break Turn::More;

@@ -22,7 +22,7 @@ use crate::{
 };
 use bytes::Buf as _;
 use shoal_commands::{program::Call, table::flags::POPS};
-use shoal_proto::types::{Keyspace, UnixMillis};
+use shoal_proto::types::{Keyspace, UnixMicros, UnixMillis};
 use std::{collections::VecDeque, ops::Range, sync::Arc};
 
 /// The keys of the last read from the socket. Each has the bytes from its start to the end of the input, which only a read changes.
@@ -59,9 +59,14 @@ impl Connection<'_> {
         reads.prefetch(prefetched.iter().map(|(_, located)| *located));
     }
 
-    /// Begins at `most` so many requests at the front of the input; says how many. Writes and batches need a node that
-    /// knows the cluster's time.
-    pub(super) fn take_shortcuts(&mut self, most: usize, now: UnixMillis, knows_time: bool) -> usize {
+    /// Begins at `most` so many requests at the front of the input; says how many. Writes and batches need the
+    /// `known_time`.
+    pub(super) fn take_shortcuts(
+        &mut self,
+        most: usize,
+        now: UnixMillis,
+        known_time: Option<UnixMicros>,
+    ) -> usize {
         let is_watched = self.frontend.monitors.watch()
             || self.frontend.pause.may_hold()
             || self.transaction.is_watching();
@@ -73,14 +78,14 @@ impl Connection<'_> {
         let reads = frontend.backend.dispatcher().map(|it| (it, it.coordinator.own_reads()));
         while begun < most && !self.input.is_empty() && self.waiting.is_none() && !self.is_full() {
             let read = match (quick::get(&self.input), &reads) {
-                (Some(get), Some((dispatcher, reads))) => self.get(get, (dispatcher, reads), now, knows_time),
+                (Some(get), Some((dispatcher, reads))) => self.get(get, (dispatcher, reads), now, known_time),
                 (Some(get), None) => self.show("GET", get, None, now),
                 (None, _) => {
                     quick::hget(&self.input).and_then(|(get, field)| self.show("HGET", get, Some(field), now))
                 }
             };
-            let one = read.or_else(|| knows_time.then(|| self.set(now).or_else(|| self.mget(now)))?);
-            let edits = || knows_time.then(|| self.edit(most - begun, &mut may_join, now))?;
+            let one = read.or_else(|| known_time.and_then(|now| self.set(now).or_else(|| self.mget(now))));
+            let edits = || known_time.and_then(|_| self.edit(most - begun, &mut may_join, now));
             let Some((name, count)) = one.map(|name| (name, 1)).or_else(edits) else { break };
             self.session.command = name;
             if let Some(meter) = &mut self.meter {
@@ -99,7 +104,7 @@ impl Connection<'_> {
         Get { key, end }: Get,
         (dispatcher, reads): (&Dispatcher, &OwnReads<'_>),
         now: UnixMillis,
-        knows_time: bool,
+        known_time: Option<UnixMicros>,
     ) -> Option<&'static str> {
         // Large replies that pile up, or wait behind others, are bounded on the ordinary path.
         let takes_pages = !self.is_ahead && self.pipeline.is_empty();
@@ -117,8 +122,8 @@ impl Connection<'_> {
             frontend.log_reply_bytes(session.id, "GET", key, bytes);
             level.map(|level| dispatcher.count_shown(key, level, tally)).is_some()
         });
-        let origin = Origin { session, now, has_more: end < input.len() };
-        (is_shown || (knows_time && pipeline.get(located, origin))).then(|| {
+        let origin = |now| Origin { session, now, has_more: end < input.len() };
+        (is_shown || known_time.is_some_and(|now| pipeline.get(located, origin(now)))).then(|| {
             input.advance(end);
             "GET"
         })
@@ -146,7 +151,7 @@ impl Connection<'_> {
     }
 
     /// Stores a value at once or adds it to the run. Otherwise it leaves its plan waiting.
-    fn set(&mut self, now: UnixMillis) -> Option<&'static str> {
+    fn set(&mut self, now: UnixMicros) -> Option<&'static str> {
         let identity = self.session.identity.as_ref()?;
         if !identity.is_unchecked() || identity.scope() < Scope::Write {
             return None;
@@ -154,12 +159,15 @@ impl Connection<'_> {
         if self.written == Written::LargeValues {
             return None;
         }
-        let set = quick::take_set(&mut self.input, now)?;
+        let set = quick::take_set(&mut self.input, now.millis())?;
         self.written = Written::value(set.key.as_bytes().len() + set.value.as_bytes().len());
         let options = RequestOptions { consistency: self.session.consistency, ..RequestOptions::default() };
         let stored = self.pipeline.is_empty().then(|| {
             let (backend, tally) = self.pipeline.at_once();
-            backend.try_set(&set.key, &set.value, set.expiry, &options, now, tally)
+            match backend.dispatcher() {
+                Some(it) => it.try_set_at((&set.key, &set.value, set.expiry), &options, now, tally),
+                None => backend.try_set(&set.key, &set.value, set.expiry, &options, now.millis(), tally),
+            }
         });
         let (name, origin) =
             (set.name, Origin { session: &self.session, now, has_more: !self.input.is_empty() });
@@ -234,7 +242,7 @@ impl Connection<'_> {
         Some(count)
     }
 
-    fn mget(&mut self, now: UnixMillis) -> Option<&'static str> {
+    fn mget(&mut self, now: UnixMicros) -> Option<&'static str> {
         let ((keys, end), identity) = quick::mget(&self.input).zip(self.session.identity.as_ref())?;
         let origin = Origin { session: &self.session, now, has_more: false };
         // Replies that pile up for a client are bounded one by one, on the ordinary path.

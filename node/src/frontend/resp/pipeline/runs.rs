@@ -15,14 +15,14 @@ use crate::{
     metrics::Tally,
 };
 use futures::FutureExt as _;
-use shoal_proto::types::UnixMillis;
+use shoal_proto::types::UnixMicros;
 
 /// What a run needs to know of its connection when it begins.
 #[derive(Clone, Copy)]
 pub(in crate::frontend::resp) struct Origin<'a> {
     pub(in crate::frontend::resp) session: &'a Session,
     /// The cluster's time, as the node knows it.
-    pub(in crate::frontend::resp) now: UnixMillis,
+    pub(in crate::frontend::resp) now: UnixMicros,
     /// Further requests have arrived.
     pub(in crate::frontend::resp) has_more: bool,
 }
