@@ -123,12 +123,18 @@ impl LocalReplica {
             return Err(Refusal::Full);
         }
         for (place, (key, entry)) in accept.entries.iter().chain(&patched).enumerate() {
-            if let Err(refusal) = self.store_admitted(view, vnode, key, entry, now) {
-                if place > 0 || refusal != Refusal::Full {
-                    // Some entries stand without the round.
-                    self.promises.lock().copy(vnode, ballot.tag);
+            match self.store_admitted(view, vnode, key, entry, now) {
+                Ok(()) => {}
+                Err(Refusal::Full) if is_finishing && entry.value().is_some() => {
+                    self.store.put_decided(vnode, key, entry, now)
                 }
-                return Err(refusal);
+                Err(refusal) => {
+                    if place > 0 || refusal != Refusal::Full {
+                        // Some entries stand without the round.
+                        self.promises.lock().copy(vnode, ballot.tag);
+                    }
+                    return Err(refusal);
+                }
             }
         }
         let mut promises = self.promises.lock();

@@ -1,6 +1,9 @@
 //! An owner's part in plain reads and writes: it answers each in place, or sends it apart.
 
-use super::{LocalReplica, local::owns};
+use super::{
+    LocalReplica,
+    local::{is_expired_touch, owns},
+};
 use crate::{
     limits, mutant,
     store::{Seen, Sight, Stub},
@@ -120,6 +123,7 @@ impl LocalReplica {
                     match version.local_ballot() {
                         // Its tag does not tell an edit from older versions.
                         Some(_) => (Answer::Apart, None),
+                        None if is_expired_touch(version, now) => (Answer::Apart, None),
                         None => (nothing(Some(version.revision())), None),
                     }
                 }

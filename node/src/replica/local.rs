@@ -386,7 +386,7 @@ impl LocalReplica {
             }
             Err(stub) => (stub.version(), None),
             // Its tag does not tell it from older versions. As an undecided tombstone it sends reads at QUORUM to the leader.
-            Ok(Found::Ghost(ghost)) if ghost.local_ballot().is_some() => {
+            Ok(Found::Ghost(ghost)) if ghost.local_ballot().is_some() || is_expired_touch(&ghost, now) => {
                 return ReadAnswer { votes, version: Some(ghost.expired()), ..ReadAnswer::default() };
             }
             Ok(Found::Ghost(ghost)) => {
@@ -649,6 +649,12 @@ impl LocalReplica {
 /// Whether the node whose view this is holds `vnode`: as an owner, or as one on the way to it or from it.
 pub(super) fn owns(view: &ClusterView, vnode: Vnode) -> bool {
     view.is_owner(vnode) || view.my_index().is_some_and(|me| view.holders(vnode).contains(&me))
+}
+
+/// Whether an evicted version is a change of expiry that has ended its value. It counts as a tombstone then: its tag is that of the
+/// value, so it would not hide a copy with the old expiry.
+pub(super) fn is_expired_touch(evicted: &Version, now: UnixMillis) -> bool {
+    evicted.touch > 0 && evicted.ballot().is_none() && evicted.is_past(now)
 }
 
 /// Whether `vnode` has one owner, and no other node is about to own it.

@@ -1,14 +1,18 @@
 //! One owner's part in rounds, message by message.
 
 use super::{Belief, LocalReplica, Mark, contents, last_transaction};
-use crate::{snapshot, test_support};
+use crate::{
+    snapshot,
+    store::{EvictionPolicy, Store, StoreConfig},
+    test_support,
+};
 use shoal_membership::env::{ManualClock, MemorySnapshot};
 use shoal_peer::batch::{Answer, Guess, fence};
 use shoal_proto::types::{
-    Accept, Cause, EditBallot, Entry, Key, Prepare, Promise, Receipt, Refusal, ReplicaOp, Settings, Tag,
-    UnixMillis, Value, Vnode, WriterId,
+    Accept, Cause, EditBallot, Entry, Key, Prepare, Promise, Receipt, Refusal, ReplicaAnswer, ReplicaOp,
+    Settings, Tag, UnixMillis, Value, Vnode, WriterId,
 };
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 const VNODE: Vnode = Vnode(0);
 const NOW: UnixMillis = UnixMillis(1_000);
@@ -158,4 +162,34 @@ fn a_snapshot_keeps_the_last_round() {
             assert_eq!(after.handed_over(), [edit(10, 1), edit(10, 1)]);
         }
     }
+}
+
+#[test]
+fn an_evicted_change_of_expiry_still_ends_its_value() {
+    let (owner, value) = (Owner::new(), Value::new("value").unwrap());
+    let touched = Entry::live(tag(1), 1, Some(UnixMillis(999)), value).touched_at(tag(2));
+    let view = owner.0.cluster.view();
+    owner.0.store.put_eviction_record(VNODE, owner.0.hash(&view, &key("a")), touched.rank(), NOW);
+    let read = ReplicaOp::Read { key: key("a"), known: None };
+    let ReplicaAnswer::Read(evicted) = owner.0.handle(view.stamp(VNODE).as_ref(), read) else { panic!() };
+    assert_eq!(evicted.version, Some(touched.rank().expired()));
+}
+
+#[test]
+fn a_full_owner_takes_the_base_that_a_read_has_to_decide() {
+    let (policy, marker_life) = (EvictionPolicy::NoEviction, Duration::from_secs(60));
+    let config =
+        StoreConfig { max_bytes: MEMORY, policy, vnodes: 1, seed: 1, marker_life, marker_share: 0.1 };
+    let owner = Owner(LocalReplica { store: Arc::new(Store::new(config)), ..Owner::new().0 });
+    let plain = |millis| Entry::live(tag(millis), 0, None, Value::new(vec![b'v'; 10_000]).unwrap());
+    let repair = |name: String| {
+        let (view, key) = (owner.0.cluster.view(), Key::new(name).unwrap());
+        owner.0.write_copy(&view, VNODE, &key, &plain(1), Cause::Repair, NOW)
+    };
+    let refusals = (0..1_000).filter(|number| repair(number.to_string()) == Err(Refusal::Full));
+    assert!(refusals.count() > 0);
+    let spread = |marks| Accept { entries: vec![(key("a"), plain(2))], ..transaction(10, 1, marks) };
+    assert_eq!(owner.accept(&spread(&[])), Err(Refusal::Full));
+    owner.accept(&spread(&[Mark::Finishing])).unwrap();
+    assert_eq!(owner.held()[0], Some(plain(2)));
 }

@@ -80,11 +80,12 @@ impl Store {
         Ok(())
     }
 
-    /// Stores an edit that [`Store::put`] has refused although it is decided. If the policy does not spare it, or no store of
-    /// this size could hold it, it counts as evicted: the older value must not outlive it.
+    /// Stores an entry that [`Store::put`] has refused although a round has decided it, or has to. If the policy does not spare
+    /// it, or no store of this size could hold it, it counts as evicted: the older value must not outlive it.
     pub fn put_decided(&self, vnode: Vnode, key: &Key, entry: &Entry, now: UnixMillis) {
         if self.spares(entry) {
-            let Err(bytes) = self.put_spared(vnode, key, entry, Cause::User, now) else { return };
+            let cause = if entry.rank().local_ballot().is_some() { Cause::User } else { Cause::Repair };
+            let Err(bytes) = self.put_spared(vnode, key, entry, cause, now) else { return };
             self.lock_shard(self.hash(key)).note_lost(bytes);
         }
         self.put_eviction_record(vnode, self.hash(key), entry.rank(), now);

@@ -77,7 +77,7 @@ pub(super) struct Proposal {
     pub(super) is_transaction: bool,
     /// An answer rests on a missing key that [may be elsewhere](Evidence::may_be_elsewhere).
     pub(super) lacks_owners: bool,
-    /// Owners may be full, and its edits only decide what some of them hold already.
+    /// Owners may be full, and its bases and edits only decide what some of them hold already.
     pub(super) only_decides: bool,
     /// The answers once a quorum has accepted the edits: of the first operation, and of those that fit the round with it. There
     /// is none if the first was not brief, or has lacked keys.
@@ -165,7 +165,7 @@ pub(super) fn propose<'a>(
             *entry = draft.keys[evidence.place(&named.key)].as_ref().and_then(|(base, _)| base.entry.clone());
         }
     }
-    let only_decides = !draft.has_changed && !edits.is_empty() && draft.circumstances.room.is_some();
+    let only_decides = !draft.has_changed && draft.circumstances.room.is_some();
     let Draft { mut receipts, is_transaction, lacks_owners, effects, recalled, .. } = draft;
     if is_transaction {
         receipts.iter_mut().for_each(|receipt| Arc::make_mut(receipt).keys.push(COMMITTED_KEY));

@@ -281,7 +281,11 @@ impl Round {
             }
             return;
         }
-        let offer = offer.map(|offer| if only_decides { offer.marked(Mark::Finishing) } else { offer });
+        let marked = |offer: Offer| match only_decides && !offer.whole.entries.is_empty() {
+            true => offer.marked(Mark::Finishing),
+            false => offer,
+        };
+        let offer = offer.map(marked);
         if is_transaction {
             self.kind = Kind::Transaction { full: 0 };
         }
@@ -289,7 +293,8 @@ impl Round {
             return self.offer_edits(offer, now);
         }
         sometimes("base of an edit spread");
-        self.stage = Stage::Spread(Offer::new(Arc::new(self.terms.accept(bases)), Vec::new()), offer);
+        let bases = marked(Offer::new(Arc::new(self.terms.accept(bases)), Vec::new()));
+        self.stage = Stage::Spread(bases, offer);
         self.phase = Phase::new(&self.terms, now);
     }
 
