@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 /// Sizes of most values stay below.
 pub const SMALL_BYTES: usize = 400;
 /// Beyond what travels with other operations.
-const LARGE_BYTES: std::ops::Range<usize> = 60_000..150_000;
+pub(crate) const LARGE_BYTES: std::ops::Range<usize> = 60_000..150_000;
 /// For how long most calls go to one key before they turn to another.
 const FOCUS: Duration = Duration::from_millis(1_500);
 const FOCUSED_PERCENT: u32 = 60;

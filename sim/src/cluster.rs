@@ -108,7 +108,7 @@ impl Cluster {
         let member = |node| Member::create(node, config(node), start.clone(), options, epoch);
         let members = (0..options.nodes).map(member).collect();
         let epoch = UnixMillis(epoch.0.saturating_add_signed(Skew::cluster_offset_ms(&options.skews)));
-        Self { members, keys: options.keys, epoch, newest_record: AtomicU64::new(0) }
+        Self { members, keys: options.all_keys(), epoch, newest_record: AtomicU64::new(0) }
     }
 
     /// Starts one of several clusters of equal size. Its nodes evict the least recently used value, which scripts can foresee.

@@ -1,6 +1,7 @@
 //! Pure: every parameter of a run, drawn from its seed.
 
 use crate::{
+    atomic::pipeline,
     content::KeyId,
     fault::{FaultKind, Weather, draw_kinds},
     flash,
@@ -362,6 +363,18 @@ impl Options {
             at_linearizable: 0,
             ..self.mix
         };
+    }
+
+    /// Whether one of the clients sends [pipelines](pipeline).
+    #[must_use]
+    pub fn has_pipelines(&self) -> bool {
+        (FIRST_ATOMIC_SEED..TRANSFER_SEEDS.start).contains(&self.seed)
+    }
+
+    /// The keys of all clients, and those that only pipelines use.
+    #[must_use]
+    pub fn all_keys(&self) -> u16 {
+        self.keys + if self.has_pipelines() { pipeline::OWN_KEYS } else { 0 }
     }
 
     /// Whether a run with transfers has a second region, which only reads. Faults strike the first.

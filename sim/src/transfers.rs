@@ -72,7 +72,7 @@ impl Record {
             Err(maybe) => Reply::Failed { maybe, error: format!("{:?} has failed", self.call) },
         };
         let (level, request) = (Consistency::Quorum, Request::Write(None, None));
-        Exchange { id, via: Some(via), level, start, end, request, reply }.outline()
+        Exchange { id, via: Some(via), level, start, end, request, reply, is_pipelined: false }.outline()
     }
 }
 

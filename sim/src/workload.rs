@@ -6,7 +6,7 @@ pub(crate) mod resp;
 pub(crate) mod transfers;
 
 use crate::{
-    atomic::calls::Hearsay,
+    atomic::{calls::Hearsay, pipeline},
     calls::{self, SMALL_BYTES},
     cluster::Cluster,
     content::{KeyId, WriteId},
@@ -66,6 +66,13 @@ pub(crate) struct World {
     pub(crate) ledger: Option<Arc<transfers::Ledger>>,
     /// Calls that faults made.
     pub(crate) pressed: Arc<Mutex<Vec<JoinHandle<()>>>>,
+}
+
+impl World {
+    /// Takes one call from the budget, if any is left.
+    fn take_call(&self) -> bool {
+        self.budget.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
+    }
 }
 
 /// Makes one call at QUORUM without waiting for it, by a client of its own.
@@ -202,6 +209,7 @@ struct Client {
     session: Option<Session>,
     /// What it has seen, over all its connections; without it clients hold themselves to what they can.
     seen: Option<Seen>,
+    redis: resp::Connections,
     rng: StdRng,
     world: World,
 }
@@ -210,7 +218,8 @@ impl Client {
     fn new(number: u16, world: World) -> Self {
         let rng = world.options.stream(&format!("client {number}"));
         let seen = keeps_session(number).then(Seen::default);
-        Self { number, sequence: 0, access: Access::Contact, session: None, seen, rng, world }
+        let redis = resp::Connections::default();
+        Self { number, sequence: 0, access: Access::Contact, session: None, seen, redis, rng, world }
     }
 
     async fn work(mut self) {
@@ -221,13 +230,15 @@ impl Client {
                     self.take_turn(|_| call).await;
                 }
             }
+            None if self.number == pipeline::CLIENT && self.world.options.has_pipelines() => {
+                self.send_pipelines().await;
+            }
             None => self.work_by_lot().await,
         }
     }
 
     async fn work_by_lot(&mut self) {
-        let take_one = |left: u32| left.checked_sub(1);
-        while self.world.budget.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take_one).is_ok() {
+        while self.world.take_call() {
             self.take_turn(Self::draw).await;
         }
     }

@@ -11,7 +11,7 @@ use crate::{
 };
 use arc_swap::Guard;
 use bytes::Bytes;
-use shoal_membership::ClusterView;
+use shoal_membership::{ClusterView, hooks::sometimes};
 use shoal_proto::types::{Consistency, UnixMillis, Vnode};
 use std::sync::Arc;
 
@@ -109,6 +109,7 @@ impl OwnReads<'_> {
         self.show(key, level, now, |seen| {
             let (mut pages, mut rest) = seen.string().filter(|(pages, _)| takes_pages || pages.len() == 0)?;
             look(seen.value_len(), &mut pages, &mut rest);
+            sometimes("value sent straight from the store");
             Some(())
         })
     }

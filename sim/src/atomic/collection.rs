@@ -112,12 +112,11 @@ impl Collection {
         }
     }
 
-    /// What the answer to `command` says.
+    /// What the answer to `command` says, which is no error.
     #[must_use]
     pub fn reply(self, command: Command, output: Output) -> Reply {
         let has_counts = matches!(self.kind, Kind::Hash | Kind::SortedSet);
         match (command, output) {
-            (_, Output::Error(error)) => Reply::Failed { maybe: is_in_doubt(&error), error },
             (_, Output::Array(items)) => {
                 let members = items.chunks(1 + usize::from(has_counts));
                 Reply::Members(members.map(|it| (self.member(&it[0]), it.get(1).map_or(1, number))).collect())
@@ -139,11 +138,6 @@ impl Collection {
         let member = number(name);
         if *name == Output::Bulk(self.name(member).into()) { member } else { DAMAGED }
     }
-}
-
-/// Whether a command that has failed with `error` may take effect.
-pub(crate) fn is_in_doubt(error: &str) -> bool {
-    ["may still take effect", "may have taken effect"].iter().any(|doubt| error.contains(doubt))
 }
 
 fn number(output: &Output) -> u64 {

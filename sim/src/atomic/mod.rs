@@ -2,6 +2,7 @@
 
 pub mod calls;
 pub mod collection;
+pub mod pipeline;
 
 use crate::{
     content::{Content, KeyId, WriteId},
@@ -25,6 +26,8 @@ pub struct Sighting {
 pub enum Request {
     /// A plain read.
     Read,
+    /// Whether the key has a value, over RESP.
+    Exists,
     /// A plain write with its TTL; a deletion if it has no value.
     Write(Option<u64>, Option<Duration>),
     /// A flush of all keys.
@@ -56,7 +59,7 @@ impl Request {
     /// Whether it changes nothing.
     #[must_use]
     pub fn is_read(self) -> bool {
-        matches!(self, Self::Read | Self::Typed(_, Command::Get(_) | Command::GetAll))
+        matches!(self, Self::Read | Self::Exists | Self::Typed(_, Command::Get(_) | Command::GetAll))
     }
 
     /// Whether it takes a round, whatever its level.
@@ -77,7 +80,7 @@ pub enum Reply {
     Members(Vec<(u64, u64)>),
     /// The tag of a plain write or a flush.
     Written(Tag),
-    /// The condition held.
+    /// The condition held, or a write over RESP is acknowledged.
     Yes,
     /// It did not, or a read has found no value.
     No,
@@ -97,7 +100,7 @@ pub struct Exchange {
     pub id: WriteId,
     /// The node it called; `None` when the client chose.
     pub via: Option<usize>,
-    /// QUORUM or above.
+    /// QUORUM or above, except on the keys that [pipelines](pipeline) use at ONE.
     pub level: Consistency,
     /// When the call began.
     pub start: SimTime,
@@ -107,6 +110,8 @@ pub struct Exchange {
     pub request: Request,
     /// What was answered.
     pub reply: Reply,
+    /// It is a command of a pipeline, and has the start and the end of that.
+    pub is_pipelined: bool,
 }
 
 impl Exchange {
@@ -114,6 +119,12 @@ impl Exchange {
     #[must_use]
     pub fn concerns(&self, key: KeyId) -> bool {
         self.id.key == key || self.request == Request::Flush
+    }
+
+    /// Whether one client has sent both in pipelines, and this one first. If both are answered, they take effect in that order.
+    #[must_use]
+    pub fn is_ahead_of(&self, other: &Self) -> bool {
+        self.is_pipelined && self.id.client == other.id.client && self.id.sequence < other.id.sequence
     }
 
     /// Whether it is a command on a collection.
@@ -154,9 +165,15 @@ impl Exchange {
     }
 }
 
+/// The number in a value. A damaged value gives 0, which no client stores.
+pub(crate) fn decode(value: &[u8]) -> u64 {
+    let first_word = value.split(|byte| *byte == b' ').next().unwrap_or_default();
+    String::from_utf8_lossy(first_word).trim_start_matches("lock:").parse().unwrap_or(0)
+}
+
 impl fmt::Display for Exchange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { id, via, level, start, end, request, reply } = self;
+        let Self { id, via, level, start, end, request, reply, .. } = self;
         write!(f, "[{start} {end}] {id} ")?;
         via.map_or(Ok(()), |node| write!(f, "via node {node} "))?;
         write!(f, "{level} {} {request:?} -> {reply:?}", id.key)

@@ -5,11 +5,10 @@ use super::{
     promises::{Answer, Call, Expected},
 };
 use crate::{
-    atomic::collection::is_in_doubt,
     cluster::Cluster,
     invariants::{Violation, availability::Share},
     journal::Journal,
-    workload::resp,
+    workload::resp::{Connections, Endpoint, Failure, Timeout},
 };
 use futures::future::join_all;
 use rand::{RngExt as _, rngs::StdRng};
@@ -58,6 +57,7 @@ pub(super) struct Clients {
     plan: Arc<Plan>,
     cluster: Arc<Cluster>,
     journal: Arc<Journal>,
+    redis: Connections,
     rng: StdRng,
     keys: Vec<Key>,
     /// So many keys are called on again and again. The fillers follow them.
@@ -76,9 +76,10 @@ impl Clients {
         cluster: Arc<Cluster>,
         journal: Arc<Journal>,
     ) -> Self {
-        let (rng, (keys, numbers, answered, violations)) = (plan.options.stream(name), Default::default());
+        let (rng, (redis, keys, numbers, answered, violations)) =
+            (plan.options.stream(name), Default::default());
         let mut clients =
-            Self { name, plan, cluster, journal, rng, keys, lasting, numbers, answered, violations };
+            Self { name, plan, cluster, journal, redis, rng, keys, lasting, numbers, answered, violations };
         let kinds = [Kind::Queue, Kind::Session, Kind::Page, Kind::Set, Kind::Hash];
         for kind in kinds.into_iter().cycle().take(lasting) {
             let database = pick(&mut clients.rng, &[0, 0, SINGLE_SLOT]);
@@ -217,8 +218,8 @@ impl Clients {
                 .push((index, call, line));
         }
         let sent = pipelines.iter().map(|((via, database), calls)| {
-            let first = if *database == SINGLE_SLOT { "SELECT 1" } else { "CL QUORUM" };
-            self.send(*via, first, calls.iter().map(|(.., line)| line.clone()).collect())
+            let setup = if *database == SINGLE_SLOT { "SELECT 1" } else { "CL QUORUM" };
+            self.send(*via, setup, calls.iter().map(|(.., line)| line.clone()).collect())
         });
         let (outputs, mut failed) = (join_all(sent).await, Vec::new());
         for (((via, _), calls), outputs) in pipelines.into_iter().zip(outputs) {
@@ -233,9 +234,8 @@ impl Clients {
     }
 
     /// Returns whether the call has succeeded.
-    fn judge(&mut self, key: usize, call: Call, request: &str, output: &Result<Output, bool>) -> bool {
-        let (answer, error) =
-            (answer(output), if let Ok(Output::Error(error)) = output { error.as_str() } else { "" });
+    fn judge(&mut self, key: usize, call: Call, request: &str, output: &Result<Output, Failure>) -> bool {
+        let (answer, error) = (answer(output), output.as_ref().err().map_or("", |failure| &failure.error));
         let has_succeeded = matches!(answer, Answer::Done(_) | Answer::Missing);
         let adds = matches!(call, Call::Set(_) | Call::Replace(_) | Call::Add(_));
         self.answered.whole += 1;
@@ -256,10 +256,9 @@ impl Clients {
         self.violations.push(Violation { timeline: timeline.clone(), ..Violation::new(promise, what) });
     }
 
-    async fn send(&self, via: usize, first: &str, mut lines: Vec<String>) -> Vec<Result<Output, bool>> {
-        lines.insert(0, first.to_owned());
-        let patience = 3 * self.plan.options.request_timeout;
-        resp::pipeline(self.cluster.resp_address(via), &lines, patience).await.split_off(1)
+    async fn send(&self, via: usize, setup: &str, lines: Vec<String>) -> Vec<Result<Output, Failure>> {
+        let timeout = Timeout::Each(3 * self.plan.options.request_timeout);
+        self.redis.pipeline(Endpoint::with(self.cluster.resp_address(via), setup), &lines, timeout).await
     }
 }
 
@@ -289,11 +288,10 @@ fn padded(number: u64, bytes: usize) -> String {
     format!("{number}{}", ".".repeat(bytes))
 }
 
-fn answer(output: &Result<Output, bool>) -> Answer {
+fn answer(output: &Result<Output, Failure>) -> Answer {
     match output {
-        Err(true) => Answer::InDoubt,
-        Ok(Output::Error(error)) if is_in_doubt(error) => Answer::InDoubt,
-        Err(false) | Ok(Output::Error(_)) => Answer::Refused,
+        Err(Failure { maybe: true, .. }) => Answer::InDoubt,
+        Err(_) => Answer::Refused,
         Ok(Output::Nil | Output::Integer(0)) => Answer::Missing,
         Ok(Output::Array(items)) => Answer::Done(items.iter().filter_map(element).collect()),
         Ok(single) => Answer::Done(element(single).into_iter().collect()),

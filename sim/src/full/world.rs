@@ -11,7 +11,10 @@ use crate::{
     journal::Journal,
     options::Options,
     run::{Outcome, simulate},
-    workload::{self, resp},
+    workload::{
+        self,
+        resp::{Connections, Endpoint},
+    },
 };
 use futures::future::{join, join_all};
 use parking_lot::Mutex;
@@ -278,8 +281,9 @@ impl World {
         {
             let bytes = MIN_MEMORY_BYTES;
             self.cluster.set_memory(node, bytes);
-            let answer =
-                resp::send(self.cluster.resp_address(node), &format!("CONFIG SET maxmemory {bytes}")).await;
+            let (endpoint, lines) =
+                (Endpoint::new(self.cluster.resp_address(node)), [format!("CONFIG SET maxmemory {bytes}")]);
+            let answer = Connections::default().call(endpoint, &lines, LIMIT).await;
             self.journal.trace(&format!("step: more memory for node {node}: {answer:?}"));
         }
     }

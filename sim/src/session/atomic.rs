@@ -2,7 +2,7 @@
 
 use super::{GIVE_UP, Session, tag_of};
 use crate::{
-    atomic::{Reply, Request, Sighting, calls::Role},
+    atomic::{Reply, Request, Sighting, calls::Role, decode},
     content::KeyId,
 };
 use shoal_client::{CallOptions, ClientError, FencingToken, Revision};
@@ -37,11 +37,13 @@ impl Session {
             // Only this kind of read is hedged, or confirmed by digests.
             Request::Read if !needs_revision => {
                 let found = client.get(key, options).await?.value;
-                found.map_or(Reply::No, |value| Reply::Value(Sighting { value: decode(&value), revision: 0 }))
+                found.map_or(Reply::No, |value| {
+                    Reply::Value(Sighting { value: decode(value.as_bytes()), revision: 0 })
+                })
             }
             Request::Read => {
                 let found = client.get_with_revision(key, options).await?;
-                found.value.map_or(Reply::No, |value| sighted(decode(&value), found.revision))
+                found.value.map_or(Reply::No, |value| sighted(decode(value.as_bytes()), found.revision))
             }
             Request::Write(Some(new), ttl) => {
                 Reply::Written(tag_of(client.set(key, encode(new, bytes), ttl, options).await?.outcome.tag)?)
@@ -66,7 +68,7 @@ impl Session {
             }
             Request::Renew(token, ttl) => held(client.renew(key, FencingToken(token), ttl, options).await?),
             Request::Unlock(token) => held(client.unlock(key, FencingToken(token), options).await?),
-            Request::Typed(..) => unreachable!("commands on collections go over RESP"),
+            Request::Exists | Request::Typed(..) => unreachable!("{request:?} goes over RESP"),
         })
     }
 }
@@ -83,10 +85,4 @@ fn encode(number: u64, bytes: usize) -> Value {
     let digits = number.to_string();
     let padding = " ".repeat(bytes.saturating_sub(digits.len()));
     Value::new(digits + &padding).unwrap_or_else(|_| unreachable!("sizes stay far below the limit"))
-}
-
-/// A damaged value gives 0, which no client stores.
-fn decode(value: &Value) -> u64 {
-    let first_word = value.as_bytes().split(|byte| *byte == b' ').next().unwrap_or_default();
-    String::from_utf8_lossy(first_word).trim_start_matches("lock:").parse().unwrap_or(0)
 }

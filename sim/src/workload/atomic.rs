@@ -1,12 +1,20 @@
 //! What clients do in a run with atomic operations.
 
-use super::{Client, World, machine, resp};
+use super::{
+    Client, WANDER_PERCENT, World, machine,
+    resp::{Endpoint, Failure, Timeout},
+};
 use crate::{
-    atomic::{Exchange, Reply, Request, calls::Role},
+    atomic::{
+        Exchange, Reply, Request,
+        calls::Role,
+        pipeline::{Command, Pipeline},
+    },
     content::{KeyId, WriteId},
     history::Operation,
 };
 use madsim::task::JoinHandle;
+use rand::RngExt as _;
 use shoal_proto::types::Consistency;
 
 /// Has a new client make one request on the first key.
@@ -36,9 +44,10 @@ impl Client {
         let start = self.world.journal.now();
         let (via, reply) = match (request, connected, &self.session) {
             (Request::Typed(collection, command), ..) => {
-                let (address, patience) =
-                    (self.world.cluster.resp_address(node), self.world.options.request_timeout);
-                (Some(node), resp::request(address, (id.key, collection), command, level, patience).await)
+                let endpoint = Endpoint::with(self.world.cluster.resp_address(node), format!("CL {level}"));
+                let lines = [collection.line(id.key, command)];
+                let output = self.redis.call(endpoint, &lines, self.world.options.request_timeout).await;
+                (Some(node), output.map_or_else(|it| failed(request, it), |it| collection.reply(command, it)))
             }
             (_, Ok(()), Some(session)) => {
                 (session.node, session.request(id.key.to_key(), request, level, bytes).await)
@@ -46,8 +55,46 @@ impl Client {
             (_, Err(error), _) => (Some(node), Reply::Failed { maybe: false, error }),
             (_, Ok(()), None) => unreachable!("connecting leaves a session"),
         };
-        let exchange = Exchange { id, via, level, start, end: self.world.journal.now(), request, reply };
+        let end = self.world.journal.now();
+        let exchange = Exchange { id, via, level, start, end, request, reply, is_pipelined: false };
         self.world.hearsay.iter().for_each(|hearsay| hearsay.lock().hear(&exchange));
         self.world.journal.exchange(exchange)
     }
+
+    /// Sends pipelines until the calls of the run are used up. Each counts as one call.
+    pub(super) async fn send_pipelines(&mut self) {
+        let mut contact = None;
+        while self.world.take_call() {
+            self.think().await;
+            let node = contact.unwrap_or_else(|| self.choose_node());
+            let stays = self.send_pipeline(node).await && !self.rng.random_ratio(WANDER_PERCENT, 100);
+            contact = stays.then_some(node);
+        }
+    }
+
+    /// Writes down each command. Returns whether all are answered.
+    async fn send_pipeline(&mut self, node: usize) -> bool {
+        let World { options, cluster, journal, hearsay, .. } = &self.world;
+        let hearsay = hearsay.as_ref().expect("only runs with atomic operations have pipelines");
+        let Pipeline { level, commands } =
+            Pipeline::draw(options, &hearsay.lock(), self.sequence, journal.elapsed(), &mut self.rng);
+        self.sequence += commands.len() as u32;
+        let endpoint = match level {
+            Some(level) => Endpoint::with(cluster.resp_address(node), format!("CL {level}")),
+            None => Endpoint::new(cluster.resp_address(node)),
+        };
+        let (lines, start): (Vec<_>, _) = (commands.iter().map(Command::line).collect(), journal.now());
+        let outputs = self.redis.pipeline(endpoint, &lines, Timeout::Total(options.request_timeout)).await;
+        let (via, end, is_answered) = (Some(node), journal.now(), outputs.iter().all(Result::is_ok));
+        for (command, output) in commands.iter().zip(outputs) {
+            let Command { id, request, level, .. } = *command;
+            let reply = output.map_or_else(|it| failed(request, it), |it| command.reply(it));
+            journal.exchange(Exchange { id, via, level, start, end, request, reply, is_pipelined: true });
+        }
+        is_answered
+    }
+}
+
+fn failed(request: Request, Failure { maybe, error }: Failure) -> Reply {
+    Reply::Failed { maybe: maybe && !request.is_read(), error }
 }

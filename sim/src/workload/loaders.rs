@@ -1,13 +1,16 @@
 //! Plays a script of `scripts::leases`: processes that load rows through the real client.
 
-use super::{World, machine, resp};
+use super::{
+    World, machine,
+    resp::{Connections, Endpoint},
+};
 use crate::{content::KeyId, history::FIRST_SCRIPTED, invariants::leases::Event, scripts::leases::Move};
 use futures::future::join_all;
 use parking_lot::Mutex;
 use shoal_client::{CallOptions, Client, ClientConfig, Loaded, Routing, Source};
 use shoal_proto::types::{Consistency, Output, Value};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 const RECOVERY: Duration = Duration::from_secs(30);
 
@@ -99,9 +102,11 @@ impl Loaders {
         }
     }
 
+    /// Sends one command as a process of its own would, which closes its connection.
     async fn send(&self, node: usize, line: &str) -> Option<Output> {
-        let answer = resp::send(self.world.cluster.resp_address(node), line);
-        timeout(2 * self.world.options.request_timeout, answer).await.ok()?.ok()
+        let endpoint = Endpoint::new(self.world.cluster.resp_address(node));
+        let timeout = 2 * self.world.options.request_timeout;
+        Connections::default().call(endpoint, &[line.to_owned()], timeout).await.ok()
     }
 
     fn note(&self, event: Event) {

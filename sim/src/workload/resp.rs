@@ -1,98 +1,161 @@
-//! A Redis client that opens a connection for each call and repeats nothing.
+//! A Redis client. It sends arrays over lasting connections, as real ones do, and repeats nothing.
 
-use crate::{
-    atomic::{
-        Reply,
-        collection::{Collection, Command},
-    },
-    content::KeyId,
-};
-use shoal_proto::types::{Consistency, Output};
-use std::{io, net::SocketAddr, time::Duration};
+use futures::FutureExt as _;
+use parking_lot::Mutex;
+use shoal_membership::hooks::sometimes;
+use shoal_proto::types::Output;
+use std::{collections::BTreeMap, io, net::SocketAddr, time::Duration};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
     net::TcpStream,
-    time::timeout,
+    time::{Instant, timeout},
 };
 
 /// How long after the node's timeout the client waits for its error.
 const GRACE: Duration = Duration::from_millis(100);
 
-/// Sends `command` to the node at `address`.
-pub(super) async fn request(
+type Connection = BufReader<TcpStream>;
+
+/// Which connection a call takes. A level or a database stays with its connection, so each has its own.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Endpoint {
     address: SocketAddr,
-    (key, collection): (KeyId, Collection),
-    command: Command,
-    level: Consistency,
-    request_timeout: Duration,
-) -> Reply {
-    match exchange(address, &[format!("CL {level} {}", collection.line(key, command))], request_timeout).await
-    {
-        Ok(output) => collection.reply(command, output),
-        Err((maybe, error)) => Reply::Failed { maybe, error },
+    /// The first command of the connection.
+    setup: Option<String>,
+}
+
+impl Endpoint {
+    /// A connection with the node's defaults.
+    pub(crate) fn new(address: SocketAddr) -> Self {
+        Self { address, setup: None }
+    }
+
+    /// One that begins with `setup`, such as `CL QUORUM`.
+    pub(crate) fn with(address: SocketAddr, setup: impl Into<String>) -> Self {
+        Self { address, setup: Some(setup.into()) }
     }
 }
 
-/// Sends commands, one to a line, and returns the last answer. An error tells whether they were sent.
-pub(super) async fn exchange(
-    address: SocketAddr,
-    lines: &[String],
-    patience: Duration,
-) -> Result<Output, (bool, String)> {
-    let mut is_sent = false;
-    let call = async {
-        let mut stream = TcpStream::connect(address).await?;
-        is_sent = true;
-        stream.write_all((lines.join("\r\n") + "\r\n").as_bytes()).await?;
-        stream.flush().await?;
-        let mut stream = BufReader::new(stream);
-        for _ in 1..lines.len() {
-            read(&mut stream).await?;
-        }
-        read(&mut stream).await
-    };
-    let answer = timeout(patience + GRACE, call).await;
-    answer
-        .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
-        .map_err(|error| (is_sent, error.to_string()))
+/// How long a client waits.
+#[derive(Clone, Copy)]
+pub(crate) enum Timeout {
+    /// For all replies together, and [`GRACE`] more.
+    Total(Duration),
+    /// For each reply.
+    Each(Duration),
 }
 
-/// Sends commands whose words are separated by spaces, and returns all answers. An error tells whether they were sent.
-pub(crate) async fn pipeline(
-    address: SocketAddr,
-    lines: &[String],
-    patience: Duration,
-) -> Vec<Result<Output, bool>> {
+/// An error as a reply, or no reply.
+#[derive(Debug, Clone)]
+pub(crate) struct Failure {
+    /// The command may have taken effect, or may yet.
+    pub(crate) maybe: bool,
+    pub(crate) error: String,
+}
+
+/// The connections of one client.
+#[derive(Default)]
+pub(crate) struct Connections {
+    // Held to take one out or put it back; never across an await.
+    idle: Mutex<BTreeMap<Endpoint, Connection>>,
+}
+
+impl Connections {
+    /// Sends commands, and returns the last reply.
+    pub(crate) async fn call(
+        &self,
+        endpoint: Endpoint,
+        lines: &[String],
+        timeout: Duration,
+    ) -> Result<Output, Failure> {
+        self.pipeline(endpoint, lines, Timeout::Total(timeout)).await.pop().expect("a call has a command")
+    }
+
+    /// Sends commands whose words are separated by spaces, all at once, and returns the reply to each. A connection that fails or
+    /// times out is closed: its late replies would pass for those of the next commands.
+    pub(crate) async fn pipeline(
+        &self,
+        endpoint: Endpoint,
+        lines: &[String],
+        timeout: Timeout,
+    ) -> Vec<Result<Output, Failure>> {
+        let start = Instant::now();
+        let deadline = || match timeout {
+            Timeout::Total(timeout) => start + timeout + GRACE,
+            Timeout::Each(timeout) => Instant::now() + timeout,
+        };
+        let (mut replies, mut is_sent) = (Vec::new(), false);
+        let exchange = async {
+            let (mut connection, is_reused) = match self.take(&endpoint) {
+                Some(connection) => (connection, true),
+                None => (within(deadline(), open(&endpoint)).await?, false),
+            };
+            is_sent = true;
+            write(&mut connection, lines).await?;
+            for _ in lines {
+                replies.push(match within(deadline(), read(&mut connection)).await? {
+                    Output::Error(error) => Err(Failure { maybe: is_in_doubt(&error), error }),
+                    output => Ok(output),
+                });
+            }
+            if is_reused && lines.len() > 1 && replies.iter().all(Result::is_ok) {
+                sometimes("pipeline answered on a lasting connection");
+            }
+            io::Result::Ok(connection)
+        };
+        match exchange.await {
+            Ok(connection) => drop(self.idle.lock().insert(endpoint, connection)),
+            Err(error) => {
+                replies.resize(lines.len(), Err(Failure { maybe: is_sent, error: error.to_string() }))
+            }
+        }
+        replies
+    }
+
+    /// The idle connection, unless the node has closed it meanwhile.
+    fn take(&self, endpoint: &Endpoint) -> Option<Connection> {
+        let mut connection = self.idle.lock().remove(endpoint)?;
+        let Some(unread) = connection.fill_buf().now_or_never() else { return Some(connection) };
+        let unread = unread.unwrap_or_default();
+        assert!(unread.is_empty(), "a node has sent more replies than commands: {}", unread.escape_ascii());
+        None
+    }
+}
+
+/// Whether a command that has failed with `error` may take effect.
+pub(super) fn is_in_doubt(error: &str) -> bool {
+    ["may still take effect", "may have taken effect"].iter().any(|doubt| error.contains(doubt))
+}
+
+async fn within<T>(deadline: Instant, step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    timeout(deadline.saturating_duration_since(Instant::now()), step)
+        .await
+        .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+}
+
+async fn open(endpoint: &Endpoint) -> io::Result<Connection> {
+    let mut connection = BufReader::new(TcpStream::connect(endpoint.address).await?);
+    if let Some(setup) = &endpoint.setup {
+        write(&mut connection, std::slice::from_ref(setup)).await?;
+        if let Output::Error(error) = read(&mut connection).await? {
+            return Err(io::Error::other(error));
+        }
+    }
+    Ok(connection)
+}
+
+async fn write(connection: &mut Connection, lines: &[String]) -> io::Result<()> {
     let mut request = String::new();
     for line in lines {
-        let words: Vec<_> = line.split(' ').map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
-        request.extend([format!("*{}\r\n", words.len())].into_iter().chain(words));
+        request += &format!("*{}\r\n", line.split(' ').count());
+        request.extend(line.split(' ').map(|word| format!("${}\r\n{word}\r\n", word.len())));
     }
-    let Ok(Ok(stream)) = timeout(patience, TcpStream::connect(address)).await else {
-        return vec![Err(false); lines.len()];
-    };
-    let (mut stream, mut answers) = (BufReader::new(stream), Vec::new());
-    if stream.write_all(request.as_bytes()).await.is_ok() && stream.flush().await.is_ok() {
-        while answers.len() < lines.len()
-            && let Ok(Ok(answer)) = timeout(patience, read(&mut stream)).await
-        {
-            answers.push(Ok(answer));
-        }
-    }
-    answers.resize(lines.len(), Err(true));
-    answers
+    connection.write_all(request.as_bytes()).await?;
+    connection.flush().await
 }
 
-/// Sends any command as one line.
-pub(crate) async fn send(address: SocketAddr, line: &str) -> io::Result<Output> {
-    let mut stream = TcpStream::connect(address).await?;
-    stream.write_all(format!("{line}\r\n").as_bytes()).await?;
-    stream.flush().await?;
-    read(&mut BufReader::new(stream)).await
-}
-
-/// Reads one answer in RESP2.
-async fn read(stream: &mut BufReader<TcpStream>) -> io::Result<Output> {
+/// Reads one reply in RESP2.
+async fn read(stream: &mut Connection) -> io::Result<Output> {
     let (kind, mut line) = (stream.read_u8().await?, String::new());
     stream.read_line(&mut line).await?;
     let line = line.strip_suffix("\r\n").ok_or(io::ErrorKind::UnexpectedEof)?;

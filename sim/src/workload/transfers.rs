@@ -1,8 +1,10 @@
 //! What clients do in a run with operations on several keys.
 
-use super::{World, machine, resp};
+use super::{
+    World, machine,
+    resp::{Connections, Endpoint, is_in_doubt},
+};
 use crate::{
-    atomic::collection::is_in_doubt,
     cluster::Cluster,
     transfers::{Call, Habits, Record},
 };
@@ -35,12 +37,13 @@ pub(crate) fn start(world: &World, ledger: &Arc<Ledger>) -> Vec<JoinHandle<()>> 
         let (world, ledger) = (world.clone(), ledger.clone());
         machine(client).spawn(async move {
             let mut rng = world.options.stream(&format!("client {client}"));
+            let redis = Connections::default();
             while ledger.begun.load(Ordering::Relaxed) < world.options.operations.into() {
                 sleep(world.options.think.mul_f64(rng.random_range(0.0..2.0))).await;
                 let (via, call) = (rng.random_range(0..world.cluster.size()), ledger.habits.draw(&mut rng));
-                ledger.call(&world, via, call).await;
+                ledger.call(&world, &redis, via, call).await;
                 if call == Call::Audit {
-                    ledger.audit_abroad(&world, via).await;
+                    ledger.audit_abroad(&world, &redis, via).await;
                 }
             }
         })
@@ -57,7 +60,7 @@ pub(crate) fn begin(
     call: Call,
 ) -> JoinHandle<bool> {
     let (world, ledger) = (world.clone(), ledger.clone());
-    machine(client).spawn(async move { ledger.call(&world, via, call).await })
+    machine(client).spawn(async move { ledger.call(&world, &Connections::default(), via, call).await })
 }
 
 /// Whether the second region comes to show what the last audit has found.
@@ -65,7 +68,8 @@ pub(crate) async fn reach_abroad(world: &World, ledger: &Arc<Ledger>, client: u1
     let (world, ledger) = (world.clone(), ledger.clone());
     let at_home = ledger.records.lock().last().and_then(|audit| audit.answer.clone().ok());
     let arrival = async move {
-        while ledger.audit_abroad(&world, 0).await != at_home {
+        let redis = Connections::default();
+        while ledger.audit_abroad(&world, &redis, 0).await != at_home {
             sleep(world.options.settle_step).await;
         }
     };
@@ -78,18 +82,18 @@ impl Ledger {
     }
 
     /// Audits the second region. No judge sees that: it may find half of a transfer, but must undo nothing.
-    async fn audit_abroad(&self, world: &World, via: usize) -> Option<Output> {
+    async fn audit_abroad(&self, world: &World, redis: &Connections, via: usize) -> Option<Output> {
         let (address, lines) = (self.abroad.as_ref()?.resp_address(via), self.habits.lines(0, Call::Audit));
-        resp::exchange(address, &lines, world.options.request_timeout).await.ok()
+        redis.call(Endpoint::new(address), &lines, world.options.request_timeout).await.ok()
     }
 
-    async fn call(&self, world: &World, via: usize, call: Call) -> bool {
+    async fn call(&self, world: &World, redis: &Connections, via: usize, call: Call) -> bool {
         let (number, start) = (self.begun.fetch_add(1, Ordering::Relaxed) + 1, world.journal.now());
         let (address, lines) = (world.cluster.resp_address(via), self.habits.lines(number, call));
-        let answer = resp::exchange(address, &lines, 2 * world.options.request_timeout).await;
+        let answer = redis.call(Endpoint::new(address), &lines, 2 * world.options.request_timeout).await;
         world.journal.trace(&format!("{number}: {call:?} -> {answer:?}"));
         let answer = answer
-            .map_err(|(maybe, _)| maybe)
+            .map_err(|failure| failure.maybe)
             .and_then(|output| error_in(&output).map(is_in_doubt).map_or(Ok(output), Err));
         let is_answered = answer.is_ok();
         let record = Record { number, call, start, end: world.journal.now(), answer };
@@ -99,7 +103,7 @@ impl Ledger {
     }
 }
 
-/// The error that `output` is, or that of a command of its transaction.
+/// The error of a command of a transaction.
 fn error_in(output: &Output) -> Option<&str> {
     match output {
         Output::Error(error) => Some(error),

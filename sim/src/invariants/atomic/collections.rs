@@ -95,10 +95,12 @@ impl<'a> Calls<'a> {
         })
     }
 
-    /// Whether the push of `first` was acknowledged before that of `second` began.
+    /// Whether the push of `first` was acknowledged before that of `second` began, or is ahead of it in a pipeline.
     fn precedes(&self, first: u64, second: u64) -> bool {
         let pushes = self.pushes.get(&first).zip(self.pushes.get(&second));
-        pushes.is_some_and(|(first, second)| first.is_answered() && first.end < second.start)
+        pushes.is_some_and(|(first, second)| {
+            first.is_answered() && (first.end < second.start || first.is_ahead_of(second))
+        })
     }
 }
 

@@ -1,5 +1,5 @@
 //! The calls on a key take effect one after another, each between its start and its end. A call in doubt takes effect at any
-//! time after its start, or never.
+//! time after its start, or never. The answered commands of a pipeline keep their order.
 //!
 //! The search goes from answer to answer and keeps all orders that explain the answers so far. It places a call only when an
 //! answer needs it.
@@ -25,12 +25,13 @@ pub(super) const ORDERS: usize = 200_000;
 pub(super) const NO_ORDER: &str = "no order of the calls explains";
 pub(super) const GAVE_UP: &str = "too many orders: the search gave up before it could explain";
 
-/// Keys whose answers no order explains. Collections have their own judge.
+/// Keys whose answers no order explains. Collections have their own judge, and so have the keys that are used at ONE.
 pub(super) fn check(evidence: &Evidence, exchanges: &[Exchange]) -> Vec<Violation> {
     let keys: BTreeSet<KeyId> = exchanges.iter().map(|call| call.id.key).collect();
-    let is_string = |key: &KeyId| !exchanges.iter().any(|call| call.id.key == *key && call.is_typed());
+    let is_exempt = |call: &Exchange| call.is_typed() || !call.level.is_quorum(evidence.history.replicas);
+    let is_judged = |key: &KeyId| !exchanges.iter().any(|call| call.id.key == *key && is_exempt(call));
     let culprits =
-        keys.into_iter().filter(is_string).filter_map(|key| unexplained(evidence, exchanges, key, ORDERS));
+        keys.into_iter().filter(is_judged).filter_map(|key| unexplained(evidence, exchanges, key, ORDERS));
     culprits.map(|(call, verdict)| violation(NAME, exchanges, call, format!("{verdict} {call}"))).collect()
 }
 
@@ -125,14 +126,19 @@ impl Search<'_> {
         let open: Vec<_> = self.answered.iter().enumerate().skip(due).filter(has_begun).collect();
         let outcomes =
             |step: &'s Step<'_>, state| step.outcomes(state, now).map(|state| self.named.blur(state));
+        let is_next = |step: &Step<'_>, order: &Order| {
+            open.iter().all(|(other, it)| !it.call.is_ahead_of(step.call) || order.early.contains(other))
+        };
         let (mut tried, mut found) = (Known::default(), Known::default());
         let mut queue: VecDeque<_> = orders.iter().map(|order| (order.clone(), doubts)).collect();
         for _ in 0..self.budget {
             let Some((mut order, doubts)) = queue.pop_front() else { break };
             let state = order.state;
-            order
-                .early
-                .extend(open.iter().filter(|(_, step)| step.only_sees(state, now)).map(|(call, _)| call));
+            for (call, step) in &open {
+                if step.only_sees(state, now) && is_next(step, &order) {
+                    order.early.insert(*call);
+                }
+            }
             if order.early.remove(&due) {
                 found.add(&order);
                 continue;
@@ -140,7 +146,9 @@ impl Search<'_> {
             if !tried.add(&order) {
                 continue;
             }
-            for (call, step) in open.iter().filter(|(call, _)| !order.early.contains(call)) {
+            for (call, step) in
+                open.iter().filter(|(call, step)| !order.early.contains(call) && is_next(step, &order))
+            {
                 for state in outcomes(step, order.state) {
                     let mut next = Order { state, ..order.clone() };
                     next.early.insert(*call);

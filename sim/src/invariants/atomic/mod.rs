@@ -4,9 +4,11 @@
 //!
 //! - the history of each string, and of each member of a collection, is linearizable. A failure with `maybe` may take effect at
 //!   any later time, another one never;
-//! - lists keep their order;
+//! - lists keep their order, and so do the commands of a pipeline on one key;
+//! - a read at ONE finds no value but one that an earlier command has stored under its key;
 //! - no count is answered twice, fencing tokens only grow, and ballots follow the cluster's time;
-//! - 80 % of the operations succeed where a majority stands. Broken connections do not count without retries or under loss.
+//! - 80 % of the operations succeed where a majority stands. Broken connections do not count without retries or under loss,
+//!   nor do pipelines, whose commands wait for those on other keys.
 //!
 //! They allow that:
 //!
@@ -15,12 +17,12 @@
 //! - a value expires up to 2 s early or late, and a plain read misses it if its expiry is put off just then;
 //! - any call misses a value where nodes evict.
 //!
-//! These runs leave out [operations on several keys](super::transfers), Lua, changes of the expiry of plain writes, expiry of collections and
+//! These runs leave out [operations on several keys](super::transfers), Lua, rival changes of the expiry of plain writes, expiry of collections and
 //! fields, and reads of collections at ONE. The timeline shows atomic operations as writes. Their scripts are in
 //! `sim/src/scripts/atomic.rs`.
 //!
 //! These runs are shorter than others and have every fault. Their owners also lose single messages of rounds. A third of the
-//! keys hold collections, some over 4 KiB, which clients reach over RESP.
+//! keys hold collections, some over 4 KiB, which clients reach over RESP. One client sends [pipelines](crate::atomic::pipeline).
 
 mod collections;
 mod linearizable;
@@ -34,23 +36,27 @@ use crate::{
     atomic::{Exchange, Reply, Request},
     evidence::Evidence,
 };
-use shoal_proto::types::Tag;
+use shoal_proto::types::{Consistency, Tag};
 
 /// Calls that a violation shows.
 const CONTEXT: usize = 32;
 
 type Judge = fn(&Evidence, &[Exchange]) -> Vec<Violation>;
 
-const JUDGES: [Judge; 10] = [
+const JUDGES: [Judge; 11] = [
     counts_are_unique,
     tokens_grow,
     revisions_keep_time,
+    nothing_invented_at_one,
     linearizable::check,
     collections::check,
     |evidence, exchanges| {
         availability::check_atomic(
             evidence,
-            exchanges.iter().filter(|call| call.request.is_atomic()).map(Exchange::outline),
+            exchanges
+                .iter()
+                .filter(|call| call.request.is_atomic() && !call.is_pipelined)
+                .map(Exchange::outline),
         )
     },
     |evidence, _| deadlines::check(evidence),
@@ -94,6 +100,27 @@ fn revisions_keep_time(evidence: &Evidence, exchanges: &[Exchange]) -> Vec<Viola
     let ahead = exchanges.iter().filter(is_ahead);
     ahead
         .map(|call| violation("cluster time", exchanges, call, format!("{call} is ahead of the time")))
+        .collect()
+}
+
+/// A read at ONE may be stale. Still, its value is that of a write of its key which was sent before it and not refused.
+fn nothing_invented_at_one(_: &Evidence, exchanges: &[Exchange]) -> Vec<Violation> {
+    let is_invented = |read: &&Exchange| {
+        let (Consistency::One, true, Reply::Value(seen)) = (read.level, read.is_pipelined, &read.reply)
+        else {
+            return false;
+        };
+        let mut before = exchanges.iter().filter(|call| call.id.key == read.id.key && call.is_ahead_of(read));
+        !before.any(|write| {
+            matches!(write.request, Request::Write(Some(value), _) if value == seen.value)
+                && (write.is_answered() || write.is_in_doubt())
+        })
+    };
+    let invented = exchanges.iter().filter(is_invented);
+    invented
+        .map(|read| {
+            violation("nothing invented", exchanges, read, format!("no earlier write explains {read}"))
+        })
         .collect()
 }
 

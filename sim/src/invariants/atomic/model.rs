@@ -91,7 +91,7 @@ impl<'a> Step<'a> {
         let skew = history.clock_bound * 2 + if is_by_client { history.call_timeout } else { Duration::ZERO };
         let mut others = calls.iter().filter(|other| other.id != call.id && other.start <= call.end);
         let is_weak_write = matches!(call.request, Request::Write(..)) && !call.level.is_linearizable();
-        let is_read = matches!(call.request, Request::Read | Request::Expire(_));
+        let is_read = matches!(call.request, Request::Read | Request::Exists | Request::Expire(_));
         Self {
             call,
             expiry: expiry(call, skew),
@@ -131,7 +131,7 @@ impl<'a> Step<'a> {
 
     /// Whether the call changes nothing and fits `state`. No order gains by placing it later then.
     pub(super) fn only_sees(&self, state: State, now: SimTime) -> bool {
-        (self.call.request == Request::Read || self.call.reply == Reply::No)
+        (matches!(self.call.request, Request::Read | Request::Exists) || self.call.reply == Reply::No)
             && self.outcomes(state, now).any(|after| after == state)
     }
 
@@ -152,6 +152,7 @@ impl<'a> Step<'a> {
                 Some(Some(Held { value: Some(seen.value), ..held }))
             }
             (Request::Read, _) => state.is_none().then_some(None),
+            (Request::Exists, _) => only_if(state.is_some(), state),
             (Request::Write(new, _), _) => Some(store(new)),
             (Request::Flush, _) => Some(None),
             (Request::Expire(_), _) => only_if(state.is_some(), state.and_then(|held| fresh(held.value))),
@@ -179,14 +180,17 @@ fn expiry(call: &Exchange, skew: Duration) -> (SimTime, SimTime) {
             ttl
         }
         Request::Lock(ttl) | Request::Renew(_, ttl) => Some(ttl),
-        Request::Read | Request::Flush | Request::Unlock(_) | Request::Typed(..) => None,
+        Request::Read | Request::Exists | Request::Flush | Request::Unlock(_) | Request::Typed(..) => None,
     };
     let end = if call.is_in_doubt() { NEVER } else { call.end };
     ttl.map_or((NEVER, NEVER), |ttl| (call.start.plus(ttl.saturating_sub(skew)), end.plus(ttl + skew)))
 }
 
 fn may_outrank(other: &Exchange, write: &Exchange, skew: Duration) -> bool {
+    // The tags of one node grow, so a pipeline that follows another through it, or a later command of one, has larger ones.
+    let is_in_order = other.via == write.via && (other.is_ahead_of(write) || write.is_ahead_of(other));
     matches!(other.request, Request::Write(..))
+        && !is_in_order
         && match (&other.reply, &write.reply) {
             (Reply::Written(other), Reply::Written(own)) => other >= own,
             _ => other.end.plus(skew) >= write.start,
@@ -198,5 +202,6 @@ fn may_put_off(other: &Exchange, read: &Exchange) -> bool {
         other.request,
         Request::Expire(_) | Request::Renew(..) | Request::Swap { old: Some(_), new: Some(_), .. }
     ) && other.reply != Reply::No
-        && (other.is_in_doubt() || other.end >= read.start)
+        && (other.is_in_doubt()
+            || (other.end >= read.start && !other.is_ahead_of(read) && !read.is_ahead_of(other)))
 }

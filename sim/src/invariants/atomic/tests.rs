@@ -30,6 +30,7 @@ fn exchanges(calls: &[Call]) -> Vec<Exchange> {
         end: SimTime(at_ms(time.end)),
         request,
         reply,
+        is_pipelined: false,
     };
     calls.iter().cloned().zip(1..).map(exchange).collect()
 }
@@ -150,6 +151,36 @@ fn a_plain_write_loses_only_to_a_plain_write_with_a_larger_tag() {
         value(20),
         value(11),
     );
+}
+
+/// The judges that object to `commands` as one pipeline.
+fn broken_by_pipeline(level: Consistency, commands: &[(Request, Reply)]) -> Vec<String> {
+    let calls: Vec<Call> = commands.iter().cloned().map(|(request, reply)| (0..1, request, reply)).collect();
+    let pipelined = |call| Exchange { level, is_pipelined: true, ..call };
+    let calls: Vec<_> = exchanges(&calls).into_iter().map(pipelined).collect();
+    check_all(&evidence(Vec::new()), &calls).into_iter().map(|violation| violation.invariant).collect()
+}
+
+#[test]
+fn the_commands_of_a_pipeline_keep_their_order() {
+    let (set, delete) = (|value| (Write(Some(value), None), Yes), (Write(None, None), Yes));
+    let broken = |commands: &[_]| broken_by_pipeline(Consistency::Quorum, commands);
+    let right = [(Read, No), set(1), set(2), (Read, value(2)), (Exists, Yes), delete.clone(), (Exists, No)];
+    assert_eq!(broken(&right), [""; 0]);
+    assert_eq!(broken(&[(Write(Some(1), None), failed(true)), set(2), (Read, value(1))]), [""; 0]);
+    assert_eq!(broken(&[set(1), set(2), (Read, value(1))]), ["atomicity"]);
+    assert_eq!(broken(&[(Read, value(1)), set(1)]), ["atomicity"]);
+    assert_eq!(broken(&[set(1), delete, (Exists, Yes)]), ["atomicity"]);
+    assert_eq!(broken(&[set(1), (Expire(Some(60 * SECOND)), Yes), (Exists, No)]), ["atomicity"]);
+}
+
+#[test]
+fn a_read_at_one_may_be_stale_but_finds_only_what_was_written_before() {
+    let set = |value, reply| (Write(Some(value), None), reply);
+    let broken = |commands: &[_]| broken_by_pipeline(Consistency::One, commands);
+    assert_eq!(broken(&[set(1, Yes), set(2, Yes), (Read, value(1)), (Read, No)]), [""; 0]);
+    assert_eq!(broken(&[(Read, value(1)), set(1, Yes)]), ["nothing invented"]);
+    assert_eq!(broken(&[set(1, failed(false)), (Read, value(1))]), ["nothing invented"]);
 }
 
 #[test]
