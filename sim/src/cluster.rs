@@ -54,6 +54,9 @@ const STOP_LIMIT: Duration = Duration::from_secs(20);
 /// Time between two looks at the nodes.
 const POLL: Duration = Duration::from_millis(100);
 
+/// The hook by which the handshake of a node offers no more than the last release does.
+const OLD_PROTOCOL: &str = "speaks protocol 3";
+
 /// Streams that a node opens to each other node: one for small operations, one for what would hold them up.
 const STREAMS_PER_PEER: usize = 2;
 
@@ -487,6 +490,7 @@ impl Member {
             snapshot: Arc::new(MemorySnapshot::default()),
             stopping: stopping.clone(),
             boots: AtomicU64::new(0),
+            begins_old: options.old_nodes.contains(&node),
             running: running.clone(),
         });
         let handle = Handle::current();
@@ -516,6 +520,8 @@ struct Boot {
     /// The `max_memory` of the next start.
     memory: Arc<AtomicU64>,
     boots: AtomicU64,
+    /// It speaks the protocol of the last release at its first start, and at every second one from there.
+    begins_old: bool,
     running: Slot,
 }
 
@@ -524,6 +530,11 @@ impl Boot {
         // A node that starts again draws new randomness, as it would in production.
         let boot = self.boots.fetch_add(1, Ordering::Relaxed);
         let seed = self.seed.derive(&format!("boot {boot}"));
+        if self.begins_old && boot.is_multiple_of(2) {
+            hooks::arm(OLD_PROTOCOL, self.config.node_id.as_str(), hooks::Quirk::Percent(100));
+        } else {
+            hooks::disarm(OLD_PROTOCOL, self.config.node_id.as_str());
+        }
         let (state, snapshot) = (self.state.clone(), Some(self.snapshot.clone() as _));
         let env = Env { clock: self.clock.clone(), seed, state, snapshot };
         match self.start(env).await {

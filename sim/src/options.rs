@@ -20,6 +20,9 @@ pub(crate) const AMPLE_MEMORY: u64 = 256 << 20;
 /// Beside the write buffer of flash it holds a few large values.
 pub(crate) const FLASH_MEMORY: u64 = AMPLE_MEMORY / 200;
 
+/// No drawn cluster has more nodes.
+const MOST_NODES: usize = 9;
+
 /// These seeds draw short runs in which every key is hot and some clients have a near cache.
 pub const HOT_SEEDS: std::ops::Range<u64> = 7_000_000..8_000_000;
 
@@ -113,6 +116,8 @@ pub struct Options {
     pub profile: Profile,
     /// Nodes, all of them founding members.
     pub nodes: usize,
+    /// Those that speak peer protocol 3, as the last release does. Each restart upgrades such a node, or takes it back.
+    pub old_nodes: BTreeSet<usize>,
     /// Owners per key.
     pub replicas: usize,
     /// Zones they are spread over.
@@ -249,7 +254,7 @@ impl Options {
         };
         let (nodes, operations) = match profile {
             Profile::Ci => (3..=7, 900..=1_100),
-            Profile::Swarm => (3..=9, 500..=2_000),
+            Profile::Swarm => (3..=MOST_NODES, 500..=2_000),
             Profile::Members => (5..=7, 500..=1_000),
         };
         let nodes = rng.random_range(nodes);
@@ -262,6 +267,7 @@ impl Options {
             seed,
             profile,
             nodes,
+            old_nodes: draw_old_nodes(seed),
             replicas,
             zones: stream(seed, "zones").random_range(1..=3),
             vnodes: 1 << rng.random_range(3..=6),
@@ -469,6 +475,19 @@ impl Options {
     }
 }
 
+/// None in two thirds of the runs. Kinds of runs choose their sizes later, so this draws for the largest cluster, and one of the first
+/// three nodes is always among them.
+fn draw_old_nodes(seed: u64) -> BTreeSet<usize> {
+    let mut rng = stream(seed, "old nodes");
+    let percent = match rng.random_range(0..12) {
+        0 => 100,
+        1..4 => 40,
+        _ => return BTreeSet::new(),
+    };
+    let certain = rng.random_range(0..3);
+    (0..MOST_NODES).filter(|node| *node == certain || rng.random_ratio(percent, 100)).collect()
+}
+
 fn draw_hint_window(seed: u64) -> Duration {
     Duration::from_millis(stream(seed, "hint window").random_range(2_000..=12_000))
 }
@@ -584,6 +603,15 @@ mod tests {
         for access in [Access::Contact, Access::Routed, Access::Hedged] {
             let share = drawn.iter().filter(|drawn| **drawn == access).count();
             assert!(share >= 5, "{access:?} in {share} of 40");
+        }
+    }
+
+    #[test]
+    fn a_third_of_the_runs_of_every_kind_has_old_nodes() {
+        for first in [0, HOT_SEEDS.start, FIRST_ATOMIC_SEED, TRANSFER_SEEDS.start, FULL_SEEDS.start] {
+            let runs = (first..first + 300).map(|seed| Options::draw(seed, Profile::Ci));
+            let count = runs.filter(|run| run.old_nodes.iter().any(|node| *node < run.nodes)).count();
+            assert!((70..=130).contains(&count), "{count} of 300 from seed {first} on");
         }
     }
 

@@ -368,6 +368,7 @@ pub(crate) fn calm(Options { seed, profile, mix, .. }: Options) -> Options {
         seed,
         profile,
         nodes: 3,
+        old_nodes: BTreeSet::new(),
         replicas: 3,
         zones: 1,
         vnodes: 8,

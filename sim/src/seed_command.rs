@@ -48,7 +48,8 @@ fn run(words: impl Iterator<Item = String>) -> anyhow::Result<ExitCode> {
     }
     let drawn = || REGION_SEEDS.contains(&seed).then(|| regions::Plan::draw(seed));
     if let Some(plan) = script.map_or_else(drawn, scripts::regions::plan) {
-        let mut outcome = regions::run(plan, Options::draw(seed, profile), log_to_stderr);
+        let options = script.map_or_else(|| Options::draw(seed, profile), |it| it.scenario(seed).options);
+        let mut outcome = regions::run(plan, options, log_to_stderr);
         outcome.report.mutant = active;
         return Ok(ending::tell(&outcome, None, &replay));
     }

@@ -6,7 +6,10 @@
 
 use hmac::{Hmac, Mac};
 use sha2::Sha256;
-use shoal_membership::{Cluster, Secrets};
+use shoal_membership::{
+    Cluster, Secrets,
+    hooks::{buggify, sometimes},
+};
 use shoal_proto::types::NodeId;
 use shoal_proto::wire::replica::v1::{Challenge, Hello};
 use std::fmt;
@@ -134,7 +137,7 @@ impl Identity {
             target_node_id: target.to_string(),
             nonce: nonce.to_vec().into(),
             protocol_lowest: PROTOCOL_LOWEST,
-            protocol_highest: PROTOCOL_HIGHEST,
+            protocol_highest: self.highest_protocol(),
         }
     }
 
@@ -161,7 +164,7 @@ impl Identity {
         }
         same_founding(hello.cluster_id, cluster_id)?;
         let (lowest, highest) = (hello.protocol_lowest, hello.protocol_highest);
-        let protocol = highest.min(PROTOCOL_HIGHEST);
+        let protocol = highest.min(self.highest_protocol());
         if protocol < PROTOCOL_LOWEST || protocol < lowest {
             return Err(HandshakeError::Protocol { lowest, highest });
         }
@@ -192,6 +195,9 @@ impl Identity {
             return Err(HandshakeError::Protocol { lowest, highest });
         }
         let proven = self.verify(Side::Answering, hello, challenge, &challenge.proof)?;
+        if challenge.protocol < self.highest_protocol() {
+            sometimes("peer spoke an older protocol");
+        }
         Ok((self.proof(Side::Dialling, hello, challenge), proven))
     }
 
@@ -231,6 +237,11 @@ impl Identity {
             }
             _ => Ok(()),
         }
+    }
+
+    /// The simulation holds nodes to the protocol of the last release.
+    fn highest_protocol(&self) -> u32 {
+        if buggify("speaks protocol 3", self.node_id.as_str()) { 3 } else { PROTOCOL_HIGHEST }
     }
 
     fn proof(&self, side: Side, hello: &Hello, challenge: &Challenge) -> Vec<u8> {

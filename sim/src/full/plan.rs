@@ -86,6 +86,7 @@ impl Plan {
         let nodes = pick(rng, &[3, 3, 3, 3, 3, 3, 4, 4, 5]);
         let options = Options {
             nodes,
+            old_nodes: drawn.old_nodes.clone(),
             replicas: if nodes == 5 { pick(rng, &[3, 3, 5]) } else { 3 },
             vnodes: if nodes == 3 { 4 } else { 8 },
             skews: vec![Skew::default(); nodes],

@@ -58,7 +58,9 @@ pub fn run(plan: Plan, drawn: Options, prepare: impl FnOnce()) -> Outcome {
     prepare();
     hooks::seed(drawn.seed);
     let (settle_step, gossip_interval) = (Duration::from_secs(1), Duration::from_secs(1));
-    let options = Options { nodes: plan.nodes, vnodes: 4, settle_step, gossip_interval, ..calm(drawn) };
+    let old_nodes = drawn.old_nodes.clone();
+    let options =
+        Options { nodes: plan.nodes, old_nodes, vnodes: 4, settle_step, gossip_interval, ..calm(drawn) };
     let outcome = runtime.block_on(async {
         let mut world = World::boot(plan, &options);
         world.play().await;
