@@ -142,6 +142,8 @@ class Machine:
 
     def node(self, number: int, flash_mib: int, *flags: str, memory_mib: int = MEMORY_MIB) -> Server:
         port, home = 17379 + 10 * number, self.directory / str(number)
+        # Fails if the port is taken: whoever listens there must not get the load.
+        socket.create_server(("127.0.0.1", port)).close()
         command = [SHOAL, "serve", "--threads=1", "--log=warn", f"--state-dir={home}", f"--max-memory={memory_mib}MiB"]
         command += [f"--{name}=127.0.0.1:{port + n}" for n, name in enumerate(["resp", "http", "grpc", "gossip"])]
         command += [f"--flash-dir={home}", f"--flash-size={flash_mib}MiB"] if flash_mib else []
