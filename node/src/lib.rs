@@ -82,6 +82,7 @@ mod quota;
 pub mod rdb;
 pub mod rebuild;
 pub mod region;
+mod released;
 pub mod replica;
 mod request;
 pub mod ring;

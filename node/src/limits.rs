@@ -31,7 +31,7 @@ pub(crate) const ORDER_PATIENCE: Duration = Duration::from_secs(1);
 pub const DIGESTS: usize = 1_024;
 /// Bytes of them, such that other operations are not held up.
 pub const DIGEST_BYTES: usize = BULK_BYTES / 2;
-/// Bytes of the keys and values that an older release sends with one message.
+/// Bytes of the keys and values in one gRPC message of writes.
 pub const WRITE_BYTES: usize = BULK_BYTES / 2;
 /// Requests that memory is taken for when a client sends more than one at once.
 pub const USUAL_RUN: usize = 16;
@@ -83,7 +83,7 @@ pub const CROSS_SLOT_READS: usize = 4;
 pub const SLOW_PROGRAMS: usize = 4;
 /// Bytes of the receipts by which a node knows a repeated operation. It drops the oldest beyond them.
 pub const RECEIPT_BYTES: usize = 16 * 1024 * 1024;
-/// Bytes of an output that its receipt keeps while an owner speaks peer protocol 2.
+/// Unused: a receipt keeps an output of any size.
 pub const RECEIPT_OUTPUT_BYTES: usize = 1_024;
 /// Bytes of an output that lasts as long as its receipt. Larger ones would soon push out all other receipts.
 pub(crate) const SMALL_OUTPUT_BYTES: usize = 256;
@@ -100,7 +100,7 @@ pub const SENT_RECEIPT_BYTES: usize = 1024 * 1024;
 pub const SCRIPT_TIME_DIVISOR: u32 = 5;
 /// A script that runs out of time runs once more, with this many times the timeout.
 pub(crate) const SCRIPT_EXTENSION: u32 = 5;
-/// Keys such as `{key}:old` that a leader of peer protocol 2 lets a script use without declaring them. Each costs a round.
+/// Unused: undeclared keys count like declared ones.
 pub const SCRIPT_DERIVED_KEYS: usize = 8;
 /// Scripts of which a leader remembers that they use undeclared keys.
 pub(crate) const REHEARSED_SCRIPTS: usize = 1_024;

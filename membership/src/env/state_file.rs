@@ -17,8 +17,6 @@ use xxhash_rust::xxh3::xxh3_64;
 const MAGIC: [u8; 8] = *b"shoal\0s1";
 /// Magic, then the hash of the rest.
 const HEADER_BYTES: usize = 16;
-/// The file beside the state that names members of an older release, one on each line. It exists only during an upgrade.
-const OLDER_MEMBERS: &str = "older-members";
 
 /// Where a node keeps what it must not forget across restarts.
 pub trait StateFile: Send + Sync + 'static {
@@ -34,18 +32,18 @@ pub trait StateFile: Send + Sync + 'static {
     /// When it could not be made durable; the old state may still stand.
     fn save(&self, state: &NodeState) -> Result<(), StateError>;
 
-    /// The members last saved as running an older release; by default none.
+    /// No node calls it. It remains for programs that implement it, and by default names nobody.
     ///
     /// # Errors
-    /// When they cannot be read.
+    /// By default never.
     fn load_older_members(&self) -> Result<BTreeSet<NodeId>, StateError> {
         Ok(BTreeSet::new())
     }
 
-    /// Replaces them. By default they are not kept.
+    /// No node calls it either. By default it does nothing.
     ///
     /// # Errors
-    /// As [`StateFile::save`].
+    /// By default never.
     fn save_older_members(&self, _members: &BTreeSet<NodeId>) -> Result<(), StateError> {
         Ok(())
     }
@@ -140,23 +138,6 @@ impl StateFile for DiskState {
     fn save(&self, state: &NodeState) -> Result<(), StateError> {
         write_synced(&self.path, &encode(state))
             .map_err(|source| StateError::Io { path: self.path.clone(), source })
-    }
-
-    fn load_older_members(&self) -> Result<BTreeSet<NodeId>, StateError> {
-        let path = self.path.with_file_name(OLDER_MEMBERS);
-        match fs::read_to_string(&path) {
-            Ok(text) => Ok(text.lines().filter_map(|line| NodeId::new(line).ok()).collect()),
-            Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(BTreeSet::new()),
-            Err(source) => Err(StateError::Io { path, source }),
-        }
-    }
-
-    fn save_older_members(&self, members: &BTreeSet<NodeId>) -> Result<(), StateError> {
-        let path = self.path.with_file_name(OLDER_MEMBERS);
-        let text: String = members.iter().map(|member| format!("{member}\n")).collect();
-        let saved =
-            if members.is_empty() { fs::remove_file(&path) } else { write_synced(&path, text.as_bytes()) };
-        saved.map_err(|source| StateError::Io { path, source })
     }
 }
 

@@ -45,8 +45,7 @@ impl Rehearsal {
 
     /// Changes `workspace` as a run at the time of the rehearsal would. `None` if such a run could differ.
     pub(crate) fn replay(&self, workspace: &mut Workspace<'_>) -> Option<Output> {
-        let is_alike = workspace.databases == self.databases
-            && !(workspace.raises_events || workspace.lacks_streams || workspace.lacks_long_collections);
+        let is_alike = workspace.databases == self.databases && !workspace.raises_events;
         let place_of = |it: &Use| {
             let (place, cell) = workspace.declared(&it.named)?;
             is_same(it.before.as_ref(), cell.item.as_ref()).then_some(place)
@@ -109,10 +108,6 @@ mod tests {
                 expires_at: ttl.map(|ttl| UnixMillis(NOW.0 + u64::from(ttl))),
             });
             Cell { item, revision: Some(Tag::FIRST), ..Cell::default() }
-        }
-
-        fn most_keys(&self) -> usize {
-            100
         }
 
         fn size(&self) -> Option<u64> {

@@ -57,29 +57,16 @@ pub fn watched(keys: Vec<NamedKey>, outputs: &[Output]) -> Option<Vec<Watched>> 
 }
 
 /// Joins programs into one. It answers an array of their outputs, or nil if a watched key has changed.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Bundle {
     keys: Vec<NamedKey>,
     /// The places of all but the first few, by name.
     places: BTreeMap<Bytes, usize>,
-    most_keys: usize,
     /// Of each command the number of its arguments, and these.
     commands: Vec<Bytes>,
 }
 
-impl Default for Bundle {
-    fn default() -> Self {
-        Self::up_to(limits::ATOMIC_KEYS)
-    }
-}
-
 impl Bundle {
-    /// A bundle that takes so many keys.
-    #[must_use]
-    pub fn up_to(most_keys: usize) -> Self {
-        Self { keys: Vec::new(), places: BTreeMap::new(), most_keys, commands: Vec::new() }
-    }
-
     /// Appends a program. `None` if there are too many keys, or if one name would mean two of them.
     pub fn push(&mut self, program: &Program) -> Option<()> {
         program.keys.iter().try_for_each(|named| self.declare(named))?;
@@ -115,7 +102,7 @@ impl Bundle {
         if self.keys.len() >= FEW {
             self.places.insert(named.name.clone(), self.keys.len());
         }
-        (self.keys.len() < self.most_keys).then(|| self.keys.push(named.clone()))
+        (self.keys.len() < limits::ROUND_KEYS).then(|| self.keys.push(named.clone()))
     }
 }
 

@@ -5,7 +5,7 @@
 
 use crate::{Cell, ProgramError, limits, rehearsal::Rehearsal};
 use bytes::Bytes;
-use shoal_proto::types::{Key, Keyspace, NamedKey, Output, Program, UnixMillis, ValueType};
+use shoal_proto::types::{Key, Keyspace, NamedKey, UnixMillis, ValueType};
 use std::{
     collections::BTreeMap,
     fmt,
@@ -19,9 +19,6 @@ pub trait Slot: fmt::Debug + Send + Sync {
 
     /// What the leader holds under one of its keys.
     fn read(&self, key: &Key, now: UnixMillis) -> Cell;
-
-    /// How many keys a round may have.
-    fn most_keys(&self) -> usize;
 
     /// How many keys its single-slot database has, if they are too many to walk over.
     fn size(&self) -> Option<u64>;
@@ -75,8 +72,7 @@ pub(crate) struct Findings {
 }
 
 /// Why a program is refused for its keys, declared or not.
-pub const TOO_MANY_KEYS: &str =
-    "an atomic operation takes at most 16,384 keys of 1 MiB together, or 256 until every member is upgraded";
+pub const TOO_MANY_KEYS: &str = "an atomic operation takes at most 16,384 keys of 1 MiB together";
 pub(crate) const TOO_MANY: ProgramError = ProgramError::Invalid(TOO_MANY_KEYS);
 
 impl Findings {
@@ -109,7 +105,7 @@ impl Findings {
         self.bytes += key.as_bytes().len();
         // One more key marks where the declared ones end.
         let count = declared.len() + self.keys.len() + 2;
-        if count > slot.most_keys() || self.bytes + first.key.as_bytes().len() > limits::ROUND_KEY_BYTES {
+        if count > limits::ROUND_KEYS || self.bytes + first.key.as_bytes().len() > limits::ROUND_KEY_BYTES {
             self.is_hopeless = true;
             return Err(TOO_MANY);
         }
@@ -122,17 +118,4 @@ impl Findings {
     pub(crate) fn named(&self) -> Vec<NamedKey> {
         self.keys.iter().map(|(named, _)| named.clone()).collect()
     }
-}
-
-/// `program` with the key that a leader of peer protocol 2 asks for. Such a leader allows only `{declared key}suffix`, and names
-/// one such key in its error.
-pub fn asked_by_older_leader(program: &Program, output: &Output) -> Option<Program> {
-    const ASKS: &str =
-        "ERR Script attempted to access a key that it has not declared: pass it in KEYS. Its name in hex is ";
-    let Output::Error(text) = output else { return None };
-    let name = hex::decode(text.strip_prefix(ASKS)?).ok()?;
-    let key = Keyspace::of(program.keys.first()?.key.as_bytes()).key(&name).ok()?;
-    let mut wider = program.clone();
-    wider.keys.push(NamedKey { name: name.into(), key });
-    Some(wider)
 }

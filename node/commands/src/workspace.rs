@@ -8,19 +8,13 @@ use crate::{
     event::Change,
     limits,
     places::Places,
-    stream,
     undeclared::{Findings, Search, Slot},
 };
 use bytes::Bytes;
-use shoal_proto::types::{
-    Databases, MAX_VALUE_BYTES, NamedKey, Tag, UnixMillis, Value, ValueTooLong, ValueType,
-};
+use shoal_proto::types::{Databases, MAX_VALUE_BYTES, NamedKey, Tag, UnixMillis, Value, ValueTooLong};
 use smallvec::SmallVec;
 use std::{fmt, sync::Arc, time::Duration};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
-
-const OLD_MEMBER: &str =
-    "a collection holds at most 8 MiB and 1048576 elements until every member is upgraded";
 
 /// A live value.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -93,12 +87,6 @@ pub struct Workspace<'a> {
     /// The newest change of any key in the vnode that has left no trace.
     #[doc(hidden)]
     pub dropped: Option<Tag>,
-    /// An owner runs a release that cannot store a stream.
-    #[doc(hidden)]
-    pub lacks_streams: bool,
-    /// A member runs a release that cannot store a collection beyond one message.
-    #[doc(hidden)]
-    pub lacks_long_collections: bool,
     /// Commands add keyspace events to the effects.
     #[doc(hidden)]
     pub raises_events: bool,
@@ -133,8 +121,6 @@ impl<'a> Workspace<'a> {
             effects: Effects::default(),
             demand: Demand::default(),
             dropped: None,
-            lacks_streams: false,
-            lacks_long_collections: false,
             raises_events: false,
             changes: Vec::new(),
         }
@@ -219,15 +205,6 @@ impl<'a> Workspace<'a> {
 
     /// Stores a value. One that has expired already deletes the key.
     pub fn set(&mut self, name: &[u8], item: Item) -> Result<(), ProgramError> {
-        if self.lacks_streams && item.value.value_type() == ValueType::Stream {
-            return Err(ProgramError::Invalid(stream::OLD_MEMBER));
-        }
-        if self.lacks_long_collections
-            && item.value.is_oversized()
-            && self.item(name)?.is_none_or(|old| old.value.size() < item.value.size())
-        {
-            return Err(ProgramError::Invalid(OLD_MEMBER));
-        }
         let expires_at = item.expires_at.map(|at| at.min(UnixMillis::MAX));
         let is_live = expires_at.is_none_or(|at| at > self.now);
         self.replace(name, is_live.then_some(Item { expires_at, ..item })).map(drop)

@@ -15,19 +15,11 @@ use shoal_proto::wire::replica::v1::{Challenge, Hello};
 use std::fmt;
 
 /// The lowest peer protocol this node speaks.
-pub const PROTOCOL_LOWEST: u32 = 1;
+pub const PROTOCOL_LOWEST: u32 = 3;
 /// The highest peer protocol this node speaks.
 pub const PROTOCOL_HIGHEST: u32 = 4;
-/// The first peer protocol with atomic operations.
-pub const PROTOCOL_OF_EDITS: u32 = 2;
-/// The first peer protocol with large outputs in receipts, rounds without edits, and reports of rival rounds.
-pub const PROTOCOL_OF_LARGE_RECEIPTS: u32 = 3;
-/// The first peer protocol whose nodes store streams and long collections, know single-slot databases, and answer questions.
-pub const PROTOCOL_OF_APPLICATIONS: u32 = 3;
-/// The first protocol whose hints hold only decided edits.
-pub const PROTOCOL_OF_DECIDED_HINTS: u32 = 3;
-/// The first peer protocol with frames and batches.
-pub(crate) const PROTOCOL_OF_FRAMES: u32 = 3;
+/// The release that speaks both [`PROTOCOL_LOWEST`] and all protocols before it.
+const UPGRADE_THROUGH: &str = "0.1.1";
 /// The first protocol whose batches tell writes at ONE from others.
 pub(crate) const PROTOCOL_OF_LEVELS: u32 = 4;
 /// Bytes of a nonce.
@@ -84,6 +76,16 @@ pub enum HandshakeError {
     /// A message out of order, or a name that cannot be.
     #[error("peer broke the handshake: {0}")]
     Broken(&'static str),
+    /// The other node runs a release before the last one. Both nodes log the text, so it says neither "peer" nor "this node".
+    #[error(
+        "node {node} speaks peer protocol {highest}, which is too old: upgrade every node to {UPGRADE_THROUGH} first"
+    )]
+    TooOld {
+        /// The node.
+        node: String,
+        /// Its highest protocol.
+        highest: u32,
+    },
 }
 
 /// What a node brings to every handshake.
@@ -165,7 +167,11 @@ impl Identity {
         same_founding(hello.cluster_id, cluster_id)?;
         let (lowest, highest) = (hello.protocol_lowest, hello.protocol_highest);
         let protocol = highest.min(self.highest_protocol());
-        if protocol < PROTOCOL_LOWEST || protocol < lowest {
+        if protocol < PROTOCOL_LOWEST {
+            let node = NodeId::new(&hello.node_id).map_err(|_| HandshakeError::Broken("invalid node id"))?;
+            return Err(HandshakeError::TooOld { node: node.to_string(), highest });
+        }
+        if protocol < lowest {
             return Err(HandshakeError::Protocol { lowest, highest });
         }
         let mut challenge = Challenge {
@@ -364,6 +370,11 @@ mod tests {
         hello.protocol_lowest = PROTOCOL_HIGHEST + 1;
         hello.protocol_highest = PROTOCOL_HIGHEST + 2;
         assert!(matches!(b.challenge(&hello, 9, [2; NONCE_BYTES]), Err(HandshakeError::Protocol { .. })));
+        (hello.protocol_lowest, hello.protocol_highest) = (1, 2);
+        assert_eq!(
+            b.challenge(&hello, 9, [2; NONCE_BYTES]).unwrap_err().to_string(),
+            "node a speaks peer protocol 2, which is too old: upgrade every node to 0.1.1 first"
+        );
     }
 
     #[test]

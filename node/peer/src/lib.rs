@@ -9,7 +9,7 @@
 //! - A [`Link`] carries operations to one peer, in the order in which it gets them. A [`Server`] gives them to a [`Handler`].
 //! - A plain read or write is a few bytes in a [`batch`], which all connections of a turn share. Every other operation is a
 //!   [`ReplicaRequest`] with its own callback.
-//! - A stream carries frames. Towards an older release it carries gRPC messages.
+//! - A stream carries frames. Through a proxy that refuses them, it carries gRPC messages.
 //! - Both sides prove themselves in a [`handshake`] first.
 
 pub mod batch;

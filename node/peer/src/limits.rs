@@ -23,7 +23,7 @@ pub const BATCH_BYTES: usize = 64 * 1024;
 pub const BATCH_ANSWER_BYTES: usize = 2 * 1024 * 1024;
 /// Bytes of a batch that are worth waking another core.
 pub const SHARE_BYTES: usize = 16 * 1024;
-/// Writes that an older release takes with one message.
+/// Writes in one gRPC message.
 pub const WRITES: usize = 256;
 
 /// Attempts to connect to one peer that may be under way at once on each lane.

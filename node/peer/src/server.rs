@@ -58,8 +58,6 @@ pub trait Handler: Clone + Send + Sync + 'static {
 pub struct Received<'a> {
     /// Its coordinator.
     pub peer: &'a NodeId,
-    /// The protocol of its stream.
-    pub protocol: u32,
     /// How long the coordinator still waited when it sent the request.
     pub patience: Duration,
     /// When it arrived.
@@ -89,7 +87,6 @@ struct Session<'a, H> {
     cores: Option<&'a Cores>,
     me: &'a str,
     peer: NodeId,
-    protocol: u32,
     reader: Reader<LinkRequest>,
     writer: Writer<LinkResponse>,
     answers: AnswersMut,
@@ -187,24 +184,23 @@ impl Server {
     }
 
     async fn serve(&self, mut ends: Ends, handler: &impl Handler, proof: Proof, place: OwnedSemaphorePermit) {
-        let (peer, protocol, proven) =
-            match timeout(limits::PEER_HANDSHAKE, self.shake_hands(&mut ends, &proof)).await {
-                Ok(Ok(accepted)) => accepted,
-                Ok(Err(error)) => {
-                    if let Some(held_back) = self.refused() {
-                        tracing::warn!(target: LOG, %error, held_back, "peer refused");
-                    }
-                    let rejected =
-                        link_response::Body::Rejected(wire::Rejected { reason: error.to_string() });
-                    return drop(greet(&mut ends.1, rejected).await);
+        let (peer, proven) = match timeout(limits::PEER_HANDSHAKE, self.shake_hands(&mut ends, &proof)).await
+        {
+            Ok(Ok(accepted)) => accepted,
+            Ok(Err(error)) => {
+                if let Some(held_back) = self.refused() {
+                    tracing::warn!(target: LOG, %error, held_back, "peer refused");
                 }
-                Err(_) => {
-                    if let Some(held_back) = self.refused() {
-                        tracing::warn!(target: LOG, held_back, "peer did not prove itself in time");
-                    }
-                    return;
+                let rejected = link_response::Body::Rejected(wire::Rejected { reason: error.to_string() });
+                return drop(greet(&mut ends.1, rejected).await);
+            }
+            Err(_) => {
+                if let Some(held_back) = self.refused() {
+                    tracing::warn!(target: LOG, held_back, "peer did not prove itself in time");
                 }
-            };
+                return;
+            }
+        };
         drop(place);
         tracing::debug!(target: LOG, %peer, "peer connected");
         handler.connected(&peer);
@@ -226,7 +222,6 @@ impl Server {
             cores: self.cores.get(),
             me,
             peer: peer.clone(),
-            protocol,
             reader,
             writer,
             answers: AnswersMut::default(),
@@ -242,7 +237,7 @@ impl Server {
         &self,
         (reader, writer): &mut Ends,
         given: &Proof,
-    ) -> Result<(NodeId, u32, Proven), HandshakeError> {
+    ) -> Result<(NodeId, Proven), HandshakeError> {
         let Some(link_request::Body::Hello(hello)) = next(reader).await else {
             return Err(HandshakeError::Broken("expected a hello"));
         };
@@ -261,7 +256,7 @@ impl Server {
         given.give();
         reader.trust();
         greet(writer, link_response::Body::Welcome(wire::Welcome {})).await?;
-        Ok((peer, challenge.protocol, proven))
+        Ok((peer, proven))
     }
 }
 
@@ -344,7 +339,7 @@ impl<H: Handler> Session<'_, H> {
         later: &mpsc::Sender<Owed>,
     ) {
         let patience = Duration::from_millis(deadline_ms.into());
-        let received = Received { peer: &self.peer, protocol: self.protocol, patience, at, id, later };
+        let received = Received { peer: &self.peer, patience, at, id, later };
         let answer = match request {
             _ if is_late(at, patience) => Some(ReplicaAnswer::Refused(Refusal::Late)),
             Ok((stamp, op)) => self.handler.answer(stamp.as_ref(), op, &received),

@@ -20,10 +20,6 @@ impl Coordinator {
 
     /// The time since the last read or write of `key` at any owner that answers; `None` if it has no value.
     pub(crate) async fn idle_time(&self, key: Key) -> Result<Option<Duration>, CoordinatorError> {
-        if let Some(node) = self.older_member() {
-            let why = format!("idle times begin when every member is upgraded; {node} runs an older release");
-            return Err(CoordinatorError::Invalid(why));
-        }
         self.know_time(self.deadline(&RequestOptions::default())).await?;
         let answers = self.ask_owners(Activity::LastUse, &[key]).await.swap_remove(0)?;
         let uses = answers.iter().filter_map(LastUse::of);

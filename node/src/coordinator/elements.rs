@@ -74,7 +74,7 @@ impl Coordinator {
             // That pins the version until its chunks are asked for.
             let mut entry = Entry::live(revision, 0, None, value);
             if entry.value().is_some_and(Value::is_oversized) {
-                self.replicas.local.shorten_entry(key, &mut entry, false);
+                self.replicas.local.shorten_entry(key, &mut entry);
             }
             Some(Item { value: entry.into_value()?, expires_at: outcome.expires_at })
         });

@@ -25,7 +25,7 @@ pub trait Backend: Send + Sync + 'static {
         Some(self.now())
     }
 
-    /// Whether every member runs a release that has atomic operations and databases.
+    /// Nothing calls it: every release that can share the cluster has them.
     fn has_atomic_operations(&self) -> bool {
         true
     }

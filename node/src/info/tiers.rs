@@ -9,7 +9,7 @@ use futures::future::join_all;
 use shoal_proto::types::{NodeId, Output, TierStats};
 use std::{collections::BTreeMap, sync::Arc};
 
-/// Those of `nodes` that answer in time. Older releases do not.
+/// Those of `nodes` that answer in time.
 pub(super) async fn ask(peers: Arc<Peers>, nodes: Vec<NodeId>) -> BTreeMap<NodeId, TierStats> {
     let ask = async |node: NodeId| {
         let Output::Bulk(bytes) = peers.ask(&node, vec![TIERS.into()], limits::REPORT_TIMEOUT).await? else {

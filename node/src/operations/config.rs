@@ -11,10 +11,9 @@ use crate::{
     runtime_config::{MemorySettings, RuntimeConfig},
 };
 use bytes::Bytes;
-use shoal_peer::handshake::{PROTOCOL_OF_APPLICATIONS, PROTOCOL_OF_EDITS};
 use shoal_proto::types::{
-    COMPRESSION_OF_NAMESPACE, ClusterConfig, MAX_NAMESPACES, MAX_PREFIX_BYTES, NamespaceLevels, NodeId,
-    Quota, RingRecord,
+    COMPRESSION_OF_NAMESPACE, ClusterConfig, MAX_NAMESPACES, MAX_PREFIX_BYTES, NamespaceLevels, Quota,
+    RingRecord,
 };
 use std::sync::Arc;
 use tokio::time::Instant;
@@ -57,19 +56,10 @@ impl ConfigEditor {
         let (agreement, deadline) = (&self.agreement, Instant::now() + patience(options));
         let view = agreement.cluster.view();
         let record = view.record().ok_or(CoordinatorError::NotReady)?;
-        if let Some(next) = change.successor(record)? {
-            if matches!(change, ConfigChange::Setting(name, _) if MemorySettings::include(name)) {
-                self.check_room(record, &next, options).await?;
-            }
-            if let Some(node) = agreement.replicas.peers.without_edits() {
-                return Err(older_release(&node));
-            }
-            // Only the first entry needs every member's release to be known. Later ones must work while a member is down.
-            if record.settings().config().is_empty() {
-                for member in record.members() {
-                    agreement.check_release(&member.node_id, options).await?;
-                }
-            }
+        if let Some(next) = change.successor(record)?
+            && matches!(change, ConfigChange::Setting(name, _) if MemorySettings::include(name))
+        {
+            self.check_room(record, &next, options).await?;
         }
         let record = agreement.edit(|record| change.successor(record).ok().flatten(), deadline).await?;
         // Another change may have taken the last room meanwhile.
@@ -94,53 +84,6 @@ impl ConfigEditor {
         }
         Ok(())
     }
-}
-
-impl Agreement {
-    /// Fails unless `node` is known to keep the [`ClusterConfig`] of a record.
-    pub(super) async fn check_release(
-        &self,
-        node: &NodeId,
-        options: &RequestOptions,
-    ) -> Result<(), CoordinatorError> {
-        let is_upgraded = self.protocol(node, options).await?.is_none_or(|it| it >= PROTOCOL_OF_EDITS);
-        if is_upgraded { Ok(()) } else { Err(older_release(node)) }
-    }
-
-    /// Fails unless `node` is known to look for the keys of a single-slot database in its slot.
-    pub(super) async fn check_single_slots(
-        &self,
-        node: &NodeId,
-        options: &RequestOptions,
-    ) -> Result<(), CoordinatorError> {
-        if self.protocol(node, options).await?.is_none_or(|it| it >= PROTOCOL_OF_APPLICATIONS) {
-            return Ok(());
-        }
-        Err(CoordinatorError::Invalid(format!(
-            "{node} runs an older release, which has no single-slot databases: upgrade it first"
-        )))
-    }
-
-    /// The peer protocol that `node` speaks; `None` for this node.
-    async fn protocol(
-        &self,
-        node: &NodeId,
-        options: &RequestOptions,
-    ) -> Result<Option<u32>, CoordinatorError> {
-        if node == self.cluster.view().me() {
-            return Ok(None);
-        }
-        self.replicas.peers.protocol(node, patience(options) / 2).await.map(Some).ok_or_else(|| {
-            let why = format!("nothing was changed: {node} does not answer, and may run an older release");
-            CoordinatorError::Unfinished { why, maybe: false }
-        })
-    }
-}
-
-fn older_release(node: &NodeId) -> CoordinatorError {
-    CoordinatorError::Invalid(format!(
-        "{node} runs an older release, which would drop the cluster's settings, users and quotas: upgrade it first"
-    ))
 }
 
 impl ConfigChange {

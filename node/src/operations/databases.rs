@@ -2,7 +2,6 @@
 
 use super::{FlushReply, Keyspaces, agreement::patience};
 use crate::request::{CoordinatorError, RequestOptions};
-use bytes::Bytes;
 use shoal_membership::ClusterView;
 use shoal_proto::types::{Database, Keyspace, Settings, Tag};
 use tokio::time::Instant;
@@ -18,11 +17,6 @@ impl Keyspaces {
         swept: bool,
         options: &RequestOptions,
     ) -> Result<FlushReply, CoordinatorError> {
-        if keyspace == Keyspace::FIRST && self.check_databases().is_err() {
-            // An older release spares no keyspace, and all members must drop the same keys.
-            return self.flush(&Bytes::new(), swept, options).await;
-        }
-        self.check_databases()?;
         self.flush_by(|settings, tag| settings.with_keyspace_flush(keyspace, tag), swept, options).await
     }
 
@@ -49,7 +43,6 @@ impl Keyspaces {
                 "a single-slot database can be swapped only with another one".into(),
             ));
         }
-        self.check_databases()?;
         let _place = self.flush_place()?;
         let deadline = Instant::now() + patience(options);
         know_time(deadline).await?;
@@ -67,13 +60,6 @@ impl Keyspaces {
         Err(CoordinatorError::Unfinished {
             why: "another swap of databases overtook this one, which may have taken effect".into(),
             maybe: true,
-        })
-    }
-
-    fn check_databases(&self) -> Result<(), CoordinatorError> {
-        self.replicas.peers.without_edits().map_or(Ok(()), |node| {
-            let why = format!("databases begin when every member is upgraded; {node} runs an older release");
-            Err(CoordinatorError::Invalid(why))
         })
     }
 }

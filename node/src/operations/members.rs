@@ -14,7 +14,7 @@ use shoal_membership::{
     hooks::sometimes,
     ring::change::{self, ChangeError},
 };
-use shoal_proto::types::{Keyspace, Member, NodeId, RingRecord, WriterId};
+use shoal_proto::types::{Member, NodeId, RingRecord, WriterId};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout};
 
@@ -54,12 +54,6 @@ impl Members {
         options: &RequestOptions,
     ) -> Result<MembersReply, CoordinatorError> {
         let info = self.sighted(node, options).await?;
-        if self.cluster.view().record().is_some_and(|record| !record.settings().config().is_empty()) {
-            self.agreement.check_release(node, options).await?;
-        }
-        if Keyspace::all().any(|keyspace| self.cluster.is_single_slot(keyspace)) {
-            self.agreement.check_single_slots(node, options).await?;
-        }
         let newcomer = Member {
             node_id: info.node_id,
             generation_floor: info.generation,

@@ -150,10 +150,6 @@ impl Scanner {
         };
         let value_type =
             if let KeyFilter::Typed(value_type, _) = request.filter { Some(value_type) } else { None };
-        if value_type > Some(ValueType::String) && self.replicas.peers.without_edits().is_some() {
-            // An older member would list its strings.
-            return Ok(ScanReply::default());
-        }
         let deadline = Instant::now() + self.config.patience(options.timeout);
         let mut cursor = Cursor::from_bits(request.cursor).ok_or_else(unknown)?;
         let (mut keys, mut looked_at, mut bytes) = (Vec::new(), 0, 0);

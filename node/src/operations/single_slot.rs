@@ -25,12 +25,6 @@ impl Operations {
         if view.single_slot(keyspace).is_some() == is_wanted {
             return Ok((record.epoch(), view.living().len() as u32, record.members().len() as u32));
         }
-        if is_wanted {
-            let gateways = view.nodes().values().filter(|node| node.live).map(|node| &node.node_id);
-            for node in record.members().iter().map(|member| &member.node_id).chain(gateways) {
-                agreement.check_single_slots(node, options).await?;
-            }
-        }
         if !self.is_empty(keyspace, options).await? {
             return Err(CoordinatorError::Invalid(format!(
                 "database {database} has keys: stop its clients, and empty it with FLUSHDB"

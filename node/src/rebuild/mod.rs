@@ -26,7 +26,7 @@ use journal::Journal;
 use shoal_membership::{Cluster, ClusterView, hooks::sometimes, view::MemberView};
 use shoal_proto::types::{
     EditBallot, Fence, Listed, Listing, NodeId, Prepare, PullCursor, RebuildPage, RebuildState,
-    RebuildStates, Refusal, ReplicaAnswer, ReplicaOp, Tag, UnixMillis, Vnode,
+    RebuildStates, ReplicaAnswer, ReplicaOp, Tag, UnixMillis, Vnode,
 };
 use stalled::{Refused, Stalled};
 use std::{
@@ -435,14 +435,10 @@ impl Rebuild {
             let through = Tag::from_bits(u64::MAX)?;
             let limit = limits::ROUND_PAGE as u32;
             let listing = Listing { vnode, above: None, through, after, limit };
-            let mut answer = self.ask(source, stamp.clone(), ReplicaOp::ListEvictionRecords(listing)).await?;
-            if matches!(answer, ReplicaAnswer::Refused(Refusal::Invalid(_))) {
-                // An older release lists only everything.
-                answer = self.ask(source, stamp.clone(), ReplicaOp::List(listing)).await?;
-            }
+            let answer = self.ask(source, stamp.clone(), ReplicaOp::ListEvictionRecords(listing)).await?;
             let ReplicaAnswer::Listed { page, more } = answer else { return None };
             after = page.last().map(|listed| listed.hash);
-            for Listed { hash, version, .. } in page.into_iter().filter(|listed| listed.ghost) {
+            for Listed { hash, version, .. } in page {
                 self.replicas.local.take_eviction_record(vnode, hash, version);
             }
             if !more || after.is_none() {
@@ -457,16 +453,12 @@ impl Rebuild {
         if !local.has_promised(vnode) {
             return Some(());
         }
-        // An older release takes the inquiry for a round, and refuses its ballot.
         let (ballot, issued) = (EditBallot { tag: Tag::FIRST, floor: None }, UnixMillis(0));
         let inquiry = Prepare { vnode, ballot, keys: Vec::new(), operations: Vec::new(), issued };
-        match self.ask(source, self.cluster.view().stamp(vnode), ReplicaOp::Prepare(inquiry.into())).await? {
-            ReplicaAnswer::Promise(told) => local.inherit_transaction(vnode, Some(&told)),
-            ReplicaAnswer::Refused(Refusal::Outbid(_) | Refusal::Invalid(_)) => {
-                local.inherit_transaction(vnode, None)
-            }
-            _ => return None,
-        }
+        let answer =
+            self.ask(source, self.cluster.view().stamp(vnode), ReplicaOp::Prepare(inquiry.into())).await?;
+        let ReplicaAnswer::Promise(told) = answer else { return None };
+        local.inherit_transaction(vnode, Some(&told));
         Some(())
     }
 

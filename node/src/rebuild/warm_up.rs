@@ -11,7 +11,7 @@ impl Rebuild {
             let (mut after, mut pace) = (None, Pace::new());
             loop {
                 let page = self.pull_page(source, *generation, &vnodes, after, true).await;
-                // An older release sends no counts, and would send everything twice.
+                // A source that keeps no counts has no most used keys.
                 let Some(page) = page.filter(|page| page.uses.len() == page.entries.len()) else { break };
                 self.metrics.rebuild_warm_entries.inc_by(page.entries.len() as u64);
                 after = page.next;

@@ -78,7 +78,7 @@ impl Regions {
             }
         }
         // Another region may run an older release.
-        local.shorten_entry(&key, &mut entry, true);
+        local.shorten_if_oversized(&key, &mut entry);
         match entry.value().zip(entry.rank().tag.next()).filter(|_| mutant::active("copy_with_new_tag")) {
             Some((value, tag)) => Change::Entry(key, Entry::live(tag, 0, None, value.clone())),
             None => Change::Entry(key, entry),

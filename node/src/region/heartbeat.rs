@@ -77,15 +77,12 @@ impl Regions {
         let (view, (unix_us, knows_time)) =
             (self.replicas.local.cluster.view(), self.replicas.local.time.now_us());
         let name = &self.config.name;
-        let refusal = match self.replicas.peers.without_edits() {
-            Some(node) => {
-                format!("regions begin when every member is upgraded; {node} runs an older release")
-            }
-            None if view.record().is_none() || !knows_time => format!("region {name} is starting"),
-            None if 2 * view.living().len() < view.members().len() => {
-                format!("{} reaches too few members of region {name}", view.me())
-            }
-            None => String::new(),
+        let refusal = if view.record().is_none() || !knows_time {
+            format!("region {name} is starting")
+        } else if 2 * view.living().len() < view.members().len() {
+            format!("{} reaches too few members of region {name}", view.me())
+        } else {
+            String::new()
         };
         Heartbeat {
             cluster_id: view.record().map_or(0, |record| record.cluster_id()),

@@ -1,6 +1,6 @@
 //! Pure: what owners and leaders tell each other beyond the fields of a `Promise` or an `Accept`.
 //!
-//! These messages are released, so a mark travels as a receipt of no operation. Older releases ignore it.
+//! These messages are released, so a mark travels as a receipt of no operation.
 
 use shoal_proto::types::{Accept, Output, Promise, Receipt, Tag};
 use std::sync::Arc;

@@ -6,7 +6,7 @@
 //! rounds of edits and remember them in `promises`, `receipt_log` and `outputs`; `staging` and `transactions` keep those on several
 //! keys whole; `sole_owner` edits without a round; `ledger` votes on ring records. `peers` keeps the links of [`shoal_peer`] to
 //! other nodes, and `server` answers theirs; `transfer` moves long collections for both. `digests` and `plain_writes` answer the batches
-//! of older releases. `activity` tells when keys were changed and used. `flash` postpones operations whose values are not in memory.
+//! of gRPC links. `activity` tells when keys were changed and used. `flash` postpones operations whose values are not in memory.
 //! `take_over` stores what a rebuild copies, and `room` tells whether that fits.
 
 mod acceptor;
@@ -77,10 +77,12 @@ pub(crate) use witness::{OwnPromise, is_calm};
 
 /// How two nodes prove to each other that they belong together.
 pub mod handshake {
-    pub(crate) use shoal_peer::handshake::PROTOCOL_OF_LARGE_RECEIPTS;
     pub use shoal_peer::handshake::{
-        HandshakeError, Identity, NONCE_BYTES, PROTOCOL_HIGHEST, PROTOCOL_LOWEST, PROTOCOL_OF_EDITS, Proven,
+        HandshakeError, Identity, NONCE_BYTES, PROTOCOL_HIGHEST, PROTOCOL_LOWEST, Proven,
     };
+
+    /// The first peer protocol with atomic operations. Every peer has them.
+    pub const PROTOCOL_OF_EDITS: u32 = 2;
 }
 
 pub(crate) use crate::store::{Loads, Seen};

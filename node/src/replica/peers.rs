@@ -3,7 +3,6 @@
 mod connect;
 mod links;
 mod messages;
-mod releases;
 
 pub(crate) use links::Links;
 
@@ -16,13 +15,13 @@ use crate::{limits, tls::Tls};
 use arc_swap::ArcSwap;
 use connect::Connector;
 use futures::{FutureExt as _, future::join_all};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
 use shoal_membership::{Cluster, ClusterView, Env, NodeInfo};
 use shoal_peer::{Link, LinkParts, payload_bytes};
 use shoal_proto::types::{Arrival, Cause, NodeId, PeerLink, ReplicaOp};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, OnceLock, Weak, atomic::AtomicBool},
+    sync::{Arc, OnceLock, Weak},
     time::Duration,
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -78,10 +77,6 @@ pub struct Peers {
     by_owner: ArcSwap<Links>,
     /// Links to living nodes that are no members. Only published messages open and use them.
     gateways: RwLock<BTreeMap<NodeId, (Arc<Link>, DropGuard)>>,
-    /// The peers that lack atomic operations, as the state directory has them. No other lock is taken under it.
-    older: Mutex<BTreeSet<NodeId>>,
-    /// See [`Peers::has_older_member`].
-    has_older_member: AtomicBool,
     pub(super) transfers: Transfers,
     /// Itself, and the copies from and to which it transfers long collections.
     replicas: OnceLock<(Weak<Self>, Weak<LocalReplica>)>,
@@ -95,24 +90,17 @@ impl Peers {
     /// No links yet; [`Peers::follow`] opens them.
     #[must_use]
     pub fn new(config: PeersConfig, cluster: Arc<Cluster>, env: Env, shutdown: CancellationToken) -> Self {
-        let older = env.state.load_older_members().unwrap_or_else(|error| {
-            tracing::warn!(%error, "members of an older release not loaded");
-            BTreeSet::new()
-        });
         let parts = LinkParts {
             identity: config.identity,
             connect: Arc::new(Connector(config.tls)),
             cluster: cluster.clone(),
             counters: Arc::default(),
-            protocol_changed: Arc::default(),
             gathered: Arc::default(),
         };
         Self {
-            older: Mutex::new(older),
             peers: RwLock::default(),
             by_owner: ArcSwap::new(Links::new(cluster.view(), &BTreeMap::new())),
             gateways: RwLock::default(),
-            has_older_member: AtomicBool::new(false),
             transfers: Transfers::default(),
             replicas: OnceLock::new(),
             cluster,
@@ -129,13 +117,11 @@ impl Peers {
         loop {
             let view = views.borrow_and_update().clone();
             self.fit_to(&view);
-            self.remember_releases();
             returned(&before, &view).for_each(|node| self.call(node));
             before = view;
             tokio::select! {
                 biased;
                 () = self.shutdown.cancelled() => return self.peers.write().clear(),
-                () = self.parts.protocol_changed.notified() => {}
                 changed = views.changed() => if changed.is_err() { return },
             }
         }

@@ -15,7 +15,6 @@ use shoal_membership::hooks::buggify;
 use shoal_peer::{
     Handler, Received, Server, Socket, Spawn,
     batch::{AnswersMut, Ops, Phase},
-    handshake::{PROTOCOL_OF_APPLICATIONS, PROTOCOL_OF_DECIDED_HINTS},
 };
 use shoal_proto::{
     types::{
@@ -24,7 +23,7 @@ use shoal_proto::{
     },
     wire::replica::v1::{LinkRequest, LinkResponse, replica_server::Replica},
 };
-use std::{cell::LazyCell, sync::Arc};
+use std::sync::Arc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -187,13 +186,12 @@ impl Parts {
         let Some(done) = received.answer_later() else {
             return Some(ReplicaAnswer::Refused(Refusal::Overloaded));
         };
-        let (parts, stamp, peer, protocol) =
-            (self.clone(), stamp.cloned(), received.peer.clone(), received.protocol);
+        let (parts, stamp, peer) = (self.clone(), stamp.cloned(), received.peer.clone());
         tokio::spawn(async move {
             let replicas = Replicas { local: parts.local.clone(), peers: parts.peers.clone() };
             let filled = replicas.fill_request(&mut op, Some(&peer)).await;
             // A request that brings values reads none.
-            let handle = |()| parts.handle(stamp.as_ref(), op, protocol).map_err(|_| Refusal::Overloaded);
+            let handle = |()| parts.handle(stamp.as_ref(), op).map_err(|_| Refusal::Overloaded);
             done.call(Ok(filled.and_then(handle).unwrap_or_else(ReplicaAnswer::Refused)));
         });
         None
@@ -208,46 +206,34 @@ impl Parts {
         let Some(done) = received.answer_later() else {
             return Some(ReplicaAnswer::Refused(Refusal::Overloaded));
         };
-        self.local.finish(postponed, self.shortening(done, asked, received.protocol));
+        self.local.finish(postponed, self.shortening(done, asked));
         None
     }
 
-    /// Answers a request for this node's copies, from a peer that speaks `protocol`.
-    fn handle(
-        &self,
-        stamp: Option<&Fence>,
-        op: ReplicaOp,
-        protocol: u32,
-    ) -> Result<ReplicaAnswer, (Asked, Box<Postponed>)> {
-        let (hints_are_decided, asked) = (protocol >= PROTOCOL_OF_DECIDED_HINTS, Asked::of(&op));
+    /// Answers a request for this node's copies.
+    fn handle(&self, stamp: Option<&Fence>, op: ReplicaOp) -> Result<ReplicaAnswer, (Asked, Box<Postponed>)> {
+        let asked = Asked::of(&op);
         let answer = match op {
-            ReplicaOp::Write { key, entry, cause: Cause::Hint } if hints_are_decided => {
+            ReplicaOp::Write { key, entry, cause: Cause::Hint } => {
                 self.local.take_decided_hint(&key, stamp, &entry)
-            }
-            // This node would pass an undecided edit on as a decided one.
-            ReplicaOp::KeepHint { entry, .. }
-                if !hints_are_decided && entry.rank().local_ballot().is_some() =>
-            {
-                ReplicaAnswer::Refused(Refusal::Full)
             }
             op => match self.local.try_handle(stamp, op) {
                 Ok(answer) => answer,
                 Err(postponed) => return Err((asked, postponed)),
             },
         };
-        Ok(self.shortened(&asked, answer, protocol))
+        Ok(self.shortened(&asked, answer))
     }
 
-    fn shortened(&self, asked: &Asked, mut answer: ReplicaAnswer, protocol: u32) -> ReplicaAnswer {
-        let has_older = || protocol < PROTOCOL_OF_APPLICATIONS || self.peers.older_member().is_some();
-        self.local.shorten_answer(asked, &mut answer, has_older);
+    fn shortened(&self, asked: &Asked, mut answer: ReplicaAnswer) -> ReplicaAnswer {
+        self.local.shorten_answer(asked, &mut answer);
         answer
     }
 
     /// `done` for an answer that may have long collections.
-    fn shortening(&self, done: Done, asked: Asked, protocol: u32) -> Done {
+    fn shortening(&self, done: Done, asked: Asked) -> Done {
         let parts = self.clone();
-        Done::new(move |outcome| done.call(outcome.map(|answer| parts.shortened(&asked, answer, protocol))))
+        Done::new(move |outcome| done.call(outcome.map(|answer| parts.shortened(&asked, answer))))
     }
 }
 
@@ -264,18 +250,12 @@ impl Handler for Parts {
             (ReplicaOp::Perform(question, _), _) if question.keys.is_empty() => {
                 self.answer_question(&question.arguments, received)
             }
-            // The caller may never have met the older member.
-            (ReplicaOp::Perform(..) | ReplicaOp::Prepare(_), _)
-                if let Err(why) = self.peers.allow_edits() =>
-            {
-                refuse(Refusal::Invalid(why))
-            }
             (ReplicaOp::Perform(program, number), Some(leader)) => {
                 let Some(done) = received.answer_later() else { return refuse(Refusal::Overloaded) };
                 let done = if buggify("decision lost", self.me.as_str()) { Done::new(drop) } else { done };
                 // The answer to a read has the value.
                 let done = match program.keys.first().filter(|_| program.is_read()) {
-                    Some(read) => self.shortening(done, Asked::Key(read.key.clone()), received.protocol),
+                    Some(read) => self.shortening(done, Asked::Key(read.key.clone())),
                     None => done,
                 };
                 let origin = Some(received.peer.clone());
@@ -288,18 +268,16 @@ impl Handler for Parts {
                 Some(ReplicaAnswer::Accepted)
             }
             (op, _) if has_references(&op) => self.answer_filled(stamp, op, received),
-            (op, _) => self
-                .handle(stamp, op, received.protocol)
-                .map_or_else(|it| self.answer_loaded(it, received), Some),
+            (op, _) => self.handle(stamp, op).map_or_else(|it| self.answer_loaded(it, received), Some),
         }
     }
 
     fn answer_batch(&self, ops: &Ops, answers: &mut AnswersMut) {
-        let (allows_edits, me) = (LazyCell::new(|| self.peers.allow_edits().is_ok()), self.me.as_str());
+        let me = self.me.as_str();
         self.local.answer_batch(ops, answers, |phase| match phase {
-            Phase::Prepare => *allows_edits && !buggify("prepare lost", me),
+            Phase::Prepare => !buggify("prepare lost", me),
             Phase::Accept => !buggify("accept lost", me),
-            Phase::Guess => *allows_edits && !buggify("prepare lost", me) && !buggify("accept lost", me),
+            Phase::Guess => !buggify("prepare lost", me) && !buggify("accept lost", me),
         });
     }
 }

@@ -141,7 +141,7 @@ impl LocalReplica {
         Accept { entries: entries.collect(), ..accept.clone() }
     }
 
-    /// Takes over an answer to an [inquiry](Self::inquire). Without one, the owner that was asked knows no transactions.
+    /// Takes over an answer to an [inquiry](Self::inquire). A snapshot may have none.
     pub(crate) fn inherit_transaction(&self, vnode: Vnode, told: Option<&Promise>) {
         if mutant::active("inherit_no_transaction") {
             return;

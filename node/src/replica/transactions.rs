@@ -78,7 +78,7 @@ impl Transactions {
     }
 }
 
-/// What `promise` says of the transactions of its vnode; `None` if its owner runs an older release.
+/// What `promise` says of the transactions of its vnode.
 pub(crate) fn last_transaction(promise: &Promise) -> Option<(Tag, Mark)> {
     let is_about_them = |mark: &Mark| matches!(mark, Mark::Cleared | Mark::Staged | Mark::Committed);
     promise

@@ -12,7 +12,11 @@ use crate::{
 use http::uri::PathAndQuery;
 use prost::Message as _;
 use shoal_membership::{Secrets, env::MemoryState};
-use shoal_node::{config::NodeConfig, tls::Stream};
+use shoal_node::{
+    config::NodeConfig,
+    replica::handshake::{PROTOCOL_HIGHEST, PROTOCOL_LOWEST},
+    tls::Stream,
+};
 use shoal_proto::{
     types::NodeId,
     wire::{
@@ -348,8 +352,8 @@ async fn no_peer_stream_carries_anything_for_nobody() {
         node_id: "stranger".into(),
         target_node_id: config.node_id.to_string(),
         nonce: vec![0; 16].into(),
-        protocol_lowest: 1,
-        protocol_highest: 1,
+        protocol_lowest: PROTOCOL_LOWEST,
+        protocol_highest: PROTOCOL_HIGHEST,
         ..Hello::default()
     };
     for greeting in [None, Some(hello)] {

@@ -2,7 +2,10 @@
 
 use crate::cluster::{PATIENCE, TestCluster, eventually};
 use prost::Message as _;
-use shoal_peer::PREFACE;
+use shoal_peer::{
+    PREFACE,
+    handshake::{PROTOCOL_HIGHEST, PROTOCOL_LOWEST},
+};
 use shoal_proto::wire::replica::v1::{
     Batch, Challenge, Hello, LinkRequest, LinkResponse, Proof, Request, link_request::Body,
     link_response::Body as Answer, replica_client::ReplicaClient,
@@ -26,8 +29,8 @@ fn hello(cluster: &TestCluster, change: impl FnOnce(&mut Hello)) -> Body {
         generation: 1,
         target_node_id: config.node_id.to_string(),
         nonce: vec![7; 16].into(),
-        protocol_lowest: 1,
-        protocol_highest: 1,
+        protocol_lowest: PROTOCOL_LOWEST,
+        protocol_highest: PROTOCOL_HIGHEST,
     };
     change(&mut hello);
     Body::Hello(hello)
@@ -64,6 +67,11 @@ fn cases(cluster: &TestCluster) -> Vec<Case> {
             "a protocol to come",
             vec![hello(cluster, |hello| (hello.protocol_lowest, hello.protocol_highest) = (1000, 1001))],
             Some("peer speaks protocols 1000 to 1001"),
+        ),
+        Case(
+            "a protocol of the past",
+            vec![hello(cluster, |hello| (hello.protocol_lowest, hello.protocol_highest) = (1, 2))],
+            Some("upgrade every node to 0.1.1 first"),
         ),
         Case("no proof", vec![hello(cluster, sound), batch()], Some("expected a proof")),
         Case(

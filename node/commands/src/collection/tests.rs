@@ -1,13 +1,11 @@
 //! Commands on collections against naive ones. `node/tests/clients/differential.py` compares them with a real server.
 
 use crate::{
-    Cell, Item, Workspace, parts,
-    program::call,
-    testing::Keyspace,
+    Item, parts,
     tests::{check, keyspace, program, shown},
 };
 use proptest::{collection::vec, prelude::*, sample::select, test_runner::RngSeed};
-use shoal_proto::types::{Collection, Element, MAX_COLLECTION_BYTES, MAX_VALUE_BYTES, Output, Program, Tag};
+use shoal_proto::types::{Collection, Element, MAX_COLLECTION_BYTES, MAX_VALUE_BYTES, Output, Program};
 use std::collections::{BTreeMap, VecDeque};
 
 fn quoted(items: impl IntoIterator<Item = impl ToString>) -> String {
@@ -268,22 +266,6 @@ fn a_collection_stays_within_its_limit() {
     (1..=most).for_each(|len| assert_eq!(keys.run(&push), Output::Integer(len as i64)));
     assert!(shown(&keys.run(&push)).starts_with("ERR a collection holds at most 536870912 bytes"));
     assert_eq!(keys.run(&program("LLEN a")), Output::Integer(most as i64));
-}
-
-#[test]
-fn beside_an_older_member_an_oversized_collection_only_shrinks() {
-    let (mut keys, push) = (keyspace(), format!("RPUSH a {}", "x".repeat(MAX_VALUE_BYTES / 2)));
-    let beside_older = |keys: &Keyspace, line: &str| {
-        let (program, item) = (program(line), keys.items.values().next().map(|(item, _)| item.clone()));
-        let cell = |_: &_| Cell { item: item.clone(), ..Cell::default() };
-        let mut workspace = Workspace::new(&program.keys, keys.now, Tag::FIRST, cell);
-        workspace.lacks_long_collections = true;
-        shown(&call(&mut workspace, &program.arguments).unwrap_or_else(Output::from))
-    };
-    keys.run(&program(&push));
-    assert!(beside_older(&keys, &push).ends_with("until every member is upgraded"));
-    [&push, "RPUSH a b"].into_iter().for_each(|line| drop(keys.run(&program(line))));
-    assert_eq!(beside_older(&keys, "RPOP a"), "'b'");
 }
 
 #[test]

@@ -22,9 +22,6 @@ use shoal_proto::types::{Output, ValueType};
 
 type Result<T = Output> = std::result::Result<T, ProgramError>;
 
-/// The refusal of streams while an owner might not understand them.
-pub const OLD_MEMBER: &str = "streams begin when every member is upgraded";
-
 impl Workspace<'_> {
     /// The stream under a key, if the key has a value.
     fn stream(&self, key: &[u8]) -> Result<Option<Stream>> {

@@ -163,7 +163,7 @@ impl Command {
         Self { code: Some(code), ..self }
     }
 
-    /// Code that no transaction runs: leaders of older releases lack it, or the node gives a fuller reply.
+    /// Code that no transaction runs: leaders of the last release lack it, or the node gives a fuller reply.
     pub(crate) const fn script_code(self, code: Code) -> Self {
         self.code(code).flags(SCRIPT_CODE)
     }

@@ -103,9 +103,7 @@ impl Link {
     fn adopt(&self, stream: &Stream) {
         let has_frames = stream.writer.has_frames();
         self.has_frames.store(has_frames, Ordering::Relaxed);
-        if self.protocol.swap(stream.protocol, Ordering::Relaxed) != stream.protocol {
-            self.protocol_changed.notify_one();
-        }
+        self.protocol.store(stream.protocol, Ordering::Relaxed);
         let mut queue = self.queue.lock();
         queue.is_open = true;
         queue.batch_ops = if has_frames { limits::BATCH_OPS } else { limits::WRITES };

@@ -3,7 +3,7 @@
 use super::{BACKOFF_HIGHEST, BACKOFF_LOWEST, CONNECT, LOG, Link, LinkError, SPACING};
 use crate::{
     Socket,
-    handshake::{HandshakeError, Identity, NONCE_BYTES, PROTOCOL_OF_FRAMES, Proven},
+    handshake::{HandshakeError, Identity, NONCE_BYTES, Proven},
     limits,
     stream::{self, MESSAGES_AHEAD, Message, Reader, StreamError, Writer},
 };
@@ -186,9 +186,6 @@ impl Caller {
             greeted => return greeted,
         }
         let grpc = self.shake_hands(self.open_call(address).await?, rng).await?;
-        if grpc.protocol < PROTOCOL_OF_FRAMES {
-            return Ok(grpc);
-        }
         // The peer may have started between the two attempts.
         let socket = self.connect.socket(address).await?;
         self.shake_hands(stream::frames(socket), rng).await.or_else(|error| {

@@ -1,6 +1,6 @@
 //! One long-lived stream to one peer: connects, proves itself, carries batches, and starts over when it breaks.
 //!
-//! - `queue` holds what waits for the wire, and `flight` who waits for a batch. `older` translates a batch for an older release.
+//! - `queue` holds what waits for the wire, and `flight` who waits for a batch. `older` translates a batch for gRPC.
 //! - `dial` opens streams, `carry` moves operations and answers over one after the other, `pulse` tells whether the peer answers,
 //!   and `writes` which writes it has not answered yet.
 //! - What is in flight is kept per link, not per stream: when secrets change, or the peer falls silent, a new stream takes
@@ -90,8 +90,6 @@ pub struct LinkParts {
     pub cluster: Arc<Cluster>,
     /// Counts what is sent.
     pub counters: Arc<LinkCounters>,
-    /// Is notified when a link has learned another protocol of its peer.
-    pub protocol_changed: Arc<Notify>,
     /// Is notified when writes begin to [gather](Link::gather).
     pub gathered: Arc<Notify>,
 }
@@ -112,7 +110,6 @@ pub struct Link {
     has_frames: AtomicBool,
     /// The peer protocol of the last stream; 0 before the first.
     protocol: AtomicU32,
-    protocol_changed: Arc<Notify>,
     // Touched when the stream begins and when an operator asks.
     since: Mutex<Instant>,
     broken: Notify,
@@ -159,7 +156,7 @@ impl Link {
         parts: LinkParts,
         rng: StdRng,
     ) -> (Arc<Self>, impl Future<Output = ()> + Send + 'static) {
-        let LinkParts { identity, connect, cluster, counters, protocol_changed, gathered } = parts;
+        let LinkParts { identity, connect, cluster, counters, gathered } = parts;
         let writes = Arc::new(PendingWrites::new(is_bulk));
         let link = Arc::new(Self {
             target,
@@ -173,7 +170,6 @@ impl Link {
             up: AtomicBool::new(false),
             has_frames: AtomicBool::new(false),
             protocol: AtomicU32::new(0),
-            protocol_changed,
             since: Mutex::new(Instant::now()),
             broken: Notify::new(),
             busy: Notify::new(),
@@ -205,7 +201,7 @@ impl Link {
         self.up.load(Ordering::Acquire)
     }
 
-    /// Whether the peer answers the reads of a batch. An older release does not.
+    /// Whether the peer answers the reads of a batch. Over gRPC it does not.
     #[must_use]
     #[inline]
     pub fn takes_reads(&self) -> bool {

@@ -1,7 +1,7 @@
 //! Carries the messages of rounds to the owners, and their answers back.
 //!
-//! A message is a few bytes in the owner's next batch. It goes apart, as a request of its own, if it is large, if the owner runs an
-//! older release, or if the owner has more to say than a batch holds. A guess travels only in a batch.
+//! A message is a few bytes in the owner's next batch. It goes apart, as a request of its own, if it is large, if the link speaks
+//! gRPC, or if the owner has more to say than a batch holds. A guess travels only in a batch.
 
 use super::{
     leader::{Leader, News},

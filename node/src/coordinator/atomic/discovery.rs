@@ -126,11 +126,6 @@ impl Leader {
     }
 }
 
-/// How many keys a round may have. An owner of peer protocol 2 refuses more than [`limits::ATOMIC_KEYS`].
-pub(super) fn most_keys(replicas: &Replicas) -> usize {
-    if replicas.peers.has_older_member() { limits::ATOMIC_KEYS } else { limits::ROUND_KEYS }
-}
-
 /// This node's copy of one slot.
 struct OwnCopy {
     replicas: Replicas,
@@ -150,10 +145,6 @@ impl Slot for OwnCopy {
         held.filter(|entry| !self.view.flushes(key.as_bytes(), entry.rank().tag))
             .map(cell)
             .unwrap_or_default()
-    }
-
-    fn most_keys(&self) -> usize {
-        most_keys(&self.replicas)
     }
 
     fn size(&self) -> Option<u64> {

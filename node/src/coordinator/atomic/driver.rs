@@ -510,10 +510,9 @@ impl Driver {
         });
     }
 
-    /// It is read after the promises: these may have opened a link, or have missed a tombstone that was just dropped.
+    /// It is read after the promises: these may have missed a tombstone that was just dropped.
     fn circumstances(&self, view: &Arc<ClusterView>, terms: &Terms, keys: &[Key]) -> Circumstances {
-        let Replicas { local, peers } = &self.leader.replicas;
-        let links = peers.links_of(view);
+        let local = &self.leader.replicas.local;
         Circumstances {
             now: self.now.millis,
             time_limit: None,
@@ -521,8 +520,6 @@ impl Driver {
             raises_events: !self.leader.bus.events().is_empty(),
             databases: local.cluster.databases(),
             room: Room::new(local, self.leader.quotas.get()),
-            has_older_owner: terms.goal.targets.iter().any(|owner| links.lacks_large_receipts(*owner)),
-            has_older_member: peers.has_older_member(),
             dropped: local.newest_dropped(view, terms.vnode, keys),
         }
     }

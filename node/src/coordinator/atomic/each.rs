@@ -64,7 +64,7 @@ impl Coordinator {
         requests: &[AtomicRequest],
         reply: &Arc<Reply>,
     ) -> Vec<Option<(Forwarding<'_>, u16)>> {
-        let now = self.known_time().filter(|_| !self.has_sole_owners() && self.has_atomic_operations());
+        let now = self.known_time().filter(|_| !self.has_sole_owners());
         let Some(now) = now else { return requests.iter().map(|_| None).collect() };
         let (view, began) = (self.cluster.view(), Instant::now());
         let (links, numbering) = (self.replicas.peers.links_of(&view), self.numbering(&view, now));

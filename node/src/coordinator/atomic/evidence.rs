@@ -89,11 +89,8 @@ impl Evidence {
         };
         let has_committed = |owner| marks.clone().any(|it| it == ((ballot, Mark::Committed), owner));
         let is_cleared = marks.clone().any(|((through, mark), _)| mark == Mark::Cleared && through >= ballot);
-        // An older release does not tell of its rounds, whose edits the transaction would undo.
-        let has_older_owner = marks.clone().count() < self.promises.len();
         let is_over = (is_cleared && !mutant::active("finish_overtaken_transaction"))
             || self.goal.is_met(has_committed)
-            || has_older_owner
             || (self.goal.targets.iter().any(|it| has_committed(*it)) && mutant::active("trust_one_commit"))
             || (!self.goal.targets.iter().any(|it| has_committed(*it)) && mutant::active("overlook_staged"));
         if is_over {

@@ -47,11 +47,7 @@ impl Coordinator {
     pub(crate) fn try_call(&self, call: &Call, number: Option<OperationNumber>, now: UnixMillis) -> InPlace {
         let view = self.cluster.glance();
         let vnode = self.replicas.local.owned_alone(&view, &call.keys.first()?.key)?;
-        if !call.is_small()
-            || !share_slot(&view, call)
-            || !self.has_atomic_operations()
-            || self.gate.delays(call)
-        {
+        if !call.is_small() || !share_slot(&view, call) || self.gate.delays(call) {
             return None;
         }
         let _locked = self.leader.locks.lock_idle(vnode)?;
@@ -121,7 +117,6 @@ impl Coordinator {
         workspace.must_be_brief = true;
         workspace.raises_events = !self.bus.events().is_empty();
         workspace.databases = self.cluster.databases();
-        workspace.lacks_long_collections = self.replicas.peers.has_older_member();
         workspace.dropped = hidden.max(local.store.newest_dropped(vnode));
         let run = |workspace: &mut Workspace<'_>| Decision::Done(call.run(workspace));
         let decision = match Room::new(local, self.leader.quotas.get()) {

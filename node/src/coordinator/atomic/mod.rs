@@ -40,7 +40,7 @@ use forward::{Attempted, Forwarding};
 use shoal_commands::{Cell, OUT_OF_TIME, Workspace, program, undeclared};
 use shoal_membership::ClusterView;
 use shoal_proto::types::{
-    Consistency, Decision, Entry, Key, Keyspace, NamedKey, NodeId, OperationNumber, Output, Program, Vnode,
+    Consistency, Decision, Entry, Key, Keyspace, NamedKey, OperationNumber, Output, Program, Vnode,
 };
 use std::{ops::ControlFlow, sync::Arc};
 use tokio::time::Instant;
@@ -92,7 +92,6 @@ impl Coordinator {
             return Box::pin(self.perform_across(&program, self.deadline(options))).await;
         }
         let mut deadline = first.as_ref().map_or_else(|| self.deadline(options), |it| it.forwarding.deadline);
-        let most_keys = program.keys.len() + limits::SCRIPT_DERIVED_KEYS;
         // A longer timeout for every script would delay the change of leader for the many that are short.
         let mut may_extend = number.is_none() && options.timeout.is_none();
         let performed = loop {
@@ -121,39 +120,15 @@ impl Coordinator {
                     (self.deadline(&RequestOptions { timeout: Some(timeout), ..*options }), false);
                 continue;
             }
-            match performed
-                .as_ref()
-                .ok()
-                .and_then(|output| undeclared::asked_by_older_leader(&program, output))
-            {
-                // A caller's number stands for one program.
-                Some(wider) if number.is_none() && wider.keys.len() <= most_keys => program = Arc::new(wider),
-                _ => break performed,
-            }
+            break performed;
         };
         self.counted(Consistency::Quorum, performed)
-    }
-
-    /// Whether every member runs a release that has atomic operations.
-    #[must_use]
-    pub fn has_atomic_operations(&self) -> bool {
-        self.replicas.peers.without_edits().is_none()
-    }
-
-    /// A member that runs a release without streams.
-    pub(crate) fn older_member(&self) -> Option<NodeId> {
-        self.replicas.peers.older_member()
     }
 
     /// The slot of a single-slot database. Connections ask at every turn.
     #[inline]
     pub(crate) fn single_slot(&self, keyspace: Keyspace) -> Option<u16> {
         self.cluster.is_single_slot(keyspace).then(|| self.cluster.glance().single_slot(keyspace))?
-    }
-
-    /// How many keys an atomic operation may have.
-    pub(crate) fn most_keys(&self) -> usize {
-        discovery::most_keys(&self.replicas)
     }
 
     /// Holds the scripts that this node leads to `quotas` from now on.
@@ -208,12 +183,8 @@ impl Coordinator {
         number: Option<OperationNumber>,
         deadline: Instant,
     ) -> Result<Decision, CoordinatorError> {
-        self.replicas.peers.allow_edits().map_err(CoordinatorError::Invalid)?;
         let view = self.cluster.view();
         let vnode = vnode_of(&view, &program)?;
-        if program.keys.len() > limits::ATOMIC_KEYS && program.keys.len() > self.most_keys() {
-            return Err(CoordinatorError::TooLarge(undeclared::TOO_MANY_KEYS));
-        }
         let numbering = self.numbering(&view, self.now());
         let (is_clients, number) = (numbering.is_foreign(number), numbering.of(number)?);
         Forwarding { coordinator: self, program, number, is_clients, began: Instant::now(), deadline }

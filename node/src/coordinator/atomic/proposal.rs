@@ -37,29 +37,13 @@ pub(super) struct Circumstances {
     pub(super) raises_events: bool,
     pub(super) databases: Databases,
     pub(super) room: Option<Room>,
-    /// An owner runs a release that knows no rival rounds, large outputs or transactions.
-    pub(super) has_older_owner: bool,
-    /// Any member does, so long collections travel whole.
-    pub(super) has_older_member: bool,
     /// The newest change in the vnode of which the leader has dropped every trace.
     pub(super) dropped: Option<Tag>,
 }
 
-impl Circumstances {
-    /// Whether a receipt may hold `output`. The messages of an older owner have no room for a large one.
-    fn keeps(&self, output: &Output) -> bool {
-        !self.has_older_owner || output.bytes() <= limits::RECEIPT_OUTPUT_BYTES
-    }
-
-    /// The bytes that a value takes in a message of the round.
-    fn bytes(&self, value: &Value) -> usize {
-        let is_reference = value.is_oversized() || (value.long().is_some() && !self.has_older());
-        if is_reference { 0 } else { value.size() }
-    }
-
-    fn has_older(&self) -> bool {
-        self.has_older_owner || self.has_older_member
-    }
+/// The bytes that a value takes in a message of the round. A long collection travels as a reference.
+fn sent_bytes(value: &Value) -> usize {
+    if value.is_oversized() || value.long().is_some() { 0 } else { value.size() }
 }
 
 /// What a round has made of its operations.
@@ -148,7 +132,7 @@ pub(super) fn propose<'a>(
             let tag = base.entry.as_ref().map(|entry| entry.rank().tag);
             let edit = edit(evidence.ballot, tag, cell.item.take(), flush_of(key));
             if let Some(base) = base.entry.as_ref().filter(|_| edit.value_size() > limits::UNPATCHED_BYTES) {
-                let counted = edit.value().map_or(0, |value| draft.circumstances.bytes(value));
+                let counted = edit.value().map_or(0, sent_bytes);
                 let most = (edit.value_size() / 2).min(room + counted);
                 patches.extend(
                     Patch::between(key, base, &edit)
@@ -219,8 +203,7 @@ impl Draft<'_> {
             && fate.is_none()
             && !program::is_read_only(program)
             && !mutant::active("repeat_without_edit");
-        let is_contested =
-            needs_receipt && (self.circumstances.has_older_owner || self.evidence.is_contested(*number));
+        let is_contested = needs_receipt && self.evidence.is_contested(*number);
         let is_faulty = number.is_repeat && !program.is_read() && mutant::active("repeated_read_edits");
         let mut found = SmallVec::<[_; 1]>::new();
         for named in &program.keys {
@@ -238,8 +221,6 @@ impl Draft<'_> {
         workspace.must_be_brief = must_be_brief;
         workspace.raises_events = raises_events;
         workspace.databases = databases;
-        workspace.lacks_streams = self.circumstances.has_older_owner;
-        workspace.lacks_long_collections = self.circumstances.has_older();
         workspace.dropped = self.circumstances.dropped;
         let call = |workspace: &mut Workspace<'_>| Decision::Done(program.run(workspace));
         let decision = fate.unwrap_or_else(|| match &mut self.circumstances.room {
@@ -265,13 +246,11 @@ impl Draft<'_> {
         }
         self.make_room(&workspace, &found, output)?;
         if needs_receipt || has_changed {
-            let output = output.filter(|output| self.circumstances.keeps(output));
             self.receipts.push(receipt(program, number.id, &workspace, output));
         }
         self.has_changed |= has_changed;
         self.is_transaction |= has_changed
             && workspace.cells().nth(1).is_some()
-            && !self.circumstances.has_older_owner
             && !mutant::active("store_undecided_transaction");
         for (named, used) in program.keys.iter().zip(&mut found) {
             self.keys[self.evidence.place(&named.key)] = Some(mem::take(used));
@@ -331,7 +310,7 @@ impl Draft<'_> {
         before: &[(Base, Cell)],
         output: Option<&Output>,
     ) -> Result<(), Misfit> {
-        let bytes = |cell: &Cell| cell.item.as_ref().map_or(0, |item| self.circumstances.bytes(&item.value));
+        let bytes = |cell: &Cell| cell.item.as_ref().map_or(0, |item| sent_bytes(&item.value));
         let was_final =
             |key| self.keys[self.evidence.place(key)].as_ref().is_some_and(|(_, cell)| cell.is_final);
         let counted = |named: &NamedKey| {
@@ -382,7 +361,7 @@ impl Draft<'_> {
                 continue;
             }
             let is_whole = receipt.keys.iter().all(is_built_on);
-            let output = receipt.output.as_ref().filter(|it| is_whole && self.circumstances.keeps(it));
+            let output = receipt.output.as_ref().filter(|_| is_whole);
             match room.take(receipt, output) {
                 Some(receipt) => self.receipts.push(receipt),
                 None => horizon = horizon.max(Some(*ballot)),

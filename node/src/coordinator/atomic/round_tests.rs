@@ -263,8 +263,6 @@ fn no_operation_runs_while_a_transaction_may_be_unfinished() {
         (Mark::Staged, marked(Mark::Committed), "prepare A"),
         (Mark::Committed, marked(Mark::Committed), runs),
         (Mark::Staged, marked(Mark::Cleared), runs),
-        // An older release.
-        (Mark::Staged, promise(), runs),
     ] {
         let mut play = Play::among(3, marked(own), deletion);
         play.steps();

@@ -283,14 +283,10 @@ fn a_restarted_owner_stops_a_repeat_only_if_the_round_needs_it() {
 }
 
 #[test]
-fn a_receipt_keeps_an_output_of_any_size_unless_an_owner_is_older() {
+fn a_receipt_keeps_an_output_of_any_size() {
     let large = Entry::live(tag(20), 0, None, Value::new(vec![0; MAX_VALUE_BYTES]).unwrap());
-    for has_older_owner in [false, true] {
-        let evidence = evidence(&[holding(&large), holding(&large)]);
-        let circumstances = Circumstances { has_older_owner, ..calm() };
-        let made = propose(&evidence, &[operation(1, command("GETDEL a"))], circumstances, |_| None);
-        assert_eq!(made.receipts[0].output.is_none(), has_older_owner);
-    }
+    let made = round(&[holding(&large), holding(&large)], &[operation(1, command("GETDEL a"))]);
+    assert!(made.receipts[0].output.is_some());
 }
 
 #[test]

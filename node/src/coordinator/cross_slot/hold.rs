@@ -22,12 +22,12 @@ pub(super) struct Hold<'a> {
 
 impl<'a> Hold<'a> {
     /// Holds `key` for half of the time until `deadline`, so that delayed writers outlast a coordinator that dies. `None` if its
-    /// leader is silent or knows no holds.
+    /// leader is silent.
     pub(super) async fn take(coordinator: &'a Coordinator, key: &'a Key, deadline: Instant) -> Option<Self> {
         let view = coordinator.cluster.view();
         let mut owners = leaders(&coordinator.replicas, &view, view.vnode_of(key.as_bytes())?);
         owners.retain(|owner| coordinator.replicas.can_ask(&view, *owner));
-        let (leader, others) = owners.split_first().filter(|_| coordinator.has_atomic_operations())?;
+        let (leader, others) = owners.split_first()?;
         let number = coordinator.numbering(&view, coordinator.now()).of(None).ok()?;
         let mut hold = Self { coordinator, view, key, number, owners: Owners::from_slice(&[*leader]) };
         let half = || deadline.saturating_duration_since(Instant::now()) / 2;

@@ -40,7 +40,7 @@ impl Series {
 
     /// All of them as one program, if there are several.
     pub(super) fn joined(&self) -> Option<Program> {
-        let mut bundle = (self.0.len() > 1).then(|| Bundle::up_to(limits::ROUND_KEYS))?;
+        let mut bundle = (self.0.len() > 1).then(Bundle::default)?;
         for (command, _) in &self.0 {
             if let Command::Perform(program, _) = command {
                 bundle.push(program)?;

@@ -77,7 +77,6 @@ pub(super) struct MapBackend {
     remote: bool,
     /// Owners always lack some writes.
     lags: bool,
-    pub(super) has_old_member: bool,
     /// Remote commands begun and not yet finished, in the order they began.
     pub(super) held: Mutex<Vec<(Command, RequestOptions, oneshot::Sender<()>)>>,
 }
@@ -85,14 +84,7 @@ pub(super) struct MapBackend {
 impl Default for MapBackend {
     fn default() -> Self {
         let requests = Metrics::default().requests.frontend(FrontendName::Resp);
-        Self {
-            map: Mutex::default(),
-            requests,
-            remote: false,
-            lags: false,
-            has_old_member: false,
-            held: Mutex::default(),
-        }
+        Self { map: Mutex::default(), requests, remote: false, lags: false, held: Mutex::default() }
     }
 }
 
@@ -122,8 +114,7 @@ impl MapBackend {
     fn run(&self, command: Command) -> Result<Reply, CoordinatorError> {
         let mut map = self.map.lock();
         let outcome = outcome();
-        if name(&command).ends_with(b"!") || (self.has_old_member && matches!(command, Command::Perform(..)))
-        {
+        if name(&command).ends_with(b"!") {
             return Err(CoordinatorError::NotReady);
         }
         Ok(match command {
@@ -190,10 +181,6 @@ impl MapBackend {
 impl Backend for MapBackend {
     fn now(&self) -> UnixMillis {
         UnixMillis(1_700_000_000_123)
-    }
-
-    fn has_atomic_operations(&self) -> bool {
-        !self.has_old_member
     }
 
     fn hears_of(&self, key: &Key) -> Option<u64> {

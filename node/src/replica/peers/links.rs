@@ -1,7 +1,6 @@
 //! The links to the members of one view, by their place in the owner table. A batch finds them without a lock or a name.
 
 use super::{Lanes, Peer, Peers};
-use crate::replica::handshake::PROTOCOL_OF_LARGE_RECEIPTS;
 use arc_swap::Guard;
 use shoal_membership::ClusterView;
 use shoal_proto::types::NodeId;
@@ -28,13 +27,6 @@ impl Links {
     #[inline]
     pub(crate) fn to(&self, owner: u16) -> Option<&Lanes> {
         self.members[usize::from(owner)].as_ref().filter(|lanes| lanes.operations.is_up())
-    }
-
-    /// Whether the member at `owner` spoke a protocol without large receipts when this node last reached it.
-    pub(crate) fn lacks_large_receipts(&self, owner: u16) -> bool {
-        let protocol =
-            self.members[usize::from(owner)].as_ref().and_then(|lanes| lanes.operations.protocol());
-        protocol.is_some_and(|protocol| protocol < PROTOCOL_OF_LARGE_RECEIPTS)
     }
 }
 

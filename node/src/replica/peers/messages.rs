@@ -3,11 +3,11 @@
 use super::{Lane, Lanes, Peer, Peers};
 use crate::{
     limits,
-    replica::{Done, ReplicaRequest, handshake::PROTOCOL_OF_EDITS},
+    replica::{Done, ReplicaRequest},
 };
 use bytes::Bytes;
 use shoal_membership::ClusterView;
-use shoal_peer::{Link, handshake::PROTOCOL_OF_APPLICATIONS};
+use shoal_peer::Link;
 use shoal_proto::types::{
     Decision, MessageBatch, NodeId, OperationNumber, Output, Program, ReplicaAnswer, ReplicaOp, UnixMillis,
 };
@@ -38,29 +38,15 @@ impl Peers {
             link.call();
             tokio::time::sleep(LOOK_AGAIN).await;
         }
-        if link.protocol().is_some_and(|protocol| protocol < PROTOCOL_OF_EDITS) {
-            // The first release has no subscribers.
-            return true;
-        }
         let (tell, told) = oneshot::channel();
         let done = Done::new(move |outcome| drop(tell.send(outcome)));
         link.submit(ReplicaRequest { stamp: None, op: ReplicaOp::Publish(batch), deadline, done });
         matches!(told.await, Ok(Ok(ReplicaAnswer::Accepted)))
     }
 
-    /// The peer protocol of a member or a gateway. `None` if no stream to it has stood by then.
-    pub(crate) async fn protocol(&self, target: &NodeId, patience: Duration) -> Option<u32> {
-        let (link, deadline) = (self.link_for(target, 0), Instant::now() + patience);
-        while link.protocol().is_none() && Instant::now() < deadline {
-            link.call();
-            tokio::time::sleep(LOOK_AGAIN).await;
-        }
-        link.protocol()
-    }
-
     /// Asks a member or a gateway about itself. The question leaves at once if a stream stands, and waits only for a first one.
     ///
-    /// It travels as an atomic operation without keys. An older release is not asked.
+    /// It travels as an atomic operation without keys.
     pub(crate) fn ask(
         &self,
         target: &NodeId,
@@ -94,8 +80,8 @@ impl Peers {
             ReplicaOp::Perform(program, OperationNumber { id: 0, issued: UnixMillis(1), is_repeat: false });
         let mut request = Some(ReplicaRequest { stamp: None, op, deadline, done });
         let mut submit = move |link: &Arc<Link>| match link.protocol() {
-            Some(protocol) => {
-                if let Some(request) = request.take().filter(|_| protocol >= PROTOCOL_OF_APPLICATIONS) {
+            Some(_) => {
+                if let Some(request) = request.take() {
                     link.submit(request);
                 }
                 true

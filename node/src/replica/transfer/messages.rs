@@ -45,9 +45,8 @@ impl Replicas {
         mut request: ReplicaRequest,
     ) -> ReplicaRequest {
         if has_value(&request.op, is_long) {
-            let has_older = self.peers.older_member().is_some();
             for (key, entry) in entries(&mut request.op) {
-                self.local.shorten_entry(key, entry, has_older);
+                self.local.shorten_entry(key, entry);
             }
         }
         if matches!(request.op, ReplicaOp::Prepare(_) | ReplicaOp::RebuildPull { .. }) {
@@ -115,30 +114,19 @@ impl Replicas {
 }
 
 impl LocalReplica {
-    /// Makes `answer` ready for a peer. `has_older` tells whether a member runs a release without references.
-    pub(in crate::replica) fn shorten_answer(
-        &self,
-        asked: &Asked,
-        answer: &mut ReplicaAnswer,
-        has_older: impl Fn() -> bool,
-    ) {
-        let shorten = |key: &Key, ballot, value: Option<&mut Value>| {
-            value
-                .filter(|it| is_long(it))
-                .into_iter()
-                .for_each(|it| self.shorten(key, ballot, it, has_older()));
-        };
+    /// Makes `answer` ready for a peer.
+    pub(in crate::replica) fn shorten_answer(&self, asked: &Asked, answer: &mut ReplicaAnswer) {
         match (answer, asked) {
             (ReplicaAnswer::Read(read), Asked::Key(key)) if let Some(version) = read.version => {
-                shorten(key, version.revision(), read.value.as_mut());
+                self.shorten(key, version.revision(), read.value.as_mut());
             }
             (ReplicaAnswer::Decision(Decision::Read(Some(entry))), Asked::Key(key)) => {
-                shorten(key, entry.rank().revision(), entry.value_mut());
+                self.shorten(key, entry.rank().revision(), entry.value_mut());
             }
             (ReplicaAnswer::Promise(promise), Asked::Promise(prepare)) => {
                 let mut room = limits::ATOMIC_BYTES;
                 for (key, KeyCopy { version, value, .. }) in copies(prepare, promise) {
-                    shorten(&key, version.revision(), value.as_mut());
+                    self.shorten(&key, version.revision(), value.as_mut());
                     // The acceptor has counted long collections as references.
                     *value = value.take().filter(|value| value.size() <= room);
                     room -= value.as_ref().map_or(0, Value::size);
@@ -147,35 +135,40 @@ impl LocalReplica {
             (ReplicaAnswer::RebuildPage(shoal_proto::types::RebuildPage { entries, .. }), _)
             | (ReplicaAnswer::Fetched { entries, .. }, _) => {
                 for (key, entry) in entries {
-                    shorten(key, entry.rank().revision(), entry.value_mut());
+                    self.shorten(key, entry.rank().revision(), entry.value_mut());
                 }
             }
             _ => {}
         }
     }
 
-    /// Makes `entry` ready for a message. Where a receiver may know no references, a collection stays whole if it fits.
-    pub(crate) fn shorten_entry(&self, key: &Key, entry: &mut Entry, has_older: bool) {
-        let ballot = entry.rank().revision();
-        entry
-            .value_mut()
-            .filter(|it| is_long(it))
-            .into_iter()
-            .for_each(|it| self.shorten(key, ballot, it, has_older));
+    /// Makes `entry` ready for a message.
+    pub(crate) fn shorten_entry(&self, key: &Key, entry: &mut Entry) {
+        self.shorten(key, entry.rank().revision(), entry.value_mut());
     }
 
-    fn shorten(&self, key: &Key, ballot: Tag, value: &mut Value, has_older: bool) {
-        let Some(vnode) = self.cluster.view().vnode_of(key.as_bytes()) else { return };
-        match (value.long(), has_older && !value.is_oversized()) {
-            (Some(long), false) => {
-                self.store.pin(vnode, key, (ballot, long), self.now());
-                *value = value.shortened();
-            }
-            // A hint holds only the reference.
-            (None, true) if let Some(whole) = self.store.version_of(vnode, key, ballot, self.now()) => {
-                *value = whole.try_into().unwrap_or_else(|_| value.clone());
-            }
-            _ => {}
+    /// Makes `entry` ready for a receiver that may know no references: a collection travels whole if it fits.
+    pub(crate) fn shorten_if_oversized(&self, key: &Key, entry: &mut Entry) {
+        let ballot = entry.rank().revision();
+        let Some(value) = entry.value_mut() else { return };
+        if value.is_oversized() {
+            self.shorten(key, ballot, Some(value));
+        } else if value.is_reference()
+            && let Some(vnode) = self.cluster.view().vnode_of(key.as_bytes())
+            && let Some(whole) = self.store.version_of(vnode, key, ballot, self.now())
+            && let Ok(whole) = whole.try_into()
+        {
+            *value = whole;
+        }
+    }
+
+    fn shorten(&self, key: &Key, ballot: Tag, value: Option<&mut Value>) {
+        if let Some(value) = value
+            && let Some(long) = value.long()
+            && let Some(vnode) = self.cluster.view().vnode_of(key.as_bytes())
+        {
+            self.store.pin(vnode, key, (ballot, long), self.now());
+            *value = value.shortened();
         }
     }
 }

@@ -1,7 +1,7 @@
 //! A rolling upgrade and back, in which no request may fail. There are more nodes than copies, so old and new nodes forward to
 //! each other.
 
-use super::{LAST_RELEASE, RELEASE_WITH_EDITS, command_of, restart};
+use super::{LAST_RELEASE, command_of, restart};
 use crate::{
     child::shoal,
     cluster::{connect, eventually},
@@ -30,19 +30,9 @@ struct Client {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs the releases in SHOAL_RELEASED"]
-async fn no_request_fails_through_an_upgrade_from_a29bb7a_and_back() {
-    upgrade_and_back(RELEASE_WITH_EDITS).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the releases in SHOAL_RELEASED"]
 async fn no_request_fails_through_an_upgrade_from_25a8092_and_back() {
-    upgrade_and_back(LAST_RELEASE).await;
-}
-
-async fn upgrade_and_back(release: &str) {
     let folder = tempfile::tempdir().unwrap();
-    let (old, new) = (command_of(release, &folder), PathBuf::from(shoal().get_program()));
+    let (old, new) = (command_of(LAST_RELEASE, &folder), PathBuf::from(shoal().get_program()));
     let mut processes = Processes::start_by(&old, NODES, 0, ["--request-timeout", "20s", "--vnodes", "64"]);
     let mut clients = Vec::new();
     for i in 0..NODES {

@@ -12,10 +12,6 @@ use std::sync::Arc;
 /// `SELECT index`
 pub(super) fn select(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
     let (database, backend) = (numbered(integer(request.argument(1))?)?, &context.frontend.backend);
-    if database != Database::default() && !backend.has_atomic_operations() {
-        // A member of an older release would flush this database together with database 0.
-        return Err(CommandError::Database);
-    }
     context.session.select(database, backend.databases(), &**backend);
     context.writer.ok();
     Ok(())

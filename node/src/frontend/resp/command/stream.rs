@@ -1,4 +1,4 @@
-//! What commands on streams need beside their code: a cluster that stores streams, and for reads a wait and a form in RESP3.
+//! What commands on streams need beside their code: for reads, a wait and a form in RESP3.
 
 use super::{Prepared, Row, atomic::share_slot, blocking::check_keys, error::CommandError};
 use crate::frontend::{
@@ -15,12 +15,8 @@ use crate::frontend::{
 };
 use bytes::Bytes;
 use shoal_commands::{
-    ProgramError,
     blocking::Wanted,
-    stream::{
-        OLD_MEMBER,
-        read::{self, Read},
-    },
+    stream::read::{self, Read},
 };
 use std::{sync::Arc, time::Duration};
 use xxhash_rust::xxh3::xxh3_64;
@@ -32,9 +28,6 @@ pub(super) fn prepare(
     row: Row,
     plan: &mut Plan,
 ) -> Result<Option<Prepared>, CommandError> {
-    if let Some(node) = frontend.backend.dispatcher().and_then(|it| it.coordinator.older_member()) {
-        return Err(ProgramError::Described(format!("{OLD_MEMBER}; {node} runs an older release")).into());
-    }
     let Some(program) = plan.any_program().filter(|_| read::is_read(row)).cloned() else { return Ok(None) };
     plan.terms.translate = TranslateReply::Plain(answer);
     let (read, shares_slot) = (Read::parse(&program.arguments)?, share_slot(frontend, &program.keys));

@@ -204,16 +204,6 @@ async fn a_transaction_that_cannot_be_guarded_is_not_run() {
 }
 
 #[tokio::test]
-async fn beside_an_old_member_only_plain_transactions_run() {
-    let mut backend = MapBackend::default();
-    backend.has_old_member = true;
-    let mut client = Client::connect(&frontend(Arc::new(backend)));
-    let aborted = "-EXECABORT Transaction discarded because of: atomic operations begin when every member is upgraded\r\n";
-    transact(&mut client, &["SET a 1", "INCR bb"], aborted).await;
-    transact(&mut client, &["GET a", "SET a 1"], "*2\r\n$-1\r\n+OK\r\n").await;
-}
-
-#[tokio::test]
 async fn who_wants_no_answers_gets_no_part_of_the_array() {
     let mut client = Client::connect(&frontend(Arc::default()));
     client

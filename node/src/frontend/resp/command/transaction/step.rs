@@ -13,7 +13,6 @@ use crate::{
             transaction::Transaction,
         },
     },
-    limits,
 };
 use shoal_commands::{
     program,
@@ -26,7 +25,6 @@ use shoal_commands::{
 use shoal_proto::types::{Consistency, Key, Keyspace, NamedKey, Program};
 use std::sync::Arc;
 
-const OLD_MEMBER: &str = "atomic operations begin when every member is upgraded";
 const UNGUARDED: &str = "after WATCH, each command must name keys, all or none of them in the watched hash slot, and those in \
                          it must fit one atomic operation: no CL, at most 16,384 keys and 9 MiB";
 const TOO_MANY_READS: &str = "reads in one hash slot must fit one atomic operation, at most 16,384 keys and 9 MiB; \
@@ -59,13 +57,8 @@ pub(super) fn choose(
     watched: &[Watched],
 ) -> Result<Option<(Program, Step)>, CommandError> {
     let (now, keyspace) = (frontend.backend.now(), session.keyspace);
-    let mut commands =
+    let commands =
         transaction.requests().map(|request| (request, prepare(frontend, session, request.clone(), now)));
-    if !frontend.backend.has_atomic_operations() {
-        let is_atomic = |(_, prepared)| matches!(prepared, Prepared::Plan(plan) if plan.program().is_some());
-        let is_plain = watched.is_empty() && !commands.any(is_atomic);
-        return if is_plain { Ok(None) } else { Err(CommandError::Discarded(OLD_MEMBER)) };
-    }
     match bundle(frontend, keyspace, commands, watched) {
         Some((Some(program), step)) => {
             Ok((!program.keys.is_empty() && step.is_useful()).then_some((program, step)))
@@ -88,8 +81,7 @@ fn bundle<'a>(
 ) -> Option<(Option<Program>, Step)> {
     let slot_of = |named: &NamedKey| frontend.slot_of(named.key.as_bytes());
     let mut slot = watched.first().map(|first| slot_of(&first.named));
-    let most_keys = frontend.backend.dispatcher().map_or(limits::ROUND_KEYS, |it| it.coordinator.most_keys());
-    let mut bundle = Bundle::up_to(most_keys);
+    let mut bundle = Bundle::default();
     let mut step = Step { is_required: slot.is_some(), ..Step::default() };
     // A script finds its keys in the database of the operation's first key.
     let watches_elsewhere = watched.iter().any(|it| Keyspace::of(it.named.key.as_bytes()) != keyspace);
