@@ -13,7 +13,10 @@ pub use crate::frontend::{
 };
 
 use prost::Message as _;
-use shoal_peer::batch::{Guess, Packed, Source};
+use shoal_peer::{
+    batch::{Guess, Packed, Source},
+    message,
+};
 use shoal_proto::types::{
     Fence, NodeState, OperationNumber, Output, Program, Promise, ReplicaAnswer, ReplicaOp, RingRecord,
 };
@@ -38,7 +41,11 @@ pub fn peer_messages(data: &[u8]) {
         4 => packed::<Guess>(bytes),
         5 => packed::<Promise>(bytes),
         6 => packed::<(Program, OperationNumber)>(bytes),
-        7 => packed::<Output>(bytes),
+        7 => {
+            packed::<Output>(bytes);
+            packed::<message::Request>(bytes);
+            packed::<message::Reply>(bytes);
+        }
         _ => {
             let record = ring::RingRecord::decode(bytes).map(RingRecord::try_from);
             if let Ok(Ok(record)) = record {

@@ -22,6 +22,8 @@ pub const PROTOCOL_HIGHEST: u32 = 4;
 const UPGRADE_THROUGH: &str = "0.1.1";
 /// The first protocol whose batches tell writes at ONE from others.
 pub(crate) const PROTOCOL_OF_LEVELS: u32 = 4;
+/// The first protocol with typed calls.
+pub(crate) const PROTOCOL_OF_CALLS: u32 = 4;
 /// Bytes of a nonce.
 pub const NONCE_BYTES: usize = 16;
 

@@ -9,15 +9,18 @@
 //! - A [`Link`] carries operations to one peer, in the order in which it gets them. A [`Server`] gives them to a [`Handler`].
 //! - A plain read or write is a few bytes in a [`batch`], which all connections of a turn share. Every other operation is a
 //!   [`ReplicaRequest`] with its own callback.
+//! - A call is a typed request of [`message`]. `compat` translates it for a peer of the last release.
 //! - A stream carries frames. Through a proxy that refuses them, it carries gRPC messages.
 //! - Both sides prove themselves in a [`handshake`] first.
 
 pub mod batch;
+mod compat;
 mod counters;
 pub mod handshake;
 mod inbound;
 pub mod limits;
 mod link;
+pub mod message;
 mod request;
 mod server;
 mod shares;

@@ -76,6 +76,7 @@ pub fn payload_bytes(op: &ReplicaOp) -> usize {
         ReplicaOp::Perform(program, _) | ReplicaOp::Query(program, _) => program.bytes(),
         ReplicaOp::Prepare(prepare) => prepare.keys.iter().map(|(key, _)| key.as_bytes().len()).sum(),
         ReplicaOp::Accept(accept) => accept_bytes(accept),
+        ReplicaOp::Call(packed) => packed.len(),
         ReplicaOp::Publish(batch) => batch.bytes(),
         ReplicaOp::CompareDigests(asked) => asked.bytes(),
         ReplicaOp::WriteEach(writes) => writes.bytes(),

@@ -3,8 +3,10 @@
 use crate::{
     Done, InboundLinks, LinkCounters, Socket,
     batch::{AnswersMut, Ops, Source},
+    compat,
     handshake::{HandshakeError, Identity, NONCE_BYTES, Proven},
     limits,
+    message::{Reply, Request, Served, packed},
     shares::{Cores, Spawn},
     stream::{self, BatchHead, MESSAGES_AHEAD, Message, Reader, StreamError, Writer},
 };
@@ -49,6 +51,9 @@ pub trait Handler: Clone + Send + Sync + 'static {
 
     /// Answers a request, or returns `None` and answers [later](Received::answer_later).
     fn answer(&self, stamp: Option<&Fence>, op: ReplicaOp, received: &Received<'_>) -> Option<ReplicaAnswer>;
+
+    /// Serves a call of `peer`.
+    fn answer_call(&self, peer: &NodeId, request: Request) -> Served;
 
     /// Adds one answer for each operation.
     fn answer_batch(&self, ops: &Ops, answers: &mut AnswersMut);
@@ -342,10 +347,36 @@ impl<H: Handler> Session<'_, H> {
         let received = Received { peer: &self.peer, patience, at, id, later };
         let answer = match request {
             _ if is_late(at, patience) => Some(ReplicaAnswer::Refused(Refusal::Late)),
+            Ok((_, ReplicaOp::Call(request))) => self.answer_call(Source::copy(&request), &received, called),
+            Ok((_, ReplicaOp::Perform(program, _))) if compat::is_question(&program) => {
+                self.answer_call(compat::from_question(&program), &received, compat::to_answer)
+            }
             Ok((stamp, op)) => self.handler.answer(stamp.as_ref(), op, &received),
             Err(error) => Some(ReplicaAnswer::Refused(Refusal::Invalid(error.to_string()))),
         };
         answer.into_iter().for_each(|answer| self.writer.push(reply(id, answer)));
+    }
+
+    /// Answers as [`Handler::answer`] does. There is no `request` if this node does not understand it.
+    fn answer_call(
+        &self,
+        request: Option<Request>,
+        received: &Received<'_>,
+        to_answer: fn(Option<Reply>) -> ReplicaAnswer,
+    ) -> Option<ReplicaAnswer> {
+        if buggify("forwarded operation lost", self.me) {
+            return None;
+        }
+        match request.map_or(Served::Now(None), |request| self.handler.answer_call(&self.peer, request)) {
+            Served::Now(reply) => Some(to_answer(reply)),
+            Served::Later(reply) => {
+                let Some(done) = received.answer_later() else {
+                    return Some(ReplicaAnswer::Refused(Refusal::Overloaded));
+                };
+                tokio::spawn(async move { done.call(Ok(to_answer(Some(reply.await)))) });
+                None
+            }
+        }
     }
 
     /// A late batch gets no answers.
@@ -394,6 +425,10 @@ fn is_late(arrived: Instant, patience: Duration) -> bool {
         sometimes("late request dropped");
     }
     is_late
+}
+
+fn called(reply: Option<Reply>) -> ReplicaAnswer {
+    ReplicaAnswer::Called(packed(&reply))
 }
 
 fn reply(id: u64, answer: ReplicaAnswer) -> wire::Reply {

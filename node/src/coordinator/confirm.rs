@@ -1,13 +1,13 @@
 //! Counts the owners that hold all earlier writes, for `WAIT`.
 //!
-//! A write leaves its coordinator, and an edit its leader. So every living member asks each other one a question, which follows all
+//! A write leaves its coordinator, and an edit its leader. So every living member sends each other one a ping, which follows all
 //! that it has sent. A member holds everything if it answers them all, none keeps a hint for it, and it has nothing left to rebuild.
 
 use super::{Coordinator, RequestOptions, order_patience};
-use crate::replica::CONFIRM;
 use futures::{FutureExt as _, future::join_all};
 use shoal_membership::{ClusterView, ring};
-use shoal_proto::types::{Keyspace, NodeId, Output, Vnode};
+use shoal_peer::message::{ConfirmWrites, Ping};
+use shoal_proto::types::{Keyspace, NodeId, Vnode};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -37,34 +37,29 @@ impl Coordinator {
 
     /// The members that hold what any living member has sent.
     async fn holders(&self, view: &ClusterView) -> Vec<u16> {
-        let patience = 2 * self.confirmation_patience();
-        let asked = others(view).map(|node| self.replicas.peers.ask(node, vec![CONFIRM.into()], patience));
+        let timeout = 2 * self.confirmation_patience();
+        let asked = others(view).map(|node| self.replicas.peers.ask(node, ConfirmWrites, timeout));
         let (mut lists, own) = futures::join!(join_all(Vec::from_iter(asked)), self.confirmed());
-        lists.push(Some(own));
+        lists.push(Ok(own));
         let holds = |member: &u16| {
             let node = &view.member(*member).node_id;
-            let name = Output::Bulk(node.as_str().to_owned().into());
             view.nodes().get(node).is_some_and(|node| node.ready)
-                && lists
-                    .iter()
-                    .flatten()
-                    .all(|list| matches!(list, Output::Array(all) if all.contains(&name)))
+                && lists.iter().flatten().all(|list| list.contains(node))
         };
         view.living().into_iter().filter(holds).collect()
     }
 
-    /// The names of this node and of the members that hold all that it has sent.
-    pub(super) async fn confirmed(&self) -> Output {
+    /// This node and the members that hold all that it has sent.
+    pub(super) async fn confirmed(&self) -> Vec<NodeId> {
         if let Some(answered) = self.await_writes() {
             answered.await;
         }
-        let (view, patience) = (self.cluster.view(), self.confirmation_patience());
+        let (view, timeout) = (self.cluster.view(), self.confirmation_patience());
         let asked = others(&view).map(|node| {
-            let answer = self.replicas.peers.ask(node, Vec::new(), patience);
-            answer.map(move |answer| answer.filter(|_| !self.hints.has_any(node)).map(|_| node))
+            let answer = self.replicas.peers.ask(node, Ping, timeout);
+            answer.map(move |answer| (answer.is_ok() && !self.hints.has_any(node)).then_some(node))
         });
-        let names = join_all(Vec::from_iter(asked)).await.into_iter().flatten().chain([view.me()]);
-        Output::Array(names.map(|node| Output::Bulk(node.as_str().to_owned().into())).collect())
+        join_all(Vec::from_iter(asked)).await.into_iter().flatten().chain([view.me()]).cloned().collect()
     }
 
     pub(super) fn confirmation_patience(&self) -> Duration {

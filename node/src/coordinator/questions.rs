@@ -1,22 +1,22 @@
-//! Answers the questions that peers ask this coordinator.
+//! Answers the calls of peers to this coordinator.
 
 use super::Coordinator;
 use crate::replica::Coordinates;
-use bytes::Bytes;
 use futures::{FutureExt as _, future::BoxFuture};
-use shoal_proto::types::{NodeId, Output, UnixMillis};
+use shoal_peer::message::KeepPop;
+use shoal_proto::types::{NodeId, UnixMillis};
 use std::sync::Arc;
 
 impl Coordinates for Coordinator {
-    fn confirm(self: Arc<Self>) -> BoxFuture<'static, Output> {
+    fn confirm_writes(self: Arc<Self>) -> BoxFuture<'static, Vec<NodeId>> {
         async move { self.confirmed().await }.boxed()
     }
 
-    fn keep_pop(self: Arc<Self>, peer: &NodeId, words: &[Bytes]) -> bool {
-        self.keep_pop_of(peer, words)
+    fn keep_pop(self: Arc<Self>, peer: &NodeId, pop: KeepPop) -> bool {
+        self.keep_pop_of(peer, pop)
     }
 
-    fn start(&self) -> u64 {
+    fn start_id(&self) -> u64 {
         self.numbering(&self.cluster.view(), UnixMillis::default()).start()
     }
 }

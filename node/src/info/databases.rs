@@ -1,14 +1,15 @@
 //! Describes the single-slot databases. Their leaders tell their sizes.
 
 use super::NodeFacts;
-use crate::{admin::SingleSlotDatabase, replica::KEYSPACE_SIZES};
+use crate::{admin::SingleSlotDatabase, replica::Replicas};
 use futures::future::join_all;
 use shoal_membership::ring;
-use shoal_proto::types::{Database, Keyspace, NodeId, Output};
+use shoal_peer::message::CountKeys;
+use shoal_proto::types::{Database, Keyspace, NodeId};
 use std::time::Duration;
 
 /// How long a leader has to answer.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 impl NodeFacts {
     pub(super) async fn databases(&self) -> Vec<SingleSlotDatabase> {
@@ -29,14 +30,7 @@ impl NodeFacts {
     }
 
     async fn keys_at(&self, node: &NodeId, keyspace: Keyspace) -> Option<u64> {
-        if node == self.parts.cluster.view().me() {
-            return Some(self.parts.local.store.keyspace_sizes()[keyspace.index()].entries);
-        }
-        let Output::Array(sizes) = self.parts.peers.ask(node, vec![KEYSPACE_SIZES.into()], PATIENCE).await?
-        else {
-            return None;
-        };
-        let Output::Integer(keys) = sizes.get(keyspace.index())? else { return None };
-        u64::try_from(*keys).ok()
+        let replicas = Replicas { local: self.parts.local.clone(), peers: self.parts.peers.clone() };
+        replicas.ask(node, CountKeys, TIMEOUT).await.ok()?.get(keyspace.index()).copied()
     }
 }

@@ -3,19 +3,18 @@
 use crate::{
     limits,
     metrics::{Family, Value},
-    replica::{Peers, TIERS},
+    replica::Peers,
 };
 use futures::future::join_all;
-use shoal_proto::types::{NodeId, Output, TierStats};
+use shoal_peer::message::GetTierStats;
+use shoal_proto::types::{NodeId, TierStats};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// Those of `nodes` that answer in time.
 pub(super) async fn ask(peers: Arc<Peers>, nodes: Vec<NodeId>) -> BTreeMap<NodeId, TierStats> {
     let ask = async |node: NodeId| {
-        let Output::Bulk(bytes) = peers.ask(&node, vec![TIERS.into()], limits::REPORT_TIMEOUT).await? else {
-            return None;
-        };
-        Some((node, TierStats::from_bytes(&bytes)?))
+        let stats = peers.ask(&node, GetTierStats, limits::REPORT_TIMEOUT).await.ok()?;
+        Some((node, stats))
     };
     join_all(nodes.into_iter().filter(|node| peers.is_up(node)).map(ask))
         .await

@@ -2,8 +2,8 @@
 
 use super::Bus;
 use crate::{limits, replica::Delivers};
-use bytes::Bytes;
-use shoal_proto::types::{EventClasses, MessageBatch, NodeId, Output};
+use shoal_peer::message::{Reply, Request};
+use shoal_proto::types::{EventClasses, MessageBatch, NodeId};
 use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed};
 use tokio::time::Instant;
 
@@ -46,8 +46,8 @@ impl Delivers for Bus {
         }
     }
 
-    fn answer(&self, question: &[Bytes]) -> Output {
-        self.audience.get().map_or(Output::Nil, |audience| audience.answer(question))
+    fn answer(&self, request: &Request) -> Option<Reply> {
+        self.audience.get()?.answer(request)
     }
 }
 

@@ -11,14 +11,14 @@ mod relay;
 mod wake;
 
 use crate::{metrics::Metrics, replica::Peers, runtime_config::RuntimeConfig};
-use bytes::Bytes;
 use futures::future::join_all;
 use inbox::Inbox;
 use outbox::Outbox;
 use parking_lot::Mutex;
 use shoal_commands::effect::Effect;
 use shoal_membership::Cluster;
-use shoal_proto::types::{Message, MessageKind, NodeId, Output};
+use shoal_peer::message::{Call, Reply, Request};
+use shoal_proto::types::{Message, MessageKind, NodeId};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, OnceLock, atomic::AtomicU32},
@@ -32,8 +32,8 @@ pub(crate) trait Audience: Send + Sync {
     fn deliver(&self, message: &Message) -> usize;
 
     /// Answers what another node [asks](Bus::ask_all) about them.
-    fn answer(&self, _question: &[Bytes]) -> Output {
-        Output::Nil
+    fn answer(&self, _request: &Request) -> Option<Reply> {
+        None
     }
 }
 
@@ -104,25 +104,20 @@ impl Bus {
         self.deliver(message)
     }
 
-    /// Asks the other living nodes about their clients. The questions leave at once, so they precede later messages.
-    pub(crate) fn ask_all(
+    /// Asks the other living nodes about their clients. The calls leave at once, so they precede later messages.
+    pub(crate) fn ask_all<C: Call>(
         &self,
-        question: &[Bytes],
-        patience: Duration,
-    ) -> impl Future<Output = Vec<Output>> + Send + use<> {
-        let ask = |peer: &NodeId| self.peers.ask(peer, question.to_vec(), patience);
-        let answers = join_all(self.living_peers().iter().map(ask).collect::<Vec<_>>());
-        async { answers.await.into_iter().flatten().collect() }
+        call: &C,
+        timeout: Duration,
+    ) -> impl Future<Output = Vec<C::Reply>> + Send + use<C> {
+        let ask = |peer: &NodeId| self.peers.ask(peer, call.clone(), timeout);
+        let replies = join_all(self.living_peers().iter().map(ask).collect::<Vec<_>>());
+        async { replies.await.into_iter().flatten().collect() }
     }
 
     /// Asks one of them.
-    pub(crate) async fn ask(
-        &self,
-        peer: &NodeId,
-        question: Vec<Bytes>,
-        patience: Duration,
-    ) -> Option<Output> {
-        self.peers.ask(peer, question, patience).await
+    pub(crate) async fn ask<C: Call>(&self, peer: &NodeId, call: C, timeout: Duration) -> Option<C::Reply> {
+        self.peers.ask(peer, call, timeout).await.ok()
     }
 
     /// The other nodes that seem to live, gateways included.

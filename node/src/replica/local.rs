@@ -195,6 +195,7 @@ impl LocalReplica {
             ReplicaOp::Query(program, seed) => {
                 self.query(stamp, &program, seed).map_or_else(refused, ReplicaAnswer::Decision)
             }
+            ReplicaOp::Call(_) => refused(Refusal::Invalid("only peers make calls".into())),
             ReplicaOp::Publish(_) => refused(Refusal::Invalid("this node has no subscribers".into())),
             ReplicaOp::Perform(..) => refused(Refusal::Invalid("this node leads no operations".into())),
             ReplicaOp::WriteEach(writes) => match self.write_each(&writes) {

@@ -7,11 +7,12 @@
 //! keys whole; `sole_owner` edits without a round; `ledger` votes on ring records. `peers` keeps the links of [`shoal_peer`] to
 //! other nodes, and `server` answers theirs; `transfer` moves long collections for both. `digests` and `plain_writes` answer the batches
 //! of gRPC links. `activity` tells when keys were changed and used. `flash` postpones operations whose values are not in memory.
-//! `take_over` stores what a rebuild copies, and `room` tells whether that fits.
+//! `take_over` stores what a rebuild copies, and `room` tells whether that fits. `calls` answers typed calls.
 
 mod acceptor;
 mod activity;
 mod batch;
+mod calls;
 mod digests;
 mod flash;
 mod flush;
@@ -45,7 +46,6 @@ mod warm_up;
 mod witness;
 
 pub(crate) use acceptor::Belief;
-pub(crate) use activity::{Activity, LastUse};
 pub(crate) use batch::{Detail, OnFlash};
 pub use leases::Leases;
 pub use local::{LocalReplica, PendingHints, Reporter};
@@ -61,17 +61,15 @@ pub(crate) use promises::precedes;
 pub(crate) use regions::vnode_of_change;
 pub(crate) use room::{Room, Shortage};
 pub use server::ReplicaService;
-pub(crate) use server::{
-    CONFIRM, Coordinates, Delivers, Forwarded, KEEP_POP, KEYSPACE_SIZES, Leads, START, TIERS,
-};
-pub(crate) use shoal_peer::accept_bytes;
+pub(crate) use server::{Coordinates, Delivers, Forwarded, Leads};
 pub use shoal_peer::{
     Done, InboundLinks, LinkCounters, LinkCounts, Proof, ReplicaError, ReplicaRequest, ReplicaResult,
 };
+pub(crate) use shoal_peer::{accept_bytes, message::packed};
 pub(crate) use sole_owner::Base;
 pub(crate) use staging::contents;
 pub(crate) use transactions::last_transaction;
-pub(crate) use transfer::{Nearby, Need, Source, packed};
+pub(crate) use transfer::{Nearby, Need, Source};
 pub use vnodes::VnodeStates;
 pub(crate) use witness::{OwnPromise, is_calm};
 

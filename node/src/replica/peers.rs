@@ -75,7 +75,7 @@ impl Lanes {
 pub struct Peers {
     peers: RwLock<BTreeMap<NodeId, Peer>>,
     by_owner: ArcSwap<Links>,
-    /// Links to living nodes that are no members. Only published messages open and use them.
+    /// Links to living nodes that are no members. Only published messages and calls open and use them.
     gateways: RwLock<BTreeMap<NodeId, (Arc<Link>, DropGuard)>>,
     pub(super) transfers: Transfers,
     /// Itself, and the copies from and to which it transfers long collections.

@@ -1,25 +1,23 @@
 //! What this node does with the requests of its peers.
 
 use super::{
-    Activity, Done, InboundLinks, LocalReplica, Nearby, Peers, Proof, Replicas,
+    Done, InboundLinks, LocalReplica, Peers, Proof, Replicas,
     flash::Postponed,
     handshake::Identity,
-    room::{PROGRESS, ROOM},
     transfer::{Asked, has_references},
 };
 use crate::limits;
-use bytes::Bytes;
-use futures::future::BoxFuture;
+use futures::{FutureExt as _, future::BoxFuture};
 use rand::rngs::StdRng;
 use shoal_membership::hooks::buggify;
 use shoal_peer::{
     Handler, Received, Server, Socket, Spawn,
     batch::{AnswersMut, Ops, Phase},
+    message::{self, KeepPop, Reply, Served},
 };
 use shoal_proto::{
     types::{
-        Cause, Decision, Fence, MessageBatch, NodeId, OperationNumber, Output, Program, Refusal,
-        ReplicaAnswer, ReplicaOp,
+        Cause, Fence, MessageBatch, NodeId, OperationNumber, Program, Refusal, ReplicaAnswer, ReplicaOp,
     },
     wire::replica::v1::{LinkRequest, LinkResponse, replica_server::Replica},
 };
@@ -52,8 +50,8 @@ pub(crate) trait Delivers: Send + Sync {
     /// Waits for no client.
     fn receive(&self, peer: &NodeId, batch: &MessageBatch);
 
-    /// Answers the question of a peer about them.
-    fn answer(&self, question: &[Bytes]) -> Output;
+    /// Answers a call about their subscriptions or scripts.
+    fn answer(&self, request: &message::Request) -> Option<Reply>;
 }
 
 /// Leads atomic operations. It lies with the coordinator, of which a replica knows no more than this.
@@ -101,7 +99,7 @@ impl ReplicaService {
         self
     }
 
-    /// The same service, which passes the questions of peers about writes and pops to `coordinator`.
+    /// The same service, which passes the calls of peers about writes and pops to `coordinator`.
     pub(crate) fn with_coordinator(mut self, coordinator: Arc<dyn Coordinates>) -> Self {
         self.parts.coordinator = Some(coordinator);
         self
@@ -118,64 +116,19 @@ impl ReplicaService {
     }
 }
 
-/// Asks a node how many keys it holds of each keyspace.
-pub(crate) const KEYSPACE_SIZES: &str = "SIZES";
-
-/// Asks a node for its numbers of compression and flash.
-pub(crate) const TIERS: &str = "TIERS";
-
-/// Asks a node which members hold all the writes that it has sent.
-pub(crate) const CONFIRM: &str = "CONFIRM";
-
-/// Asks a node to undo a blocking pop if the sender dies.
-pub(crate) const KEEP_POP: &str = "POP";
-
-/// Asks a node for the number that tells its present start from others.
-pub(crate) const START: &str = "START";
-
-/// Answers the questions that concern this node's coordinator.
+/// Answers the calls that concern this node's coordinator.
 pub(crate) trait Coordinates: Send + Sync {
-    /// Answers [`CONFIRM`].
-    fn confirm(self: Arc<Self>) -> BoxFuture<'static, Output>;
+    /// Answers [`message::ConfirmWrites`].
+    fn confirm_writes(self: Arc<Self>) -> BoxFuture<'static, Vec<NodeId>>;
 
-    /// Answers [`KEEP_POP`]: whether it has room.
-    fn keep_pop(self: Arc<Self>, peer: &NodeId, words: &[Bytes]) -> bool;
+    /// Answers [`KeepPop`].
+    fn keep_pop(self: Arc<Self>, peer: &NodeId, pop: KeepPop) -> bool;
 
-    /// Answers [`START`].
-    fn start(&self) -> u64;
+    /// Answers [`message::GetStartId`].
+    fn start_id(&self) -> u64;
 }
 
 impl Parts {
-    /// See [`Peers::ask`].
-    fn answer_question(&self, question: &[Bytes], received: &Received<'_>) -> Option<ReplicaAnswer> {
-        let answer = |output| ReplicaAnswer::Decision(Decision::Done(output));
-        Some(answer(match (question, &self.coordinator) {
-            ([name], _) if name == KEYSPACE_SIZES => Output::Array(
-                self.local.store.keyspace_sizes().map(|it| Output::Integer(it.entries as i64)).into(),
-            ),
-            ([name], _) if name == TIERS => Output::Bulk(self.local.store.tier_stats().to_bytes().into()),
-            ([name], _) if name == ROOM => self.local.tell_room(),
-            ([name], _) if name == PROGRESS => self.local.tell_progress(),
-            ([name, wanted], _) if name == Nearby::QUESTION => self.local.answer_transfer(wanted),
-            ([name, keys @ ..], _) if let Some(asked) = Activity::named(name) => {
-                self.local.activity(asked, keys)
-            }
-            ([name, words @ ..], Some(coordinator)) if name == KEEP_POP => {
-                Output::Integer(coordinator.clone().keep_pop(received.peer, words).into())
-            }
-            ([name], Some(coordinator)) if name == START => Output::Integer(coordinator.start() as i64),
-            ([name], Some(coordinator)) if name == CONFIRM => {
-                let Some(done) = received.answer_later() else {
-                    return Some(ReplicaAnswer::Refused(Refusal::Overloaded));
-                };
-                let confirmed = coordinator.clone().confirm();
-                tokio::spawn(async move { done.call(Ok(answer(confirmed.await))) });
-                return None;
-            }
-            _ => self.bus.as_ref().map_or(Output::Nil, |bus| bus.answer(question)),
-        }))
-    }
-
     /// Fetches the long collections of a request, and answers it then.
     fn answer_filled(
         &self,
@@ -247,9 +200,6 @@ impl Handler for Parts {
         let refuse = |refusal| Some(ReplicaAnswer::Refused(refusal));
         match (op, &self.leader) {
             (op, _) if is_lost(&op, self.me.as_str()) => None,
-            (ReplicaOp::Perform(question, _), _) if question.keys.is_empty() => {
-                self.answer_question(&question.arguments, received)
-            }
             (ReplicaOp::Perform(program, number), Some(leader)) => {
                 let Some(done) = received.answer_later() else { return refuse(Refusal::Overloaded) };
                 let done = if buggify("decision lost", self.me.as_str()) { Done::new(drop) } else { done };
@@ -270,6 +220,20 @@ impl Handler for Parts {
             (op, _) if has_references(&op) => self.answer_filled(stamp, op, received),
             (op, _) => self.handle(stamp, op).map_or_else(|it| self.answer_loaded(it, received), Some),
         }
+    }
+
+    fn answer_call(&self, peer: &NodeId, request: message::Request) -> Served {
+        use message::Request::{ConfirmWrites, GetStartId, KeepPop};
+        Served::Now(match (request, &self.coordinator) {
+            (ConfirmWrites(_), Some(coordinator)) => {
+                return Served::Later(coordinator.clone().confirm_writes().map(Reply::ConfirmWrites).boxed());
+            }
+            (KeepPop(pop), Some(coordinator)) => {
+                Some(Reply::KeepPop(coordinator.clone().keep_pop(peer, pop)))
+            }
+            (GetStartId(_), Some(coordinator)) => Some(Reply::GetStartId(coordinator.start_id())),
+            (request, _) => self.local.answer_call(&request).or_else(|| self.bus.as_ref()?.answer(&request)),
+        })
     }
 
     fn answer_batch(&self, ops: &Ops, answers: &mut AnswersMut) {

@@ -9,9 +9,10 @@ mod stored;
 use crate::{
     child::shoal,
     cluster::{connect, eventually},
-    databases::{check, connect_at_all},
+    databases::{ask, check, connect_at_all},
     load::{Cell, Load},
     processes::Processes,
+    raw::Raw,
 };
 use std::{
     env, fs,
@@ -98,4 +99,33 @@ async fn a_node_that_skips_0_1_1_is_refused_and_both_sides_log_the_way() {
     }
     restart(&mut processes, 2, &command_of(LAST_RELEASE, &folder)).await;
     check(&mut connect(processes.listen[2].resp).await, "CL QUORUM GET count", "1").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the releases in SHOAL_RELEASED"]
+async fn calls_reach_a_node_of_0_1_1_and_come_from_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let options = ["--request-timeout", "20s", "--vnodes", "64"];
+    let mut processes = Processes::start_by(&command_of(LAST_RELEASE, &folder), 2, 0, options);
+    processes.all_ready().await;
+    restart(&mut processes, 1, Path::new(shoal().get_program())).await;
+    for (asker, other) in [(0, 1), (1, 0)] {
+        let [asker, other] = [asker, other].map(|i: usize| processes.listen[i].resp);
+        let (client, remote) = (&mut connect_at_all(asker).await, &mut connect_at_all(other).await);
+        let (name, mut subscriber) = (format!("from-{}", asker.port()), Raw::connect(other).await);
+        check(client, "CONFIG SET cluster_pubsub true", "OK").await;
+        subscriber.ask(&[b"SUBSCRIBE", name.as_bytes()]).await;
+        let counts = format!("PUBLISH {name} x; PUBSUB NUMSUB {name}; PUBSUB CHANNELS {name}");
+        let expected = format!("1; [{name} 1]; [{name}]");
+        eventually("the subscriber counts", async || ask(client, &counts).await == expected).await;
+
+        check(remote, "EVAL return(1) 0", "1").await;
+        let digest = shoal_node::program::digest(b"return(1)");
+        check(client, &format!("SCRIPT EXISTS {digest}; SCRIPT FLUSH"), "[1]; OK").await;
+        check(remote, &format!("SCRIPT EXISTS {digest}"), "[0]").await;
+
+        // Both owners have to answer.
+        check(client, "SET key v; WAIT 1 20000", "OK; 1").await;
+        assert!(ask(client, "OBJECT IDLETIME key").await.parse::<u64>().is_ok());
+    }
 }

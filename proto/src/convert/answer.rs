@@ -79,6 +79,7 @@ impl From<ReplicaAnswer> for replica::reply::Answer {
             ReplicaAnswer::Lease(answer) => Self::Lease(answer.into()),
             ReplicaAnswer::Decision(decision) => Self::Decision(decision.into()),
             ReplicaAnswer::Promise(promise) => Self::Promise(promise.into()),
+            ReplicaAnswer::Called(packed) => Self::Called(packed),
             ReplicaAnswer::Accepted => Self::Accepted(replica::Accepted {}),
             ReplicaAnswer::Refused(refusal) => Self::Refusal(refusal.into()),
         }
@@ -141,6 +142,7 @@ impl TryFrom<replica::reply::Answer> for ReplicaAnswer {
             Answer::Lease(answer) => Self::Lease(answer.try_into()?),
             Answer::Decision(decision) => Self::Decision(decision.try_into()?),
             Answer::Promise(promise) => Self::Promise(promise.try_into()?),
+            Answer::Called(packed) => Self::Called(packed),
             Answer::Accepted(replica::Accepted {}) => Self::Accepted,
             Answer::Refusal(refusal) => Self::Refused(refusal.try_into()?),
         })

@@ -124,6 +124,7 @@ impl From<ReplicaOp> for replica::request::Op {
                 let (keys, lengths, digests) = asked.into_parts();
                 Self::CompareDigests(replica::CompareDigests { keys: keys.into(), lengths, digests })
             }
+            ReplicaOp::Call(packed) => Self::Call(packed),
             ReplicaOp::Publish(batch) => Self::Publish(batch.into()),
             ReplicaOp::Perform(program, number) => Self::Perform(atomic::perform_to_wire(&program, number)),
             ReplicaOp::Lease(key, op) => {
@@ -241,6 +242,7 @@ impl TryFrom<replica::request::Op> for ReplicaOp {
                 Self::CompareDigests(KeyDigests::from_parts(keys.into(), lengths, digests)?)
             }
             Op::WriteEach(writes) => Self::WriteEach(Arc::new(plain_writes(writes)?)),
+            Op::Call(packed) => Self::Call(packed),
             Op::Publish(batch) => Self::Publish(batch.try_into()?),
             Op::Perform(perform) => atomic::perform(perform)?,
             Op::Lease(lease) => {

@@ -4,6 +4,7 @@ use super::{
     LeaseOp, MessageBatch, NodeId, NodeReport, OperationNumber, Phase, PlainWrites, Prepare, Program,
     Promise, RingRecord, Tag, Value, ValueType, Version, Vnode,
 };
+use bytes::Bytes;
 use std::sync::Arc;
 
 /// Why an entry is written: only users' writes count as use of the key.
@@ -205,7 +206,7 @@ pub enum ReplicaOp {
     Round(Round),
     /// What do you hold that is not settled?
     List(Listing),
-    /// The same for eviction records alone. An older release refuses it as invalid.
+    /// The same for eviction records alone.
     ListEvictionRecords(Listing),
     /// Send what you hold under these hashes.
     Fetch {
@@ -253,6 +254,9 @@ pub enum ReplicaOp {
     Accept(Arc<Accept>),
     /// Give these messages to your clients.
     Publish(MessageBatch),
+    /// A packed call, which only the crate `shoal-peer` reads.
+    #[doc(hidden)]
+    Call(Bytes),
 }
 
 /// What a replica holds under a key.
@@ -501,4 +505,7 @@ pub enum ReplicaAnswer {
     Accepted,
     /// To anything.
     Refused(Refusal),
+    /// The packed reply to a call.
+    #[doc(hidden)]
+    Called(Bytes),
 }

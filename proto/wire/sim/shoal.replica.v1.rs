@@ -104,7 +104,7 @@ pub struct Request {
     pub stamp: ::core::option::Option<Stamp>,
     #[prost(
         oneof = "request::Op",
-        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 60, 61, 22, 23, 24, 25, 40, 26, 27, 28, 30, 31"
+        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 60, 61, 22, 23, 24, 25, 40, 26, 27, 28, 30, 31, 32"
     )]
     pub op: ::core::option::Option<request::Op>,
 }
@@ -156,7 +156,6 @@ pub mod request {
         CompareDigests(super::CompareDigests),
         #[prost(message, tag = "24")]
         WriteEach(super::WriteEach),
-        /// From protocol 2 on.
         #[prost(message, tag = "25")]
         Perform(super::Perform),
         #[prost(message, tag = "40")]
@@ -169,9 +168,12 @@ pub mod request {
         Publish(super::Publish),
         #[prost(message, tag = "30")]
         Query(super::Query),
-        /// Lists only ghosts. An older release refuses it as invalid, and is sent `list` instead.
+        /// Lists only ghosts.
         #[prost(message, tag = "31")]
         ListGhosts(super::List),
+        /// From protocol 4 on: a packed call of `node/peer/src/message/`. New messages go there.
+        #[prost(bytes, tag = "32")]
+        Call(::prost::bytes::Bytes),
     }
 }
 /// What the coordinator believed about the vnode when it planned the request.
@@ -475,7 +477,7 @@ pub struct Reply {
     pub id: u64,
     #[prost(
         oneof = "reply::Answer",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 60, 17, 18, 19, 20, 40, 21, 22"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 60, 17, 18, 19, 20, 40, 21, 22, 70"
     )]
     pub answer: ::core::option::Option<reply::Answer>,
 }
@@ -529,6 +531,9 @@ pub mod reply {
         Promise(super::Promise),
         #[prost(message, tag = "22")]
         Accepted(super::Accepted),
+        /// To a call.
+        #[prost(bytes, tag = "70")]
+        Called(::prost::bytes::Bytes),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -1,4 +1,4 @@
-//! The packed form of atomic operations and of the messages of their rounds.
+//! The packed form of calls, of atomic operations and of the messages of their rounds.
 //!
 //! A struct is its fields in order. Bytes and lists follow their length, an option follows a flag, and a variant follows its kind.
 
@@ -7,11 +7,14 @@ use super::{
     answer::{read_version, write_version},
     expiry_bytes, tag_bytes,
 };
-use crate::transfer::{Chunk, Wanted};
+use crate::{
+    message::{Capacity, LastUse, Progress},
+    transfer::{Chunk, Wanted},
+};
 use bytes::Bytes;
 use shoal_proto::types::{
-    Accept, Collection, EditBallot, Entry, Gap, Key, KeyCopy, NamedKey, OperationNumber, Output, Patch,
-    Prepare, Program, Promise, Receipt, Splice, Tag, UnixMillis, Value, Version, Vnode,
+    Accept, Collection, EditBallot, Entry, Gap, Key, KeyCopy, NamedKey, NodeId, OperationNumber, Output,
+    Patch, Prepare, Program, Promise, Receipt, Splice, Tag, TierStats, UnixMillis, Value, Version, Vnode,
 };
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -157,15 +160,21 @@ structs! {
     Wanted { key, ballot, bases, gaps, max_bytes }
     Chunk { base, bytes, splices, gaps }
     Receipt { operation, fingerprint, keys, output }
+    Capacity { limit, fixed, vnodes, saved, max_memory, compresses, lacked }
+    Progress { caught_up, missing, missing_in }
+    LastUse { tag, stamp, is_dead, at }
 }
 
 packed!(for bool, |it, bytes| bytes.push(u8::from(*it)), |source| Some(source.unread.byte()? != 0));
+packed!(for (), |_it, _bytes| {}, |_source| Some(()));
 packed!(for Vnode, |it, bytes| it.0.pack(bytes), |source| source.next().map(Self));
 packed!(for Tag, |it, bytes| it.to_bits().pack(bytes), |source| source.unread.tag()?);
 packed!(for UnixMillis, |it, bytes| it.0.pack(bytes), |source| Some(source.unread.expiry()?.unwrap_or_default()));
 packed!(for Version, |it, bytes| write_version(it, bytes), |source| read_version(&mut source.unread));
 packed!(for Bytes, |it, bytes| pack_bytes(it, bytes), |source| source.bytes());
 packed!(for Key, |it, bytes| pack_bytes(it.as_bytes(), bytes), |source| Self::new(source.next::<Bytes>()?).ok());
+packed!(for NodeId, |it, bytes| pack_bytes(it.as_str().as_bytes(), bytes), |source| Self::new(&source.text()?).ok());
+packed!(for TierStats, |it, bytes| pack_bytes(&it.to_bytes(), bytes), |source| Self::from_bytes(source.unread.counted()?));
 packed!([T: Packed] for Arc<T>, |it, bytes| T::pack(it, bytes), |source| source.next().map(Self::new));
 packed!([T: Packed] for Vec<T>, |it, bytes| pack_list(it, bytes), |source| source.list(Source::next));
 packed!(for SmallVec<[u64; 2]>, |it, bytes| pack_list(it, bytes), |source| {

@@ -47,8 +47,8 @@ mod imp {
 
     impl Echo {
         pub(in crate::link) fn note(&mut self, request: &Request) {
-            // Only its coordinator repeats an atomic operation, and says so. A stream delivers nothing twice.
-            if !matches!(request.op, Some(Op::Perform(_))) {
+            // Only its coordinator repeats an atomic operation, and says so. Nobody repeats a call. A stream delivers nothing twice.
+            if !matches!(request.op, Some(Op::Perform(_) | Op::Call(_))) {
                 self.fresh.push(Sent::One(Box::new(request.clone())));
             }
         }

@@ -1,6 +1,7 @@
 //! One long-lived stream to one peer: connects, proves itself, carries batches, and starts over when it breaks.
 //!
 //! - `queue` holds what waits for the wire, and `flight` who waits for a batch. `older` translates a batch for gRPC.
+//! - `calls` sends typed calls.
 //! - `dial` opens streams, `carry` moves operations and answers over one after the other, `pulse` tells whether the peer answers,
 //!   and `writes` which writes it has not answered yet.
 //! - What is in flight is kept per link, not per stream: when secrets change, or the peer falls silent, a new stream takes
@@ -19,6 +20,7 @@
 //! or have timed out. After 1 s it asks this peer last, and after 3 s it closes the old stream.
 //! Requests on a closed stream fail, but may have been done.
 
+mod calls;
 mod carry;
 mod dial;
 mod echo;
@@ -209,8 +211,7 @@ impl Link {
     }
 
     /// The peer protocol of the last stream, if there was one.
-    #[must_use]
-    pub fn protocol(&self) -> Option<u32> {
+    fn protocol(&self) -> Option<u32> {
         Some(self.protocol.load(Ordering::Relaxed)).filter(|protocol| *protocol != 0)
     }
 

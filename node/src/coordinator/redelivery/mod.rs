@@ -7,15 +7,12 @@
 mod pops;
 
 use super::{Coordinator, CoordinatorError, RequestOptions, atomic::leaders};
-use crate::{
-    mutant,
-    replica::{KEEP_POP, START},
-};
-use bytes::Bytes;
+use crate::mutant;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use pops::{Pop, Pops};
 use shoal_commands::blocking;
+use shoal_peer::message::{GetStartId, KeepPop};
 use shoal_proto::types::{NodeId, OperationNumber, Output, Program};
 use std::{
     sync::{Arc, Weak},
@@ -42,13 +39,15 @@ impl Coordinator {
         let view = self.cluster.view();
         let vnode = view.vnode_of(program.keys.first()?.key.as_bytes())?;
         let number = self.numbering(&view, self.known_time()?).of(None).ok()?;
-        let pop = Pop { client, number, program: program.clone() };
+        let pop = KeepPop { client, number, program: program.clone() };
         let may_keep = |owner: &u16| Some(*owner) != view.my_index() && !mutant::active("pop_without_keeper");
         for keeper in leaders(&self.replicas, &view, vnode).into_iter().filter(may_keep) {
-            let question = [KEEP_POP.into()].into_iter().chain(pop.words()).collect();
-            let kept =
-                self.replicas.peers.ask(&view.member(keeper).node_id, question, self.confirmation_patience());
-            if kept.await == Some(Output::Integer(1)) {
+            let kept = self.replicas.peers.ask(
+                &view.member(keeper).node_id,
+                pop.clone(),
+                self.confirmation_patience(),
+            );
+            if kept.await == Ok(true) {
                 break;
             }
         }
@@ -62,10 +61,14 @@ impl Coordinator {
         }
     }
 
-    /// Keeps the attempt that `words` describe. Returns whether it has room.
-    pub(super) fn keep_pop_of(self: &Arc<Self>, coordinator: &NodeId, words: &[Bytes]) -> bool {
-        let pop = Pop::from_words(words).filter(|pop| blocking::pops_lists(&pop.program));
-        pop.is_some_and(|pop| self.with_pops(|pops, now| pops.keep(coordinator, pop, now)))
+    /// Keeps an attempt of `coordinator`. Returns whether it has room.
+    pub(super) fn keep_pop_of(
+        self: &Arc<Self>,
+        coordinator: &NodeId,
+        KeepPop { client, number, program }: KeepPop,
+    ) -> bool {
+        blocking::pops_lists(&program)
+            && self.with_pops(|pops, now| pops.keep(coordinator, Pop { client, number, program }, now))
     }
 
     fn with_pops<T>(self: &Arc<Self>, work: impl FnOnce(&mut Pops, Duration) -> T) -> T {
@@ -81,10 +84,7 @@ impl Coordinator {
     async fn check_pops(self: &Arc<Self>) {
         let (coordinators, asked) = self.with_pops(|pops, now| (pops.coordinators(), now));
         let check = async |coordinator: &NodeId| {
-            let start = match self.replicas.peers.ask(coordinator, vec![START.into()], SILENCE).await {
-                Some(Output::Integer(start)) => Some(start as u64),
-                _ => None,
-            };
+            let start = self.replicas.peers.ask(coordinator, GetStartId, SILENCE).await.ok();
             self.with_pops(|pops, now| {
                 // A wait that ends this late shows that the keeper has paused, and says nothing of the coordinator.
                 if start.is_some() || now < asked + SILENCE + PAUSE {

@@ -1,8 +1,7 @@
 //! Pure: the blocking pops that this node keeps for their coordinators. Times count from a moment of the caller's choice.
 
 use crate::{limits, mutant};
-use bytes::{Buf as _, BufMut as _, Bytes};
-use shoal_proto::types::{Key, NamedKey, NodeId, OperationNumber, Program, UnixMillis};
+use shoal_proto::types::{NodeId, OperationNumber, Program, UnixMillis};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -44,29 +43,6 @@ impl Pop {
 
     fn bytes(&self) -> usize {
         size_of::<Self>() + self.program.bytes()
-    }
-
-    /// A head of numbers, the name and the stored form of each key, and the arguments.
-    pub(super) fn words(&self) -> impl Iterator<Item = Bytes> {
-        let (Program { keys, arguments }, mut head) = (&*self.program, Vec::new());
-        head.put_u128(self.number.id);
-        [self.client, self.number.issued.0, keys.len() as u64].into_iter().for_each(|it| head.put_u64(it));
-        let keys = keys.iter().flat_map(|named| [named.name.clone(), named.key.to_bytes()]);
-        [head.into()].into_iter().chain(keys).chain(arguments.iter().cloned())
-    }
-
-    /// The reverse. It copies the words, which share the memory of their message.
-    pub(super) fn from_words(words: &[Bytes]) -> Option<Self> {
-        let (mut head, rest) = words.split_first().map(|(head, rest)| (&head[..], rest))?;
-        let (id, client) = (head.try_get_u128().ok()?, head.try_get_u64().ok()?);
-        let (issued, count) = (UnixMillis(head.try_get_u64().ok()?), head.try_get_u64().ok()?);
-        let (keys, arguments) = rest.split_at_checked(usize::try_from(count).ok()?.checked_mul(2)?)?;
-        let copy = |word: &Bytes| Bytes::copy_from_slice(word);
-        let named =
-            |[name, key]: &[Bytes; 2]| Some(NamedKey { name: copy(name), key: Key::new(copy(key)).ok()? });
-        let keys = keys.as_chunks().0.iter().map(named).collect::<Option<_>>()?;
-        let program = Arc::new(Program { keys, arguments: arguments.iter().map(copy).collect() });
-        Some(Self { client, number: OperationNumber { id, issued, is_repeat: false }, program })
     }
 }
 
@@ -130,6 +106,7 @@ impl Pops {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use shoal_proto::types::Key;
 
     fn pop(start: u64, client: u64, issued: u64) -> Pop {
         let number =
@@ -167,14 +144,10 @@ mod tests {
     }
 
     #[test]
-    fn pops_are_bounded_and_travel_whole() {
+    fn pops_are_bounded() {
         let (node, mut pops) = (NodeId::new("a").unwrap(), Pops::default());
         let kept = (0..).take_while(|client| pops.keep(&node, pop(7, *client, 1), Duration::ZERO)).count();
         assert_eq!(kept, limits::KEPT_POP_BYTES / pop(7, 0, 1).bytes());
         assert!(!pops.adopt(pop(7, 0, 1)));
-
-        let words = Vec::from_iter(pop(7, 1, 2).words());
-        assert_eq!(Pop::from_words(&words), Some(pop(7, 1, 2)));
-        assert!((0..3).all(|count| Pop::from_words(&words[..count]).is_none()));
     }
 }

@@ -1,12 +1,9 @@
 //! Joins the frontend to the message bus.
 
 use super::{RespFrontend, questions, scripts::Scripts, subscriptions::Subscriptions, waiters::Waiters};
-use crate::{
-    limits,
-    pubsub::{Audience, Bus},
-};
-use bytes::Bytes;
-use shoal_proto::types::{Message, MessageKind, Output};
+use crate::pubsub::{Audience, Bus};
+use shoal_peer::message::{Reply, Request};
+use shoal_proto::types::{Message, MessageKind};
 use std::sync::Arc;
 
 /// The clients that wait for messages.
@@ -22,11 +19,13 @@ impl Audience for Listeners {
         0
     }
 
-    fn answer(&self, question: &[Bytes]) -> Output {
-        match questions::answer(&self.0, &self.2, question) {
-            answer if answer.bytes() <= limits::ATOMIC_BYTES => answer,
-            _ => Output::Error("ERR the answer of another node exceeds 9 MiB: ask for less".into()),
-        }
+    fn answer(&self, request: &Request) -> Option<Reply> {
+        Some(match questions::answer(&self.0, &self.2, request)? {
+            Reply::ListTopics(names) => {
+                Reply::ListTopics(names.filter(|names| questions::fit_a_message(names)))
+            }
+            reply => reply,
+        })
     }
 }
 

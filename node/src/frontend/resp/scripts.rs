@@ -1,14 +1,12 @@
 //! The scripts that this node knows. A loaded one goes to every node, and a node that lacks one asks the others.
 
-use super::{
-    RespFrontend,
-    questions::{name, strings},
-};
+use super::RespFrontend;
 use crate::limits;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use parking_lot::Mutex;
 use shoal_commands::digest;
+use shoal_peer::message::{GetScripts, ListScripts};
 use shoal_proto::types::NodeId;
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -111,9 +109,9 @@ impl RespFrontend {
         let digests =
             digests.into_iter().filter(|it| it.len() == DIGEST_BYTES && self.scripts.source(it).is_none());
         for digests in Vec::from_iter(digests.take(limits::SCRIPTS)).chunks(limits::SENT_SCRIPTS) {
-            let question = [&[name::SCRIPTS.into()], digests].concat();
-            let answers = self.ask_others(&question, self.live.request_timeout()).await;
-            answers.into_iter().flat_map(strings).for_each(|source| self.scripts.evaluated.insert(&source));
+            let call = GetScripts { digests: digests.to_vec() };
+            let answers = self.ask_others(&call, self.live.request_timeout()).await;
+            answers.into_iter().flatten().for_each(|source| self.scripts.evaluated.insert(&source));
         }
     }
 
@@ -143,13 +141,10 @@ impl RespFrontend {
     async fn copy_scripts(&self, peer: &NodeId) -> Option<()> {
         let mut after = Bytes::new();
         loop {
-            let question = vec![name::LOADED_SCRIPTS.into(), after];
-            let page = self.bus.as_ref()?.ask(peer, question, limits::PUBSUB_PATIENCE).await?;
-            let last = strings(page)
-                .inspect(|source| self.scripts.loaded.insert(source))
-                .fold(None, |_, it| Some(it));
-            let Some(last) = last else { return Some(()) };
-            after = digest(&last).into();
+            let page = self.bus.as_ref()?.ask(peer, ListScripts { after }, limits::PUBSUB_PATIENCE).await?;
+            page.iter().for_each(|source| self.scripts.loaded.insert(source));
+            let Some(last) = page.last() else { return Some(()) };
+            after = digest(last).into();
         }
     }
 }

@@ -1,16 +1,16 @@
-//! Carries published messages and questions, which gateways receive as well as members.
+//! Carries published messages and calls, which gateways receive as well as members.
 
 use super::{Lane, Lanes, Peer, Peers};
 use crate::{
     limits,
     replica::{Done, ReplicaRequest},
 };
-use bytes::Bytes;
 use shoal_membership::ClusterView;
-use shoal_peer::Link;
-use shoal_proto::types::{
-    Decision, MessageBatch, NodeId, OperationNumber, Output, Program, ReplicaAnswer, ReplicaOp, UnixMillis,
+use shoal_peer::{
+    Link,
+    message::{Call, PeerError, Request, packed},
 };
+use shoal_proto::types::{MessageBatch, NodeId, ReplicaAnswer, ReplicaOp};
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::oneshot, time::Instant};
 
@@ -44,65 +44,19 @@ impl Peers {
         matches!(told.await, Ok(Ok(ReplicaAnswer::Accepted)))
     }
 
-    /// Asks a member or a gateway about itself. The question leaves at once if a stream stands, and waits only for a first one.
-    ///
-    /// It travels as an atomic operation without keys.
-    pub(crate) fn ask(
+    /// Makes a call to a member or a gateway. See [`Link::send_call`].
+    pub(crate) fn ask<C: Call>(
         &self,
         target: &NodeId,
-        question: Vec<Bytes>,
-        patience: Duration,
-    ) -> impl Future<Output = Option<Output>> + Send + use<> {
-        let program = Arc::new(Program { keys: Vec::new(), arguments: question });
-        Self::ask_over(self.link_for(target, program.bytes()), program, patience)
-    }
-
-    /// The same for a question whose answer is large.
-    pub(in crate::replica) fn ask_for_much(
-        &self,
-        target: &NodeId,
-        question: Vec<Bytes>,
-        patience: Duration,
-    ) -> impl Future<Output = Option<Output>> + Send + use<> {
-        let program = Arc::new(Program { keys: Vec::new(), arguments: question });
-        Self::ask_over(self.link_for(target, usize::MAX), program, patience)
-    }
-
-    fn ask_over(
-        link: Arc<Link>,
-        program: Arc<Program>,
-        patience: Duration,
-    ) -> impl Future<Output = Option<Output>> + Send + use<> {
-        let deadline = Instant::now() + patience;
-        let (tell, told) = oneshot::channel();
-        let done = Done::new(move |outcome| drop(tell.send(outcome)));
-        let op =
-            ReplicaOp::Perform(program, OperationNumber { id: 0, issued: UnixMillis(1), is_repeat: false });
-        let mut request = Some(ReplicaRequest { stamp: None, op, deadline, done });
-        let mut submit = move |link: &Arc<Link>| match link.protocol() {
-            Some(_) => {
-                if let Some(request) = request.take() {
-                    link.submit(request);
-                }
-                true
-            }
-            None => false,
+        call: C,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<C::Reply, PeerError>> + Send + use<C> {
+        let bytes = match call.clone().into() {
+            // Its reply would hold up the small operations.
+            Request::GetChunk(_) => usize::MAX,
+            request => packed(&request).len(),
         };
-        let mut is_sent = submit(&link);
-        let answer = async move {
-            while !is_sent {
-                link.call();
-                tokio::time::sleep(LOOK_AGAIN).await;
-                is_sent = submit(&link);
-            }
-            told.await
-        };
-        async move {
-            match tokio::time::timeout(patience, answer).await {
-                Ok(Ok(Ok(ReplicaAnswer::Decision(Decision::Done(output))))) => Some(output),
-                _ => None,
-            }
-        }
+        self.link_for(target, bytes).send_call(call, timeout)
     }
 
     /// Waits for the writes on the other link to `target`. A message often tells of one, and must not overtake it.

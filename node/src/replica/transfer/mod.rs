@@ -18,7 +18,7 @@ mod messages;
 mod sources;
 
 pub(super) use messages::{Asked, has_references};
-pub(crate) use sources::{Nearby, Source, packed};
+pub(crate) use sources::{Nearby, Source};
 
 use super::{Pace, Peers, Replicas};
 use crate::{limits, mutant};

@@ -4,13 +4,12 @@ use crate::{
     limits, mutant,
     replica::{LocalReplica, Replicas},
 };
-use bytes::Bytes;
 use futures::future::BoxFuture;
 use shoal_peer::{
-    batch::{self, Packed},
+    message::GetChunk,
     transfer::{Chunk, Wanted},
 };
-use shoal_proto::types::{Collection, NodeId, Output};
+use shoal_proto::types::{Collection, NodeId};
 use std::{
     collections::VecDeque,
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
@@ -39,9 +38,6 @@ pub(crate) struct Nearby<'a> {
 }
 
 impl<'a> Nearby<'a> {
-    /// The name of its question.
-    pub(in crate::replica) const QUESTION: &'static str = "CHUNK";
-
     pub(crate) fn new(replicas: &'a Replicas, sender: Option<&'a NodeId>) -> Self {
         Self { replicas, sender, last: AtomicUsize::new(0) }
     }
@@ -56,13 +52,13 @@ impl<'a> Nearby<'a> {
         let owners = holders.iter().map(|owner| &view.member(*owner).node_id);
         let others = owners.filter(|node| Some(*node) != self.sender && peers.is_up(node));
         let nodes = Vec::from_iter(self.sender.into_iter().chain(others));
-        let (question, last) = (vec![Self::QUESTION.into(), packed(wanted)], self.last.load(Relaxed));
+        let last = self.last.load(Relaxed);
         for place in (last..last + nodes.len()).map(|place| place % nodes.len()) {
-            if let Some(Output::Bulk(chunk)) =
-                peers.ask_for_much(nodes[place], question.clone(), ANSWER).await
+            if let Ok(Some(chunk)) =
+                peers.ask(nodes[place], GetChunk { wanted: wanted.clone() }, ANSWER).await
             {
                 self.last.store(place, Relaxed);
-                return batch::Source::copy(&chunk);
+                return Some(chunk);
             }
         }
         None
@@ -76,13 +72,10 @@ impl Source for Nearby<'_> {
 }
 
 impl LocalReplica {
-    /// Answers [`Nearby::QUESTION`].
-    pub(in crate::replica) fn answer_transfer(&self, question: &[u8]) -> Output {
-        let chunk = batch::Source::copy(question).and_then(|wanted| self.chunk(&wanted));
-        chunk.map_or(Output::Nil, |chunk| Output::Bulk(packed(&chunk)))
-    }
-
-    fn chunk(&self, Wanted { key, ballot, bases, gaps, max_bytes }: &Wanted) -> Option<Chunk> {
+    pub(in crate::replica) fn chunk(
+        &self,
+        Wanted { key, ballot, bases, gaps, max_bytes }: &Wanted,
+    ) -> Option<Chunk> {
         let (vnode, now) = (self.cluster.view().vnode_of(key.as_bytes())?, self.now());
         let version = |ballot| self.store.version_of(vnode, key, ballot, now);
         let newest = || self.store.peek(vnode, key, now)?.value()?.collection().cloned();
@@ -104,10 +97,4 @@ impl LocalReplica {
         let splices = collection.chunk(&mut gaps, (*max_bytes).clamp(1, limits::REGION_CHUNK_BYTES) as usize);
         Some(Chunk { base, bytes: bytes as u64, splices, gaps: gaps.into() })
     }
-}
-
-pub(crate) fn packed(message: &impl Packed) -> Bytes {
-    let mut bytes = Vec::new();
-    message.pack(&mut bytes);
-    bytes.into()
 }

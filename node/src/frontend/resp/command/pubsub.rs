@@ -3,18 +3,17 @@
 use super::{Context, error::CommandError, find, slots::is_cluster_client};
 use crate::{
     frontend::resp::{
-        RespFrontend,
-        answer::Answer,
-        questions::{self, name},
-        request::Request,
-        session::Session,
-        subscriptions::Kind::{self, Channel, Pattern, ShardChannel},
+        RespFrontend, answer::Answer, questions, request::Request, session::Session, subscriptions::Kind,
         transaction::Phase,
     },
     limits,
 };
 use bytes::Bytes;
 use shoal_commands::table::flags::{FOR_SUBSCRIBERS, PUBSUB};
+use shoal_peer::message::{
+    CountReceivers, CountSubscribers, ListTopics,
+    Subscription::{Channel, Pattern, ShardChannel},
+};
 use shoal_proto::types::{MessageKind, Output};
 use std::collections::BTreeSet;
 
@@ -58,14 +57,10 @@ pub(super) async fn publish_counted(
 ) -> Result<Answer, CommandError> {
     let message = shoal_commands::pubsub::message(kind, request.argument(1), request.argument(2))?;
     let kind = if kind == MessageKind::Sharded { ShardChannel } else { Channel };
-    let question = questions::about(name::RECEIVERS, kind, [message.channel.clone()]);
-    let others = frontend.ask_others(&question, frontend.live.request_timeout() / PATIENCE);
-    let here = frontend.publish(&message) as i64;
-    Ok(Answer::Integer(here + others.await.iter().map(count).sum::<i64>()))
-}
-
-fn count(answer: &Output) -> i64 {
-    if let Output::Integer(count) = answer { *count } else { 0 }
+    let call = CountReceivers { kind, channel: message.channel.clone() };
+    let others = frontend.ask_others(&call, frontend.live.request_timeout() / PATIENCE);
+    let here = frontend.publish(&message) as u64;
+    Ok(Answer::Integer((here + others.await.iter().sum::<u64>()) as i64))
 }
 
 pub(super) fn subscribe(
@@ -121,13 +116,22 @@ fn confirm(
         Some(name) => writer.bulk(name),
         None => writer.null(),
     }
-    writer.integer(if kind == ShardChannel { shard_channels } else { channels + patterns } as i64);
+    writer.integer(if kind == Kind::ShardChannel { shard_channels } else { channels + patterns } as i64);
+}
+
+/// What a subcommand of `PUBSUB` asks each node.
+enum Inquiry {
+    Subscribers(CountSubscribers),
+    Topics(ListTopics),
 }
 
 /// `PUBSUB` about this node
 pub(super) fn describe_node(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
-    let answer = context.frontend.ask_here(&question(request)?);
-    Answer::Output(merge(request, vec![answer])).write(&mut context.writer);
+    let output = match inquiry(request)? {
+        Inquiry::Subscribers(call) => subscribers(request, context.frontend.ask_here(call).as_slice()),
+        Inquiry::Topics(call) => topics(request, context.frontend.ask_here(call))?,
+    };
+    Answer::Output(output).write(&mut context.writer);
     Ok(())
 }
 
@@ -136,43 +140,54 @@ pub(super) async fn describe_cluster(
     frontend: &RespFrontend,
     request: Request,
 ) -> Result<Answer, CommandError> {
-    let question = question(&request)?;
-    if question.iter().map(|part| part.len() + size_of::<Bytes>()).sum::<usize>() > limits::ATOMIC_BYTES {
-        return Err(CommandError::NotOffered("the channels exceed 9 MiB: ask for fewer"));
-    }
-    Ok(Answer::Output(merge(&request, frontend.ask_all(&question).await)))
+    Ok(Answer::Output(match inquiry(&request)? {
+        Inquiry::Subscribers(call) if !questions::fit_a_message(&call.channels) => {
+            return Err(CommandError::NotOffered("the channels exceed 9 MiB: ask for fewer"));
+        }
+        Inquiry::Subscribers(call) => subscribers(&request, &frontend.ask_all(call).await),
+        Inquiry::Topics(call) => topics(&request, frontend.ask_all(call).await)?,
+    }))
 }
 
-fn question(request: &Request) -> Result<Vec<Bytes>, CommandError> {
+fn inquiry(request: &Request) -> Result<Inquiry, CommandError> {
     let sub = request.subcommand();
     let kind = if sub.starts_with("SHARD") { ShardChannel } else { Channel };
     Ok(match (sub.trim_start_matches("SHARD"), request.len()) {
         ("CHANNELS", 3) if request.argument(2).len() > limits::SCAN_PATTERN_BYTES => {
             return Err(CommandError::NotOffered("the pattern exceeds 1024 bytes"));
         }
-        ("CHANNELS", 3) => questions::about(name::TOPICS, kind, [request.shared(2)]),
-        ("CHANNELS", 2) => questions::about(name::TOPICS, kind, ["*".into()]),
-        ("NUMPAT", 2) => questions::about(name::TOPICS, Pattern, ["*".into()]),
-        ("NUMSUB", len) => questions::about(name::SUBSCRIBERS, kind, (2..len).map(|at| request.shared(at))),
+        ("CHANNELS", 3) => Inquiry::Topics(ListTopics { kind, pattern: request.shared(2) }),
+        ("CHANNELS", 2) => Inquiry::Topics(ListTopics { kind, pattern: "*".into() }),
+        ("NUMPAT", 2) => Inquiry::Topics(ListTopics { kind: Pattern, pattern: "*".into() }),
+        ("NUMSUB", len) => Inquiry::Subscribers(CountSubscribers {
+            kind,
+            channels: (2..len).map(|at| request.shared(at)).collect(),
+        }),
         _ => return Err(CommandError::arity(request)),
     })
 }
 
-/// The reply that the answers of some nodes make.
-fn merge(request: &Request, answers: Vec<Output>) -> Output {
-    if let Some(error) = answers.iter().find(|answer| matches!(answer, Output::Error(_))) {
-        return error.clone();
+/// The reply to `NUMSUB` that the counts of some nodes make.
+fn subscribers(request: &Request, nodes: &[Vec<u64>]) -> Output {
+    let sum = |at: usize| nodes.iter().filter_map(|counts| counts.get(at - 2)).sum::<u64>() as i64;
+    let pairs =
+        (2..request.len()).flat_map(|at| [Output::Bulk(request.shared(at)), Output::Integer(sum(at))]);
+    Output::Array(pairs.collect())
+}
+
+/// The reply to `CHANNELS` or `NUMPAT` that the names of some nodes make.
+fn topics(
+    request: &Request,
+    nodes: impl IntoIterator<Item = Option<Vec<Bytes>>>,
+) -> Result<Output, CommandError> {
+    let mut names = BTreeSet::new();
+    for node in nodes {
+        names.extend(
+            node.ok_or(CommandError::NotOffered("the answer of another node exceeds 9 MiB: ask for less"))?,
+        );
     }
-    if request.subcommand().ends_with("NUMSUB") {
-        let answers = Vec::from_iter(answers.into_iter().map(questions::parts));
-        let sum = |at: usize| answers.iter().filter_map(|counts| counts.get(at - 2)).map(count).sum();
-        let pairs =
-            (2..request.len()).flat_map(|at| [Output::Bulk(request.shared(at)), Output::Integer(sum(at))]);
-        return Output::Array(pairs.collect());
-    }
-    let names = BTreeSet::from_iter(answers.into_iter().flat_map(questions::strings));
-    match request.subcommand() {
+    Ok(match request.subcommand() {
         "NUMPAT" => Output::Integer(names.len() as i64),
         _ => Output::Array(names.into_iter().map(Output::Bulk).collect()),
-    }
+    })
 }

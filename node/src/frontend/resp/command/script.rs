@@ -5,12 +5,13 @@ use crate::{
     coordinator::RequestOptions,
     frontend::{
         Command, Reply,
-        resp::{RespFrontend, answer::Answer, plan::Plan, questions::name, request::Request},
+        resp::{RespFrontend, answer::Answer, plan::Plan, request::Request},
     },
     limits,
 };
 use bytes::Bytes;
 use shoal_commands::table::flags::READ_ONLY;
+use shoal_peer::message::{FlushScripts, KeepScript};
 use shoal_proto::types::{Output, Program};
 use std::{ops::Range, sync::Arc};
 
@@ -58,7 +59,7 @@ pub(super) async fn script(frontend: &RespFrontend, request: Request) -> Result<
             let source = source(&request, 2)?;
             let answer = check(frontend, "SHOAL.COMPILE", &source).await;
             if matches!(answer, Answer::Output(Output::Bulk(_))) {
-                frontend.ask_all(&[name::KEEP_SCRIPT.into(), source]).await;
+                frontend.ask_all(KeepScript { source }).await;
             }
             Ok(answer)
         }
@@ -68,7 +69,7 @@ pub(super) async fn script(frontend: &RespFrontend, request: Request) -> Result<
             Ok(Answer::Output(Output::Array(request.arguments().skip(2).map(exists).collect())))
         }
         ("FLUSH", _) if is_flush(&request) => {
-            frontend.ask_all(&[name::FLUSH_SCRIPTS.into()]).await;
+            frontend.ask_all(FlushScripts).await;
             Ok(Answer::Ok)
         }
         ("FLUSH", _) => Err(CommandError::NotOffered("SCRIPT FLUSH only support SYNC|ASYNC option")),

@@ -1,0 +1,82 @@
+//! Sends a [call](crate::message) in the form that the peer's protocol has, and reads its reply.
+
+use super::Link;
+use crate::{
+    Done, ReplicaRequest,
+    batch::Source,
+    compat,
+    handshake::PROTOCOL_OF_CALLS,
+    message::{Call, PeerError, Reply, Request, packed},
+};
+use shoal_proto::types::{ReplicaAnswer, ReplicaOp};
+use std::{sync::Arc, time::Duration};
+use tokio::{sync::oneshot, time::Instant};
+
+/// How often a call looks whether the first stream stands.
+const LOOK_AGAIN: Duration = Duration::from_millis(20);
+
+type Outcome = oneshot::Receiver<Result<Reply, PeerError>>;
+
+impl Link {
+    /// Sends `call` before it returns, so that it precedes later requests. Only a link that has never had a stream waits for one.
+    pub fn send_call<C: Call>(
+        self: Arc<Self>,
+        call: C,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<C::Reply, PeerError>> + Send + use<C> {
+        let deadline = Instant::now() + timeout;
+        let mut sent = self.try_send(call.into(), deadline);
+        let reply = async move {
+            loop {
+                let request = match sent {
+                    Ok(outcome) => return outcome.await.unwrap_or(Err(PeerError::NoReply)),
+                    Err(request) => request,
+                };
+                self.call();
+                tokio::time::sleep(LOOK_AGAIN).await;
+                sent = self.try_send(*request, deadline);
+            }
+        };
+        async move {
+            let reply = tokio::time::timeout(timeout, reply).await.unwrap_or(Err(PeerError::NoReply))?;
+            C::open(reply).ok_or(PeerError::NoReply)
+        }
+    }
+
+    /// Gives `request` back while the peer's protocol is unknown.
+    fn try_send(&self, request: Request, deadline: Instant) -> Result<Outcome, Box<Request>> {
+        let Some(protocol) = self.protocol() else { return Err(Box::new(request)) };
+        let is_typed = protocol >= PROTOCOL_OF_CALLS;
+        let op = if is_typed { ReplicaOp::Call(packed(&request)) } else { compat::to_question(&request) };
+        let (tell, outcome) = oneshot::channel();
+        let done = Done::new(move |answer| {
+            drop(tell.send(match answer {
+                Ok(answer) if is_typed => from_answer(answer),
+                Ok(answer) => compat::from_answer(&request, answer),
+                Err(_) => Err(PeerError::NoReply),
+            }));
+        });
+        self.submit(ReplicaRequest { stamp: None, op, deadline, done });
+        Ok(outcome)
+    }
+}
+
+fn from_answer(answer: ReplicaAnswer) -> Result<Reply, PeerError> {
+    let ReplicaAnswer::Called(reply) = answer else { return Err(PeerError::NoReply) };
+    Source::copy::<Option<Reply>>(&reply).ok_or(PeerError::NoReply)?.ok_or(PeerError::UnknownCall)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use shoal_proto::types::Refusal;
+
+    #[test]
+    fn an_unknown_call_differs_from_one_that_failed() {
+        let called = |reply: Option<Reply>| from_answer(ReplicaAnswer::Called(packed(&reply)));
+        assert_eq!(called(Some(Reply::GetStartId(7))), Ok(Reply::GetStartId(7)));
+        assert_eq!(called(None), Err(PeerError::UnknownCall));
+        assert_eq!(from_answer(ReplicaAnswer::Called(vec![1].into())), Err(PeerError::NoReply));
+        assert_eq!(from_answer(ReplicaAnswer::Refused(Refusal::Late)), Err(PeerError::NoReply));
+    }
+}

@@ -1,0 +1,156 @@
+//! The table of calls. A number is never used again, and neither fields nor replies change once they are released.
+
+use super::{Call, Capacity, LastUse, Progress};
+use crate::{
+    batch::{Packed, Source},
+    transfer::{Chunk, Wanted},
+};
+use bytes::Bytes;
+use shoal_proto::types::{NodeId, OperationNumber, Program, TierStats};
+use std::sync::Arc;
+
+/// Makes a struct of each row, and a variant of [`Request`] and of [`Reply`].
+macro_rules! calls {
+    ($($(#[$doc:meta])* $number:literal $name:ident $({ $($field:ident: $type:ty),* })? -> $reply:ty;)*) => {
+        $(
+            calls!(@struct $(#[$doc])* $name $({ $($field: $type),* })?);
+
+            impl From<$name> for Request {
+                fn from(call: $name) -> Self {
+                    Self::$name(call)
+                }
+            }
+
+            impl Call for $name {
+                type Reply = $reply;
+
+                fn open(reply: Reply) -> Option<$reply> {
+                    if let Reply::$name(reply) = reply { Some(reply) } else { None }
+                }
+            }
+        )*
+
+        /// Any call.
+        #[derive(Debug, Clone, PartialEq)]
+        pub enum Request {
+            $($(#[$doc])* $name($name),)*
+        }
+
+        /// The reply to the call of the same name.
+        #[derive(Debug, Clone, PartialEq)]
+        pub enum Reply {
+            $($(#[$doc])* $name($reply),)*
+        }
+
+        impl Packed for Request {
+            fn pack(&self, bytes: &mut Vec<u8>) {
+                match self {
+                    $(Self::$name($name { $($($field),*)? }) => {
+                        u16::pack(&$number, bytes);
+                        $($($field.pack(bytes);)*)?
+                    })*
+                }
+            }
+
+            fn unpack(source: &mut Source<'_>) -> Option<Self> {
+                match u16::unpack(source)? {
+                    $($number => Some(Self::$name($name { $($($field: Packed::unpack(source)?),*)? })),)*
+                    _ => None,
+                }
+            }
+        }
+
+        impl Packed for Reply {
+            fn pack(&self, bytes: &mut Vec<u8>) {
+                match self {
+                    $(Self::$name(reply) => {
+                        u16::pack(&$number, bytes);
+                        reply.pack(bytes);
+                    })*
+                }
+            }
+
+            fn unpack(source: &mut Source<'_>) -> Option<Self> {
+                match u16::unpack(source)? {
+                    $($number => Packed::unpack(source).map(Self::$name),)*
+                    _ => None,
+                }
+            }
+        }
+    };
+    (@struct $(#[$doc:meta])* $name:ident) => {
+        $(#[$doc])*
+        #[derive(Debug, Clone, PartialEq)]
+        pub struct $name;
+    };
+    (@struct $(#[$doc:meta])* $name:ident { $($field:ident: $type:ty),* }) => {
+        $(#[$doc])*
+        #[derive(Debug, Clone, PartialEq)]
+        #[expect(missing_docs, reason = "the row describes its fields")]
+        pub struct $name {
+            $(pub $field: $type),*
+        }
+    };
+}
+
+calls! {
+    /// Does nothing. Its reply shows that the peer has served all that went before it on the stream.
+    0 Ping -> ();
+    /// How many keys the node holds of each keyspace.
+    1 CountKeys -> Vec<u64>;
+    /// Its numbers of compression and flash.
+    2 GetTierStats -> TierStats;
+    /// How much its memory can hold.
+    3 GetCapacity -> Capacity;
+    /// How its rebuild stands.
+    4 GetProgress -> Progress;
+    /// Elements of a long collection; `None` if it lacks the version.
+    5 GetChunk { wanted: Wanted } -> Option<Chunk>;
+    /// For each stored key, a number that changes when a blocked client may be served; 0 without a value.
+    6 GetChecksums { keys: Vec<Bytes> } -> Vec<u64>;
+    /// For each stored key, its last use; `None` if the owner knows nothing of the key.
+    7 GetLastUses { keys: Vec<Bytes> } -> Vec<Option<LastUse>>;
+
+    /// The members that hold all writes that the node has sent, itself included.
+    8 ConfirmWrites -> Vec<NodeId>;
+    /// Has the node undo an attempt of `client` at a blocking pop if the caller dies. The reply says whether it has room.
+    9 KeepPop { client: u64, number: OperationNumber, program: Arc<Program> } -> bool;
+    /// The number that tells the node's present start from others.
+    10 GetStartId -> u64;
+
+    /// How many subscriptions a message on `channel` would reach.
+    11 CountReceivers { kind: Subscription, channel: Bytes } -> u64;
+    /// The subscribers of each channel.
+    12 CountSubscribers { kind: Subscription, channels: Vec<Bytes> } -> Vec<u64>;
+    /// The names that match `pattern` and have subscribers; `None` if they exceed a message.
+    13 ListTopics { kind: Subscription, pattern: Bytes } -> Option<Vec<Bytes>>;
+    /// Has the node keep a script that a client has loaded.
+    14 KeepScript { source: Bytes } -> ();
+    /// The sources of those scripts that the node has.
+    15 GetScripts { digests: Vec<Bytes> } -> Vec<Bytes>;
+    /// The sources of some loaded scripts whose digests follow `after`, in order.
+    16 ListScripts { after: Bytes } -> Vec<Bytes>;
+    /// Has the node drop all scripts.
+    17 FlushScripts -> ();
+}
+
+/// What clients subscribe to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Subscription {
+    /// `SUBSCRIBE`
+    Channel,
+    /// `PSUBSCRIBE`
+    Pattern,
+    /// `SSUBSCRIBE`
+    ShardChannel,
+}
+
+impl Packed for Subscription {
+    fn pack(&self, bytes: &mut Vec<u8>) {
+        (*self as u16).pack(bytes);
+    }
+
+    fn unpack(source: &mut Source<'_>) -> Option<Self> {
+        [Self::Channel, Self::Pattern, Self::ShardChannel].get(usize::from(u16::unpack(source)?)).copied()
+    }
+}

@@ -1,0 +1,46 @@
+//! The replies that have several fields.
+
+use shoal_proto::types::UnixMillis;
+
+/// The bytes of a node's memory that no eviction frees, and its limits.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Capacity {
+    /// The store's limit.
+    pub limit: u64,
+    /// What the store takes when it is empty.
+    pub fixed: u64,
+    /// The spared values of each vnode.
+    pub vnodes: Vec<u64>,
+    /// How much more they would take without compression.
+    pub saved: u64,
+    /// The node's own `max_memory`, which counts where the cluster has none.
+    pub max_memory: u64,
+    /// Whether its own settings turn compression on.
+    pub compresses: bool,
+    /// The bytes that it has lately had no room for.
+    pub lacked: u64,
+}
+
+/// How a node's rebuild stands. A change of members is named by the epoch in which it began, and none by 0.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Progress {
+    /// The last change for which it has caught up.
+    pub caught_up: u64,
+    /// The bytes of spared keys that it has no room for.
+    pub missing: u64,
+    /// The change during which it found that.
+    pub missing_in: u64,
+}
+
+/// An owner's version of a key, and its last use there. Newer versions are larger.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LastUse {
+    /// The bits of the version's tag.
+    pub tag: u64,
+    /// The bits of its stamp.
+    pub stamp: u64,
+    /// It is a tombstone.
+    pub is_dead: bool,
+    /// The last read, or the write of this version.
+    pub at: UnixMillis,
+}

@@ -1,0 +1,71 @@
+use super::*;
+use crate::{
+    batch::Source,
+    transfer::{Chunk, Wanted},
+};
+use bytes::Bytes;
+use shoal_proto::types::{Key, NamedKey, NodeId, OperationNumber, Program, Tag, TierStats, UnixMillis};
+
+/// A request of each call, with a reply.
+pub(crate) fn samples() -> Vec<(Request, Reply)> {
+    let (words, key) = (|| vec![Bytes::from("a"), "b".into()], Key::new("k").unwrap());
+    let wanted = Wanted { key: key.clone(), ballot: Tag::FIRST, bases: vec![], gaps: vec![], max_bytes: 9 };
+    let chunk = Chunk { base: Some(Tag::FIRST), bytes: 3, splices: vec![], gaps: vec![] };
+    let program = Program { keys: vec![NamedKey { name: "name".into(), key }], arguments: words() }.into();
+    let number = OperationNumber { id: u128::MAX - 1, issued: UnixMillis(5), is_repeat: false };
+    let last_use = LastUse { tag: u64::MAX, stamp: 2, is_dead: true, at: UnixMillis(4) };
+    let capacity = Capacity {
+        limit: 1,
+        fixed: 2,
+        vnodes: vec![3],
+        saved: 4,
+        max_memory: 5,
+        compresses: true,
+        lacked: 6,
+    };
+    let mut tiers = TierStats::default();
+    tiers.flash_hits = 7;
+    let topics = |kind| ListTopics { kind, pattern: "*".into() }.into();
+    let kind = Subscription::ShardChannel;
+    vec![
+        (Ping.into(), Reply::Ping(())),
+        (CountKeys.into(), Reply::CountKeys(vec![1, 0])),
+        (GetTierStats.into(), Reply::GetTierStats(tiers)),
+        (GetCapacity.into(), Reply::GetCapacity(capacity)),
+        (GetProgress.into(), Reply::GetProgress(Progress { caught_up: 1, missing: 2, missing_in: 3 })),
+        (GetChunk { wanted: wanted.clone() }.into(), Reply::GetChunk(Some(chunk))),
+        (GetChunk { wanted }.into(), Reply::GetChunk(None)),
+        (GetChecksums { keys: words() }.into(), Reply::GetChecksums(vec![0, u64::MAX])),
+        (GetLastUses { keys: words() }.into(), Reply::GetLastUses(vec![None, Some(last_use)])),
+        (ConfirmWrites.into(), Reply::ConfirmWrites(vec![NodeId::new("a").unwrap()])),
+        (KeepPop { client: 3, number, program }.into(), Reply::KeepPop(true)),
+        (GetStartId.into(), Reply::GetStartId(u64::MAX)),
+        (CountReceivers { kind, channel: "c".into() }.into(), Reply::CountReceivers(2)),
+        (CountSubscribers { kind, channels: words() }.into(), Reply::CountSubscribers(vec![1, 2])),
+        (topics(Subscription::Channel), Reply::ListTopics(Some(words()))),
+        (topics(Subscription::Pattern), Reply::ListTopics(None)),
+        (KeepScript { source: "return 1".into() }.into(), Reply::KeepScript(())),
+        (GetScripts { digests: words() }.into(), Reply::GetScripts(words())),
+        (ListScripts { after: Bytes::new() }.into(), Reply::ListScripts(words())),
+        (FlushScripts.into(), Reply::FlushScripts(())),
+    ]
+}
+
+#[test]
+fn every_message_arrives_whole_or_not_at_all() {
+    fn check<T: Packed + PartialEq + std::fmt::Debug>(message: T) {
+        let bytes = packed(&message);
+        assert!((0..bytes.len()).all(|len| Source::copy::<T>(&bytes[..len]).is_none()), "{message:?}");
+        assert_eq!(Source::copy(&bytes), Some(message));
+    }
+    for (request, reply) in samples() {
+        check(request);
+        check(reply);
+    }
+}
+
+#[test]
+fn a_call_of_a_later_release_and_the_reply_to_another_call_are_not_understood() {
+    assert_eq!(Source::copy::<Request>(&packed(&u16::MAX)), None);
+    assert_eq!(GetStartId::open(Reply::CountReceivers(1)), None);
+}

@@ -1,0 +1,40 @@
+//! The calls about a node's copies and memory. A caller need not know whether that node is this one.
+
+use super::{LocalReplica, Replicas};
+use shoal_peer::message::{Call, PeerError, Reply, Request};
+use shoal_proto::types::NodeId;
+use std::time::Duration;
+
+impl LocalReplica {
+    /// `None` if the call is for another part of the node.
+    pub(super) fn answer_call(&self, request: &Request) -> Option<Reply> {
+        Some(match request {
+            Request::Ping(_) => Reply::Ping(()),
+            Request::CountKeys(_) => {
+                Reply::CountKeys(self.store.keyspace_sizes().map(|it| it.entries).into())
+            }
+            Request::GetTierStats(_) => Reply::GetTierStats(self.store.tier_stats()),
+            Request::GetCapacity(_) => Reply::GetCapacity(self.capacity()),
+            Request::GetProgress(_) => Reply::GetProgress(self.vnodes.standing.lock().progress),
+            Request::GetChunk(call) => Reply::GetChunk(self.chunk(&call.wanted)),
+            Request::GetChecksums(call) => Reply::GetChecksums(self.checksums(&call.keys)),
+            Request::GetLastUses(call) => Reply::GetLastUses(self.last_uses(&call.keys)),
+            _ => return None,
+        })
+    }
+}
+
+impl Replicas {
+    /// Makes such a call to `node`.
+    pub(crate) async fn ask<C: Call>(
+        &self,
+        node: &NodeId,
+        call: C,
+        timeout: Duration,
+    ) -> Result<C::Reply, PeerError> {
+        if node == self.local.cluster.view().me() {
+            return self.local.answer_call(&call.into()).and_then(C::open).ok_or(PeerError::UnknownCall);
+        }
+        self.peers.ask(node, call, timeout).await
+    }
+}
