@@ -82,7 +82,6 @@ mod quota;
 pub mod rdb;
 pub mod rebuild;
 pub mod region;
-mod released;
 pub mod replica;
 mod request;
 pub mod ring;

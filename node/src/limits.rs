@@ -355,6 +355,10 @@ pub const EXTRA_BURST: usize = PEER_QUEUE;
 pub const SAMPLES_WAITING: usize = 64;
 /// Writes that are watched at the same time.
 pub const SAMPLES_AT_ONCE: usize = 16;
+/// Changes of expiry that wait for their value, because an owner has not taken them without it.
+pub(crate) const TOUCHES_WAITING: usize = 16_384;
+/// Those whose values are being fetched.
+pub(crate) const TOUCHES_AT_ONCE: usize = 16;
 /// Of writes one in so many is watched until all owners show it. A prime, lest pipelines of 64 always show the same one.
 pub const WRITES_SAMPLED: u32 = 1_021;
 /// How long it is watched.

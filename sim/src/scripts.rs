@@ -182,7 +182,7 @@ pub const SCRIPTS: &[Script] = &[
         name: "persisted-unheard-by-one",
         catches: &["marker_beats_touch"],
         cluster: calm,
-        steps: || vec![write_for(0, 600), unheard_by(&[2], persist(0)), ms(700), unheard_by(&[0], read(2))],
+        steps: || vec![write_for(0, 300), unheard_by(&[2], persist(0)), ms(350), unheard_by(&[0], read(2))],
     },
     // Node 2 has not seen the tag of the write, which is ahead of its clock.
     Script {

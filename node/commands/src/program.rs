@@ -3,7 +3,7 @@
 use crate::{
     Cell, Item, ProgramError, TOO_MUCH, Workspace, acl, event, limits,
     rehearsal::Rehearsal,
-    table::{self, Command, flags::*},
+    table::{self, Command, Route, flags::*},
     transaction,
     undeclared::{Search, Slot},
 };
@@ -259,10 +259,26 @@ pub fn inspect(
     now: UnixMillis,
     seed: u64,
 ) -> Output {
-    let mut items = values.into_iter().map(|value| Some(Item { value: value?, expires_at: None }));
+    let items = values.into_iter().map(|value| Some(Item { value: value?, expires_at: None }));
+    inspect_items(program, items, now, seed)
+}
+
+/// The same for values with their expiries.
+#[must_use]
+pub fn inspect_items(
+    program: &Program,
+    items: impl IntoIterator<Item = Option<Item>>,
+    now: UnixMillis,
+    seed: u64,
+) -> Output {
+    let mut items = items.into_iter();
     let cell = |_: &_| Cell { item: items.next().flatten(), ..Cell::default() };
     let mut workspace = Workspace::new(&program.keys, now, Tag::from_bits(seed).unwrap_or(Tag::FIRST), cell);
-    let output = call(&mut workspace, &program.arguments).unwrap_or_else(Output::from);
+    let is_known = |row: &&Command| row.route == Route::Read || !row.has(SCRIPT_CODE);
+    let output = match table::find(&program.arguments).filter(is_known) {
+        Some(row) => run(row, &mut workspace, &program.arguments).unwrap_or_else(Output::from),
+        None => ProgramError::UnknownCommand.into(),
+    };
     if output.bytes() > limits::RESP_ANSWER_BYTES { ProgramError::Invalid(TOO_MUCH).into() } else { output }
 }
 

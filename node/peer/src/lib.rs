@@ -29,7 +29,7 @@ pub mod transfer;
 
 pub use counters::{LinkCounters, LinkCounts};
 pub use inbound::InboundLinks;
-pub use link::{Awaited, Connect, ConnectError, Landed, Link, LinkParts, PendingWrites, Resend};
+pub use link::{Awaited, Connect, ConnectError, Landed, Link, LinkParts, PendingWrites, Resend, Resent};
 pub use request::{Done, ReplicaError, ReplicaRequest, ReplicaResult, accept_bytes, payload_bytes};
 pub use server::{Handler, Proof, Received, Server};
 pub use shares::Spawn;

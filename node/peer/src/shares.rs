@@ -111,7 +111,7 @@ mod tests {
     fn held(value: &[u8]) -> Answer<'_> {
         let (tag, expires_at, touched_at) = (Tag::FIRST, None, None);
         let version = Version { tag, touch: 0, expires_at, touched_at, dead: false, value_hash: 0 };
-        Answer::Held(Held { version, votes: true, vouches: true }, value)
+        Answer::Held(Held { version, votes: true, vouches: true, is_collection: false }, value)
     }
 
     fn echo(ops: &Ops, answers: &mut AnswersMut) {

@@ -20,6 +20,7 @@ pub use shoal_commands::acl::{Digest, Scope, UnknownScope};
 use crate::quota::Quotas;
 use arc_swap::ArcSwap;
 use log::AclLog;
+use shoal_commands::table::Command;
 use shoal_proto::types::ClusterConfig;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -80,6 +81,12 @@ impl Identity {
     #[inline]
     pub(crate) fn is_unchecked(&self) -> bool {
         self.is_unchecked
+    }
+
+    /// Whether it may run a command whose only key is `key`.
+    #[inline]
+    pub(crate) fn may_run_on(&self, row: &Command, key: &[u8]) -> bool {
+        self.restrictions().is_none_or(|it| it.check(row, &[], &mut std::iter::once(key)).is_ok())
     }
 
     pub(crate) fn may_read(&self, key: &[u8]) -> bool {

@@ -1,6 +1,6 @@
 //! Asks all owners of keys about their changes and uses, without a round and without reading a value.
 
-use super::{Coordinator, CoordinatorError, RequestOptions, plan::Plan};
+use super::{Coordinator, CoordinatorError, Plan, RequestOptions};
 use bytes::Bytes;
 use futures::future::join_all;
 use shoal_peer::message::{Call, GetChecksums, GetLastUses};

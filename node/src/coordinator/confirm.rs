@@ -3,7 +3,7 @@
 //! A write leaves its coordinator, and an edit its leader. So every living member sends each other one a ping, which follows all
 //! that it has sent. A member holds everything if it answers them all, none keeps a hint for it, and it has nothing left to rebuild.
 
-use super::{Coordinator, RequestOptions, order_patience};
+use super::{Coordinator, RequestOptions, order_timeout};
 use futures::{FutureExt as _, future::join_all};
 use shoal_membership::{ClusterView, ring};
 use shoal_peer::message::{ConfirmWrites, Ping};
@@ -16,9 +16,9 @@ const PAUSE: Duration = Duration::from_millis(20);
 
 impl Coordinator {
     /// How many owners beside one hold the earlier writes of `keyspace`, in the vnode that has the fewest. It counts again until they are
-    /// `wanted`, or all, or `patience` is over.
-    pub(crate) async fn await_copies(&self, keyspace: Keyspace, wanted: usize, patience: Duration) -> usize {
-        let deadline = Instant::now() + patience;
+    /// `wanted`, or all, or `timeout` is over.
+    pub(crate) async fn await_copies(&self, keyspace: Keyspace, wanted: usize, timeout: Duration) -> usize {
+        let deadline = Instant::now() + timeout;
         loop {
             let view = self.cluster.view();
             let Some(table) = view.record().map(|record| record.table()) else { return 0 };
@@ -37,7 +37,7 @@ impl Coordinator {
 
     /// The members that hold what any living member has sent.
     async fn holders(&self, view: &ClusterView) -> Vec<u16> {
-        let timeout = 2 * self.confirmation_patience();
+        let timeout = 2 * self.confirmation_timeout();
         let asked = others(view).map(|node| self.replicas.peers.ask(node, ConfirmWrites, timeout));
         let (mut lists, own) = futures::join!(join_all(Vec::from_iter(asked)), self.confirmed());
         lists.push(Ok(own));
@@ -54,7 +54,7 @@ impl Coordinator {
         if let Some(answered) = self.await_writes() {
             answered.await;
         }
-        let (view, timeout) = (self.cluster.view(), self.confirmation_patience());
+        let (view, timeout) = (self.cluster.view(), self.confirmation_timeout());
         let asked = others(&view).map(|node| {
             let answer = self.replicas.peers.ask(node, Ping, timeout);
             answer.map(move |answer| (answer.is_ok() && !self.hints.has_any(node)).then_some(node))
@@ -62,8 +62,8 @@ impl Coordinator {
         join_all(Vec::from_iter(asked)).await.into_iter().flatten().chain([view.me()]).cloned().collect()
     }
 
-    pub(super) fn confirmation_patience(&self) -> Duration {
-        order_patience(self.patience(&RequestOptions::default()))
+    pub(super) fn confirmation_timeout(&self) -> Duration {
+        order_timeout(self.timeout(&RequestOptions::default()))
     }
 }
 

@@ -1,6 +1,6 @@
 //! Fetches the elements of a long collection for the requests that need them. A read finds only its reference.
 
-use super::{Coordinator, CoordinatorError, GetReply, QueryReply, RequestOptions};
+use super::{Coordinator, CoordinatorError, GetReply, Job, QueryReply, RequestOptions, quorum::Found};
 use crate::{
     limits,
     replica::{Nearby, Need, Source as _},
@@ -21,31 +21,34 @@ pub(crate) enum Elements {
     None,
 }
 
+impl Elements {
+    /// Whether `value` is the reference to a collection whose elements are wanted.
+    #[inline]
+    pub(super) fn lacks(self, value: &Value) -> bool {
+        value.is_reference()
+            && (self == Self::All || (self == Self::UnlessOversized && !value.is_oversized()))
+    }
+}
+
 impl Coordinator {
-    /// `read` with its elements, if they are `wanted`. A transfer outlives the `deadline`, so that another attempt finds them.
-    pub(super) async fn with_elements(
+    /// Gives `found` the elements of its reference. A transfer outlives the `deadline`, so that another attempt finds them.
+    pub(super) async fn fetch_elements(
         &self,
         key: &Key,
-        read: GetReply,
-        wanted: Elements,
+        found: &mut Found,
         deadline: Instant,
-    ) -> Result<GetReply, CoordinatorError> {
-        let is_wanted = |value: &&Value| match wanted {
-            Elements::All => true,
-            Elements::UnlessOversized => !value.is_oversized(),
-            Elements::None => false,
-        };
-        let reference = read.value.as_ref().filter(|value| value.is_reference()).filter(is_wanted);
-        let Some((reference, revision)) = reference.zip(read.outcome.revision) else { return Ok(read) };
+    ) -> Result<(), CoordinatorError> {
+        let Some((reference, version)) = found.value.clone().zip(found.version) else { return Ok(()) };
         let (replicas, key) = (self.replicas.clone(), key.clone());
-        let mut entry = Entry::live(revision, 0, None, reference.clone());
+        let mut entry = Entry::live(version.revision(), 0, None, reference);
         let transfer = tokio::spawn(async move {
             replicas.fill(&key, &mut entry, Need::Read, &Nearby::new(&replicas, None)).await.map(|()| entry)
         });
         match timeout(deadline.saturating_duration_since(Instant::now()), transfer).await {
-            Ok(Ok(Ok(entry))) => Ok(GetReply { value: entry.into_value(), ..read }),
-            _ => Err(CoordinatorError::Overloaded(NOT_FETCHED)),
+            Ok(Ok(Ok(entry))) => found.value = entry.into_value(),
+            _ => return Err(CoordinatorError::Overloaded(NOT_FETCHED)),
         }
+        Ok(())
     }
 
     /// Serves `SHOAL.DUMP`. A collection beyond one message passes this node chunk by chunk.
@@ -62,7 +65,7 @@ impl Coordinator {
                 Nearby::new(&self.replicas, None).ask(&wanted).await.and_then(|mut it| it.splices.pop());
             return Ok(splice.map_or(Output::Nil, |splice| Output::Bulk(splice.inserted)).into());
         }
-        let read = self.get_with(key.clone(), Elements::UnlessOversized, options).await?;
+        let read = self.run(key.clone(), Job::Get(Elements::UnlessOversized), options).await.got(0)?;
         Ok(self.dump_reply(key, program, read))
     }
 

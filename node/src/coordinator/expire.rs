@@ -11,161 +11,67 @@
 //! The change is an atomic operation instead if it has a condition, if the value is the result of one, or if a quorum finds nothing.
 
 use super::{
-    Coordinator, CoordinatorError, Elements, ExistedReply, Expiry, ExpiryCondition, GetReply, Outcome,
-    RequestOptions,
+    Coordinator, CoordinatorError, Expiry, ExpiryCondition, Outcome,
+    quorum::{Found, Written},
+    tags::expires_at,
 };
-use crate::metrics::Operation;
 use shoal_commands::touch;
-use shoal_proto::types::{Consistency, Entry, Key, Tag, UnixMillis, Value, Version};
+use shoal_peer::batch::Touch;
+use shoal_proto::types::{Consistency, Key, Tag, UnixMillis, Value, Version};
 use std::{ops::RangeInclusive, sync::Arc};
 use tokio::time::Instant;
 
-/// What became of a change.
-struct Touched {
-    /// The value that was read; `None` on a miss.
-    value: Option<Value>,
-    /// Its expiry was changed.
-    changed: bool,
-    outcome: Outcome,
+/// A change that a client asks for.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Expire {
+    pub(crate) expiry: Expiry,
+    pub(crate) condition: Option<ExpiryCondition>,
+    /// The client wants the value.
+    pub(crate) reads: bool,
 }
 
-/// A change that a client asks for.
-#[derive(Clone, Copy)]
-struct Change {
-    expiry: Expiry,
-    condition: Option<ExpiryCondition>,
-    /// The level of the read, if the client wants the value.
-    read: Option<Consistency>,
-    write: Consistency,
+/// What follows the read.
+pub(super) enum Decision {
+    Nothing,
+    /// This write, once it has its stamp.
+    Touch(Touch),
+    Atomic,
+}
+
+impl Expire {
+    /// To remove an expiry has a condition only for the sake of its answer.
+    pub(super) fn is_conditional(&self) -> bool {
+        self.condition.is_some() && self.expiry != Expiry::Never
+    }
+
+    /// Decides on what a read has `found`. `has_unasked` says that it needs a quorum, and that further owners may hold a value.
+    #[inline]
+    pub(super) fn decide(
+        &self,
+        found: &Found,
+        has_unasked: bool,
+        now: UnixMillis,
+    ) -> Result<Decision, CoordinatorError> {
+        let held = match found.version {
+            // The frontend refuses such a value, so its expiry stays.
+            _ if found.is_collection && self.reads => return Ok(Decision::Nothing),
+            _ if found.is_collection || self.is_conditional() => return Ok(Decision::Atomic),
+            None if has_unasked => return Ok(Decision::Atomic),
+            Some(held) if !held.dead && held.ballot().is_some() => return Ok(Decision::Atomic),
+            Some(held) if !held.dead => held,
+            _ => return Ok(Decision::Nothing),
+        };
+        let expires_at = expires_at(self.expiry, Some(held), || now);
+        if self.condition.is_some_and(|condition| !condition.holds(held.expires_at, expires_at)) {
+            return Ok(Decision::Nothing);
+        }
+        let (tag, count) = following(held)
+            .ok_or_else(|| CoordinatorError::Invalid("the value is of the year 2109".into()))?;
+        Ok(Decision::Touch(Touch { tag, count, expires_at, stamp: tag, value_hash: held.value_hash }))
+    }
 }
 
 impl Coordinator {
-    /// Changes when a key expires.
-    ///
-    /// # Errors
-    /// As [`Coordinator::set`].
-    pub async fn expire(
-        &self,
-        key: Key,
-        expiry: Expiry,
-        options: &RequestOptions,
-    ) -> Result<ExistedReply, CoordinatorError> {
-        let level = self.level(Operation::Expire, &key, options);
-        let change = Change { expiry, condition: None, read: None, write: level };
-        let touched = self.touch(key, change, options).await?;
-        Ok(ExistedReply { existed: touched.value.is_some(), outcome: touched.outcome })
-    }
-
-    /// Changes when a key expires if the condition holds; `existed` says that it did. That is an atomic operation, unless it
-    /// removes the expiry of a plain write. Then the level is the chosen one, or else QUORUM.
-    ///
-    /// # Errors
-    /// As [`Coordinator::set`].
-    pub async fn expire_if(
-        &self,
-        key: Key,
-        expiry: Expiry,
-        condition: ExpiryCondition,
-        options: &RequestOptions,
-    ) -> Result<ExistedReply, CoordinatorError> {
-        let level = self.chosen_level(Operation::Expire, &key, options).unwrap_or(Consistency::Quorum);
-        let change = Change { expiry, condition: Some(condition), read: None, write: level };
-        let touched = self.touch(key, change, options).await?;
-        Ok(ExistedReply { existed: touched.changed, outcome: touched.outcome })
-    }
-
-    /// Reads a key and then changes when it expires, each at the level for its kind. The value is the one that was read,
-    /// whatever has been written since.
-    ///
-    /// # Errors
-    /// As [`Coordinator::get`] and [`Coordinator::set`]: also when the value was read and its expiry not changed.
-    pub async fn get_and_expire(
-        &self,
-        key: Key,
-        expiry: Expiry,
-        options: &RequestOptions,
-    ) -> Result<GetReply, CoordinatorError> {
-        let change = Change {
-            expiry,
-            condition: None,
-            read: Some(self.level(Operation::Get, &key, options)),
-            write: self.level(Operation::Expire, &key, options),
-        };
-        let Touched { value, outcome, .. } = self.touch(key.clone(), change, options).await?;
-        self.with_elements(
-            &key,
-            GetReply { value, outcome },
-            Elements::UnlessOversized,
-            self.deadline(options),
-        )
-        .await
-    }
-
-    async fn touch(
-        &self,
-        key: Key,
-        change: Change,
-        options: &RequestOptions,
-    ) -> Result<Touched, CoordinatorError> {
-        let Change { expiry, condition, write, .. } = change;
-        // To remove an expiry has a condition only for the sake of its answer.
-        let is_conditional = condition.is_some() && expiry != Expiry::Never;
-        let level = match change.read.unwrap_or(write) {
-            // The read then spreads what it finds, so that the atomic operation builds on it.
-            Consistency::One if is_conditional && self.has_atomic_operations() => Consistency::Quorum,
-            level => level,
-        };
-        let deadline = self.deadline(options);
-        let read = self.read_to_change(&key, level, deadline, options).await;
-        let read = self.counted(level, read)?;
-        let found = read.entry.as_ref().map(Entry::version);
-        // The owners that were read may have evicted a value that another one still holds.
-        let replicas = self.cluster.glance().record().map_or(0, |record| record.table().replicas());
-        let may_be_elsewhere =
-            found.is_none() && write.is_quorum(replicas) && usize::from(read.answered) < replicas;
-        let reply = self.get_reply(read, level, options);
-        let is_collection = reply.value.as_ref().and_then(Value::collection).is_some();
-        if is_collection && change.read.is_some() {
-            // The frontend refuses such a value, so its expiry stays.
-            return Ok(Touched { value: reply.value, changed: false, outcome: reply.outcome });
-        }
-        let is_edit = |version: Option<Version>| version.is_some_and(|version| version.ballot().is_some());
-        let is_atomic = is_conditional || may_be_elsewhere || (is_edit(found) && reply.value.is_some());
-        if is_collection || (is_atomic && self.has_atomic_operations()) {
-            return self.touch_atomically(key, change, reply.outcome, deadline).await;
-        }
-        let Some((held, value)) = found.zip(reply.value) else {
-            return Ok(Touched { value: None, changed: false, outcome: reply.outcome });
-        };
-        let expires_at = self.expires_at(expiry, Some(held));
-        if condition.is_some_and(|condition| !condition.holds(held.expires_at, expires_at)) {
-            return Ok(Touched { value: Some(value), changed: false, outcome: reply.outcome });
-        }
-        let (tag, touch) = following(held)
-            .ok_or_else(|| CoordinatorError::Invalid("the value is of the year 2109".into()))?;
-        let (entry, written) = loop {
-            let stamp = self.new_tag(&self.cluster.view(), None)?;
-            let entry = Entry::live(tag, touch, expires_at, value.clone()).touched_at(stamp);
-            match self.write(&key, &entry, write, deadline, false).await {
-                // Owners have agreed on everything up to the stamp. Under a later one it is the same change.
-                Err(CoordinatorError::TooLate { .. }) => {}
-                // What was read is gone.
-                Err(CoordinatorError::Flushed { .. }) => {
-                    return Ok(Touched { value: None, changed: false, outcome: reply.outcome });
-                }
-                result => break (entry, self.counted(write, result)?),
-            }
-        };
-        if is_edit(written.superseded_by) && self.has_atomic_operations() {
-            return self.touch_atomically(key, change, reply.outcome, deadline).await;
-        }
-        // To remove no expiry is no event.
-        let conclude =
-            if held.expires_at.or(expires_at).is_some() { Self::written } else { Self::conclude_write };
-        let outcome = conclude(self, &key, &entry, written, write, false);
-        Ok(Touched { value: Some(value), changed: true, outcome })
-    }
-
     /// Whether a key that a read has missed is missing for good. A round that may write makes sure, so this asks for a change of
     /// expiry whose condition never holds.
     pub(super) async fn stays_missing(&self, key: &Key, deadline: Instant) -> Result<bool, CoordinatorError> {
@@ -173,36 +79,25 @@ impl Coordinator {
         Ok(touch::Touched::of(self.perform_by(program, None, deadline).await?).is_none())
     }
 
-    /// Has the key's leader make the change. `read` is the outcome of the read before.
-    async fn touch_atomically(
+    /// Has the key's leader make the change. `read` is the outcome of the read before. Returns the value too, if that is wanted.
+    pub(super) async fn expire_atomically(
         &self,
         key: Key,
-        change: Change,
+        Expire { expiry, condition, reads }: Expire,
         read: Outcome,
         deadline: Instant,
-    ) -> Result<Touched, CoordinatorError> {
-        let wanted = if change.expiry == Expiry::Keep {
-            read.expires_at
-        } else {
-            self.expires_at(change.expiry, None)
+    ) -> Result<(Written, Option<Value>), CoordinatorError> {
+        let wanted = if expiry == Expiry::Keep { read.expires_at } else { self.expires_at(expiry, None) };
+        let replaceable = replaceable(condition.unwrap_or_default(), wanted);
+        let program = Arc::new(touch::program(key, wanted, replaceable, reads));
+        let output = self.counted(Consistency::Quorum, self.perform_by(program, None, deadline).await)?;
+        let (existed, expires_at, value, revision) = match touch::Touched::of(output) {
+            Some(it) => (it.is_changed, it.expires_at, Some(it.value), it.revision),
+            None => (false, None, None, None),
         };
-        let replaceable = replaceable(change.condition.unwrap_or_default(), wanted);
-        let program = Arc::new(touch::program(key, wanted, replaceable, change.read.is_some()));
-        let output =
-            self.counted(Consistency::Quorum, Box::pin(self.perform_by(program, None, deadline)).await)?;
-        let outcome = |expires_at, revision| Outcome {
-            expires_at,
-            revision,
-            ttl: self.ttl(expires_at),
-            reached: Consistency::Quorum,
-            ..read
-        };
-        Ok(match touch::Touched::of(output) {
-            Some(touch::Touched { is_changed, expires_at, value, revision }) => {
-                Touched { value: Some(value), changed: is_changed, outcome: outcome(expires_at, revision) }
-            }
-            None => Touched { value: None, changed: false, outcome: outcome(None, None) },
-        })
+        let outcome =
+            Outcome { expires_at, revision, ttl: self.ttl(expires_at), reached: Consistency::Quorum, ..read };
+        Ok((Written { outcome, existed }, value))
     }
 }
 
@@ -238,7 +133,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
     use shoal_membership::HybridClock;
-    use shoal_proto::types::{UnixMillis, WriterId};
+    use shoal_proto::types::{Entry, UnixMillis, WriterId};
 
     fn arb_writer() -> impl Strategy<Value = WriterId> {
         prop_oneof![

@@ -2,10 +2,14 @@
 //! travels.
 
 use super::{
-    Coordinator, CoordinatorError, GetReply, Outcome, RequestOptions, elements::is_dump, plan::Plan,
+    Coordinator, CoordinatorError, Elements, Job, Outcome, Plan, RequestOptions, elements::is_dump,
+    quorum::Found,
 };
-use crate::{limits, metrics::Operation};
-use shoal_commands::program;
+use crate::{limits, metrics::Operation, replica::inspect};
+use shoal_commands::{
+    program,
+    table::{self, Route},
+};
 use shoal_proto::types::{Consistency, Decision, Key, Output, Program, ReplicaAnswer, ReplicaOp, UnixMillis};
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 use tokio::time::Instant;
@@ -15,9 +19,9 @@ use tokio::time::Instant;
 pub struct QueryReply {
     /// What the command answers.
     pub output: Output,
-    /// This node has read the key and found no value.
+    /// It reads one key, which has no value.
     pub is_miss: bool,
-    /// What the read was worth, if this node has read the one key itself.
+    /// What the read was worth, if it is known.
     pub outcome: Option<Outcome>,
 }
 
@@ -27,10 +31,32 @@ impl From<Output> for QueryReply {
     }
 }
 
+impl Job {
+    /// Whether an owner can run a query.
+    #[inline]
+    pub(crate) fn can_query(program: &Program) -> bool {
+        program.keys.len() == 1 && !is_dump(program)
+    }
+
+    /// The key and the job of such a query. It hands back any other.
+    pub(crate) fn of_query(program: Arc<Program>) -> Result<(Key, Self), Arc<Program>> {
+        if Self::can_query(&program) {
+            Ok((program.keys[0].key.clone(), Self::Query(program)))
+        } else {
+            Err(program)
+        }
+    }
+}
+
 impl RequestOptions {
+    /// The same for a request that has only so much time left.
+    pub(crate) fn within(&self, left: std::time::Duration) -> Self {
+        Self { timeout: Some(left), ..*self }
+    }
+
     /// The same options for a later step of the request.
     pub(super) fn until(&self, deadline: Instant) -> Self {
-        Self { timeout: Some(deadline.saturating_duration_since(Instant::now())), ..*self }
+        self.within(deadline.saturating_duration_since(Instant::now()))
     }
 }
 
@@ -48,7 +74,10 @@ impl Coordinator {
             let read = (program.arguments.len() == 2).then(|| self.try_get(&named.key, options, now))??;
             return Some(read.map(|read| self.dump_reply(&named.key, program, read)));
         }
-        Some(self.try_get(&named.key, options, now)?.map(|read| self.query_reply(program, read, now)))
+        let (found, level) = self.read_here(&named.key, options, now)?;
+        let output = inspect(program, found.entry(), now, self.seed(now));
+        let outcome = Some(self.read_outcome(&found, level, options));
+        Some(Ok(QueryReply { output, is_miss: !found.is_live(), outcome }))
     }
 
     /// Runs a program that only reads, at the level of a read of its keys. Several keys are not read in one step.
@@ -60,8 +89,8 @@ impl Coordinator {
         program: Arc<Program>,
         options: &RequestOptions,
     ) -> Result<QueryReply, CoordinatorError> {
-        let deadline = self.deadline(options);
         let [named] = &program.keys[..] else {
+            let deadline = self.deadline(options);
             let values = self.get_all(&program, options, deadline).await?.into_iter().map(|read| read.value);
             let now = self.now();
             return Ok(program::inspect(&program, values, now, self.seed(now)).into());
@@ -69,17 +98,30 @@ impl Coordinator {
         if is_dump(&program) {
             return self.dump(&named.key, &program, options).await;
         }
-        let level = self.level(Operation::Get, &named.key, options);
-        if self.has_atomic_operations()
+        self.run(named.key.clone(), Job::Query(program), options).await.queried(0)
+    }
+
+    /// Runs a query on one key that no owner has answered in a batch, or whose owners differ. Returns what was read, too, unless
+    /// another node has done that.
+    pub(super) async fn query_elsewhere(
+        &self,
+        program: Arc<Program>,
+        options: &RequestOptions,
+    ) -> Result<(Output, Option<Found>), CoordinatorError> {
+        let (key, deadline) = (&program.keys[0].key, self.deadline(options));
+        let level = self.level(Operation::Get, key, options);
+        let needs_elements = table::find(&program.arguments).is_none_or(|row| row.route != Route::Read);
+        if needs_elements
             && (level != Consistency::EachQuorum || self.regions().is_none())
             && options.session.at_least.is_none()
-            && self.copied_spot(named.key.as_bytes(), level).is_none()
-            && let Some(output) = self.delegate(&program, &named.key, level, deadline).await
+            && self.copied_spot(key.as_bytes(), level).is_none()
+            && let Some(output) = self.delegate(&program, key, level, deadline).await
         {
-            return Ok(output.into());
+            return Ok((output, None));
         }
-        let read = self.get(named.key.clone(), &options.until(deadline)).await?;
-        Ok(self.query_reply(&program, read, self.now()))
+        let get = Job::Get(if needs_elements { Elements::All } else { Elements::None });
+        let (found, now) = (self.run(key.clone(), get, &options.until(deadline)).await.found(0)?, self.now());
+        Ok((inspect(&program, found.entry(), now, self.seed(now)), Some(found)))
     }
 
     /// Has an owner run the query if a read might fetch a large value. `None` leaves it to a read, with half of the time.
@@ -108,29 +150,15 @@ impl Coordinator {
         }
         let owner = plan.owners.iter().find(|owner| !is_owner && self.replicas.can_ask(&view, **owner))?;
         let question = vec![(*owner, ReplicaOp::Query(program.clone(), self.seed(self.now())))];
-        let patience = deadline.min(Instant::now() + self.config.read_patience);
-        match self.replicas.ask_each(&view, Some(&plan.stamp), question, patience).await.pop()?? {
+        let until = deadline.min(Instant::now() + self.config.read_patience);
+        match self.replicas.ask_each(&view, Some(&plan.stamp), question, until).await.pop()?? {
             Ok(ReplicaAnswer::Decision(Decision::Done(output))) => Some(output),
             _ => None,
         }
     }
 
-    fn query_reply(
-        &self,
-        program: &Program,
-        GetReply { value, outcome }: GetReply,
-        now: UnixMillis,
-    ) -> QueryReply {
-        let is_miss = value.is_none();
-        QueryReply {
-            output: program::inspect(program, [value], now, self.seed(now)),
-            is_miss,
-            outcome: Some(outcome),
-        }
-    }
-
     /// Differs from query to query.
-    fn seed(&self, now: UnixMillis) -> u64 {
+    pub(super) fn seed(&self, now: UnixMillis) -> u64 {
         (now.0 << 20).wrapping_add(self.queries.fetch_add(1, Relaxed))
     }
 }

@@ -1,6 +1,6 @@
 //! What requests have to do with other regions.
 
-use super::{Coordinator, CoordinatorError, RequestOptions, read::ReadOutcome};
+use super::{Coordinator, CoordinatorError, Job, RequestOptions, quorum::Found};
 use crate::region::{ReadsQuorum, Regions};
 use futures::future::BoxFuture;
 use shoal_membership::ClusterView;
@@ -34,18 +34,18 @@ impl Coordinator {
     pub(super) async fn read_regions(
         &self,
         key: &Key,
-        found: ReadOutcome,
+        found: Found,
         deadline: Instant,
-    ) -> Result<ReadOutcome, CoordinatorError> {
+    ) -> Result<Found, CoordinatorError> {
         let Some(regions) = self.regions() else { return Ok(found) };
         let remote = regions.read(key, deadline).await.map_err(|why| self.region_failed(&why, false))?;
         let (view, now) = (self.cluster.view(), self.now());
         let remote = remote.into_iter().filter(|entry| !view.flushes(key.as_bytes(), entry.rank().tag));
         // Of equal versions the last one counts, which has this region's revision.
-        let all = remote.chain(found.entry).map(|entry| entry.as_of(now));
+        let all = remote.chain(found.entry()).map(|entry| entry.as_of(now));
         let entry = all.max_by_key(|entry| entry.version().exported());
         entry.iter().for_each(|entry| self.replicas.local.clock.observe(entry.rank().stamp()));
-        Ok(ReadOutcome { entry, ..found })
+        Ok(found.holding(entry))
     }
 
     fn region_failed(&self, why: &str, maybe: bool) -> CoordinatorError {
@@ -65,9 +65,10 @@ pub(super) fn writer(view: &ClusterView, member: u16, regions: Option<&Arc<Regio
 impl ReadsQuorum for Coordinator {
     fn read_quorum<'a>(&'a self, key: &'a Key) -> BoxFuture<'a, Result<Option<Entry>, String>> {
         Box::pin(async move {
-            let options = RequestOptions::default();
-            let read = self.read(key, Consistency::Quorum, self.deadline(&options), &options).await;
-            read.map(|read| read.entry).map_err(|error| error.to_string())
+            let options =
+                RequestOptions { consistency: Some(Consistency::Quorum), ..RequestOptions::default() };
+            let found = self.run(key.clone(), Job::Entry, &options).await.found(0);
+            found.map(|found| found.entry()).map_err(|error| error.to_string())
         })
     }
 }

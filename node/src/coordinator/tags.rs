@@ -1,37 +1,15 @@
 //! Tags of new versions: made by this node's clock, or by a client.
 
-use super::{Coordinator, CoordinatorError, Expiry, RequestOptions, write::WriteOutcome};
-use crate::mutant;
+use super::{Coordinator, CoordinatorError, Expiry, RequestOptions, quorum::WriteOutcome};
 use shoal_membership::{ClusterView, cluster_time};
 use shoal_proto::types::{Consistency, Key, Tag, UnixMicros, UnixMillis, Version, WriterId};
 use std::time::Duration;
-use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// How far ahead of the clock a client's tag may be: further, and it would shut out everyone else's writes.
 const CLIENT_TAG_AHEAD: Duration = cluster_time::DISAGREEMENT;
 
 impl Coordinator {
-    /// The tag of a write of `key`. At LINEARIZABLE it lies above all that were acknowledged before: the owners are asked.
-    pub(super) async fn next_tag(
-        &self,
-        key: &Key,
-        level: Consistency,
-        deadline: Instant,
-        options: &RequestOptions,
-    ) -> Result<Tag, CoordinatorError> {
-        if level.is_linearizable() {
-            if options.tag.is_some() {
-                return Err(CoordinatorError::TagUnusable { level });
-            }
-            if !mutant::active("one_phase_linearizable") {
-                self.hear_newest(key, level, deadline).await?;
-            }
-        }
-        self.move_past(options);
-        self.new_tag(&self.cluster.view(), options.tag)
-    }
-
     /// Moves the clock past what the caller's session has seen, so that its write is larger.
     pub(super) fn move_past(&self, options: &RequestOptions) {
         // Nobody vouches for a session: one from far ahead must not take the clock along.

@@ -71,11 +71,13 @@ impl Authorizer {
     /// Whether a quick path may answer the read `command`. Otherwise the ordinary path decides.
     #[inline]
     pub(super) fn reads_freely(&self, identity: &Identity, command: &'static str, key: &[u8]) -> bool {
-        let is_permitted = |permissions: &Permissions| {
-            permissions.may_run(table::row(command), b"") && permissions.may_read(key)
-        };
         identity.is_unchecked()
-            || (identity.restrictions().is_none_or(is_permitted) && !self.auth.quotas.covers(key))
+            || (identity.may_run_on(table::row(command), key) && !self.has_quota(identity, key))
+    }
+
+    #[inline]
+    pub(super) fn has_quota(&self, identity: &Identity, key: &[u8]) -> bool {
+        !identity.is_unchecked() && self.auth.quotas.covers(key)
     }
 
     /// Counts and logs a violation.

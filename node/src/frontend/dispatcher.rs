@@ -17,7 +17,9 @@ use futures::{
     stream::{BoxStream, StreamExt as _},
 };
 use shoal_commands::program::Call;
-use shoal_proto::types::{Consistency, Databases, Key, Keyspace, Output, UnixMicros, UnixMillis, Value};
+use shoal_proto::types::{
+    Consistency, Databases, Key, Keyspace, OperationNumber, Output, Program, UnixMicros, UnixMillis, Value,
+};
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
@@ -94,6 +96,10 @@ impl Dispatcher {
         command: Command,
         options: &RequestOptions,
     ) -> Result<Reply, CoordinatorError> {
+        let command = match self.job_of(command) {
+            Ok((key, job)) => return self.execute_job(key, job, options).await,
+            Err(command) => command,
+        };
         let (began, operation) = (Instant::now(), command.operation());
         let level = self.level(&command, options);
         let answer = self.run(command, options).await;
@@ -123,24 +129,19 @@ impl Dispatcher {
         (results, took)
     }
 
-    /// Runs an atomic operation, or a change of expiry as one, if this node is the sole owner of its keys. Nothing has happened
-    /// otherwise. The caller has no other command on these keys under way.
+    /// Runs an atomic operation, if this node is the sole owner of its keys. Nothing has happened otherwise. The caller has no other
+    /// command on these keys under way.
     pub(super) fn try_edit(
         &self,
-        command: &Command,
-        options: &RequestOptions,
+        program: &Arc<Program>,
+        number: Option<OperationNumber>,
         now: UnixMillis,
         tally: &mut Tally,
     ) -> Option<Result<Reply, CoordinatorError>> {
-        let (key, operation) = (command.key()?, command.operation()?);
-        let answer = match command {
-            Command::Perform(program, number) => self.coordinator.try_perform(program, *number, now),
-            _ => self.coordinator.try_expire(key, command.expiry_change()?, now),
-        };
-        let answer = answer?.map(Reply::Performed);
-        self.requests.begin(tally, key.as_bytes());
-        self.note(operation, &answer);
-        tally.answered(operation, self.level(command, options).unwrap_or(Consistency::Quorum));
+        let answer = self.coordinator.try_perform(program, number, now)?.map(Reply::Performed);
+        self.requests.begin(tally, program.keys[0].key.as_bytes());
+        self.note(Operation::Atomic, &answer);
+        tally.answered(Operation::Atomic, Consistency::Quorum);
         Some(answer)
     }
 
@@ -170,26 +171,65 @@ impl Dispatcher {
         Some(outputs)
     }
 
-    /// [`Backend::try_set`] at a time that the writes of one pipeline share.
+    /// Notes that a command begins.
     #[inline]
-    pub(super) fn try_set_at(
+    pub(super) fn begin(&self, command: &Command, options: &RequestOptions, tally: &mut Tally) {
+        match (command.operation(), command.key()) {
+            (Some(Operation::Get), Some(key)) => self.begin_read(key.as_bytes(), options.consistency, tally),
+            (Some(_), Some(key)) => self.requests.begin(tally, key.as_bytes()),
+            _ => {}
+        }
+    }
+
+    /// Answers a command that has begun, and counts it, if this node can alone. Writes need the `known_time`.
+    #[inline(always)]
+    pub(super) fn try_begun(
         &self,
-        (key, value, expiry): (&Key, &Value, Expiry),
+        command: &Command,
         options: &RequestOptions,
-        now: UnixMicros,
+        (now, known_time): (UnixMillis, Option<UnixMicros>),
         tally: &mut Tally,
-    ) -> Option<Result<(), CoordinatorError>> {
-        let stored = self.coordinator.try_set_at(key, value, expiry, options, now)?;
-        let level = match &stored {
-            Ok(reply) => reply.outcome.reached,
-            Err(error) => {
-                self.requests.failed(Operation::Set, failure_label(error));
-                self.coordinator.level(Operation::Set, key, options)
+    ) -> Option<Result<Reply, CoordinatorError>> {
+        let (coordinator, operation) = (&self.coordinator, command.operation()?);
+        let answer = match command {
+            Command::Get(key) => coordinator.try_get(key, options, now)?.map(Reply::Value),
+            Command::Query(program) => coordinator.try_query(program, options, now)?.map(Reply::Queried),
+            Command::Set(key, value, expiry) => {
+                coordinator.try_set_at((key, value, *expiry), options, known_time?)?.map(Reply::Stored)
             }
+            Command::Delete(key) => {
+                coordinator.try_change(key, None, options, known_time?)?.map(Reply::Deleted)
+            }
+            Command::Expire(key, expiry) => {
+                coordinator.try_change(key, Some(*expiry), options, known_time?)?.map(Reply::Touched)
+            }
+            _ => return None,
         };
-        self.requests.begin(tally, key.as_bytes());
-        tally.answered(Operation::Set, level);
-        Some(stored.map(drop))
+        // What one owner alone answers is answered at the level that was asked for.
+        let reached = answer.as_ref().ok().and_then(Reply::outcome).map(|outcome| outcome.reached);
+        tally.answered(
+            operation,
+            reached.or_else(|| self.level(command, options)).unwrap_or(Consistency::One),
+        );
+        self.note(operation, &answer);
+        Some(answer)
+    }
+
+    /// The same for a change of the expiry of an edit, which a sole owner edits in place. The reply tells no outcome.
+    pub(super) fn try_edit_expiry(
+        &self,
+        command: &Command,
+        options: &RequestOptions,
+        now: UnixMillis,
+        tally: &mut Tally,
+    ) -> Option<Result<Reply, CoordinatorError>> {
+        let change = command.expiry_change().filter(|_| self.coordinator.has_sole_owners())?;
+        let level =
+            self.level(command, options).filter(|it| matches!(it, Consistency::One | Consistency::Quorum))?;
+        let answer = self.coordinator.try_expire(command.key()?, change, now)?.map(Reply::Performed);
+        self.note(Operation::Expire, &answer);
+        tally.answered(Operation::Expire, level);
+        Some(answer)
     }
 
     /// Counts a command that has run within the atomic operation of another.
@@ -206,26 +246,17 @@ impl Dispatcher {
         }
     }
 
-    /// All but reads apart, in memory of their own: nearly everything that is waited for is a read, and this is as large as the
-    /// largest that is in it.
+    /// Runs a command that is no job of a batch.
     async fn run(&self, command: Command, options: &RequestOptions) -> Result<Reply, CoordinatorError> {
         let coordinator = &self.coordinator;
         let Operations { members, namespaces, keyspaces, explainer, .. } = coordinator.operations();
         match command {
-            Command::Get(key) => coordinator.get_with(key, self.elements, options).await.map(Reply::Value),
-            Command::Set(key, value, expiry) => {
-                Box::pin(coordinator.set(key, value, expiry, options)).await.map(Reply::Stored)
-            }
-            Command::Delete(key) => Box::pin(coordinator.delete(key, options)).await.map(Reply::Deleted),
-            Command::Expire(key, expiry) => {
-                Box::pin(coordinator.expire(key, expiry, options)).await.map(Reply::Touched)
-            }
-            Command::ExpireIf(key, expiry, condition) => {
-                Box::pin(coordinator.expire_if(key, expiry, condition, options)).await.map(Reply::Touched)
-            }
-            Command::GetAndExpire(key, expiry) => {
-                Box::pin(coordinator.get_and_expire(key, expiry, options)).await.map(Reply::Value)
-            }
+            Command::Get(_)
+            | Command::Set(..)
+            | Command::Delete(_)
+            | Command::Expire(..)
+            | Command::ExpireIf(..)
+            | Command::GetAndExpire(..) => unreachable!("it is a job"),
             Command::Lease(key, command) => {
                 Box::pin(coordinator.lease(&key, *command, options)).await.map(Box::new).map(Reply::Leased)
             }
@@ -307,7 +338,7 @@ impl Dispatcher {
 
     /// Notes that a read begins. A sample of reads shows which keys are hot.
     #[inline]
-    fn begin_read(&self, key: &[u8], level: Option<Consistency>, tally: &mut Tally) {
+    pub(super) fn begin_read(&self, key: &[u8], level: Option<Consistency>, tally: &mut Tally) {
         if tally.is_sample_due() {
             self.coordinator.sample_key(key, level);
         }
@@ -339,10 +370,6 @@ impl Backend for Dispatcher {
 
     fn known_time(&self) -> Option<UnixMillis> {
         self.coordinator.known_time()
-    }
-
-    fn has_atomic_operations(&self) -> bool {
-        self.coordinator.has_atomic_operations()
     }
 
     fn hears_of(&self, key: &Key) -> Option<u64> {
@@ -411,10 +438,13 @@ impl Backend for Dispatcher {
         value: &Value,
         expiry: Expiry,
         options: &RequestOptions,
-        _now: UnixMillis,
+        now: UnixMillis,
         tally: &mut Tally,
     ) -> Option<Result<(), CoordinatorError>> {
-        self.try_set_at((key, value, expiry), options, self.coordinator.known_micros()?, tally)
+        let command = Command::Set(key.clone(), value.clone(), expiry);
+        let stored = self.try_begun(&command, options, (now, self.coordinator.known_micros()), tally)?;
+        self.begin(&command, options, tally);
+        Some(stored.map(drop))
     }
 
     fn batched_reads(&self, now: UnixMillis) -> BatchedReads {
@@ -457,30 +487,9 @@ impl Backend for Dispatcher {
         now: UnixMillis,
         tally: &mut Tally,
     ) -> Result<Result<Reply, CoordinatorError>, Command> {
-        let (Some(operation), Some(key)) = (command.operation(), command.key()) else { return Err(command) };
-        match operation {
-            Operation::Get => self.begin_read(key.as_bytes(), options.consistency, tally),
-            _ => self.requests.begin(tally, key.as_bytes()),
-        }
-        let coordinator = &self.coordinator;
-        let done = match &command {
-            Command::Get(key) => coordinator.try_get(key, options, now).map(|r| r.map(Reply::Value)),
-            Command::Set(key, value, expiry) => {
-                coordinator.try_set(key, value, *expiry, options).map(|r| r.map(Reply::Stored))
-            }
-            Command::Query(program) => {
-                coordinator.try_query(program, options, now).map(|r| r.map(Reply::Queried))
-            }
-            _ => None,
-        };
-        let Some(answer) = done else { return Err(command) };
-        // What one owner alone answers is answered at the level that was asked for.
-        let reached = answer.as_ref().ok().and_then(Reply::outcome).map(|outcome| outcome.reached);
-        let level =
-            || command.key().map_or(Consistency::One, |key| coordinator.level(operation, key, options));
-        tally.answered(operation, reached.unwrap_or_else(level));
-        self.note(operation, &answer);
-        Ok(answer)
+        self.begin(&command, options, tally);
+        let known_time = if command.is_read() { None } else { self.coordinator.known_micros() };
+        self.try_begun(&command, options, (now, known_time), tally).ok_or(command)
     }
 
     fn conclude(&self, tally: &mut Tally) {

@@ -322,17 +322,13 @@ impl FrontendRequests {
         }
     }
 
-    /// Notes so many `get`s that found no value, before they are counted.
-    pub(crate) fn missed(&self, gets: u64) {
-        self.counts.reads.missed_gets.fetch_add(gets, Relaxed);
-    }
-
     /// Notes an error, before its request is counted.
     pub fn failed(&self, operation: Operation, failure: Failure) {
         self.counts.failures.at(failure_row(self.frontend, operation) + failure as usize).inc();
     }
 
     /// Notes whether a read found a value, before it is counted. A `get` that did need not be noted.
+    #[inline]
     pub fn read(&self, operation: Operation, is_found: bool) {
         let reads = &self.counts.reads;
         let count = match (operation, is_found) {

@@ -3,7 +3,7 @@
 
 use super::Bus;
 use shoal_proto::types::{
-    Database, Entry, EventClasses, Key, KeyEvent, Keyspace, Message, MessageKind, UnixMillis,
+    Database, EventClasses, Key, KeyEvent, Keyspace, Message, MessageKind, UnixMillis, Version,
 };
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -32,8 +32,7 @@ impl Bus {
 
     /// This node has coordinated a plain write.
     #[cold]
-    pub(crate) fn written(&self, key: &Key, entry: &Entry, was_live: bool, now: UnixMillis) {
-        let version = entry.rank();
+    pub(crate) fn written(&self, key: &Key, version: Version, was_live: bool, now: UnixMillis) {
         let events: &[KeyEvent] =
             match (version.dead || version.is_past(now), version.touch, version.expires_at) {
                 (true, ..) if was_live => &[KeyEvent::DEL],

@@ -1,4 +1,4 @@
-//! An owner's part in plain reads and writes: it answers each in place, or sends it apart.
+//! An owner's part in plain reads and writes: it answers each in place, or asks for a request of its own.
 
 use super::{
     LocalReplica,
@@ -9,17 +9,21 @@ use crate::{
     store::{Seen, Sight, Stub},
 };
 use shoal_membership::ClusterView;
-use shoal_peer::batch::{Action, Answer, AnswersMut, Held, Op, Ops, Phase, fence};
-use shoal_proto::types::{UnixMillis, Vnode, WriteAnswer};
+use shoal_peer::batch::{
+    Action, Answer, AnswersMut, Change, Held, Op, Ops, Packed as _, Phase, Touch, fence,
+};
+use shoal_proto::types::{Entry, Key, Program, Refusal, UnixMillis, Vnode, WriteAnswer};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-/// What a read wants to know of a value.
+/// What a read needs of a value beside its version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Detail {
+pub(crate) enum Wanted {
+    Nothing,
+    /// Its bytes, if it is a string that fits a batch.
+    String,
+    /// Any value that is in memory.
     Value,
-    Hash,
-    Both,
 }
 
 /// This node's answer to a read, whose value has to come from flash.
@@ -36,7 +40,6 @@ impl LocalReplica {
             return;
         }
         let (view, now) = (self.cluster.view(), self.now());
-        let read_at = if mutant::active("serve_expired") { UnixMillis(0) } else { now };
         self.share_seed(&view);
         let mut admitted =
             ops.iter().map(|op| op.filter(|op| is_round(op) || admits(&view, op.vnode, op.fence)));
@@ -49,31 +52,51 @@ impl LocalReplica {
             self.store.prefetch(next.iter().flatten().map(|op| (op.vnode, op.key)));
             self.prefetch_rounds(next.iter().flatten().filter(|op| is_round(op)).map(|op| op.vnode));
             for op in &next {
-                match op {
-                    Some(op @ Op { action: Action::Write { .. }, .. }) => {
-                        answers.push(
-                            self.write_packed(&view, ops, op, now).map_or(Answer::Apart, Answer::Written),
-                            [],
-                        );
-                    }
-                    Some(Op { vnode, key, action: Action::ReadVersion, .. }) => {
-                        self.read_in_place(&view, *vnode, key, read_at, Detail::Hash, |answer, _| {
-                            answers.push(answer, [])
-                        });
-                    }
-                    Some(Op { vnode, key, action: Action::Read, .. }) if answers.has_room() => {
-                        self.read_in_place(&view, *vnode, key, read_at, Detail::Value, |answer, seen| {
-                            answers.push(answer, seen.into_iter().flat_map(Seen::value));
-                        });
-                    }
-                    Some(op) if is_round(op) => {
-                        self.answer_round(&view, (ops, op), &takes, now, answers)
-                            .unwrap_or_else(|| answers.push(Answer::Apart, []));
-                    }
-                    _ => answers.push(Answer::Apart, []),
-                }
+                let answered = op.as_ref().and_then(|op| match op.action {
+                    Action::Round(..) => self.answer_round(&view, (ops, op), &takes, now, answers),
+                    action if action.is_write() => self.answer_write(&view, (ops, op), now, answers),
+                    _ => self.answer_read(&view, (ops, op), now, answers),
+                });
+                answered.unwrap_or_else(|| answers.push(Answer::Apart, []));
             }
         }
+    }
+
+    #[inline]
+    fn answer_read(
+        &self,
+        view: &ClusterView,
+        (ops, op): (&Ops, &Op<'_>),
+        now: UnixMillis,
+        answers: &mut AnswersMut,
+    ) -> Option<()> {
+        let now = if mutant::active("serve_expired") { UnixMillis(0) } else { now };
+        let place = (op.vnode, op.key);
+        match op.action {
+            Action::ReadVersion { with_hash } => {
+                self.read_in_place(view, place, now, (Wanted::Nothing, with_hash), |answer, _| {
+                    answers.push(answer, [])
+                });
+            }
+            Action::Read if answers.has_room() => {
+                self.read_in_place(view, place, now, (Wanted::String, false), |answer, seen| {
+                    answers.push(answer, seen.into_iter().flat_map(Seen::value));
+                });
+            }
+            Action::Query { message, with_hash } if answers.has_room() => {
+                let (program, seed) = ops.unpack::<(Program, u64)>(message)?;
+                let (answer, output) = self.query_in_place(view, place, (&program, seed), now, with_hash);
+                let mut packed = Vec::new();
+                if let Some(output) = output {
+                    let bytes = Some(output.bytes()).filter(|bytes| *bytes <= limits::ATOMIC_BYTES)?;
+                    packed.reserve(bytes + limits::USUAL_ENTRY_BYTES);
+                    output.pack(&mut packed);
+                }
+                answers.push(answer, [&packed[..]]);
+            }
+            _ => return None,
+        }
+        Some(())
     }
 
     /// Gives `take` this node's answer to a read of a key that it owns, and a live value where it lies. `take` runs under a shard's
@@ -82,49 +105,44 @@ impl LocalReplica {
     pub(crate) fn read_in_place(
         &self,
         view: &ClusterView,
-        vnode: Vnode,
-        key: &[u8],
+        (vnode, key): (Vnode, &[u8]),
         now: UnixMillis,
-        detail: Detail,
-        take: impl FnOnce(Answer<'_>, Option<&Seen<'_>>),
+        (wanted, with_hash): (Wanted, bool),
+        take: impl FnOnce(Answer<'static>, Option<&Seen<'_>>),
     ) -> Option<OnFlash> {
         let (votes, mut on_flash) = (self.votes(vnode), None);
         let nothing = |evicted| if votes { Answer::Nothing { evicted } } else { Answer::Abstains };
+        let held = |version, is_collection| {
+            let vouches = self.vouches_for(vnode, &version);
+            Held { version, votes, vouches, is_collection }
+        };
         self.store.see(vnode, key, now, |sight| {
             let (answer, value) = match &sight {
                 Sight::Held(seen) if !self.is_gone(view, key, seen.tag()) => {
-                    let value = Some(seen).filter(|seen| seen.is_live());
-                    if value.is_some_and(|seen| !seen.is_string() || seen.value_len() > limits::BULK_BYTES) {
+                    let (rank, value) = (seen.rank(), Some(seen).filter(|seen| seen.is_live()));
+                    let is_collection = value.is_some_and(|seen| !seen.is_string());
+                    let is_large = value.is_some_and(|seen| seen.value_len() > limits::BULK_BYTES);
+                    // The ballot of an edit names its value. Older coordinators compare the hashes of all strings.
+                    let has_hash =
+                        with_hash && value.is_some() && !(is_collection && rank.ballot().is_some());
+                    if wanted == Wanted::String && (is_collection || is_large) {
                         (Answer::Apart, None)
                     } else {
-                        let version = if value.is_some() && detail != Detail::Value {
-                            seen.version()
-                        } else {
-                            seen.rank()
-                        };
-                        (
-                            Answer::Held(
-                                Held { version, votes, vouches: self.vouches_for(vnode, &version) },
-                                &[],
-                            ),
-                            value,
-                        )
+                        let version = if has_hash { seen.version() } else { rank };
+                        (Answer::Held(held(version, is_collection), &[]), value)
                     }
                 }
                 Sight::Stub(stub) if !self.is_gone(view, key, stub.rank().tag) => {
-                    let held =
-                        Held { version: stub.rank(), votes, vouches: self.vouches_for(vnode, &stub.rank()) };
+                    let held = held(stub.version(), false);
                     on_flash =
                         (stub.value_len() <= limits::BULK_BYTES).then_some(OnFlash { held, stub: *stub });
-                    let compared = Answer::Held(Held { version: stub.version(), ..held }, &[]);
-                    (if detail == Detail::Hash { compared } else { Answer::Apart }, None)
+                    (if wanted == Wanted::Nothing { Answer::Held(held, &[]) } else { Answer::Apart }, None)
                 }
                 Sight::Evicted(version) if !self.is_gone(view, key, version.tag) => {
-                    match version.local_ballot() {
-                        // Its tag does not tell an edit from older versions.
-                        Some(_) => (Answer::Apart, None),
-                        None if is_expired_touch(version, now) => (Answer::Apart, None),
-                        None => (nothing(Some(version.revision())), None),
+                    // Its tag does not tell such a version from older ones.
+                    match version.local_ballot().is_some() || is_expired_touch(version, now) {
+                        true => (Answer::Apart, None),
+                        false => (nothing(Some(version.revision())), None),
                     }
                 }
                 _ => (nothing(None), None),
@@ -133,21 +151,62 @@ impl LocalReplica {
             take(answer, value);
             counts
         });
-        on_flash
+        on_flash.filter(|_| wanted == Wanted::String)
     }
 
     #[inline]
-    fn write_packed(
+    fn answer_write(
         &self,
         view: &Arc<ClusterView>,
-        ops: &Ops,
-        op: &Op<'_>,
+        (ops, op): (&Ops, &Op<'_>),
         now: UnixMillis,
-    ) -> Option<WriteAnswer> {
+        answers: &mut AnswersMut,
+    ) -> Option<()> {
         // A read under the wrong vnode only misses. A write would stay where nobody finds it.
-        let (key, entry) = ops.written(op).filter(|_| view.vnode_of(op.key) == Some(op.vnode))?;
-        let is_above_one = matches!(op.action, Action::Write { is_above_one: true, .. });
-        self.write_for_user(view, op.vnode, &key, &entry, is_above_one, now).ok()
+        let (key, change) = ops.written(op).filter(|_| view.vnode_of(op.key) == Some(op.vnode))?;
+        let is_above_one = !matches!(op.action, Action::Write { is_above_one: false, .. });
+        let answer = self.change(view, (op.vnode, &key), &change, is_above_one, now).ok()?;
+        answers.push(Answer::Written(answer), []);
+        Some(())
+    }
+
+    /// Stores a client's write. A touch is refused with [`Refusal::LacksBase`] if its value is not in memory here.
+    #[inline]
+    pub(crate) fn change(
+        &self,
+        view: &Arc<ClusterView>,
+        (vnode, key): (Vnode, &Key),
+        change: &Change,
+        is_above_one: bool,
+        now: UnixMillis,
+    ) -> Result<WriteAnswer, Refusal> {
+        match change {
+            Change::Entry(entry) => self.write_for_user(view, vnode, key, entry, is_above_one, now),
+            Change::Touch(touch) => {
+                let entry = self.touched((vnode, key), touch, now).ok_or(Refusal::LacksBase)?;
+                self.write_for_user(view, vnode, key, &entry, is_above_one, now)
+            }
+        }
+    }
+
+    /// The entry that `touch` makes of this node's copy.
+    fn touched(&self, (vnode, key): (Vnode, &Key), touch: &Touch, now: UnixMillis) -> Option<Entry> {
+        let (tombstone, mut found, mut value) = (touch.tombstone(), None, None);
+        self.store.see(vnode, key.as_bytes(), now, |sight| {
+            match sight {
+                Sight::Held(seen) if seen.is_live() && seen.is_string() && touch.names(&seen.version()) => {
+                    value = seen.to_entry().into_value();
+                }
+                Sight::Held(seen) => found = Some(seen.rank()),
+                Sight::Stub(stub) => found = Some(stub.rank()),
+                Sight::Evicted(version) => found = Some(version),
+                Sight::Nothing => {}
+            }
+            false
+        });
+        // What has expired or is superseded needs no value: its tombstone has the same effect.
+        let needs_no_value = tombstone.rank().is_past(now) || found >= Some(tombstone.rank());
+        value.map(|value| touch.apply(value)).or(needs_no_value.then_some(tombstone))
     }
 }
 

@@ -46,7 +46,7 @@ mod warm_up;
 mod witness;
 
 pub(crate) use acceptor::Belief;
-pub(crate) use batch::{Detail, OnFlash};
+pub(crate) use batch::{OnFlash, Wanted};
 pub use leases::Leases;
 pub use local::{LocalReplica, PendingHints, Reporter};
 pub(crate) use marks::{COMMITTED_KEY, Mark};
@@ -58,6 +58,7 @@ pub use peers::{Peers, PeersConfig};
 pub use plain_writes::add_write;
 pub use promises::Promises;
 pub(crate) use promises::precedes;
+pub(crate) use query::inspect;
 pub(crate) use regions::vnode_of_change;
 pub(crate) use room::{Room, Shortage};
 pub use server::ReplicaService;

@@ -114,7 +114,6 @@ const NODE: &Edges = &[
         "shoal_node::region",
         &["anti_entropy", "config", "limits", "metrics", "mutant", "replica", "ring", "timekeeper", "tls"],
     ),
-    ("shoal_node::released", &["coordinator", "replica"]),
     ("shoal_node::replica", &["limits", "mutant", "runtime_config", "store", "tls"]),
     ("shoal_node::request", &[]),
     ("shoal_node::ring", &["limits", "mutant", "replica"]),

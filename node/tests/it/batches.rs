@@ -60,6 +60,37 @@ async fn a_pipeline_answers_as_if_its_commands_ran_one_by_one() {
     }
 }
 
+/// A sole owner that gets one command at a time is the model. The user's rules, the database and the types refuse some commands.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn any_plain_commands_answer_in_a_pipeline_as_on_one_node() {
+    const COMMANDS: &str = "GET K; GET K; EXISTS K; EXISTS K L; MGET K L; SET K N; SET K N PXAT 4000000000N; DEL K; DEL K L; \
+        PEXPIREAT K 4000000000N; PERSIST K; PEXPIRETIME K; GETEX K PERSIST; STRLEN K; TYPE K; HGET K f; HLEN K; GET denied; SELECT D";
+    let commands = Vec::from_iter(COMMANDS.split("; "));
+    let (model, cluster) = tokio::join!(TestCluster::start(1), cluster(Consistency::Quorum));
+    let mut clients = [Raw::connect(model.resp(0)).await, Raw::connect(cluster.resp(0)).await];
+    for client in &mut clients {
+        let lines = "ACL SETUSER app on >p ~k* +@all; HSET k0 f 1; HSET k1 g 1; HSET k2 f 2";
+        assert_eq!(pipeline(client, lines).await, ["OK", "1", "1", "1"]);
+        eventually("the user is known", async || pipeline(client, "AUTH app p").await == ["OK"]).await;
+    }
+    let mut rng = StdRng::seed_from_u64(1);
+    for turn in 0..20 {
+        let mut draw = |_| {
+            let command = commands[rng.random_range(0..commands.len())];
+            let [key, other] = [(); 2].map(|()| format!(" k{}", rng.random_range(0..8 + turn)));
+            let number = rng.random_range(100..1_000);
+            let line =
+                command.replace(" K", &key).replace(" L", &other).replace(" D", &format!(" {}", number % 2));
+            line.replace(" N", &format!(" {number}")).replace("0N", &format!("0{number}"))
+        };
+        let lines = Vec::from_iter((0..50).map(&mut draw));
+        let replies = pipeline(&mut clients[1], &lines.join("; ")).await;
+        for (line, reply) in lines.iter().zip(replies) {
+            assert_eq!([reply], *pipeline(&mut clients[0], line).await, "{line} in {lines:?}");
+        }
+    }
+}
+
 #[tokio::test]
 async fn misses_and_keys_of_other_nodes_share_messages_and_count_once() {
     const KEYS: u64 = 300;

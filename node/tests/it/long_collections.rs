@@ -137,6 +137,7 @@ async fn a_node_that_is_no_owner_fetches_a_long_list_only_for_a_command_that_nee
     assert!(number(&client, "MEMORY USAGE {q}waiting").await > ITEMS * ITEM_BYTES);
     assert_eq!(cluster.metric(outsider, TRANSFERRED), 0);
     assert_eq!(number(&client, "CL ALL LLEN {q}waiting").await, ITEMS);
+    assert_eq!(ask::<Vec<Vec<u8>>>(&client, "CL ALL LRANGE {q}waiting 0 -1").await.unwrap().len(), ITEMS);
     assert!(cluster.metric(outsider, TRANSFERRED) as usize > ITEMS * ITEM_BYTES);
 
     // Every other owner has to fetch a copy, since no patch makes it.

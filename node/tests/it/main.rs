@@ -71,6 +71,7 @@ mod open_files;
 mod openapi;
 mod order;
 mod outages;
+mod owners_work;
 mod peer_bad_input;
 mod pipelined_edits;
 mod ports;

@@ -120,6 +120,8 @@ flags! {
     LISTS,
     /// An argument with a `*` names further keys.
     PATTERNS,
+    /// Answers with the field of a hash that follows its key, if there is one. An owner finds that without decoding the hash.
+    FIELD,
 }
 
 /// Redis serves it while loading, and on a stale replica.

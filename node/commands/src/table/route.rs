@@ -7,9 +7,9 @@ use crate::expiry::Timing;
 pub enum Route {
     /// The leader of its keys runs the code as an atomic operation.
     Atomic,
-    /// An owner or the coordinator runs the code on the values of its keys. The code sees no expiry.
+    /// An owner runs the code on the value of its key. The coordinator does on those of several keys, without their expiries.
     Query,
-    /// The coordinator reads its one key, and runs the code on the value and the expiry.
+    /// The same for code on one key that may need its expiry, and needs no elements of a collection.
     Read,
     /// The connection runs the code, which needs no key.
     Keyless,

@@ -13,6 +13,8 @@ const WRITTEN: u8 = 4;
 const PROMISED: u8 = 5;
 const ACCEPTED: u8 = 6;
 const REFUSED: u8 = 7;
+// Since protocol 4. An older coordinator takes it for `APART`.
+const HELD_COLLECTION: u8 = 8;
 
 /// The answer to one [`Op`](super::Op).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,7 +28,7 @@ pub enum Answer<'a> {
         /// The tag of what it evicted before all owners had confirmed it.
         evicted: Option<Tag>,
     },
-    /// The owner holds a string or a tombstone. The bytes are empty unless the value was asked for.
+    /// The owner holds a value or a tombstone. The bytes are the string or the packed output that was asked for, if any.
     Held(Held, &'a [u8]),
     /// The owner has taken the write, or holds something newer.
     Written(WriteAnswer),
@@ -47,6 +49,8 @@ pub struct Held {
     pub votes: bool,
     /// It is no edit, or the owner has accepted it in a round.
     pub vouches: bool,
+    /// The value is no string.
+    pub is_collection: bool,
 }
 
 /// The answers to a batch while more are added.
@@ -78,9 +82,10 @@ impl<'a> Answer<'a> {
         Some(match bytes.byte()? {
             ABSTAINS => Self::Abstains,
             NOTHING => Self::Nothing { evicted: bytes.tag()? },
-            HELD => {
+            kind @ (HELD | HELD_COLLECTION) => {
                 let [votes, vouches] = bytes.array()?.map(|flag| flag != 0);
-                Self::Held(Held { version: read_version(&mut bytes)?, votes, vouches }, bytes.0)
+                let (version, is_collection) = (read_version(&mut bytes)?, kind == HELD_COLLECTION);
+                Self::Held(Held { version, votes, vouches, is_collection }, bytes.0)
             }
             WRITTEN => {
                 let was_live = bytes.byte()? != 0;
@@ -106,8 +111,9 @@ impl AnswersMut {
                 bytes.push(NOTHING);
                 bytes.extend_from_slice(&tag_bytes(evicted));
             }
-            Answer::Held(Held { version, votes, vouches }, value) => {
-                bytes.extend_from_slice(&[HELD, votes.into(), vouches.into()]);
+            Answer::Held(Held { version, votes, vouches, is_collection }, value) => {
+                let kind = if is_collection { HELD_COLLECTION } else { HELD };
+                bytes.extend_from_slice(&[kind, votes.into(), vouches.into()]);
                 write_version(&version, bytes);
                 [value].into_iter().chain(pieces).for_each(|piece| bytes.extend_from_slice(piece));
             }

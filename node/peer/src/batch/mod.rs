@@ -11,10 +11,12 @@
 //! An owner answers `Apart` to a kind that it does not know. So a later protocol can add kinds.
 
 mod answer;
+mod change;
 mod op;
 mod packed;
 
 pub use answer::{Answer, Answers, AnswersMut, Held};
+pub use change::{Change, Touch};
 pub(crate) use op::OpsMut;
 pub use op::{Action, Guess, Op, Ops, Phase};
 pub use packed::{Packed, Source};

@@ -1,9 +1,11 @@
 //! What a batch asks of an owner.
 
-use super::{Packed, Source, Unread, counted, expiry_bytes};
+use super::{Change, Packed, Source, Touch, Unread, counted, expiry_bytes, tag_bytes};
 use crate::limits;
 use bytes::Bytes;
-use shoal_proto::types::{Accept, Entry, Key, MAX_KEY_BYTES, Prepare, Tag, UnixMillis, Value, Vnode};
+use shoal_proto::types::{
+    Accept, Entry, Key, MAX_KEY_BYTES, Prepare, Tag, UnixMillis, Value, Version, Vnode,
+};
 use std::sync::Arc;
 
 const READ: u8 = 1;
@@ -12,7 +14,13 @@ const WRITE: u8 = 3;
 const PREPARE: u8 = 4;
 const ACCEPT: u8 = 5;
 const GUESS: u8 = 6;
+// Since protocol 4.
 const WRITE_ABOVE_ONE: u8 = 7;
+const DELETE: u8 = 8;
+const TOUCH: u8 = 9;
+const READ_RANK: u8 = 10;
+const QUERY: u8 = 11;
+const QUERY_WITH_HASH: u8 = 12;
 
 /// A plain read or write of one key, or a message of one round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,8 +40,18 @@ pub struct Op<'a> {
 pub enum Action<'a> {
     /// Asks for the value, and for its version without the hash.
     Read,
-    /// Asks for the version with the hash of the value.
-    ReadVersion,
+    /// Asks for the version alone.
+    ReadVersion {
+        /// It includes the hash of the value, since versions will be compared.
+        with_hash: bool,
+    },
+    /// Asks for the version, and for the output of a command that reads the value.
+    Query {
+        /// The [`Program`](shoal_proto::types::Program) and the seed of what it draws. [`Ops::unpack`] reads them.
+        message: &'a [u8],
+        /// As above.
+        with_hash: bool,
+    },
     /// Stores a user's string.
     Write {
         /// When it was written.
@@ -45,6 +63,10 @@ pub enum Action<'a> {
         /// Its level needs several owners.
         is_above_one: bool,
     },
+    /// Stores a tombstone.
+    Delete(Tag),
+    /// Changes the expiry of a string.
+    Touch(Touch),
     /// Takes part in a round of edits. [`Ops::unpack`] reads the message.
     Round(Phase, &'a [u8]),
 }
@@ -84,6 +106,15 @@ pub(crate) struct OpsMut {
 #[derive(Debug, Clone)]
 pub struct Ops(pub(crate) Bytes);
 
+impl Action<'_> {
+    /// Whether it makes a [`Change`].
+    #[must_use]
+    #[inline]
+    pub fn is_write(&self) -> bool {
+        matches!(self, Self::Write { .. } | Self::Delete(_) | Self::Touch(_))
+    }
+}
+
 impl<'a> Op<'a> {
     /// Bytes of its key and value.
     #[must_use]
@@ -91,8 +122,10 @@ impl<'a> Op<'a> {
     pub fn payload_bytes(&self) -> usize {
         self.key.len()
             + match self.action {
-                Action::Write { value: body, .. } | Action::Round(_, body) => body.len(),
-                Action::Read | Action::ReadVersion => 0,
+                Action::Write { value: body, .. }
+                | Action::Query { message: body, .. }
+                | Action::Round(_, body) => body.len(),
+                Action::Read | Action::ReadVersion { .. } | Action::Delete(_) | Action::Touch(_) => 0,
             }
     }
 
@@ -102,7 +135,16 @@ impl<'a> Op<'a> {
         let key = bytes.counted().filter(|key| key.len() <= MAX_KEY_BYTES)?;
         let action = match kind {
             READ => Action::Read,
-            READ_VERSION => Action::ReadVersion,
+            READ_VERSION | READ_RANK => Action::ReadVersion { with_hash: kind == READ_VERSION },
+            QUERY | QUERY_WITH_HASH => Action::Query { message: bytes.0, with_hash: kind == QUERY_WITH_HASH },
+            DELETE => Action::Delete(bytes.tag()??),
+            TOUCH => Action::Touch(Touch {
+                tag: bytes.tag()??,
+                expires_at: bytes.expiry()?,
+                stamp: bytes.tag()??,
+                value_hash: bytes.number()?,
+                count: bytes.array().map(u16::from_le_bytes).filter(|count| *count != Version::EDIT)?,
+            }),
             WRITE | WRITE_ABOVE_ONE => Action::Write {
                 tag: bytes.tag()??,
                 expires_at: bytes.expiry()?,
@@ -130,7 +172,12 @@ impl OpsMut {
             let mut head = [0; 15];
             head[0] = match op.action {
                 Action::Read => READ,
-                Action::ReadVersion => READ_VERSION,
+                Action::ReadVersion { with_hash: true } => READ_VERSION,
+                Action::ReadVersion { .. } => READ_RANK,
+                Action::Query { with_hash: true, .. } => QUERY_WITH_HASH,
+                Action::Query { .. } => QUERY,
+                Action::Delete(_) => DELETE,
+                Action::Touch(_) => TOUCH,
                 Action::Write { is_above_one: false, .. } => WRITE,
                 Action::Write { .. } => WRITE_ABOVE_ONE,
                 Action::Round(Phase::Prepare, _) => PREPARE,
@@ -142,13 +189,18 @@ impl OpsMut {
             head[11..].copy_from_slice(&(op.key.len() as u32).to_le_bytes());
             bytes.extend_from_slice(&head);
             bytes.extend_from_slice(op.key);
-            if let Action::Write { tag, expires_at, value, .. } = op.action {
-                bytes.extend_from_slice(
-                    [tag.to_bits().to_le_bytes(), expiry_bytes(expires_at)].as_flattened(),
-                );
-                bytes.extend_from_slice(value);
-            } else if let Action::Round(_, message) = op.action {
-                bytes.extend_from_slice(message);
+            match op.action {
+                Action::Read | Action::ReadVersion { .. } => {}
+                Action::Query { message, .. } | Action::Round(_, message) => bytes.extend_from_slice(message),
+                Action::Write { tag, expires_at, value, .. } => {
+                    bytes.extend_from_slice([tag_bytes(Some(tag)), expiry_bytes(expires_at)].as_flattened());
+                    bytes.extend_from_slice(value);
+                }
+                Action::Delete(tag) => tag.pack(bytes),
+                Action::Touch(Touch { tag, count, expires_at, stamp, value_hash }) => {
+                    bytes.extend_from_slice([tag_bytes(Some(tag)), expiry_bytes(expires_at)].as_flattened());
+                    ((stamp, value_hash), count).pack(bytes);
+                }
             }
         });
         self.len += 1;
@@ -178,19 +230,24 @@ impl Ops {
         std::iter::from_fn(move || unread.counted()).take(limits::BATCH_OPS).map(Unread).map(Op::decode)
     }
 
-    /// The message of one of them, which belongs to a round. It shares the memory of the batch.
+    /// The message of one of them, a query or a part of a round. It shares the memory of the batch.
     #[must_use]
     pub fn unpack<T: Packed>(&self, message: &[u8]) -> Option<T> {
         Source::read(&self.0, message)
     }
 
-    /// The key and the entry of one of them, if it is a write. Both share the memory of the batch.
+    /// The key and the change of one of them, if it is a write. Both share the memory of the batch.
     #[must_use]
     #[inline]
-    pub fn written(&self, op: &Op<'_>) -> Option<(Key, Entry)> {
-        let Action::Write { tag, expires_at, value, .. } = op.action else { return None };
-        let (key, value) =
-            (Key::new(self.0.slice_ref(op.key)).ok()?, Value::new(self.0.slice_ref(value)).ok()?);
-        Some((key, Entry::live(tag, 0, expires_at, value)))
+    pub fn written(&self, op: &Op<'_>) -> Option<(Key, Change)> {
+        let change = match op.action {
+            Action::Write { tag, expires_at, value, .. } => {
+                Change::Entry(Entry::live(tag, 0, expires_at, Value::new(self.0.slice_ref(value)).ok()?))
+            }
+            Action::Delete(tag) => Change::Entry(Entry::tombstone(tag)),
+            Action::Touch(touch) => Change::Touch(touch),
+            _ => return None,
+        };
+        Some((Key::new(self.0.slice_ref(op.key)).ok()?, change))
     }
 }

@@ -29,12 +29,20 @@ fn bytes() -> impl Strategy<Value = Vec<u8>> {
 proptest! {
     #[test]
     fn operations_arrive_as_they_were_packed(
-        parts in vec((0..3, any::<(u16, u64)>(), bytes(), tag(), expiry(), bytes()), 0..8)
+        parts in vec((0..6, any::<(u16, u64)>(), bytes(), tag(), expiry(), bytes()), 0..8)
     ) {
         let mut packed = OpsMut::with_capacity(0);
         let mut sent = Vec::new();
         for (kind, (vnode, fence), key, tag, expires_at, value) in &parts {
-            let actions = [Action::Read, Action::ReadVersion, Action::Write { tag: *tag, expires_at: *expires_at, value, is_above_one: value.len() % 2 == 0 }];
+            let (tag, expires_at, flag) = (*tag, *expires_at, value.len() % 2 == 0);
+            let actions = [
+                Action::Read,
+                Action::ReadVersion { with_hash: flag },
+                Action::Query { message: value, with_hash: flag },
+                Action::Write { tag, expires_at, value, is_above_one: flag },
+                Action::Delete(tag),
+                Action::Touch(Touch { tag, count: *vnode % 100, expires_at, stamp: Tag::FIRST, value_hash: *fence }),
+            ];
             let op = Op { vnode: Vnode(*vnode), fence: *fence, key, action: actions[*kind as usize] };
             prop_assert_eq!(packed.push(&op), sent.len());
             sent.push(Some(op));
@@ -45,15 +53,15 @@ proptest! {
 
     #[test]
     fn answers_arrive_as_they_were_packed(
-        parts in vec((0..6, version(), any::<[bool; 2]>(), bytes()), 0..8)
+        parts in vec((0..6, version(), any::<[bool; 3]>(), bytes()), 0..8)
     ) {
         let (mut packed, mut sent) = (AnswersMut::default(), Vec::new());
-        for (kind, version, [votes, vouches], value) in &parts {
+        for (kind, version, [votes, vouches, is_collection], value) in &parts {
             let answer = [
                 Answer::Apart,
                 Answer::Abstains,
                 Answer::Nothing { evicted: version.touched_at },
-                Answer::Held(Held { version: *version, votes: *votes, vouches: *vouches }, value),
+                Answer::Held(Held { version: *version, votes: *votes, vouches: *vouches, is_collection: *is_collection }, value),
                 Answer::Written(WriteAnswer { superseded_by: None, was_live: *votes }),
                 Answer::Written(WriteAnswer { superseded_by: Some(*version), was_live: *votes }),
             ][*kind as usize];

@@ -6,9 +6,23 @@
 mod outputs;
 mod questions;
 
-use crate::message::{PeerError, Reply, Request};
+use crate::{
+    batch::Action,
+    message::{PeerError, Reply, Request},
+};
 use shoal_proto::types::{Decision, OperationNumber, Output, Program, ReplicaAnswer, ReplicaOp, UnixMillis};
 use std::sync::Arc;
+
+/// What such a peer takes for `action` in a batch; `None` if it needs a message of its own.
+pub(crate) fn to_action(mut action: Action<'_>) -> Option<Action<'_>> {
+    match &mut action {
+        Action::Write { is_above_one, .. } => *is_above_one = false,
+        Action::ReadVersion { with_hash } => *with_hash = true,
+        Action::Query { .. } | Action::Delete(_) | Action::Touch(_) => return None,
+        Action::Read | Action::Round(..) => {}
+    }
+    Some(action)
+}
 
 /// The operation that asks such a peer.
 pub(crate) fn to_question(request: &Request) -> ReplicaOp {

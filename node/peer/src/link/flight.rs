@@ -1,24 +1,35 @@
 //! A batch on its way to one owner, and the connections that wait for its answers.
 
 use crate::{
-    ReplicaError,
-    batch::{Answer, Answers, Op, OpsMut},
+    ReplicaError, ReplicaResult,
+    batch::{Answer, Answers, Change, OpsMut},
 };
 use parking_lot::Mutex;
-use shoal_proto::types::{Entry, Key, NodeId, WriteAnswer};
+use shoal_proto::types::{Key, NodeId, WriteAnswer};
 use smallvec::SmallVec;
 use std::{
     sync::{Arc, OnceLock},
     task::{Context, Poll, Waker},
 };
+use tokio::sync::oneshot;
 
 type Outcome = Result<Answers, ReplicaError>;
 
 /// Follows up the writes of a batch that an owner did not simply store, whether or not anybody still waits for them.
 pub trait Resend: Send + Sync {
-    /// `outcome` is the owner's answer, or why there is none.
-    fn follow_up(&self, owner: &NodeId, key: Key, entry: Entry, outcome: Result<Answer<'_>, ReplicaError>);
+    /// `outcome` is the owner's answer, or why there is none. Returns the next outcome if it sends the write again under the
+    /// same `fence`.
+    fn follow_up(
+        &self,
+        owner: &NodeId,
+        write: (Key, Change),
+        fence: u64,
+        outcome: Result<Answer<'_>, ReplicaError>,
+    ) -> Option<Resent>;
 }
+
+/// The outcome of a write that was sent again, as a request of its own.
+pub type Resent = oneshot::Receiver<ReplicaResult>;
 
 /// The operations of one batch. Dropped before it has landed, it reports a broken stream.
 pub(super) struct Flight {
@@ -33,6 +44,8 @@ pub(super) struct Flight {
 pub(super) struct Landing {
     outcome: OnceLock<Outcome>,
     wakers: Mutex<Vec<Waker>>,
+    /// By their places in the batch.
+    resent: Mutex<Vec<(u16, Resent)>>,
 }
 
 /// The operations that one connection waits for, in any number of batches. `L` names an operation to the connection.
@@ -59,9 +72,11 @@ impl Flight {
             for (place, op) in ops.iter().enumerate() {
                 let answer = answer(&outcome, place);
                 if !matches!(answer, Ok(Answer::Written(WriteAnswer { superseded_by: None, .. })))
-                    && let Some((key, entry)) = op.as_ref().and_then(|op: &Op<'_>| ops.written(op))
+                    && let Some(op) = op
+                    && let Some(write) = ops.written(&op)
+                    && let Some(resent) = resend.follow_up(&owner, write, op.fence, answer)
                 {
-                    resend.follow_up(&owner, key, entry, answer);
+                    self.landing.resent.lock().push((place as u16, resent));
                 }
             }
         }
@@ -131,10 +146,18 @@ impl<L> Landed<L> {
 }
 
 impl<L: Copy> Landed<L> {
-    /// Each operation with its answer, or why there is none.
-    pub fn answers(&self) -> impl Iterator<Item = (L, Result<Answer<'_>, ReplicaError>)> {
+    /// Each operation with its place in the batch, and its answer or why there is none.
+    pub fn answers(&self) -> impl Iterator<Item = (L, u16, Result<Answer<'_>, ReplicaError>)> {
         let outcome = self.landing.outcome.get().unwrap_or(&Err(ReplicaError::Disconnected));
-        self.labels.iter().map(move |(label, place)| (*label, answer(outcome, (*place).into())))
+        self.labels.iter().map(move |(label, place)| (*label, *place, answer(outcome, (*place).into())))
+    }
+
+    /// What the [follow-up](Resend::follow_up) of the write at `place` has returned.
+    #[must_use]
+    pub fn resent(&self, place: u16) -> Option<Resent> {
+        let mut resent = self.landing.resent.lock();
+        let at = resent.iter().position(|(other, _)| *other == place)?;
+        Some(resent.swap_remove(at).1)
     }
 }
 

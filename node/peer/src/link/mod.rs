@@ -31,7 +31,7 @@ mod queue;
 mod writes;
 
 pub use dial::{Connect, ConnectError};
-pub use flight::{Awaited, Landed, Resend};
+pub use flight::{Awaited, Landed, Resend, Resent};
 pub use writes::PendingWrites;
 
 use crate::{

@@ -3,7 +3,7 @@
 use super::flight::Flight;
 use crate::{
     Done, ReplicaRequest,
-    batch::{Action, Answer, Answers, AnswersMut, Op, Ops, fence},
+    batch::{Action, Answer, Answers, AnswersMut, Change, Op, Ops, fence},
 };
 use shoal_membership::ClusterView;
 use shoal_proto::types::{PlainWritesMut, ReplicaAnswer, ReplicaOp, WriteAnswer};
@@ -18,7 +18,8 @@ pub(super) fn request(mut flight: Flight, view: &ClusterView, deadline: Instant)
     let mut add = |op: Op<'_>| {
         // The digest must stand for what the coordinator believed.
         let is_current = matches!(op.action, Action::Write { .. }) && op.fence == fence(view, op.vnode);
-        let ((key, entry), stamp) = ops.written(&op).filter(|_| is_current).zip(view.stamp(op.vnode))?;
+        let ((key, change), stamp) = ops.written(&op).filter(|_| is_current).zip(view.stamp(op.vnode))?;
+        let Change::Entry(entry) = change else { return None };
         Some(writes.push(&key, &entry, stamp.digest(&entry.rank(), seed)))
     };
     let is_sent: Vec<bool> = ops.iter().map(|op| op.and_then(&mut add) == Some(true)).collect();

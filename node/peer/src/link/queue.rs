@@ -136,6 +136,28 @@ impl Link {
         }
     }
 
+    /// The form in which the peer takes `action` in a batch; `None` if it needs a request of its own.
+    #[must_use]
+    #[inline]
+    pub fn packed<'a>(&self, action: Action<'a>) -> Option<Action<'a>> {
+        if !self.takes_reads() && !matches!(action, Action::Write { .. }) {
+            return None;
+        }
+        if self.is_older() { crate::compat::to_action(action) } else { Some(action) }
+    }
+
+    /// Whether it takes an [`Action::Touch`] there.
+    #[must_use]
+    #[inline]
+    pub fn takes_touches(&self) -> bool {
+        self.takes_reads() && !self.is_older()
+    }
+
+    #[inline]
+    fn is_older(&self) -> bool {
+        self.protocol().is_some_and(|protocol| protocol < PROTOCOL_OF_LEVELS)
+    }
+
     /// Adds `op` to the batch that leaves once the tasks of this turn have run. Its answer comes to `awaited` under `label`.
     ///
     /// # Errors
@@ -148,12 +170,7 @@ impl Link {
         resend: &Arc<dyn Resend>,
         (awaited, label): (&mut Awaited<L>, L),
     ) -> Result<(), ReplicaError> {
-        let mut op = *op;
-        if let Action::Write { is_above_one, .. } = &mut op.action {
-            // An older peer would send every such write apart.
-            *is_above_one &= self.protocol().is_none_or(|protocol| protocol >= PROTOCOL_OF_LEVELS);
-        }
-        self.pack(Some(&op), patience, Some(resend), |flight, place| {
+        self.pack(Some(op), patience, Some(resend), |flight, place| {
             awaited.add(&flight.landing, label, place)
         })?;
         self.make_due();
@@ -249,7 +266,7 @@ impl Link {
         *patience = needed.max(*patience);
         let Some(op) = op else { return Ok(()) };
         slot.grow(op.payload_bytes());
-        if matches!(op.action, Action::Write { .. }) && slot.write.is_none() {
+        if op.action.is_write() && slot.write.is_none() {
             slot.write = Some(self.outstanding.writes.begin_on(None));
             flight.resend = resend.map(|resend| (self.target.clone(), resend.clone()));
         }

@@ -15,7 +15,7 @@ use super::{
     unpublished::Unpublished,
 };
 use crate::{
-    coordinator::{plan::Plan, quorum::Goal, regions::writer},
+    coordinator::{Plan, quorum::Goal, regions::writer},
     limits, mutant,
     replica::{Belief, Loads, OwnPromise, ReplicaResult, Replicas, is_calm},
 };
@@ -448,7 +448,8 @@ impl Driver {
         let mut dead = Owners::from_slice(&goal.targets);
         dead.retain(|owner| !self.leader.replicas.lives(view, *owner));
         let mut origins = batch.lagging.clone();
-        for origin in waiting.iter().filter_map(|it| view.record()?.index_of(it.origin.as_ref()?)) {
+        let coordinators = waiting.iter().filter_map(|it| view.record()?.index_of(it.origin.as_ref()?));
+        for origin in coordinators.filter_map(|coordinator| read_first_by(view, batch.vnode, coordinator)) {
             if !origins.contains(&origin) {
                 origins.push(origin);
             }
@@ -588,6 +589,14 @@ fn first_key(waiting: &[Waiting]) -> &Key {
 /// The last flush that covers `key`.
 fn flush_of(view: &ClusterView, key: &Key) -> Option<Tag> {
     view.record()?.settings().flush_of(key.as_bytes())
+}
+
+/// The owner that the reads of a member ask first: itself, or the first living one in its zone.
+fn read_first_by(view: &ClusterView, vnode: Vnode, member: u16) -> Option<u16> {
+    let (members, holders) = (view.record()?.members(), view.holders(vnode));
+    let zone = |index: u16| &members[usize::from(index)].zone;
+    let is_near = |owner: &u16| view.member(*owner).live && zone(*owner) == zone(member);
+    holders.contains(&member).then_some(member).or_else(|| view.owners(vnode).iter().copied().find(is_near))
 }
 
 #[cfg(test)]

@@ -78,7 +78,7 @@ impl Coordinator {
                 number: numbering.of(*number).ok()?,
                 is_clients: numbering.is_foreign(*number),
                 began,
-                deadline: began + self.patience(options),
+                deadline: began + self.timeout(options),
             };
             let leader = forwarding.ask_first_owner((&view, &links), vnode, reply, place)?;
             Some((forwarding, leader))

@@ -2,7 +2,7 @@
 
 use super::replies::Reply;
 use crate::{
-    coordinator::{Coordinator, CoordinatorError, attempt::Ended, search::Search},
+    coordinator::{Coordinator, CoordinatorError, Plan},
     replica::{Done, Forwarded, Links, ReplicaError, ReplicaRequest, ReplicaResult, Replicas},
 };
 use shoal_commands::{REBUILDING, program};
@@ -106,31 +106,29 @@ impl Forwarding<'_> {
     /// Goes on after the `first` attempt, if there was one.
     async fn repeat(mut self, mut first: Option<(u16, ReplicaResult)>) -> Result<Decision, CoordinatorError> {
         let Self { coordinator: Coordinator { replicas, metrics, .. }, deadline, .. } = self;
-        let key = self.program.keys[0].key.clone();
-        let mut search = Search::new(self.coordinator, &key, Consistency::Quorum, deadline).since(self.began);
-        let (mut passed_over, mut tries) = (Owners::new(), 0);
+        let (began, mut passed_over, mut tries, mut paused) = (self.began, Owners::new(), 0, 0_u8);
         loop {
-            let attempt = search.attempt()?;
-            let mut reachable = leaders(replicas, &attempt.view, attempt.plan.vnode);
-            reachable.retain(|owner| replicas.can_ask(&attempt.view, *owner));
+            let view = self.coordinator.cluster.view();
+            let plan = Plan::new(&view, &self.program.keys[0].key, Consistency::Quorum)?;
+            let mut reachable = leaders(replicas, &view, plan.vnode);
+            reachable.retain(|owner| replicas.can_ask(&view, *owner));
             let mut untried = reachable.iter().copied().filter(|owner| !passed_over.contains(owner));
             let (leader, outcome) = match (first.take(), untried.next(), untried.next()) {
                 (Some(first), ..) => first,
                 (None, Some(leader), successor) => {
-                    (leader, self.ask(&attempt.view, leader, successor.is_some()).outcome().await)
+                    (leader, self.ask(&view, leader, successor.is_some()).outcome().await)
                 }
                 (None, None, _) => {
-                    let unavailable = |maybe| {
-                        attempt.plan.unavailable(reachable.len().min(attempt.plan.required - 1), maybe)
-                    };
-                    let looked = search.go_on(Ended::<()>::Settled(Err(unavailable(false))), "").await;
-                    looked.map_err(|_| unavailable(self.may_have_happened()))?;
+                    let unavailable = |maybe| plan.unavailable(reachable.len().min(plan.required - 1), maybe);
+                    let time = (began.elapsed(), deadline - began);
+                    let pause = self.coordinator.backoff(plan.vnode, &unavailable(false), paused, time);
+                    tokio::time::sleep(pause.ok_or_else(|| unavailable(self.may_have_happened()))?).await;
+                    paused = paused.saturating_add(1);
                     passed_over.clear();
                     continue;
                 }
             };
-            let gives_up =
-                || (attempt.began + (deadline - attempt.began) / 2..deadline).contains(&Instant::now());
+            let gives_up = || (began + (deadline - began) / 2..deadline).contains(&Instant::now());
             let pause = match self.judge(outcome, gives_up) {
                 Next::End(result) => return result,
                 Next::SameLeader => self.pause(tries),
@@ -140,7 +138,7 @@ impl Forwarding<'_> {
                 }
             };
             if Instant::now() + pause >= deadline {
-                return Err(attempt.timed_out(attempt.plan.required, 0, self.may_have_happened()));
+                return Err(plan.timed_out(began.elapsed(), self.may_have_happened()));
             }
             metrics.atomic_retries.inc();
             tries += 1;

@@ -14,7 +14,7 @@ pub(super) struct Terms {
     pub(super) ballot: EditBallot,
     pub(super) goal: Goal,
     pub(super) me: u16,
-    /// The owners that forwarded operations. Every phase waits for them, so that their clients read their own writes at ONE.
+    /// The owners from which the coordinators of its operations read. Every phase waits for them, so that clients read their own writes at ONE.
     /// It waits for lagging owners, too.
     pub(super) origins: Owners,
     /// The owners that count as dead.

@@ -10,7 +10,7 @@ mod hold;
 
 pub(super) use gate::Gate;
 
-use super::{Coordinator, CoordinatorError, Elements, GetReply, RequestOptions, read::ReadOutcome};
+use super::{Coordinator, CoordinatorError, GetReply, RequestOptions, quorum::Found};
 use crate::limits;
 use futures::future::try_join_all;
 use hold::Hold;
@@ -150,9 +150,11 @@ impl Coordinator {
             return self.get(key.clone(), &options.until(deadline)).await;
         }
         let entry = self.counted(Consistency::Quorum, self.read_decided(key, deadline).await)?;
-        let read = ReadOutcome { entry, asked: 0, answered: 0, repaired: false, forgotten: false };
-        self.with_elements(key, self.get_reply(read, Consistency::Quorum, &options), Elements::All, deadline)
-            .await
+        let mut found = Found::default().holding(entry);
+        if found.value.as_ref().is_some_and(Value::is_reference) {
+            self.fetch_elements(key, &mut found, deadline).await?;
+        }
+        Ok(self.get_reply(found, Consistency::Quorum, &options))
     }
 
     /// Stores `item` unless the key has changed since `read`. Returns whether it did.

@@ -3,21 +3,24 @@
 use super::spot::Spot;
 use crate::{
     coordinator::{
-        Coordinator, CoordinatorError, GetReply, RequestOptions, floor,
-        read::{Floor, ReadOutcome},
+        Coordinator, CoordinatorError, Job, RequestOptions, floor,
+        quorum::{Floor, Found, comparable},
     },
     mutant,
 };
 use shoal_membership::ClusterView;
 use shoal_proto::{
     copies,
-    types::{Consistency, Entry, Key, Value},
+    types::{Consistency, Entry, Key},
 };
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
 use tokio::time::{Instant, timeout};
+
+/// A value up to this size costs less than a second question.
+const SMALL_BYTES: usize = 1024;
 
 impl Coordinator {
     /// Counts a read towards `hot_key_rate`. Frontends call it for one request in 61.
@@ -86,18 +89,10 @@ impl Coordinator {
         view.vnode_of(key).is_some_and(|vnode| view.is_owner(vnode))
     }
 
-    /// Counts a hit of the copy, if that is valid, not under `floor`, and `suits` the caller.
-    pub(in crate::coordinator) fn use_copy(
-        &self,
-        spot: &Spot,
-        floor: Floor,
-        suits: fn(&Value) -> bool,
-    ) -> Option<Entry> {
+    /// Counts a hit of the copy, if that is valid and not under `floor`.
+    pub(in crate::coordinator) fn use_copy(&self, spot: &Spot, floor: Floor) -> Option<Entry> {
         let entry = spot.copy(epoch(&self.cluster.glance()), Instant::now())?;
-        if !entry.rank().is_live(self.now())
-            || !floor.is_met_by(Some(entry.rank()))
-            || !entry.value().is_some_and(suits)
-        {
+        if !entry.rank().is_live(self.now()) || !floor.is_met_by(Some(entry.rank())) {
             return None;
         }
         spot.hits.fetch_add(1, Relaxed);
@@ -105,53 +100,40 @@ impl Coordinator {
         Some(entry)
     }
 
-    /// Answers a read from the copy, if that is valid and new enough for the caller's session.
-    pub(in crate::coordinator) fn read_copy(
+    /// Reads a hot key whose copy has ended. Concurrent reads wait for the one that renews it.
+    pub(in crate::coordinator) async fn read_hot(
         &self,
         spot: &Spot,
         key: &Key,
-        level: Consistency,
         options: &RequestOptions,
-    ) -> Option<GetReply> {
-        let entry = self.use_copy(spot, floor(&self.cluster.glance(), key.as_bytes(), options), |_| true)?;
-        let read =
-            ReadOutcome { entry: Some(entry), asked: 0, answered: 0, repaired: false, forgotten: false };
-        Some(self.get_reply(read, level, options))
-    }
-
-    /// Reads a hot key. Concurrent reads wait for the one that renews the copy.
-    pub(in crate::coordinator) async fn get_hot(
-        &self,
-        spot: &Spot,
-        key: &Key,
-        level: Consistency,
-        options: &RequestOptions,
-    ) -> Result<GetReply, CoordinatorError> {
+    ) -> Result<Found, CoordinatorError> {
         let (deadline, keep) = (self.deadline(options), self.config.live.hot_copy());
         if let Some(mut fetching) = spot.fetching(Instant::now()) {
-            _ = timeout(keep.min(self.patience(options) / 4), fetching.changed()).await;
+            _ = timeout(keep.min(self.timeout(options) / 4), fetching.changed()).await;
         }
-        if let Some(reply) = self.read_copy(spot, key, level, options) {
-            return Ok(reply);
+        if let Some(entry) = self.use_copy(spot, floor(&self.cluster.glance(), key.as_bytes(), options)) {
+            return Ok(Found::default().holding(Some(entry)));
         }
         let fetch = spot.fetch(epoch(&self.cluster.view()), Instant::now(), keep);
-        let known = fetch.as_ref().and_then(|fetch| fetch.known.as_ref());
-        let read = match self.read_unless(known, key, level, deadline, options).await {
-            // An owner that is behind the copy has left out its value.
-            Err(CoordinatorError::Invalid(_)) if known.is_some() => {
-                self.read(key, level, deadline, options).await
-            }
-            read => read,
+        let read = async |job| self.run(key.clone(), job, &options.until(deadline)).await.found(0);
+        // A large value travels again only if it has changed.
+        let known =
+            fetch.as_ref().and_then(|it| it.known.as_ref()).filter(|it| it.value_size() > SMALL_BYTES);
+        let unchanged = match known {
+            Some(known) => Some(read(Job::Version).await?)
+                .filter(|found| found.version == Some(comparable(known.version())))
+                .map(|found| found.holding(Some(known.clone()))),
+            None => None,
         };
-        let read = self.counted(level, read)?;
-        if let (1, Some(entry)) = (read.answered, &read.entry) {
-            self.samples.read(key.as_bytes(), || entry.version());
-        }
+        let found = match unchanged {
+            Some(found) => found,
+            None => read(Job::Entry).await?,
+        };
         if let Some(fetch) = fetch {
             self.metrics.hot_copy_fetches.inc();
-            fetch.finish(read.entry.as_ref(), Instant::now());
+            fetch.finish(found.entry().as_ref(), Instant::now());
         }
-        Ok(self.get_reply(read, level, options))
+        Ok(found)
     }
 }
 

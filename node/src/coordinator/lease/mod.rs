@@ -9,8 +9,8 @@ pub use api::{LeaseCommand, LeaseReply, LeaseState, LeaseTerms};
 pub(super) use queues::Queues;
 
 use super::{
-    Coordinator, CoordinatorError, Expiry, Outcome, RequestOptions, atomic::leaders, attempt::Attempt,
-    read::too_late,
+    Coordinator, CoordinatorError, Expiry, Job, Outcome, Plan, RequestOptions, atomic::leaders,
+    quorum::is_late,
 };
 use crate::{limits, metrics::Operation, mutant, replica::ReplicaError};
 use shoal_proto::types::{
@@ -83,7 +83,7 @@ impl Coordinator {
                 waited += began.elapsed();
             }
             let state = match answer {
-                LeaseAnswer::Present(version) if Instant::now() < until + self.patience(&options) => {
+                LeaseAnswer::Present(version) if Instant::now() < until + self.timeout(&options) => {
                     // This node's own copy may lag.
                     self.hot.invalidate(key);
                     (options.session.at_least, seen) = (Some(version.tag), Some(version.revision()));
@@ -157,12 +157,13 @@ impl Coordinator {
             Some(value) => Entry::live(tag, 0, self.expires_at(expiry, None), value),
             None => Entry::tombstone(tag),
         };
-        let written = self.write(key, &entry, level, deadline, false).await;
+        let at_level = RequestOptions { consistency: Some(level), ..options.until(deadline) };
+        let written = self.run(key.clone(), Job::Store(Box::new(entry)), &at_level).await.existed(0);
         if written.is_err() {
             // If this fails too, the lease expires.
             let _ = self.extend(key, token, 0, &options.until(deadline)).await;
         }
-        Ok(LeaseReply::Filled(self.written(key, &entry, self.counted(level, written)?, level, false)))
+        Ok(LeaseReply::Filled(written?.outcome))
     }
 
     async fn extend(
@@ -185,8 +186,8 @@ impl Coordinator {
         op: LeaseOp,
         deadline: Instant,
     ) -> Result<LeaseAnswer, CoordinatorError> {
-        let attempt = Attempt::new(self, key, Consistency::One, Instant::now(), deadline)?;
-        let Attempt { view, plan, .. } = &attempt;
+        let (view, began) = (&self.cluster.view(), Instant::now());
+        let plan = Plan::new(view, key, Consistency::One)?;
         let mut result = Err(plan.unavailable(0, false));
         for owner in leaders(&self.replicas, view, plan.vnode)
             .into_iter()
@@ -194,13 +195,13 @@ impl Coordinator {
         {
             let question = vec![(owner, ReplicaOp::Lease(key.clone(), op))];
             let answer = self.replicas.ask_each(view, None, question, deadline).await.pop().flatten();
-            match answer.filter(|answer| !too_late(answer)) {
+            match answer.filter(|answer| !is_late(answer)) {
                 Some(Ok(ReplicaAnswer::Lease(LeaseAnswer::Unknown))) => result = Ok(LeaseAnswer::Unknown),
                 Some(Ok(ReplicaAnswer::Lease(answer))) => return Ok(answer),
                 None | Some(Err(ReplicaError::Overloaded)) => {
                     return match op {
                         LeaseOp::Acquire { .. } => Ok(LeaseAnswer::Busy),
-                        _ => self.counted(Consistency::One, Err(attempt.timed_out(1, 0, false))),
+                        _ => self.counted(Consistency::One, Err(plan.timed_out(began.elapsed(), false))),
                     };
                 }
                 Some(_) => {}

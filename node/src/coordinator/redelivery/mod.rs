@@ -45,7 +45,7 @@ impl Coordinator {
             let kept = self.replicas.peers.ask(
                 &view.member(keeper).node_id,
                 pop.clone(),
-                self.confirmation_patience(),
+                self.confirmation_timeout(),
             );
             if kept.await == Ok(true) {
                 break;

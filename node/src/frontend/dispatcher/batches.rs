@@ -2,228 +2,117 @@
 
 use super::{Answered, Dispatcher, Waiting};
 use crate::{
-    coordinator::{Batch, CoordinatorError, Ending, Expiry, Located, RequestOptions},
-    frontend::{Command, Reply},
+    coordinator::{Batch, CoordinatorError, Expire, Job, Kind, RequestOptions, SetReply},
+    frontend::{Command, Reply, error_map::failure_label},
     limits,
-    metrics::{Operation, Tally},
+    metrics::Operation,
 };
-use futures::{
-    FutureExt as _, Stream,
-    future::BoxFuture,
-    stream::{self, FuturesUnordered, StreamExt as _},
-};
-use shoal_proto::types::{Consistency, Key, UnixMicros, Value};
-use std::time::Duration;
-
-/// The requests of a batch that have not been answered yet.
-struct Unanswered {
-    dispatcher: Dispatcher,
-    batch: Batch,
-    /// The place and the options of each request, until it has ended.
-    requests: Vec<Option<(usize, RequestOptions)>>,
-    /// Those before this one were looked at since the batch last advanced.
-    next: usize,
-    apart: FuturesUnordered<BoxFuture<'static, Answered>>,
-}
+use futures::{FutureExt as _, Stream, StreamExt as _, stream::FuturesUnordered};
+use shoal_proto::types::{Consistency, Key};
 
 impl Dispatcher {
-    /// Runs commands that were handed back side by side: reads, and writes of values, in batches. Answers come as they are known.
-    pub fn execute_each(&self, commands: Vec<Waiting>) -> impl Stream<Item = Answered> + Send + use<> {
-        let dispatcher = self.clone();
-        let parts = stream::iter(commands).chunks(limits::BATCH_IN_FLIGHT);
-        parts.flat_map(move |part| dispatcher.begin_each(part).into_stream())
-    }
-
-    fn begin_each(&self, commands: Vec<Waiting>) -> Box<Unanswered> {
-        let (coordinator, now) = (&self.coordinator, self.coordinator.known_micros());
-        let mut all = self.unanswered(coordinator.batch(now.unwrap_or_default(), commands.len()), Vec::new());
-        for (place, command, options) in commands {
-            let is_added = now.is_some()
-                && match &command {
-                    Command::Get(key) => coordinator.add_get(&mut all.batch, key.as_bytes(), &options),
-                    Command::Set(key, value, expiry) => {
-                        coordinator.add_set(&mut all.batch, (key, value, *expiry), &options)
-                    }
-                    _ => false,
-                };
-            if is_added {
-                all.requests.push(Some((place, options)));
-            } else {
-                let dispatcher = self.clone();
-                all.apart.push(async move { (place, dispatcher.execute(command, &options).await) }.boxed());
-            }
-        }
-        all
-    }
-
-    fn unanswered(&self, batch: Batch, requests: Vec<Option<(usize, RequestOptions)>>) -> Box<Unanswered> {
-        Box::new(Unanswered {
-            dispatcher: self.clone(),
-            batch,
-            requests,
-            next: 0,
-            apart: FuturesUnordered::new(),
+    /// The key and the job of a plain read or write. It hands back any other command.
+    #[inline]
+    pub(in crate::frontend) fn job_of(&self, command: Command) -> Result<(Key, Job), Command> {
+        let expire = |expiry, condition, reads| Job::Expire(Expire { expiry, condition, reads });
+        Ok(match command {
+            Command::Get(key) => (key, Job::Get(self.elements)),
+            Command::Set(key, value, expiry) => (key, Job::Set(value, expiry)),
+            Command::Delete(key) => (key, Job::Delete),
+            Command::Expire(key, expiry) => (key, expire(expiry, None, false)),
+            Command::ExpireIf(key, expiry, condition) => (key, expire(expiry, Some(condition), false)),
+            Command::GetAndExpire(key, expiry) => (key, expire(expiry, None, true)),
+            Command::Query(program) => return Job::of_query(program).map_err(Command::Query),
+            command => return Err(command),
         })
     }
 
-    /// See [`Coordinator::batch`](crate::coordinator::Coordinator::batch).
-    pub(in crate::frontend) fn batch(&self, now: UnixMicros, expected: usize) -> Batch {
-        self.coordinator.batch(now, expected)
-    }
-
-    /// Adds a read. False if it needs [`Dispatcher::execute`]: then nothing has happened.
-    #[inline]
-    pub(in crate::frontend) fn add_get(
+    /// Runs one job, and counts it.
+    pub(super) async fn execute_job(
         &self,
-        batch: &mut Batch,
-        key: (&[u8], Located),
+        key: Key,
+        job: Job,
         options: &RequestOptions,
-        tally: &mut Tally,
-    ) -> bool {
-        let is_added = self.coordinator.add_located(batch, key, options);
-        if is_added {
-            self.begin_read(key.0, options.consistency, tally);
-        }
-        is_added
-    }
-
-    /// The same for the keys of an `MGET`. The batch is of no use if it returns false.
-    pub(in crate::frontend) fn add_gets(
-        &self,
-        batch: &mut Batch,
-        keys: &[&[u8]],
-        options: &RequestOptions,
-        tally: &mut Tally,
-    ) -> bool {
-        let is_added = self.coordinator.add_gets(batch, keys, options);
-        if is_added {
-            keys.iter().for_each(|key| self.begin_read(key, options.consistency, tally));
-        }
-        is_added
-    }
-
-    /// The same for a write.
-    #[inline]
-    pub(in crate::frontend) fn add_set(
-        &self,
-        batch: &mut Batch,
-        set: (&Key, &Value, Expiry),
-        options: &RequestOptions,
-        tally: &mut Tally,
-    ) -> bool {
-        let is_added = self.coordinator.add_set(batch, set, options);
-        if is_added {
-            self.requests.begin(tally, set.0.as_bytes());
-        }
-        is_added
-    }
-
-    /// Waits until the batch has answered all its requests, or until one has failed or gone apart.
-    pub(in crate::frontend) async fn await_batch(&self, batch: &mut Batch) {
-        while batch.is_waiting() && !batch.has_exceptions() {
-            self.coordinator.advance(batch).await;
-        }
-    }
-
-    /// The error of the first read of `batch` that has failed.
-    pub(in crate::frontend) fn first_error(&self, batch: &Batch) -> Option<CoordinatorError> {
-        let options = RequestOptions::default();
-        let error =
-            (0..batch.len()).find_map(|number| self.coordinator.got(batch, number, &options).ok()?.err())?;
-        self.count((Operation::Get, batch.level(0)), batch.elapsed(), Err(error)).err()
-    }
-
-    /// Counts the requests of a batch that has answered them all.
-    pub(in crate::frontend) fn count_batch(&self, batch: &Batch) {
-        let (mut reads, mut writes) = ([0; Consistency::LEVELS.len()], [0; Consistency::LEVELS.len()]);
-        let mut misses = 0;
-        for (ending, level) in batch.endings() {
-            let counts = if matches!(ending, Ending::Stored) { &mut writes } else { &mut reads };
-            counts[level as usize] += 1;
-            misses += u64::from(matches!(ending, Ending::Miss));
-        }
-        self.requests.missed(misses);
-        self.requests.waited_by_level(Operation::Get, reads, batch.elapsed());
-        self.requests.waited_by_level(Operation::Set, writes, batch.elapsed());
-    }
-
-    /// The replies to all requests of `batch` by their numbers, as they become known. It counts them, and runs those that go apart.
-    pub(in crate::frontend) fn replies(
-        &self,
-        batch: Batch,
-        options: RequestOptions,
-    ) -> impl Stream<Item = Answered> + Send + use<> {
-        let requests = (0..batch.len()).map(|number| Some((number, options))).collect();
-        self.unanswered(batch, requests).into_stream()
-    }
-
-    /// Counts a request that has ended by itself, in its batch or apart.
-    fn count(
-        &self,
-        (operation, level): (Operation, Consistency),
-        waited: Duration,
-        result: Result<Reply, CoordinatorError>,
     ) -> Result<Reply, CoordinatorError> {
-        self.note(operation, &result);
-        self.requests.waited(operation, level, waited);
-        result
-    }
-}
-
-impl Unanswered {
-    fn into_stream(self: Box<Self>) -> impl Stream<Item = Answered> + Send + use<> {
-        stream::unfold(self, async |mut all| Some((all.next().await?, all)))
+        self.take_reply(&mut self.coordinator.run(key, job, options).await, 0)
     }
 
-    async fn next(&mut self) -> Option<Answered> {
-        loop {
-            while self.next < self.requests.len() {
-                self.next += 1;
-                if let Some(answered) = self.take(self.next - 1) {
-                    return Some(answered);
+    /// Runs commands that were handed back side by side: plain reads and writes in batches. Answers come as they are known.
+    pub fn execute_each(&self, commands: Vec<Waiting>) -> impl Stream<Item = Answered> + Send + use<> {
+        let dispatcher = self.clone();
+        async_stream::stream! {
+            let (dispatcher, coordinator) = (&dispatcher, &dispatcher.coordinator);
+            let mut commands = commands.into_iter();
+            while commands.len() > 0 {
+                let expected = commands.len().min(limits::BATCH_IN_FLIGHT);
+                let mut batch = coordinator.batch(coordinator.known_micros(), expected);
+                let (mut places, mut others) = (Vec::with_capacity(expected), FuturesUnordered::new());
+                for (place, command, options) in commands.by_ref().take(expected) {
+                    match dispatcher.job_of(command) {
+                        Ok((key, job)) => {
+                            batch.add(key, job, &options);
+                            places.push(place);
+                        }
+                        Err(command) => {
+                            others.push(async move { (place, dispatcher.execute(command, &options).await) }.boxed());
+                        }
+                    }
+                    // A read at a quorum holds this node's copy while it waits.
+                    if batch.bytes() > limits::RESP_OUTPUT_BYTES {
+                        break;
+                    }
+                }
+                loop {
+                    let answered = tokio::select! {
+                        biased;
+                        Some(number) = batch.next_ended() => (places[number], dispatcher.take_reply(&mut batch, number)),
+                        Some(answered) = others.next() => answered,
+                        else => break,
+                    };
+                    yield answered;
                 }
             }
-            tokio::select! {
-                biased;
-                Some(answered) = self.apart.next() => return Some(answered),
-                () = self.dispatcher.coordinator.advance(&mut self.batch), if self.batch.is_waiting() => self.next = 0,
-                else => return None,
-            }
         }
     }
 
-    /// The reply to a request that has ended since the last look. One that goes apart begins there.
-    fn take(&mut self, number: usize) -> Option<Answered> {
-        let Self { dispatcher, batch, requests, apart, .. } = self;
-        let (place, options) = requests[number].take_if(|_| !batch.waits_for(number))?;
-        let (operation, level) =
-            (if batch.is_read(number) { Operation::Get } else { Operation::Set }, batch.level(number));
-        let (coordinator, kind, began) = (&dispatcher.coordinator, (operation, level), batch.began());
-        let ended = if operation == Operation::Get {
-            coordinator.got(batch, number, &options).map(|result| result.map(Reply::Value)).map_err(|left| {
-                let (coordinator, key, elements) = (coordinator.clone(), batch.owned_key(number), dispatcher.elements);
-                async move { coordinator.get_apart(key, elements, &options.within(left)).await.map(Reply::Value) }
-                    .boxed()
-            })
-        } else {
-            coordinator.stored(batch, number, &options).map(|result| result.map(Reply::Stored)).map_err(
-                |set| {
-                    let coordinator = coordinator.clone();
-                    async move { coordinator.finish_set(set).await.map(Reply::Stored) }.boxed()
-                },
-            )
-        };
-        match ended {
-            Ok(result) => Some((place, dispatcher.count(kind, batch.elapsed(), result))),
-            Err(running) => {
-                let dispatcher = dispatcher.clone();
-                apart.push(
-                    running
-                        .map(move |result| (place, dispatcher.count(kind, began.elapsed(), result)))
-                        .boxed(),
-                );
-                None
-            }
+    /// Takes the reply to a request that has ended, and counts it.
+    pub(in crate::frontend) fn take_reply(
+        &self,
+        batch: &mut Batch<'_>,
+        number: usize,
+    ) -> Result<Reply, CoordinatorError> {
+        let kind = batch.kind(number);
+        self.note_ending(batch, number);
+        self.requests.waited(kind.operation(), batch.level(number), batch.elapsed());
+        match kind {
+            Kind::Get | Kind::GetAndExpire => batch.got(number).map(Reply::Value),
+            Kind::Query => batch.queried(number).map(Reply::Queried),
+            Kind::Set => batch.existed(number).map(|it| Reply::Stored(SetReply { outcome: it.outcome })),
+            Kind::Delete => batch.existed(number).map(Reply::Deleted),
+            Kind::Exists | Kind::Expire => batch.existed(number).map(Reply::Touched),
+        }
+    }
+
+    /// Counts all requests of a batch, which have ended.
+    pub(in crate::frontend) fn count_batch(&self, batch: &Batch<'_>) {
+        const OPERATIONS: [Operation; 4] =
+            [Operation::Get, Operation::Set, Operation::Delete, Operation::Expire];
+        let mut counts = [[0; Consistency::LEVELS.len()]; OPERATIONS.len()];
+        for number in 0..batch.len() {
+            self.note_ending(batch, number);
+            counts[batch.kind(number).operation() as usize][batch.level(number) as usize] += 1;
+        }
+        for operation in OPERATIONS {
+            self.requests.waited_by_level(operation, counts[operation as usize], batch.elapsed());
+        }
+    }
+
+    #[inline]
+    fn note_ending(&self, batch: &Batch<'_>, number: usize) {
+        match (batch.kind(number), batch.error(number)) {
+            (kind, Some(error)) => self.requests.failed(kind.operation(), failure_label(error)),
+            (Kind::Set | Kind::Delete | Kind::Expire, None) => {}
+            (kind, None) => self.requests.read(kind.operation(), batch.has_found(number)),
         }
     }
 }

@@ -2,13 +2,12 @@
 
 mod check;
 mod streams;
+pub(super) mod waiters;
 
 use super::{
     RespFrontend,
-    answer::Answer,
     connection::until,
-    plan::{ReplyContext, Terms},
-    waiters::{Demand, Found, Unblocked, Waiter},
+    plan::{ReplyContext, Terms, answer::Answer},
 };
 use crate::{
     coordinator::CoordinatorError,
@@ -20,6 +19,7 @@ use shoal_commands::blocking;
 use shoal_proto::types::{Database, Keyspace, Output, Program};
 use std::{ops::Range, sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout};
+use waiters::{Demand, Found, Unblocked, Waiter};
 
 type Performed = Result<Reply, CoordinatorError>;
 

@@ -1,31 +1,29 @@
 //! One client: bytes from the socket to the pipeline and back.
 
+mod in_place;
 mod order;
+pub(super) mod patience;
 mod remote;
-mod shortcuts;
 
 use super::{
     RespFrontend,
-    answer::Answer,
+    blocking::waiters::Unblocked,
     clients::{Holding, Present},
     command::{self, CommandError, Context, Prepared},
-    command_stats::Meter,
-    hold::Hold,
-    monitor,
-    news::News,
-    output::Output,
-    parser::{Parsed, Parser},
-    patience::{Awaited, Patience},
-    pipeline::Pipeline,
-    plan::Plan,
-    quick::{self, Get},
+    pipeline::{Arrival, Pipeline, hold::Hold},
+    plan::{Plan, answer::Answer},
+    push::{monitor, news::News, tracking::Mode},
     redirects::Watch,
-    request::Request,
     session::{Replies, Session},
-    tracking::Mode,
+    stats::command_stats::Meter,
     transaction::{Phase, Transaction},
-    waiters::Unblocked,
-    writer::{Protocol, Writer},
+    wire::{
+        output::Output,
+        parser::{Parsed, Parser},
+        quick::{Lookup, Short},
+        request::Request,
+        writer::{Protocol, Writer},
+    },
 };
 use crate::{
     frontend::{Command, order::Written, rare::rare, receive::receive},
@@ -34,9 +32,10 @@ use crate::{
 };
 use bytes::{Buf as _, BytesMut};
 use futures::FutureExt as _;
+use in_place::{Here, Prefetched};
+use patience::{Awaited, Patience};
 use shoal_commands::program;
 use shoal_proto::types::{Databases, UnixMicros, UnixMillis};
-use shortcuts::Prefetched;
 use std::{
     future::pending,
     io,
@@ -162,7 +161,7 @@ struct Connection<'a> {
     /// It has let blocked clients try first.
     has_yielded: bool,
     written: Written,
-    /// The memory of edits that take a shortcut.
+    /// The memory of edits in place.
     call: Option<program::Call>,
     /// Commands since `MULTI`.
     transaction: Transaction,
@@ -349,12 +348,14 @@ impl<'a> Connection<'a> {
             self.settle(None);
             return Turn::Wait;
         }
-        let backend = &self.frontend.backend;
+        let backend = &*self.frontend.backend;
         let known_time = match backend.dispatcher() {
             Some(dispatcher) => dispatcher.coordinator.known_micros(),
             None => backend.known_time().map(UnixMicros::from),
         };
         let now = known_time.map_or_else(|| backend.now(), UnixMicros::millis);
+        let mut here = backend.dispatcher().filter(|_| known_time.is_some()).map(|it| Here::new(it, now));
+        self.pipeline.turn = Arrival { known_time, is_pipelined: self.prefetched.is_pipeline() };
         self.follow_swaps();
         let wrong_passwords = self.wrong_passwords;
         let mut received = usize::from(self.redirect(now));
@@ -372,9 +373,14 @@ impl<'a> Connection<'a> {
             if self.wrong_passwords > wrong_passwords {
                 break Turn::Rest;
             }
-            if self.waiting.is_none() {
-                received += self.take_shortcuts(limits::RESP_BATCH - received, now, known_time);
-            }
+            let (begun, short) = match &mut here {
+                Some(here) if self.waiting.is_none() => {
+                    self.serve_in_place(limits::RESP_BATCH - received, here)
+                }
+                _ => (0, None),
+            };
+            received += begun;
+            self.pipeline.write_answered(&mut self.output);
             if received == limits::RESP_BATCH {
                 break Turn::More;
             }
@@ -393,7 +399,7 @@ impl<'a> Connection<'a> {
             let prepared = match self.waiting.take() {
                 Some(Prepared::Fetched(request)) => self.prepare_fetched(request, now),
                 Some(prepared) => prepared,
-                None => match self.next_request(now) {
+                None => match self.next_request(short, now) {
                     Some(prepared) => {
                         received += 1;
                         prepared
@@ -508,7 +514,9 @@ impl<'a> Connection<'a> {
             return false;
         }
         let (frontend, session) = (self.frontend, &mut self.session);
-        let Some(Get { key, end }) = quick::get(&self.input).filter(|_| session.reads_plainly()) else {
+        let is_get = |short: &Short| short.lookup() == Some(Lookup::String) && session.reads_plainly();
+        let Some((key, end)) = Short::find(&self.input).filter(is_get).map(|get| (get.word(1), get.end))
+        else {
             return false;
         };
         let is_answered = self.pipeline.is_empty() && self.output.is_empty() && self.kept.is_none();
@@ -665,14 +673,19 @@ impl<'a> Connection<'a> {
         }
     }
 
-    fn next_request(&mut self, now: UnixMillis) -> Option<Prepared> {
+    /// Prepares the next request, which may have been found to be `short`.
+    #[inline]
+    fn next_request(&mut self, short: Option<Short>, now: UnixMillis) -> Option<Prepared> {
         if self.session.closing {
             return None;
         }
         if self.session.transaction != Phase::None {
             return self.next_of_transaction(now);
         }
-        let parsed = self.parse()?;
+        let parsed = match short {
+            Some(short) => Ok(short.take(&mut self.input)).inspect(|request| self.measure(request)),
+            None => self.parse()?,
+        };
         self.session.begin();
         Some(match parsed {
             Ok(request) if self.session.only_listens() => command::check_subscribed(&request)
@@ -692,7 +705,7 @@ impl<'a> Connection<'a> {
         if self.session.transaction == Phase::Running {
             let Some(request) = self.transaction.pop() else {
                 self.session.transaction = Phase::None;
-                return self.next_request(now);
+                return self.next_request(None, now);
             };
             self.session.begin_within();
             if let Some(Some(_)) = self.transaction.outputs.front() {
@@ -729,9 +742,7 @@ impl<'a> Connection<'a> {
         self.parser.grant(self.session.identity.is_some());
         Some(match self.parser.next(&mut self.input).transpose()? {
             Ok(Parsed::Request(request)) => {
-                if let Some(meter) = &mut self.meter {
-                    meter.request(self.session.id, &request);
-                }
+                self.measure(&request);
                 Ok(request)
             }
             Ok(Parsed::TooLarge(too_large)) => Err(too_large.into()),
@@ -739,6 +750,14 @@ impl<'a> Connection<'a> {
         })
     }
 
+    #[inline]
+    fn measure(&mut self, request: &Request) {
+        if let Some(meter) = &mut self.meter {
+            meter.request(self.session.id, request);
+        }
+    }
+
+    #[inline]
     fn prepare(&mut self, request: Request, now: UnixMillis) -> Prepared {
         let monitors = &self.frontend.monitors;
         let line = (monitors.watch() && command::may_be_shown(&request))

@@ -3,10 +3,10 @@
 use super::{
     Output, Writer,
     command::{Context, Prepared, prepare},
-    parser::{Parsed, Parser, ProtocolError},
     session::{Replies, Session},
     testing::{MapBackend, frontend},
     transaction::Transaction,
+    wire::parser::{Parsed, Parser, ProtocolError},
 };
 use bytes::BytesMut;
 use shoal_proto::types::UnixMillis;

@@ -6,73 +6,44 @@
 //!                                    `-> answered by the connection itself -----'
 //! ```
 //!
-//! - [`Parser`] and [`Writer`] are pure: bytes and requests, replies and bytes.
-//! - `command` knows every command: it turns a request into a plan for the coordinator and the reply into an answer, or answers itself.
-//! - `relocate` moves a plan to the database that its connection has selected.
-//! - `pipeline` runs plans side by side and gives their answers back in order; `overlap` says which.
-//! - `run` answers plain reads and writes that share a batch.
-//! - `series` joins changes of one counter that follow each other.
+//! - `connection` moves bytes between the socket and all of these. `session` is what it has agreed on with its client.
+//! - `wire` is pure: bytes and requests, replies and bytes.
+//! - `command` knows every command: it turns a request into a `plan` for the coordinator, or answers itself.
+//! - `pipeline` runs plans side by side and gives their answers back in order.
+//! - `transaction` keeps the commands between `MULTI` and `EXEC`.
+//! - `blocking` runs commands that wait for elements.
+//! - `push` tells clients of messages, of changed keys and of the commands of others.
+//! - `scripts` keeps scripts and functions.
 //! - `redirects` has cluster clients ask again who owns which slots.
 //! - `pause` holds commands back as long as `CLIENT PAUSE` says.
-//! - `transaction` keeps the commands between `MULTI` and `EXEC`.
-//! - `subscriptions` puts published messages into each subscriber's `mailbox`.
-//! - `blocking` runs commands that wait for elements, and `waiters` wakes them.
-//! - `command_stats`, `command_log` and `slow_log` measure commands for monitoring tools.
-//! - `output` keeps replies until the socket takes them, large values as they are.
-//! - `connection` moves bytes between the socket and the above. Its `shortcuts` serve the requests that `quick` recognizes.
+//! - `stats` measures commands for monitoring tools.
 
-mod answer;
-mod audience;
 mod blocking;
-mod budget;
 mod clients;
 mod command;
-mod command_log;
-mod command_stats;
 mod connection;
-mod edits;
-mod explanation;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzzing;
-mod hold;
-mod inline;
-mod libraries;
-mod mailbox;
-mod monitor;
-mod news;
-mod outcome;
-mod output;
-mod overlap;
-mod parser;
-mod patience;
 mod pause;
 mod pipeline;
 mod plan;
+mod push;
 mod questions;
-mod quick;
 mod redirects;
-mod relocate;
-mod request;
-mod run;
 mod scripts;
-mod series;
 mod session;
-mod since_reset;
-mod slow_log;
-mod subscriptions;
-mod tracking;
+mod stats;
 mod transaction;
 mod users;
-mod waiters;
-mod writer;
+mod wire;
 
 pub use connection::{Ends, serve};
-pub use output::Output;
-pub use parser::{Parsed, Parser, ProtocolError, TooLarge};
-pub use request::Request;
-pub(super) use tracking::Invalidations;
-pub use tracking::Tracker;
-pub use writer::{Protocol, Writer};
+pub(super) use push::tracking::Invalidations;
+pub use push::tracking::Tracker;
+pub use wire::output::Output;
+pub use wire::parser::{Parsed, Parser, ProtocolError, TooLarge};
+pub use wire::request::Request;
+pub use wire::writer::{Protocol, Writer};
 
 use super::Authorizer;
 pub use super::Backend;
@@ -84,19 +55,18 @@ use crate::{
     pubsub::Bus,
     runtime_config::RuntimeConfig,
 };
+use blocking::waiters::Waiters;
 use clients::Clients;
-use command_log::CommandLog;
-use command_stats::CommandStats;
 use futures::StreamExt as _;
-use libraries::Libraries;
-use monitor::Monitors;
 use parking_lot::Mutex;
 use pause::Pause;
+use push::{monitor::Monitors, subscriptions::Subscriptions};
 use redirects::Redirects;
-use scripts::Scripts;
+use scripts::{Scripts, libraries::Libraries};
 use shoal_proto::types::Keyspace;
-use since_reset::SinceReset;
-use slow_log::SlowLog;
+use stats::{
+    command_log::CommandLog, command_stats::CommandStats, since_reset::SinceReset, slow_log::SlowLog,
+};
 use std::{
     pin::pin,
     sync::{
@@ -105,8 +75,6 @@ use std::{
     },
     time::Duration,
 };
-use subscriptions::Subscriptions;
-use waiters::Waiters;
 
 /// What all connections of the RESP frontend share.
 pub struct RespFrontend {
@@ -236,7 +204,7 @@ impl RespFrontend {
 
     /// Prefetches the keys of single requests that several connections have received. A connection does that for a pipeline.
     pub(crate) fn prefetch(&self, inputs: &mut dyn Iterator<Item = &[u8]>) {
-        self.backend.prefetch(&mut inputs.filter_map(quick::only_key));
+        self.backend.prefetch(&mut inputs.filter_map(wire::quick::only_key));
     }
 
     /// Lets idle clients go as the settings say, forgets those that are gone, and checks the keys of blocked ones, until `shutdown` completes.

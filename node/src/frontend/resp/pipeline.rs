@@ -1,34 +1,40 @@
 //! Commands of one connection under way at the same time.
 
+pub(super) mod budget;
+pub(super) mod edits;
+pub(super) mod hold;
+pub(super) mod overlap;
+pub(super) mod run;
 mod runs;
-
-pub(super) use runs::Origin;
+pub(super) mod series;
 
 use super::{
     Backend, RespFrontend,
-    answer::{Answer, Gathering},
     blocking::Blocking,
-    budget::{Budget, Share},
-    edits::Edits,
-    overlap::Overlap,
-    plan::{Commands, Plan, Terms},
-    run::Run,
-    series::{Series, may_be_edit},
-    slow_log::Waited,
+    plan::{
+        Commands, Plan, Terms,
+        answer::{Answer, Gathering},
+    },
+    stats::slow_log::Waited,
 };
 use crate::{
     coordinator::CoordinatorError,
-    frontend::{Command, Reply, Waiting},
+    frontend::{Command, Dispatcher, Reply, Waiting},
     limits,
     metrics::Tally,
 };
+use budget::{Budget, Share};
+use edits::Edits;
 use futures::{
     FutureExt as _, StreamExt as _,
     future::{BoxFuture, ready},
     stream::FuturesOrdered,
 };
 use hashbrown::HashTable;
-use shoal_proto::types::{Key, Program, UnixMillis};
+use overlap::Overlap;
+use run::Run;
+use series::Series;
+use shoal_proto::types::{Key, Program, UnixMicros, UnixMillis};
 use std::{mem, sync::Arc};
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
@@ -40,6 +46,7 @@ pub(super) struct Pipeline<'a> {
     backend: &'a dyn Backend,
     /// The number of the connection.
     client: u64,
+    pub(super) turn: Arrival,
     /// What was answered at once since the turn began.
     tally: Tally,
     running: FuturesOrdered<BoxFuture<'a, Done>>,
@@ -63,6 +70,14 @@ pub(super) struct Pipeline<'a> {
     budget: Arc<Budget>,
 }
 
+/// How the requests of a turn have come.
+#[derive(Default)]
+pub(super) struct Arrival {
+    /// The cluster's time after that, once the node knows it.
+    pub(super) known_time: Option<UnixMicros>,
+    pub(super) is_pipelined: bool,
+}
+
 /// What something under way has come to.
 pub(super) enum Done {
     /// An answer, with its share of the budget.
@@ -79,6 +94,7 @@ impl<'a> Pipeline<'a> {
             frontend,
             client,
             backend: &*frontend.backend,
+            turn: Arrival::default(),
             tally: frontend.backend.tally(),
             running: FuturesOrdered::new(),
             run: None,
@@ -94,6 +110,7 @@ impl<'a> Pipeline<'a> {
         }
     }
 
+    #[inline]
     pub(super) fn is_empty(&self) -> bool {
         self.running.is_empty() && self.run.is_none() && self.series.0.is_empty() && self.edits.is_empty()
     }
@@ -115,6 +132,7 @@ impl<'a> Pipeline<'a> {
 
     /// Whether `plan` may start now: there is room, it may overlap the commands under way, and it neither writes one of their
     /// keys nor reads one being written. What is about all keys starts, and is, alone.
+    #[inline]
     pub(super) fn admits(&self, plan: &Plan) -> bool {
         let commands = plan.commands();
         let conflicts = |command: &Command| match (command, command.key()) {
@@ -178,8 +196,15 @@ impl<'a> Pipeline<'a> {
 
     /// Starts a plan that was admitted. The answer comes back at once if neither it nor anything ahead of it is to be
     /// waited for.
+    #[inline]
     pub(super) fn start(&mut self, plan: Plan, now: UnixMillis) -> Option<Answer> {
         if !self.continues_series(&plan) {
+            if plan.terms.suit_run()
+                && matches!(&plan.commands, Commands::One(command) if command.is_job())
+                && let Some(dispatcher) = self.backend.dispatcher()
+            {
+                return self.start_job(dispatcher, plan, now);
+            }
             self.end_series();
             if !matches!(plan.commands, Commands::One(Command::Perform(..))) {
                 self.end_edits();
@@ -197,6 +222,32 @@ impl<'a> Pipeline<'a> {
             self.overlap = overlap;
         }
         answer
+    }
+
+    /// Answers a plain read or write at once, or adds it to the run.
+    #[inline]
+    fn start_job(&mut self, dispatcher: &'a Dispatcher, plan: Plan, now: UnixMillis) -> Option<Answer> {
+        let (command, terms) = (&plan.commands()[0], &plan.terms);
+        dispatcher.begin(command, &terms.options, &mut self.tally);
+        if self.is_empty()
+            && let Some(result) = dispatcher
+                .try_begun(command, &terms.options, (now, self.turn.known_time), &mut self.tally)
+                .or_else(|| dispatcher.try_edit_expiry(command, &terms.options, now, &mut self.tally))
+        {
+            let answer = terms.answer(result, now);
+            self.frontend.log_reply(self.client, terms.name, command.key(), &answer);
+            return Some(answer);
+        }
+        let overlap = self.overlap.with(&plan);
+        self.admitted += if terms.is_slow { limits::RESP_SLOW_WEIGHT } else { 1 };
+        self.bytes += command.payload_bytes();
+        if let Commands::One(command) = plan.commands
+            && let Ok((key, job)) = dispatcher.job_of(command)
+            && self.add_job(dispatcher, key, job, &plan.terms)
+        {
+            self.overlap = overlap;
+        }
+        None
     }
 
     /// Starts nothing until `event`, which has no answer. Only while nothing is under way.
@@ -222,9 +273,10 @@ impl<'a> Pipeline<'a> {
         self.running.push_back(answer.map(done).boxed());
     }
 
-    /// What answers at once, and what counts it. Only while nothing is under way.
-    pub(super) fn at_once(&mut self) -> (&dyn Backend, &mut Tally) {
-        (self.backend, &mut self.tally)
+    /// What counts the requests that are answered at once.
+    #[inline]
+    pub(super) fn tally(&mut self) -> &mut Tally {
+        &mut self.tally
     }
 
     /// Ends a turn: what it has answered at once is counted, and its run waits for the owners.
@@ -265,8 +317,10 @@ impl<'a> Pipeline<'a> {
 
     fn start_one(&mut self, command: Command, terms: Terms, now: UnixMillis) -> Option<Answer> {
         let key = self.logged_key(&command);
-        let tried = match self.try_edit(&command, &terms, now) {
+        let tried = match self.try_edit(&command, now) {
             Some(result) => Ok(result),
+            // A change of expiry must not overtake the series that it joins.
+            None if !self.series.0.is_empty() && command.expiry_change().is_some() => Err(command),
             None => self.backend.try_execute(command, &terms.options, now, &mut self.tally),
         };
         match tried {
@@ -301,17 +355,12 @@ impl<'a> Pipeline<'a> {
         }
     }
 
-    /// Has a sole owner run `command` in place, unless that would overtake the series that it continues.
+    /// Has a sole owner run an atomic operation in place, unless that would overtake the series that it continues.
     #[inline]
-    fn try_edit(
-        &mut self,
-        command: &Command,
-        terms: &Terms,
-        now: UnixMillis,
-    ) -> Option<Result<Reply, CoordinatorError>> {
-        let is_edit = matches!(command, Command::Perform(..)) || may_be_edit(self.backend, command, terms);
-        let dispatcher = (is_edit && self.series.0.is_empty()).then(|| self.backend.dispatcher())??;
-        dispatcher.try_edit(command, &terms.options, now, &mut self.tally)
+    fn try_edit(&mut self, command: &Command, now: UnixMillis) -> Option<Result<Reply, CoordinatorError>> {
+        let Command::Perform(program, number) = command else { return None };
+        let dispatcher = self.backend.dispatcher().filter(|_| self.series.0.is_empty())?;
+        dispatcher.try_edit(program, *number, now, &mut self.tally)
     }
 
     fn execute(&mut self, command: Command, terms: Terms) {

@@ -1,9 +1,17 @@
-use super::{answer::Answer, writer::Protocol};
+//! What a request asks of the coordinator, and how the reply becomes its answer.
+
+pub(super) mod answer;
+pub(super) mod explanation;
+pub(super) mod outcome;
+pub(super) mod relocate;
+
+use super::wire::writer::Protocol;
 use crate::{
     coordinator::{CoordinatorError, RequestOptions},
     frontend::{Command, Reply},
 };
-use shoal_proto::types::{Program, UnixMillis};
+use answer::Answer;
+use shoal_proto::types::{Key, Program, UnixMillis};
 use std::{fmt, sync::Arc};
 
 /// What a request asks of the coordinator: one or many commands of the same kind.
@@ -51,6 +59,10 @@ pub(super) type ToAnswer = fn(Reply, ReplyContext) -> Answer;
 /// A [`ToAnswer`], or a closure that captures something of the request. Only the closure takes an allocation.
 #[derive(Clone)]
 pub(super) enum TranslateReply {
+    /// [`Answer::of`] it.
+    Standard,
+    /// Whether a read has found a value, which need not travel.
+    Exists,
     Plain(ToAnswer),
     Capturing(Arc<dyn Fn(Reply, ReplyContext) -> Answer + Send + Sync>),
 }
@@ -63,6 +75,17 @@ pub(super) struct ReplyContext {
 }
 
 impl Plan {
+    /// Has `command` run, and answers as most commands do.
+    #[inline]
+    pub(super) fn standard(command: Command) -> Self {
+        Self::of(Commands::One(command), TranslateReply::Standard)
+    }
+
+    /// Answers whether `key` has a value.
+    pub(super) fn exists(key: Key) -> Self {
+        Self::of(Commands::One(Command::Get(key)), TranslateReply::Exists)
+    }
+
     /// Has `command` run, and answers what `answer` makes of the reply.
     pub(super) fn one(command: Command, answer: ToAnswer) -> Self {
         Self::of(Commands::One(command), TranslateReply::Plain(answer))
@@ -76,11 +99,12 @@ impl Plan {
         Self::of(Commands::One(command), TranslateReply::Capturing(Arc::new(answer)))
     }
 
-    /// Has all `commands` run. Their answers become one, as [`Gathering`](super::answer::Gathering) says.
+    /// Has all `commands` run. Their answers become one, as [`Gathering`](answer::Gathering) says.
     pub(super) fn many(commands: Vec<Command>, answer: ToAnswer) -> Self {
         Self::of(Commands::Many(commands), TranslateReply::Plain(answer))
     }
 
+    #[inline]
     fn of(commands: Commands, translate: TranslateReply) -> Self {
         let (options, protocol) = (RequestOptions::default(), Protocol::default());
         let terms = Terms {
@@ -142,12 +166,21 @@ impl Commands {
 }
 
 impl Terms {
+    /// Whether the reply can be encoded straight from a batch.
+    #[inline]
+    pub(super) fn suit_run(&self) -> bool {
+        matches!(self.translate, TranslateReply::Standard | TranslateReply::Exists)
+            && !self.mute
+            && !self.with_outcome
+    }
+
     /// A plan that runs `commands` again on these terms.
     pub(super) fn again(self, commands: Commands) -> Box<Plan> {
         Box::new(Plan { commands, tracked: false, terms: self })
     }
 
     /// The answer to one command.
+    #[inline]
     pub(super) fn answer(&self, result: Result<Reply, CoordinatorError>, now: UnixMillis) -> Answer {
         if self.mute {
             return Answer::Nothing;
@@ -168,6 +201,8 @@ impl Terms {
 impl TranslateReply {
     pub(super) fn answer(&self, reply: Reply, context: ReplyContext) -> Answer {
         match self {
+            Self::Standard => Answer::of(reply),
+            Self::Exists => Answer::existed(reply, context),
             Self::Plain(answer) => answer(reply, context),
             Self::Capturing(answer) => answer(reply, context),
         }

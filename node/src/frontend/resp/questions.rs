@@ -2,8 +2,8 @@
 
 use super::{
     RespFrontend,
+    push::subscriptions::{Kind, Subscriptions},
     scripts::Scripts,
-    subscriptions::{Kind, Subscriptions},
 };
 use crate::{limits, operations::Glob};
 use bytes::Bytes;

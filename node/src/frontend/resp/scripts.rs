@@ -1,5 +1,7 @@
 //! The scripts that this node knows. A loaded one goes to every node, and a node that lacks one asks the others.
 
+pub(super) mod libraries;
+
 use super::RespFrontend;
 use crate::limits;
 use bytes::Bytes;

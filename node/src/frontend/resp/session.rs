@@ -1,12 +1,14 @@
 use super::{
     Backend,
-    news::News,
-    subscriptions::{Counts, Kind},
-    tracking::{Mode, Tracking},
+    push::{
+        news::News,
+        subscriptions::{Counts, Kind},
+        tracking::{Mode, Tracking},
+    },
     transaction::Phase,
-    writer::Protocol,
+    wire::writer::Protocol,
 };
-use crate::auth::Identity;
+use crate::{auth::Identity, coordinator::RequestOptions};
 use bytes::Bytes;
 use shoal_proto::types::{Consistency, Database, Databases, Keyspace, UnixMillis};
 use std::sync::Arc;
@@ -146,6 +148,12 @@ impl Session {
     pub(super) fn select(&mut self, database: Database, databases: Databases, backend: &dyn Backend) {
         (self.database, self.keyspace) = (database, databases.keyspace(database));
         self.is_single_slot = backend.single_slot(self.keyspace).is_some();
+    }
+
+    /// The options of commands that name no level.
+    #[inline]
+    pub(super) fn options(&self) -> RequestOptions {
+        RequestOptions { consistency: self.consistency, ..RequestOptions::default() }
     }
 
     /// A command begins.

@@ -3,7 +3,7 @@
 use super::{
     Backend, RespCounters, RespFrontend,
     plan::{ReplyContext, TranslateReply},
-    writer::Protocol,
+    wire::writer::Protocol,
 };
 use crate::{
     admin::{

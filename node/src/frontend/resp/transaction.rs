@@ -1,6 +1,10 @@
 //! What a connection keeps from `WATCH` and `MULTI` until `EXEC` is answered.
 
-use super::{answer::Answer, command::Context, plan::Plan, request::Request};
+use super::{
+    command::Context,
+    plan::{Plan, answer::Answer},
+    wire::request::Request,
+};
 use crate::limits;
 use shoal_commands::transaction::Watched;
 use shoal_proto::types::{Database, Databases, Keyspace, Output};
@@ -137,7 +141,7 @@ impl Transaction {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::{inline, parser::Parser, request::Span},
+        super::wire::{inline, parser::Parser, request::Span},
         *,
     };
     use bytes::BytesMut;

@@ -1,6 +1,6 @@
 //! Changes the cluster's users, and closes the connections that a change affects.
 
-use super::{RespFrontend, answer::Answer, session::Session, subscriptions::Kind};
+use super::{RespFrontend, plan::answer::Answer, push::subscriptions::Kind, session::Session};
 use crate::{
     coordinator::{CoordinatorError, RequestOptions},
     operations::{ConfigChange, ConfigEditor},

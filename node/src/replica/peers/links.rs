@@ -9,13 +9,24 @@ use std::{collections::BTreeMap, sync::Arc};
 pub(crate) struct Links {
     view: Arc<ClusterView>,
     members: Vec<Option<Lanes>>,
+    /// Whether each member stands in this node's zone.
+    near: Vec<bool>,
 }
 
 impl Links {
     pub(super) fn new(view: Arc<ClusterView>, peers: &BTreeMap<NodeId, Peer>) -> Arc<Self> {
         let members =
             view.members().iter().map(|member| Some(peers.get(&member.node_id)?.lanes.clone())).collect();
-        Arc::new(Self { view, members })
+        let zones = || view.record().into_iter().flat_map(|record| record.members()).map(|it| &it.zone);
+        let own = view.my_index().and_then(|me| zones().nth(me.into()));
+        let near = zones().map(|zone| Some(zone) == own).collect();
+        Arc::new(Self { view, members, near })
+    }
+
+    /// Whether the member at `owner` stands in this node's zone.
+    #[inline]
+    pub(crate) fn is_near(&self, owner: u16) -> bool {
+        self.near[usize::from(owner)]
     }
 
     #[inline]

@@ -98,6 +98,7 @@ async fn work(i: usize, clients: &[Client]) {
             exchange(&mut connection, level, i, round, clients).await;
         }
         edit(&mut connection, i, round).await;
+        renew_and_delete(&mut connection, i, round).await;
         clients[i].round.set(round);
         drop(connection);
         tokio::time::sleep(PACE).await;
@@ -156,6 +157,19 @@ async fn edit(connection: &mut MultiplexedConnection, i: usize, round: usize) {
         .unwrap_or_else(context);
     let round = round as i64;
     assert_eq!([single, transfer], [(round, round), (-round, round)], "through node {i}");
+}
+
+/// Protocol 3 has none of these commands in its batches.
+async fn renew_and_delete(connection: &mut MultiplexedConnection, i: usize, round: usize) {
+    const EXPIRY: i64 = 4_000_000_000;
+    let (key, mut requests) = (format!("session:{i}:{round}"), pipeline("QUORUM"));
+    requests.set(&key, "value").ignore().expire_at(&key, EXPIRY).expire_time(&key).strlen(&key);
+    requests.llen(format!("{{edits {i}}}list")).del(&key).exists(&key);
+    let replies: Vec<i64> = requests
+        .query_async(connection)
+        .await
+        .unwrap_or_else(|error| panic!("round {round} through node {i}: {error}"));
+    assert_eq!(replies, [1, EXPIRY, 5, round as i64, 1, 0], "round {round} through node {i}");
 }
 
 fn pipeline(level: &str) -> redis::Pipeline {

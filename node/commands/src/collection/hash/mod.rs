@@ -15,7 +15,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         .flags(HASH | FAST),
     Command::read("HGET", 3, |w, a| field(w, a, |value| value.map_or(Output::Nil, bulk)))
         .doc("key field", "Reads a field")
-        .flags(HASH | FAST),
+        .flags(HASH | FAST | FIELD),
     Command::read("HGETALL", 2, |w, a| all(w, a, |fields| Output::Map(pairs(fields, Hash))))
         .doc("key", "Reads all fields with their values")
         .flags(HASH),

@@ -4,7 +4,7 @@ use super::{Blocking, Kind, Performed};
 use crate::{
     frontend::{
         Reply,
-        resp::{RespFrontend, waiters::Waiter},
+        resp::{RespFrontend, blocking::waiters::Waiter},
     },
     limits,
 };

@@ -5,7 +5,7 @@ use crate::{
     auth::{Auth, Commands, DEFAULT_USER, Identity, LogEntry, Rule, User, Violation, printable},
     frontend::{
         Denial,
-        resp::{request::Request, writer::Writer},
+        resp::wire::{request::Request, writer::Writer},
     },
     limits,
     operations::ConfigChange,

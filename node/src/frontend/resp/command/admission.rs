@@ -8,18 +8,23 @@ use crate::{
         resp::{
             RespFrontend,
             plan::{Commands, Plan, TranslateReply},
-            request::Request,
             session::Session,
             transaction::Phase,
+            wire::request::Request,
         },
     },
 };
 use shoal_commands::{acl, program, table::flags::NO_AUTH};
+use smallvec::SmallVec;
 use std::sync::Arc;
 
 /// Checks the command, the keys and the channels of a request.
 pub(super) fn check(permissions: &Permissions, row: Row, request: &Request) -> Result<(), Violation> {
-    if row.has(NO_AUTH) { Ok(()) } else { permissions.check_request(row, &request.to_vec()) }
+    if row.has(NO_AUTH) {
+        return Ok(());
+    }
+    permissions
+        .check_request(row, &SmallVec::<[_; 8]>::from_iter((0..request.len()).map(|at| request.shared(at))))
 }
 
 /// Restricts what the arguments of a request do not show: the calls of a script, the patterns of `SORT`, the keys in a listing, and the keys of a
@@ -66,7 +71,7 @@ pub(in crate::frontend::resp) fn charge(frontend: &RespFrontend, session: &Sessi
     if session.identity.as_ref().is_none_or(Identity::is_unchecked) || session.transaction == Phase::Running {
         return;
     }
-    let charge_all = |commands: &[Command]| frontend.gate.charge(&Vec::from_iter(commands));
+    let charge_all = |commands: &[Command]| frontend.gate.charge(&SmallVec::<[_; 4]>::from_iter(commands));
     let charged = match &*prepared {
         Prepared::Plan(plan) => charge_all(plan.commands()),
         Prepared::Blocking(blocking) => charge_all(&Vec::from_iter(

@@ -5,7 +5,11 @@ use crate::{
     coordinator::GetReply,
     frontend::{
         Command, Reply,
-        resp::{RespFrontend, answer::Answer, plan::Plan, request::Request},
+        resp::{
+            RespFrontend,
+            plan::{Plan, answer::Answer},
+            wire::request::Request,
+        },
     },
 };
 use bytes::Bytes;
@@ -26,10 +30,11 @@ pub(super) fn query(row: Row, request: &Request) -> Result<Plan, CommandError> {
     let program = Arc::new(of_request(row, request)?);
     let needs_leader = finds_keys(row, &program.arguments);
     let command = if needs_leader { Command::Perform(program, None) } else { Command::Query(program) };
-    Ok(Plan::one(command, Answer::performed))
+    Ok(Plan::standard(command))
 }
 
-/// Runs the request on the value and the expiry that a plain read of its key finds.
+/// Runs the request on the value and the expiry that a plain read of its key finds: for a backend that is no dispatcher, whose
+/// queries need not see an expiry.
 pub(super) fn read(row: Row, request: &Request) -> Result<Plan, CommandError> {
     let program = of_request(row, request)?;
     let key = program.keys.first().ok_or(CommandError::Arity(row.name))?.key.clone();

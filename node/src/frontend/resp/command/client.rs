@@ -6,10 +6,10 @@ mod tracking;
 
 use super::{Context, error::CommandError, is, number::integer};
 use crate::frontend::resp::{
+    blocking::waiters::Unblocked,
     pause::PauseScope,
-    request::Request,
     session::{Replies, Session},
-    waiters::Unblocked,
+    wire::request::Request,
 };
 use bytes::Bytes;
 use std::{collections::BTreeSet, time::Duration};

@@ -6,7 +6,10 @@ use crate::{
     admin::{ClusterInfo, NodeAddress, NodeStatus, PeerLink, SlotRange},
     frontend::{
         Command, Reply,
-        resp::{answer::Answer, plan::Plan, request::Request, writer::Writer},
+        resp::{
+            plan::{Plan, answer::Answer},
+            wire::{request::Request, writer::Writer},
+        },
     },
     limits,
 };

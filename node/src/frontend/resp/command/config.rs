@@ -1,7 +1,7 @@
 //! `CONFIG`: what the node was told, and what of it can be told anew.
 
 use super::{Context, error::CommandError};
-use crate::{frontend::resp::request::Request, operations::Glob};
+use crate::{frontend::resp::wire::request::Request, operations::Glob};
 
 /// `CONFIG GET | SET | RESETSTAT`
 pub(super) fn config(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {

@@ -1,7 +1,7 @@
 //! Commands about the connection itself.
 
 use super::{Context, atomic, error::CommandError};
-use crate::frontend::resp::request::Request;
+use crate::frontend::resp::wire::request::Request;
 use shoal_proto::types::Database;
 
 /// `PING [message]`

@@ -1,7 +1,7 @@
 //! `CL`: how many owners must take part; `SHOAL.OUTCOME`: whether it is told how many did.
 
 use super::{Context, error::CommandError, is};
-use crate::frontend::resp::request::Request;
+use crate::frontend::resp::wire::request::Request;
 use shoal_proto::types::Consistency;
 
 /// What stands for leaving the level to the node.

@@ -3,7 +3,12 @@
 use super::{Context, error::CommandError, is, number::integer};
 use crate::frontend::{
     Command,
-    resp::{RespFrontend, answer::Answer, plan::Plan, request::Request, session::Session},
+    resp::{
+        RespFrontend,
+        plan::{Plan, answer::Answer},
+        session::Session,
+        wire::request::Request,
+    },
 };
 use bytes::Bytes;
 use shoal_proto::types::{Database, Key, Program};

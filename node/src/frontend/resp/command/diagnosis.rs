@@ -2,8 +2,10 @@
 
 use super::{Context, error::CommandError, is, number::integer};
 use crate::frontend::resp::{
-    RespFrontend, command_log::CommandLog, pause::PauseScope, request::Request, slow_log::SlowSecond,
-    writer::Writer,
+    RespFrontend,
+    pause::PauseScope,
+    stats::{command_log::CommandLog, slow_log::SlowSecond},
+    wire::{request::Request, writer::Writer},
 };
 use std::time::Duration;
 

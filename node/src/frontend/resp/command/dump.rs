@@ -4,9 +4,8 @@ use super::{Row, atomic, error::CommandError};
 use crate::frontend::{
     Command,
     resp::{
-        answer::Answer,
-        plan::{Plan, TranslateReply},
-        request::Request,
+        plan::{Plan, TranslateReply, answer::Answer},
+        wire::request::Request,
     },
 };
 use shoal_commands::{

@@ -2,9 +2,11 @@ use crate::{
     frontend::{
         Denial,
         resp::{
-            parser::{ProtocolError, TooLarge},
-            request::Request,
             transaction::TooMuchQueued,
+            wire::{
+                parser::{ProtocolError, TooLarge},
+                request::Request,
+            },
         },
     },
     quota::Exceeded,

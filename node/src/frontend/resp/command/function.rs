@@ -4,11 +4,9 @@ use super::{Context, error::CommandError, is, script};
 use crate::{
     frontend::resp::{
         RespFrontend,
-        answer::Answer,
-        libraries::{Conflict, Library},
-        plan::Plan,
-        request::Request,
-        writer::Writer,
+        plan::{Plan, answer::Answer},
+        scripts::libraries::{Conflict, Library},
+        wire::{request::Request, writer::Writer},
     },
     operations::Glob,
 };

@@ -6,7 +6,12 @@ use super::{
     server, slots, string, transaction,
 };
 use crate::{
-    frontend::resp::{RespFrontend, answer::Answer, plan::Plan, request::Request, session::Session},
+    frontend::resp::{
+        RespFrontend,
+        plan::{Plan, answer::Answer},
+        session::Session,
+        wire::request::Request,
+    },
     operations::ConfigChange,
 };
 use shoal_commands::table::{
@@ -49,11 +54,16 @@ pub(super) enum Handled {
 
 /// The plan of a request whose route takes a level.
 #[inline]
-pub(super) fn plan(row: Row, request: &Request, now: UnixMillis) -> Result<Plan, CommandError> {
+pub(super) fn plan(
+    frontend: &RespFrontend,
+    row: Row,
+    request: &Request,
+    now: UnixMillis,
+) -> Result<Plan, CommandError> {
     match row.route {
         Route::Plain(command) => plain(command, row, request, now),
-        Route::Query => atomic::query(row, request),
-        Route::Read => atomic::read(row, request),
+        Route::Read if frontend.backend.dispatcher().is_none() => atomic::read(row, request),
+        Route::Query | Route::Read => atomic::query(row, request),
         _ => atomic::perform(row, request),
     }
 }

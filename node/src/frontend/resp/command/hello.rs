@@ -1,7 +1,7 @@
 //! `HELLO`
 
 use super::{Context, acl, client, error::CommandError, is, number::integer};
-use crate::frontend::resp::{request::Request, writer::Protocol};
+use crate::frontend::resp::wire::{request::Request, writer::Protocol};
 use shoal_commands::REDIS_VERSION;
 
 /// `HELLO [2|3 [AUTH user password] [SETNAME name]]`

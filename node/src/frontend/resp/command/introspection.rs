@@ -1,7 +1,7 @@
 //! `COMMAND` and `HELP`: the table of commands, as clients and people read it.
 
 use super::{Context, Row, error::CommandError, find, has_level, is};
-use crate::frontend::resp::{request::Request, writer::Writer};
+use crate::frontend::resp::wire::{request::Request, writer::Writer};
 use bytes::Bytes;
 use shoal_commands::{
     glob::Glob,

@@ -5,7 +5,10 @@ use crate::{
     coordinator::{Expiry, ExpiryCondition},
     frontend::{
         Command, Reply,
-        resp::{answer::Answer, explanation, plan::Plan, request::Request},
+        resp::{
+            plan::{Plan, answer::Answer, explanation},
+            wire::request::Request,
+        },
     },
 };
 use shoal_commands::{expiry::Timing, options::expiry_condition};
@@ -15,7 +18,7 @@ use std::collections::BTreeSet;
 /// `DEL key...`
 pub(super) fn delete(request: &Request) -> Result<Plan, CommandError> {
     if request.len() == 2 {
-        return Ok(Plan::one(Command::Delete(Key::new(request.shared(1))?), Answer::existed));
+        return Ok(Plan::standard(Command::Delete(Key::new(request.shared(1))?)));
     }
     // A key named twice is deleted once, and counted once.
     let mut seen = BTreeSet::new();
@@ -28,7 +31,7 @@ pub(super) fn delete(request: &Request) -> Result<Plan, CommandError> {
 pub(super) fn exists(request: &Request) -> Result<Plan, CommandError> {
     let get = |at| Ok(Command::Get(Key::new(request.shared(at))?));
     if request.len() == 2 {
-        return Ok(Plan::one(get(1)?, Answer::existed));
+        return Ok(Plan::exists(Key::new(request.shared(1))?));
     }
     Ok(Plan::many((1..request.len()).map(get).collect::<Result<_, CommandError>>()?, Answer::existed))
 }
@@ -37,7 +40,7 @@ pub(super) fn exists(request: &Request) -> Result<Plan, CommandError> {
 pub(super) fn persist(request: &Request) -> Result<Plan, CommandError> {
     let expires = ExpiryCondition { exists: Some(true), later: None };
     let key = Key::new(request.shared(1))?;
-    Ok(Plan::one(Command::ExpireIf(key, Expiry::Never, expires), Answer::existed))
+    Ok(Plan::standard(Command::ExpireIf(key, Expiry::Never, expires)))
 }
 
 /// `SHOAL.EXPLAIN key`
@@ -64,5 +67,5 @@ pub(super) fn expire(
         (Some(expiry), None) => Command::Expire(key, expiry),
         (None, None) => Command::Delete(key),
     };
-    Ok(Plan::one(command, Answer::existed))
+    Ok(Plan::standard(command))
 }

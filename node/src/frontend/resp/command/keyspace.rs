@@ -8,7 +8,10 @@ use super::{
 use crate::{
     frontend::{
         Command, Reply,
-        resp::{answer::Answer, plan::Plan, request::Request},
+        resp::{
+            plan::{Plan, answer::Answer},
+            wire::request::Request,
+        },
     },
     operations::{KeyFilter, ScanRequest},
 };

@@ -5,7 +5,10 @@ use crate::{
     coordinator::{CoordinatorError, Expiry, GetReply, LeaseCommand, LeaseReply, LeaseState, LeaseTerms},
     frontend::{
         Command, Reply,
-        resp::{answer::Answer, plan::Plan, request::Request},
+        resp::{
+            plan::{Plan, answer::Answer},
+            wire::request::Request,
+        },
     },
 };
 use shoal_commands::{ProgramError, WRONG_TYPE, options::timing};

@@ -38,10 +38,14 @@ pub(super) use pubsub::{check_subscribed, is_subscription};
 pub(super) use transaction::{prepare_asking, prepare_within, read_at_quorum, tell_output};
 
 use super::{
-    RespFrontend, blocking::Blocking, plan::Plan, request::Request, session::Session,
-    transaction::Transaction, writer::Writer,
+    RespFrontend,
+    blocking::Blocking,
+    plan::Plan,
+    session::Session,
+    transaction::Transaction,
+    wire::{request::Request, writer::Writer},
 };
-use crate::{auth::Scope, coordinator::RequestOptions, metrics::Refused, operations::ConfigChange};
+use crate::{auth::Scope, metrics::Refused, operations::ConfigChange};
 use handlers::{Handled, LocalHandler};
 use shoal_commands::{
     is, number, program,
@@ -100,7 +104,7 @@ fn try_prepare(
     mut request: Request,
     now: UnixMillis,
 ) -> Result<Prepared, CommandError> {
-    let mut options = RequestOptions { consistency: session.consistency, ..RequestOptions::default() };
+    let mut options = session.options();
     let mut row = permitted(frontend, session, &request)?;
     session.command = row.head;
     if has_level(&request) {
@@ -113,7 +117,7 @@ fn try_prepare(
     }
     let mut is_placed = false;
     let mut plan = match row.route.takes_level() {
-        true => handlers::plan(row, &request, now)?,
+        true => handlers::plan(frontend, row, &request, now)?,
         false => match handlers::handle(frontend, session, row, &request)? {
             Handled::Plan(plan) => plan,
             Handled::Placed(plan) => {

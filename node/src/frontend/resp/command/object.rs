@@ -4,7 +4,11 @@ use super::{Caller, Context, error::CommandError};
 use crate::{
     frontend::{
         Command, Reply,
-        resp::{RespFrontend, answer::Answer, plan::Plan, request::Request},
+        resp::{
+            RespFrontend,
+            plan::{Plan, answer::Answer},
+            wire::request::Request,
+        },
     },
     operations::Explanation,
 };

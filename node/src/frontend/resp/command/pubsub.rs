@@ -3,8 +3,8 @@
 use super::{Context, error::CommandError, find, slots::is_cluster_client};
 use crate::{
     frontend::resp::{
-        RespFrontend, answer::Answer, questions, request::Request, session::Session, subscriptions::Kind,
-        transaction::Phase,
+        RespFrontend, plan::answer::Answer, push::subscriptions::Kind, questions, session::Session,
+        transaction::Phase, wire::request::Request,
     },
     limits,
 };

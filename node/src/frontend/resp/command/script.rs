@@ -5,7 +5,11 @@ use crate::{
     coordinator::RequestOptions,
     frontend::{
         Command, Reply,
-        resp::{RespFrontend, answer::Answer, plan::Plan, request::Request},
+        resp::{
+            RespFrontend,
+            plan::{Plan, answer::Answer},
+            wire::request::Request,
+        },
     },
     limits,
 };

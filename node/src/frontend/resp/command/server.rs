@@ -3,7 +3,7 @@
 use super::{Caller, Context, error::CommandError, is, number::integer, slots};
 use crate::{
     admin::{ClusterStatus, NodeStats},
-    frontend::resp::{RespFrontend, answer::Answer, request::Request, subscriptions::Kind},
+    frontend::resp::{RespFrontend, plan::answer::Answer, push::subscriptions::Kind, wire::request::Request},
     limits,
 };
 use shoal_commands::REDIS_VERSION;

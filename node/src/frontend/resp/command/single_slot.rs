@@ -7,10 +7,9 @@ use crate::{
         Command,
         resp::{
             RespFrontend,
-            answer::Answer,
-            plan::{Commands, Plan},
-            request::Request,
+            plan::{Commands, Plan, answer::Answer},
             session::Session,
+            wire::request::Request,
         },
     },
     limits,

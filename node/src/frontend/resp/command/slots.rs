@@ -15,10 +15,9 @@ use crate::{
         Command, Reply,
         resp::{
             RespFrontend,
-            answer::Answer,
-            plan::{Commands, Plan},
-            request::Request,
+            plan::{Commands, Plan, answer::Answer},
             session::Session,
+            wire::request::Request,
         },
     },
     limits,

@@ -5,12 +5,11 @@ use crate::frontend::{
     Reply,
     resp::{
         RespFrontend,
-        answer::Answer,
         blocking::{Blocking, Kind},
-        plan::{Plan, ReplyContext, Terms, TranslateReply},
+        plan::{Plan, ReplyContext, Terms, TranslateReply, answer::Answer},
         session::Session,
         transaction::Phase,
-        writer::Protocol,
+        wire::writer::Protocol,
     },
 };
 use bytes::Bytes;

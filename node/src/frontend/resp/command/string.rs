@@ -5,7 +5,10 @@ use crate::{
     coordinator::Expiry,
     frontend::{
         Command,
-        resp::{answer::Answer, plan::Plan, request::Request},
+        resp::{
+            plan::{Plan, answer::Answer},
+            wire::request::Request,
+        },
     },
 };
 use bytes::Bytes;
@@ -15,7 +18,7 @@ use std::collections::BTreeSet;
 
 /// `GET key`
 pub(super) fn get(request: &Request) -> Result<Plan, CommandError> {
-    Ok(Plan::one(Command::Get(Key::new(request.shared(1))?), Answer::value))
+    Ok(Plan::standard(Command::Get(Key::new(request.shared(1))?)))
 }
 
 /// `GETEX key [EX s | PX ms | EXAT s | PXAT ms | PERSIST]`: a read, and then a change of the expiry of what was read.
@@ -32,7 +35,7 @@ pub(super) fn getex(request: &Request, now: UnixMillis) -> Result<Plan, CommandE
             return Ok(Plan::capturing(Command::Get(key), answer));
         }
     };
-    Ok(Plan::one(command, Answer::value))
+    Ok(Plan::standard(command))
 }
 
 /// `MGET key...`
@@ -89,5 +92,5 @@ fn store_each(
 /// Stores the argument at `value` under the first key.
 pub(super) fn store(request: &Request, value: usize, expiry: Expiry) -> Result<Plan, CommandError> {
     let (key, value) = (Key::new(request.shared(1))?, Value::new(request.shared(value))?);
-    Ok(Plan::one(Command::Set(key, value, expiry), Answer::ok))
+    Ok(Plan::standard(Command::Set(key, value, expiry)))
 }

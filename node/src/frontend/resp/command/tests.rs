@@ -5,11 +5,12 @@ use crate::{
     frontend::{
         Command, Reply,
         resp::{
-            answer::Answer,
-            inline,
-            parser::{Parsed, Parser},
-            plan::{Commands, TranslateReply},
+            plan::{Commands, TranslateReply, answer::Answer},
             testing::{MapBackend, frontend, hit, miss, outcome, value},
+            wire::{
+                inline,
+                parser::{Parsed, Parser},
+            },
         },
     },
     operations::{KeyFilter, ScanReply, ScanRequest},
@@ -80,7 +81,7 @@ fn key(text: &str) -> Key {
 }
 
 fn set(text: &str, expiry: Expiry) -> Plan {
-    Plan::one(Command::Set(key("k"), value(text), expiry), Answer::ok)
+    Plan::standard(Command::Set(key("k"), value(text), expiry))
 }
 
 /// A request for the row with as few arguments as it takes.
@@ -264,11 +265,7 @@ fn an_expiry_can_depend_on_the_one_it_replaces() {
         ("EXPIREAT k 1700000001 LT", None, Some(false), Expiry::At(UnixMillis(1_700_000_001_000))),
     ] {
         let condition = crate::coordinator::ExpiryCondition { exists, later };
-        assert_eq!(
-            plan(line),
-            Plan::one(Command::ExpireIf(key("k"), expiry, condition), Answer::existed),
-            "{line}"
-        );
+        assert_eq!(plan(line), Plan::standard(Command::ExpireIf(key("k"), expiry, condition)), "{line}");
     }
     for (line, error) in [
         ("EXPIRE k 5 NX GT", "ERR NX and XX, GT or LT options at the same time are not compatible"),
@@ -282,7 +279,7 @@ fn an_expiry_can_depend_on_the_one_it_replaces() {
 
 #[test]
 fn a_read_can_change_the_expiry_of_what_it_reads() {
-    assert_eq!(plan("GETEX k"), Plan::one(Command::Get(key("k")), Answer::value));
+    assert_eq!(plan("GETEX k"), Plan::standard(Command::Get(key("k"))));
     for (line, expiry) in [
         ("GETEX k EX 5", Expiry::After(Duration::from_secs(5))),
         ("GETEX k px 5", Expiry::After(Duration::from_millis(5))),
@@ -290,7 +287,7 @@ fn a_read_can_change_the_expiry_of_what_it_reads() {
         ("GETEX k PXAT 1700000000001", Expiry::At(UnixMillis(1_700_000_000_001))),
         ("GETEX k PERSIST", Expiry::Never),
     ] {
-        assert_eq!(plan(line), Plan::one(Command::GetAndExpire(key("k"), expiry), Answer::value), "{line}");
+        assert_eq!(plan(line), Plan::standard(Command::GetAndExpire(key("k"), expiry)), "{line}");
     }
     for (line, error) in [
         ("GETEX k EX", "ERR syntax error"),
@@ -303,7 +300,7 @@ fn a_read_can_change_the_expiry_of_what_it_reads() {
 
 #[test]
 fn to_expire_a_key_now_or_earlier_is_to_delete_it() {
-    let delete = Plan::one(Command::Delete(key("k")), Answer::existed);
+    let delete = Plan::standard(Command::Delete(key("k")));
     for line in [
         "EXPIRE k 0",
         "EXPIRE k -1",
@@ -321,7 +318,7 @@ fn to_expire_a_key_now_or_earlier_is_to_delete_it() {
         ("EXPIREAT k 1700000001", Expiry::At(UnixMillis(1_700_000_001_000))),
         ("PEXPIREAT k 1700000000001", Expiry::At(UnixMillis(1_700_000_000_001))),
     ] {
-        assert_eq!(plan(line), Plan::one(Command::Expire(key("k"), expiry), Answer::existed), "{line}");
+        assert_eq!(plan(line), Plan::standard(Command::Expire(key("k"), expiry)), "{line}");
     }
 }
 

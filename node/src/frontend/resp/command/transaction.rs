@@ -16,12 +16,10 @@ use crate::{
         Command,
         resp::{
             RespFrontend,
-            answer::Answer,
-            plan::Plan,
-            request::Request,
+            plan::{Plan, answer::Answer},
             session::Session,
             transaction::{Phase, Question, Transaction},
-            writer::Protocol,
+            wire::{request::Request, writer::Protocol},
         },
     },
 };

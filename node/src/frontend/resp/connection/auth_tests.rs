@@ -2,8 +2,10 @@
 
 use super::tests::{Client, WRONGPASS};
 use super::*;
-use crate::auth::{Auth, Credential, Credentials, Digest, Scope};
-use crate::frontend::resp::testing::guarded_frontend;
+use crate::{
+    auth::{Auth, Credential, Credentials, Digest, Scope},
+    frontend::resp::testing::guarded_frontend,
+};
 use std::time::Duration;
 
 const NOAUTH: &str = "-NOAUTH Authentication required.\r\n";

@@ -2,7 +2,7 @@
 
 use super::tests::{Client, held, within};
 use crate::frontend::resp::{
-    hold::LONGEST,
+    pipeline::hold::LONGEST,
     testing::{MapBackend, frontend},
 };
 use std::time::Duration;

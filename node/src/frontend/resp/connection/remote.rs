@@ -2,10 +2,10 @@
 
 use super::Connection;
 use crate::frontend::resp::{
-    answer::Answer,
     command::{AsyncHandler, Caller, Prepared},
-    request::Request,
+    plan::answer::Answer,
     transaction::Phase,
+    wire::request::Request,
 };
 use futures::{FutureExt as _, TryFutureExt as _};
 use shoal_commands::table::{Handler, Route};

@@ -1,47 +1,48 @@
-//! Adds plain reads and writes to the run of a pipeline. Where a method returns false, the ordinary path runs the command.
+//! Adds plain reads and writes to the run of a pipeline.
 
 use super::{Pipeline, hash};
 use crate::{
-    coordinator::{Located, RequestOptions},
-    frontend::resp::{
-        budget::Share,
-        output::Output,
-        overlap::Overlap,
-        quick,
-        run::{Hits, Run},
-        session::Session,
+    coordinator::{Batch, Elements, Job, Located},
+    frontend::{
+        Dispatcher,
+        resp::{
+            pipeline::{
+                budget::Share,
+                overlap::Overlap,
+                run::{Added, Hits, Run},
+            },
+            plan::{Terms, TranslateReply},
+            session::Session,
+            wire::{output::Output, writer::Protocol},
+        },
     },
     limits,
     metrics::Tally,
 };
 use futures::FutureExt as _;
-use shoal_proto::types::UnixMicros;
-
-/// What a run needs to know of its connection when it begins.
-#[derive(Clone, Copy)]
-pub(in crate::frontend::resp) struct Origin<'a> {
-    pub(in crate::frontend::resp) session: &'a Session,
-    /// The cluster's time, as the node knows it.
-    pub(in crate::frontend::resp) now: UnixMicros,
-    /// Further requests have arrived.
-    pub(in crate::frontend::resp) has_more: bool,
-}
+use shoal_proto::types::Key;
+use smallvec::SmallVec;
 
 impl<'a> Pipeline<'a> {
-    /// Lets `show` try to encode the reply to a read of `key`: into `output` if nothing is under way, or else among the hits of the run.
+    /// Whether a read of `key` may start now.
+    #[inline]
+    pub(in crate::frontend::resp) fn admits_read(&self, key: &[u8]) -> bool {
+        self.is_empty()
+            || (self.has_room(1)
+                && self.overlap.admits_reads()
+                && (self.overlap == Overlap::NoWrites || !self.conflicts(hash(key), true)))
+    }
+
+    /// Lets `show` try to encode the reply to a read: into `output` if nothing is under way, or else among the hits of the run.
     #[inline]
     pub(in crate::frontend::resp) fn show(
         &mut self,
-        key: &[u8],
         output: &mut Output,
         show: impl FnOnce(&mut Output, &mut Tally) -> bool,
     ) -> bool {
         let output = if self.is_empty() {
             output
-        } else if self.admits_read(key)
-            && self.has_room(1)
-            && let Some(run) = self.run.as_mut().filter(|run| run.has_room())
-        {
+        } else if let Some(run) = self.run.as_mut().filter(|run| run.has_room()) {
             run.next_hits()
         } else {
             return false;
@@ -49,67 +50,67 @@ impl<'a> Pipeline<'a> {
         show(output, &mut self.tally)
     }
 
+    /// Adds a read that was admitted, and whose key stays in the input.
     #[inline]
-    pub(in crate::frontend::resp) fn get(&mut self, located: (&[u8], Located), origin: Origin<'_>) -> bool {
-        let (key, _) = located;
-        self.admits_read(key)
-            && self.add(origin, |run, pipeline| {
-                let is_added =
-                    run.dispatcher.add_get(&mut run.batch, located, &run.options, &mut pipeline.tally);
-                if is_added && run.is_open() {
-                    pipeline.note_key(hash(key), false);
-                }
-                is_added.then_some(key.len())
-            })
+    pub(in crate::frontend::resp) fn read(
+        &mut self,
+        (dispatcher, session): (&'a Dispatcher, &Session),
+        name: &'static str,
+        (key, located): (&[u8], Located),
+        job: Job,
+    ) {
+        dispatcher.begin_read(key, session.consistency, &mut self.tally);
+        self.admitted += 1;
+        self.bytes += key.len();
+        let add = |batch: &mut Batch<'a>| batch.add_read((key, located), job, &session.options());
+        if self.add(dispatcher, name, session.protocol, add) {
+            self.note_key(hash(key), false);
+        }
     }
 
+    /// Adds a job that was admitted.
     #[inline]
-    fn admits_read(&self, key: &[u8]) -> bool {
-        self.overlap.admits_reads() && (self.overlap == Overlap::NoWrites || !self.conflicts(hash(key), true))
+    pub(super) fn add_job(&mut self, dispatcher: &'a Dispatcher, key: Key, job: Job, terms: &Terms) -> bool {
+        let job = if matches!(terms.translate, TranslateReply::Exists) { Job::Exists } else { job };
+        let (hash, is_write) = (hash(key.as_bytes()), job.is_write());
+        let is_open =
+            self.add(dispatcher, terms.name, terms.protocol, |batch| batch.add(key, job, &terms.options));
+        if is_open {
+            self.note_key(hash, is_write);
+        }
+        is_open
     }
 
-    /// A write has to wait only for the commands on its own key.
-    #[inline]
-    pub(in crate::frontend::resp) fn set(&mut self, set: &quick::Set, origin: Origin<'_>) -> bool {
-        let hash = hash(set.key.as_bytes());
-        let Some(overlap) = self.overlap.with_set(set.name).filter(|_| !self.conflicts(hash, false)) else {
-            return false;
-        };
-        self.add(origin, |run, pipeline| {
-            let write = (&set.key, &set.value, set.expiry);
-            let is_added = run.dispatcher.add_set(&mut run.batch, write, &run.options, &mut pipeline.tally);
-            if is_added && run.is_open() {
-                pipeline.note_key(hash, true);
-                pipeline.overlap = overlap;
-            }
-            is_added.then(|| set.key.as_bytes().len() + set.value.size())
-        })
+    /// Whether an `MGET` of so many keys may start now.
+    pub(in crate::frontend::resp) fn admits_mget(&self, keys: usize) -> bool {
+        self.overlap == Overlap::NoWrites && self.has_room(keys)
     }
 
-    /// An `MGET` is a run of its own. It writes its reply to `output` at once if it can.
+    /// An `MGET` is a run of its own. It writes its reply to `output` at once if it can. `None` leaves large values to a plan.
     pub(in crate::frontend::resp) fn mget(
         &mut self,
-        keys: &[&[u8]],
-        origin: Origin<'_>,
+        (dispatcher, session): (&'a Dispatcher, &Session),
+        keys: &[(&[u8], Located)],
         output: &mut Output,
-    ) -> bool {
-        if self.overlap != Overlap::NoWrites || !self.has_room(keys.len()) {
-            return false;
-        }
-        let Some(mut run) = self.new_run(origin, keys.len()) else { return false };
-        run.is_mget = true;
-        if !run.dispatcher.add_gets(&mut run.batch, keys, &run.options, &mut self.tally) {
-            return false;
+    ) -> Option<()> {
+        let (mut run, options) = (self.new_run(dispatcher, session.protocol, keys.len()), session.options());
+        for key in keys {
+            run.batch.add_read(*key, Job::Get(Elements::None), &options);
+            run.is_small().then_some(())?;
         }
         self.end_series();
         self.end_edits();
+        self.write_answered(output);
         self.end_run();
+        for (key, _) in keys {
+            dispatcher.begin_read(key, session.consistency, &mut self.tally);
+            self.bytes += key.len();
+        }
         self.admitted += keys.len();
-        self.bytes += keys.iter().map(|key| key.len()).sum::<usize>();
         (self.reads_any, self.run) = (true, Some(run));
         self.write_answered(output);
         self.end_run();
-        true
+        Some(())
     }
 
     /// Writes the replies of the run, if neither it nor anything before it has to be waited for.
@@ -124,6 +125,7 @@ impl<'a> Pipeline<'a> {
     }
 
     /// Has the run wait for its owners.
+    #[inline]
     pub(super) fn end_run(&mut self) {
         let Some(run) = self.run.take() else { return };
         let mut share = Share::of(&self.budget);
@@ -131,41 +133,31 @@ impl<'a> Pipeline<'a> {
         self.running.push_back(run.finish(self.frontend, self.client, share).boxed());
     }
 
-    /// Has `add` add a command to the run. It returns the bytes of its key and value if it did.
+    /// Has `add` add the command `name` to the run. Returns whether it has to wait.
     #[inline]
     fn add(
         &mut self,
-        origin: Origin<'_>,
-        add: impl FnOnce(&mut Run<'a>, &mut Self) -> Option<usize>,
+        dispatcher: &'a Dispatcher,
+        name: &'static str,
+        protocol: Protocol,
+        add: impl FnOnce(&mut Batch<'a>),
     ) -> bool {
-        if !self.has_room(1) {
-            return false;
-        }
         self.end_series();
         self.end_edits();
         if self.run.as_ref().is_some_and(|run| !run.has_room()) {
             self.end_run();
         }
-        let expected = if origin.has_more { limits::USUAL_RUN } else { 1 };
-        let Some(mut run) = self.run.take().or_else(|| self.new_run(origin, expected)) else { return false };
-        let added = add(&mut run, self);
-        self.run = Some(run).filter(|run| run.batch.len() > 0);
-        self.admitted += usize::from(added.is_some());
-        self.bytes += added.unwrap_or(0);
-        added.is_some()
+        let expected = if self.turn.is_pipelined { limits::USUAL_RUN } else { 1 };
+        let mut run = self.run.take().unwrap_or_else(|| self.new_run(dispatcher, protocol, expected));
+        add(&mut run.batch);
+        let was_open = run.batch.waits_for(run.commands.len());
+        run.commands.push(Added { name, was_open });
+        self.run = Some(run);
+        was_open
     }
 
-    fn new_run(&self, Origin { session, now, .. }: Origin<'_>, expected: usize) -> Option<Box<Run<'a>>> {
-        let dispatcher = self.backend.dispatcher()?;
-        let options = RequestOptions { consistency: session.consistency, ..RequestOptions::default() };
-        let batch = dispatcher.batch(now, expected);
-        Some(Box::new(Run {
-            dispatcher,
-            batch,
-            hits: Hits::default(),
-            options,
-            protocol: session.protocol,
-            is_mget: false,
-        }))
+    fn new_run(&self, dispatcher: &'a Dispatcher, protocol: Protocol, expected: usize) -> Box<Run<'a>> {
+        let batch = dispatcher.coordinator.batch(self.turn.known_time, expected);
+        Box::new(Run { dispatcher, batch, commands: SmallVec::new(), hits: Hits::default(), protocol })
     }
 }

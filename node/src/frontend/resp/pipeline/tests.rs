@@ -25,7 +25,7 @@ fn a_local_command_is_answered_at_once_when_nothing_is_ahead() {
     let frontend = frontend(MapBackend::remote());
     let mut pipeline = Pipeline::new(&frontend, 1);
     assert_eq!(pipeline.start(Plan::one(set("a", "1"), Answer::ok), NOW), Some(Answer::Ok));
-    let both = Plan::many(vec![get("a"), get("b")], Answer::value);
+    let both = Plan::many(vec![get("a"), get("b")], Answer::string_or_null);
     assert_eq!(pipeline.start(both, NOW), Some(Answer::Values(vec![Some(value("1")), None])));
     assert!(pipeline.is_empty() && pipeline.admitted == 0);
 }
@@ -37,9 +37,9 @@ fn answers_come_in_order_whatever_order_they_are_ready_in() {
     let mut pipeline = Pipeline::new(&frontend, 1);
     for plan in [
         Plan::one(set("r1", "one"), Answer::ok),
-        Plan::one(get("r2"), Answer::value),
+        Plan::standard(get("r2")),
         Plan::one(set("local", "x"), Answer::ok),
-        Plan::many(vec![get("local"), get("r3")], Answer::value),
+        Plan::many(vec![get("local"), get("r3")], Answer::string_or_null),
     ] {
         assert!(pipeline.admits(&plan));
         assert_eq!(pipeline.start(plan, NOW), None);
@@ -76,13 +76,13 @@ fn a_key_being_written_admits_nothing_and_a_key_being_read_only_reads() {
     let backend = MapBackend::remote();
     let frontend = frontend(backend.clone());
     let mut pipeline = Pipeline::new(&frontend, 1);
-    let read = Plan::one(get("r1"), Answer::value);
+    let read = Plan::standard(get("r1"));
     pipeline.start(read.clone(), NOW);
     pipeline.start(Plan::one(set("r2", ""), Answer::ok), NOW);
     assert!(pipeline.admits(&read));
     assert!(!pipeline.admits(&Plan::one(set("r1", ""), Answer::ok)));
-    assert!(!pipeline.admits(&Plan::one(get("r2"), Answer::value)));
-    assert!(!pipeline.admits(&Plan::many(vec![get("r1"), get("r2")], Answer::value)));
+    assert!(!pipeline.admits(&Plan::standard(get("r2"))));
+    assert!(!pipeline.admits(&Plan::many(vec![get("r1"), get("r2")], Answer::string_or_null)));
     pipeline.conclude();
     assert_eq!(poll(&mut pipeline), None);
     backend.release(0);
@@ -96,10 +96,10 @@ fn no_more_than_a_batch_runs_at_once() {
     let frontend = frontend(MapBackend::remote());
     let mut pipeline = Pipeline::new(&frontend, 1);
     for _ in 0..limits::RESP_BATCH {
-        assert!(pipeline.admits(&Plan::one(get("r"), Answer::value)));
-        pipeline.start(Plan::one(get("r"), Answer::value), NOW);
+        assert!(pipeline.admits(&Plan::standard(get("r"))));
+        pipeline.start(Plan::standard(get("r")), NOW);
     }
-    assert!(!pipeline.admits(&Plan::one(get("r"), Answer::value)));
+    assert!(!pipeline.admits(&Plan::standard(get("r"))));
 }
 
 /// A value as large as any.
@@ -114,7 +114,7 @@ fn the_values_of_one_answer_are_bounded() {
     let large = large();
     assert_eq!(pipeline.start(Plan::one(set("k", &large), Answer::ok), NOW), Some(Answer::Ok));
     let fit = limits::RESP_ANSWER_BYTES / (large.len() + 32);
-    let many = |count| Plan::many(vec![get("k"); count], Answer::value);
+    let many = |count| Plan::many(vec![get("k"); count], Answer::string_or_null);
     assert!(matches!(pipeline.start(many(fit), NOW), Some(Answer::Values(_))));
     let refused = |answer| matches!(answer, Some(Answer::Error(CoordinatorError::Overloaded(_))));
     assert!(refused(pipeline.start(many(fit + 1), NOW)));
@@ -128,9 +128,9 @@ fn reads_behind_a_slow_command_wait_until_there_is_room_for_their_values() {
     let mut pipeline = Pipeline::new(&frontend, 1);
     let large = large();
     pipeline.start(Plan::one(set("k", &large), Answer::ok), NOW);
-    let read = Plan::one(get("k"), Answer::value);
+    let read = Plan::standard(get("k"));
     for _ in 0..2 {
-        pipeline.start(Plan::one(get("r"), Answer::value), NOW);
+        pipeline.start(Plan::standard(get("r")), NOW);
         let mut begun = 0;
         while pipeline.admits(&read) {
             assert_eq!(pipeline.start(read.clone(), NOW), None);
@@ -160,10 +160,10 @@ fn values_that_come_when_there_is_no_room_are_read_again_at_their_turn() {
     backend.release(0);
     assert_eq!(poll(&mut pipeline), Some(Answer::Ok));
     let fit = limits::RESP_OUTPUT_BYTES / large.len();
-    let pair = Plan::many(vec![get("r"); 2], Answer::value);
-    pipeline.start(Plan::one(get("r first"), Answer::value), NOW);
+    let pair = Plan::many(vec![get("r"); 2], Answer::string_or_null);
+    pipeline.start(Plan::standard(get("r first")), NOW);
     for _ in 0..fit + 2 {
-        assert_eq!(pipeline.start(Plan::one(get("r"), Answer::value), NOW), None);
+        assert_eq!(pipeline.start(Plan::standard(get("r")), NOW), None);
     }
     assert_eq!(pipeline.start(pair, NOW), None);
     // All but the first have come, and more than there is room for.
@@ -194,11 +194,11 @@ fn values_that_come_when_there_is_no_room_are_read_again_at_their_turn() {
 fn a_key_that_may_be_read_again_is_not_written_before() {
     let frontend = frontend(MapBackend::remote());
     let mut pipeline = Pipeline::new(&frontend, 1);
-    pipeline.start(Plan::one(get("r first"), Answer::value), NOW);
-    pipeline.start(Plan::many(vec![get("local"), get("r")], Answer::value), NOW);
+    pipeline.start(Plan::standard(get("r first")), NOW);
+    pipeline.start(Plan::many(vec![get("local"), get("r")], Answer::string_or_null), NOW);
     let write = |key| Plan::one(set(key, ""), Answer::ok);
     assert!(!pipeline.admits(&write("local")) && !pipeline.admits(&write("r")));
-    assert!(pipeline.admits(&write("other")) && pipeline.admits(&Plan::one(get("local"), Answer::value)));
+    assert!(pipeline.admits(&write("other")) && pipeline.admits(&Plan::standard(get("local"))));
 }
 
 fn atomic(name: &'static str, keys: &[&'static str]) -> Plan {

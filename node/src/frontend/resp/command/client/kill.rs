@@ -6,7 +6,7 @@ use crate::{
     frontend::resp::{
         clients::ClientState,
         command::{error::CommandError, is, number::integer},
-        request::Request,
+        wire::request::Request,
     },
 };
 use std::time::Duration;

@@ -5,7 +5,11 @@ use super::{
     switch,
 };
 use crate::{
-    frontend::resp::{request::Request, session::Session, tracking::Mode, writer::Protocol},
+    frontend::resp::{
+        push::tracking::Mode,
+        session::Session,
+        wire::{request::Request, writer::Protocol},
+    },
     limits,
 };
 use bytes::Bytes;

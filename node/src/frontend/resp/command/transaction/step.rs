@@ -8,9 +8,9 @@ use crate::{
             RespFrontend,
             command::{CommandError, Prepared, has_level, prepare},
             plan::Plan,
-            request::Request,
             session::Session,
             transaction::Transaction,
+            wire::request::Request,
         },
     },
 };

@@ -6,11 +6,10 @@ use crate::{
         Command,
         resp::{
             RespFrontend,
-            answer::Answer,
             command::{CommandError, Context, atomic::share_slot},
-            plan::Plan,
-            request::Request,
+            plan::{Plan, answer::Answer},
             transaction::Phase,
+            wire::request::Request,
         },
     },
     limits,

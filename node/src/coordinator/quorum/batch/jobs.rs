@@ -1,0 +1,427 @@
+//! The reads and writes that make up each kind of request.
+
+use super::{Driver, Found, Payload, Stage, Written, writes::Writing};
+use crate::{
+    coordinator::{
+        CoordinatorError, Elements, Expiry, RequestOptions,
+        expire::{Decision, Expire},
+        floor,
+        quorum::{read::Mode, write::WriteOutcome},
+        tags::{expires_at, is_outranked_by_value, needs_another_tag},
+    },
+    metrics::Operation,
+    mutant,
+    replica::inspect,
+};
+use shoal_membership::hooks::sometimes;
+use shoal_peer::batch::{Change, Touch, fence};
+use shoal_proto::types::{Consistency, Entry, KeyEvent, Program, Tag, Value};
+use std::sync::Arc;
+
+/// What a request does with its key.
+pub(crate) enum Job {
+    Get(Elements),
+    Exists,
+    /// Runs a command that reads this one key.
+    Query(Arc<Program>),
+    Set(Value, Expiry),
+    Delete,
+    Expire(Expire),
+    /// Reads what the owners hold for the coordinator itself: no copy of a hot key answers, and a long collection stays a reference.
+    Entry,
+    /// The same without the value.
+    Version,
+    /// Writes an entry under its own tag.
+    Store(Box<Entry>),
+}
+
+/// What the earlier steps of a request have left for the later ones.
+#[derive(Default)]
+pub(super) struct History {
+    /// A change of expiry reads at this level.
+    read_level: Option<Consistency>,
+    /// A deletion that names no level may fall back to ONE, and has.
+    may_degrade: bool,
+    is_degraded: bool,
+    /// A deletion is under its second tag, and the first has found a value.
+    is_repeated: bool,
+    was_live: bool,
+    /// The write leaves the expiry as it was, which is no event.
+    keeps_expiry: bool,
+}
+
+impl Job {
+    /// Whether it reads only so that its tag lies above those of the owners.
+    #[inline]
+    pub(super) fn reads_for_tag(&self) -> bool {
+        matches!(self, Self::Delete | Self::Set(..)) && !self.builds_on_read()
+    }
+
+    /// Whether it writes a change of the version that it reads.
+    #[inline]
+    pub(super) fn builds_on_read(&self) -> bool {
+        matches!(self, Self::Expire(_) | Self::Set(_, Expiry::Keep))
+    }
+
+    /// Whether it names the value by its hash afterwards.
+    #[inline]
+    pub(super) fn needs_hash(&self) -> bool {
+        matches!(self, Self::Expire(_) | Self::Version)
+    }
+}
+
+impl Driver<'_, '_> {
+    /// Chooses its level, and begins it once there is a ring and the node knows the time.
+    #[inline]
+    pub(super) fn start(&mut self, is_ready: bool) {
+        let coordinator = self.batch.coordinator;
+        if !is_ready {
+            self.choose_level();
+            return self.hand_over(coordinator.know_time(self.deadline()), |driver, ()| {
+                if driver.renew() {
+                    driver.start(true);
+                }
+            });
+        }
+        self.choose_level();
+        match &self.request.job {
+            Job::Get(_) | Job::Exists | Job::Query(_) => self.begin_clients_read(),
+            Job::Entry | Job::Version | Job::Expire(_) | Job::Set(_, Expiry::Keep) => self.begin_read(),
+            Job::Set(value, expiry) => {
+                let (place, level) = ((self.view(), self.request.vnode), self.request.level);
+                let set = (&self.owned_key(), value, *expiry);
+                match coordinator.set_here(place, set, level, &self.request.options, self.batch.now) {
+                    Some(Ok(written)) => self.end(Stage::Written(written)),
+                    Some(Err(error)) => self.fail(level, error),
+                    None => self.find_tag(),
+                }
+            }
+            Job::Delete => {
+                // Where ONE will do in the end, half of the time is kept for it.
+                if self.request.history.may_degrade {
+                    self.request.timeout -= self.left() / 2;
+                }
+                self.find_tag();
+            }
+            Job::Store(entry) => {
+                self.write(Writing::new(self.owned_key(), Change::Entry((**entry).clone()), false))
+            }
+        }
+    }
+
+    #[inline]
+    fn choose_level(&mut self) {
+        let (coordinator, view, key, named) =
+            (self.batch.coordinator, self.view(), self.key(), self.request.options.consistency);
+        let level = |operation| named.unwrap_or_else(|| coordinator.level_by(view, operation, key));
+        let chosen = |operation| named.or_else(|| crate::coordinator::of_namespace(view, operation, key));
+        let mut history = History::default();
+        let level = match &self.request.job {
+            Job::Get(_) | Job::Exists | Job::Query(_) | Job::Entry | Job::Version => level(Operation::Get),
+            Job::Set(..) | Job::Store(_) => level(Operation::Set),
+            Job::Delete => {
+                history.may_degrade = chosen(Operation::Delete).is_none();
+                level(Operation::Delete)
+            }
+            Job::Expire(expire) => {
+                let write = match expire.condition {
+                    Some(_) => chosen(Operation::Expire).unwrap_or(Consistency::Quorum),
+                    None => level(Operation::Expire),
+                };
+                history.read_level = Some(match if expire.reads { level(Operation::Get) } else { write } {
+                    // The read then spreads what it finds, so that the atomic operation builds on it.
+                    Consistency::One if expire.is_conditional() => Consistency::Quorum,
+                    level => level,
+                });
+                write
+            }
+        };
+        (self.request.level, self.request.history) = (level, history);
+    }
+
+    #[inline]
+    pub(super) fn read_level(&self) -> Consistency {
+        self.request.read_level()
+    }
+
+    #[inline]
+    pub(super) fn write_level(&self) -> Consistency {
+        if self.request.history.is_degraded { Consistency::One } else { self.request.level }
+    }
+
+    /// Its options for a step that another part of the coordinator takes.
+    fn rest(&self) -> RequestOptions {
+        RequestOptions {
+            consistency: Some(self.request.level),
+            timeout: Some(self.left()),
+            ..self.request.options
+        }
+    }
+
+    /// Whether its read needs more than a version.
+    #[inline]
+    pub(super) fn needs_payload(&self) -> bool {
+        match &self.request.job {
+            Job::Get(_) | Job::Query(_) | Job::Entry => true,
+            Job::Expire(expire) => expire.reads || !self.may_touch(),
+            _ => false,
+        }
+    }
+
+    /// Whether a change of expiry may travel without its value. A hint needs the value, and so do another region, a new owner and an
+    /// older release. On flash, each owner would load it.
+    fn may_touch(&self) -> bool {
+        let (coordinator, links, vnode) = (self.batch.coordinator, self.links(), self.request.vnode);
+        let takes = |owner| {
+            links.to(owner).is_some_and(|it| it.operations.takes_touches() && !it.has_large_write(self.key()))
+        };
+        coordinator.regions().is_none()
+            && !coordinator.replicas.local.store.has_flash()
+            && !links.view().is_changing(vnode)
+            && links.view().co_owners(vnode).all(takes)
+    }
+
+    /// A copy answers the read of a hot key that this node does not own. One read renews it for all.
+    #[inline]
+    fn begin_clients_read(&mut self) {
+        let (coordinator, level) = (self.batch.coordinator, self.request.level);
+        let Some(spot) = coordinator.copied_spot(self.key(), level) else { return self.begin_read() };
+        match coordinator.use_copy(&spot, floor(self.view(), self.key(), &self.request.options)) {
+            Some(entry) => self.after_read(Found::default().holding(Some(entry))),
+            None if matches!(self.request.job, Job::Query(_)) => self.query_elsewhere(),
+            None => {
+                let (key, options) = (self.owned_key(), self.rest());
+                let renewed = async move { coordinator.read_hot(&spot, &key, &options).await };
+                self.hand_over(renewed, |driver, found| driver.after_read(found));
+            }
+        }
+    }
+
+    /// Has the leader or this node run a query that no owner has answered in a batch, or on whose key the owners differ.
+    pub(super) fn query_elsewhere(&mut self) {
+        let Job::Query(program) = &self.request.job else { return };
+        let (coordinator, program, options) = (self.batch.coordinator, program.clone(), self.rest());
+        self.hand_over(
+            async move { coordinator.query_elsewhere(program, &options).await },
+            |driver, (output, found)| {
+                driver.keep(Payload::Output(output));
+                driver.end(found.map_or(Stage::Queried, Stage::Found));
+            },
+        );
+    }
+
+    /// Goes on with what its read has `found`.
+    #[inline]
+    pub(super) fn after_read(&mut self, found: Found) {
+        let (coordinator, now) = (self.batch.coordinator, self.batch.now.millis());
+        match &self.request.job {
+            Job::Get(_) | Job::Exists | Job::Query(_) => {
+                if found.answered == 1
+                    && found.version.is_some()
+                    && self.view().owners(self.request.vnode).len() > 1
+                {
+                    coordinator.samples.read(self.key());
+                }
+                if let Job::Query(program) = &self.request.job
+                    && !matches!(self.request.payload, Payload::Output(_))
+                {
+                    let output = inspect(program, found.entry(), now, coordinator.seed(now));
+                    self.keep(Payload::Output(output));
+                }
+                self.end_read(found);
+            }
+            Job::Entry | Job::Version => self.end(Stage::Found(found)),
+            Job::Expire(expire) => self.change_expiry(*expire, found),
+            // The expiry of a hash's key lies in its value.
+            Job::Set(_, Expiry::Keep) if found.is_collection && found.value.is_none() => {
+                self.read(Mode::Detailed)
+            }
+            Job::Set(value, Expiry::Keep) => {
+                let expiry = found.key_expiry().filter(|_| found.is_live()).map_or(Expiry::Never, Expiry::At);
+                (self.request.job, self.request.history.keeps_expiry) =
+                    (Job::Set(value.clone(), expiry), true);
+                self.find_tag();
+            }
+            // What the owners have told of their tags holds only under the fence under which they did.
+            _ if fence(self.view(), self.request.vnode)
+                != fence(&coordinator.cluster.glance(), self.request.vnode) =>
+            {
+                self.restart_read();
+            }
+            _ => self.write_new(),
+        }
+    }
+
+    /// Ends a read, once it has the elements of a long collection if it needs them.
+    #[inline]
+    fn end_read(&mut self, mut found: Found) {
+        let Some(value) = &found.value else { return self.end(Stage::Found(found)) };
+        let wanted = match self.request.job {
+            Job::Get(elements) => elements,
+            Job::Expire(Expire { reads: true, .. }) => Elements::UnlessOversized,
+            _ => Elements::None,
+        };
+        if !wanted.lacks(value) {
+            // A copy of a hot key has not counted yet.
+            self.batch.held += if found.asked == 0 { value.size() } else { 0 };
+            return self.end(Stage::Found(found));
+        }
+        let (coordinator, key, deadline) = (self.batch.coordinator, self.owned_key(), self.deadline());
+        let whole =
+            async move { coordinator.fetch_elements(&key, &mut found, deadline).await.map(|()| found) };
+        self.hand_over(whole, |driver, found| driver.end(Stage::Found(found)));
+    }
+
+    /// Writes a value or a tombstone under a new tag. At LINEARIZABLE that lies above all that were acknowledged before: the owners
+    /// are asked first.
+    #[inline]
+    fn find_tag(&mut self) {
+        let level = self.request.level;
+        match (level.is_linearizable(), self.request.options.tag) {
+            (true, Some(_)) => self.fail(level, CoordinatorError::TagUnusable { level }),
+            (true, None) if !mutant::active("one_phase_linearizable") => self.begin_read(),
+            _ => self.write_new(),
+        }
+    }
+
+    #[inline]
+    fn write_new(&mut self) {
+        let (coordinator, key) = (self.batch.coordinator, self.owned_key());
+        coordinator.move_past(&self.request.options);
+        let tag = match coordinator.tag_at(self.view(), Some(&key), self.request.options.tag, self.batch.now)
+        {
+            Ok(tag) => tag,
+            Err(error) => return self.fail(self.request.level, error),
+        };
+        let entry = match &self.request.job {
+            Job::Set(value, expiry) => {
+                Entry::live(tag, 0, expires_at(*expiry, None, || self.batch.now.millis()), value.clone())
+            }
+            _ => Entry::tombstone(tag),
+        };
+        self.write(Writing::new(key, Change::Entry(entry), self.request.history.is_repeated));
+    }
+
+    /// Changes the expiry of what its read has `found`.
+    fn change_expiry(&mut self, expire: Expire, found: Found) {
+        let owners = self.view().owners(self.request.vnode).len();
+        // The owners that were read may have evicted a value that another one still holds.
+        let has_unasked = self.request.level.is_quorum(owners) && usize::from(found.answered) < owners;
+        let mut touch = match expire.decide(&found, has_unasked, self.batch.now.millis()) {
+            Ok(Decision::Touch(touch)) => touch,
+            Ok(Decision::Atomic) => return self.expire_atomically(expire, &found),
+            Ok(Decision::Nothing) => return self.end_read(found),
+            Err(error) => return self.fail(self.request.level, error),
+        };
+        let (is_agreed, keeps_expiry) = (found.is_agreed, touch.expires_at.or(found.key_expiry()).is_none());
+        let value = self.with_value(found).value;
+        if let Err(error) = self.new_stamp().map(|stamp| touch.stamp = stamp) {
+            return self.fail(self.request.level, error);
+        }
+        let change = match &value {
+            _ if is_agreed && self.may_touch() => Change::Touch(touch),
+            Some(value) => Change::Entry(touch.apply(value.clone())),
+            None => return self.read(Mode::Detailed),
+        };
+        self.request.history.keeps_expiry = keeps_expiry;
+        self.request.payload = value.filter(|_| expire.reads).map_or(Payload::None, Payload::Value);
+        self.write(Writing::new(self.owned_key(), change, false));
+    }
+
+    fn new_stamp(&self) -> Result<Tag, CoordinatorError> {
+        self.batch.coordinator.tag_at(self.view(), Some(&self.owned_key()), None, self.batch.now)
+    }
+
+    fn expire_atomically(&mut self, expire: Expire, found: &Found) {
+        let (coordinator, key, deadline) = (self.batch.coordinator, self.owned_key(), self.deadline());
+        let read = coordinator.read_outcome(found, self.read_level(), &self.request.options);
+        let changed = async move { coordinator.expire_atomically(key, expire, read, deadline).await };
+        self.hand_over(changed, |driver, (written, value)| {
+            driver.keep(value.map_or(Payload::None, Payload::Value));
+            driver.end(Stage::Written(written));
+        });
+    }
+
+    /// Goes on with the `result` of its write.
+    #[inline]
+    pub(super) fn after_write(&mut self, mut writing: Box<Writing>, result: Result<(), CoordinatorError>) {
+        let (coordinator, level) = (self.batch.coordinator, self.write_level());
+        coordinator.hot.invalidate(&writing.key);
+        let (result, options) = (result.map(|()| writing.attempt.outcome), &self.request.options);
+        let history = &mut self.request.history;
+        match (&self.request.job, &result) {
+            (Job::Set(..) | Job::Delete, Err(_)) if needs_another_tag(&result, level, options) => {
+                return self.find_tag();
+            }
+            (Job::Delete, Ok(outcome))
+                if !history.is_repeated
+                    && !history.is_degraded
+                    && is_outranked_by_value(&result, level, options) =>
+            {
+                sometimes("deletion repeated above a value");
+                (history.is_repeated, history.was_live) = (true, outcome.was_live);
+                return self.find_tag();
+            }
+            // A deletion that only one owner knows of may be outlived by the value, so it is flagged.
+            (Job::Delete, Err(CoordinatorError::Unavailable { .. } | CoordinatorError::Timeout { .. }))
+                if history.may_degrade && !history.is_degraded =>
+            {
+                coordinator.metrics.degraded_deletes.inc();
+                (history.is_degraded, writing.is_sent) = (true, true);
+                self.request.timeout = coordinator.timeout(options);
+                return self.try_again(Some(writing));
+            }
+            // Owners have agreed on everything up to the stamp. Under a later one it is the same change.
+            (Job::Expire(_), Err(CoordinatorError::TooLate { .. })) => return self.restamp(writing),
+            // What was read is gone.
+            (Job::Expire(_), Err(CoordinatorError::Flushed { .. })) => {
+                return self.end(Stage::Found(Found::default()));
+            }
+            (Job::Expire(expire), Ok(WriteOutcome { superseded_by: Some(winner), asked, answered, .. }))
+                if winner.ballot().is_some() =>
+            {
+                let (version, asked, answered) = (Some(writing.change.rank()), *asked, *answered);
+                return self
+                    .expire_atomically(*expire, &Found { version, asked, answered, ..Found::default() });
+            }
+            _ => {}
+        }
+        match result {
+            Ok(outcome) => self.acknowledge(&writing, outcome),
+            Err(error) => self.fail(level, error),
+        }
+    }
+
+    fn restamp(&mut self, mut writing: Box<Writing>) {
+        writing.change = match (self.new_stamp(), writing.change) {
+            (Ok(stamp), Change::Touch(touch)) => Change::Touch(Touch { stamp, ..touch }),
+            (Ok(stamp), Change::Entry(entry)) => Change::Entry(entry.touched_at(stamp)),
+            (Err(error), _) => return self.fail(self.request.level, error),
+        };
+        writing.is_sent = false;
+        self.write(writing);
+    }
+
+    #[inline]
+    fn acknowledge(&mut self, Writing { key, change, .. }: &Writing, mut outcome: WriteOutcome) {
+        let (coordinator, history, job) = (self.batch.coordinator, &self.request.history, &self.request.job);
+        outcome.was_live |= history.was_live;
+        match job {
+            // The version does not show that its expiry is old.
+            Job::Set(..) if history.keeps_expiry => coordinator.bus.notify(KeyEvent::SET, key.as_bytes()),
+            _ if history.keeps_expiry => {}
+            _ => coordinator.notify_written(key, change, outcome),
+        }
+        let existed = outcome.was_live || matches!(job, Job::Expire(_));
+        let mut outcome = coordinator.conclude_write(key, change, outcome, self.write_level());
+        outcome.degraded = history.is_degraded;
+        self.end(Stage::Written(Written { outcome, existed }));
+    }
+}
+
+impl super::Request {
+    #[inline]
+    pub(super) fn read_level(&self) -> Consistency {
+        self.history.read_level.unwrap_or(self.level)
+    }
+}

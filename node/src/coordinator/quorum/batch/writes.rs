@@ -1,0 +1,346 @@
+//! Drives the [`Write`] of a request: sends it to all its targets, and counts their answers.
+
+use super::{Asked, Driver, Found, Stage};
+use crate::{
+    coordinator::{
+        CoordinatorError, Plan, RequestOptions, order_timeout,
+        quorum::{
+            Places,
+            delivery::{Address, in_batch},
+            each_place, places_of,
+            read::Read,
+            write::{Failure, Quorums, Step, Write},
+        },
+    },
+    mutant,
+    replica::{ReplicaError, ReplicaResult},
+};
+use shoal_membership::hooks::{buggify, sometimes};
+use shoal_peer::{
+    Resent,
+    batch::{Action, Answer, Change, Op, fence},
+};
+use shoal_proto::types::{Cause, Consistency, Key, Refusal, ReplicaAnswer};
+use std::time::Duration;
+
+/// After how long a write is sent again to new owners that take none yet.
+const NEW_OWNERS_PAUSE: Duration = Duration::from_millis(20);
+
+/// A write, through all its attempts. They keep its tag.
+pub(super) struct Writing {
+    pub(super) key: Key,
+    pub(super) change: Change,
+    /// The last attempt.
+    pub(super) attempt: Write,
+    /// Owners may have met it.
+    pub(super) is_sent: bool,
+    lingers: bool,
+    /// The read that it is the repair of, and its result.
+    repairs: Option<Box<(Read, Found)>>,
+}
+
+impl Writing {
+    #[inline]
+    pub(super) fn new(key: Key, change: Change, is_sent: bool) -> Box<Self> {
+        let attempt = Write::new(Quorums::new(0, 0), is_sent);
+        Box::new(Self { key, change, attempt, is_sent, lingers: false, repairs: None })
+    }
+
+    pub(super) fn of_repair(key: Key, change: Change, quorums: Quorums, read: (Read, Found)) -> Box<Self> {
+        let (attempt, repairs) = (Write::new(quorums, true), Some(Box::new(read)));
+        Box::new(Self { key, change, attempt, is_sent: true, lingers: false, repairs })
+    }
+}
+
+impl Driver<'_, '_> {
+    /// Begins an attempt at a client's write.
+    #[inline]
+    pub(super) fn write(&mut self, mut writing: Box<Writing>) {
+        let (coordinator, links, vnode, level) =
+            (self.batch.coordinator, self.links(), self.request.vnode, self.write_level());
+        let (view, version) = (links.view(), writing.change.rank());
+        let owners = view.owners(vnode);
+        let required = level.required(owners.len());
+        let available =
+            owners.iter().filter(|it| Some(**it) == view.my_index() || links.to(**it).is_some()).count();
+        if required > owners.len() {
+            return self.fail(level, Plan::too_few(level, owners.len()));
+        }
+        if view.flushes(self.key(), version.tag) {
+            // Owners would take it for done and keep nothing.
+            let flush = view.record().and_then(|record| record.settings().flush_of(self.key()));
+            flush.into_iter().for_each(|tag| coordinator.replicas.local.clock.observe(tag));
+            let error = CoordinatorError::Flushed { maybe: writing.is_sent };
+            return self.after_write(writing, Err(error));
+        }
+        if available < required {
+            sometimes("quorum unavailable");
+            let error = self.unavailable(level, available, writing.is_sent);
+            return self.fail_write(writing, error);
+        }
+        if mutant::active("leak_a_task") {
+            tokio::spawn(std::future::pending::<()>());
+        }
+        let moving = view.is_changing(vnode).then(|| Plan::of_vnode(view, vnode, level).ok()).flatten();
+        let quorums = match moving {
+            Some(plan) => Quorums::of(&plan.write_goal(), &view.holders(vnode)),
+            None => Quorums::new(required, owners.len()),
+        };
+        writing.attempt = Write::new(quorums.for_user(), std::mem::replace(&mut writing.is_sent, true));
+        writing.attempt.seeks_value =
+            version.dead && coordinator.writes_to_minority(view, self.key(), &RequestOptions::default());
+        writing.lingers = false;
+        self.spread(writing);
+    }
+
+    /// Sends an attempt to its targets, this node first.
+    #[inline]
+    pub(super) fn spread(&mut self, mut writing: Box<Writing>) {
+        let view = self.view();
+        let (holders, quorums) = (view.holders(self.request.vnode), writing.attempt.quorums());
+        let (own, mut targets) = (places_of(&holders, |it| Some(it) == view.my_index()), quorums.targets());
+        if !view.is_changing(self.request.vnode) && buggify("minimal quorum", view.me().as_str()) {
+            let living = places_of(&holders, |it| view.member(it).live);
+            let best =
+                [own, living & !own, !living & !own].into_iter().flat_map(|it| each_place(it & targets));
+            targets = best.take(quorums.required().into()).fold(0, |kept, place| kept | 1 << place);
+            writing.attempt.keep(targets);
+        }
+        self.enter(Stage::Busy);
+        let mut is_stale = self.send(&mut writing, &holders, targets & own);
+        is_stale |= self.send(&mut writing, &holders, targets & !own);
+        // The write precedes every later read of the key on each link, so no such read brings an older copy.
+        self.batch.coordinator.hot.invalidate(&writing.key);
+        self.request.stage = Stage::Writing(writing);
+        self.wake_after(Duration::MAX);
+        self.proceed_write(is_stale);
+    }
+
+    /// Sends it to the holders at these `places`. Returns whether the attempt has turned out stale.
+    #[inline]
+    fn send(&mut self, writing: &mut Writing, holders: &[u16], places: Places) -> bool {
+        let (coordinator, vnode, now) = (self.batch.coordinator, self.request.vnode, self.batch.now.millis());
+        let (is_above_one, left) = (self.write_level() != Consistency::One, self.left());
+        let (is_awaited, is_repair) = (writing.attempt.next() != Step::Stored, writing.repairs.is_some());
+        let mut is_stale = false;
+        for place in each_place(places) {
+            let (owner, asked) = (holders[place], self.asked(place, false));
+            let links = self.request.links.as_ref().unwrap_or(&self.batch.links);
+            let (view, Writing { key, change, .. }) = (links.view(), &*writing);
+            let action = change.action(is_above_one).filter(|_| !is_repair);
+            if Some(owner) == view.my_index() && action.is_some() {
+                match coordinator.replicas.local.change(view, (vnode, key), change, is_above_one, now) {
+                    Err(Refusal::LacksBase) => {}
+                    stored => {
+                        let outcome = Ok(stored.map_or_else(ReplicaAnswer::Refused, ReplicaAnswer::Write));
+                        coordinator.replicas.observe(&outcome);
+                        is_stale |= self.hear_write(&mut writing.attempt, place, outcome);
+                        continue;
+                    }
+                }
+            }
+            // The keyspace event of a value that has expired depends on what it replaces, and a batch over gRPC does not tell.
+            let action =
+                action.filter(|it| !matches!(it, Action::Write { expires_at: Some(at), .. } if *at <= now));
+            if let Some((link, action)) = action.and_then(|it| in_batch(links, owner, key.as_bytes(), it)) {
+                let op = Op { vnode, fence: fence(view, vnode), key: key.as_bytes(), action };
+                let sent = match is_awaited {
+                    true => link.ask(&op, left, &coordinator.resend, (&mut self.batch.awaited, asked)),
+                    false => link.gather(&op, left, &coordinator.resend),
+                };
+                if sent.is_ok() {
+                    continue;
+                }
+            }
+            let (to, cause) =
+                (Address { view, vnode, owner, key }, if is_repair { Cause::Repair } else { Cause::User });
+            let mut told = coordinator.deliveries.send(to, change.clone(), cause, self.deadline());
+            match told.try_recv() {
+                Ok(outcome) => is_stale |= self.hear_write(&mut writing.attempt, place, outcome),
+                Err(_) if is_awaited => self.await_delivery(place, told),
+                Err(_) => {}
+            }
+        }
+        is_stale
+    }
+
+    fn await_delivery(&mut self, place: usize, told: Resent) {
+        // A delivery that was dropped has closed its channel.
+        let told = async move { told.await.unwrap_or(Err(ReplicaError::Overloaded)) };
+        self.on_output(told, move |driver, outcome| driver.on_write_outcome(place, outcome));
+    }
+
+    /// Acts on the answer that has come in a batch. If it says too little, the link has `resent` the write.
+    #[inline]
+    pub(super) fn on_write_answer(
+        &mut self,
+        asked: Asked,
+        answer: Result<Answer<'_>, ReplicaError>,
+        resent: impl FnOnce() -> Option<Resent>,
+    ) {
+        let (Stage::Writing(writing), place) = (&mut self.request.stage, asked.place.into()) else { return };
+        match answer {
+            Ok(Answer::Written(answer)) => {
+                writing.attempt.count(place, answer);
+                self.proceed_write(false);
+            }
+            Ok(_) => match resent() {
+                Some(told) => self.await_delivery(place, told),
+                None if self.is_outdated() => self.proceed_write(true),
+                None => self.on_write_outcome(place, Err(ReplicaError::Unreachable)),
+            },
+            Err(error) => self.on_write_outcome(place, Err(error)),
+        }
+    }
+
+    fn on_write_outcome(&mut self, place: usize, outcome: ReplicaResult) {
+        let Some(mut writing) = self.take_writing() else { return };
+        let is_stale = self.hear_write(&mut writing.attempt, place, outcome);
+        self.request.stage = Stage::Writing(writing);
+        self.proceed_write(is_stale);
+    }
+
+    /// Counts an outcome. Returns whether the attempt has turned out stale.
+    #[inline]
+    fn hear_write(&self, attempt: &mut Write, place: usize, outcome: ReplicaResult) -> bool {
+        let mut may_start = false;
+        match &outcome {
+            Ok(ReplicaAnswer::Refused(Refusal::StaleStamp { .. })) if self.is_outdated() => return true,
+            Ok(ReplicaAnswer::Refused(Refusal::Sealed { .. })) => {
+                self.batch.coordinator.metrics.sealed_writes.inc(self.write_level());
+            }
+            Ok(ReplicaAnswer::Refused(Refusal::Starting)) => {
+                may_start = self.view().is_changing(self.request.vnode) && self.left() > NEW_OWNERS_PAUSE;
+            }
+            _ => {}
+        }
+        attempt.hear(place, outcome, may_start);
+        false
+    }
+
+    /// Takes the write out of its stage, if that is one of writing.
+    #[inline]
+    fn take_writing(&mut self) -> Option<Box<Writing>> {
+        match std::mem::replace(&mut self.request.stage, Stage::Busy) {
+            Stage::Writing(writing) => Some(writing),
+            other => {
+                self.request.stage = other;
+                None
+            }
+        }
+    }
+
+    /// Takes the next step of its write, or begins another attempt if this one `is_stale`.
+    #[inline]
+    fn proceed_write(&mut self, is_stale: bool) {
+        let Stage::Writing(writing) = &self.request.stage else { return };
+        let step = writing.attempt.next();
+        match step {
+            // A verdict that was reached before stands.
+            Step::Wait | Step::Failed(_) if is_stale => self.restart_write(),
+            Step::Wait if writing.attempt.starting != 0 && self.request.wake == self.request.timeout => {
+                self.wake_after(NEW_OWNERS_PAUSE);
+            }
+            Step::Wait => {}
+            Step::Linger(unheard) => self.linger(if is_stale { 0 } else { unheard }),
+            Step::Stored => self.conclude_write(None),
+            Step::Failed(failure) => self.conclude_write(Some(failure)),
+        }
+    }
+
+    fn restart_write(&mut self) {
+        match self.take_writing().filter(|writing| writing.repairs.is_none()) {
+            None => self.restart_read(),
+            writing => self.restart(self.write_level(), "write restarted under newer generations", writing),
+        }
+    }
+
+    /// Waits a little for those of the `unheard` owners that live.
+    fn linger(&mut self, unheard: Places) {
+        let (coordinator, view) = (self.batch.coordinator, self.view());
+        let holders = view.holders(self.request.vnode);
+        let may_answer = each_place(unheard).any(|place| coordinator.replicas.lives(view, holders[place]));
+        let pause = order_timeout(self.left());
+        let Stage::Writing(writing) = &mut self.request.stage else { return };
+        if !may_answer {
+            writing.attempt.conclude();
+            self.proceed_write(false);
+        } else if !std::mem::replace(&mut writing.lingers, true) {
+            let is_deletion = writing.attempt.answered() > 0;
+            self.wake_after(if is_deletion { pause.min(coordinator.config.read_patience) } else { pause });
+        }
+    }
+
+    /// Lingers no longer, asks new owners again, or times out.
+    pub(super) fn on_write_timer(&mut self) {
+        let Some(mut writing) = self.take_writing() else { return };
+        let mut is_stale = false;
+        if writing.lingers {
+            writing.attempt.conclude();
+        } else if !self.left().is_zero() {
+            let (holders, starting) = (self.view().holders(self.request.vnode), writing.attempt.starting);
+            writing.attempt.starting = 0;
+            is_stale = self.send(&mut writing, &holders, starting);
+        } else if let Some(read) = writing.repairs.take() {
+            return self.after_repair(*read, Err(()));
+        } else if mutant::active("acknowledge_at_timeout") {
+            return self.after_owners_stored(writing);
+        } else {
+            let counts = (writing.attempt.quorums().required(), writing.attempt.answered());
+            return self.after_write(writing, Err(self.timed_out(self.write_level(), counts, true)));
+        }
+        self.request.stage = Stage::Writing(writing);
+        self.wake_after(Duration::MAX);
+        self.proceed_write(is_stale);
+    }
+
+    #[inline]
+    fn conclude_write(&mut self, failure: Option<Failure>) {
+        let Some(mut writing) = self.take_writing() else { return };
+        if let Some(read) = writing.repairs.take() {
+            return self.after_repair(*read, Ok(failure.is_none()));
+        }
+        let error = match failure {
+            None => return self.after_owners_stored(writing),
+            Some(Failure::ValueGone) if matches!(writing.change, Change::Touch(_)) => {
+                return self.end(Stage::Found(Found::default()));
+            }
+            Some(Failure::ValueGone) => self.unavailable(self.write_level(), 0, true),
+            Some(Failure::Unavailable(available)) => {
+                self.unavailable(self.write_level(), available.into(), true)
+            }
+            Some(Failure::TooLate { maybe }) => CoordinatorError::TooLate { maybe },
+            Some(Failure::Full { maybe }) => CoordinatorError::Full { maybe },
+            Some(Failure::Invalid(why)) => CoordinatorError::Invalid(why),
+        };
+        self.fail_write(writing, error);
+    }
+
+    fn fail_write(&mut self, writing: Box<Writing>, error: CoordinatorError) {
+        let Some(pause) = self.backoff(&error) else { return self.after_write(writing, Err(error)) };
+        self.enter(Stage::Paused(Some(writing)));
+        self.wake_after(pause);
+    }
+
+    /// Goes on once enough of this region's owners have the write. Other regions may need it too, and copies of a hot key have to end.
+    #[inline]
+    fn after_owners_stored(&mut self, writing: Box<Writing>) {
+        sometimes("write taken together with others");
+        let (coordinator, level) = (self.batch.coordinator, self.write_level());
+        if writing.attempt.outcome.hinted {
+            self.batch.crash_point = Some("hinted, not acknowledged");
+        }
+        if let (Consistency::EachQuorum, Change::Entry(entry)) = (level, &writing.change) {
+            let (key, entry, deadline) = (writing.key.clone(), entry.clone(), self.deadline());
+            self.enter(Stage::Busy);
+            let spread = async move { coordinator.write_regions(&key, &entry, deadline).await };
+            self.on_output(spread, |driver, result| driver.after_write(writing, result));
+        } else if let Some(keep) = coordinator.copies_outlive(self.view(), &writing.key, level) {
+            self.enter(Stage::Busy);
+            let ended = tokio::time::sleep(keep.min(self.left() / 2));
+            self.on_output(ended, |driver, ()| driver.after_write(writing, Ok(())));
+        } else {
+            self.after_write(writing, Ok(()));
+        }
+    }
+}

@@ -1,0 +1,225 @@
+//! Takes a write to one owner as a request of its own, and leaves a hint if that fails. This goes on after the client has its answer.
+
+use super::Hints;
+use crate::{
+    limits,
+    replica::{Done, Links, ReplicaError, ReplicaRequest, ReplicaResult, Replicas},
+    runtime_config::RuntimeConfig,
+};
+use futures::StreamExt as _;
+use parking_lot::Mutex;
+use shoal_membership::{ClusterView, hooks::sometimes};
+use shoal_peer::{
+    Link, Resend, Resent,
+    batch::{Action, Answer, Change, Touch, fence},
+};
+use shoal_proto::types::{Cause, Entry, Key, NodeId, Refusal, ReplicaAnswer, ReplicaOp, Vnode, WriteAnswer};
+use std::sync::Arc;
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::Instant,
+};
+use tokio_stream::wrappers::ReceiverStream;
+
+/// A touch for an owner that lacks its value.
+type Lacking = (Delivery, Touch);
+
+/// The writes that do not travel in a batch, or that an owner did not simply store there.
+pub(in crate::coordinator) struct Deliveries {
+    replicas: Replicas,
+    hints: Arc<Hints>,
+    live: Arc<RuntimeConfig>,
+    lacking: mpsc::Sender<Lacking>,
+    unserved: Mutex<Option<mpsc::Receiver<Lacking>>>,
+}
+
+/// Where a write is to go.
+pub(super) struct Address<'a> {
+    pub(super) view: &'a Arc<ClusterView>,
+    pub(super) vnode: Vnode,
+    pub(super) owner: u16,
+    pub(super) key: &'a Key,
+}
+
+/// A write on its way to one owner.
+struct Delivery {
+    replicas: Replicas,
+    hints: Arc<Hints>,
+    view: Arc<ClusterView>,
+    vnode: Vnode,
+    owner: u16,
+    key: Key,
+    cause: Cause,
+    deadline: Instant,
+    tell: oneshot::Sender<ReplicaResult>,
+}
+
+impl Deliveries {
+    pub(in crate::coordinator) fn new(
+        replicas: Replicas,
+        hints: Arc<Hints>,
+        live: Arc<RuntimeConfig>,
+    ) -> Self {
+        let (lacking, unserved) = mpsc::channel(limits::TOUCHES_WAITING);
+        Self { replicas, hints, live, lacking, unserved: Mutex::new(Some(unserved)) }
+    }
+
+    /// Sends `change`. A failure leaves a hint, whether or not anyone waits for the outcome.
+    pub(super) fn send(&self, to: Address<'_>, change: Change, cause: Cause, deadline: Instant) -> Resent {
+        let Address { view, vnode, owner, key } = to;
+        let (replicas, hints, (tell, told)) = (self.replicas.clone(), self.hints.clone(), oneshot::channel());
+        let (view, key) = (view.clone(), key.clone());
+        let delivery = Delivery { replicas, hints, view, vnode, owner, key, cause, deadline, tell };
+        match change {
+            Change::Entry(entry) => delivery.send(entry, true),
+            // Without room it is left to anti-entropy, like a hint.
+            Change::Touch(touch) => drop(self.lacking.try_send((delivery, touch))),
+        }
+        told
+    }
+
+    /// The same for a client's write that nobody waits for.
+    pub(super) fn send_later(&self, to: Address<'_>, change: Change) -> Resent {
+        self.send(to, change, Cause::User, Instant::now() + self.live.request_timeout())
+    }
+
+    /// Sends touches with their values to the owners that lack these. It never returns.
+    pub(super) async fn serve_touches(&self) {
+        let Some(lacking) = self.unserved.lock().take() else { return std::future::pending().await };
+        let complete = async |(delivery, touch): Lacking| match delivery.find_value(&touch).await {
+            Ok(entry) => delivery.send(entry, true),
+            Err(outcome) => drop(delivery.tell.send(outcome)),
+        };
+        ReceiverStream::new(lacking).for_each_concurrent(limits::TOUCHES_AT_ONCE, complete).await;
+    }
+}
+
+impl Resend for Deliveries {
+    fn follow_up(
+        &self,
+        node: &NodeId,
+        (key, change): (Key, Change),
+        sent_under: u64,
+        outcome: Result<Answer<'_>, ReplicaError>,
+    ) -> Option<Resent> {
+        match (outcome, &change) {
+            (Ok(Answer::Written(answer)), _) => {
+                self.replicas.observe(&Ok(ReplicaAnswer::Write(answer)));
+                None
+            }
+            (Err(_), Change::Entry(entry)) => {
+                self.hints.store(node, &key, entry);
+                None
+            }
+            _ => {
+                sometimes("write sent once more by itself");
+                let view = self.replicas.local.cluster.view();
+                let (owner, vnode) = (view.record()?.index_of(node)?, view.vnode_of(key.as_bytes())?);
+                let resent = self.send_later(Address { view: &view, vnode, owner, key: &key }, change);
+                // Only answers under one fence count together.
+                (outcome.is_ok() && fence(&view, vnode) == sent_under).then_some(resent)
+            }
+        }
+    }
+}
+
+impl Delivery {
+    /// Sends it; `anew` once more if the owner has to be told of the record first.
+    fn send(self, entry: Entry, anew: bool) {
+        let (replicas, view, owner) = (self.replicas.clone(), self.view.clone(), self.owner);
+        let (stamp, deadline) = (view.stamp(self.vnode), self.deadline);
+        let op = ReplicaOp::Write { key: self.key.clone(), entry: entry.clone(), cause: self.cause };
+        let done = Done::new(move |outcome| match &outcome {
+            // The link has sent it the record since.
+            Ok(ReplicaAnswer::Refused(Refusal::Behind { .. })) if anew => self.send(entry, false),
+            _ => self.end(&entry, outcome),
+        });
+        replicas.submit(&view, owner, ReplicaRequest { stamp, op, deadline, done });
+    }
+
+    fn end(self, entry: &Entry, outcome: ReplicaResult) {
+        let Self { replicas, hints, view, vnode, owner, key, tell, .. } = self;
+        replicas.observe(&outcome);
+        match &outcome {
+            // A sealed owner would refuse it again, and a hint for a full one would only take memory elsewhere.
+            Ok(
+                ReplicaAnswer::Write(_)
+                | ReplicaAnswer::Refused(Refusal::Sealed { .. } | Refusal::Invalid(_) | Refusal::Full),
+            ) => {}
+            _ => {
+                if let Ok(ReplicaAnswer::Refused(refusal)) = &outcome {
+                    replicas.local.learn(&view, vnode, refusal.clone());
+                }
+                if view.my_index() != Some(owner) {
+                    hints.store(&view.member(owner).node_id, &key, entry);
+                }
+            }
+        }
+        drop(tell.send(outcome));
+    }
+
+    /// The entry of `touch`, with the value of the first owner that has it. Otherwise the outcome of the write.
+    async fn find_value(&self, touch: &Touch) -> Result<Entry, ReplicaResult> {
+        let Self { replicas, view, vnode, key, deadline, .. } = self;
+        let (mut holders, stamp) = (view.holders(*vnode), view.stamp(*vnode));
+        holders.sort_by_key(|holder| (Some(*holder) != view.my_index(), *holder == self.owner));
+        let mut outcome = Ok(ReplicaAnswer::Refused(Refusal::LacksBase));
+        for holder in holders {
+            let question = vec![(holder, ReplicaOp::Read { key: key.clone(), known: None })];
+            match replicas.ask_each(view, stamp.as_ref(), question, *deadline).await.pop().flatten() {
+                Some(Ok(ReplicaAnswer::Read(read))) => {
+                    if let Some(value) =
+                        read.value.filter(|_| read.version.is_some_and(|it| touch.names(&it)))
+                    {
+                        return Ok(touch.apply(value));
+                    }
+                }
+                Some(Ok(ReplicaAnswer::Refused(refusal @ Refusal::StaleStamp { .. }))) => {
+                    replicas.local.learn(view, *vnode, refusal.clone());
+                    outcome = Ok(ReplicaAnswer::Refused(refusal));
+                }
+                _ => outcome = Err(ReplicaError::Unreachable),
+            }
+        }
+        Err(outcome)
+    }
+}
+
+impl Replicas {
+    /// Moves the clock past whatever stood in the way of a write.
+    #[inline]
+    pub(super) fn observe(&self, outcome: &ReplicaResult) {
+        match outcome {
+            Ok(ReplicaAnswer::Write(WriteAnswer { superseded_by: Some(version), .. })) => {
+                sometimes("superseded");
+                self.local.clock.observe(version.stamp());
+            }
+            Ok(ReplicaAnswer::Refused(Refusal::Sealed { through })) => self.local.clock.observe(*through),
+            _ => {}
+        }
+    }
+}
+
+/// The link to `owner`, and `action` as its batches take it. `None` if that needs a request of its own: it is large, would overtake
+/// a large write, or the owner is out of reach or runs an older release.
+#[inline]
+pub(super) fn in_batch<'l, 'a>(
+    links: &'l Links,
+    owner: u16,
+    key: &[u8],
+    action: Action<'a>,
+) -> Option<(&'l Link, Action<'a>)> {
+    let bytes = match action {
+        Action::Write { value: body, .. } | Action::Query { message: body, .. } => body.len(),
+        _ => 0,
+    };
+    let lanes =
+        links.to(owner).filter(|it| key.len() + bytes <= limits::BULK_BYTES && !it.has_large_write(key))?;
+    Some((&lanes.operations, lanes.operations.packed(action)?))
+}
+
+/// Whether an owner let the request's own deadline pass. That is no failure: the request ends now either way, and must say that it
+/// waited.
+pub(in crate::coordinator) fn is_late(outcome: &ReplicaResult) -> bool {
+    matches!(outcome, Err(ReplicaError::Timeout) | Ok(ReplicaAnswer::Refused(Refusal::Late)))
+}

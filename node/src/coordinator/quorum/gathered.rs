@@ -1,0 +1,36 @@
+//! Writes at ONE that this node has acknowledged, on their way to the other owners. They leave with the next message of each link,
+//! after 1 ms at the latest. So do the edits for a spare owner of a single-slot database.
+
+use crate::coordinator::{Coordinator, RequestOptions, order_timeout};
+use std::{sync::Arc, time::Duration};
+use tokio_util::sync::CancellationToken;
+
+/// How long writes that nobody waits for gather after others were sent. A message to another node costs as much as some ten writes:
+/// one in a millisecond is few, and soon enough.
+const GATHERED_FOR: Duration = Duration::from_millis(1);
+
+impl Coordinator {
+    /// Sends what gathers, and the values that owners lack for a change of expiry, until `shutdown`.
+    pub async fn send_gathered_each(self: Arc<Self>, shutdown: CancellationToken) {
+        let sending = async {
+            loop {
+                self.replicas.peers.writes_gather().await;
+                self.send_gathered();
+                tokio::time::sleep(GATHERED_FOR).await;
+            }
+        };
+        shutdown.run_until_cancelled(futures::future::join(sending, self.deliveries.serve_touches())).await;
+    }
+
+    /// Sends what has gathered by now.
+    pub fn send_gathered(&self) {
+        self.replicas.peers.send_gathered();
+    }
+
+    /// Waits until all living owners have the plain writes that this node has sent or gathered so far. It waits for a silent
+    /// owner only once. `None` if there is nothing to wait for.
+    pub(crate) fn await_writes(&self) -> Option<impl Future<Output = ()> + Send + use<>> {
+        self.send_gathered();
+        self.replicas.peers.writes_answered(order_timeout(self.timeout(&RequestOptions::default())))
+    }
+}

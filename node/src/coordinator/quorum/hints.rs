@@ -1,0 +1,383 @@
+//! Writes kept for owners that could not be reached, and their replay.
+//!
+//! A hint never counts towards a level. Only the newest version per key and target is kept; an expired one shrinks to
+//! its tombstone, so that what it had overwritten does not come back. Bounded in bytes per target and in age. Of a long
+//! collection it is the reference: the target fetches the elements from an owner.
+//!
+//! Dropping expired hints would save memory, but reads at ONE would return overwritten values. So an expired hint uses the
+//! memory of its value until it is sent, and one message then.
+
+mod hand_over;
+mod log;
+
+use super::plan::Plan;
+use crate::{
+    limits,
+    metrics::Metrics,
+    mutant,
+    replica::{Done, PendingHints, ReplicaRequest, Replicas},
+};
+use bytes::Bytes;
+use log::{Fate, Log};
+use parking_lot::Mutex;
+use shoal_membership::{Cluster, ClusterView, hooks::sometimes};
+use shoal_proto::types::{
+    Cause, Consistency, Entry, Key, NodeId, Refusal, ReplicaAnswer, ReplicaOp, UnixMillis, Version, WriterId,
+};
+use std::{collections::BTreeMap, ops::Bound, sync::Arc, time::Duration};
+use tokio::{sync::mpsc, time::Instant};
+use tokio_util::sync::CancellationToken;
+
+/// How often targets are looked at.
+const ROUND: Duration = Duration::from_millis(100);
+/// How long one replayed hint may take.
+const REPLAY_TIMEOUT: Duration = Duration::from_secs(2);
+/// Batches of which nothing was answered before a target is left alone for this round.
+const UNANSWERED_BATCHES: u32 = 3;
+/// What a hint costs beside its key and value.
+const OVERHEAD: usize = 128;
+
+/// The hints of one node.
+pub struct Hints {
+    // Held for one map operation; never across an await.
+    targets: Mutex<BTreeMap<NodeId, Target>>,
+    /// Bytes kept for one target, and for all together.
+    bytes_per_target: usize,
+    bytes: usize,
+    /// How long a hint is kept.
+    window: Duration,
+    metrics: Arc<Metrics>,
+    log: Arc<Log>,
+}
+
+#[derive(Default)]
+struct Target {
+    hints: BTreeMap<Key, Hint>,
+    bytes: usize,
+}
+
+struct Hint {
+    entry: Entry,
+    stored: Instant,
+}
+
+impl Hint {
+    fn bytes(&self, key: &Key) -> usize {
+        bytes_of(key, &self.entry)
+    }
+}
+
+fn bytes_of(key: &Key, entry: &Entry) -> usize {
+    OVERHEAD + key.as_bytes().len() + entry.value_size()
+}
+
+impl Hints {
+    /// No hints yet.
+    #[must_use]
+    pub fn new(bytes_per_target: usize, bytes: usize, window: Duration, metrics: Arc<Metrics>) -> Self {
+        Self { targets: Mutex::default(), bytes_per_target, bytes, window, metrics, log: Arc::default() }
+    }
+
+    pub(in crate::coordinator) fn has_any(&self, target: &NodeId) -> bool {
+        self.targets.lock().get(target).is_some_and(|target| !target.hints.is_empty())
+    }
+
+    /// Keeps `entry` for `target`, unless it keeps something newer. False when that would exceed the bound: it is dropped and
+    /// counted, and read repair must find it.
+    pub fn store(&self, target: &NodeId, key: &Key, entry: &Entry) -> bool {
+        // Copied: both are slices of whatever buffer the request came in, which a hint would keep alive for minutes.
+        let Some((key, entry)) = detached(key, entry) else { return false };
+        let mut targets = self.targets.lock();
+        let total: usize = targets.values().map(|target| target.bytes).sum();
+        let (node, target) = (target, targets.entry(target.clone()).or_default());
+        let older = target.hints.get(&key).map(|hint| (hint.entry.version(), hint.bytes(&key)));
+        if older.is_some_and(|(version, _)| version >= entry.version()) {
+            return true;
+        }
+        let hint = Hint { entry, stored: Instant::now() };
+        let replaced = older.map_or(0, |(_, bytes)| bytes);
+        let bytes = target.bytes - replaced + hint.bytes(&key);
+        let too_many = bytes > self.bytes_per_target || total - replaced + hint.bytes(&key) > self.bytes;
+        if too_many && !mutant::active("unbounded_hints") {
+            sometimes("hint refused");
+            self.metrics.hints_dropped.inc();
+            self.log.note(node, Fate::Dropped("no room for more hints"), 1, hint.bytes(&key));
+            return false;
+        }
+        target.bytes = bytes;
+        target.hints.insert(key, hint);
+        sometimes("hint stored");
+        self.metrics.hints_stored.inc();
+        true
+    }
+
+    /// How many hints are kept, and their bytes.
+    #[must_use]
+    pub fn size(&self) -> (u64, u64) {
+        let targets = self.targets.lock();
+        targets.values().fold((0, 0), |(count, bytes), target| {
+            (count + target.hints.len() as u64, bytes + target.bytes as u64)
+        })
+    }
+
+    /// Whom hints are kept for.
+    fn targets(&self) -> Vec<NodeId> {
+        self.targets.lock().keys().cloned().collect()
+    }
+
+    /// Replays hints to targets that can be reached again, until shutdown.
+    pub async fn replay(
+        self: Arc<Self>,
+        replicas: Replicas,
+        cluster: Arc<Cluster>,
+        shutdown: CancellationToken,
+    ) {
+        loop {
+            tokio::select! {
+                biased;
+                () = shutdown.cancelled() => return self.log.write_all(),
+                () = tokio::time::sleep(ROUND) => {}
+            }
+            let waiting = self.targets();
+            let view = cluster.view();
+            for target in &waiting {
+                self.drop_pointless(target, &view);
+                self.drop_old(target);
+            }
+            for target in waiting.into_iter().filter(|target| replicas.peers.is_up(target)) {
+                self.replay_to(&target, &replicas, &cluster).await;
+            }
+            self.log.write_due();
+        }
+    }
+
+    /// Replays to one target until nothing is left or it stops answering; so many at once as the bound allows.
+    async fn replay_to(&self, target: &NodeId, replicas: &Replicas, cluster: &Cluster) {
+        let mut after: Option<Key> = None;
+        let mut tries = UNANSWERED_BATCHES;
+        while tries > 0 {
+            let batch = self.next_batch(target, after.as_ref(), replicas.local.now());
+            let Some((last, _)) = batch.last() else { return };
+            after = Some(last.clone());
+            let (outcomes, mut settled) = mpsc::channel(limits::HINTS_IN_FLIGHT);
+            for (key, entry) in batch {
+                self.send(target, key, entry, replicas, cluster, outcomes.clone());
+            }
+            drop(outcomes);
+            let mut answered = false;
+            while let Some((key, version)) = settled.recv().await {
+                answered = true;
+                self.settle(target, &key, version);
+            }
+            tries -= u32::from(!answered);
+        }
+    }
+
+    /// Past the window a hint is not worth its memory.
+    fn drop_old(&self, target: &NodeId) {
+        let (dropped, bytes) = self.keep_only(target, |_, hint| hint.stored.elapsed() < self.window);
+        if dropped > 0 {
+            sometimes("hint expired");
+            self.log.note(target, Fate::Dropped("the member was away for too long"), dropped, bytes);
+        }
+        self.metrics.hints_expired.inc_by(dropped);
+    }
+
+    /// What is gone need not be kept for anyone, and nothing for who is no member any more: whoever owns its keys now has had
+    /// them from the handover, and should it join again, so has it.
+    fn drop_pointless(&self, target: &NodeId, view: &ClusterView) {
+        let is_member = view.members().iter().any(|member| member.node_id == *target);
+        self.keep_only(target, |key, hint| is_member && !view.flushes(key.as_bytes(), hint.entry.rank().tag));
+    }
+
+    /// Drops the hints for `target` that are not worth keeping; returns how many, and their bytes.
+    fn keep_only(&self, target: &NodeId, worth_keeping: impl Fn(&Key, &Hint) -> bool) -> (u64, usize) {
+        let mut targets = self.targets.lock();
+        let Some(kept) = targets.get_mut(target) else { return (0, 0) };
+        let (before, bytes_before) = (kept.hints.len(), kept.bytes);
+        let bytes = &mut kept.bytes;
+        kept.hints.retain(|key, hint| {
+            let keep = worth_keeping(key, hint);
+            *bytes -= if keep { 0 } else { hint.bytes(key) };
+            keep
+        });
+        let dropped = ((before - kept.hints.len()) as u64, bytes_before - kept.bytes);
+        if kept.hints.is_empty() {
+            targets.remove(target);
+        }
+        dropped
+    }
+
+    fn next_batch(&self, target: &NodeId, after: Option<&Key>, now: UnixMillis) -> Vec<(Key, Entry)> {
+        let targets = self.targets.lock();
+        let Some(kept) = targets.get(target) else { return Vec::new() };
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let due = kept.hints.range::<Key, _>((from, Bound::Unbounded)).take(limits::HINTS_IN_FLIGHT);
+        due.map(|(key, hint)| (key.clone(), hint.entry.clone().as_of(now))).collect()
+    }
+
+    /// Replays one hint; `settled` hears of it if it need not be kept any longer.
+    fn send(
+        &self,
+        target: &NodeId,
+        key: Key,
+        entry: Entry,
+        replicas: &Replicas,
+        cluster: &Cluster,
+        settled: mpsc::Sender<(Key, Version)>,
+    ) {
+        let view = cluster.view();
+        let Ok(plan) = Plan::new(&view, &key, Consistency::One) else { return };
+        let version = entry.version();
+        if !view.holders(plan.vnode).iter().any(|owner| view.member(*owner).node_id == *target) {
+            // No longer an owner: whoever is has the entry from the handover. The channel has room for the batch.
+            return drop(settled.try_send((key, version)));
+        }
+        let entry = if mutant::active("hint_new_tag") { retagged(entry, replicas) } else { entry };
+        let (log, bytes) = (self.log.clone(), bytes_of(&key, &entry));
+        let op = ReplicaOp::Write { key: key.clone(), entry, cause: Cause::Hint };
+        let (local, node, metrics) = (replicas.local.clone(), target.clone(), self.metrics.clone());
+        let (stamp, vnode) = (plan.stamp, plan.vnode);
+        let done = Done::new(move |outcome| {
+            let fate = match outcome {
+                Ok(ReplicaAnswer::Write(_)) => {
+                    sometimes("hint replayed");
+                    metrics.hints_replayed.inc();
+                    Fate::Replayed
+                }
+                Ok(ReplicaAnswer::Refused(Refusal::Invalid(why))) => {
+                    tracing::warn!(target = %node, %why, "hint can never be replayed");
+                    Fate::Dropped("the member refuses them")
+                }
+                Ok(ReplicaAnswer::Refused(Refusal::Sealed { .. })) => {
+                    metrics.hints_expired.inc();
+                    Fate::Dropped("the owners have compared their copies since")
+                }
+                Ok(ReplicaAnswer::Refused(Refusal::LacksBase)) => {
+                    metrics.hints_expired.inc();
+                    Fate::Dropped("no owner has that version of the collection any more")
+                }
+                // Read repair brings the target up once it has room.
+                Ok(ReplicaAnswer::Refused(Refusal::Full)) => {
+                    metrics.hints_dropped.inc();
+                    Fate::Dropped("the member is full")
+                }
+                Ok(ReplicaAnswer::Refused(refusal)) => return local.learn(&view, vnode, refusal),
+                _ => return,
+            };
+            log.note(&node, fate, 1, bytes);
+            let _ = settled.try_send((key, version));
+        });
+        let deadline = Instant::now() + REPLAY_TIMEOUT;
+        replicas.peers.submit(target, ReplicaRequest { stamp: Some(stamp), op, deadline, done });
+    }
+
+    fn settle(&self, target: &NodeId, key: &Key, version: Version) {
+        let mut targets = self.targets.lock();
+        let Some(kept) = targets.get_mut(target) else { return };
+        // A newer one may have come meanwhile; an expired one was sent as its tombstone.
+        if kept.hints.get(key).is_some_and(|hint| hint.entry.version() <= version)
+            && let Some(hint) = kept.hints.remove(key)
+        {
+            kept.bytes -= hint.bytes(key);
+        }
+        if kept.hints.is_empty() {
+            targets.remove(target);
+        }
+    }
+}
+
+impl PendingHints for Hints {
+    fn pending(&self, key: &Key) -> Vec<NodeId> {
+        let targets = self.targets.lock();
+        targets.iter().filter(|(_, t)| t.hints.contains_key(key)).map(|(node, _)| node.clone()).collect()
+    }
+
+    fn keep(&self, node: &NodeId, key: &Key, entry: &Entry) -> bool {
+        self.store(node, key, entry)
+    }
+}
+
+fn detached(key: &Key, entry: &Entry) -> Option<(Key, Entry)> {
+    let key = Key::new(Bytes::copy_from_slice(key.as_bytes())).ok()?;
+    Some((key, Entry::from_parts(entry.version(), entry.value().map(|value| value.shortened().detached()))?))
+}
+
+/// The deliberate bug of a hint that becomes a new write.
+fn retagged(entry: Entry, replicas: &Replicas) -> Entry {
+    let writer = WriterId::client(0);
+    let tag = replicas.local.clock.tick(replicas.local.now(), writer);
+    match (tag, entry.value()) {
+        (Some(tag), Some(value)) => Entry::live(tag, 0, entry.rank().expires_at, value.clone()),
+        _ => entry,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_support::node_id;
+    use proptest::prelude::*;
+    use shoal_proto::types::Tag;
+    use shoal_proto::types::Value;
+
+    fn key(i: u8) -> Key {
+        Key::new(vec![i]).unwrap()
+    }
+
+    fn entry(tick: u64, bytes: usize) -> Entry {
+        let tag = Tag::from_ticks(tick, WriterId::member(1).unwrap()).unwrap();
+        Entry::live(tag, 0, Some(UnixMillis(100)), Value::new(vec![0; bytes]).unwrap())
+    }
+
+    proptest! {
+        #[test]
+        fn the_newest_version_per_key_is_kept_within_the_bound_and_bytes_are_exact(
+            stores in proptest::collection::vec((0u8..5, 1u64..9, 0usize..200, any::<bool>()), 0..60)
+        ) {
+            const BOUND: usize = 900;
+            let hints = Hints::new(BOUND, usize::MAX, Duration::MAX, Arc::default());
+            for (k, tick, bytes, settle) in stores {
+                if settle {
+                    hints.settle(&node_id(1), &key(k), entry(tick, bytes).version());
+                } else {
+                    let before = hints.next_batch(&node_id(1), None, UnixMillis(0));
+                    hints.store(&node_id(1), &key(k), &entry(tick, bytes));
+                    let kept = hints.next_batch(&node_id(1), None, UnixMillis(0));
+                    for (k, old) in before {
+                        let now = kept.iter().find(|(other, _)| *other == k).map(|(_, e)| e);
+                        prop_assert!(now.is_some_and(|now| *now >= old));
+                    }
+                }
+                let (count, bytes) = hints.size();
+                let kept = hints.next_batch(&node_id(1), None, UnixMillis(0));
+                let exact: usize = kept.iter().map(|(k, e)| OVERHEAD + k.as_bytes().len() + e.value().map_or(0, |v| v.as_bytes().len())).sum();
+                prop_assert_eq!((count, bytes), (kept.len() as u64, exact as u64));
+                prop_assert!(exact <= BOUND);
+            }
+        }
+    }
+
+    #[test]
+    fn a_hint_does_not_keep_the_buffer_alive_that_it_was_cut_from() {
+        let hints = Hints::new(1000, 1000, Duration::MAX, Arc::default());
+        let buffer = Bytes::from(vec![7; 1 << 20]);
+        let tag = entry(5, 0).version().tag;
+        let cut = Entry::live(tag, 0, None, Value::new(buffer.slice(100..110)).unwrap());
+        hints.store(&node_id(1), &Key::new(buffer.slice(..8)).unwrap(), &cut);
+        drop(cut);
+        assert!(buffer.is_unique(), "the hint shares the buffer");
+        assert_eq!(hints.size().0, 1);
+    }
+
+    #[tokio::test]
+    async fn an_expired_hint_is_replayed_as_its_tombstone_and_then_forgotten() {
+        let hints = Hints::new(1000, 1000, Duration::MAX, Arc::default());
+        hints.store(&node_id(1), &key(1), &entry(5, 10));
+        let batch = hints.next_batch(&node_id(1), None, UnixMillis(100));
+        assert!(batch[0].1.version().dead);
+        assert_eq!(hints.pending(&key(1)), [node_id(1)]);
+        hints.settle(&node_id(1), &key(1), batch[0].1.version());
+        assert_eq!(hints.size(), (0, 0));
+    }
+}

@@ -1,0 +1,162 @@
+//! Looks into a sample of requests once they are answered, so that a request at a low level costs no more than its level.
+//!
+//! Of a read that one owner answered, the others are asked too: the next in line as if it had been read there, which
+//! keeps its copy from being evicted for want of readers, and all of them for their versions, so that owners that hold
+//! an older one are mended. Of a write, how long it takes until all owners show it is measured.
+
+use super::{Plan, above_all, compare::divergence, delivery::Address, samples::WriteSample};
+use crate::{coordinator::Coordinator, limits};
+use futures::{
+    StreamExt as _,
+    future::{join, join_all, ready},
+};
+use shoal_membership::{ClusterView, hooks::sometimes};
+use shoal_peer::batch::Change;
+use shoal_proto::types::{Cause, Consistency, Entry, Key, ReadAnswer, ReplicaAnswer, ReplicaOp, Version};
+use std::{sync::Arc, time::Duration};
+use tokio::{sync::mpsc, time::Instant};
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
+
+/// How often copies of what was read are compared. Rarely enough that a busy node compares many at a time, which costs it little
+/// more than one.
+const COMPARED_EVERY: Duration = Duration::from_millis(20);
+/// How long a write is left to spread before it is looked for again, at first...
+const FIRST_PAUSE: Duration = Duration::from_millis(1);
+/// ...and at most.
+const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+
+impl Coordinator {
+    /// Looks into the samples until `shutdown`.
+    pub async fn follow_up(self: Arc<Self>, shutdown: CancellationToken) {
+        let Some((reads, writes)) = self.samples.take() else { return };
+        tokio::select! {
+            biased;
+            () = shutdown.cancelled() => {}
+            _ = join(self.compare_each(reads), self.watch_each(writes)) => {}
+        }
+    }
+
+    /// Compares the copies of what was read, some at a time: then a node is asked for all of them with one message.
+    async fn compare_each(&self, mut reads: mpsc::Receiver<Key>) {
+        let mut some = Vec::new();
+        while reads.recv_many(&mut some, limits::SAMPLES_WAITING).await > 0 {
+            if let Some(regions) = self.regions() {
+                some.iter().for_each(|key| regions.note_read(key));
+            }
+            let allowed = some.drain(..).filter(|_| self.may_add());
+            join_all(allowed.map(|key| async move { self.compare(&key).await })).await;
+            tokio::time::sleep(COMPARED_EVERY).await;
+        }
+    }
+
+    /// Watches writes, so many at once as the bound allows.
+    async fn watch_each(&self, writes: mpsc::Receiver<WriteSample>) {
+        let allowed = ReceiverStream::new(writes).filter(|_| ready(self.may_add()));
+        allowed.for_each_concurrent(limits::SAMPLES_AT_ONCE, |sample| self.watch(sample)).await;
+    }
+
+    /// Asks all owners of a key that was read at one, and mends those that hold an older version.
+    async fn compare(&self, key: &Key) {
+        let Some(inquiry) = Inquiry::new(self, key) else { return };
+        let ask = |place| match place {
+            // Who would be asked if the first had failed. It sends no value: that of a busy collection may have megabytes.
+            1 => ReplicaOp::Read { key: key.clone(), known: Some(above_all()) },
+            _ => ReplicaOp::ReadVersion { key: key.clone() },
+        };
+        let answers = inquiry.ask_each(&inquiry.plan.owners, ask).await;
+        self.metrics.background_reads.inc();
+        let Some(found) = divergence(&answers, self.now()) else { return };
+        // One that young may be on its way still, and a dead edit may stand for an eviction.
+        let is_young =
+            self.now().saturating_since(found.newest.stamp().millis()) < self.config.live.request_timeout();
+        if is_young || (found.newest.dead && found.newest.ballot().is_some()) {
+            return;
+        }
+        let Some(entry) = inquiry.fetch(found.holder, found.newest).await else { return };
+        let repair = |owner: &u16| {
+            let to = Address { view: &inquiry.view, vnode: inquiry.plan.vnode, owner: *owner, key };
+            self.deliveries.send(to, Change::Entry(entry.clone()), Cause::Repair, inquiry.deadline)
+        };
+        let outcomes = join_all(Vec::from_iter(found.lagging.iter().map(repair))).await;
+        if outcomes.iter().all(|outcome| matches!(outcome, Ok(Ok(ReplicaAnswer::Write(_))))) {
+            sometimes("older copy mended in the background");
+            self.metrics.background_repairs.inc();
+        }
+    }
+
+    /// Measures how long it takes until all owners of a key show `version`, or a larger one, or have evicted it. An owner
+    /// that cannot be asked would be measured for its absence: then nothing is.
+    async fn watch(&self, WriteSample { key, version, level, answered }: WriteSample) {
+        let mut pause = FIRST_PAUSE;
+        loop {
+            let Some(inquiry) = Inquiry::new(self, &key) else { return };
+            if inquiry.view.flushes(key.as_bytes(), version.tag) {
+                return;
+            }
+            let ask = |_| ReplicaOp::ReadVersion { key: key.clone() };
+            let answers = inquiry.ask_each(&inquiry.plan.owners, ask).await;
+            let shows = |answer: &ReadAnswer| {
+                answer.version >= Some(version)
+                    || answer.ghost >= Some(version.tag)
+                    || answer.settled >= Some(version.stamp())
+            };
+            let took = answered.elapsed();
+            if answers.len() < inquiry.plan.replicas() || version.is_past(self.now()) {
+                return;
+            }
+            if answers.iter().all(|(_, answer)| shows(answer)) {
+                sometimes("write seen by all owners");
+                return self.metrics.write_visibility.observe(level, took);
+            }
+            if took > limits::WATCHED_FOR {
+                return self.metrics.writes_unseen.inc(level);
+            }
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(LONGEST_PAUSE);
+        }
+    }
+}
+
+/// Questions to the owners of a key, all under one stamp.
+struct Inquiry<'a> {
+    coordinator: &'a Coordinator,
+    view: Arc<ClusterView>,
+    plan: Plan,
+    key: &'a Key,
+    deadline: Instant,
+}
+
+impl<'a> Inquiry<'a> {
+    fn new(coordinator: &'a Coordinator, key: &'a Key) -> Option<Self> {
+        let (view, deadline) =
+            (coordinator.cluster.view(), Instant::now() + coordinator.config.live.request_timeout());
+        Some(Self { coordinator, plan: Plan::new(&view, key, Consistency::One).ok()?, view, key, deadline })
+    }
+
+    /// What `owners` answer in time to what `ask` has for each place; those that can be trusted with it.
+    async fn ask_each(&self, owners: &[u16], ask: impl Fn(usize) -> ReplicaOp) -> Vec<(u16, ReadAnswer)> {
+        let replicas = &self.coordinator.replicas;
+        let questions: Vec<(u16, ReplicaOp)> = (owners.iter().copied().enumerate())
+            .filter(|(_, owner)| replicas.can_ask(&self.view, *owner))
+            .map(|(place, owner)| (owner, ask(place)))
+            .collect();
+        let asked: Vec<u16> = questions.iter().map(|(owner, _)| *owner).collect();
+        let answers = replicas.ask_each(&self.view, Some(&self.plan.stamp), questions, self.deadline).await;
+        let each = asked.into_iter().zip(answers).filter_map(|(owner, answer)| match answer {
+            Some(Ok(ReplicaAnswer::Read(read))) if read.votes => Some((owner, read)),
+            _ => None,
+        });
+        each.collect()
+    }
+
+    /// The entry of `version`, from the owner that has it. `None` if that has another by now.
+    async fn fetch(&self, holder: u16, version: Version) -> Option<Entry> {
+        if version.dead {
+            return Entry::from_parts(version, None);
+        }
+        let ask = |_| ReplicaOp::Read { key: self.key.clone(), known: None };
+        let (_, answer) = self.ask_each(&[holder], ask).await.pop()?;
+        Entry::from_parts(version, answer.value.filter(|_| answer.version == Some(version)))
+    }
+}

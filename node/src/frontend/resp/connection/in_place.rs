@@ -1,0 +1,321 @@
+//! Serves requests where they lie in the input, without a plan: reads whose reply is a stored value, writes that wait for no
+//! other node, and the edits of a sole owner.
+//!
+//! The table of commands says which these are. Each gets the answer that its plan would give.
+
+use super::Connection;
+use crate::{
+    auth::{Identity, Scope},
+    coordinator::{Elements, Job, Located, OwnReads},
+    frontend::{
+        Dispatcher, Reply,
+        order::Written,
+        resp::{
+            command::Prepared,
+            plan::{Plan, answer::Answer},
+            wire::{
+                quick::{self, Lookup, Repeats, Short, Write},
+                writer::Writer,
+            },
+        },
+    },
+    limits,
+};
+use bytes::Buf as _;
+use shoal_commands::{
+    program::Call,
+    table::{self, flags::POPS},
+};
+use shoal_membership::hooks::sometimes;
+use shoal_proto::types::{Key, Keyspace, UnixMillis};
+use std::{collections::VecDeque, iter, sync::Arc};
+
+/// The keys of the last read from the socket.
+#[derive(Default)]
+pub(super) struct Prefetched {
+    keyspace: Keyspace,
+    /// Each has the bytes from its start to the end of the input, which only a read changes.
+    keys: VecDeque<(usize, Located)>,
+}
+
+impl Prefetched {
+    /// Whether several requests have come together.
+    pub(super) fn is_pipeline(&self) -> bool {
+        self.keys.capacity() > 0
+    }
+
+    /// The key of `keyspace` that starts so many bytes before the end. Forgets those before it.
+    #[inline]
+    fn take(&mut self, keyspace: Keyspace, from_end: usize) -> Option<Located> {
+        let mut passed = iter::from_fn(|| self.keys.pop_front_if(|(at, _)| *at >= from_end));
+        let (_, located) = passed.find(|(at, _)| *at == from_end)?;
+        (keyspace == self.keyspace).then_some(located)
+    }
+}
+
+/// This node, for the requests of one turn.
+pub(super) struct Here<'a> {
+    dispatcher: &'a Dispatcher,
+    reads: OwnReads<'a>,
+    now: UnixMillis,
+    /// No run of repeated edits has failed.
+    may_join: bool,
+    /// Room for a key with the prefix of its keyspace.
+    prefixed: Vec<u8>,
+}
+
+impl<'a> Here<'a> {
+    pub(super) fn new(dispatcher: &'a Dispatcher, now: UnixMillis) -> Self {
+        Self {
+            dispatcher,
+            reads: dispatcher.coordinator.own_reads(),
+            now,
+            may_join: true,
+            prefixed: Vec::new(),
+        }
+    }
+}
+
+/// The stored key that clients of `keyspace` call `name`.
+#[inline]
+fn stored<'k>(keyspace: Keyspace, name: &'k [u8], prefixed: &'k mut Vec<u8>) -> &'k [u8] {
+    if keyspace == Keyspace::FIRST {
+        return name;
+    }
+    prefixed.clear();
+    prefixed.extend_from_slice(keyspace.prefix());
+    prefixed.extend_from_slice(name);
+    prefixed
+}
+
+impl<'a> Connection<'a> {
+    /// Has the memory fetched that the requests will need which have just been read.
+    pub(super) fn prefetch(&mut self) {
+        let Self { frontend, input, prefetched, session, .. } = self;
+        prefetched.keys.clear();
+        if self.waiting.is_some() || self.parser.is_within() {
+            return;
+        }
+        let keys = quick::keys(input).take(limits::RESP_BATCH);
+        // A single key has no other to share its wait for memory with.
+        if keys.clone().nth(1).is_none() {
+            return;
+        }
+        let Some(reads) = frontend.backend.dispatcher().map(|it| it.coordinator.own_reads()) else {
+            return frontend.backend.prefetch(&mut keys.map(|key| &input[key]));
+        };
+        let mut prefixed = Vec::new();
+        prefetched.keyspace = session.keyspace;
+        prefetched.keys.reserve(limits::USUAL_RUN);
+        prefetched.keys.extend(keys.filter_map(|key| {
+            Some((
+                input.len() - key.start,
+                reads.locate(stored(session.keyspace, &input[key], &mut prefixed))?,
+            ))
+        }));
+        reads.prefetch(prefetched.keys.iter().map(|(_, located)| *located));
+    }
+
+    /// Begins at `most` so many requests at the front of the input, and says how many. Returns the next one too, if it is short.
+    #[inline]
+    pub(super) fn serve_in_place(&mut self, most: usize, here: &mut Here<'a>) -> (usize, Option<Short>) {
+        let is_watched = self.frontend.monitors.watch()
+            || self.frontend.pause.may_hold()
+            || self.transaction.is_watching();
+        if self.parser.is_within() || is_watched || !self.session.reads_plainly() {
+            return (0, None);
+        }
+        let mut begun = 0;
+        while begun < most && !self.input.is_empty() && self.waiting.is_none() && !self.is_full() {
+            let short = Short::find(&self.input);
+            let served = match &short {
+                Some(short) if let Some(lookup) = short.lookup() => {
+                    self.look_up(short, lookup, here).map(|()| (short.row.head, 1))
+                }
+                Some(short) if let Some(write) = short.write(&self.input, here.now) => {
+                    self.store(short, write, here).map(|()| (short.row.head, 1))
+                }
+                Some(short) if short.is_edit() => {
+                    self.edit(short, most - begun, here).map(|count| (short.row.head, count))
+                }
+                Some(short) if !short.is_mget() => None,
+                _ => self.mget(here).map(|()| ("MGET", 1)),
+            };
+            let Some((name, count)) = served else { return (begun, short) };
+            self.session.command = name;
+            if let Some(meter) = &mut self.meter {
+                (0..count).for_each(|_| meter.count(name));
+            }
+            begun += count;
+        }
+        (begun, None)
+    }
+
+    /// Encodes the reply if this node's copy is enough. Otherwise it adds the read to the run.
+    #[inline]
+    fn look_up(&mut self, short: &Short, lookup: Lookup, here: &mut Here<'a>) -> Option<()> {
+        // Large replies that pile up, or wait behind others, are bounded one by one.
+        let takes_pages = !self.is_ahead && self.pipeline.is_empty();
+        let Self { frontend, session, input, output, pipeline, prefetched, .. } = self;
+        let (Here { dispatcher, reads, now, prefixed, .. }, name) = (here, short.word(1));
+        let identity =
+            session.identity.as_ref().filter(|it| it.may_run_on(short.row, &input[name.clone()]))?;
+        let located = prefetched.take(session.keyspace, input.len() - name.start);
+        let key = stored(session.keyspace, &input[name], prefixed);
+        let located = (key, located.or_else(|| reads.locate(key)).filter(|_| pipeline.admits_read(key))?);
+        let job = match lookup {
+            Lookup::String => Some(Job::Get(Elements::None)),
+            Lookup::Exists => Some(Job::Exists),
+            // Only its plan can ask another node, and that is charged.
+            Lookup::Field if frontend.gate.has_quota(identity, key) => return None,
+            Lookup::Field => None,
+        };
+        if !identity.is_unchecked()
+            && let Err(denial) = frontend.gate.charge_keys([key])
+        {
+            input.advance(short.end);
+            self.waiting = Some(Prepared::Refused(denial.into()));
+            return Some(());
+        }
+        let is_shown = pipeline.show(output, |output, tally| {
+            let (mut writer, mut bytes) = (Writer::new(output, session.protocol), 0);
+            let level = reads.show(located, session.consistency, *now, |seen| match lookup {
+                Lookup::String => {
+                    let (mut pages, mut rest) =
+                        seen.string().filter(|(pages, _)| takes_pages || pages.len() == 0)?;
+                    sometimes("value sent straight from the store");
+                    bytes = seen.value_len();
+                    writer.pieces(bytes, &mut pages, &mut rest);
+                    Some(())
+                }
+                Lookup::Exists => {
+                    writer.integer(1);
+                    Some(())
+                }
+                Lookup::Field => seen.with_field(&input[short.word(2)], *now, |value| {
+                    (value.len() <= limits::SHOWN_VALUE_BYTES).then(|| writer.bulk(value))
+                })?,
+            });
+            frontend.log_reply_bytes(session.id, short.row.head, key, bytes);
+            level.map(|level| dispatcher.count_shown(key, level, tally)).is_some()
+        });
+        if !is_shown {
+            pipeline.read((dispatcher, session), short.row.head, located, job?);
+        }
+        input.advance(short.end);
+        Some(())
+    }
+
+    /// Writes at once if this node's acknowledgement is enough. Otherwise it leaves its plan waiting.
+    #[inline]
+    fn store(&mut self, short: &Short, write: Write, here: &Here<'a>) -> Option<()> {
+        let Self { frontend, session, input, pipeline, written, .. } = self;
+        let is_permitted =
+            |it: &&Identity| it.scope() >= Scope::Write && it.may_run_on(short.row, &input[short.word(1)]);
+        let identity = session.identity.as_ref().filter(is_permitted)?;
+        let (command, options) = (short.take_write(write, input, session.keyspace), session.options());
+        if !identity.is_unchecked()
+            && let Err(denial) = frontend.gate.charge(&[&command])
+        {
+            self.waiting = Some(Prepared::Refused(denial.into()));
+            return Some(());
+        }
+        let time = (here.now, pipeline.turn.known_time);
+        if pipeline.is_empty()
+            && !written.holds_back(&command)
+            && let Some(result) = here.dispatcher.try_begun(&command, &options, time, pipeline.tally())
+        {
+            here.dispatcher.begin(&command, &options, pipeline.tally());
+            written.note(&command);
+            let mut writer = Writer::new(&mut self.output, session.protocol);
+            match result {
+                Ok(Reply::Stored(_)) => writer.ok(),
+                result => result.map_or_else(Answer::Error, Answer::of).write(&mut writer),
+            }
+        } else {
+            let mut plan = Plan::standard(command).named(short.row.head, options);
+            plan.terms.protocol = session.protocol;
+            self.waiting = Some(Prepared::Plan(plan));
+        }
+        Some(())
+    }
+
+    /// Has a sole owner edit a key in place. Otherwise it leaves its plan waiting. Says how many requests it has begun.
+    ///
+    /// Repeats of the command on that key run as one operation, which copies the top of a large collection once. Where that fails,
+    /// the rest of the turn's requests run alone.
+    fn edit(&mut self, found: &Short, most: usize, here: &mut Here<'_>) -> Option<usize> {
+        let Here { dispatcher, now, may_join, .. } = here;
+        let (frontend, now) = (self.frontend, *now);
+        self.session.identity.as_ref().filter(|it| it.is_unchecked() && it.scope() >= Scope::Write)?;
+        let is_next = self.written == Written::Nothing && self.pipeline.is_empty();
+        if !is_next || self.session.keyspace != Keyspace::FIRST || !dispatcher.coordinator.has_sole_owners() {
+            return None;
+        }
+        dispatcher.coordinator.prefetch_edits(self.prefetched.keys.drain(..).map(|(_, located)| located));
+        let may_overtake = found.row.has(POPS) && frontend.counters.blocked() > 0;
+        if *may_join
+            && !may_overtake
+            && !self.is_ahead
+            && let Some(repeats) = found.repeats(&self.input, most)
+        {
+            match self.edit_each(dispatcher, found.row.head, repeats, now) {
+                Some(count) => return Some(count),
+                None => *may_join = false,
+            }
+        }
+        let (row, request) = (found.row, found.take(&mut self.input));
+        let key = Key::new(request.shared(1)).expect("a short request is no longer than a key may be");
+        let (call, tally) = (self.call.get_or_insert_default(), self.pipeline.tally());
+        let rest = (2..request.len()).map(|at| request.shared(at));
+        let edited = call.reused(row, key, rest, |call| {
+            let edited = (!may_overtake).then(|| dispatcher.try_call(call, now, tally))??;
+            let answer = edited.map_or_else(Answer::Error, Answer::Output);
+            frontend.log_reply(self.session.id, row.head, Some(&call.keys[0].key), &answer);
+            Some(answer)
+        });
+        match edited {
+            Some(answer) => self.write(answer),
+            None => self.waiting = Some(self.prepare(request, now)),
+        }
+        Some(1)
+    }
+
+    /// Answers all `repeats` and says how many they are, or changes nothing.
+    fn edit_each(
+        &mut self,
+        dispatcher: &Dispatcher,
+        name: &'static str,
+        Repeats { program, end }: Repeats,
+        now: UnixMillis,
+    ) -> Option<usize> {
+        let call = Call::new(Arc::new(program));
+        let outputs = dispatcher.try_each(&call, now, self.pipeline.tally())?;
+        let (count, answers) = (outputs.len(), Vec::from_iter(outputs.into_iter().map(Answer::Output)));
+        for answer in &answers {
+            self.frontend.log_reply(self.session.id, name, Some(&call.keys[0].key), answer);
+        }
+        self.input.advance(end);
+        self.write(Answer::Each(answers));
+        Some(count)
+    }
+
+    /// Begins an `MGET` on keys of the first keyspace that no quota covers.
+    fn mget(&mut self, here: &Here<'a>) -> Option<()> {
+        let Self { frontend, session, input, output, pipeline, .. } = self;
+        // Replies that pile up for a client are bounded one by one.
+        let identity =
+            session.identity.as_ref().filter(|_| !self.is_ahead && session.keyspace == Keyspace::FIRST)?;
+        let (keys, end) = quick::mget(input).filter(|(keys, _)| pipeline.admits_mget(keys.len()))?;
+        let row = table::row("MGET");
+        let locate = |key| {
+            let is_free = identity.may_run_on(row, key) && !frontend.gate.has_quota(identity, key);
+            Some((key, here.reads.locate(key).filter(|_| is_free)?))
+        };
+        let keys: Vec<_> = keys.into_iter().map(locate).collect::<Option<_>>()?;
+        here.reads.prefetch(keys.iter().map(|(_, located)| *located));
+        pipeline.mget((here.dispatcher, session), &keys, output)?;
+        input.advance(end);
+        Some(())
+    }
+}

@@ -1,0 +1,72 @@
+//! Pipelined atomic operations on different keys. They share one future, and are answered together.
+
+use super::{Done, budget::Share};
+use crate::{
+    coordinator::AtomicRequest,
+    frontend::{
+        Backend as _, Dispatcher, Reply,
+        resp::{
+            RespFrontend,
+            plan::{Terms, answer::Answer},
+            stats::slow_log::Waited,
+        },
+    },
+    limits,
+};
+use shoal_proto::types::Program;
+use std::sync::Arc;
+use tokio::time::Instant;
+
+/// Operations that have not begun yet.
+#[derive(Default)]
+pub(in crate::frontend::resp) struct Edits {
+    requests: Vec<AtomicRequest>,
+    terms: Vec<Terms>,
+}
+
+impl Edits {
+    #[inline]
+    pub(in crate::frontend::resp) fn is_empty(&self) -> bool {
+        self.requests.is_empty()
+    }
+
+    pub(in crate::frontend::resp) fn push(&mut self, program: Arc<Program>, terms: Terms) {
+        self.requests.push(AtomicRequest { program, number: None, options: terms.options });
+        self.terms.push(terms);
+    }
+
+    /// Performs them. Their answers take a `share` of the connection's budget.
+    pub(in crate::frontend::resp) async fn finish(
+        self,
+        dispatcher: &Dispatcher,
+        frontend: &RespFrontend,
+        client: u64,
+        mut share: Share,
+    ) -> Done {
+        let began = Instant::now();
+        let (results, took) = dispatcher.perform_each(&self.requests, began).await;
+        let (now, mut answers) = (dispatcher.now(), Vec::with_capacity(results.len()));
+        for ((request, terms), result) in self.requests.iter().zip(&self.terms).zip(results) {
+            let answer = terms.answer(result.map(Reply::Performed), now);
+            let key = request.program.keys.first().map(|named| &named.key);
+            frontend.log_reply(client, terms.name, key, &answer);
+            if took >= limits::SLOW_COMMAND {
+                Waited { frontend, client, name: terms.name, key: key.cloned(), began }.end();
+            }
+            answers.push(answer);
+        }
+        share.hold(answers.iter().map(Answer::value_bytes).sum());
+        if answers.len() == 1 {
+            return Done::Answer(answers.swap_remove(0), share);
+        }
+        if share.bytes() <= limits::RESP_CHUNK_BYTES {
+            return Done::Answer(Answer::Each(answers), share);
+        }
+        // Large answers are encoded one by one, as the client takes them.
+        let part = |answer: Answer| {
+            let share = share.split(answer.value_bytes());
+            Done::Answer(answer, share)
+        };
+        Done::Parts(answers.into_iter().map(part).collect())
+    }
+}

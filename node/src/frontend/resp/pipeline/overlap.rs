@@ -1,0 +1,90 @@
+//! Pure: which pipelined commands on different keys may run side by side.
+//!
+//! Clients rely on order: they store a job and then enqueue it. So only reads and plain `SET`s overlap, and the commands of a
+//! run, which all have one name.
+
+use crate::{
+    frontend::{Command, resp::plan::Plan},
+    limits,
+};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+/// The writes that are under way.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(in crate::frontend::resp) enum Overlap {
+    #[default]
+    NoWrites,
+    Run(Write),
+    /// Different commands in one series.
+    Mixed,
+}
+
+/// A command that may change keys.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::frontend::resp) struct Write {
+    name: &'static str,
+    /// Tells scripts apart, and `SET` with a condition from the plain one.
+    variant: u64,
+    is_plain_set: bool,
+    is_large: bool,
+}
+
+impl Overlap {
+    #[inline]
+    pub(in crate::frontend::resp) fn admits_reads(self) -> bool {
+        matches!(self, Self::NoWrites | Self::Run(Write { is_plain_set: true, .. }))
+    }
+
+    /// Whether `plan` may start while other commands are under way.
+    pub(in crate::frontend::resp) fn admits(self, plan: &Plan) -> bool {
+        match (self, Write::of(plan)) {
+            (_, None) => self.admits_reads(),
+            (Self::NoWrites, Some(next)) => next.is_plain_set,
+            (Self::Run(last), Some(next)) => next.continues(last),
+            (Self::Mixed, Some(_)) => false,
+        }
+    }
+
+    fn continued_by(self, next: Write) -> Option<Write> {
+        matches!(self, Self::Run(last) if next.continues(last)).then_some(next)
+    }
+
+    /// Whether `plan` belongs to the run that is under way.
+    pub(in crate::frontend::resp) fn is_continued_by(self, plan: &Plan) -> bool {
+        Write::of(plan).and_then(|next| self.continued_by(next)).is_some()
+    }
+
+    /// The same after `plan` has started.
+    pub(in crate::frontend::resp) fn with(self, plan: &Plan) -> Self {
+        match (self, Write::of(plan)) {
+            (_, None) => self,
+            (Self::NoWrites, Some(first)) => Self::Run(first),
+            (Self::Run(last), Some(next)) if next.continues(last) => Self::Run(next),
+            _ => Self::Mixed,
+        }
+    }
+}
+
+impl Write {
+    /// `None` if the plan only reads.
+    fn of(plan: &Plan) -> Option<Self> {
+        let (name, commands) = (plan.terms.name, plan.commands());
+        let first = commands.first().filter(|first| !first.is_read())?;
+        let variant = plan.program().map_or(0, |program| {
+            let code = program.arguments.iter().skip(1);
+            let code = code.take(if name.starts_with("FCALL") { 2 } else { name.starts_with("EVAL").into() });
+            code.fold(u64::from(name == "SET"), |hash, part| xxh3_64_with_seed(part, hash))
+        });
+        Some(Self {
+            name,
+            variant,
+            is_plain_set: matches!(first, Command::Set(..)),
+            is_large: commands.iter().any(|command| command.payload_bytes() > limits::BULK_BYTES),
+        })
+    }
+
+    /// A small write ends a run of large ones, which it would nearly always overtake.
+    fn continues(self, last: Self) -> bool {
+        (self.name, self.variant) == (last.name, last.variant) && (self.is_large || !last.is_large)
+    }
+}

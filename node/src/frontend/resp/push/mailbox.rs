@@ -1,0 +1,69 @@
+//! Pure: the published messages that wait for one subscriber.
+
+use crate::{auth::Identity, frontend::resp::wire::writer::Writer, limits};
+use bytes::Bytes;
+use shoal_proto::types::{Message, MessageKind};
+use std::collections::VecDeque;
+
+#[derive(Debug, Default)]
+pub(in crate::frontend::resp) struct Mailbox {
+    /// Each with the pattern that it has matched, if any.
+    messages: VecDeque<(Message, Option<Bytes>)>,
+    bytes: usize,
+    has_overflowed: bool,
+}
+
+impl Mailbox {
+    pub(in crate::frontend::resp) fn push(&mut self, message: &Message, pattern: Option<&Bytes>) {
+        self.bytes += bytes(message, pattern);
+        if self.has_overflowed || self.bytes > limits::PUBSUB_QUEUE_BYTES {
+            *self = Self { has_overflowed: true, ..Self::default() };
+        } else {
+            self.messages.push_back((message.clone(), pattern.cloned()));
+        }
+    }
+
+    /// `None` once it has overflowed. Only the end of its connection tells a subscriber that it has missed messages.
+    pub(in crate::frontend::resp) fn bytes(&self) -> Option<usize> {
+        (!self.has_overflowed).then_some(self.bytes)
+    }
+
+    /// Takes the oldest messages, of about `most` bytes together.
+    pub(in crate::frontend::resp) fn take(&mut self, most: usize) -> Self {
+        if self.bytes().is_some_and(|bytes| bytes <= most) {
+            return std::mem::take(self);
+        }
+        let mut taken = Self::default();
+        while taken.bytes < most
+            && let Some((message, pattern)) = self.messages.pop_front()
+        {
+            taken.push(&message, pattern.as_ref());
+        }
+        self.bytes -= taken.bytes;
+        taken
+    }
+
+    /// Drops the messages that the client may not receive.
+    pub(in crate::frontend::resp) fn visible_to(mut self, identity: Option<&Identity>) -> Self {
+        if let Some(permissions) = identity.and_then(Identity::restrictions) {
+            self.messages.retain(|(message, _)| permissions.may_receive(&message.channel, &message.payload));
+        }
+        self
+    }
+
+    pub(in crate::frontend::resp) fn write(&self, writer: &mut Writer<'_>) {
+        for (Message { kind, channel, payload }, pattern) in &self.messages {
+            let parts: &[&[u8]] = match (kind, pattern) {
+                (_, Some(pattern)) => &[b"pmessage", pattern, channel, payload],
+                (MessageKind::Sharded, None) => &[b"smessage", channel, payload],
+                (_, None) => &[b"message", channel, payload],
+            };
+            writer.message(parts.len());
+            parts.iter().for_each(|part| writer.bulk(part));
+        }
+    }
+}
+
+fn bytes(message: &Message, pattern: Option<&Bytes>) -> usize {
+    message.bytes() + pattern.map_or(0, Bytes::len)
+}

@@ -1,0 +1,263 @@
+//! Who keeps copies of keys, and is told when they change.
+//!
+//! A copy is as fresh as a read at ONE of this node, in whose memory the key must have changed before the client is told. A node
+//! hears nothing of keys that it does not own: whoever reads one is told at once that it has changed.
+
+use super::news::News;
+use crate::limits;
+use bytes::Bytes;
+use parking_lot::{Mutex, RwLock};
+use shoal_proto::types::Keyspace;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    },
+};
+
+/// Parts of the table of readers, each with a lock of its own.
+const PARTS: usize = 64;
+
+/// What a client wants to be told of.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(in crate::frontend::resp) enum Mode {
+    /// Keys that it has read.
+    Reads,
+    /// Those that it has read right after `CLIENT CACHING YES`.
+    OptIn,
+    /// Those that it has read, but not right after `CLIENT CACHING NO`.
+    OptOut,
+    /// All keys that begin so.
+    Prefixes(Vec<Bytes>),
+}
+
+/// A client that is told of changes, as long as anybody holds this.
+#[derive(Debug)]
+pub(in crate::frontend::resp) struct Tracking {
+    pub(in crate::frontend::resp) mode: Mode,
+    /// The number of the connection.
+    client: u64,
+    news: Arc<News>,
+}
+
+/// Tracks keys for a client of another frontend, until it is dropped.
+pub(in crate::frontend) struct Invalidations {
+    tracker: Arc<Tracker>,
+    tracking: Arc<Tracking>,
+}
+
+impl Invalidations {
+    pub(in crate::frontend) fn new(tracker: Arc<Tracker>) -> Self {
+        let client = tracker.next_pipeline.fetch_sub(1, Relaxed);
+        Self { tracking: tracker.begin(client, Mode::Reads, Arc::default()), tracker }
+    }
+
+    /// Call it before the read.
+    pub(in crate::frontend) fn track(&self, hash: u64, key: &[u8]) {
+        self.tracker.reads(&self.tracking, Some(hash), key);
+    }
+
+    /// Stops tracking a key, and reports it as changed.
+    pub(in crate::frontend) fn untrack(&self, hash: u64, key: &[u8]) {
+        self.tracker.part(hash).lock().remove(&(hash, self.tracking.client));
+        self.tracking.news.changed(key);
+    }
+
+    /// Waits until a key may have changed.
+    pub(in crate::frontend) async fn arrived(&self) {
+        self.tracking.news.arrived().await;
+    }
+
+    /// The keys that have changed; `None` if any may have.
+    pub(in crate::frontend) fn take(&self) -> Option<Vec<Bytes>> {
+        self.tracking.news.take_changed()
+    }
+}
+
+/// All clients that are told of changes, and of which.
+pub struct Tracker {
+    /// There are such clients.
+    listens: AtomicBool,
+    /// Numbers [`Invalidations`], downwards: RESP connections count upwards.
+    next_pipeline: AtomicU64,
+    // Both held for an instant, at times under a lock of the store.
+    readers: RwLock<BTreeMap<u64, Weak<Tracking>>>,
+    followers: RwLock<Vec<Weak<Tracking>>>,
+    /// The hash of a key, and who has read it.
+    read: [Mutex<BTreeSet<(u64, u64)>>; PARTS],
+}
+
+impl Default for Tracker {
+    fn default() -> Self {
+        Self {
+            listens: AtomicBool::new(false),
+            next_pipeline: AtomicU64::new(u64::MAX),
+            readers: RwLock::default(),
+            followers: RwLock::default(),
+            read: [const { Mutex::new(BTreeSet::new()) }; PARTS],
+        }
+    }
+}
+
+impl Tracker {
+    /// From now on the client is told of changes.
+    pub(in crate::frontend::resp) fn begin(&self, client: u64, mode: Mode, news: Arc<News>) -> Arc<Tracking> {
+        let tracking = Arc::new(Tracking { mode, client, news });
+        let known = Arc::downgrade(&tracking);
+        match tracking.mode {
+            Mode::Prefixes(_) => self.followers.write().push(known),
+            _ => drop(self.readers.write().insert(client, known)),
+        }
+        self.listens.store(true, Relaxed);
+        tracking
+    }
+
+    /// The client is about to read this key, of whose changes the store tells by `hash`, if it does.
+    pub(in crate::frontend::resp) fn reads(&self, tracking: &Tracking, hash: Option<u64>, key: &[u8]) {
+        let is_noted = hash.is_some_and(|hash| {
+            let mut read = self.part(hash).lock();
+            let note = (hash, tracking.client);
+            let has_room = read.len() < limits::TRACKED_KEYS / PARTS || read.contains(&note);
+            if has_room {
+                read.insert(note);
+            }
+            has_room
+        });
+        if !is_noted {
+            tracking.news.changed(Keyspace::name_of(key));
+        }
+    }
+
+    /// Forgets clients that are gone.
+    pub(in crate::frontend::resp) fn sweep(&self) {
+        if !self.listens.load(Relaxed) {
+            return;
+        }
+        let is_here = |known: &Weak<Tracking>| known.strong_count() > 0;
+        let mut followers = self.followers.write();
+        followers.retain(is_here);
+        let mut readers = self.readers.write();
+        let gone: BTreeSet<u64> =
+            readers.iter().filter(|(_, known)| !is_here(known)).map(|(client, _)| *client).collect();
+        readers.retain(|client, _| !gone.contains(client));
+        self.listens.store(!readers.is_empty() || !followers.is_empty(), Relaxed);
+        drop(followers);
+        drop(readers);
+        if !gone.is_empty() {
+            self.read.iter().for_each(|read| read.lock().retain(|(_, client)| !gone.contains(client)));
+        }
+    }
+
+    fn part(&self, hash: u64) -> &Mutex<BTreeSet<(u64, u64)>> {
+        &self.read[hash as usize % PARTS]
+    }
+
+    /// Who has read the key since it last changed.
+    fn take_readers(&self, hash: u64) -> Vec<u64> {
+        let mut read = self.part(hash).lock();
+        let notes: Vec<_> = read.range((hash, 0)..=(hash, u64::MAX)).copied().collect();
+        for note in &notes {
+            read.remove(note);
+        }
+        notes.into_iter().map(|(_, client)| client).collect()
+    }
+
+    /// Whether there is anybody to be told of changes.
+    #[must_use]
+    pub fn listens(&self) -> bool {
+        self.listens.load(Relaxed)
+    }
+
+    /// Tells all who keep copies to drop them.
+    pub(in crate::frontend::resp) fn all_changed(&self) {
+        let (followers, readers) = (self.followers.read(), self.readers.read());
+        let all = followers.iter().chain(readers.values()).filter_map(Weak::upgrade);
+        all.for_each(|tracking| tracking.news.all_changed());
+    }
+
+    /// Tells who keeps copies that a key has changed. As in Redis, the message names no database.
+    pub fn changed(&self, hash: u64, key: &[u8]) {
+        let key = Keyspace::name_of(key);
+        let clients = self.take_readers(hash);
+        if !clients.is_empty() {
+            let readers = self.readers.read();
+            let readers = clients.iter().filter_map(|client| readers.get(client)?.upgrade());
+            readers.for_each(|tracking| tracking.news.changed(key));
+        }
+        for tracking in self.followers.read().iter().filter_map(Weak::upgrade) {
+            let Mode::Prefixes(prefixes) = &tracking.mode else { continue };
+            if prefixes.is_empty() || prefixes.iter().any(|prefix| key.starts_with(prefix)) {
+                tracking.news.changed(key);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::frontend::resp::wire::{
+        output::Output,
+        writer::{Protocol, Writer},
+    };
+
+    fn told(news: &News) -> String {
+        let mut output = Output::default();
+        news.write(&mut Writer::new(&mut output, Protocol::Resp3), |_| true);
+        let text = String::from_utf8(output.to_vec()).unwrap();
+        text.lines().skip(4).filter(|line| !line.starts_with('$')).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn who_has_read_a_key_is_told_once_that_it_has_changed() {
+        let tracker = Tracker::default();
+        assert!(!tracker.listens());
+        let news: [Arc<News>; 3] = Default::default();
+        let [a, b] = [1, 2].map(|n| tracker.begin(n, Mode::Reads, news[n as usize].clone()));
+        assert!(tracker.listens());
+        tracker.reads(&a, Some(7), b"seven");
+        tracker.reads(&a, Some(7), b"seven");
+        tracker.reads(&b, Some(7), b"seven");
+        tracker.reads(&b, Some(8), b"eight");
+        tracker.changed(7, b"seven");
+        tracker.changed(7, b"seven");
+        assert_eq!([told(&news[1]), told(&news[2])], ["seven", "seven"]);
+        // Nobody would tell of it.
+        tracker.reads(&a, None, b"far");
+        assert_eq!(told(&news[1]), "far");
+        drop(b);
+        tracker.sweep();
+        assert!(tracker.take_readers(8).is_empty() && tracker.listens());
+        drop(a);
+        tracker.sweep();
+        assert!(!tracker.listens());
+    }
+
+    #[test]
+    fn who_follows_prefixes_is_told_of_every_key_that_begins_so() {
+        let tracker = Tracker::default();
+        let news: [Arc<News>; 2] = Default::default();
+        let all = tracker.begin(1, Mode::Prefixes(Vec::new()), news[0].clone());
+        let some = tracker.begin(2, Mode::Prefixes(vec!["a:".into(), "b:".into()]), news[1].clone());
+        for key in ["a:1", "b", "b:2"] {
+            tracker.changed(1, key.as_bytes());
+        }
+        assert_eq!([told(&news[0]), told(&news[1])], ["a:1 b b:2", "a:1 b:2"]);
+        drop((all, some));
+    }
+
+    #[test]
+    fn what_there_is_no_room_for_is_told_at_once() {
+        let tracker = Tracker::default();
+        let news = Arc::<News>::default();
+        let tracking = tracker.begin(1, Mode::Reads, news.clone());
+        let most = (limits::TRACKED_KEYS / PARTS) as u64;
+        (0..most).for_each(|n| tracker.reads(&tracking, Some(n * PARTS as u64), b"noted"));
+        assert_eq!(told(&news), "");
+        tracker.reads(&tracking, Some(0), b"noted already");
+        assert_eq!(told(&news), "");
+        tracker.reads(&tracking, Some(most * PARTS as u64), b"beyond");
+        assert_eq!(told(&news), "beyond");
+    }
+}
