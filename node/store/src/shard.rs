@@ -681,9 +681,11 @@ impl Shard {
     /// [Replaces](Entries::replace) an entry, in the wheel and the counts of prefixes too.
     #[inline]
     fn rewrite(&mut self, at: Loc, new: &New<'_>) -> Option<(Loc, Option<Loc>)> {
-        // Most edits keep their expiry, and leaving the wheel waits for the memory of both neighbours.
+        // Most edits keep their expiry and most renewals its bucket. Leaving the wheel waits for the memory of both neighbours.
         let due = new.fields.expires_at.filter(|_| new.fields.kind == Kind::Value);
-        let stays_due = due.is_some() && due == record::due(self.entries.head(at));
+        let stays_due = due
+            .zip(record::due(self.entries.head(at)))
+            .is_some_and(|(new, old)| self.wheel.shares_bucket(new, old));
         if !stays_due {
             self.forget_due(at);
         }

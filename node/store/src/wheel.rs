@@ -43,6 +43,12 @@ impl Wheel {
         entries.add_due(at, bucket);
     }
 
+    /// Whether an entry that is due at `old` stands right for `new`, too.
+    #[inline]
+    pub(super) fn shares_bucket(&self, new: UnixMillis, old: UnixMillis) -> bool {
+        new == old || (old.0 > self.reached && self.bucket(new.0) == self.bucket(old.0))
+    }
+
     /// Takes one step towards `now`.
     pub(super) fn turn(&mut self, entries: &mut Entries, now: UnixMillis) -> Turn {
         if now.0 < self.reached {
