@@ -7,7 +7,12 @@ use shoal_peer::message::{Call, GetChecksums, GetLastUses};
 use shoal_proto::types::{Consistency, Key};
 use std::{collections::BTreeMap, time::Duration};
 
-impl Coordinator {
+/// Asks owners when keys were changed and used.
+pub(crate) struct Activity<'a> {
+    pub(crate) coordinator: &'a Coordinator,
+}
+
+impl Activity<'_> {
     /// For each key, a number that changes when the copy of any owner may serve a blocked client. It is 0 if none has a value, and
     /// `None` unless a quorum answers.
     pub(crate) async fn checksums(&self, keys: &[Key]) -> Vec<Option<u64>> {
@@ -18,11 +23,15 @@ impl Coordinator {
 
     /// The time since the last read or write of `key` at any owner that answers; `None` if it has no value.
     pub(crate) async fn idle_time(&self, key: Key) -> Result<Option<Duration>, CoordinatorError> {
-        self.know_time(self.deadline(&RequestOptions::default())).await?;
+        self.coordinator.know_time(self.coordinator.deadline(&RequestOptions::default())).await?;
         let answers = self.ask_owners(&[key], |keys| GetLastUses { keys }).await.swap_remove(0)?;
         let uses = answers.iter().flatten();
         let exists = uses.clone().max().is_some_and(|newest| !newest.is_dead);
-        Ok(uses.map(|it| it.at).max().filter(|_| exists).map(|at| self.now().saturating_since(at)))
+        Ok(uses
+            .map(|it| it.at)
+            .max()
+            .filter(|_| exists)
+            .map(|at| self.coordinator.now().saturating_since(at)))
     }
 
     /// The answers about each key, if they are a quorum. An owner gets one call for all of its keys.
@@ -31,7 +40,7 @@ impl Coordinator {
         keys: &[Key],
         call: fn(Vec<Bytes>) -> C,
     ) -> Vec<Result<Vec<T>, CoordinatorError>> {
-        let view = self.cluster.view();
+        let view = self.coordinator.cluster.view();
         let plans = Vec::from_iter(keys.iter().map(|key| Plan::new(&view, key, Consistency::Quorum)));
         let mut places = BTreeMap::<u16, Vec<usize>>::new();
         for (place, plan) in plans.iter().enumerate() {
@@ -39,10 +48,14 @@ impl Coordinator {
                 places.entry(*owner).or_default().push(place);
             }
         }
-        places.retain(|owner, _| self.replicas.can_ask(&view, *owner));
+        places.retain(|owner, _| self.coordinator.replicas.can_ask(&view, *owner));
         let calls = places.iter().map(|(owner, places)| {
             let call = call(places.iter().map(|at| keys[*at].to_bytes()).collect());
-            self.replicas.ask(&view.member(*owner).node_id, call, self.config.live.request_timeout())
+            self.coordinator.replicas.ask(
+                &view.member(*owner).node_id,
+                call,
+                self.coordinator.config.live.request_timeout(),
+            )
         });
         let mut answers = Vec::from_iter(keys.iter().map(|_| Vec::new()));
         for (places, reply) in places.values().zip(join_all(Vec::from_iter(calls)).await) {

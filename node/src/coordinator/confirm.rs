@@ -14,13 +14,24 @@ use tokio::time::{Instant, sleep};
 /// The pause between two counts.
 const PAUSE: Duration = Duration::from_millis(20);
 
+/// Asks the members what they hold of earlier writes.
+pub(crate) struct Confirmation<'a> {
+    pub(crate) coordinator: &'a Coordinator,
+}
+
 impl Coordinator {
+    pub(super) fn confirmation_timeout(&self) -> Duration {
+        order_timeout(self.timeout(&RequestOptions::default()))
+    }
+}
+
+impl Confirmation<'_> {
     /// How many owners beside one hold the earlier writes of `keyspace`, in the vnode that has the fewest. It counts again until they are
     /// `wanted`, or all, or `timeout` is over.
     pub(crate) async fn await_copies(&self, keyspace: Keyspace, wanted: usize, timeout: Duration) -> usize {
         let deadline = Instant::now() + timeout;
         loop {
-            let view = self.cluster.view();
+            let view = self.coordinator.cluster.view();
             let Some(table) = view.record().map(|record| record.table()) else { return 0 };
             let holders = self.holders(&view).await;
             let count = |vnode| view.owners(vnode).iter().filter(|owner| holders.contains(owner)).count();
@@ -37,8 +48,9 @@ impl Coordinator {
 
     /// The members that hold what any living member has sent.
     async fn holders(&self, view: &ClusterView) -> Vec<u16> {
-        let timeout = 2 * self.confirmation_timeout();
-        let asked = others(view).map(|node| self.replicas.peers.ask(node, ConfirmWrites, timeout));
+        let timeout = 2 * self.coordinator.confirmation_timeout();
+        let asked =
+            others(view).map(|node| self.coordinator.replicas.peers.ask(node, ConfirmWrites, timeout));
         let (mut lists, own) = futures::join!(join_all(Vec::from_iter(asked)), self.confirmed());
         lists.push(Ok(own));
         let holds = |member: &u16| {
@@ -51,19 +63,16 @@ impl Coordinator {
 
     /// This node and the members that hold all that it has sent.
     pub(super) async fn confirmed(&self) -> Vec<NodeId> {
-        if let Some(answered) = self.await_writes() {
+        if let Some(answered) = self.coordinator.await_writes() {
             answered.await;
         }
-        let (view, timeout) = (self.cluster.view(), self.confirmation_timeout());
+        let (view, timeout) = (self.coordinator.cluster.view(), self.coordinator.confirmation_timeout());
         let asked = others(&view).map(|node| {
-            let answer = self.replicas.peers.ask(node, Ping, timeout);
-            answer.map(move |answer| (answer.is_ok() && !self.hints.has_any(node)).then_some(node))
+            let answer = self.coordinator.replicas.peers.ask(node, Ping, timeout);
+            answer
+                .map(move |answer| (answer.is_ok() && !self.coordinator.hints.has_any(node)).then_some(node))
         });
         join_all(Vec::from_iter(asked)).await.into_iter().flatten().chain([view.me()]).cloned().collect()
-    }
-
-    pub(super) fn confirmation_timeout(&self) -> Duration {
-        order_timeout(self.timeout(&RequestOptions::default()))
     }
 }
 

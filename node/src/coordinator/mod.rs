@@ -33,8 +33,10 @@ mod tags;
 pub use crate::replica::{Look, Shown};
 pub use crate::replica::{ValueInfo, ValueReader};
 pub use crate::request::{CoordinatorError, RequestOptions};
+pub(crate) use activity::Activity;
 pub use api::{ExistedReply, Expiry, ExpiryCondition, GetReply, Outcome, SetReply};
 pub(crate) use atomic::AtomicRequest;
+pub(crate) use confirm::Confirmation;
 pub(crate) use elements::Elements;
 pub(crate) use expire::Expire;
 pub(crate) use hot::HotSpots;
@@ -42,6 +44,7 @@ pub use lease::{LeaseCommand, LeaseReply, LeaseState, LeaseTerms};
 pub use query::QueryReply;
 pub(crate) use quorum::{Batch, Ending, Job, Kind, Located, OwnReads};
 pub use quorum::{Goal, Hints, Plan};
+pub(crate) use redelivery::Redelivery;
 pub use released::{
     BatchedReads, GoalTracker, QuorumTracker, Resolution, Set, UnfinishedSet, ValueMissing, Verdict, resolve,
 };

@@ -2,8 +2,8 @@
 //! travels.
 
 use super::{
-    Coordinator, CoordinatorError, Elements, Job, Outcome, Plan, RequestOptions, elements::is_dump,
-    quorum::Found,
+    Coordinator, CoordinatorError, Elements, Job, Outcome, Plan, RequestOptions, cross_slot::CrossSlot,
+    elements::is_dump, quorum::Found,
 };
 use crate::{limits, metrics::Operation, replica::inspect};
 use shoal_commands::{
@@ -91,7 +91,8 @@ impl Coordinator {
     ) -> Result<QueryReply, CoordinatorError> {
         let [named] = &program.keys[..] else {
             let deadline = self.deadline(options);
-            let values = self.get_all(&program, options, deadline).await?.into_iter().map(|read| read.value);
+            let reads = CrossSlot { coordinator: self }.get_all(&program, options, deadline).await?;
+            let values = reads.into_iter().map(|read| read.value);
             let now = self.now();
             return Ok(program::inspect(&program, values, now, self.seed(now)).into());
         };

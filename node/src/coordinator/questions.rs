@@ -1,6 +1,6 @@
 //! Answers the calls of peers to this coordinator.
 
-use super::Coordinator;
+use super::{Confirmation, Coordinator, Redelivery};
 use crate::replica::Coordinates;
 use futures::{FutureExt as _, future::BoxFuture};
 use shoal_peer::message::KeepPop;
@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 impl Coordinates for Coordinator {
     fn confirm_writes(self: Arc<Self>) -> BoxFuture<'static, Vec<NodeId>> {
-        async move { self.confirmed().await }.boxed()
+        async move { Confirmation { coordinator: &self }.confirmed().await }.boxed()
     }
 
     fn keep_pop(self: Arc<Self>, peer: &NodeId, pop: KeepPop) -> bool {
-        self.keep_pop_of(peer, pop)
+        Redelivery { coordinator: &self }.keep_pop_of(peer, pop)
     }
 
     fn start_id(&self) -> u64 {

@@ -34,7 +34,7 @@ pub(crate) use each::AtomicRequest;
 pub(super) use forward::leaders;
 pub(super) use leader::Leader;
 
-use super::{Coordinator, CoordinatorError, RequestOptions};
+use super::{Coordinator, CoordinatorError, RequestOptions, cross_slot::CrossSlot};
 use crate::{limits, quota::Quotas, replica::Leads};
 use forward::{Attempted, Forwarding};
 use shoal_commands::{Cell, OUT_OF_TIME, Workspace, program, undeclared};
@@ -89,7 +89,7 @@ impl Coordinator {
             && !share_slot(&self.cluster.glance(), &program)
             && program::crosses_slots(&program)
         {
-            return Box::pin(self.perform_across(&program, self.deadline(options))).await;
+            return Box::pin(CrossSlot { coordinator: self }.perform(&program, self.deadline(options))).await;
         }
         let mut deadline = first.as_ref().map_or_else(|| self.deadline(options), |it| it.forwarding.deadline);
         // A longer timeout for every script would delay the change of leader for the many that are short.

@@ -31,7 +31,12 @@ struct Step<'a> {
     needs_room: bool,
 }
 
-impl Coordinator {
+/// Runs commands on keys of several slots.
+pub(super) struct CrossSlot<'a> {
+    pub(super) coordinator: &'a Coordinator,
+}
+
+impl CrossSlot<'_> {
     /// Reads all keys of `program`.
     pub(super) async fn get_all(
         &self,
@@ -39,11 +44,15 @@ impl Coordinator {
         options: &RequestOptions,
         deadline: Instant,
     ) -> Result<Vec<GetReply>, CoordinatorError> {
-        read_all(program, |key| async move { self.get(key.clone(), &options.until(deadline)).await }).await
+        read_all(
+            program,
+            |key| async move { self.coordinator.get(key.clone(), &options.until(deadline)).await },
+        )
+        .await
     }
 
     /// Runs a program whose keys differ from each other.
-    pub(super) async fn perform_across(
+    pub(super) async fn perform(
         &self,
         program: &Program,
         deadline: Instant,
@@ -54,7 +63,7 @@ impl Coordinator {
         if let Some(pops) = blocking::of(program).and_then(|(form, _)| form.split(program)) {
             return self.pop_first(pops, deadline).await;
         }
-        self.know_time(deadline).await?;
+        self.coordinator.know_time(deadline).await?;
         // A later attempt could time out between its steps, and leave two copies.
         let last_start = deadline - deadline.saturating_duration_since(Instant::now()) / 2;
         loop {
@@ -72,7 +81,7 @@ impl Coordinator {
     /// Runs pops until one finds an element.
     async fn pop_first(&self, pops: Vec<Program>, deadline: Instant) -> Result<Output, CoordinatorError> {
         for pop in pops {
-            match self.perform_by(Arc::new(pop), None, deadline).await? {
+            match self.coordinator.perform_by(Arc::new(pop), None, deadline).await? {
                 Output::NilArray => {}
                 output => return Ok(output),
             }
@@ -89,11 +98,11 @@ impl Coordinator {
         let mut holds = Vec::new();
         // In ascending order, so that no two commands wait for each other.
         for key in program::changed_keys(program) {
-            holds.extend(Hold::take(self, key, deadline).await);
+            holds.extend(Hold::take(self.coordinator, key, deadline).await);
         }
         let is_held = |key: &Key| holds.iter().any(|hold| hold.key == key);
         let reads = read_all(program, |key| self.read_base(key, is_held(key), deadline)).await?;
-        let (output, steps, effects) = steps(program, &reads, self.now());
+        let (output, steps, effects) = steps(program, &reads, self.coordinator.now());
         if steps.is_empty() {
             drop(holds);
             return Ok(self.misses_stand(program, &reads, deadline).await?.then_some(output));
@@ -101,8 +110,11 @@ impl Coordinator {
         let mut stored = None;
         for step in steps.iter().rev() {
             // Half a move is worse than a late answer.
-            let deadline =
-                if stored.is_some() { self.deadline(&RequestOptions::default()) } else { deadline };
+            let deadline = if stored.is_some() {
+                self.coordinator.deadline(&RequestOptions::default())
+            } else {
+                deadline
+            };
             let result =
                 self.replace(step.key, step.before, step.after.as_ref(), step.needs_room, deadline).await;
             match (result, stored) {
@@ -115,7 +127,7 @@ impl Coordinator {
                 }
             }
         }
-        self.bus.publish_effects(&effects);
+        self.coordinator.bus.publish_effects(&effects);
         Ok(Some(output))
     }
 
@@ -130,7 +142,7 @@ impl Coordinator {
         for (named, read) in program.keys.iter().zip(reads) {
             if read.value.is_none()
                 && changed.contains(&named.key)
-                && !self.stays_missing(&named.key, deadline).await?
+                && !self.coordinator.stays_missing(&named.key, deadline).await?
             {
                 return Ok(false);
             }
@@ -147,14 +159,16 @@ impl Coordinator {
     ) -> Result<GetReply, CoordinatorError> {
         let options = RequestOptions { consistency: Some(Consistency::Quorum), ..RequestOptions::default() };
         if !is_held {
-            return self.get(key.clone(), &options.until(deadline)).await;
+            return self.coordinator.get(key.clone(), &options.until(deadline)).await;
         }
-        let entry = self.counted(Consistency::Quorum, self.read_decided(key, deadline).await)?;
+        let entry = self
+            .coordinator
+            .counted(Consistency::Quorum, self.coordinator.read_decided(key, deadline).await)?;
         let mut found = Found::default().holding(entry);
         if found.value.as_ref().is_some_and(Value::is_reference) {
-            self.fetch_elements(key, &mut found, deadline).await?;
+            self.coordinator.fetch_elements(key, &mut found, deadline).await?;
         }
-        Ok(self.get_reply(found, Consistency::Quorum, &options))
+        Ok(self.coordinator.get_reply(found, Consistency::Quorum, &options))
     }
 
     /// Stores `item` unless the key has changed since `read`. Returns whether it did.
@@ -168,12 +182,12 @@ impl Coordinator {
     ) -> Result<bool, CoordinatorError> {
         let program =
             replace::program(key.clone(), read.value.as_ref().and(read.outcome.revision), item, needs_room);
-        Ok(self.perform_by(Arc::new(program), None, deadline).await? == Output::Integer(1))
+        Ok(self.coordinator.perform_by(Arc::new(program), None, deadline).await? == Output::Integer(1))
     }
 
     /// Restores what `step` has replaced. It has a timeout of its own, since the command may have used up its time.
     async fn undo(&self, step: &Step<'_>) -> Result<(), CoordinatorError> {
-        let deadline = self.deadline(&RequestOptions::default());
+        let deadline = self.coordinator.deadline(&RequestOptions::default());
         let read = self.read_base(step.key, false, deadline).await?;
         let before = item(step.before);
         if item(&read) == step.after

@@ -24,6 +24,11 @@ const POLL: Duration = Duration::from_millis(10);
 /// The longest pause while the owner is busy. Then requests wait for many keys at once.
 const BUSY_POLL: Duration = Duration::from_millis(250);
 
+/// The coordinator's part in leases.
+struct Leasing<'a> {
+    coordinator: &'a Coordinator,
+}
+
 impl Coordinator {
     /// Serves a request about the lease of `key`.
     ///
@@ -35,13 +40,16 @@ impl Coordinator {
         command: LeaseCommand,
         options: &RequestOptions,
     ) -> Result<LeaseReply, CoordinatorError> {
+        let leasing = Leasing { coordinator: self };
         let reply = match command {
-            LeaseCommand::Acquire(terms) => self.acquire(key, terms, *options).await?,
-            LeaseCommand::Fill(token, value, expiry) => self.fill(key, token, value, expiry, options).await?,
-            LeaseCommand::Extend(token, for_ms) => {
-                self.extend(key, token, duration(for_ms)?, options).await?
+            LeaseCommand::Acquire(terms) => leasing.acquire(key, terms, *options).await?,
+            LeaseCommand::Fill(token, value, expiry) => {
+                leasing.fill(key, token, value, expiry, options).await?
             }
-            LeaseCommand::Release(token) => self.extend(key, token, 0, options).await?,
+            LeaseCommand::Extend(token, for_ms) => {
+                leasing.extend(key, token, duration(for_ms)?, options).await?
+            }
+            LeaseCommand::Release(token) => leasing.extend(key, token, 0, options).await?,
         };
         let metrics = &self.metrics;
         match &reply {
@@ -54,7 +62,9 @@ impl Coordinator {
         };
         Ok(reply)
     }
+}
 
+impl Leasing<'_> {
     async fn acquire(
         &self,
         key: &Key,
@@ -65,15 +75,17 @@ impl Coordinator {
         let (mut seen, mut waited) = (None, Duration::ZERO);
         loop {
             let found = match terms.touch {
-                Some(expiry) => Box::pin(self.get_and_expire(key.clone(), expiry, &options)).await?,
-                None => self.get(key.clone(), &options).await?,
+                Some(expiry) => {
+                    Box::pin(self.coordinator.get_and_expire(key.clone(), expiry, &options)).await?
+                }
+                None => self.coordinator.get(key.clone(), &options).await?,
             };
             if !terms.is_due(&found) {
                 return Ok(LeaseReply::Read { found, state: LeaseState::Hit, waited });
             }
             seen = found.outcome.revision.max(seen);
             let op = LeaseOp::Acquire { for_ms, seen, ends_on_write: terms.ends_on_write };
-            let mut answer = match self.ask_grantor(key, op, self.deadline(&options)).await {
+            let mut answer = match self.ask_grantor(key, op, self.coordinator.deadline(&options)).await {
                 Err(_) if found.value.is_some() => LeaseAnswer::Busy,
                 answer => answer?,
             };
@@ -83,9 +95,11 @@ impl Coordinator {
                 waited += began.elapsed();
             }
             let state = match answer {
-                LeaseAnswer::Present(version) if Instant::now() < until + self.timeout(&options) => {
+                LeaseAnswer::Present(version)
+                    if Instant::now() < until + self.coordinator.timeout(&options) =>
+                {
                     // This node's own copy may lag.
-                    self.hot.invalidate(key);
+                    self.coordinator.hot.invalidate(key);
                     (options.session.at_least, seen) = (Some(version.tag), Some(version.revision()));
                     continue;
                 }
@@ -107,10 +121,11 @@ impl Coordinator {
         options: &RequestOptions,
     ) -> Result<Option<LeaseAnswer>, CoordinatorError> {
         let waiter = self
+            .coordinator
             .lease_queues
             .join(key)
             .ok_or(CoordinatorError::Overloaded("too many requests wait for loads"))?;
-        self.metrics.lease_waits.inc();
+        self.coordinator.metrics.lease_waits.inc();
         let left = || until.saturating_duration_since(Instant::now());
         let Ok(mut arrived) = timeout(left(), waiter.queue.lock()).await else { return Ok(None) };
         let mut pause = POLL;
@@ -119,7 +134,7 @@ impl Coordinator {
                 return Ok(Some(LeaseAnswer::Present(version)));
             }
             sleep(pause.min(left())).await;
-            match self.ask_grantor(key, op, self.deadline(options)).await? {
+            match self.ask_grantor(key, op, self.coordinator.deadline(options)).await? {
                 LeaseAnswer::Present(version) if Some(version.revision()) > seen => *arrived = Some(version),
                 answer if !must_wait(answer) || left().is_zero() => return Ok(Some(answer)),
                 LeaseAnswer::Busy => pause = BUSY_POLL.min(pause * 2),
@@ -137,14 +152,14 @@ impl Coordinator {
         options: &RequestOptions,
     ) -> Result<LeaseReply, CoordinatorError> {
         // A write at LINEARIZABLE would outrank the changes since the grant.
-        let level = self.level(Operation::Set, key, options);
+        let level = self.coordinator.level(Operation::Set, key, options);
         let level = if level.is_linearizable() { Consistency::Quorum } else { level };
-        let deadline = self.deadline(options);
-        self.know_time(deadline).await?;
+        let deadline = self.coordinator.deadline(options);
+        self.coordinator.know_time(deadline).await?;
         let tag = loop {
             match self.ask_grantor(key, LeaseOp::Redeem(token), deadline).await? {
                 LeaseAnswer::Store(_) if mutant::active("tag_after_load") => {
-                    break self.new_tag(&self.cluster.view(), None)?;
+                    break self.coordinator.new_tag(&self.coordinator.cluster.view(), None)?;
                 }
                 LeaseAnswer::Store(tag) => break tag,
                 LeaseAnswer::Busy if Instant::now() + 2 * POLL < deadline => sleep(POLL).await,
@@ -154,11 +169,12 @@ impl Coordinator {
             }
         };
         let entry = match value {
-            Some(value) => Entry::live(tag, 0, self.expires_at(expiry, None), value),
+            Some(value) => Entry::live(tag, 0, self.coordinator.expires_at(expiry, None), value),
             None => Entry::tombstone(tag),
         };
         let at_level = RequestOptions { consistency: Some(level), ..options.until(deadline) };
-        let written = self.run(key.clone(), Job::Store(Box::new(entry)), &at_level).await.existed(0);
+        let written =
+            self.coordinator.run(key.clone(), Job::Store(Box::new(entry)), &at_level).await.existed(0);
         if written.is_err() {
             // If this fails too, the lease expires.
             let _ = self.extend(key, token, 0, &options.until(deadline)).await;
@@ -173,7 +189,8 @@ impl Coordinator {
         for_ms: u32,
         options: &RequestOptions,
     ) -> Result<LeaseReply, CoordinatorError> {
-        let answer = self.ask_grantor(key, LeaseOp::Extend(token, for_ms), self.deadline(options)).await?;
+        let answer =
+            self.ask_grantor(key, LeaseOp::Extend(token, for_ms), self.coordinator.deadline(options)).await?;
         Ok(if answer == LeaseAnswer::Unknown { LeaseReply::Lost } else { LeaseReply::Done })
     }
 
@@ -186,28 +203,31 @@ impl Coordinator {
         op: LeaseOp,
         deadline: Instant,
     ) -> Result<LeaseAnswer, CoordinatorError> {
-        let (view, began) = (&self.cluster.view(), Instant::now());
+        let (view, began) = (&self.coordinator.cluster.view(), Instant::now());
         let plan = Plan::new(view, key, Consistency::One)?;
         let mut result = Err(plan.unavailable(0, false));
-        for owner in leaders(&self.replicas, view, plan.vnode)
+        for owner in leaders(&self.coordinator.replicas, view, plan.vnode)
             .into_iter()
-            .filter(|owner| self.replicas.can_ask(view, *owner))
+            .filter(|owner| self.coordinator.replicas.can_ask(view, *owner))
         {
             let question = vec![(owner, ReplicaOp::Lease(key.clone(), op))];
-            let answer = self.replicas.ask_each(view, None, question, deadline).await.pop().flatten();
+            let answer =
+                self.coordinator.replicas.ask_each(view, None, question, deadline).await.pop().flatten();
             match answer.filter(|answer| !is_late(answer)) {
                 Some(Ok(ReplicaAnswer::Lease(LeaseAnswer::Unknown))) => result = Ok(LeaseAnswer::Unknown),
                 Some(Ok(ReplicaAnswer::Lease(answer))) => return Ok(answer),
                 None | Some(Err(ReplicaError::Overloaded)) => {
                     return match op {
                         LeaseOp::Acquire { .. } => Ok(LeaseAnswer::Busy),
-                        _ => self.counted(Consistency::One, Err(plan.timed_out(began.elapsed(), false))),
+                        _ => self
+                            .coordinator
+                            .counted(Consistency::One, Err(plan.timed_out(began.elapsed(), false))),
                     };
                 }
                 Some(_) => {}
             }
         }
-        self.counted(Consistency::One, result)
+        self.coordinator.counted(Consistency::One, result)
     }
 }
 

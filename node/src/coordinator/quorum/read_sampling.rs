@@ -26,25 +26,33 @@ const FIRST_PAUSE: Duration = Duration::from_millis(1);
 /// ...and at most.
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
+/// Looks into the samples of a coordinator.
+struct Sampler<'a> {
+    coordinator: &'a Coordinator,
+}
+
 impl Coordinator {
     /// Looks into the samples until `shutdown`.
     pub async fn follow_up(self: Arc<Self>, shutdown: CancellationToken) {
         let Some((reads, writes)) = self.samples.take() else { return };
+        let sampler = Sampler { coordinator: &self };
         tokio::select! {
             biased;
             () = shutdown.cancelled() => {}
-            _ = join(self.compare_each(reads), self.watch_each(writes)) => {}
+            _ = join(sampler.compare_each(reads), sampler.watch_each(writes)) => {}
         }
     }
+}
 
+impl Sampler<'_> {
     /// Compares the copies of what was read, some at a time: then a node is asked for all of them with one message.
     async fn compare_each(&self, mut reads: mpsc::Receiver<Key>) {
         let mut some = Vec::new();
         while reads.recv_many(&mut some, limits::SAMPLES_WAITING).await > 0 {
-            if let Some(regions) = self.regions() {
+            if let Some(regions) = self.coordinator.regions() {
                 some.iter().for_each(|key| regions.note_read(key));
             }
-            let allowed = some.drain(..).filter(|_| self.may_add());
+            let allowed = some.drain(..).filter(|_| self.coordinator.may_add());
             join_all(allowed.map(|key| async move { self.compare(&key).await })).await;
             tokio::time::sleep(COMPARED_EVERY).await;
         }
@@ -52,36 +60,41 @@ impl Coordinator {
 
     /// Watches writes, so many at once as the bound allows.
     async fn watch_each(&self, writes: mpsc::Receiver<WriteSample>) {
-        let allowed = ReceiverStream::new(writes).filter(|_| ready(self.may_add()));
+        let allowed = ReceiverStream::new(writes).filter(|_| ready(self.coordinator.may_add()));
         allowed.for_each_concurrent(limits::SAMPLES_AT_ONCE, |sample| self.watch(sample)).await;
     }
 
     /// Asks all owners of a key that was read at one, and mends those that hold an older version.
     async fn compare(&self, key: &Key) {
-        let Some(inquiry) = Inquiry::new(self, key) else { return };
+        let Some(inquiry) = Inquiry::new(self.coordinator, key) else { return };
         let ask = |place| match place {
             // Who would be asked if the first had failed. It sends no value: that of a busy collection may have megabytes.
             1 => ReplicaOp::Read { key: key.clone(), known: Some(above_all()) },
             _ => ReplicaOp::ReadVersion { key: key.clone() },
         };
         let answers = inquiry.ask_each(&inquiry.plan.owners, ask).await;
-        self.metrics.background_reads.inc();
-        let Some(found) = divergence(&answers, self.now()) else { return };
+        self.coordinator.metrics.background_reads.inc();
+        let Some(found) = divergence(&answers, self.coordinator.now()) else { return };
         // One that young may be on its way still, and a dead edit may stand for an eviction.
-        let is_young =
-            self.now().saturating_since(found.newest.stamp().millis()) < self.config.live.request_timeout();
+        let is_young = self.coordinator.now().saturating_since(found.newest.stamp().millis())
+            < self.coordinator.config.live.request_timeout();
         if is_young || (found.newest.dead && found.newest.ballot().is_some()) {
             return;
         }
         let Some(entry) = inquiry.fetch(found.holder, found.newest).await else { return };
         let repair = |owner: &u16| {
             let to = Address { view: &inquiry.view, vnode: inquiry.plan.vnode, owner: *owner, key };
-            self.deliveries.send(to, Change::Entry(entry.clone()), Cause::Repair, inquiry.deadline)
+            self.coordinator.deliveries.send(
+                to,
+                Change::Entry(entry.clone()),
+                Cause::Repair,
+                inquiry.deadline,
+            )
         };
         let outcomes = join_all(Vec::from_iter(found.lagging.iter().map(repair))).await;
         if outcomes.iter().all(|outcome| matches!(outcome, Ok(Ok(ReplicaAnswer::Write(_))))) {
             sometimes("older copy mended in the background");
-            self.metrics.background_repairs.inc();
+            self.coordinator.metrics.background_repairs.inc();
         }
     }
 
@@ -90,7 +103,7 @@ impl Coordinator {
     async fn watch(&self, WriteSample { key, version, level, answered }: WriteSample) {
         let mut pause = FIRST_PAUSE;
         loop {
-            let Some(inquiry) = Inquiry::new(self, &key) else { return };
+            let Some(inquiry) = Inquiry::new(self.coordinator, &key) else { return };
             if inquiry.view.flushes(key.as_bytes(), version.tag) {
                 return;
             }
@@ -102,15 +115,15 @@ impl Coordinator {
                     || answer.settled >= Some(version.stamp())
             };
             let took = answered.elapsed();
-            if answers.len() < inquiry.plan.replicas() || version.is_past(self.now()) {
+            if answers.len() < inquiry.plan.replicas() || version.is_past(self.coordinator.now()) {
                 return;
             }
             if answers.iter().all(|(_, answer)| shows(answer)) {
                 sometimes("write seen by all owners");
-                return self.metrics.write_visibility.observe(level, took);
+                return self.coordinator.metrics.write_visibility.observe(level, took);
             }
             if took > limits::WATCHED_FOR {
-                return self.metrics.writes_unseen.inc(level);
+                return self.coordinator.metrics.writes_unseen.inc(level);
             }
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(LONGEST_PAUSE);

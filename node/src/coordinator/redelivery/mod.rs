@@ -31,21 +31,26 @@ const PERSISTENCE: Duration = Duration::from_secs(30);
 #[derive(Default)]
 pub(super) struct Keeper(Mutex<Option<(Pops, Instant)>>);
 
-impl Coordinator {
+/// Insures the pops of this node's clients, and keeps those of other nodes.
+pub(crate) struct Redelivery<'a> {
+    pub(crate) coordinator: &'a Arc<Coordinator>,
+}
+
+impl Redelivery<'_> {
     /// Has another owner keep an attempt of `client` at `program`, and returns the number for it. `None` unless `redeliver_pops` is
     /// on and the program pops from lists.
     pub(crate) async fn insure_pop(&self, client: u64, program: &Arc<Program>) -> Option<OperationNumber> {
-        (self.config.live.redeliver_pops() && blocking::pops_lists(program)).then_some(())?;
-        let view = self.cluster.view();
+        (self.coordinator.config.live.redeliver_pops() && blocking::pops_lists(program)).then_some(())?;
+        let view = self.coordinator.cluster.view();
         let vnode = view.vnode_of(program.keys.first()?.key.as_bytes())?;
-        let number = self.numbering(&view, self.known_time()?).of(None).ok()?;
+        let number = self.coordinator.numbering(&view, self.coordinator.known_time()?).of(None).ok()?;
         let pop = KeepPop { client, number, program: program.clone() };
         let may_keep = |owner: &u16| Some(*owner) != view.my_index() && !mutant::active("pop_without_keeper");
-        for keeper in leaders(&self.replicas, &view, vnode).into_iter().filter(may_keep) {
-            let kept = self.replicas.peers.ask(
+        for keeper in leaders(&self.coordinator.replicas, &view, vnode).into_iter().filter(may_keep) {
+            let kept = self.coordinator.replicas.peers.ask(
                 &view.member(keeper).node_id,
                 pop.clone(),
-                self.confirmation_timeout(),
+                self.coordinator.confirmation_timeout(),
             );
             if kept.await == Ok(true) {
                 break;
@@ -55,7 +60,7 @@ impl Coordinator {
     }
 
     /// Undoes an attempt of this node that has failed in doubt, or whose client has left.
-    pub(crate) fn undo_pop(self: &Arc<Self>, program: Arc<Program>, number: OperationNumber) {
+    pub(crate) fn undo_pop(&self, program: Arc<Program>, number: OperationNumber) {
         if !mutant::active("keep_doubtful_pop") {
             self.adopt_pop(Pop { client: 0, number, program });
         }
@@ -63,7 +68,7 @@ impl Coordinator {
 
     /// Keeps an attempt of `coordinator`. Returns whether it has room.
     pub(super) fn keep_pop_of(
-        self: &Arc<Self>,
+        &self,
         coordinator: &NodeId,
         KeepPop { client, number, program }: KeepPop,
     ) -> bool {
@@ -71,20 +76,20 @@ impl Coordinator {
             && self.with_pops(|pops, now| pops.keep(coordinator, Pop { client, number, program }, now))
     }
 
-    fn with_pops<T>(self: &Arc<Self>, work: impl FnOnce(&mut Pops, Duration) -> T) -> T {
-        let mut keeper = self.keeper.0.lock();
+    fn with_pops<T>(&self, work: impl FnOnce(&mut Pops, Duration) -> T) -> T {
+        let mut keeper = self.coordinator.keeper.0.lock();
         let (pops, began) = keeper.get_or_insert_with(|| {
-            self.leader.spawn(watch(Arc::downgrade(self)));
+            self.coordinator.leader.spawn(watch(Arc::downgrade(self.coordinator)));
             (Pops::default(), Instant::now())
         });
         work(pops, began.elapsed())
     }
 
     /// Asks each coordinator whether it still runs, and undoes the orphans.
-    async fn check_pops(self: &Arc<Self>) {
+    async fn check_pops(&self) {
         let (coordinators, asked) = self.with_pops(|pops, now| (pops.coordinators(), now));
         let check = async |coordinator: &NodeId| {
-            let start = self.replicas.peers.ask(coordinator, GetStartId, SILENCE).await.ok();
+            let start = self.coordinator.replicas.peers.ask(coordinator, GetStartId, SILENCE).await.ok();
             self.with_pops(|pops, now| {
                 // A wait that ends this late shows that the keeper has paused, and says nothing of the coordinator.
                 if start.is_some() || now < asked + SILENCE + PAUSE {
@@ -103,14 +108,14 @@ impl Coordinator {
     }
 
     /// An attempt that has taken nothing takes an element now, which then returns too.
-    async fn recover_elements(self: &Arc<Self>, pop: Pop) {
+    async fn recover_elements(&self, pop: Pop) {
         match self.repeat_kept(&pop).await {
             Ok(output) => {
                 if let Some(push) = blocking::undo(&pop.program, &output) {
                     self.push_back(pop.followed_by(Arc::new(push), pop.number.issued)).await;
                 }
             }
-            Err(_) if self.now().0 < pop.number.issued.0 + PERSISTENCE.as_millis() as u64 => {
+            Err(_) if self.coordinator.now().0 < pop.number.issued.0 + PERSISTENCE.as_millis() as u64 => {
                 self.adopt_pop(pop)
             }
             Err(error) => tracing::warn!(%error, "a blocking pop cannot be undone: its element may be lost"),
@@ -118,9 +123,9 @@ impl Coordinator {
     }
 
     /// Keeps the push for as long as its list lacks a quorum or room.
-    async fn push_back(self: &Arc<Self>, push: Pop) {
+    async fn push_back(&self, push: Pop) {
         use CoordinatorError::{Full, Invalid, TooLate, Unfinished};
-        let renewed = || push.followed_by(push.program.clone(), self.now());
+        let renewed = || push.followed_by(push.program.clone(), self.coordinator.now());
         match self.repeat_kept(&push).await {
             Ok(Output::Error(error)) | Err(Invalid(error)) => {
                 tracing::warn!(%error, bytes = push.program.bytes(), "popped elements are lost: their list refuses them");
@@ -129,7 +134,10 @@ impl Coordinator {
             // Producers have taken the room that the pop has freed.
             Err(Full { .. }) => {
                 let script = Arc::new(blocking::in_reserve(&push.program));
-                if !matches!(self.perform(script, None, &RequestOptions::default()).await, Ok(Output::Nil)) {
+                if !matches!(
+                    self.coordinator.perform(script, None, &RequestOptions::default()).await,
+                    Ok(Output::Nil)
+                ) {
                     self.adopt_pop(renewed());
                 }
             }
@@ -141,11 +149,11 @@ impl Coordinator {
 
     async fn repeat_kept(&self, Pop { number, program, .. }: &Pop) -> Result<Output, CoordinatorError> {
         let number = OperationNumber { is_repeat: true, ..*number };
-        self.perform(program.clone(), Some(number), &RequestOptions::default()).await
+        self.coordinator.perform(program.clone(), Some(number), &RequestOptions::default()).await
     }
 
     /// Leaves `orphan` to the next check.
-    fn adopt_pop(self: &Arc<Self>, orphan: Pop) {
+    fn adopt_pop(&self, orphan: Pop) {
         let bytes = orphan.program.bytes();
         if !self.with_pops(|pops, _| pops.adopt(orphan)) {
             tracing::warn!(
@@ -161,7 +169,7 @@ async fn watch(node: Weak<Coordinator>) {
     loop {
         sleep(PAUSE).await;
         let Some(node) = node.upgrade() else { return };
-        node.check_pops().await;
+        Redelivery { coordinator: &node }.check_pops().await;
         if node.keeper.0.lock().take_if(|(pops, _)| pops.is_empty()).is_some() {
             return;
         }

@@ -10,7 +10,7 @@ use super::{
     plan::{ReplyContext, Terms, answer::Answer},
 };
 use crate::{
-    coordinator::CoordinatorError,
+    coordinator::{CoordinatorError, Redelivery},
     frontend::{Command, Reply},
     limits,
 };
@@ -186,20 +186,20 @@ impl Blocking {
     ) -> Performed {
         let program = self.relocated(program, backend.databases().keyspace(self.demand.0))?;
         let perform = |number| backend.execute(Command::Perform(program.clone(), number), self.terms.options);
-        let coordinator = backend.dispatcher().map(|it| &it.coordinator);
-        let (Some(coordinator), Some(waiter), Some(client)) =
-            (coordinator, waiter, waiter.and_then(Waiter::client))
+        let redelivery = backend.dispatcher().map(|it| Redelivery { coordinator: &it.coordinator });
+        let (Some(redelivery), Some(waiter), Some(client)) =
+            (redelivery, waiter, waiter.and_then(Waiter::client))
         else {
             return perform(None).await;
         };
-        let Some(number) = coordinator.insure_pop(client, &program).await else { return perform(None).await };
+        let Some(number) = redelivery.insure_pop(client, &program).await else { return perform(None).await };
         let result = perform(Some(number)).await;
         if matches!(result, Ok(Reply::Performed(Output::Array(_)))) && waiter.has_left().await {
-            coordinator.undo_pop(program.clone(), number);
+            redelivery.undo_pop(program.clone(), number);
             return Err(CoordinatorError::Invalid("the client has closed its connection".into()));
         }
         if result.as_ref().is_err_and(CoordinatorError::is_in_doubt) {
-            coordinator.undo_pop(program.clone(), number);
+            redelivery.undo_pop(program.clone(), number);
         }
         result
     }

@@ -2,7 +2,7 @@
 //!
 //! It compares checksums of the owners' copies. A decided edit is on a quorum, so it changes the checksum whichever node has led it.
 
-use crate::{frontend::resp::RespFrontend, limits};
+use crate::{coordinator::Activity, frontend::resp::RespFrontend, limits};
 use futures::{StreamExt as _, stream};
 
 impl RespFrontend {
@@ -17,7 +17,7 @@ impl RespFrontend {
                 Some((queue, databases.keyspace(*database).key(name).ok()?))
             });
             let (queues, keys): (Vec<_>, Vec<_>) = keys.unzip();
-            let checksums = dispatcher.coordinator.checksums(&keys).await;
+            let checksums = Activity { coordinator: &dispatcher.coordinator }.checksums(&keys).await;
             for ((name, demand), checksum) in queues.into_iter().zip(checksums) {
                 self.waiters.wake_if_changed(name, *demand, checksum);
             }

@@ -2,6 +2,7 @@
 
 use super::{Caller, Context, error::CommandError};
 use crate::{
+    coordinator::Activity,
     frontend::{
         Command, Reply,
         resp::{
@@ -45,7 +46,7 @@ pub(super) async fn idle_time(
     let key = caller.keyspace.key(request.argument(2))?;
     let dispatcher =
         frontend.backend.dispatcher().ok_or(CommandError::NotOffered("idle time is not tracked"))?;
-    let idle = dispatcher.coordinator.idle_time(key).await;
+    let idle = Activity { coordinator: &dispatcher.coordinator }.idle_time(key).await;
     Ok(idle.map_or_else(Answer::Error, |idle| Answer::number(idle.map(|idle| idle.as_secs()))))
 }
 

@@ -3,6 +3,7 @@
 use super::{Caller, Context, error::CommandError, is, number::integer, slots};
 use crate::{
     admin::{ClusterStatus, NodeStats},
+    coordinator::Confirmation,
     frontend::resp::{RespFrontend, plan::answer::Answer, push::subscriptions::Kind, wire::request::Request},
     limits,
 };
@@ -39,8 +40,8 @@ pub(super) async fn wait(
         millis => Duration::from_millis(millis).min(limits::REQUEST_TIMEOUT),
     };
     let Some(dispatcher) = frontend.backend.dispatcher() else { return Ok(Answer::Integer(0)) };
-    let copies =
-        dispatcher.coordinator.await_copies(caller.keyspace, wanted.try_into().unwrap_or(0), patience);
+    let confirmation = Confirmation { coordinator: &dispatcher.coordinator };
+    let copies = confirmation.await_copies(caller.keyspace, wanted.try_into().unwrap_or(0), patience);
     Ok(Answer::Integer(copies.await as i64))
 }
 
