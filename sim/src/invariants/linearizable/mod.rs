@@ -144,7 +144,19 @@ fn makes_a_version(operation: &Operation) -> bool {
 
 /// Whether a read that found nothing at all may have come after a write.
 fn may_be_forgotten(history: &History, read: &Operation) -> bool {
-    history.may_be_dead(read.key, smallest_tag(), read.end)
+    history.may_be_dead(read.key, smallest_tag(), read.end) || follows_tombstone(history, read)
+}
+
+/// Whether the newest version that anyone had met by then is a tombstone. A change of expiry leaves one where it finds nothing.
+fn follows_tombstone(history: &History, read: &Operation) -> bool {
+    let met = history.on(read.key).filter_map(|it| match it.answer {
+        Answer::Miss { tag: Some(tag), .. } if it.end <= read.end => Some((tag, true)),
+        Answer::Hit { tag, .. } | Answer::Acknowledged { tag, .. } if it.end <= read.start => {
+            Some((tag, false))
+        }
+        _ => None,
+    });
+    met.max_by_key(|(tag, is_dead)| (*tag, !is_dead)).is_some_and(|(_, is_dead)| is_dead)
 }
 
 fn smallest_tag() -> Tag {
@@ -204,6 +216,12 @@ mod tests {
             "of a version that was overwritten"
         );
         assert_eq!(broken(vec![first(), second(), touch(1, 50..60, 5).maybe()]), 0);
+    }
+
+    #[test]
+    fn a_tombstone_that_no_deletion_has_left_is_forgotten_unless_a_write_follows() {
+        assert_eq!(broken(vec![miss_of(1, 1..2, 3), miss(1, 50..60)]), 0);
+        assert_eq!(broken(vec![miss_of(1, 1..2, 3), first(), miss(1, 50..60)]), 1);
     }
 
     #[test]
