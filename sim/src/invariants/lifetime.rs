@@ -17,9 +17,9 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let early = misses.filter_map(|miss| {
         let Answer::Miss { tag: Some(tag), .. } = miss.answer else { return None };
         let touch = last_touch(history, miss, tag)?;
-        let Answer::Acknowledged { expires_at, .. } = touch.answer else { return None };
+        let Answer::Acknowledged { tag: touched, expires_at, .. } = touch.answer else { return None };
         let fastest = history.wall(miss.end.plus(history.clock_bound));
-        let is_gone = is_deleted(history, miss.key, tag) || history.may_be_flushed(tag, miss.end);
+        let is_gone = is_deleted(history, miss.key, tag) || history.may_be_flushed(touched, miss.end);
         (lives(expires_at, fastest) && !is_gone).then(|| {
             let what = format!("{miss} came after {touch}");
             Violation::on("lifetime", history, miss.key, miss.end, what)
@@ -49,7 +49,7 @@ fn is_deleted(history: &History, key: KeyId, tag: Tag) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::testing::*;
+    use crate::{history::is_raised, invariants::testing::*};
 
     fn early(operations: Vec<Operation>) -> usize {
         check(&evidence(operations)).len()
@@ -65,6 +65,14 @@ mod tests {
         assert_eq!(early(vec![persisted(), delete(1, 4..5, 5), miss_of(1, 11..12, 5)]), 0);
         assert_eq!(early(vec![persisted(), flush(4..15, 6), miss_of(1, 11..12, 5)]), 0, "flushed");
         assert_eq!(early(vec![persisted(), flush(4..15, 4), miss_of(1, 11..12, 5)]), 1, "an older flush");
+    }
+
+    #[test]
+    fn the_tombstone_of_a_round_ends_a_value_only_after_its_flush() {
+        let of_round = (1..).map(|bits| (1 << bits) - 1).find(|it| is_raised(tag(5), tag(*it))).unwrap();
+        let missed = || miss_of(1, 11..12, of_round);
+        assert_eq!(early(vec![touch(1, 2..3, 5), missed()]), 1);
+        assert_eq!(early(vec![touch(1, 2..3, 5), flush(4..5, 6), missed()]), 0);
     }
 
     #[test]
