@@ -16,19 +16,24 @@ readonly OUT=${SHOAL_SEMVER_DIR:-$PWD/target/semver}
 
 # cargo-semver-checks does not follow a re-export into another crate. So each crate below `node/` becomes a private module of the node.
 fold_inner_crates() {
-    local manifest folder package module
+    local manifest folder package module pair folded=()
     for manifest in node/*/Cargo.toml; do
         folder=${manifest%/*}
         package=$(sed -n '0,/^name/s/^name = "\(.*\)"/\1/p' "$manifest")
         module=${package//-/_}
         grep -q "^${package}[ .]" node/Cargo.toml || continue
         find "$folder/src" -name '*.rs' -exec sed -i "s/\bcrate::/$module::/g" {} +
-        find node/src node/*/src -name '*.rs' -exec sed -i "s/\b$module\b/crate::$module/g" {} +
-        printf '#[path = "../../%s/src/lib.rs"]\nmod %s;\n' "$folder" "$module" >>node/src/lib.rs
+        folded+=("$folder:$module")
         # A table of its own for its dependencies, under a condition that always holds.
         printf '\n[target."cfg(not(%s))".dependencies]\n' "$module" >>node/Cargo.toml
         sed -n '/^\[\(.*\.\)\?dependencies\]/,/^$/{/^[a-z]/p}' "$manifest" >>node/Cargo.toml
         sed -i "/^${package}[ .]/d" node/Cargo.toml node/*/Cargo.toml
+    done
+    # Only now, since one of these crates may use another.
+    for pair in "${folded[@]}"; do
+        folder=${pair%:*} module=${pair#*:}
+        find node/src node/*/src -name '*.rs' -exec sed -i "s/\b$module\b/crate::$module/g" {} +
+        printf '#[path = "../../%s/src/lib.rs"]\nmod %s;\n' "$folder" "$module" >>node/src/lib.rs
     done
 }
 
