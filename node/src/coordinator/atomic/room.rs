@@ -83,7 +83,7 @@ impl Room {
         for Growth { key, bytes, needs_room } in changes.iter().filter(|change| change.bytes > 0) {
             taken += bytes.unsigned_abs();
             let is_admitted = match oversized.iter().find(|(long, _)| long == key) {
-                Some((_, grown)) => self.local.store.admits_long_growth(key, grown, taken, !needs_room),
+                Some((_, grown)) => self.local.store.admits_growth_to(key, grown, taken, !needs_room),
                 None => self.local.store.admits_growth(key, taken, !needs_room),
             };
             if !is_admitted {

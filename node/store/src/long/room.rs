@@ -34,16 +34,16 @@ impl Store {
         self.loans.bytes.load(Relaxed) > self.percent(LEADER_LOAN_PERCENT) / 2
     }
 
-    /// Whether the leader of a round may add `bytes` to a collection that has then `grown` beyond one message. It leaves some
-    /// room to owners whose trees are less dense.
-    pub fn admits_long_growth(
-        &self,
-        key: &Key,
-        grown: &Collection,
-        bytes: u64,
-        may_use_reserve: bool,
-    ) -> bool {
+    /// Whether the leader of a round may add `bytes` to a collection that then needs a loan. It leaves some room to owners whose
+    /// trees are less dense.
+    pub fn admits_long_growth(&self, key: &Key, bytes: u64, may_use_reserve: bool) -> bool {
         let most = self.percent(if may_use_reserve { LOAN_PERCENT } else { LEADER_LOAN_PERCENT });
+        self.loans.bytes.load(Relaxed) + bytes <= most
+            && self.admits_growth(key, bytes / self.shares().count, may_use_reserve)
+    }
+
+    /// The same, if all shards can also lend what the collection needs once it has `grown`.
+    pub fn admits_growth_to(&self, key: &Key, grown: &Collection, bytes: u64, may_use_reserve: bool) -> bool {
         // Every shard gives its part of a larger loan, and none can evict spared values for it.
         let all_can_lend = || {
             let part = self.loan_growth(key, grown) / self.shares().count;
@@ -51,9 +51,7 @@ impl Store {
             let mut others = self.shards.iter().enumerate().filter(|(number, _)| *number != own);
             part == 0 || others.all(|(_, shard)| shard.lock().admits_growth(part, may_use_reserve))
         };
-        self.loans.bytes.load(Relaxed) + bytes <= most
-            && self.admits_growth(key, bytes / self.shares().count, may_use_reserve)
-            && (!self.can_fill_up() || all_can_lend())
+        self.admits_long_growth(key, bytes, may_use_reserve) && (!self.can_fill_up() || all_can_lend())
     }
 }
 

@@ -29,7 +29,7 @@ fn a_long_collection_borrows_no_room_that_spared_values_take() {
     let queue = keys_in(&store, 0).next().unwrap();
     let admits = |items| {
         let grown = list(1, items, MIB);
-        store.admits_long_growth(&queue, grown.value().unwrap().collection().unwrap(), MIB as u64, false)
+        store.admits_growth_to(&queue, grown.value().unwrap().collection().unwrap(), MIB as u64, false)
     };
     assert!(admits(12) && !admits(30));
 }
