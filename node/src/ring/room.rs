@@ -2,6 +2,7 @@
 //!
 //! This is an estimate, and clients go on writing. A new owner that runs out of room all the same has the change undone.
 
+use super::stayers;
 use crate::{limits, replica::Room};
 use shoal_proto::types::{NodeId, OwnerTable, RingRecord};
 use std::collections::BTreeMap;
@@ -26,9 +27,12 @@ pub(crate) fn check_room(begun: &RingRecord, rooms: &BTreeMap<NodeId, Option<Roo
     let known = || rooms.values().flatten().map(|room| &room.footprint);
     let size = |vnode: usize| known().filter_map(|it| it.vnodes.get(vnode).copied()).max().unwrap_or(0);
     let sizes = Vec::from_iter((0..begun.table().vnodes().into()).map(size));
+    let stayers = stayers(begun);
     let missing = begun.members().iter().zip(0..).filter_map(|(member, index)| {
         let Room { footprint, lacked, .. } = rooms.get(&member.node_id)?.as_ref()?;
         let Share { kept, gained, given } = Share::of(index, begun.table(), &handover.table, &sizes);
+        // An owner that stays gains no vnode, but has to copy the keys that it has missed.
+        let gained = gained.or(stayers.contains_key(&index).then_some(0));
         let gained = gained.filter(|_| !footprint.vnodes.is_empty())?;
         let limit = footprint.limit;
         let room = if begun.table().places().contains(&index) {
@@ -42,7 +46,10 @@ pub(crate) fn check_room(begun: &RingRecord, rooms: &BTreeMap<NodeId, Option<Roo
         };
         let after = footprint.fixed.saturating_add(kept).saturating_add(gained);
         let at_peak = after.saturating_add(given).saturating_sub(limit.saturating_add(limit / PEAK_PART));
-        let estimate = if gained == 0 { 0 } else { after.saturating_sub(room).max(at_peak) };
+        let estimate = match gained {
+            0 => at_peak.min(after.saturating_add(given).saturating_sub(footprint.bytes())),
+            _ => after.saturating_sub(room).max(at_peak),
+        };
         Some((member.node_id.clone(), estimate.max(*lacked))).filter(|(_, missing)| *missing > 0)
     });
     let missing = Vec::from_iter(missing);
@@ -71,5 +78,41 @@ impl Share {
             *sum = sum.saturating_add(*size);
         }
         share
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{store::Footprint, test_support::cluster_of};
+    use shoal_membership::ring::change;
+
+    /// The check of going from three copies to two. All members but `n0` hold `held` bytes in each vnode.
+    fn fewer_copies(held: u64, first: impl Fn(Room) -> Room) -> Result<(), NoRoom> {
+        let begun = change::resize(cluster_of(3, 3, 8).view().record().unwrap(), 2).unwrap();
+        let vnodes = vec![held; begun.table().vnodes().into()];
+        let limit = 1000 * vnodes.len() as u64;
+        let room = Room { footprint: Footprint { limit, vnodes, ..Footprint::default() }, ..Room::default() };
+        let mut rooms =
+            BTreeMap::from_iter(begun.members().iter().map(|it| (it.node_id.clone(), Some(room.clone()))));
+        rooms.insert(begun.members()[0].node_id.clone(), Some(first(room)));
+        check_room(&begun, &rooms)
+    }
+
+    #[test]
+    fn an_owner_that_stays_needs_room_for_what_it_has_missed() {
+        let behind = |mut room: Room| {
+            room.footprint.vnodes.iter_mut().for_each(|bytes| *bytes -= 100);
+            room
+        };
+        assert_eq!(fewer_copies(1000, behind), Ok(()));
+        assert_eq!(fewer_copies(1250, |room| room), Ok(()), "it needs nothing, however full it is");
+        assert!(fewer_copies(1250, behind).is_err());
+    }
+
+    #[test]
+    fn a_change_that_an_owner_had_no_room_to_catch_up_for_is_not_begun_again() {
+        let refused = fewer_copies(1000, |room| Room { lacked: 33, ..room }).unwrap_err();
+        assert!(refused.to_string().contains("would lack 33 bytes"), "{refused}");
     }
 }

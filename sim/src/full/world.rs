@@ -40,6 +40,8 @@ const THINK: Duration = Duration::from_millis(300);
 const LIMIT: Duration = Duration::from_secs(60);
 /// After so long the operator gives more memory to a node that is too full to become ready.
 const OPERATOR: Duration = Duration::from_secs(4);
+/// How often the operator asks for a number of copies. They go one by one, and a change that finds no room is undone once.
+const CHANGES: usize = 6;
 /// Anti-entropy spreads what one owner has kept within this time.
 const SPREAD: Duration = Duration::from_secs(3);
 /// The share of all calls that must be answered.
@@ -155,13 +157,7 @@ impl World {
                     stops.into_iter().collect::<Result<(), _>>()?;
                 }
                 Step::Leave(_) | Step::Join(_) => _ = self.ask(step).await,
-                Step::Replicas(replicas) => {
-                    while self.status().is_some_and(|it| it.replicas as usize != replicas)
-                        && self.ask(step).await
-                    {
-                        self.recover().await?;
-                    }
-                }
+                Step::Replicas(replicas) => self.change_copies(replicas).await?,
                 Step::Recover => self.recover().await?,
                 Step::Wait(millis) => sleep(Duration::from_millis(millis)).await,
             }
@@ -216,6 +212,23 @@ impl World {
             self.cluster.apply(step(node, other));
             self.cluster.apply(step(other, node));
         }
+    }
+
+    /// Asks for so many copies until keys have them, or all nodes refuse.
+    async fn change_copies(&self, replicas: usize) -> Result<(), Violation> {
+        for _ in 0..CHANGES {
+            let is_due = self.status().is_some_and(|it| it.replicas as usize != replicas);
+            if !is_due || !self.ask(Step::Replicas(replicas)).await {
+                return Ok(());
+            }
+            self.recover().await?;
+        }
+        // The last release neither tells nor asks how much room there is.
+        if self.plan.options.old_nodes.is_empty() {
+            let what = format!("a change to {replicas} copies was begun {CHANGES} times, and never refused");
+            return Err(Violation::new("recovery", what));
+        }
+        Ok(())
     }
 
     /// Asks one node after the other for a change. Returns whether one has begun it.
