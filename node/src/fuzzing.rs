@@ -16,9 +16,10 @@ use prost::Message as _;
 use shoal_peer::{
     batch::{Guess, Packed, Source},
     message,
+    round::{Intent, Promise},
 };
 use shoal_proto::types::{
-    Fence, NodeState, OperationNumber, Output, Program, Promise, ReplicaAnswer, ReplicaOp, RingRecord,
+    Fence, NodeState, OperationNumber, Output, Program, ReplicaAnswer, ReplicaOp, RingRecord,
 };
 use shoal_proto::wire::{replica::v1 as replica, ring::v1 as ring};
 
@@ -39,7 +40,7 @@ pub fn peer_messages(data: &[u8]) {
             }
         }
         4 => packed::<Guess>(bytes),
-        5 => packed::<Promise>(bytes),
+        5 => packed::<(Intent, Promise)>(bytes),
         6 => packed::<(Program, OperationNumber)>(bytes),
         7 => {
             packed::<Output>(bytes);

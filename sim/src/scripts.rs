@@ -57,10 +57,26 @@ pub const SCRIPTS: &[Script] = &[
             vec![write(0), apart, unheard_by(&[1], write(0)), unheard_by(&[0], read(1)), mend(0, 2)]
         },
     },
+    // As below, with a request of its own: protocol 3 has no deletion in a batch.
+    Script {
+        name: "late-deletion-across-restart",
+        catches: &["ignore_stamp_generations"],
+        cluster: |options| Options {
+            request_timeout: Duration::from_secs(5),
+            old_nodes: [3].into(),
+            ..with_a_gateway(options)
+        },
+        steps: || {
+            let late =
+                [cut(3, 1), cut(3, 2), begin(delete(3)), ms(50), restart_empty(0), mend(3, 1)].concat();
+            let read = unheard_by(&[1], read(0));
+            vec![vec![Step::Leave(3)], write(0), late, answered(3), read, mend(3, 2), vec![Step::Join(3)]]
+        },
+    },
     // The write counts on node 0 before its restart and on node 1 after it, and then stands on node 1 alone.
     Script {
         name: "late-across-restart",
-        catches: &["ignore_stamp_generations"],
+        catches: &["fence_without_generations"],
         cluster: |options| Options { request_timeout: Duration::from_secs(5), ..with_a_gateway(options) },
         steps: || {
             let late = [cut(3, 1), cut(3, 2), begin(write(3)), ms(50), restart_empty(0), mend(3, 1)].concat();

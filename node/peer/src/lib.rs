@@ -9,7 +9,8 @@
 //! - A [`Link`] carries operations to one peer, in the order in which it gets them. A [`Server`] gives them to a [`Handler`].
 //! - A plain read or write is a few bytes in a [`batch`], which all connections of a turn share. Every other operation is a
 //!   [`ReplicaRequest`] with its own callback.
-//! - A call is a typed request of [`message`]. `compat` translates it for a peer of the last release.
+//! - A call is a typed request of [`message`], and [`round`] has the types of rounds of edits. `compat` translates both for a peer of
+//!   the last release.
 //! - A stream carries frames. Through a proxy that refuses them, it carries gRPC messages.
 //! - Both sides prove themselves in a [`handshake`] first.
 
@@ -22,11 +23,13 @@ pub mod limits;
 mod link;
 pub mod message;
 mod request;
+pub mod round;
 mod server;
 mod shares;
 mod stream;
 pub mod transfer;
 
+pub use compat::long_keys;
 pub use counters::{LinkCounters, LinkCounts};
 pub use inbound::InboundLinks;
 pub use link::{Awaited, Connect, ConnectError, Landed, Link, LinkParts, PendingWrites, Resend, Resent};

@@ -64,7 +64,7 @@ pub struct Received<'a> {
     /// Its coordinator.
     pub peer: &'a NodeId,
     /// How long the coordinator still waited when it sent the request.
-    pub patience: Duration,
+    pub timeout: Duration,
     /// When it arrived.
     pub at: Instant,
     id: u64,
@@ -343,10 +343,10 @@ impl<H: Handler> Session<'_, H> {
         at: Instant,
         later: &mpsc::Sender<Owed>,
     ) {
-        let patience = Duration::from_millis(deadline_ms.into());
-        let received = Received { peer: &self.peer, patience, at, id, later };
+        let timeout = Duration::from_millis(deadline_ms.into());
+        let received = Received { peer: &self.peer, timeout, at, id, later };
         let answer = match request {
-            _ if is_late(at, patience) => Some(ReplicaAnswer::Refused(Refusal::Late)),
+            _ if is_late(at, timeout) => Some(ReplicaAnswer::Refused(Refusal::Late)),
             Ok((_, ReplicaOp::Call(request))) => self.answer_call(Source::copy(&request), &received, called),
             Ok((_, ReplicaOp::Perform(program, _))) if compat::is_question(&program) => {
                 self.answer_call(compat::from_question(&program), &received, compat::to_answer)
@@ -419,8 +419,8 @@ impl<H: Handler> Session<'_, H> {
     }
 }
 
-fn is_late(arrived: Instant, patience: Duration) -> bool {
-    let is_late = arrived.elapsed() > patience;
+fn is_late(arrived: Instant, timeout: Duration) -> bool {
+    let is_late = arrived.elapsed() > timeout;
     if is_late {
         sometimes("late request dropped");
     }

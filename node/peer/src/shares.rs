@@ -155,7 +155,14 @@ mod tests {
     #[test]
     fn small_batches_and_rounds_stay_on_one_core() {
         assert!(cores(4, drop).split(&batch(200, Action::Read)).is_none());
-        assert!(cores(4, drop).split(&batch(500, Action::Round(Phase::Guess, &[]))).is_none());
+        assert!(
+            cores(4, drop)
+                .split(&batch(
+                    500,
+                    Action::Round(Phase::Guess, crate::batch::Packet { bytes: &[], has_marks: false })
+                ))
+                .is_none()
+        );
         assert!(cores(1, drop).split(&batch(500, Action::Read)).is_none());
     }
 

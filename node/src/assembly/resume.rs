@@ -88,7 +88,7 @@ fn next_state(last: &NodeState, has_memory: bool) -> NodeState {
     NodeState {
         incarnation,
         generation: if keeps_generation { last.generation } else { incarnation },
-        snapshot: last.snapshot.filter(|_| mutant::active("resume_again")),
+        snapshot: last.snapshot.filter(|_| keeps_snapshot()),
         ..last.clone()
     }
 }
@@ -120,9 +120,7 @@ fn take_back(
             sometimes("memory taken back");
             Ok(Some((store, resumed)))
         }
-        Err(SnapshotError::Memory { missing }) if !mutant::active("snapshot_gives_up_when_full") => {
-            Err(NodeError::SnapshotTooLarge { missing })
-        }
+        Err(SnapshotError::Memory { missing }) => Err(NodeError::SnapshotTooLarge { missing }),
         Err(SnapshotError::Io(error)) if error.kind() != ErrorKind::NotFound => {
             Err(NodeError::SnapshotUnreadable(error.to_string()))
         }
@@ -137,7 +135,7 @@ impl UnspentSnapshot {
     /// Removes the file: the node's memory is about to change. Returns when it was written.
     pub(super) fn spend(mut self) -> KnownTime {
         self.state = None;
-        if let Some(file) = self.env.snapshot.as_ref().filter(|_| !mutant::active("resume_again"))
+        if let Some(file) = self.env.snapshot.as_ref().filter(|_| !keeps_snapshot())
             && let Err(error) = file.remove()
         {
             tracing::warn!(%error, "the snapshot of the last start is still there");
@@ -152,4 +150,9 @@ impl Drop for UnspentSnapshot {
             tracing::error!(%error, "the snapshot cannot be kept for the next start");
         }
     }
+}
+
+/// The deliberate bug of a snapshot that a later start takes again: it needs the file and its checksum.
+fn keeps_snapshot() -> bool {
+    mutant::active("resume_again")
 }

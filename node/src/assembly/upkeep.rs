@@ -32,11 +32,10 @@ pub(super) async fn expire(local: Arc<LocalReplica>, shutdown: CancellationToken
             tracing::error!(keys, bytes, "this node has lost copies that its eviction policy spares");
         }
         local.promises.lock().expire(local.now());
-        if mutant::active("serve_expired") {
-            continue;
-        }
         // However many expire at once, all are reclaimed now, and nobody waits for more than a few of them.
-        while local.store.expire(local.now(), EXPIRE_STEPS) == EXPIRE_STEPS && !shutdown.is_cancelled() {
+        while local.store.expire(mutant::judged_at(local.now()), EXPIRE_STEPS) == EXPIRE_STEPS
+            && !shutdown.is_cancelled()
+        {
             tokio::task::yield_now().await;
         }
     }

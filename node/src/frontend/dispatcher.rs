@@ -223,9 +223,7 @@ impl Dispatcher {
         now: UnixMillis,
         tally: &mut Tally,
     ) -> Option<Result<Reply, CoordinatorError>> {
-        let change = command.expiry_change().filter(|_| self.coordinator.has_sole_owners())?;
-        let level =
-            self.level(command, options).filter(|it| matches!(it, Consistency::One | Consistency::Quorum))?;
+        let (change, level) = (command.expiry_change()?, self.level(command, options)?);
         let answer = self.coordinator.try_expire(command.key()?, change, now)?.map(Reply::Performed);
         self.note(Operation::Expire, &answer);
         tally.answered(Operation::Expire, level);

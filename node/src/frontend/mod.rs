@@ -39,8 +39,8 @@ pub type Gate = Authorizer;
 
 use crate::auth::Scope;
 use crate::coordinator::{
-    CoordinatorError, ExistedReply, Expiry, ExpiryCondition, GetReply, Job, LeaseCommand, LeaseReply,
-    Outcome, QueryReply, RequestOptions, SetReply,
+    CoordinatorError, ExistedReply, Expiry, ExpiryCondition, GetReply, LeaseCommand, LeaseReply, Outcome,
+    QueryReply, RequestOptions, SetReply,
 };
 use crate::metrics::Operation;
 use crate::operations::{
@@ -241,17 +241,6 @@ impl Command {
             | Self::RandomKey
             | Self::ListIn(..)
             | Self::Slot { .. } => None,
-        }
-    }
-
-    /// Whether it is a plain read or write of one key, which runs in a batch.
-    #[inline]
-    fn is_job(&self) -> bool {
-        match self {
-            Self::Query(program) => Job::can_query(program),
-            Self::Get(_) | Self::Set(..) | Self::Delete(_) => true,
-            Self::Expire(..) | Self::ExpireIf(..) | Self::GetAndExpire(..) => true,
-            _ => false,
         }
     }
 

@@ -1,4 +1,4 @@
-//! Fills the memory of a restarted node from its co-owners, and that of a new owner from those before it. [`decide`]
+//! Fills the memory of a restarted node from its co-owners, and that of a new owner from those before it. `decide`
 //! decides, this drives. `catch_up` serves owners that stay among fewer, `awaited` keeps room, `stalled` waits
 //! for it, and `journal` logs.
 
@@ -134,10 +134,6 @@ impl Rebuild {
                     changed = views.changed() => if changed.is_err() { return },
                 }
                 continue;
-            }
-            if mutant::active("vote_when_empty") {
-                // The longer a node is empty, the more there is to see of what it says then.
-                tokio::time::sleep(ROUND * 10).await;
             }
             tokio::select! {
                 biased;
@@ -458,7 +454,7 @@ impl Rebuild {
         let answer =
             self.ask(source, self.cluster.view().stamp(vnode), ReplicaOp::Prepare(inquiry.into())).await?;
         let ReplicaAnswer::Promise(told) = answer else { return None };
-        local.inherit_transaction(vnode, Some(&told));
+        local.inherit_transaction(vnode, Some(&told.into()));
         Some(())
     }
 

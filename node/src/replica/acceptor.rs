@@ -1,6 +1,6 @@
 //! This node's part in rounds of edits: it promises ballots and accepts edits.
 
-use super::{LocalReplica, Mark, Promises, batch::admits, flush::last_flush};
+use super::{LocalReplica, Promises, batch::admits, flush::last_flush};
 use crate::{
     limits, mutant,
     store::{Found, Loads},
@@ -10,10 +10,13 @@ use shoal_membership::{
     ClusterView,
     hooks::{buggify, sometimes},
 };
-use shoal_peer::batch::{Action, Answer, AnswersMut, Op, Ops, Packed as _, Phase};
+use shoal_peer::{
+    batch::{Action, Answer, AnswersMut, Op, Ops, Phase},
+    round::{AcceptKind, Intent, Promise},
+};
 use shoal_proto::types::{
-    Accept, Cause, EditBallot, Entry, Fence, Key, KeyCopy, Prepare, Promise, Refusal, Tag, Trust, UnixMillis,
-    Value, Version, Vnode,
+    Accept, Cause, EditBallot, Entry, Fence, Key, KeyCopy, Prepare, Refusal, Tag, Trust, UnixMillis, Value,
+    Version, Vnode,
 };
 use std::sync::Arc;
 
@@ -42,21 +45,21 @@ impl LocalReplica {
         match phase {
             Phase::Guess if is_lost("guess lost") => return None,
             Phase::Guess => {
-                let guess = ops.unpack(message)?;
+                let guess = ops.guess(message)?;
                 let answer =
                     if takes(phase) { self.witness(belief, &guess, now) } else { self.refuse_guess(&guess) };
                 answers.push(if is_lost("answer to a guess lost") { Answer::Apart } else { answer }, []);
             }
             _ if !takes(phase) => return None,
             Phase::Prepare => {
-                let promise = self.prepare(belief, &ops.unpack(message)?, now, &mut Loads::default()).ok()?;
-                (promise_bytes(&promise) <= limits::BULK_BYTES && answers.has_room()).then_some(())?;
-                let mut packed = Vec::new();
-                promise.pack(&mut packed);
-                answers.push(Answer::Promised(&packed), []);
+                let promise =
+                    self.prepare(belief, &ops.prepare(message)?, now, &mut Loads::default()).ok()?;
+                (promise.bytes() <= limits::BULK_BYTES && answers.has_room()).then_some(())?;
+                answers.push_promise(message, promise);
             }
             Phase::Accept => {
-                self.accept(belief, &ops.unpack(message)?, now).ok()?;
+                let (accept, intent) = ops.accept(message)?;
+                self.accept(belief, &accept, intent, now).ok()?;
                 answers.push(Answer::Accepted, []);
             }
         }
@@ -94,10 +97,16 @@ impl LocalReplica {
     }
 
     /// Stores the entries of a round. One that a newer plain write supersedes counts as stored: it took effect just before.
-    pub(crate) fn accept(&self, belief: Belief<'_>, accept: &Accept, now: UnixMillis) -> Result<(), Refusal> {
+    pub(crate) fn accept(
+        &self,
+        belief: Belief<'_>,
+        accept: &Accept,
+        intent: Intent,
+        now: UnixMillis,
+    ) -> Result<(), Refusal> {
         let _agreeing = self.agreeing.lock();
         let view = self.admit_round(belief, accept.vnode, accept.ballot, keys(accept))?;
-        self.store_round(&view, accept, now)
+        self.store_round(&view, accept, intent, now)
     }
 
     /// The same for a round that is [admitted](Self::admit_round).
@@ -105,20 +114,26 @@ impl LocalReplica {
         &self,
         view: &Arc<ClusterView>,
         accept: &Accept,
+        Intent { kind, is_finishing }: Intent,
         now: UnixMillis,
     ) -> Result<(), Refusal> {
         let Accept { vnode, ballot, .. } = *accept;
         let patched = self.patched(accept, now)?;
-        if Mark::Staged.is_on(accept) {
-            return self.stage(accept, patched);
+        if kind != AcceptKind::Store && !is_finishing {
+            // Otherwise a quorum may have agreed to it, and a refusal would stop all edits of the vnode.
+            self.admit_transaction(accept, &patched)?;
         }
-        if Mark::Committed.is_on(accept) {
+        if kind == AcceptKind::Stage {
+            self.stage(accept, patched);
+            return Ok(());
+        }
+        if kind == AcceptKind::Commit {
             self.commit(view, accept, &patched, now)?;
             let is_lost = buggify("answer to a commit lost", view.me().as_str());
             return if is_lost { Err(Refusal::Starting) } else { Ok(()) };
         }
         let edits = accept.entries.iter().chain(&patched);
-        let is_finishing = Mark::Finishing.is_on(accept) && self.store.can_finish(edits.clone());
+        let is_finishing = is_finishing && self.store.can_finish(edits.clone());
         if !is_finishing && !self.store.takes_edits(vnode, edits) {
             return Err(Refusal::Full);
         }
@@ -310,6 +325,12 @@ impl LocalReplica {
         version.ballot().is_some_and(|ballot| self.promises.lock().has_accepted(vnode, ballot))
     }
 
+    /// Equal copies of an edit prove that it is decided only if their owners have accepted it.
+    #[inline]
+    pub(crate) fn vouches_for(&self, vnode: Vnode, version: &Version) -> bool {
+        version.local_ballot().is_none() || self.has_accepted(vnode, version)
+    }
+
     /// Call before storing a version that comes by another way than an `Accept`.
     pub(crate) fn note_copy(&self, vnode: Vnode, version: &Version) {
         if let Some(ballot) = version.local_ballot() {
@@ -328,10 +349,4 @@ pub(super) fn keys(accept: &Accept) -> impl Iterator<Item = &Key> + Clone {
 /// Why a round stores `entry`: it is one of its edits, or a base.
 fn cause(entry: &Entry) -> Cause {
     if entry.rank().local_ballot().is_some() { Cause::User } else { Cause::Repair }
-}
-
-/// About the bytes of the values and receipts of a promise.
-fn promise_bytes(promise: &Promise) -> usize {
-    let values = promise.copies.iter().flatten().filter_map(|copy| copy.value.as_ref()).map(Value::size);
-    values.chain(promise.receipts.iter().map(|(_, receipt)| receipt.bytes())).sum()
 }

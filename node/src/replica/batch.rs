@@ -70,7 +70,7 @@ impl LocalReplica {
         now: UnixMillis,
         answers: &mut AnswersMut,
     ) -> Option<()> {
-        let now = if mutant::active("serve_expired") { UnixMillis(0) } else { now };
+        let now = mutant::judged_at(now);
         let place = (op.vnode, op.key);
         match op.action {
             Action::ReadVersion { with_hash } => {

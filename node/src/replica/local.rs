@@ -12,6 +12,7 @@ use crate::{
 };
 use parking_lot::Mutex;
 use shoal_membership::{Cluster, ClusterTime, ClusterView, HybridClock, hooks::sometimes};
+use shoal_peer::round::Intent;
 use shoal_proto::types::{
     Cause, Entry, Fence, Inspection, Key, NodeId, NodeReport, PullCursor, ReadAnswer, RebuildPage,
     RebuildStates, Refusal, ReplicaAnswer, ReplicaOp, Tag, Trust, UnixMicros, UnixMillis, Value, Version,
@@ -187,10 +188,12 @@ impl LocalReplica {
             },
             ReplicaOp::Prepare(prepare) => self
                 .prepare(Belief::Stamp(stamp), &prepare, self.now(), loads)
-                .map_or_else(refused, ReplicaAnswer::Promise),
-            ReplicaOp::Accept(accept) => self
-                .accept(Belief::Stamp(stamp), &accept, self.now())
-                .map_or_else(refused, |()| ReplicaAnswer::Accepted),
+                .map_or_else(refused, |promise| ReplicaAnswer::Promise(promise.into())),
+            ReplicaOp::Accept(mut accept) => {
+                let intent = Intent::unmark(Arc::make_mut(&mut accept));
+                self.accept(Belief::Stamp(stamp), &accept, intent, self.now())
+                    .map_or_else(refused, |()| ReplicaAnswer::Accepted)
+            }
             ReplicaOp::Lease(key, op) => self.lease(&key, op).map_or_else(refused, ReplicaAnswer::Lease),
             ReplicaOp::Query(program, seed) => {
                 self.query(stamp, &program, seed).map_or_else(refused, ReplicaAnswer::Decision)
@@ -375,7 +378,7 @@ impl LocalReplica {
         loads: &mut Loads,
     ) -> ReadAnswer {
         let votes = self.votes(vnode);
-        let now = if mutant::active("serve_expired") { UnixMillis(0) } else { self.now() };
+        let now = mutant::judged_at(self.now());
         let is_news = |version| known.is_none_or(|known| version > known);
         let (version, value) = match self.get(view, vnode, key, now) {
             Ok(Found::Held(entry)) => {

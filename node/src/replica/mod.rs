@@ -20,7 +20,6 @@ mod leases;
 pub(crate) mod ledger;
 mod listing;
 mod local;
-mod marks;
 mod outcomes;
 mod outputs;
 mod pace;
@@ -47,9 +46,9 @@ mod witness;
 
 pub(crate) use acceptor::Belief;
 pub(crate) use batch::{OnFlash, Wanted};
+pub(crate) use digests::seed as digest_seed;
 pub use leases::Leases;
 pub use local::{LocalReplica, PendingHints, Reporter};
-pub(crate) use marks::{COMMITTED_KEY, Mark};
 pub use outcomes::Outcomes;
 pub(crate) use outputs::{ReceiptRoom, is_large_output};
 pub(crate) use pace::Pace;
@@ -68,8 +67,7 @@ pub use shoal_peer::{
 };
 pub(crate) use shoal_peer::{accept_bytes, message::packed};
 pub(crate) use sole_owner::Base;
-pub(crate) use staging::contents;
-pub(crate) use transactions::last_transaction;
+pub(crate) use transactions::COMMITTED_KEY;
 pub(crate) use transfer::{Nearby, Need, Source};
 pub use vnodes::VnodeStates;
 pub(crate) use witness::{OwnPromise, is_calm};

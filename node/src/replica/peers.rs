@@ -149,18 +149,18 @@ impl Peers {
         Some(Replicas { local: local.upgrade()?, peers: peers.upgrade()? })
     }
 
-    /// Waits until the living peers have answered the writes of users that they were sent so far, at most for `patience`. `None`
+    /// Waits until the living peers have answered the writes of users that they were sent so far, at most for `timeout`. `None`
     /// if there is nothing to wait for.
     pub(crate) fn writes_answered(
         &self,
-        patience: Duration,
+        timeout: Duration,
     ) -> Option<impl Future<Output = ()> + Send + use<>> {
         let view = self.cluster.view();
         let (early, peers) = (self.ahead_of_gossip(&view), self.peers.read());
         let lives = |node: &NodeId| view.nodes().get(node).is_some_and(|it| it.live) || early.contains(node);
         let living = peers.iter().filter(|(node, _)| lives(node));
         let links = living.flat_map(|(_, Peer { lanes, .. })| [&lanes.operations, &lanes.bulk]);
-        let waits: Vec<_> = links.filter_map(|link| link.writes().answered(patience)).collect();
+        let waits: Vec<_> = links.filter_map(|link| link.writes().answered(timeout)).collect();
         (!waits.is_empty()).then(|| join_all(waits).map(drop))
     }
 

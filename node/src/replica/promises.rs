@@ -1,15 +1,13 @@
 //! Pure: what an owner remembers of the rounds of edits that it took part in.
 
 use super::{
-    Mark,
     outputs::{LargeOutputs, ReceiptRoom},
     receipt_log::{Place, ReceiptLog},
     transactions::Transactions,
 };
 use crate::mutant;
-use shoal_proto::types::{
-    Accept, EditBallot, OperationNumber, Prepare, Promise, Receipt, Tag, UnixMillis, Vnode,
-};
+use shoal_peer::round::Promise;
+use shoal_proto::types::{Accept, EditBallot, OperationNumber, Prepare, Receipt, Tag, UnixMillis, Vnode};
 use std::{
     collections::{BTreeSet, VecDeque},
     hint::black_box,
@@ -61,6 +59,11 @@ impl Promises {
         self.get(vnode)?.promised
     }
 
+    /// The promise that a round is checked against.
+    pub(super) fn binding(&self, vnode: Vnode) -> Option<EditBallot> {
+        self.promised(vnode).filter(|_| !mutant::active("break_promises"))
+    }
+
     /// Refuses what is under `ballot` from now on. Returns the whole promise.
     pub(super) fn raise(&mut self, vnode: Vnode, ballot: EditBallot) -> EditBallot {
         let promised = self.of(vnode).promised.get_or_insert(ballot);
@@ -70,7 +73,7 @@ impl Promises {
 
     /// Promises `ballot`, or returns the promise that forbids it.
     pub(super) fn promise(&mut self, vnode: Vnode, ballot: EditBallot) -> Result<(), EditBallot> {
-        if let Some(promised) = self.promised(vnode).filter(|_| !mutant::active("break_promises")) {
+        if let Some(promised) = self.binding(vnode) {
             // Ticks alone are fencing tokens, so two rounds never share them.
             let is_current = ballot.tag == promised.tag || ballot.tag.ticks() > promised.tag.ticks();
             if !is_current || ballot.floor < promised.floor {
@@ -137,7 +140,7 @@ impl Promises {
         if is_duplicate || mutant::active("keep_no_receipts") {
             return;
         }
-        for receipt in accept.receipts.iter().filter(|receipt| Mark::of(receipt).is_none()) {
+        for receipt in &accept.receipts {
             let bare = self.large_outputs.keep(ballot, receipt);
             let place = self.log.push(vnode, ballot, bare.as_ref().unwrap_or(receipt), |(vnode, ballot)| {
                 self.vnodes[usize::from(vnode.0)].iter_mut().for_each(|state| state.drop_oldest(ballot));
@@ -185,16 +188,16 @@ impl Promises {
                 None => promise.horizon = promise.horizon.max(Some(*ballot)),
             }
         }
-        let (last, mark) = self.transactions.mark(prepare.vnode);
         let Some(state) = self.get(prepare.vnode) else { return promise };
         let is_guess = |ballot: &Tag| Some(*ballot) <= state.doubted || Some(*ballot) == state.guess;
         let guesses: BTreeSet<Tag> =
             promise.receipts.iter().map(|(ballot, _)| *ballot).filter(is_guess).collect();
-        let rival_round = state.rival_round.filter(|ballot| ballot.millis() >= prepare.issued);
-        promise.receipts.extend(guesses.into_iter().map(|ballot| Mark::Guessed.on(ballot)));
-        promise.receipts.extend(rival_round.map(|ballot| Mark::Rival.on(ballot)));
-        promise.receipts.push(mark.on(last));
-        promise
+        Promise {
+            guessed: guesses.into_iter().collect(),
+            rival: state.rival_round.filter(|ballot| ballot.millis() >= prepare.issued),
+            transaction: Some(self.transactions.last(prepare.vnode)),
+            ..promise
+        }
     }
 
     /// The receipts of the operations of `prepare`, the newest first. A round's ballot is never older than its operations.
@@ -299,9 +302,9 @@ mod tests {
         let reported = [20, 21].map(|issued| {
             let (keys, operations, issued) = (Vec::new(), vec![1], UnixMillis(issued));
             let prepare = Prepare { vnode: VNODE, ballot: ballot(40, 2, 0), keys, operations, issued };
-            Vec::from_iter(Mark::Rival.ballots(&promises.with_receipts(&prepare, Promise::default())))
+            promises.with_receipts(&prepare, Promise::default()).rival
         });
-        assert_eq!(reported, [vec![ballot(20, 1, 0).tag], vec![]]);
+        assert_eq!(reported, [Some(ballot(20, 1, 0).tag), None]);
     }
 
     #[test]
@@ -326,7 +329,7 @@ mod tests {
             let (keys, operations, issued) = (Vec::new(), vec![1, 2], UnixMillis(1));
             let prepare = Prepare { vnode: VNODE, ballot: ballot(3, 2, 0), keys, operations, issued };
             let promise = promises.with_receipts(&prepare, Promise::default());
-            Vec::from_iter(Mark::Guessed.ballots(&promise).map(|ballot| ballot.millis().0))
+            Vec::from_iter(promise.guessed.iter().map(|ballot| ballot.millis().0))
         };
         assert_eq!([Some(1), None].map(marked), [vec![2], vec![1, 2]]);
     }

@@ -5,7 +5,7 @@
 
 use super::{LocalReplica, flush::last_flush};
 use crate::{
-    limits, mutant,
+    limits,
     store::{List, Loads, Wanted, Watermarks},
 };
 use shoal_membership::{ClusterView, hooks::buggify};
@@ -66,7 +66,6 @@ impl LocalReplica {
     pub(crate) fn covers_left_behind(&self, view: &ClusterView, vnode: Vnode, through: Option<Tag>) -> bool {
         view.owners(vnode).iter().all(|owner| !view.member(*owner).left_behind)
             || through.is_some_and(|through| through.ticks() >= self.ring.left_behind_at())
-            || mutant::active("left_behind_without_agreement")
     }
 
     /// What there is up to `through`, as one sum.

@@ -209,7 +209,7 @@ impl Handler for Parts {
                     None => done,
                 };
                 let origin = Some(received.peer.clone());
-                let deadline = received.at + received.patience.min(limits::REQUEST_TIMEOUT);
+                let deadline = received.at + received.timeout.min(limits::REQUEST_TIMEOUT);
                 leader.clone().lead(Forwarded { program, number, origin, deadline, done });
                 None
             }

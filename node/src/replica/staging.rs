@@ -1,27 +1,24 @@
 //! This node's part in [transactions](super::transactions): it stages and commits them, and hands unfinished ones over.
 
 use super::{
-    LocalReplica, Mark,
+    LocalReplica,
     outputs::{bare, is_large_output},
-    transactions::{Unfinished, last_transaction},
+    transactions::Unfinished,
 };
 use crate::{limits, mutant, store::Found};
 use bytes::Bytes;
 use shoal_membership::{ClusterView, hooks::sometimes};
-use shoal_proto::types::{
-    Accept, Entry, Key, KeyCopy, Output, Promise, Receipt, Refusal, Tag, UnixMillis, Value, Vnode,
-};
+use shoal_peer::round::Promise;
+use shoal_proto::types::{Accept, Entry, Key, Receipt, Refusal, Tag, UnixMillis, Vnode};
 use std::sync::Arc;
 
 impl LocalReplica {
     /// Keeps a transaction beside the store. `patched` has the edits that its patches stand for.
-    pub(super) fn stage(&self, accept: &Accept, patched: Vec<(Key, Entry)>) -> Result<(), Refusal> {
-        self.admit_transaction(accept, &patched)?;
+    pub(super) fn stage(&self, accept: &Accept, patched: Vec<(Key, Entry)>) {
         let entries = accept.entries.iter().cloned().chain(patched).collect();
-        let receipts = accept.receipts.iter().filter(|it| Mark::of(it).is_none()).cloned().collect();
+        let receipts = accept.receipts.clone();
         let accept = Arc::new(Accept { entries, patches: Vec::new(), receipts, ..*accept });
         self.promises.lock().transactions.keep(Unfinished { accept, is_committed: false });
-        Ok(())
     }
 
     /// Stores all entries of a transaction, or none.
@@ -32,7 +29,6 @@ impl LocalReplica {
         patched: &[(Key, Entry)],
         now: UnixMillis,
     ) -> Result<(), Refusal> {
-        self.admit_transaction(accept, patched)?;
         let (mut entries, mut result) = (Vec::new(), Ok(()));
         for (key, entry) in accept.entries.iter().chain(patched) {
             match self.store_admitted(view, accept.vnode, key, entry, now) {
@@ -53,17 +49,16 @@ impl LocalReplica {
         result
     }
 
-    /// Checks for room, unless a quorum may have agreed to the transaction: a refusal would then stop all edits of the vnode.
-    fn admit_transaction(&self, accept: &Accept, patched: &[(Key, Entry)]) -> Result<(), Refusal> {
+    /// Checks for room, unless this owner has staged the transaction.
+    pub(super) fn admit_transaction(&self, accept: &Accept, patched: &[(Key, Entry)]) -> Result<(), Refusal> {
         let mut entries = accept.entries.iter().chain(patched);
-        let is_admitted = Mark::Finishing.is_on(accept)
-            || self.promises.lock().transactions.mark(accept.vnode).0 == accept.ballot.tag
+        let is_admitted = self.promises.lock().transactions.last(accept.vnode).0 == accept.ballot.tag
             || (self.store.takes_edits(accept.vnode, entries.clone())
                 && entries.all(|(key, entry)| self.store.can_hold(key, entry)));
         if is_admitted { Ok(()) } else { Err(Refusal::Full) }
     }
 
-    /// The answer to a `Prepare` without operations: the mark of the last transaction, with its contents if it is unfinished.
+    /// The answer to a `Prepare` without operations: the last transaction, with its contents if it is unfinished.
     pub(super) fn inquire(&self, vnode: Vnode) -> Promise {
         self.hand_over(vnode, |receipt| receipt)
     }
@@ -79,7 +74,7 @@ impl LocalReplica {
 
     fn hand_over(&self, vnode: Vnode, sent: impl Fn(Arc<Receipt>) -> Arc<Receipt>) -> Promise {
         let promises = self.promises.lock();
-        let (ballot, mark) = promises.transactions.mark(vnode);
+        let (ballot, state) = promises.transactions.last(vnode);
         let unfinished =
             promises.transactions.unfinished(vnode).map(|Unfinished { accept, is_committed }| {
                 let (receipts, horizon) = if *is_committed {
@@ -90,21 +85,11 @@ impl LocalReplica {
                 (accept.clone(), receipts, horizon)
             });
         drop(promises);
-        let mut copies = Vec::new();
-        let contents = unfinished.map(|(accept, receipts, horizon)| {
+        let unfinished = unfinished.map(|(accept, receipts, horizon)| {
             let (receipts, horizon) = (receipts.into_iter().map(sent).collect(), horizon.max(accept.horizon));
-            let mut accept = Accept { receipts, horizon, ..self.as_it_stands(&accept) };
-            // Long collections become the promise's copies, where a transfer finds them.
-            for (_, entry) in &mut accept.entries {
-                let version = entry.version();
-                if let Some(long) = entry.value_mut().filter(|value| value.long().is_some()) {
-                    let value = Some(std::mem::replace(long, long.shortened()));
-                    copies.push(Some(KeyCopy { version, value, is_evicted: false, is_accepted: false }));
-                }
-            }
-            Output::Bulk(accept.encode().into())
+            Arc::new(Accept { receipts, horizon, ..self.as_it_stands(&accept) })
         });
-        Promise { receipts: vec![(ballot, mark.receipt(contents))], copies, ..Promise::default() }
+        Promise { transaction: Some((ballot, state)), unfinished, ..Promise::default() }
     }
 
     /// `accept` without the entries that a write or a flush has replaced since. They must not return when a later round raises them
@@ -147,12 +132,13 @@ impl LocalReplica {
             return;
         }
         let mut promises = self.promises.lock();
-        if let Some(accept) = told.and_then(contents).filter(|accept| accept.vnode == vnode) {
+        if let Some(accept) = told.and_then(|it| it.unfinished.clone()).filter(|accept| accept.vnode == vnode)
+        {
             sometimes("unfinished transaction inherited");
             promises.raise(vnode, accept.ballot);
-            return promises.transactions.keep(Unfinished { accept: Arc::new(accept), is_committed: false });
+            return promises.transactions.keep(Unfinished { accept, is_committed: false });
         }
-        let cleared = told.and_then(last_transaction).map(|(ballot, _)| ballot);
+        let cleared = told.and_then(|it| it.transaction).map(|(ballot, _)| ballot);
         if let Some(through) = cleared.or(promises.promised(vnode).map(|promised| promised.tag)) {
             promises.transactions.clear(vnode, through);
         }
@@ -182,28 +168,6 @@ impl LocalReplica {
     pub(crate) fn forget_transaction(&self, vnode: Vnode) {
         self.promises.lock().transactions.forget(vnode);
     }
-}
-
-/// The unfinished transaction in the answer to an inquiry.
-pub(crate) fn contents(promise: &Promise) -> Option<Accept> {
-    let (mut accept, mut copies) = (with_references(promise)?, promise.copies.iter().flatten());
-    for reference in
-        accept.entries.iter_mut().filter_map(|it| it.1.value_mut()).filter(|it| it.is_reference())
-    {
-        *reference = copies.next()?.value.clone()?;
-    }
-    Some(accept)
-}
-
-/// The keys of the copies in that answer.
-pub(super) fn long_keys(promise: &Promise) -> Vec<Key> {
-    let entries = with_references(promise).into_iter().flat_map(|accept| accept.entries);
-    entries.filter(|(_, entry)| entry.value().is_some_and(Value::is_reference)).map(|(key, _)| key).collect()
-}
-
-fn with_references(promise: &Promise) -> Option<Accept> {
-    let Output::Bulk(bytes) = promise.receipts.last()?.1.output.as_ref()? else { return None };
-    Accept::decode(bytes.clone())
 }
 
 /// Keeps the place of an entry. It ranks under every version.

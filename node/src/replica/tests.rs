@@ -1,22 +1,28 @@
 //! One owner's part in rounds, message by message.
 
-use super::{Belief, LocalReplica, Mark, contents, last_transaction};
+use super::{Belief, LocalReplica};
 use crate::{
     snapshot,
     store::{EvictionPolicy, Store, StoreConfig},
     test_support,
 };
 use shoal_membership::env::{ManualClock, MemorySnapshot};
-use shoal_peer::batch::{Answer, Guess, fence};
+use shoal_peer::{
+    batch::{Answer, Guess, fence},
+    round::{AcceptKind, Intent, Promise, TransactionState},
+};
 use shoal_proto::types::{
-    Accept, Cause, EditBallot, Entry, Key, Prepare, Promise, Receipt, Refusal, ReplicaAnswer, ReplicaOp,
-    Settings, Tag, UnixMillis, Value, Vnode, WriterId,
+    Accept, Cause, EditBallot, Entry, Key, Prepare, Receipt, Refusal, ReplicaAnswer, ReplicaOp, Settings,
+    Tag, UnixMillis, Value, Vnode, WriterId,
 };
 use std::{sync::Arc, time::Duration};
 
 const VNODE: Vnode = Vnode(0);
 const NOW: UnixMillis = UnixMillis(1_000);
 const MEMORY: u64 = 1 << 20;
+const STORE: Intent = Intent { kind: AcceptKind::Store, is_finishing: false };
+const STAGE: Intent = Intent { kind: AcceptKind::Stage, ..STORE };
+const COMMIT: Intent = Intent { kind: AcceptKind::Commit, ..STORE };
 
 struct Owner(LocalReplica);
 
@@ -38,9 +44,9 @@ fn prepare(ballot: u64) -> Prepare {
 }
 
 /// Edits of "a", and of "b" with so many bytes.
-fn transaction(ballot: u64, bytes: usize, marks: &[Mark]) -> Accept {
+fn transaction(ballot: u64, bytes: usize) -> Accept {
     let entries = vec![(key("a"), edit(ballot, 1)), (key("b"), edit(ballot, bytes))];
-    let (ballot, receipts) = (prepare(ballot).ballot, marks.iter().map(|mark| mark.receipt(None)).collect());
+    let (ballot, receipts) = (prepare(ballot).ballot, Vec::new());
     Accept { vnode: VNODE, ballot, entries, patches: Vec::new(), receipts, horizon: None }
 }
 
@@ -53,8 +59,8 @@ impl Owner {
         Belief::Fence(fence(&self.0.cluster.view(), VNODE))
     }
 
-    fn accept(&self, accept: &Accept) -> Result<(), Refusal> {
-        self.0.accept(self.belief(), accept, NOW)
+    fn accept(&self, accept: &Accept, intent: Intent) -> Result<(), Refusal> {
+        self.0.accept(self.belief(), accept, intent, NOW)
     }
 
     fn promise(&self, ballot: u64) -> Promise {
@@ -70,7 +76,7 @@ impl Owner {
     }
 
     fn handed_over(&self) -> Vec<Entry> {
-        contents(&self.0.inquire(VNODE)).unwrap().entries.into_iter().map(|(_, entry)| entry).collect()
+        self.0.inquire(VNODE).unfinished.unwrap().entries.iter().map(|(_, entry)| entry.clone()).collect()
     }
 }
 
@@ -79,7 +85,7 @@ fn a_refused_guess_is_never_accepted_later() {
     let (owner, base) = (Owner::new(), Entry::live(tag(1), 0, None, Value::new("base").unwrap()));
     let guess = |ballot| {
         let prepare = Prepare { keys: vec![(key("a"), Some(base.version()))], ..prepare(ballot) };
-        let accept = Accept { entries: vec![(key("a"), edit(ballot, 1))], ..transaction(ballot, 1, &[]) };
+        let accept = Accept { entries: vec![(key("a"), edit(ballot, 1))], ..transaction(ballot, 1) };
         let guess = Guess { prepare, accept: Some(Arc::new(accept)), previous: None, cleared: None };
         owner.0.witness(owner.belief(), &guess, NOW)
     };
@@ -104,10 +110,10 @@ fn only_a_copy_that_may_be_undecided_raises_the_horizon() {
 fn a_round_keeps_its_receipts_when_an_owner_restarts_while_it_is_stored() {
     let (owner, keys) = (Owner::new(), [Receipt::hash(&key("a"))]);
     let receipt = Arc::new(Receipt { operation: 1, fingerprint: 7, keys: keys[..].into(), output: None });
-    let accept = Accept { receipts: vec![receipt.clone()], ..transaction(10, 1, &[]) };
+    let accept = Accept { receipts: vec![receipt.clone()], ..transaction(10, 1) };
     let view = owner.0.admit_round(owner.belief(), VNODE, accept.ballot, [].iter()).unwrap();
     owner.0.cluster.observe_generation(&view.member(2).node_id, u64::MAX);
-    assert_eq!(owner.0.store_round(&view, &accept, NOW), Ok(()));
+    assert_eq!(owner.0.store_round(&view, &accept, STORE, NOW), Ok(()));
     let promise = owner.promise(11);
     assert_eq!((promise.horizon, &promise.receipts[0]), (None, &(tag(10), receipt)));
     assert_eq!(owner.held(), [Some(edit(10, 1)), Some(edit(10, 1))]);
@@ -116,24 +122,24 @@ fn a_round_keeps_its_receipts_when_an_owner_restarts_while_it_is_stored() {
 #[test]
 fn a_transaction_reaches_the_store_whole_and_only_with_its_commit() {
     let owner = Owner::new();
-    for mark in [Mark::Staged, Mark::Committed] {
-        assert_eq!(owner.accept(&transaction(10, MEMORY as usize, &[mark])), Err(Refusal::Full));
+    for intent in [STAGE, COMMIT] {
+        assert_eq!(owner.accept(&transaction(10, MEMORY as usize), intent), Err(Refusal::Full));
     }
-    owner.accept(&transaction(11, 1, &[Mark::Staged])).unwrap();
+    owner.accept(&transaction(11, 1), STAGE).unwrap();
     assert_eq!(owner.held(), [None, None]);
-    owner.accept(&transaction(11, 1, &[Mark::Committed])).unwrap();
+    owner.accept(&transaction(11, 1), COMMIT).unwrap();
     assert_eq!(owner.held(), [Some(edit(11, 1)), Some(edit(11, 1))]);
-    assert_eq!(last_transaction(&owner.promise(12)), Some((tag(11), Mark::Committed)));
+    assert_eq!(owner.promise(12).transaction, Some((tag(11), TransactionState::Committed)));
 
     // A value that does not fit counts as evicted, or no later round could begin.
-    owner.accept(&transaction(13, MEMORY as usize, &[Mark::Finishing, Mark::Committed])).unwrap();
+    owner.accept(&transaction(13, MEMORY as usize), Intent { is_finishing: true, ..COMMIT }).unwrap();
     assert_eq!(owner.held(), [Some(edit(13, 1)), None]);
 }
 
 #[test]
 fn an_owner_hands_over_nothing_that_was_deleted_or_flushed_since() {
     let (owner, deletion) = (Owner::new(), Entry::tombstone(tag(20)));
-    owner.accept(&transaction(10, 1, &[Mark::Staged])).unwrap();
+    owner.accept(&transaction(10, 1), STAGE).unwrap();
     owner.write("a", &deletion);
     assert_eq!(owner.handed_over(), [deletion.clone(), edit(10, 1)]);
     let flushed = Settings::new(tag(5).to_bits(), 0, Vec::new()).unwrap();
@@ -143,22 +149,21 @@ fn an_owner_hands_over_nothing_that_was_deleted_or_flushed_since() {
 
 #[test]
 fn a_snapshot_keeps_the_last_round() {
-    for (marks, kept) in
-        [(&[Mark::Staged][..], Mark::Staged), (&[Mark::Committed], Mark::Staged), (&[], Mark::Cleared)]
-    {
+    for (intent, kept) in [
+        (STAGE, TransactionState::Staged),
+        (COMMIT, TransactionState::Staged),
+        (STORE, TransactionState::Cleared),
+    ] {
         let (before, after, file) = (Owner::new(), Owner::new(), MemorySnapshot::default());
-        before.accept(&transaction(10, 1, marks)).unwrap();
+        before.accept(&transaction(10, 1), intent).unwrap();
         before.promise(20);
         let time = snapshot::KnownTime { at: before.0.now(), wall_ahead_us: 0 };
         let checksum = snapshot::save(&before.0, time, &file).unwrap();
         after.0.share_seed(&after.0.cluster.view());
         let resumed = snapshot::load(&file, checksum, &ManualClock::new(NOW), &after.0.store).unwrap();
         resumed.restore_promises(&after.0);
-        assert_eq!(
-            (last_transaction(&after.promise(30)), after.held()),
-            (Some((tag(10), kept)), before.held())
-        );
-        if kept == Mark::Staged {
+        assert_eq!((after.promise(30).transaction, after.held()), (Some((tag(10), kept)), before.held()));
+        if kept == TransactionState::Staged {
             assert_eq!(after.handed_over(), [edit(10, 1), edit(10, 1)]);
         }
     }
@@ -188,8 +193,8 @@ fn a_full_owner_takes_the_base_that_a_read_has_to_decide() {
     };
     let refusals = (0..1_000).filter(|number| repair(number.to_string()) == Err(Refusal::Full));
     assert!(refusals.count() > 0);
-    let spread = |marks| Accept { entries: vec![(key("a"), plain(2))], ..transaction(10, 1, marks) };
-    assert_eq!(owner.accept(&spread(&[])), Err(Refusal::Full));
-    owner.accept(&spread(&[Mark::Finishing])).unwrap();
+    let spread = Accept { entries: vec![(key("a"), plain(2))], ..transaction(10, 1) };
+    assert_eq!(owner.accept(&spread, STORE), Err(Refusal::Full));
+    owner.accept(&spread, Intent { is_finishing: true, ..STORE }).unwrap();
     assert_eq!(owner.held()[0], Some(plain(2)));
 }

@@ -3,13 +3,16 @@
 //! A *transaction* is a round in which an operation on several keys changes something. Owners *stage* it beside the store, and
 //! *commit* it to the store once it is decided. It is *finished* when a quorum has committed it.
 
-use super::Mark;
-use shoal_proto::types::{Accept, Promise, Tag, Vnode};
+use shoal_peer::round::TransactionState;
+use shoal_proto::types::{Accept, Tag, Vnode};
 use std::{collections::BTreeMap, sync::Arc};
+
+/// Stands among the keys of a receipt that came with a commit. One such receipt proves that its operation has taken effect.
+pub(crate) const COMMITTED_KEY: u64 = u64::MAX;
 
 #[derive(Debug, Default)]
 pub(super) struct Transactions {
-    /// By vnode: see [`Mark::Cleared`]. It grows as needed.
+    /// By vnode: see [`TransactionState::Cleared`]. It grows as needed.
     cleared: Vec<Option<Tag>>,
     /// At most one for each vnode, above `cleared`.
     unfinished: BTreeMap<Vnode, Unfinished>,
@@ -17,7 +20,7 @@ pub(super) struct Transactions {
 
 #[derive(Debug, Clone)]
 pub(super) struct Unfinished {
-    /// It has no patches and no marks. Once it is committed, the store has its entries, and the log its receipts.
+    /// It has no patches. Once it is committed, the store has its entries, and the log its receipts.
     pub(super) accept: Arc<Accept>,
     pub(super) is_committed: bool,
 }
@@ -38,11 +41,11 @@ impl Transactions {
     }
 
     /// What a promise says of `vnode`.
-    pub(super) fn mark(&self, vnode: Vnode) -> (Tag, Mark) {
+    pub(super) fn last(&self, vnode: Vnode) -> (Tag, TransactionState) {
         match self.unfinished(vnode).map(Unfinished::progress) {
-            Some((ballot, true)) => (ballot, Mark::Committed),
-            Some((ballot, false)) => (ballot, Mark::Staged),
-            None => (self.cleared(vnode).unwrap_or(Tag::FIRST), Mark::Cleared),
+            Some((ballot, true)) => (ballot, TransactionState::Committed),
+            Some((ballot, false)) => (ballot, TransactionState::Staged),
+            None => (self.cleared(vnode).unwrap_or(Tag::FIRST), TransactionState::Cleared),
         }
     }
 
@@ -78,16 +81,6 @@ impl Transactions {
     }
 }
 
-/// What `promise` says of the transactions of its vnode.
-pub(crate) fn last_transaction(promise: &Promise) -> Option<(Tag, Mark)> {
-    let is_about_them = |mark: &Mark| matches!(mark, Mark::Cleared | Mark::Staged | Mark::Committed);
-    promise
-        .receipts
-        .iter()
-        .rev()
-        .find_map(|(ballot, it)| Some((*ballot, Mark::of(it).filter(is_about_them)?)))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -98,24 +91,25 @@ mod tests {
         let (vnode, tag) = (Vnode(1), |bits| Tag::from_bits(bits).unwrap());
         let mut transactions = Transactions::default();
         let steps = [
-            (5, Mark::Staged, (5, Mark::Staged)),
-            (4, Mark::Committed, (5, Mark::Staged)),
-            (4, Mark::Cleared, (5, Mark::Staged)),
-            (5, Mark::Committed, (5, Mark::Committed)),
-            (5, Mark::Staged, (5, Mark::Committed)),
-            (6, Mark::Cleared, (6, Mark::Cleared)),
-            (6, Mark::Staged, (6, Mark::Cleared)),
-            (5, Mark::Cleared, (6, Mark::Cleared)),
+            (5, TransactionState::Staged, (5, TransactionState::Staged)),
+            (4, TransactionState::Committed, (5, TransactionState::Staged)),
+            (4, TransactionState::Cleared, (5, TransactionState::Staged)),
+            (5, TransactionState::Committed, (5, TransactionState::Committed)),
+            (5, TransactionState::Staged, (5, TransactionState::Committed)),
+            (6, TransactionState::Cleared, (6, TransactionState::Cleared)),
+            (6, TransactionState::Staged, (6, TransactionState::Cleared)),
+            (5, TransactionState::Cleared, (6, TransactionState::Cleared)),
         ];
-        for (ballot, step, (last, mark)) in steps {
+        for (ballot, step, (last, state)) in steps {
             let (ballot, entries, patches) = (EditBallot { tag: tag(ballot), floor: None }, vec![], vec![]);
             let accept =
                 Arc::new(Accept { vnode, ballot, entries, patches, receipts: vec![], horizon: None });
             match step {
-                Mark::Cleared => transactions.clear(vnode, ballot.tag),
-                _ => transactions.keep(Unfinished { accept, is_committed: step == Mark::Committed }),
+                TransactionState::Cleared => transactions.clear(vnode, ballot.tag),
+                _ => transactions
+                    .keep(Unfinished { accept, is_committed: step == TransactionState::Committed }),
             }
-            assert_eq!(transactions.mark(vnode), (tag(last), mark));
+            assert_eq!(transactions.last(vnode), (tag(last), state));
         }
     }
 }

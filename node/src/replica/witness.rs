@@ -6,10 +6,11 @@ use crate::{
     store::{Loads, Sight},
 };
 use shoal_membership::ClusterView;
-use shoal_peer::batch::{Answer, Guess};
-use shoal_proto::types::{
-    EditBallot, Key, KeyCopy, Prepare, Promise, Refusal, Tag, UnixMillis, Version, Vnode,
+use shoal_peer::{
+    batch::{Answer, Guess},
+    round::{Intent, Promise},
 };
+use shoal_proto::types::{EditBallot, Key, KeyCopy, Prepare, Refusal, Tag, UnixMillis, Version, Vnode};
 
 /// What the leader of a guess knows when it has promised the ballot.
 pub(crate) struct OwnPromise {
@@ -58,8 +59,8 @@ impl LocalReplica {
         let Prepare { vnode, ballot, .. } = *prepare;
         let _agreeing = self.agreeing.lock();
         // The leader runs the operations of a refused guess again, so a second copy of it must not be accepted.
-        let is_first = self.promises.lock().promised(vnode).is_none_or(|promised| promised.tag < ballot.tag);
-        if !is_first && !mutant::active("break_promises") {
+        let is_first = self.promises.lock().binding(vnode).is_none_or(|promised| promised.tag < ballot.tag);
+        if !is_first {
             return Answer::Refused;
         }
         let view = self.admit_round(belief, vnode, ballot, prepare.keys.iter().map(|(key, _)| key));
@@ -72,7 +73,7 @@ impl LocalReplica {
         if (accept.vnode, accept.ballot) != (vnode, ballot) || !keys(accept).all(is_read) {
             return Answer::Refused;
         }
-        match self.store_round(&view, accept, now) {
+        match self.store_round(&view, accept, Intent::default(), now) {
             Ok(()) => {
                 self.promises.lock().note_guess(vnode, ballot.tag, previous);
                 Answer::Accepted

@@ -125,7 +125,7 @@ fn save_vnode(
     let state = replica.rebuild_state(vnode);
     let released = state.regions.as_ref().map_or(state.settled, |marks| marks.released.min(state.settled));
     let page = SnapshotPage { vnode, state: Some(state), entries: Vec::new(), ghosts: Vec::new() };
-    let mut transaction = replica.save_transaction(vnode);
+    let mut transaction = Promise::from(replica.save_transaction(vnode));
     let long = take_out(copied_values(&mut transaction), |value| value.long().is_some());
     let appendix = Appendix { transaction: Some(transaction.into()), ..Appendix::default() };
     write(out, &[wire::Page::from(page).encode_to_vec(), appendix.encode_to_vec()].concat())?;
@@ -309,7 +309,7 @@ impl Resumed {
                 *vnode,
                 EditBallot { tag, floor: state.promised.and_then(|promised| promised.floor) },
             );
-            local.inherit_transaction(*vnode, self.transactions.get(vnode));
+            local.inherit_transaction(*vnode, self.transactions.get(vnode).cloned().map(Into::into).as_ref());
         }
     }
 

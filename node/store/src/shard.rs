@@ -295,8 +295,11 @@ impl Shard {
         holders: Holders,
         now: UnixMillis,
     ) -> PutOutcome {
-        self.policy.prefetch(place.hash);
+        if entry.value().is_some() {
+            self.policy.prefetch(place.hash);
+        }
         self.agreement.digests.prefetch(place.vnode);
+        self.agreement.marks.prefetch(place.vnode);
         self.entries.note_time(now);
         let found = self.find(place, now);
         let was_live = found.is_some_and(|at| self.is_live(at));
@@ -603,7 +606,7 @@ impl Shard {
     /// How `entry` compares with what is held. For a cold string, equal hashes count as equal values.
     fn compare(&self, at: Loc, entry: &Entry) -> Ordering {
         // Only where all else is equal does it come to the values, which have to be read for it.
-        order(entry.rank()).cmp(&order(self.entries.rank(at))).then_with(|| match self.cold_version(at) {
+        entry.rank().cmp(&self.entries.rank(at)).then_with(|| match self.cold_version(at) {
             Some(held) => entry.version().cmp(&held),
             None => entry.cmp(&self.entry(at)),
         })
@@ -664,7 +667,11 @@ impl Shard {
         self.agreement.digests.replace(new.hash, Some(&before), Some(&new.fields));
         self.notify_change(new);
         if new.fields.kind != Kind::Value {
-            self.entries.move_first(at, self.list_of_tombstone(&new.fields));
+            // Guarded ones are never dropped by age, and a move waits for the memory of both neighbours.
+            let list = self.list_of_tombstone(&new.fields);
+            if list != GUARDED || self.entries.list(at) != GUARDED {
+                self.entries.move_first(at, list);
+            }
         } else if new.is_spared != (self.entries.list(at) == SPARED) {
             let list =
                 if new.is_spared { SPARED } else { self.policy.list_of_new(new.hash, cause == Cause::User) };
@@ -823,11 +830,6 @@ impl Shard {
 
 /// The fixed overhead of a shard, in bytes.
 const FIXED: u64 = (size_of::<Shard>() + (wheel::BUCKETS + TOMBSTONES + 1) * 2 * size_of::<Loc>()) as u64;
-
-/// A version's place among those of its key. The deliberate bug has a tombstone outrank later changes of the expiry.
-fn order(version: Version) -> impl Ord {
-    (version.tag, version.dead && fault::active("marker_beats_touch"), version)
-}
 
 fn new<'a>(
     place: Place<'a>,

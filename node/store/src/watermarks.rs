@@ -1,6 +1,7 @@
 //! Up to where the owners of each vnode agree.
 
 use super::digest::Bucket;
+use prefetch_index::prefetch_index;
 use shoal_proto::types::{Tag, Vnode};
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -54,6 +55,11 @@ impl Marks {
         let settled = read(&mark.settled);
         let confirmed = read(&mark.confirmed);
         Watermarks { sealed: read(&mark.sealed), confirmed, settled }
+    }
+
+    #[inline]
+    pub(super) fn prefetch(&self, vnode: Vnode) {
+        prefetch_index(&self.vnodes, usize::from(vnode.0));
     }
 
     pub(super) fn sealed(&self, vnode: Vnode) -> Option<Tag> {

@@ -266,6 +266,18 @@ fn sources_have_the_shapes_that_keep_runs_repeatable() {
     assert!(faults.is_empty(), "\n{}\n", faults.join("\n"));
 }
 
+/// Otherwise a run that catches one hook would pass the others unseen.
+#[test]
+fn every_deliberate_bug_has_one_hook() {
+    let files = source::files();
+    let hooks = files.iter().flat_map(|(_, text)| text.split("active(\"").skip(1));
+    let mut names = Vec::from_iter(hooks.filter_map(|rest| Some(rest.split_once('"')?.0)));
+    assert!(names.len() > 100, "only {} hooks were found", names.len());
+    names.sort_unstable();
+    let repeated = Vec::from_iter(names.windows(2).filter(|pair| pair[0] == pair[1]).map(|pair| pair[0]));
+    assert_eq!(repeated, [""; 0]);
+}
+
 /// What a visitor sees first. Tools have their settings in hidden files, and what they leave is ignored.
 const TOP: &[&str] = &[
     "Cargo.lock",

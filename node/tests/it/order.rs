@@ -167,6 +167,23 @@ async fn a_change_finds_a_write_that_only_one_other_owner_has() {
     }
 }
 
+/// A large value takes a second request, which the small read behind it overtakes.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_pipelined_read_at_quorum_finds_no_older_version_than_the_one_before_it() {
+    let cluster = start(4).await;
+    let (mut writer, mut reader) = (cluster.connect(1).await, cluster.connect(0).await);
+    let (key, padding) = (foreign_keys(&cluster, 0).next().unwrap(), "x".repeat(70_000));
+    let mut write =
+        async |number: u32| ask(&mut writer, &format!("CL ALL SET {key} v{number:04}{padding}")).await;
+    write(0).await;
+    let reads = format!("CL QUORUM GET {key}; CL QUORUM GETRANGE {key} 0 4");
+    for number in 1..200 {
+        let (_, replies) = tokio::join!(write(number), ask(&mut reader, &reads));
+        let (earlier, later) = replies.split_once("; ").unwrap();
+        assert!(earlier.starts_with('v') && &earlier[..5] <= later, "{later} after {}", &earlier[..5]);
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_paused_command_runs_in_its_database_after_a_swap() {
     let cluster = start(2).await;

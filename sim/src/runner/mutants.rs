@@ -32,7 +32,7 @@ impl Mutant {
 }
 
 /// All of them, by the rule that each breaks.
-pub const MUTANTS: [Mutant; 116] = [
+pub const MUTANTS: [Mutant; 117] = [
     // A quorum is more than half of the owners, asked under the same generations.
     mutant("write_to_one"),
     mutant("read_from_one"),
@@ -41,6 +41,7 @@ pub const MUTANTS: [Mutant; 116] = [
     mutant("count_hints"),
     mutant("acknowledge_at_timeout"),
     mutant("ignore_stamp_generations"),
+    mutant("fence_without_generations"),
     // A read at QUORUM writes what it returns to owners that lack it before it answers.
     mutant("skip_write_back"),
     mutant("skip_marker_write_back"),
@@ -170,7 +171,7 @@ pub const MUTANTS: [Mutant; 116] = [
     mutant("answer_without_flash"),
     mutant("snapshot_without_stubs"),
     // What the policy spares outlasts snapshots, rebuilds and fewer copies.
-    on_full_nodes("snapshot_gives_up_when_full", 24),
+    on_full_nodes("snapshot_gives_up_when_full", 14),
     on_full_nodes("rebuild_ignores_full", 11),
     on_full_nodes("resize_skips_catch_up", 98),
     // Nothing returns, whatever is evicted and whoever is away.

@@ -1,20 +1,21 @@
 //! What an owner answers to a batch.
 
-use super::{Source, Unread, counted, expiry_bytes, tag_bytes};
+use super::{Packet, Unread, counted, expiry_bytes, tag_bytes};
 use crate::limits;
 use bytes::Bytes;
-use shoal_proto::types::{Promise, Refusal, ReplicaAnswer, Tag, Version, WriteAnswer};
+use shoal_proto::types::{Tag, Version, WriteAnswer};
 
 const APART: u8 = 0;
 const ABSTAINS: u8 = 1;
 const NOTHING: u8 = 2;
 const HELD: u8 = 3;
 const WRITTEN: u8 = 4;
-const PROMISED: u8 = 5;
+const MARKED_PROMISE: u8 = 5;
 const ACCEPTED: u8 = 6;
 const REFUSED: u8 = 7;
-// Since protocol 4. An older coordinator takes it for `APART`.
+// Since protocol 4. An older coordinator takes them for `APART`.
 const HELD_COLLECTION: u8 = 8;
+const PROMISE: u8 = 9;
 
 /// The answer to one [`Op`](super::Op).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,8 +33,8 @@ pub enum Answer<'a> {
     Held(Held, &'a [u8]),
     /// The owner has taken the write, or holds something newer.
     Written(WriteAnswer),
-    /// The owner has promised the ballot of a round. The bytes are its packed [`Promise`].
-    Promised(&'a [u8]),
+    /// The owner has promised the ballot of a round.
+    Promised(Packet<'a>),
     /// The owner has accepted the edits of a round.
     Accepted,
     /// The owner has not accepted a guess, and never will.
@@ -66,17 +67,6 @@ pub struct Answers {
 }
 
 impl<'a> Answer<'a> {
-    /// What it says to a message of a round. `None` if that has to go apart.
-    #[must_use]
-    pub fn to_round(self) -> Option<ReplicaAnswer> {
-        match self {
-            Self::Accepted => Some(ReplicaAnswer::Accepted),
-            Self::Refused => Some(ReplicaAnswer::Refused(Refusal::LacksBase)),
-            Self::Promised(promise) => Source::copy::<Promise>(promise).map(ReplicaAnswer::Promise),
-            _ => None,
-        }
-    }
-
     #[inline]
     fn decode(mut bytes: Unread<'a>) -> Option<Self> {
         Some(match bytes.byte()? {
@@ -92,7 +82,9 @@ impl<'a> Answer<'a> {
                 let superseded_by = if bytes.0.is_empty() { None } else { Some(read_version(&mut bytes)?) };
                 Self::Written(WriteAnswer { superseded_by, was_live })
             }
-            PROMISED => Self::Promised(bytes.0),
+            kind @ (PROMISE | MARKED_PROMISE) => {
+                Self::Promised(Packet { bytes: bytes.0, has_marks: kind == MARKED_PROMISE })
+            }
             ACCEPTED => Self::Accepted,
             REFUSED => Self::Refused,
             _ => return None,
@@ -122,8 +114,8 @@ impl AnswersMut {
                 superseded_by.iter().for_each(|version| write_version(version, bytes));
             }
             Answer::Promised(promise) => {
-                bytes.push(PROMISED);
-                bytes.extend_from_slice(promise);
+                bytes.push(if promise.has_marks { MARKED_PROMISE } else { PROMISE });
+                bytes.extend_from_slice(promise.bytes);
             }
             Answer::Accepted => bytes.push(ACCEPTED),
             Answer::Refused => bytes.push(REFUSED),

@@ -14,12 +14,14 @@ mod answer;
 mod change;
 mod op;
 mod packed;
+mod rounds;
 
 pub use answer::{Answer, Answers, AnswersMut, Held};
 pub use change::{Change, Touch};
 pub(crate) use op::OpsMut;
 pub use op::{Action, Guess, Op, Ops, Phase};
 pub use packed::{Packed, Source};
+pub use rounds::{Packet, RoundMessage};
 
 use shoal_membership::{ClusterView, hooks::mutant};
 use shoal_proto::types::{Tag, UnixMillis, Vnode};
@@ -34,7 +36,7 @@ pub fn fence(view: &ClusterView, vnode: Vnode) -> u64 {
     let of_ring = mix(mix(0, record.epoch()), record.phase().number().into());
     let of = |holders: &[u16]| holders.iter().map(|owner| view.member(*owner).generation).fold(of_ring, mix);
     match () {
-        () if mutant::active("ignore_stamp_generations") => of_ring,
+        () if mutant::active("fence_without_generations") => of_ring,
         () if view.is_changing(vnode) => of(&view.holders(vnode)),
         () => of(view.owners(vnode)),
     }

@@ -1,6 +1,6 @@
 //! What a batch asks of an owner.
 
-use super::{Change, Packed, Source, Touch, Unread, counted, expiry_bytes, tag_bytes};
+use super::{Change, Packed, Packet, Source, Touch, Unread, counted, expiry_bytes, tag_bytes};
 use crate::limits;
 use bytes::Bytes;
 use shoal_proto::types::{
@@ -11,8 +11,8 @@ use std::sync::Arc;
 const READ: u8 = 1;
 const READ_VERSION: u8 = 2;
 const WRITE: u8 = 3;
-const PREPARE: u8 = 4;
-const ACCEPT: u8 = 5;
+const MARKED_PREPARE: u8 = 4;
+const MARKED_ACCEPT: u8 = 5;
 const GUESS: u8 = 6;
 // Since protocol 4.
 const WRITE_ABOVE_ONE: u8 = 7;
@@ -21,6 +21,8 @@ const TOUCH: u8 = 9;
 const READ_RANK: u8 = 10;
 const QUERY: u8 = 11;
 const QUERY_WITH_HASH: u8 = 12;
+const PREPARE: u8 = 13;
+const ACCEPT: u8 = 14;
 
 /// A plain read or write of one key, or a message of one round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,8 +69,8 @@ pub enum Action<'a> {
     Delete(Tag),
     /// Changes the expiry of a string.
     Touch(Touch),
-    /// Takes part in a round of edits. [`Ops::unpack`] reads the message.
-    Round(Phase, &'a [u8]),
+    /// Takes part in a round of edits.
+    Round(Phase, Packet<'a>),
 }
 
 /// The kinds of messages of a round.
@@ -124,7 +126,7 @@ impl<'a> Op<'a> {
             + match self.action {
                 Action::Write { value: body, .. }
                 | Action::Query { message: body, .. }
-                | Action::Round(_, body) => body.len(),
+                | Action::Round(_, Packet { bytes: body, .. }) => body.len(),
                 Action::Read | Action::ReadVersion { .. } | Action::Delete(_) | Action::Touch(_) => 0,
             }
     }
@@ -133,6 +135,7 @@ impl<'a> Op<'a> {
     fn decode(mut bytes: Unread<'a>) -> Option<Self> {
         let (kind, vnode, fence) = (bytes.byte()?, bytes.array().map(u16::from_le_bytes)?, bytes.number()?);
         let key = bytes.counted().filter(|key| key.len() <= MAX_KEY_BYTES)?;
+        let packet = Packet { bytes: bytes.0, has_marks: matches!(kind, MARKED_PREPARE | MARKED_ACCEPT) };
         let action = match kind {
             READ => Action::Read,
             READ_VERSION | READ_RANK => Action::ReadVersion { with_hash: kind == READ_VERSION },
@@ -151,9 +154,9 @@ impl<'a> Op<'a> {
                 value: bytes.0,
                 is_above_one: kind == WRITE_ABOVE_ONE,
             },
-            PREPARE => Action::Round(Phase::Prepare, bytes.0),
-            ACCEPT => Action::Round(Phase::Accept, bytes.0),
-            GUESS => Action::Round(Phase::Guess, bytes.0),
+            PREPARE | MARKED_PREPARE => Action::Round(Phase::Prepare, packet),
+            ACCEPT | MARKED_ACCEPT => Action::Round(Phase::Accept, packet),
+            GUESS => Action::Round(Phase::Guess, packet),
             _ => return None,
         };
         Some(Self { vnode: Vnode(vnode), fence, key, action })
@@ -180,6 +183,8 @@ impl OpsMut {
                 Action::Touch(_) => TOUCH,
                 Action::Write { is_above_one: false, .. } => WRITE,
                 Action::Write { .. } => WRITE_ABOVE_ONE,
+                Action::Round(Phase::Prepare, Packet { has_marks: true, .. }) => MARKED_PREPARE,
+                Action::Round(Phase::Accept, Packet { has_marks: true, .. }) => MARKED_ACCEPT,
                 Action::Round(Phase::Prepare, _) => PREPARE,
                 Action::Round(Phase::Accept, _) => ACCEPT,
                 Action::Round(Phase::Guess, _) => GUESS,
@@ -191,7 +196,9 @@ impl OpsMut {
             bytes.extend_from_slice(op.key);
             match op.action {
                 Action::Read | Action::ReadVersion { .. } => {}
-                Action::Query { message, .. } | Action::Round(_, message) => bytes.extend_from_slice(message),
+                Action::Query { message, .. } | Action::Round(_, Packet { bytes: message, .. }) => {
+                    bytes.extend_from_slice(message)
+                }
                 Action::Write { tag, expires_at, value, .. } => {
                     bytes.extend_from_slice([tag_bytes(Some(tag)), expiry_bytes(expires_at)].as_flattened());
                     bytes.extend_from_slice(value);
@@ -230,7 +237,7 @@ impl Ops {
         std::iter::from_fn(move || unread.counted()).take(limits::BATCH_OPS).map(Unread).map(Op::decode)
     }
 
-    /// The message of one of them, a query or a part of a round. It shares the memory of the batch.
+    /// The message of one of them. It shares the memory of the batch.
     #[must_use]
     pub fn unpack<T: Packed>(&self, message: &[u8]) -> Option<T> {
         Source::read(&self.0, message)

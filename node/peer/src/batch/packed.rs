@@ -9,12 +9,14 @@ use super::{
 };
 use crate::{
     message::{Capacity, LastUse, Progress},
+    round::{AcceptKind, Intent, Promise, TransactionState},
     transfer::{Chunk, Wanted},
 };
 use bytes::Bytes;
 use shoal_proto::types::{
     Accept, Collection, EditBallot, Entry, Gap, Key, KeyCopy, NamedKey, NodeId, OperationNumber, Output,
-    Patch, Prepare, Program, Promise, Receipt, Splice, Tag, TierStats, UnixMillis, Value, Version, Vnode,
+    Patch, Prepare, Program, Promise as ReleasedPromise, Receipt, Splice, Tag, TierStats, UnixMillis, Value,
+    Version, Vnode,
 };
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -143,6 +145,20 @@ macro_rules! structs {
     );)*};
 }
 
+/// A variant travels as its place in the row, which is its place in its enum.
+macro_rules! enums {
+    ($($type:ident { $($variant:ident),* })*) => {$(packed!(
+        for $type,
+        |it, bytes| bytes.push(*it as u8),
+        |source| [$(Self::$variant),*].get(usize::from(source.unread.byte()?)).copied()
+    );)*};
+}
+
+enums! {
+    AcceptKind { Store, Stage, Commit }
+    TransactionState { Cleared, Staged, Committed }
+}
+
 numbers!(u16, u32, u64, i64, u128);
 
 structs! {
@@ -150,7 +166,9 @@ structs! {
     OperationNumber { id, issued, is_repeat }
     EditBallot { tag, floor }
     Prepare { vnode, ballot, keys, operations, issued }
-    Promise { votes, copies, receipts, horizon }
+    Promise { votes, copies, receipts, horizon, guessed, rival, transaction, unfinished }
+    ReleasedPromise { votes, copies, receipts, horizon }
+    Intent { kind, is_finishing }
     KeyCopy { version, value, is_evicted, is_accepted }
     Accept { vnode, ballot, entries, patches, receipts, horizon }
     Guess { prepare, accept, previous, cleared }

@@ -1,8 +1,9 @@
 use super::*;
+use crate::round::{AcceptKind, Intent, Promise, TransactionState};
 use proptest::{collection::vec, option, prelude::*};
 use shoal_proto::types::{
     Accept, Collection, EditBallot, Element, Entry, Key, KeyCopy, NamedKey, Output, Patch, Prepare, Program,
-    Promise, Receipt, Value, ValueType, Version, WriteAnswer,
+    Receipt, Value, ValueType, Version, WriteAnswer,
 };
 use std::{fmt::Debug, sync::Arc};
 
@@ -149,12 +150,23 @@ fn atomic_operations_and_their_rounds_arrive_as_they_were_packed() {
         horizon: None,
     };
     let prepare = Prepare { vnode, ballot, keys, operations: vec![1, 2], issued: UnixMillis(6) };
-    travels(Guess { prepare, accept: Some(Arc::new(accept)), previous: Some(tag), cleared: Some(later) });
+    let accept = Arc::new(accept);
+    for kind in [AcceptKind::Store, AcceptKind::Stage, AcceptKind::Commit] {
+        travels(Intent { kind, is_finishing: true });
+    }
+    for state in [TransactionState::Cleared, TransactionState::Staged, TransactionState::Committed] {
+        travels(state);
+    }
+    travels(Guess { prepare, accept: Some(accept.clone()), previous: Some(tag), cleared: Some(later) });
     travels(Promise {
         votes: true,
         copies: vec![Some(copy), None],
         receipts: vec![(tag, receipt)],
         horizon: Some(tag),
+        guessed: vec![tag],
+        rival: Some(later),
+        transaction: Some((later, TransactionState::Staged)),
+        unfinished: Some(accept),
     });
     let keys = vec![key.clone().into(), NamedKey { name: "name".into(), key }];
     travels(Program { keys, arguments: vec!["DEL".into(), "".into()] });

@@ -1,10 +1,14 @@
 //! What peers of protocol 3 (release 0.1.1) need. The rest of the node sees only today's messages.
 //!
 //! Such a peer knows a call as a *question*: an atomic operation without keys, whose arguments are a name and strings. The reply is
-//! the operation's output. `questions` converts the requests in both directions, and `outputs` the replies.
+//! the operation's output. `questions` converts the requests in both directions, and `outputs` the replies. `marks` converts the
+//! messages of rounds.
 
+mod marks;
 mod outputs;
 mod questions;
+
+pub use marks::long_keys;
 
 use crate::{
     batch::Action,

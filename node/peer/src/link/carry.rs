@@ -250,7 +250,7 @@ impl Outgoing {
     ) -> Option<InFlight> {
         let deadline = match &queued.cargo {
             Cargo::Request(request) => request.deadline,
-            Cargo::Batch { opened, patience, .. } => *opened + *patience,
+            Cargo::Batch { opened, timeout, .. } => *opened + *timeout,
         };
         let left = deadline.saturating_duration_since(now);
         if left.is_zero() {
@@ -400,7 +400,7 @@ async fn sweep(in_flight: &Mutex<InFlightById>, pulse: &Mutex<Pulse>, link: &Lin
             }
             waiter.fail(ReplicaError::Timeout);
         }
-        let [is_silent, has_stalled] = [SILENCE, STALL].map(|patience| pulse.lock().fails(now, patience));
+        let [is_silent, has_stalled] = [SILENCE, STALL].map(|timeout| pulse.lock().fails(now, timeout));
         if is_silent && !was_silent {
             sometimes("silent peer asked last");
             link.tell(cluster, false);

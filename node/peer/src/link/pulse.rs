@@ -57,8 +57,8 @@ impl Pulse {
     }
 
     /// Whether it has been silent for longer than that, and let operations expire. One that is only slow does not.
-    pub(super) fn fails(&self, now: Instant, patience: Duration) -> bool {
-        self.has_missed && self.silence(now) > patience
+    pub(super) fn fails(&self, now: Instant, timeout: Duration) -> bool {
+        self.has_missed && self.silence(now) > timeout
     }
 
     /// Whether the present stream is to be given nothing more, and another one to be opened. That is tried once: a peer that is

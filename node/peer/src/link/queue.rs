@@ -46,11 +46,11 @@ pub(super) struct Queued {
 
 pub(super) enum Cargo {
     Request(ReplicaRequest),
-    /// It may take as long as the most patient of its operations, from when it was opened.
+    /// Its timeout is the longest of its operations, and counts from when it was opened.
     Batch {
         flight: Flight,
         opened: Instant,
-        patience: Duration,
+        timeout: Duration,
     },
 }
 
@@ -154,7 +154,7 @@ impl Link {
     }
 
     #[inline]
-    fn is_older(&self) -> bool {
+    pub(crate) fn is_older(&self) -> bool {
         self.protocol().is_some_and(|protocol| protocol < PROTOCOL_OF_LEVELS)
     }
 
@@ -166,11 +166,11 @@ impl Link {
     pub fn ask<L>(
         &self,
         op: &Op<'_>,
-        patience: Duration,
+        timeout: Duration,
         resend: &Arc<dyn Resend>,
         (awaited, label): (&mut Awaited<L>, L),
     ) -> Result<(), ReplicaError> {
-        self.pack(Some(op), patience, Some(resend), |flight, place| {
+        self.pack(Some(op), timeout, Some(resend), |flight, place| {
             awaited.add(&flight.landing, label, place)
         })?;
         self.make_due();
@@ -185,12 +185,12 @@ impl Link {
     pub fn ask_for_round<L>(
         &self,
         op: &Op<'_>,
-        patience: Duration,
+        timeout: Duration,
         may_gather: bool,
         awaited: &mut Awaited<L>,
         label: impl FnOnce() -> L,
     ) -> Result<(), ReplicaError> {
-        self.pack(Some(op), patience, None, |flight, place| {
+        self.pack(Some(op), timeout, None, |flight, place| {
             awaited.add(&flight.landing, label(), place);
             if may_gather && place == 0 {
                 self.gathered.notify_one();
@@ -210,10 +210,10 @@ impl Link {
     pub fn gather(
         &self,
         op: &Op<'_>,
-        patience: Duration,
+        timeout: Duration,
         resend: &Arc<dyn Resend>,
     ) -> Result<(), ReplicaError> {
-        self.pack(Some(op), patience, Some(resend), |_, place| {
+        self.pack(Some(op), timeout, Some(resend), |_, place| {
             if place == 0 {
                 self.gathered.notify_one();
             }
@@ -240,8 +240,8 @@ impl Link {
     }
 
     /// Sends an empty batch, which the peer must answer.
-    pub(super) fn ping(&self, patience: Duration) {
-        if self.pack(None, patience, None, |_, _| ()).is_ok() {
+    pub(super) fn ping(&self, timeout: Duration) {
+        if self.pack(None, timeout, None, |_, _| ()).is_ok() {
             self.make_due();
         }
     }
@@ -260,10 +260,10 @@ impl Link {
             self.open_batch(&mut queue)?;
         }
         let last = queue.items.back_mut().map(|Queued { cargo, slot }| (cargo, slot));
-        let Some((Cargo::Batch { flight, patience, .. }, slot)) = last else {
+        let Some((Cargo::Batch { flight, timeout, .. }, slot)) = last else {
             return Err(ReplicaError::Overloaded);
         };
-        *patience = needed.max(*patience);
+        *timeout = needed.max(*timeout);
         let Some(op) = op else { return Ok(()) };
         slot.grow(op.payload_bytes());
         if op.action.is_write() && slot.write.is_none() {
@@ -282,7 +282,7 @@ impl Link {
             self.make_due();
         }
         let flight = Flight::with_capacity(queue.last_bytes.clamp(USUAL_BYTES, limits::BATCH_BYTES));
-        let cargo = Cargo::Batch { flight, opened: Instant::now(), patience: Duration::ZERO };
+        let cargo = Cargo::Batch { flight, opened: Instant::now(), timeout: Duration::ZERO };
         queue.items.push_back(Queued { cargo, slot });
         Ok(())
     }

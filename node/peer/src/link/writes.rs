@@ -89,12 +89,12 @@ impl PendingWrites {
         self.last().is_some() && self.keys.as_ref().is_some_and(|keys| keys.lock().contains_key(key))
     }
 
-    /// Waits for the writes that are pending now, at most for `patience`. `None` if there is nothing to wait for.
-    pub fn answered(self: &Arc<Self>, patience: Duration) -> Option<impl Future<Output = ()> + Send + use<>> {
+    /// Waits for the writes that are pending now, at most for `limit`. `None` if there is nothing to wait for.
+    pub fn answered(self: &Arc<Self>, limit: Duration) -> Option<impl Future<Output = ()> + Send + use<>> {
         let last = self.last().filter(|_| self.ended.load(SeqCst) >= self.overdue.load(SeqCst))?;
         let writes = self.clone();
         Some(async move {
-            if timeout(patience, writes.reach(last)).await.is_err() {
+            if timeout(limit, writes.reach(last)).await.is_err() {
                 writes.overdue.fetch_max(last, SeqCst);
             }
         })

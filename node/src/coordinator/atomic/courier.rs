@@ -10,14 +10,15 @@ use super::{
 };
 use crate::{
     limits, mutant,
-    replica::{Belief, Done, Loads, ReplicaError, ReplicaRequest, ReplicaResult, accept_bytes},
+    replica::{Belief, Done, Loads, ReplicaError, ReplicaRequest, accept_bytes},
 };
 use shoal_membership::ClusterView;
 use shoal_peer::{
     Awaited,
-    batch::{Action, Op, Packed as _, Phase},
+    batch::{Op, RoundMessage},
+    round::{Intent, RoundAnswer, RoundResult},
 };
-use shoal_proto::types::{Accept, Key, NodeId, Refusal, ReplicaAnswer, ReplicaOp, Tag, UnixMillis, Vnode};
+use shoal_proto::types::{Accept, Key, NodeId, Refusal, ReplicaOp, Tag, UnixMillis, Vnode};
 use std::{sync::Arc, task::Context};
 use tokio::time::Instant;
 
@@ -85,7 +86,7 @@ impl Courier {
         Address { owner, may_gather }: Address,
         message: Message,
         now: Now,
-    ) -> Option<ReplicaResult> {
+    ) -> Option<RoundResult> {
         let Envelope { ref view, vnode, fence, deadline } = *envelope;
         if view.my_index() == Some(owner) {
             return Some(Ok(self.answer_here(fence, &message, now.millis)));
@@ -94,25 +95,30 @@ impl Courier {
             && let Some(accept) = &guess.accept
         {
             if mutant::active("accept_own_guess_first") {
-                let _ = self.leader.replicas.local.accept(Belief::Fence(fence), accept, now.millis);
+                let _ = self.leader.replicas.local.accept(
+                    Belief::Fence(fence),
+                    accept,
+                    Intent::default(),
+                    now.millis,
+                );
             }
             // A leader that refused the edits after its witness could not tell whether they take effect.
             if !self.leader.replicas.local.store.takes_edits(vnode, accept.entries.iter()) {
-                return Some(Ok(ReplicaAnswer::Refused(Refusal::Full)));
+                return Some(Ok(RoundAnswer::Refused(Refusal::Full)));
             }
         }
         let sent = |message| Sent { envelope: envelope.clone(), owner, message };
         let links = self.leader.replicas.peers.links_of(view);
         let link = links.to(owner).map(|lanes| &lanes.operations).filter(|link| link.takes_reads());
-        let Some((link, phase)) = link.and_then(|link| Some((link, self.pack(&message)?))) else {
+        let Some((link, small)) = link.zip(in_batch(&message)) else {
             // A patch on the other stream must not overtake its base.
             link.into_iter().for_each(|link| link.send_gathered());
             return self.send_apart(sent(message)).map(|_| Err(ReplicaError::Unreachable));
         };
-        let op = Op { vnode, fence, key: key.as_bytes(), action: Action::Round(phase, &self.packed) };
-        let patience = deadline.saturating_duration_since(now.instant);
+        let op = Op { vnode, fence, key: key.as_bytes(), action: link.pack_round(small, &mut self.packed) };
+        let timeout = deadline.saturating_duration_since(now.instant);
         let error = link
-            .ask_for_round(&op, patience, may_gather, &mut self.batched, || sent(message.clone()))
+            .ask_for_round(&op, timeout, may_gather, &mut self.batched, || sent(message.clone()))
             .err()?;
         self.follow_up(&sent(message), &Err(error));
         Some(Err(error))
@@ -124,7 +130,7 @@ impl Courier {
     }
 
     /// Adds the outcomes of the batches that have come back to `heard`.
-    pub(super) fn collect(&mut self, heard: &mut Vec<(Sent, ReplicaResult)>) {
+    pub(super) fn collect(&mut self, heard: &mut Vec<(Sent, RoundResult)>) {
         while let Some(landed) = self.batched.try_next() {
             landed.take_each(|sent, answer| match answer.map(|answer| answer.to_round()).transpose() {
                 Some(outcome) => {
@@ -139,7 +145,7 @@ impl Courier {
     }
 
     /// A message that went apart has its outcome.
-    pub(super) fn returned(&mut self, sent: &Sent, outcome: &ReplicaResult) {
+    pub(super) fn returned(&mut self, sent: &Sent, outcome: &RoundResult) {
         self.apart = self.apart.saturating_sub(1);
         self.follow_up(sent, outcome);
     }
@@ -156,46 +162,21 @@ impl Courier {
         });
     }
 
-    fn answer_here(&self, fence: u64, message: &Message, now: UnixMillis) -> ReplicaAnswer {
+    fn answer_here(&self, fence: u64, message: &Message, now: UnixMillis) -> RoundAnswer {
         let (local, belief) = (&self.leader.replicas.local, Belief::Fence(fence));
         let answer = match message {
             Message::Guess(_) => Err(Refusal::NotOwner),
             Message::Prepare(prepare) => {
-                local.prepare(belief, prepare, now, &mut Loads::default()).map(ReplicaAnswer::Promise)
+                local.prepare(belief, prepare, now, &mut Loads::default()).map(RoundAnswer::Promise)
             }
             Message::Accept(offer) => {
-                local.accept(belief, &offer.whole, now).map(|()| ReplicaAnswer::Accepted)
+                local.accept(belief, &offer.whole, offer.intent, now).map(|()| RoundAnswer::Accepted)
             }
         };
         // This node's own round is invalid only if an entry is larger than its memory.
         answer.unwrap_or_else(|refusal| {
-            ReplicaAnswer::Refused(if matches!(refusal, Refusal::Invalid(_)) {
-                Refusal::Full
-            } else {
-                refusal
-            })
+            RoundAnswer::Refused(if matches!(refusal, Refusal::Invalid(_)) { Refusal::Full } else { refusal })
         })
-    }
-
-    /// Packs `message`, unless it is large.
-    fn pack(&mut self, message: &Message) -> Option<Phase> {
-        self.packed.clear();
-        match message {
-            Message::Guess(guess) => {
-                guess.pack(&mut self.packed);
-                Some(Phase::Guess)
-            }
-            Message::Prepare(prepare) => {
-                let bytes: usize = prepare.keys.iter().map(|(key, _)| key.as_bytes().len()).sum();
-                (bytes <= limits::BULK_BYTES).then(|| prepare.pack(&mut self.packed)).map(|()| Phase::Prepare)
-            }
-            Message::Accept(offer) => {
-                let accept = offer.sent();
-                (accept_bytes(accept) <= limits::BULK_BYTES)
-                    .then(|| accept.pack(&mut self.packed))
-                    .map(|()| Phase::Accept)
-            }
-        }
     }
 
     /// Returns a message that cannot go apart.
@@ -203,11 +184,11 @@ impl Courier {
         let op = match &sent.message {
             Message::Guess(_) => return Some(sent),
             Message::Prepare(prepare) => ReplicaOp::Prepare(prepare.clone()),
-            Message::Accept(offer) => ReplicaOp::Accept(offer.sent().clone()),
+            Message::Accept(offer) => ReplicaOp::Accept(offer.intent.mark(offer.sent())),
         };
         let (Envelope { view, vnode, deadline, .. }, owner) = (sent.envelope.clone(), sent.owner);
         let leader = self.leader.clone();
-        let done = Done::new(move |outcome| leader.tell(News::Heard(sent, outcome)));
+        let done = Done::new(move |outcome| leader.tell(News::Heard(sent, outcome.map(Into::into))));
         self.apart += 1;
         self.leader.replicas.submit(
             &view,
@@ -218,19 +199,33 @@ impl Courier {
     }
 
     /// Notes what an owner has missed because it is out of reach or lags.
-    fn follow_up(&mut self, Sent { envelope, owner, message }: &Sent, outcome: &ReplicaResult) {
+    fn follow_up(&mut self, Sent { envelope, owner, message }: &Sent, outcome: &RoundResult) {
         let Message::Accept(Offer { whole, .. }) = message else { return };
         match outcome {
-            Ok(ReplicaAnswer::Refused(Refusal::LacksBase)) => {
+            Ok(RoundAnswer::Refused(Refusal::LacksBase)) => {
                 self.leader.inbox.lock().queue.note_lagging(envelope.vnode, *owner);
             }
             // What goes apart is overtaken by the leader's next round.
-            Ok(ReplicaAnswer::Refused(Refusal::Outbid(promised)))
+            Ok(RoundAnswer::Refused(Refusal::Outbid(promised)))
                 if promised.tag.writer() == whole.ballot.tag.writer() => {}
             Err(_)
-            | Ok(ReplicaAnswer::Refused(Refusal::Late | Refusal::Overloaded | Refusal::Behind { .. })) => {}
+            | Ok(RoundAnswer::Refused(Refusal::Late | Refusal::Overloaded | Refusal::Behind { .. })) => {}
             Ok(_) => return,
         }
         self.missed.push((envelope.view.member(*owner).node_id.clone(), whole.clone()));
     }
+}
+
+/// `message` as a batch takes it, unless it is large.
+fn in_batch(message: &Message) -> Option<RoundMessage<'_>> {
+    let (message, bytes) = match message {
+        Message::Guess(guess) => (RoundMessage::Guess(guess), 0),
+        Message::Prepare(prepare) => {
+            (RoundMessage::Prepare(prepare), prepare.keys.iter().map(|(key, _)| key.as_bytes().len()).sum())
+        }
+        Message::Accept(offer) => {
+            (RoundMessage::Accept(offer.sent(), offer.intent), accept_bytes(offer.sent()))
+        }
+    };
+    (bytes <= limits::BULK_BYTES).then_some(message)
 }

@@ -17,17 +17,20 @@ use super::{
 use crate::{
     coordinator::{Plan, quorum::Goal, regions::writer},
     limits, mutant,
-    replica::{Belief, Loads, OwnPromise, ReplicaResult, Replicas, is_calm},
+    replica::{Belief, Loads, OwnPromise, Replicas, is_calm},
 };
 use shoal_commands::{TimeLimit, program::is_read_only};
 use shoal_membership::{
     ClusterView,
     hooks::{crash_point, sometimes},
 };
-use shoal_peer::batch::{Guess, fence};
+use shoal_peer::{
+    batch::{Guess, fence},
+    round::{Promise, RoundAnswer, RoundResult},
+};
 use shoal_proto::types::{
-    Consistency, Decision, EditBallot, Key, Keyspace, Owners, Prepare, Promise, Refusal, ReplicaAnswer,
-    Setback, Tag, UnixMillis, Vnode,
+    Consistency, Decision, EditBallot, Key, Keyspace, Owners, Prepare, Refusal, ReplicaAnswer, Setback, Tag,
+    UnixMillis, Vnode,
 };
 use smallvec::SmallVec;
 use std::{
@@ -65,7 +68,7 @@ pub(super) struct Driver {
     unpublished: Unpublished,
     ended: Vec<Ended>,
     answered: Vec<Batch>,
-    heard: Vec<(Sent, ReplicaResult)>,
+    heard: Vec<(Sent, RoundResult)>,
     /// Batches that wait for flash.
     loading: usize,
     /// It has left the inbox to the next driver.
@@ -238,8 +241,8 @@ impl Driver {
         local.prefetch_rounds(batches.map(|batch| batch.vnode));
     }
 
-    fn hear(&self, flight: &mut Flight, owner: u16, outcome: ReplicaResult, now: Duration) {
-        if let Ok(ReplicaAnswer::Refused(refusal)) = &outcome {
+    fn hear(&self, flight: &mut Flight, owner: u16, outcome: RoundResult, now: Duration) {
+        if let Ok(RoundAnswer::Refused(refusal)) = &outcome {
             self.learn(&flight.envelope.view, flight.envelope.vnode, refusal);
         }
         flight.round.hear(owner, outcome, now);
@@ -463,7 +466,7 @@ impl Driver {
             me,
             origins,
             is_single_slot: view.single_slot(Keyspace::of(first_key(waiting).as_bytes())).is_some(),
-            patience: self.leader.patience,
+            hedge_after: self.leader.hedge_after,
             deadline: deadline.saturating_duration_since(self.began),
         })
     }

@@ -3,12 +3,13 @@
 use crate::{
     coordinator::quorum::Goal,
     mutant,
-    replica::{COMMITTED_KEY, Mark, is_large_output, last_transaction, precedes},
+    replica::{COMMITTED_KEY, is_large_output, precedes},
 };
 use shoal_commands::program;
+use shoal_peer::round::{Promise, TransactionState};
 use shoal_proto::types::{
-    CopyState, Decision, EditBallot, Entry, Key, KeyCopy, OperationNumber, Program, Promise, Receipt,
-    Setback, Tag, UnixMillis, Version, WriterId,
+    CopyState, Decision, EditBallot, Entry, Key, KeyCopy, OperationNumber, Program, Receipt, Setback, Tag,
+    UnixMillis, Version, WriterId,
 };
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -81,14 +82,17 @@ impl Evidence {
 
     /// Every round that has reached an owner under a larger ballot has finished a transaction before, or has ruled it out.
     pub(super) fn last_transaction(&self) -> LastTransaction {
-        let marks = self.promises.iter().filter_map(|(owner, it)| Some((last_transaction(it)?, *owner)));
-        let held = marks.clone().filter(|((_, mark), _)| *mark != Mark::Cleared);
+        let states = self.promises.iter().filter_map(|(owner, it)| Some((it.transaction?, *owner)));
+        let held = states.clone().filter(|((_, state), _)| *state != TransactionState::Cleared);
         // The leader's promise is the first, and its copy the nearest.
         let Some(((ballot, _), holder)) = held.rev().max_by_key(|((ballot, _), _)| *ballot) else {
             return LastTransaction::Over(None);
         };
-        let has_committed = |owner| marks.clone().any(|it| it == ((ballot, Mark::Committed), owner));
-        let is_cleared = marks.clone().any(|((through, mark), _)| mark == Mark::Cleared && through >= ballot);
+        let has_committed =
+            |owner| states.clone().any(|it| it == ((ballot, TransactionState::Committed), owner));
+        let is_cleared = states
+            .clone()
+            .any(|((through, state), _)| state == TransactionState::Cleared && through >= ballot);
         let is_over = (is_cleared && !mutant::active("finish_overtaken_transaction"))
             || self.goal.is_met(has_committed)
             || (self.goal.targets.iter().any(|it| has_committed(*it)) && mutant::active("trust_one_commit"))
@@ -237,7 +241,7 @@ impl Evidence {
     /// Whether another leader or an abandoned guess may have run the operation. A silent owner may then hold an edit of it, which
     /// only a later edit outranks.
     pub(super) fn is_contested(&self, number: OperationNumber) -> bool {
-        let mut rivals = self.promises.iter().flat_map(|(_, promise)| Mark::Rival.ballots(promise));
+        let mut rivals = self.promises.iter().filter_map(|(_, promise)| promise.rival);
         rivals.any(|ballot| ballot.millis() >= number.issued) && !mutant::active("overlook_rival_round")
     }
 
@@ -251,7 +255,7 @@ impl Evidence {
     fn may_be_guess(&self, ballot: Tag, number: OperationNumber) -> bool {
         self.promises.iter().all(|(_, promise)| {
             promise.receipts.iter().all(|it| (it.0, it.1.operation) != (ballot, number.id))
-                || Mark::Guessed.ballots(promise).any(|guessed| guessed == ballot)
+                || promise.guessed.contains(&ballot)
         })
     }
 

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Another owner takes over from a leader that is silent for one part in so many of the request's time.
-const PATIENCE: u32 = 4;
+const ATTEMPT_PART: u32 = 4;
 /// The longest pause between two attempts is two to this power in milliseconds.
 const BACKOFF_STEPS: u32 = 6;
 
@@ -178,7 +178,7 @@ impl Forwarding<'_> {
     /// Until when it waits for that node.
     fn until(&self, now: Instant, has_successor: bool) -> Instant {
         let Self { began, deadline, .. } = *self;
-        if has_successor { deadline.min(now + (deadline - began) / PATIENCE) } else { deadline }
+        if has_successor { deadline.min(now + (deadline - began) / ATTEMPT_PART) } else { deadline }
     }
 
     /// `gives_up` says whether the request is in the second half of its time, where another attempt would end in doubt.

@@ -17,10 +17,11 @@ use crate::{
     pubsub::Bus,
     quota::Quotas,
     region::Regions,
-    replica::{Forwarded, Leads, Loads, ReplicaResult, Replicas},
+    replica::{Forwarded, Leads, Loads, Replicas},
 };
 use parking_lot::{Mutex, MutexGuard};
 use shoal_commands::{TimeLimit, program::Call};
+use shoal_peer::round::RoundResult;
 use shoal_proto::types::{Decision, Refusal, ReplicaAnswer, Setback, Tag, Vnode};
 use std::{
     mem,
@@ -40,7 +41,7 @@ pub(in crate::coordinator) struct Leader {
     pub(in crate::coordinator) regions: OnceLock<Arc<Regions>>,
     pub(super) quotas: OnceLock<Arc<Quotas>>,
     /// How long a round waits for an owner before it asks another.
-    pub(super) patience: Duration,
+    pub(super) hedge_after: Duration,
     pub(super) locks: Arc<VnodeLocks>,
     pub(super) discovery: Discovery,
     /// Never held across an await. No operation is answered under it.
@@ -67,7 +68,7 @@ pub(super) struct Inbox {
 /// What other tasks tell the driver.
 pub(super) enum News {
     /// The outcome of a message that went apart.
-    Heard(Sent, ReplicaResult),
+    Heard(Sent, RoundResult),
     /// What slow programs have made of the round with this ballot; `None` if one has panicked.
     Proposed(Vnode, Tag, Option<Proposal>),
     /// Flash has given the values that a batch needs for its round.
@@ -155,7 +156,7 @@ impl Leader {
         hints: Arc<Hints>,
         metrics: Arc<Metrics>,
         bus: Arc<Bus>,
-        patience: Duration,
+        hedge_after: Duration,
     ) -> Self {
         Self {
             replicas,
@@ -164,7 +165,7 @@ impl Leader {
             bus,
             regions: OnceLock::new(),
             quotas: OnceLock::new(),
-            patience,
+            hedge_after,
             locks: VnodeLocks::new(),
             discovery: Discovery::default(),
             inbox: Mutex::default(),
@@ -190,14 +191,14 @@ impl Leader {
     pub(super) async fn compute<T: Send + 'static>(
         &self,
         is_slow: bool,
-        patience: Duration,
+        timeout: Duration,
         work: impl FnOnce(Option<Arc<dyn TimeLimit>>) -> T + Send + 'static,
     ) -> Option<T> {
         if !is_slow {
             return Some(work(None));
         }
         let place = self.threads.clone().acquire_owned().await.ok()?;
-        let limit = Allowance::from_now(patience / limits::SCRIPT_TIME_DIVISOR);
+        let limit = Allowance::from_now(timeout / limits::SCRIPT_TIME_DIVISOR);
         #[cfg_attr(madsim, expect(deprecated, reason = "the simulator runs it as a task"))]
         let done = tokio::task::spawn_blocking(move || (work(Some(limit)), place));
         done.await.ok().map(|(result, _)| result)

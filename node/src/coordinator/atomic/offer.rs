@@ -1,7 +1,7 @@
 //! Pure: the entries that a leader asks owners to accept, in the forms in which they travel.
 
-use crate::replica::Mark;
 use shoal_membership::hooks::sometimes;
+use shoal_peer::round::{AcceptKind, Intent};
 use shoal_proto::types::{Accept, Patch};
 use std::sync::Arc;
 
@@ -10,6 +10,7 @@ pub(super) struct Offer {
     pub(super) whole: Arc<Accept>,
     /// The same with patches in the place of their edits.
     patched: Option<Arc<Accept>>,
+    pub(super) intent: Intent,
 }
 
 impl Offer {
@@ -20,7 +21,7 @@ impl Offer {
             let entries = others.cloned().collect();
             Arc::new(Accept { entries, patches, receipts: whole.receipts.clone(), ..*whole })
         });
-        Self { whole, patched }
+        Self { whole, patched, intent: Intent::default() }
     }
 
     /// What travels.
@@ -30,15 +31,21 @@ impl Offer {
 
     /// For an owner that lacks the base of a patch.
     pub(super) fn without_patches(&self) -> Self {
-        Self { whole: self.whole.clone(), patched: None }
+        Self { whole: self.whole.clone(), patched: None, intent: self.intent }
     }
 
-    pub(super) fn marked(&self, mark: Mark) -> Self {
-        let marked = |accept: &Arc<Accept>| {
-            let mut accept = Accept::clone(accept);
-            accept.receipts.push(mark.receipt(None));
-            Arc::new(accept)
-        };
-        Self { whole: marked(&self.whole), patched: self.patched.as_ref().map(marked) }
+    /// The same as a step of a transaction.
+    pub(super) fn with_kind(&self, kind: AcceptKind) -> Self {
+        Self { intent: Intent { kind, ..self.intent }, ..self.clone() }
+    }
+
+    /// The same for entries that may be decided already.
+    pub(super) fn finishing(self) -> Self {
+        Self { intent: Intent { is_finishing: true, ..self.intent }, ..self }
+    }
+
+    /// Whether both are the same message, apart from patches.
+    pub(super) fn is(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.whole, &other.whole) && self.intent == other.intent
     }
 }

@@ -22,7 +22,7 @@ pub(super) struct Terms {
     /// The keys lie in a single-slot database, whose clients read through rounds.
     pub(super) is_single_slot: bool,
     /// How long a phase waits for an owner before it asks another.
-    pub(super) patience: Duration,
+    pub(super) hedge_after: Duration,
     pub(super) deadline: Duration,
 }
 
@@ -69,7 +69,7 @@ impl Terms {
     }
 
     pub(super) fn wake(&self, now: Duration) -> Duration {
-        self.deadline.min(now + self.patience)
+        self.deadline.min(now + self.hedge_after)
     }
 
     pub(super) fn accept(&self, entries: Vec<(Key, Entry)>) -> Accept {

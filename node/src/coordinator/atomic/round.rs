@@ -19,11 +19,14 @@ use super::{
 };
 use crate::{
     limits, mutant,
-    replica::{Mark, ReplicaError, ReplicaResult, accept_bytes, contents},
+    replica::{ReplicaError, accept_bytes},
 };
 use shoal_membership::hooks::sometimes;
-use shoal_peer::batch::Guess;
-use shoal_proto::types::{Accept, Decision, Owners, Prepare, Refusal, ReplicaAnswer, Setback, Tag};
+use shoal_peer::{
+    batch::Guess,
+    round::{AcceptKind, RoundAnswer, RoundResult},
+};
+use shoal_proto::types::{Accept, Decision, Owners, Prepare, Refusal, Setback, Tag};
 use std::{mem, sync::Arc, time::Duration};
 
 /// What a leader asks of an owner.
@@ -197,52 +200,50 @@ impl Round {
                 (
                     Stage::Spread(asked, _) | Stage::Staging(asked, _) | Stage::Accept(asked),
                     Message::Accept(offer),
-                ) => Arc::ptr_eq(&asked.whole, &offer.whole),
+                ) => asked.is(offer),
                 _ => false,
             }
     }
 
     /// Takes the outcome of a message that it [awaits](Self::awaits).
-    pub(super) fn hear(&mut self, owner: u16, outcome: ReplicaResult, now: Duration) {
+    pub(super) fn hear(&mut self, owner: u16, outcome: RoundResult, now: Duration) {
         let Self { terms, phase, .. } = self;
         phase.awaited.retain(|other| *other != owner);
         (phase.is_silent, phase.wake) = (false, terms.wake(now));
-        let is_full = matches!(outcome, Ok(ReplicaAnswer::Refused(Refusal::Full)));
+        let is_full = matches!(outcome, Ok(RoundAnswer::Refused(Refusal::Full)));
         match (&self.stage, &mut self.kind, owner == terms.me) {
-            (Stage::Staging(..), _, true) => {
-                self.has_edited |= matches!(outcome, Ok(ReplicaAnswer::Accepted))
-            }
+            (Stage::Staging(..), _, true) => self.has_edited |= matches!(outcome, Ok(RoundAnswer::Accepted)),
             (Stage::Accept(_), Kind::Transaction { full }, false) => *full += usize::from(is_full),
             (Stage::Accept(edits), _, true) if is_full => self.has_edited |= edits.whole.entries.len() > 1,
             (Stage::Accept(_), _, true) => {
-                self.has_edited |= !matches!(outcome, Ok(ReplicaAnswer::Refused(Refusal::Outbid(_))));
+                self.has_edited |= !matches!(outcome, Ok(RoundAnswer::Refused(Refusal::Outbid(_))));
             }
             _ => {}
         }
         match (outcome, &mut self.stage) {
-            (Ok(ReplicaAnswer::Promise(promise)), Stage::Prepare(_, evidence))
+            (Ok(RoundAnswer::Promise(promise)), Stage::Prepare(_, evidence))
                 if promise.copies.len() == evidence.keys.len() =>
             {
                 evidence.add(owner, promise);
             }
-            (Ok(ReplicaAnswer::Promise(promise)), Stage::Fetch(_, ballot)) => {
-                if let Some(unfinished) = contents(&promise).filter(|it| it.ballot.tag == *ballot) {
-                    self.finish(unfinished, now);
+            (Ok(RoundAnswer::Promise(promise)), Stage::Fetch(_, ballot)) => {
+                if let Some(unfinished) = promise.unfinished.filter(|it| it.ballot.tag == *ballot) {
+                    self.finish(Arc::unwrap_or_clone(unfinished), now);
                 }
             }
-            (Ok(ReplicaAnswer::Accepted), _) => phase.accepted.push(owner),
+            (Ok(RoundAnswer::Accepted), _) => phase.accepted.push(owner),
             // The next witness most likely holds the same.
-            (Ok(ReplicaAnswer::Refused(_)), Stage::Guess(..)) => phase.unasked.clear(),
+            (Ok(RoundAnswer::Refused(_)), Stage::Guess(..)) => phase.unasked.clear(),
             (Err(ReplicaError::Unreachable | ReplicaError::Overloaded), _) => {}
             (_, Stage::Guess(guess, _)) => self.has_edited |= guess.accept.is_some(),
-            (Ok(ReplicaAnswer::Refused(refusal)), stage) if owner == terms.me => {
+            (Ok(RoundAnswer::Refused(refusal)), stage) if owner == terms.me => {
                 *stage = Stage::Over(Err(setback(&refusal)));
             }
-            (Ok(ReplicaAnswer::Refused(Refusal::LacksBase)), _) if !phase.lagging.contains(&owner) => {
+            (Ok(RoundAnswer::Refused(Refusal::LacksBase)), _) if !phase.lagging.contains(&owner) => {
                 phase.lagging.push(owner);
                 phase.unasked.push(owner);
             }
-            (Ok(ReplicaAnswer::Refused(refusal)), _) if setback(&refusal) != Setback::Unavailable => {
+            (Ok(RoundAnswer::Refused(refusal)), _) if setback(&refusal) != Setback::Unavailable => {
                 phase.setback = setback(&refusal);
             }
             _ => {}
@@ -281,11 +282,11 @@ impl Round {
             }
             return;
         }
-        let marked = |offer: Offer| match only_decides && !offer.whole.entries.is_empty() {
-            true => offer.marked(Mark::Finishing),
+        let with_intent = |offer: Offer| match only_decides && !offer.whole.entries.is_empty() {
+            true => offer.finishing(),
             false => offer,
         };
-        let offer = offer.map(marked);
+        let offer = offer.map(with_intent);
         if is_transaction {
             self.kind = Kind::Transaction { full: 0 };
         }
@@ -293,7 +294,7 @@ impl Round {
             return self.offer_edits(offer, now);
         }
         sometimes("base of an edit spread");
-        let bases = marked(Offer::new(Arc::new(self.terms.accept(bases)), Vec::new()));
+        let bases = with_intent(Offer::new(Arc::new(self.terms.accept(bases)), Vec::new()));
         self.stage = Stage::Spread(bases, offer);
         self.phase = Phase::new(&self.terms, now);
     }
@@ -304,7 +305,7 @@ impl Round {
         let entries = entries.into_iter().map(|(key, entry)| (key, renewed(entry, self.terms.ballot)));
         let edits = Arc::new(Accept { receipts, horizon, ..self.terms.accept(entries.collect()) });
         (self.kind, self.decided.edits) = (Kind::Finishing, Some(edits.clone()));
-        self.offer_edits(Some(Offer::new(edits, Vec::new()).marked(Mark::Finishing)), now);
+        self.offer_edits(Some(Offer::new(edits, Vec::new()).finishing()), now);
     }
 
     fn offer_edits(&mut self, offer: Option<Offer>, now: Duration) {
@@ -312,7 +313,9 @@ impl Round {
         self.stage = match offer {
             None => Stage::Over(Ok(())),
             Some(offer) if self.kind == Kind::Direct => Stage::Accept(offer),
-            Some(offer) => Stage::Staging(offer.marked(Mark::Staged), offer.marked(Mark::Committed)),
+            Some(offer) => {
+                Stage::Staging(offer.with_kind(AcceptKind::Stage), offer.with_kind(AcceptKind::Commit))
+            }
         };
     }
 

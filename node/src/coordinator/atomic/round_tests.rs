@@ -4,24 +4,23 @@ use super::{
     proposal::Proposal,
     round::{Failure, Message, Round, Step},
 };
-use crate::{
-    coordinator::Goal,
-    replica::{Mark, ReplicaError, ReplicaResult},
+use crate::{coordinator::Goal, replica::ReplicaError};
+use shoal_peer::{
+    batch::Guess,
+    round::{AcceptKind, Promise, RoundAnswer, RoundResult, TransactionState},
 };
-use shoal_peer::batch::Guess;
 use shoal_proto::types::{
-    Decision, EditBallot, Entry, Key, Output, Owners, Prepare, Promise, Refusal, ReplicaAnswer, Setback, Tag,
-    UnixMillis, Vnode,
+    Decision, EditBallot, Entry, Key, Output, Owners, Prepare, Refusal, Setback, Tag, UnixMillis, Vnode,
 };
 use std::time::Duration;
 
 const A: u16 = 0;
 const B: u16 = 1;
 const C: u16 = 2;
-const PATIENCE: Duration = Duration::from_millis(50);
+const HEDGE_AFTER: Duration = Duration::from_millis(50);
 const BALLOT: EditBallot = EditBallot { tag: Tag::FIRST, floor: None };
-const ACCEPTED: ReplicaResult = Ok(ReplicaAnswer::Accepted);
-const REFUSED: ReplicaResult = Ok(ReplicaAnswer::Refused(Refusal::LacksBase));
+const ACCEPTED: RoundResult = Ok(RoundAnswer::Accepted);
+const REFUSED: RoundResult = Ok(RoundAnswer::Refused(Refusal::LacksBase));
 
 /// A round that A leads, and its time.
 struct Play(Round, Duration, Run);
@@ -40,8 +39,8 @@ fn terms(owners: u16, origins: &[u16]) -> Terms {
         origins: origins.into(),
         dead: Owners::new(),
         is_single_slot: false,
-        patience: PATIENCE,
-        deadline: 20 * PATIENCE,
+        hedge_after: HEDGE_AFTER,
+        deadline: 20 * HEDGE_AFTER,
     }
 }
 
@@ -62,9 +61,9 @@ fn transaction() -> Option<Proposal> {
     deletion().map(|proposal| Proposal { is_transaction: true, ..proposal })
 }
 
-/// A promise whose last transaction has this mark.
-fn marked(mark: Mark) -> Promise {
-    Promise { receipts: vec![mark.on(Tag::FIRST)], ..promise() }
+/// A promise whose last transaction has this state.
+fn after_transaction(state: TransactionState) -> Promise {
+    Promise { transaction: Some((Tag::FIRST, state)), ..promise() }
 }
 
 impl Play {
@@ -110,7 +109,7 @@ impl Play {
             words.push(match step {
                 Step::Send(owner, Message::Prepare(_)) => format!("prepare {}", name(owner)),
                 Step::Send(owner, Message::Guess(_)) => format!("guess {}", name(owner)),
-                Step::Send(owner, Message::Accept(offer)) if Mark::Staged.is_on(&offer.whole) => {
+                Step::Send(owner, Message::Accept(offer)) if offer.intent.kind == AcceptKind::Stage => {
                     format!("stage {}", name(owner))
                 }
                 Step::Send(owner, Message::Accept(_)) => format!("accept {}", name(owner)),
@@ -126,7 +125,7 @@ impl Play {
         words.join("; ")
     }
 
-    fn hear(&mut self, owner: u16, outcome: ReplicaResult) -> String {
+    fn hear(&mut self, owner: u16, outcome: RoundResult) -> String {
         self.0.hear(owner, outcome, self.1);
         self.steps()
     }
@@ -142,7 +141,7 @@ fn two_phases_ask_one_owner_for_a_promise_and_another_when_that_is_silent() {
     let mut play = Play::two_phases();
     assert_eq!(play.steps(), "prepare B");
     assert_eq!(play.wait(), "prepare C");
-    assert_eq!(play.hear(C, Ok(ReplicaAnswer::Promise(promise()))), "run; accept A; accept B; accept C");
+    assert_eq!(play.hear(C, Ok(RoundAnswer::Promise(promise()))), "run; accept A; accept B; accept C");
     assert_eq!(play.hear(C, ACCEPTED), "decided");
 }
 
@@ -151,10 +150,7 @@ fn a_round_without_promises_has_done_nothing() {
     let mut play = Play::two_phases();
     assert_eq!(play.steps(), "prepare B");
     assert_eq!(play.hear(B, Err(ReplicaError::Disconnected)), "prepare C");
-    assert_eq!(
-        play.hear(C, Ok(ReplicaAnswer::Refused(Refusal::Outbid(BALLOT)))),
-        "Interrupted, maybe: false"
-    );
+    assert_eq!(play.hear(C, Ok(RoundAnswer::Refused(Refusal::Outbid(BALLOT)))), "Interrupted, maybe: false");
 }
 
 #[test]
@@ -199,7 +195,7 @@ fn a_leader_that_is_outbid_after_its_witness_abandons_the_guess() {
     play.steps();
     play.0.hear(B, ACCEPTED, play.1);
     assert!(matches!(play.0.next(play.1), Some(Step::Send(A, _))));
-    play.0.hear(A, Ok(ReplicaAnswer::Refused(Refusal::Outbid(BALLOT))), play.1);
+    play.0.hear(A, Ok(RoundAnswer::Refused(Refusal::Outbid(BALLOT))), play.1);
     let failure = Failure { why: Setback::Interrupted, maybe: true };
     assert!(matches!(play.0.next(play.1), Some(Step::End(Err(it))) if it == failure));
     assert!(play.0.is_abandoned());
@@ -228,10 +224,10 @@ fn the_leader_of_three_commits_a_transaction_after_another_owner() {
     let staged = || {
         let mut play = Play::among(3, promise(), transaction);
         play.steps();
-        assert_eq!(play.hear(B, Ok(ReplicaAnswer::Promise(promise()))), "run; stage A; accept B; accept C");
+        assert_eq!(play.hear(B, Ok(RoundAnswer::Promise(promise()))), "run; stage A; accept B; accept C");
         play
     };
-    let full = || Ok(ReplicaAnswer::Refused(Refusal::Full));
+    let full = || Ok(RoundAnswer::Refused(Refusal::Full));
     for (of_c, end, cleared) in [
         (ACCEPTED, "accept A; decided", Some(BALLOT.tag)),
         (full(), "Full, maybe: false", Some(BALLOT.tag)),
@@ -247,9 +243,9 @@ fn the_leader_of_three_commits_a_transaction_after_another_owner() {
 fn three_of_five_owners_stage_a_transaction_before_any_commits_it() {
     let mut play = Play::among(5, promise(), transaction);
     assert_eq!(play.steps(), "prepare B; prepare C");
-    play.hear(B, Ok(ReplicaAnswer::Promise(promise())));
+    play.hear(B, Ok(RoundAnswer::Promise(promise())));
     assert_eq!(
-        play.hear(C, Ok(ReplicaAnswer::Promise(promise()))),
+        play.hear(C, Ok(RoundAnswer::Promise(promise()))),
         "run; stage A; stage B; stage C; stage D; stage E"
     );
     assert_eq!(play.hear(B, ACCEPTED), "");
@@ -260,12 +256,12 @@ fn three_of_five_owners_stage_a_transaction_before_any_commits_it() {
 fn no_operation_runs_while_a_transaction_may_be_unfinished() {
     let runs = "run; accept A; accept B; accept C";
     for (own, other, steps) in [
-        (Mark::Staged, marked(Mark::Committed), "prepare A"),
-        (Mark::Committed, marked(Mark::Committed), runs),
-        (Mark::Staged, marked(Mark::Cleared), runs),
+        (TransactionState::Staged, after_transaction(TransactionState::Committed), "prepare A"),
+        (TransactionState::Committed, after_transaction(TransactionState::Committed), runs),
+        (TransactionState::Staged, after_transaction(TransactionState::Cleared), runs),
     ] {
-        let mut play = Play::among(3, marked(own), deletion);
+        let mut play = Play::among(3, after_transaction(own), deletion);
         play.steps();
-        assert_eq!(play.hear(B, Ok(ReplicaAnswer::Promise(other))), steps, "{own:?}");
+        assert_eq!(play.hear(B, Ok(RoundAnswer::Promise(other))), steps, "{own:?}");
     }
 }

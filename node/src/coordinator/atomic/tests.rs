@@ -2,16 +2,17 @@ use super::{
     evidence::{Evidence, UNKNOWN},
     proposal::{Circumstances, Operation, Proposal, propose},
 };
-use crate::{coordinator::Goal, replica::Mark};
+use crate::coordinator::Goal;
 use shoal_commands::{
     TimeLimit,
     program::Call,
     touch,
     transaction::{self, Bundle},
 };
+use shoal_peer::round::Promise;
 use shoal_proto::types::{
     Decision, EditBallot, Entry, Key, KeyCopy, MAX_VALUE_BYTES, OperationNumber, Output, Owners, Program,
-    Promise, Receipt, Setback, Tag, UnixMillis, Value, WriterId,
+    Receipt, Setback, Tag, UnixMillis, Value, WriterId,
 };
 use std::sync::Arc;
 
@@ -111,9 +112,8 @@ fn calm() -> Circumstances {
 }
 
 /// `promise` of an owner that has taken part in a round of another leader since the operations were issued.
-fn contested(mut promise: Promise) -> Promise {
-    promise.receipts.push(Mark::Rival.on(tag(ISSUED)));
-    promise
+fn contested(promise: Promise) -> Promise {
+    Promise { rival: Some(tag(ISSUED)), ..promise }
 }
 
 fn imported(entry: Entry) -> Entry {

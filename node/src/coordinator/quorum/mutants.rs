@@ -4,12 +4,6 @@ use super::read::Vote;
 use crate::mutant::active;
 use shoal_proto::types::{CopyState, Entry, UnixMillis, Version};
 
-/// The time by which a read judges what has expired.
-#[inline]
-pub(super) fn judged_at(now: UnixMillis) -> UnixMillis {
-    if active("serve_expired") { UnixMillis(0) } else { now }
-}
-
 /// Takes what has expired for nothing, or lets its tombstone outrank later changes of the expiry.
 #[inline]
 pub(super) fn misread(vote: &mut Vote, now: UnixMillis) {
@@ -32,7 +26,6 @@ pub(super) fn unseen(version: Option<Version>, earlier: Option<Option<Version>>)
 /// Whether a read returns a version that too few owners hold.
 pub(super) fn skip_repair(winner: Version) -> bool {
     active("skip_write_back")
-        || active("read_from_one")
         || (winner.dead && active("skip_marker_write_back"))
         || (winner.state() == CopyState::Expired && active("forget_expired_marker"))
 }

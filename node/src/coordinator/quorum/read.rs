@@ -339,7 +339,6 @@ impl Read {
     #[inline]
     fn needed_in(&self, mode: Mode) -> u8 {
         match mode {
-            _ if mutant::active("read_from_one") => 1,
             Mode::Without(_) if self.terms.is_majority => self.terms.owners.div_ceil(2),
             _ => self.terms.required,
         }
@@ -433,6 +432,7 @@ impl Terms {
     /// The terms of a read at `level` of a key with so many `owners`, all of whom can be asked.
     #[inline]
     pub(super) fn new(level: Consistency, owners: usize) -> Self {
+        let level = if mutant::active("read_from_one") { Consistency::One } else { level };
         Self {
             owners: owners as u8,
             required: level.required(owners) as u8,

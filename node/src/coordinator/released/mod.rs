@@ -1,5 +1,6 @@
 //! What only the programs of earlier releases call. Nothing else in the node uses it.
 
+mod digests;
 mod operations;
 mod resolve;
 mod together;

@@ -10,6 +10,19 @@ use crate::{
 use futures::{FutureExt as _, Stream, StreamExt as _, stream::FuturesUnordered};
 use shoal_proto::types::{Consistency, Key};
 
+impl Command {
+    /// Whether it is a plain read or write of one key, which runs in a batch.
+    #[inline]
+    pub(in crate::frontend) fn is_job(&self) -> bool {
+        match self {
+            Self::Query(program) => Job::can_query(program),
+            Self::Get(_) | Self::Set(..) | Self::Delete(_) => true,
+            Self::Expire(..) | Self::ExpireIf(..) | Self::GetAndExpire(..) => true,
+            _ => false,
+        }
+    }
+}
+
 impl Dispatcher {
     /// The key and the job of a plain read or write. It hands back any other command.
     #[inline]

@@ -534,7 +534,9 @@ impl<'a> Connection<'a> {
 
     /// Until when the replies that are known wait for those behind them, if they do.
     fn held_until(&mut self) -> Option<Instant> {
-        let is_rest_near = !self.pipeline.is_empty() && !self.pipeline.is_about_all();
+        // A command that waits for the owners of earlier writes is as near as one that is under way.
+        let is_rest_near =
+            !self.pipeline.is_empty() && (!self.pipeline.is_about_all() || self.waiting.is_some());
         self.output.whole().filter(|_| is_rest_near).and_then(|_| self.hold.deadline())
     }
 

@@ -3,6 +3,7 @@
 pub(super) mod budget;
 pub(super) mod edits;
 pub(super) mod hold;
+mod keys;
 pub(super) mod overlap;
 pub(super) mod run;
 mod runs;
@@ -30,14 +31,13 @@ use futures::{
     future::{BoxFuture, ready},
     stream::FuturesOrdered,
 };
-use hashbrown::HashTable;
+use keys::{KeyHash, OpenKeys, Use};
 use overlap::Overlap;
 use run::Run;
 use series::Series;
-use shoal_proto::types::{Key, Program, UnixMicros, UnixMillis};
+use shoal_proto::types::{Consistency, Key, UnixMicros, UnixMillis};
 use std::{mem, sync::Arc};
 use tokio::time::Instant;
-use xxhash_rust::xxh3::xxh3_64;
 
 /// Runs plans on different keys side by side as far as [`Overlap`] allows, and gives their answers back in the order they
 /// came. Dropping it abandons what is under way.
@@ -56,10 +56,7 @@ pub(super) struct Pipeline<'a> {
     series: Series,
     /// Atomic operations that come after all that is running, and before the series.
     edits: Edits,
-    /// Hashes of the keys that had to be waited for since the pipeline was last empty; true where one is written.
-    keys: HashTable<(u64, bool)>,
-    /// An `MGET` is among them, whose keys are not noted.
-    reads_any: bool,
+    keys: OpenKeys,
     overlap: Overlap,
     /// Something about all keys is under way, or a blocking command.
     about_all: bool,
@@ -100,8 +97,7 @@ impl<'a> Pipeline<'a> {
             run: None,
             series: Series::default(),
             edits: Edits::default(),
-            keys: HashTable::new(),
-            reads_any: false,
+            keys: OpenKeys::default(),
             overlap: Overlap::NoWrites,
             about_all: false,
             admitted: 0,
@@ -130,23 +126,23 @@ impl<'a> Pipeline<'a> {
         self.bytes + self.budget.taken()
     }
 
-    /// Whether `plan` may start now: there is room, it may overlap the commands under way, and it neither writes one of their
-    /// keys nor reads one being written. What is about all keys starts, and is, alone.
+    /// Whether `plan` may start now: there is room, it may overlap the commands under way, and their
+    /// [keys](OpenKeys) admit it. What is about all keys starts, and is, alone.
     #[inline]
     pub(super) fn admits(&self, plan: &Plan) -> bool {
         let commands = plan.commands();
-        let conflicts = |command: &Command| match (command, command.key()) {
-            (_, None) => true,
-            (Command::Perform(program, _) | Command::Query(program), _) => {
-                hashes(program).any(|hash| self.conflicts(hash, command.is_read()))
+        let is_free = |command: &Command| match (command.key(), command.is_read()) {
+            (None, _) => false,
+            (_, false) => keys_of(command).all(|key| self.keys.admits_write(key)),
+            (_, true) => {
+                keys_of(command).all(|key| self.keys.admits_read(key, suits_run(plan) && self.has_open_run()))
             }
-            (_, Some(key)) => self.conflicts(hash(key.as_bytes()), command.is_read()),
         };
         self.admits_in_order(plan)
             || (self.has_room(commands.len())
                 && (self.joins_edit(plan)
                     || (self.overlap.admits(plan)
-                        && (!commands.iter().any(conflicts) || self.continues_series(plan)))))
+                        && (commands.iter().all(is_free) || self.continues_series(plan)))))
     }
 
     /// Whether `plan` may start now and overlaps nothing. A series runs in order.
@@ -181,26 +177,12 @@ impl<'a> Pipeline<'a> {
             && self.bytes < limits::RESP_REQUEST_BYTES
     }
 
-    /// Whether the key with this hash is being written, or if it is to be written, read.
-    fn conflicts(&self, hash: u64, is_read: bool) -> bool {
-        (self.reads_any && !is_read)
-            || self
-                .keys
-                .find(hash, |(other, _)| *other == hash)
-                .is_some_and(|(_, written)| *written || !is_read)
-    }
-
-    fn note_key(&mut self, hash: u64, is_written: bool) {
-        self.keys.entry(hash, |(other, _)| *other == hash, |(hash, _)| *hash).insert((hash, is_written));
-    }
-
     /// Starts a plan that was admitted. The answer comes back at once if neither it nor anything ahead of it is to be
     /// waited for.
     #[inline]
     pub(super) fn start(&mut self, plan: Plan, now: UnixMillis) -> Option<Answer> {
         if !self.continues_series(&plan) {
-            if plan.terms.suit_run()
-                && matches!(&plan.commands, Commands::One(command) if command.is_job())
+            if suits_run(&plan)
                 && let Some(dispatcher) = self.backend.dispatcher()
             {
                 return self.start_job(dispatcher, plan, now);
@@ -232,7 +214,7 @@ impl<'a> Pipeline<'a> {
         if self.is_empty()
             && let Some(result) = dispatcher
                 .try_begun(command, &terms.options, (now, self.turn.known_time), &mut self.tally)
-                .or_else(|| dispatcher.try_edit_expiry(command, &terms.options, now, &mut self.tally))
+                .or_else(|| self.try_edit(command, terms, now))
         {
             let answer = terms.answer(result, now);
             self.frontend.log_reply(self.client, terms.name, command.key(), &answer);
@@ -310,14 +292,13 @@ impl<'a> Pipeline<'a> {
     /// Forgets what was under way.
     fn forget(&mut self) {
         self.keys.clear();
-        self.keys.shrink_to(limits::USUAL_RUN, |(hash, _)| *hash);
-        (self.overlap, self.reads_any, self.about_all) = (Overlap::NoWrites, false, false);
+        (self.overlap, self.about_all) = (Overlap::NoWrites, false);
         (self.admitted, self.bytes) = (0, 0);
     }
 
     fn start_one(&mut self, command: Command, terms: Terms, now: UnixMillis) -> Option<Answer> {
         let key = self.logged_key(&command);
-        let tried = match self.try_edit(&command, now) {
+        let tried = match self.try_edit(&command, &terms, now) {
             Some(result) => Ok(result),
             // A change of expiry must not overtake the series that it joins.
             None if !self.series.0.is_empty() && command.expiry_change().is_some() => Err(command),
@@ -339,7 +320,7 @@ impl<'a> Pipeline<'a> {
                 None
             }
             Err(command) => {
-                self.note(&command);
+                self.note(&command, &terms);
                 if terms.is_slow {
                     self.admitted += limits::RESP_SLOW_WEIGHT - 1;
                 }
@@ -355,12 +336,25 @@ impl<'a> Pipeline<'a> {
         }
     }
 
-    /// Has a sole owner run an atomic operation in place, unless that would overtake the series that it continues.
+    /// Has a sole owner run an atomic operation in place, or change the expiry of an edit, unless that would overtake the series that
+    /// it continues.
     #[inline]
-    fn try_edit(&mut self, command: &Command, now: UnixMillis) -> Option<Result<Reply, CoordinatorError>> {
-        let Command::Perform(program, number) = command else { return None };
+    fn try_edit(
+        &mut self,
+        command: &Command,
+        terms: &Terms,
+        now: UnixMillis,
+    ) -> Option<Result<Reply, CoordinatorError>> {
         let dispatcher = self.backend.dispatcher().filter(|_| self.series.0.is_empty())?;
-        dispatcher.try_edit(program, *number, now, &mut self.tally)
+        match command {
+            Command::Perform(program, number) => dispatcher.try_edit(program, *number, now, &mut self.tally),
+            _ if dispatcher.coordinator.has_sole_owners()
+                && series::may_be_edit(self.backend, command, terms) =>
+            {
+                dispatcher.try_edit_expiry(command, &terms.options, now, &mut self.tally)
+            }
+            _ => None,
+        }
     }
 
     fn execute(&mut self, command: Command, terms: Terms) {
@@ -488,15 +482,15 @@ impl<'a> Pipeline<'a> {
     }
 
     /// Remembers what a command under way is about.
-    fn note(&mut self, command: &Command) {
+    fn note(&mut self, command: &Command, terms: &Terms) {
         self.bytes += command.payload_bytes();
-        match (command, command.key()) {
-            (_, None) => self.about_all = true,
-            (Command::Perform(program, _) | Command::Query(program), _) => {
-                hashes(program).for_each(|hash| self.note_key(hash, !command.is_read()));
-            }
-            (_, Some(key)) => self.note_key(hash(key.as_bytes()), !command.is_read()),
-        }
+        self.about_all |= command.key().is_none();
+        let used = match command.is_read().then(|| self.backend.level(command, &terms.options)) {
+            None => Use::Write,
+            Some(None | Some(Consistency::One)) => Use::Read,
+            Some(_) => Use::OrderedRead(None),
+        };
+        keys_of(command).for_each(|key| _ = self.keys.note(KeyHash::of(key), used));
     }
 
     fn start_many(&mut self, commands: Vec<Command>, terms: Terms, now: UnixMillis) -> Option<Answer> {
@@ -525,8 +519,8 @@ impl<'a> Pipeline<'a> {
         }
         match &again {
             // All are read again, and must find what was there before the commands behind them.
-            Some(plan) => plan.commands().iter().for_each(|command| self.note(command)),
-            None => rest.iter().for_each(|(_, command, _)| self.note(command)),
+            Some(plan) => plan.commands().iter().for_each(|command| self.note(command, &terms)),
+            None => rest.iter().for_each(|(_, command, _)| self.note(command, &terms)),
         }
         self.running.push_back(self.run_many(gathering, rest, terms, again));
         None
@@ -558,13 +552,19 @@ impl<'a> Pipeline<'a> {
     }
 }
 
-/// What stands for a key under way. Of two with the same hash one waits for the other, which does no harm.
-fn hash(key: &[u8]) -> u64 {
-    xxh3_64(key)
+/// Whether `plan` is a plain read or write whose reply can be encoded straight from a batch.
+#[inline]
+fn suits_run(plan: &Plan) -> bool {
+    plan.terms.suit_run() && matches!(&plan.commands, Commands::One(command) if command.is_job())
 }
 
-fn hashes(program: &Program) -> impl Iterator<Item = u64> {
-    program.keys.iter().map(|named| hash(named.key.as_bytes()))
+#[inline]
+fn keys_of(command: &Command) -> impl Iterator<Item = &[u8]> {
+    let others = match command {
+        Command::Perform(program, _) | Command::Query(program) => program.keys.get(1..).unwrap_or_default(),
+        _ => &[],
+    };
+    command.key().into_iter().chain(others.iter().map(|named| &named.key)).map(Key::as_bytes)
 }
 
 #[cfg(test)]

@@ -6,8 +6,9 @@
 use super::{Nearby, Need};
 use crate::{
     limits,
-    replica::{Done, LocalReplica, ReplicaError, ReplicaRequest, Replicas, staging::long_keys},
+    replica::{Done, LocalReplica, ReplicaError, ReplicaRequest, Replicas},
 };
+use shoal_peer::long_keys;
 use shoal_proto::types::{
     Change, Decision, Entry, Key, KeyCopy, NodeId, Prepare, Promise, Refusal, ReplicaAnswer, ReplicaOp, Tag,
     Value,

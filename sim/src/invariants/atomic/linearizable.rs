@@ -28,7 +28,15 @@ pub(super) const GAVE_UP: &str = "too many orders: the search gave up before it 
 /// Keys whose answers no order explains. Collections have their own judge, and so have the keys that are used at ONE.
 pub(super) fn check(evidence: &Evidence, exchanges: &[Exchange]) -> Vec<Violation> {
     let keys: BTreeSet<KeyId> = exchanges.iter().map(|call| call.id.key).collect();
-    let is_exempt = |call: &Exchange| call.is_typed() || !call.level.is_quorum(evidence.history.replicas);
+    let is_weak = |call: &Exchange| !call.level.is_quorum(evidence.history.replicas);
+    for weak in exchanges.iter().filter(|call| is_weak(call)) {
+        let is_shared = |call: &Exchange| call.id.key == weak.id.key && call.id.client != weak.id.client;
+        assert!(
+            !exchanges.iter().any(is_shared),
+            "no judge covers a key that clients share below QUORUM: {weak}"
+        );
+    }
+    let is_exempt = |call: &Exchange| call.is_typed() || is_weak(call);
     let is_judged = |key: &KeyId| !exchanges.iter().any(|call| call.id.key == *key && is_exempt(call));
     let culprits =
         keys.into_iter().filter(is_judged).filter_map(|key| unexplained(evidence, exchanges, key, ORDERS));

@@ -4,10 +4,11 @@
 //! that the link to each needed owner sends at the end of the turn. The caller then waits once, under one timer.
 //!
 //! `jobs` says which reads and writes make up a request. `reads` and `writes` drive their state machines, `flash` loads this node's
-//! copies, and `replies` hands out the results.
+//! copies, `order` keeps the reads of one key in order, and `replies` hands out the results.
 
 mod flash;
 mod jobs;
+mod order;
 mod reads;
 mod replies;
 mod writes;
@@ -39,6 +40,8 @@ pub(crate) struct Batch<'a> {
     shared: Shared<'a>,
     /// Those before this one were looked at since the batch last advanced.
     looked_at: usize,
+    /// Reads of one key, each after the number of the one that it follows.
+    ordered: Vec<(usize, usize)>,
 }
 
 /// What the requests of a batch share. Times count from its beginning.
@@ -65,6 +68,8 @@ struct Shared<'a> {
     waiting: usize,
     /// Requests that have not yet earned their part of the budget for hedging.
     unearned: usize,
+    /// Some have begun a read that their write builds on.
+    reads_to_write: bool,
     /// The simulation may kill the node here, before anyone has the answer.
     crash_point: Option<&'static str>,
 }
@@ -88,6 +93,8 @@ struct Request {
     stage: Stage,
     payload: Payload,
     history: jobs::History,
+    /// Its result stands only once an earlier read of its key has ended.
+    awaits_earlier: bool,
     is_reported: bool,
 }
 
@@ -162,9 +169,10 @@ impl Coordinator {
             tasks: None,
             waiting: 0,
             unearned: 0,
+            reads_to_write: false,
             crash_point: None,
         };
-        Batch { requests: Vec::with_capacity(expected), shared, looked_at: 0 }
+        Batch { requests: Vec::with_capacity(expected), shared, looked_at: 0, ordered: Vec::new() }
     }
 
     /// Runs one request in a batch of its own, in which it has the number 0.
@@ -197,6 +205,7 @@ impl<'a> Batch<'a> {
 
     #[inline]
     fn push(&mut self, key: Name, vnode: Option<Vnode>, job: Job, options: &RequestOptions) {
+        self.shared.reads_to_write |= job.builds_on_read();
         self.requests.push(Request {
             key,
             vnode: vnode.unwrap_or(Vnode(0)),
@@ -211,6 +220,7 @@ impl<'a> Batch<'a> {
             stage: Stage::Busy,
             payload: Payload::None,
             history: jobs::History::default(),
+            awaits_earlier: false,
             is_reported: false,
         });
         self.shared.waiting += 1;
@@ -297,6 +307,7 @@ impl<'a> Batch<'a> {
         let _ = timeout(pause, news).await;
         (shared.now, shared.elapsed) = (coordinator.replicas.local.now_micros(), shared.began.elapsed());
         self.looked_at = 0;
+        self.prefetch_for_writes();
         self.count_loaded();
         for (asked, then) in ended {
             if let Some(mut driver) = self.driver_of(asked) {
@@ -318,8 +329,24 @@ impl<'a> Batch<'a> {
             self.shared.timer = Duration::MAX;
             (0..self.len()).for_each(|number| self.driver(number).on_timer());
         }
+        if !self.ordered.is_empty() {
+            self.keep_order();
+        }
         if let Some(point) = self.shared.crash_point.take() {
             crash_point(point, self.shared.links.view().me().as_str()).await;
+        }
+    }
+
+    /// Fetches the entries that requests will change once their reads end. Other connections have run since these began.
+    #[inline]
+    fn prefetch_for_writes(&mut self) {
+        if std::mem::take(&mut self.shared.reads_to_write) {
+            let Shared { coordinator, links, bytes, .. } = &self.shared;
+            let writers = self.requests.iter().filter(|it| it.job.builds_on_read());
+            coordinator
+                .replicas
+                .local
+                .prefetch_placed(links.view(), writers.map(|it| (it.vnode, it.key.of(bytes))));
         }
     }
 
@@ -378,6 +405,11 @@ impl Name {
 impl Request {
     #[inline]
     fn is_waiting(&self) -> bool {
+        self.is_running() || self.awaits_earlier
+    }
+
+    #[inline]
+    fn is_running(&self) -> bool {
         matches!(self.stage, Stage::Reading(_) | Stage::Writing(_) | Stage::Paused(_) | Stage::Busy)
     }
 }
@@ -495,7 +527,7 @@ impl<'a> Driver<'_, 'a> {
             Some(vnode) => self.request.vnode = vnode,
             None => self.fail(self.request.level, CoordinatorError::NotReady),
         }
-        self.request.is_waiting()
+        self.request.is_running()
     }
 
     /// Whether more is known of the cluster than when its attempt began. Otherwise another one would be refused again.

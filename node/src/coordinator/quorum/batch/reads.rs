@@ -64,7 +64,7 @@ impl Driver<'_, '_> {
     /// Takes the steps of its read until that waits or ends.
     #[inline]
     fn proceed_read(&mut self) {
-        let now = mutants::judged_at(self.batch.now.millis());
+        let now = mutant::judged_at(self.batch.now.millis());
         while let Stage::Reading(read) = &self.request.stage {
             match read.next(now) {
                 Step::Wait => return,
@@ -120,10 +120,11 @@ impl Driver<'_, '_> {
             let owner = owners[*place];
             // A query keeps to the owner that the rounds of this node's edits wait for.
             let is_leaving = !is_query && links.to(owner).is_some_and(|it| it.operations.is_leaving());
-            (Some(owner) != view.my_index(), !view.member(owner).live, !links.is_near(owner), !is_leaving)
+            (!view.member(owner).live, !links.is_near(owner), !is_leaving)
         };
-        let Some(place) = each_place(among).min_by_key(rank) else { return };
-        let (owner, is_own) = (owners[place], Some(owners[place]) == view.my_index());
+        let own = each_place(among).find(|place| Some(owners[*place]) == view.my_index());
+        let Some(place) = own.or_else(|| each_place(among).min_by_key(rank)) else { return };
+        let (owner, is_own) = (owners[place], own.is_some());
         let Stage::Reading(read) = &mut self.request.stage else { return };
         let with_payload = read.ask(place, is_hedge);
         let (mode, asks_more) = (read.mode, read.terms.also != 0);
@@ -140,7 +141,7 @@ impl Driver<'_, '_> {
 
     #[inline]
     fn ask_here(&mut self, asked: Asked, with_hash: bool) {
-        let (coordinator, now) = (self.batch.coordinator, mutants::judged_at(self.batch.now.millis()));
+        let (coordinator, now) = (self.batch.coordinator, mutant::judged_at(self.batch.now.millis()));
         let (local, view) =
             (&coordinator.replicas.local, self.request.links.as_ref().unwrap_or(&self.batch.links));
         // The key may lie among the bytes to which the value is added.
@@ -353,7 +354,7 @@ impl Driver<'_, '_> {
     #[inline]
     fn found(&mut self) -> Found {
         let Stage::Reading(read) = &self.request.stage else { return Found::default() };
-        let version = read.found().map(|it| it.as_of(mutants::judged_at(self.batch.now.millis())));
+        let version = read.found().map(|it| it.as_of(mutant::judged_at(self.batch.now.millis())));
         let mut found = Found {
             version,
             asked: read.asked(),

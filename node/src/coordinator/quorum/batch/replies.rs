@@ -108,11 +108,6 @@ impl Kind {
 
 impl Job {
     #[inline]
-    pub(crate) fn is_write(&self) -> bool {
-        self.kind().operation() != Operation::Get
-    }
-
-    #[inline]
     pub(crate) fn kind(&self) -> Kind {
         match self {
             Self::Get(_) | Self::Entry => Kind::Get,

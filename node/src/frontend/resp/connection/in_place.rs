@@ -163,13 +163,6 @@ impl<'a> Connection<'a> {
         let located = prefetched.take(session.keyspace, input.len() - name.start);
         let key = stored(session.keyspace, &input[name], prefixed);
         let located = (key, located.or_else(|| reads.locate(key)).filter(|_| pipeline.admits_read(key))?);
-        let job = match lookup {
-            Lookup::String => Some(Job::Get(Elements::None)),
-            Lookup::Exists => Some(Job::Exists),
-            // Only its plan can ask another node, and that is charged.
-            Lookup::Field if frontend.gate.has_quota(identity, key) => return None,
-            Lookup::Field => None,
-        };
         if !identity.is_unchecked()
             && let Err(denial) = frontend.gate.charge_keys([key])
         {
@@ -199,8 +192,22 @@ impl<'a> Connection<'a> {
             frontend.log_reply_bytes(session.id, short.row.head, key, bytes);
             level.map(|level| dispatcher.count_shown(key, level, tally)).is_some()
         });
-        if !is_shown {
-            pipeline.read((dispatcher, session), short.row.head, located, job?);
+        let mut read = |located, job| pipeline.read((dispatcher, session), short.row.head, located, job);
+        match lookup {
+            _ if is_shown => {}
+            Lookup::String => read(located, Job::Get(Elements::None)),
+            Lookup::Exists => read(located, Job::Exists),
+            Lookup::Field => {
+                let (at, program) = (located.1, Arc::new(short.take_query(input, session.keyspace)));
+                let key = program.keys[0].key.clone();
+                pipeline.read(
+                    (dispatcher, session),
+                    short.row.head,
+                    (key.as_bytes(), at),
+                    Job::Query(program),
+                );
+                return Some(());
+            }
         }
         input.advance(short.end);
         Some(())
@@ -306,7 +313,7 @@ impl<'a> Connection<'a> {
         // Replies that pile up for a client are bounded one by one.
         let identity =
             session.identity.as_ref().filter(|_| !self.is_ahead && session.keyspace == Keyspace::FIRST)?;
-        let (keys, end) = quick::mget(input).filter(|(keys, _)| pipeline.admits_mget(keys.len()))?;
+        let (keys, end) = quick::mget(input).filter(|(keys, _)| pipeline.admits_mget(keys))?;
         let row = table::row("MGET");
         let locate = |key| {
             let is_free = identity.may_run_on(row, key) && !frontend.gate.has_quota(identity, key);

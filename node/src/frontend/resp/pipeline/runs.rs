@@ -1,6 +1,9 @@
 //! Adds plain reads and writes to the run of a pipeline.
 
-use super::{Pipeline, hash};
+use super::{
+    Pipeline,
+    keys::{KeyHash, Use},
+};
 use crate::{
     coordinator::{Batch, Elements, Job, Located},
     frontend::{
@@ -17,10 +20,10 @@ use crate::{
         },
     },
     limits,
-    metrics::Tally,
+    metrics::{Operation, Tally},
 };
 use futures::FutureExt as _;
-use shoal_proto::types::Key;
+use shoal_proto::types::{Consistency, Key};
 use smallvec::SmallVec;
 
 impl<'a> Pipeline<'a> {
@@ -30,7 +33,13 @@ impl<'a> Pipeline<'a> {
         self.is_empty()
             || (self.has_room(1)
                 && self.overlap.admits_reads()
-                && (self.overlap == Overlap::NoWrites || !self.conflicts(hash(key), true)))
+                && self.keys.admits_read(key, self.has_open_run()))
+    }
+
+    /// Whether the next plain read or write joins a run that has begun.
+    #[inline]
+    pub(super) fn has_open_run(&self) -> bool {
+        self.run.as_ref().is_some_and(|run| run.has_room())
     }
 
     /// Lets `show` try to encode the reply to a read: into `output` if nothing is under way, or else among the hits of the run.
@@ -63,27 +72,22 @@ impl<'a> Pipeline<'a> {
         self.admitted += 1;
         self.bytes += key.len();
         let add = |batch: &mut Batch<'a>| batch.add_read((key, located), job, &session.options());
-        if self.add(dispatcher, name, session.protocol, add) {
-            self.note_key(hash(key), false);
-        }
+        self.add(dispatcher, (name, session.protocol), KeyHash::of(key), add);
     }
 
     /// Adds a job that was admitted.
     #[inline]
     pub(super) fn add_job(&mut self, dispatcher: &'a Dispatcher, key: Key, job: Job, terms: &Terms) -> bool {
         let job = if matches!(terms.translate, TranslateReply::Exists) { Job::Exists } else { job };
-        let (hash, is_write) = (hash(key.as_bytes()), job.is_write());
-        let is_open =
-            self.add(dispatcher, terms.name, terms.protocol, |batch| batch.add(key, job, &terms.options));
-        if is_open {
-            self.note_key(hash, is_write);
-        }
-        is_open
+        let hash = KeyHash::of(key.as_bytes());
+        self.add(dispatcher, (terms.name, terms.protocol), hash, |batch| batch.add(key, job, &terms.options))
     }
 
-    /// Whether an `MGET` of so many keys may start now.
-    pub(in crate::frontend::resp) fn admits_mget(&self, keys: usize) -> bool {
-        self.overlap == Overlap::NoWrites && self.has_room(keys)
+    /// Whether an `MGET` of these keys may start now.
+    pub(in crate::frontend::resp) fn admits_mget(&self, keys: &[&[u8]]) -> bool {
+        self.overlap == Overlap::NoWrites
+            && self.has_room(keys.len())
+            && keys.iter().all(|key| self.keys.admits_read(key, false))
     }
 
     /// An `MGET` is a run of its own. It writes its reply to `output` at once if it can. `None` leaves large values to a plan.
@@ -102,12 +106,16 @@ impl<'a> Pipeline<'a> {
         self.end_edits();
         self.write_answered(output);
         self.end_run();
-        for (key, _) in keys {
+        for (number, (key, _)) in keys.iter().enumerate() {
+            if run.batch.level(number) != Consistency::One && run.batch.waits_for(number) {
+                self.keys.note(KeyHash::of(key), Use::OrderedRead(None));
+            }
             dispatcher.begin_read(key, session.consistency, &mut self.tally);
             self.bytes += key.len();
         }
         self.admitted += keys.len();
-        (self.reads_any, self.run) = (true, Some(run));
+        self.keys.note_mget();
+        self.run = Some(run);
         self.write_answered(output);
         self.end_run();
         Some(())
@@ -128,18 +136,19 @@ impl<'a> Pipeline<'a> {
     #[inline]
     pub(super) fn end_run(&mut self) {
         let Some(run) = self.run.take() else { return };
+        self.keys.end_run();
         let mut share = Share::of(&self.budget);
         share.hold(run.bytes());
         self.running.push_back(run.finish(self.frontend, self.client, share).boxed());
     }
 
-    /// Has `add` add the command `name` to the run. Returns whether it has to wait.
+    /// Has `add` add the command `name` on `key` to the run. Returns whether it has to wait.
     #[inline]
     fn add(
         &mut self,
         dispatcher: &'a Dispatcher,
-        name: &'static str,
-        protocol: Protocol,
+        (name, protocol): (&'static str, Protocol),
+        key: KeyHash,
         add: impl FnOnce(&mut Batch<'a>),
     ) -> bool {
         self.end_series();
@@ -150,7 +159,18 @@ impl<'a> Pipeline<'a> {
         let expected = if self.turn.is_pipelined { limits::USUAL_RUN } else { 1 };
         let mut run = self.run.take().unwrap_or_else(|| self.new_run(dispatcher, protocol, expected));
         add(&mut run.batch);
-        let was_open = run.batch.waits_for(run.commands.len());
+        let number = run.commands.len();
+        let was_open = run.batch.waits_for(number);
+        if was_open {
+            let used = match run.batch.level(number) {
+                _ if run.batch.kind(number).operation() != Operation::Get => Use::Write,
+                Consistency::One => Use::Read,
+                _ => Use::OrderedRead(Some(number as u16)),
+            };
+            if let Some(earlier) = self.keys.note(key, used) {
+                run.batch.order_after(earlier.into());
+            }
+        }
         run.commands.push(Added { name, was_open });
         self.run = Some(run);
         was_open

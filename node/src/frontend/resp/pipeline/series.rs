@@ -113,7 +113,7 @@ impl Series {
 }
 
 /// Whether `command` is a change of expiry for which an edit will do. An edit reaches a quorum, and tells no outcome.
-fn may_be_edit(backend: &dyn Backend, command: &Command, terms: &Terms) -> bool {
+pub(super) fn may_be_edit(backend: &dyn Backend, command: &Command, terms: &Terms) -> bool {
     command.expiry_change().is_some()
         && !terms.with_outcome
         && matches!(

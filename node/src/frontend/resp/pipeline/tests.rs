@@ -4,7 +4,7 @@ use crate::{
     frontend::resp::testing::{MapBackend, frontend, value},
 };
 use shoal_commands::table;
-use shoal_proto::types::Key;
+use shoal_proto::types::{Key, Program};
 
 const NOW: UnixMillis = UnixMillis(1);
 

@@ -15,7 +15,7 @@ use shoal_commands::{
     },
     transaction,
 };
-use shoal_proto::types::{Key, Keyspace, MAX_KEY_BYTES, Program, UnixMillis, Value};
+use shoal_proto::types::{Key, Keyspace, MAX_KEY_BYTES, NamedKey, Program, UnixMillis, Value};
 use std::ops::Range;
 
 /// Words of a short request: as many as `SET` has with everything it takes.
@@ -125,11 +125,7 @@ impl Short {
         keyspace: Keyspace,
     ) -> frontend::Command {
         let mut request = buffer.split_to(self.end).freeze();
-        let key = match keyspace {
-            Keyspace::FIRST => Key::new(request.slice(self.word(1))),
-            _ => keyspace.key(&request[self.word(1)]),
-        };
-        let key = key.expect("a short request is no longer than a key may be");
+        let key = self.key(&request, keyspace);
         match write {
             Write::Set(value, expiry) => {
                 request.truncate(self.word(value).end);
@@ -143,6 +139,24 @@ impl Short {
             Write::Delete => frontend::Command::Delete(key),
             Write::Expire(expiry) => frontend::Command::Expire(key, expiry),
         }
+    }
+
+    /// The same for a query of its key.
+    #[inline]
+    pub(in crate::frontend::resp) fn take_query(&self, buffer: &mut BytesMut, keyspace: Keyspace) -> Program {
+        let request = buffer.split_to(self.end).freeze();
+        let arguments = Vec::from_iter((0..self.count).map(|index| request.slice(self.word(index))));
+        let key = NamedKey { name: arguments[1].clone(), key: self.key(&request, keyspace) };
+        Program { keys: vec![key], arguments }
+    }
+
+    #[inline]
+    fn key(&self, request: &Bytes, keyspace: Keyspace) -> Key {
+        let key = match keyspace {
+            Keyspace::FIRST => Key::new(request.slice(self.word(1))),
+            _ => keyspace.key(&request[self.word(1)]),
+        };
+        key.expect("a short request is no longer than a key may be")
     }
 
     #[inline]

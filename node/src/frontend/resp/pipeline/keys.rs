@@ -1,0 +1,118 @@
+//! Pure: the keys of the commands under way, and which further commands may use them.
+//!
+//! Reads of one key overlap. Above ONE, a later one must not find less than an earlier one, so they overlap only within a run,
+//! whose batch keeps them in order.
+
+use crate::limits;
+use hashbrown::HashTable;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// What stands for a key. Of two with the same hash one waits for the other, which does no harm.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct KeyHash(u64);
+
+/// What a command does with a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Use {
+    /// It reads at ONE.
+    Read,
+    /// It reads at another level, perhaps as the request with this number in the present run.
+    OrderedRead(Option<u16>),
+    Write,
+}
+
+/// The keys that had to be waited for since the pipeline was last empty.
+#[derive(Default)]
+pub(super) struct OpenKeys {
+    /// Each with its last use, and the run of that.
+    uses: HashTable<(KeyHash, Use, u32)>,
+    run: u32,
+    /// An `MGET` is under way, which may have to read all its keys again.
+    reads_any: bool,
+    /// Some key holds reads back.
+    is_guarded: bool,
+}
+
+impl KeyHash {
+    #[inline]
+    pub(super) fn of(key: &[u8]) -> Self {
+        Self(xxh3_64(key))
+    }
+}
+
+impl OpenKeys {
+    /// Whether a write of `key` may start.
+    #[inline]
+    pub(super) fn admits_write(&self, key: &[u8]) -> bool {
+        !self.reads_any && self.use_of(KeyHash::of(key)).is_none()
+    }
+
+    /// Whether a read of `key` may start. It may be one that `joins_run`.
+    #[inline]
+    pub(super) fn admits_read(&self, key: &[u8], joins_run: bool) -> bool {
+        !self.is_guarded
+            || match self.use_of(KeyHash::of(key)) {
+                None | Some(Use::Read) => true,
+                Some(Use::OrderedRead(number)) => number.is_some() && joins_run,
+                Some(Use::Write) => false,
+            }
+    }
+
+    /// Notes a use of a key. Returns the number of the read in the present run that it follows.
+    #[inline]
+    pub(super) fn note(&mut self, key: KeyHash, used: Use) -> Option<u16> {
+        self.is_guarded |= used != Use::Read;
+        let entry = self.uses.entry(key.0, |(other, ..)| *other == key, |(key, ..)| key.0);
+        let (_, last, run) = entry.or_insert((key, Use::Read, self.run)).into_mut();
+        let earlier = if let Use::OrderedRead(number) = *last { number } else { None };
+        let earlier = earlier.filter(|_| *run == self.run);
+        if used != Use::Read {
+            (*last, *run) = (used, self.run);
+        }
+        earlier
+    }
+
+    pub(super) fn note_mget(&mut self) {
+        self.reads_any = true;
+    }
+
+    /// Further requests get numbers in another run.
+    pub(super) fn end_run(&mut self) {
+        self.run = self.run.wrapping_add(1);
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.uses.clear();
+        self.uses.shrink_to(limits::USUAL_RUN, |(key, ..)| key.0);
+        (self.reads_any, self.is_guarded) = (false, false);
+    }
+
+    #[inline]
+    fn use_of(&self, key: KeyHash) -> Option<Use> {
+        let (_, used, run) = self.uses.find(key.0, |(other, ..)| *other == key)?;
+        Some(if matches!(used, Use::OrderedRead(_)) && *run != self.run {
+            Use::OrderedRead(None)
+        } else {
+            *used
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_above_one_overlap_on_a_key_only_within_their_run() {
+        let (mut keys, [a, b]) = (OpenKeys::default(), [b"a", b"b"].map(|key| KeyHash::of(key)));
+        assert_eq!([keys.note(a, Use::Read), keys.note(b, Use::OrderedRead(Some(1)))], [None, None]);
+        assert!(keys.admits_read(b"a", false) && keys.admits_read(b"b", true));
+        assert!(!keys.admits_read(b"b", false) && !keys.admits_write(b"a"));
+        assert_eq!(keys.note(b, Use::OrderedRead(Some(2))), Some(1));
+        assert_eq!(keys.note(b, Use::Read), Some(2));
+        keys.end_run();
+        assert!(!keys.admits_read(b"b", true));
+        keys.clear();
+        assert!(keys.admits_write(b"b"));
+    }
+}
