@@ -297,6 +297,8 @@ pub const ACL_BYTES: usize = 64 * 1024;
 pub const ACL_ARGUMENTS: usize = 1024;
 /// Entries of `ACL LOG`.
 pub const ACL_LOG_ENTRIES: usize = 128;
+/// Users and databases that have default levels.
+pub(crate) const LEVEL_HOLDERS: usize = 256;
 /// Quotas of a cluster.
 pub const QUOTAS: usize = 64;
 /// The largest limit of a quota. Metrics and JSON show it exactly.

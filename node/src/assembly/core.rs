@@ -170,6 +170,7 @@ impl Core {
             Worker::new("hints", hints.clone().replay(replicas.clone(), cluster.clone(), shutdown.clone()))
                 .with_backlog(hints, |hints| hints.size().0),
             Worker::new("read-sampling", coordinator.clone().follow_up(shutdown.clone())),
+            Worker::new("pauses", coordinator.clone().watch_pauses(shutdown.clone())),
             Worker::new("replication", coordinator.clone().send_gathered_each(shutdown.clone())),
             Worker::new(
                 "pubsub",

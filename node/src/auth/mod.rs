@@ -21,7 +21,7 @@ use crate::quota::Quotas;
 use arc_swap::ArcSwap;
 use log::AclLog;
 use shoal_commands::table::Command;
-use shoal_proto::types::ClusterConfig;
+use shoal_proto::types::{ClusterConfig, LevelsOf, NamespaceLevels};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
@@ -39,6 +39,8 @@ pub struct Auth {
     credentials: ArcSwap<Credentials>,
     /// The cluster's users, by name.
     users: ArcSwap<BTreeMap<String, Arc<User>>>,
+    /// The default levels of users, wherever these are defined.
+    levels: ArcSwap<BTreeMap<String, NamespaceLevels>>,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) log: AclLog,
     /// How often credentials, users or quotas were replaced, so that an identity costs one comparison while they were not.
@@ -54,6 +56,7 @@ pub struct Identity {
     user: Option<Arc<User>>,
     is_restricted: bool,
     is_unchecked: bool,
+    levels: Option<NamespaceLevels>,
     /// What [`Auth::replaced`] was when that was found.
     as_of: u64,
 }
@@ -81,6 +84,18 @@ impl Identity {
     #[inline]
     pub(crate) fn is_unchecked(&self) -> bool {
         self.is_unchecked
+    }
+
+    /// Its default levels.
+    #[inline]
+    pub(crate) fn levels(&self) -> Option<NamespaceLevels> {
+        self.levels
+    }
+
+    /// Whether its requests run as they come: it is unchecked, and has no levels.
+    #[inline]
+    pub(crate) fn is_plain(&self) -> bool {
+        self.is_unchecked && self.levels.is_none()
     }
 
     /// Whether it may run a command whose only key is `key`.
@@ -115,11 +130,14 @@ impl Auth {
         true
     }
 
-    /// Takes the users and quotas of a ring record.
+    /// Takes the users, their levels and the quotas of a ring record.
     pub(crate) fn follow_cluster(&self, config: &ClusterConfig) {
         let users =
             config.users.iter().map(|(name, rules)| (name.clone(), Arc::new(User::from_rules(rules))));
         self.users.store(Arc::new(users.collect()));
+        let of_user =
+            |(holder, levels)| if let LevelsOf::User(name) = holder { Some((name, levels)) } else { None };
+        self.levels.store(Arc::new(LevelsOf::all(config).filter_map(of_user).collect()));
         self.quotas.replace(&config.quotas);
         self.replaced.fetch_add(1, Ordering::AcqRel);
     }
@@ -190,6 +208,11 @@ impl Auth {
     fn identity(&self, credential: Option<Credential>, user: Option<Arc<User>>, as_of: u64) -> Identity {
         let is_restricted = user.as_ref().is_some_and(|user| !user.permissions.is_unrestricted());
         Identity {
+            levels: self
+                .levels
+                .load()
+                .get(credential.as_ref().map_or(DEFAULT_USER, Credential::name))
+                .copied(),
             credential,
             user,
             is_restricted,

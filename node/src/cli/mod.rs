@@ -16,6 +16,7 @@ mod http_client;
 mod key_argument;
 mod key_commands;
 mod kubernetes;
+mod level;
 mod manuals;
 mod members;
 mod mget;
@@ -84,6 +85,9 @@ enum Command {
     Flush(flush::Flush),
     /// Show or change the levels of requests that name none, by how keys begin
     Namespace(namespace::NamespaceCommand),
+    /// Show or change the default levels of users and databases
+    #[command(subcommand)]
+    Level(level::LevelCommand),
     /// Show or choose the databases that behave as one Redis server
     #[command(subcommand)]
     Database(database::DatabaseCommand),
@@ -163,6 +167,7 @@ impl Cli {
             Command::Namespace(command) => command.run().await,
             Command::Database(command) => command.run().await,
             Command::Config(command) => command.run().await,
+            Command::Level(command) => command.run().await,
             Command::Quota(command) => command.run().await,
             Command::Import(command) => command.run().await,
             Command::Export(command) => command.run().await,

@@ -11,7 +11,7 @@
 //! The change is an atomic operation instead if it has a condition, if the value is the result of one, or if a quorum finds nothing.
 
 use super::{
-    Coordinator, CoordinatorError, Expiry, ExpiryCondition, Outcome,
+    Coordinator, CoordinatorError, Expiry, ExpiryCondition, Outcome, RequestOptions,
     quorum::{Found, Written},
     tags::expires_at,
 };
@@ -85,18 +85,22 @@ impl Coordinator {
         key: Key,
         Expire { expiry, condition, reads }: Expire,
         read: Outcome,
-        deadline: Instant,
+        (options, deadline): (&RequestOptions, Instant),
     ) -> Result<(Written, Option<Value>), CoordinatorError> {
         let wanted = if expiry == Expiry::Keep { read.expires_at } else { self.expires_at(expiry, None) };
         let replaceable = replaceable(condition.unwrap_or_default(), wanted);
         let program = Arc::new(touch::program(key, wanted, replaceable, reads));
-        let output = self.counted(Consistency::Quorum, self.perform_by(program, None, deadline).await)?;
+        let performed = self.send_to_leader(program.clone(), None, deadline, options.timeout.is_none()).await;
+        let output = self.counted(Consistency::Quorum, performed)?;
+        let mut read = Outcome { reached: Consistency::Quorum, ..read };
+        if let Some(level) = self.beyond_quorum(&program, options) {
+            read = Outcome { tag: read.tag, ..self.await_owners(&program, level).await };
+        }
         let (existed, expires_at, value, revision) = match touch::Touched::of(output) {
             Some(it) => (it.is_changed, it.expires_at, Some(it.value), it.revision),
             None => (false, None, None, None),
         };
-        let outcome =
-            Outcome { expires_at, revision, ttl: self.ttl(expires_at), reached: Consistency::Quorum, ..read };
+        let outcome = Outcome { expires_at, revision, ttl: self.ttl(expires_at), ..read };
         Ok((Written { outcome, existed }, value))
     }
 }

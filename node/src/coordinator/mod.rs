@@ -7,6 +7,7 @@
 //! - `elements` fetches a long collection for a request that needs all of it.
 //! - `lease` lets one caller load a missing value.
 //! - `confirm` counts the owners that hold all earlier writes. `activity` asks them when keys were changed and used.
+//! - `levels` chooses the level of a request that names none, and `hiccups` says when one tries again beyond its timeout.
 //! - `hot` finds hot keys, and answers their reads from short-lived copies.
 //! - `released` keeps what only the programs of earlier releases call.
 
@@ -17,8 +18,10 @@ mod confirm;
 mod cross_slot;
 mod elements;
 mod expire;
+mod hiccups;
 mod hot;
 mod lease;
+mod levels;
 mod plain;
 mod query;
 mod questions;
@@ -57,14 +60,8 @@ pub use crate::operations::{
 };
 
 use crate::{
-    limits,
-    metrics::{Metrics, Operation},
-    mutant,
-    operations::Operations,
-    pubsub::Bus,
-    replica::Replicas,
-    ring::RingEditor,
-    runtime_config::RuntimeConfig,
+    limits, metrics::Metrics, mutant, operations::Operations, pubsub::Bus, replica::Replicas,
+    ring::RingEditor, runtime_config::RuntimeConfig,
 };
 use parking_lot::Mutex;
 use quorum::{Deliveries, Floor, Samples};
@@ -112,6 +109,7 @@ pub struct Coordinator {
     gate: Arc<cross_slot::Gate>,
     lease_queues: lease::Queues,
     keeper: redelivery::Keeper,
+    pauses: hiccups::Pauses,
     pub(crate) bus: Arc<Bus>,
     /// What may be asked of other owners beyond what requests need. Held for an addition.
     budget: Mutex<Budget>,
@@ -159,6 +157,7 @@ impl Coordinator {
             leader,
             lease_queues: lease::Queues::default(),
             keeper: redelivery::Keeper::default(),
+            pauses: hiccups::Pauses::default(),
             bus,
             budget,
             operations,
@@ -218,47 +217,6 @@ impl Coordinator {
         tokio::time::timeout(left, time.wait_trusted()).await.map_err(|_| CoordinatorError::NoTime)
     }
 
-    /// The level that is chosen for a request on `key`: by itself, or else by the longest prefix of the key for which the
-    /// cluster's settings name one.
-    #[must_use]
-    pub fn chosen_level(
-        &self,
-        operation: Operation,
-        key: &Key,
-        options: &RequestOptions,
-    ) -> Option<Consistency> {
-        options.consistency.or_else(|| of_namespace(&self.cluster.view(), operation, key.as_bytes()))
-    }
-
-    /// The level a request of this kind is served at: the one that is chosen for it, or its default.
-    #[must_use]
-    pub fn level(&self, operation: Operation, key: &Key, options: &RequestOptions) -> Consistency {
-        options.consistency.unwrap_or_else(|| self.level_by(&self.cluster.view(), operation, key.as_bytes()))
-    }
-
-    /// The level at which reads of the key are served that name none.
-    #[must_use]
-    pub fn read_level(&self, key: &[u8]) -> Consistency {
-        self.level_by(&self.cluster.glance(), Operation::Get, key)
-    }
-
-    /// The level by `view` of a request that names none.
-    #[inline]
-    fn level_by(&self, view: &ClusterView, operation: Operation, key: &[u8]) -> Consistency {
-        of_namespace(view, operation, key).unwrap_or_else(|| match operation {
-            Operation::Get => self.config.live.read_consistency(),
-            Operation::Set | Operation::Expire => self.config.live.write_consistency(),
-            Operation::Delete | Operation::Atomic => Consistency::Quorum,
-        })
-    }
-
-    /// Whether fewer owners than a quorum acknowledge a write of `key` with these options.
-    #[inline]
-    fn writes_to_minority(&self, view: &ClusterView, key: &[u8], options: &RequestOptions) -> bool {
-        let replicas = view.record().map_or(0, |record| record.table().replicas());
-        !options.consistency.unwrap_or_else(|| self.level_by(view, Operation::Set, key)).is_quorum(replicas)
-    }
-
     /// Whether owners may be asked for something that no request needs: where many are slow, it would make them slower.
     fn may_add(&self) -> bool {
         let granted = self.budget.lock().spend();
@@ -292,16 +250,6 @@ impl Coordinator {
             _ => {}
         }
     }
-}
-
-/// What the longest prefix of `key` says for which the cluster's settings name a level.
-fn of_namespace(view: &ClusterView, operation: Operation, key: &[u8]) -> Option<Consistency> {
-    view.record()?.settings().level_of(key, |levels| match operation {
-        Operation::Get => levels.read,
-        Operation::Set | Operation::Expire => levels.write,
-        Operation::Delete => levels.delete,
-        Operation::Atomic => None,
-    })
 }
 
 /// How long a request that has so much time `left` waits for owners that its level does not need.

@@ -71,8 +71,10 @@ impl Authorizer {
     /// Whether a quick path may answer the read `command`. Otherwise the ordinary path decides.
     #[inline]
     pub(super) fn reads_freely(&self, identity: &Identity, command: &'static str, key: &[u8]) -> bool {
-        identity.is_unchecked()
-            || (identity.may_run_on(table::row(command), key) && !self.has_quota(identity, key))
+        identity.is_plain()
+            || (identity.levels().is_none_or(|levels| levels.read.is_none())
+                && identity.may_run_on(table::row(command), key)
+                && !self.has_quota(identity, key))
     }
 
     #[inline]

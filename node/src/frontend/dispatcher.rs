@@ -4,8 +4,9 @@ mod batches;
 
 use super::{Backend, Command, Reply, error_map::failure_label};
 use crate::{
+    auth::Identity,
     coordinator::{
-        AtomicRequest, BatchedReads, Coordinator, CoordinatorError, Elements, Expiry, LeaseReply,
+        AtomicRequest, BatchedReads, Coordinator, CoordinatorError, Elements, Expiry, LeaseReply, Outcome,
         RequestOptions, ValueReader,
     },
     metrics::{FrontendRequests, Operation, Tally},
@@ -13,7 +14,7 @@ use crate::{
 };
 use futures::{
     FutureExt as _,
-    future::BoxFuture,
+    future::{BoxFuture, join_all},
     stream::{BoxStream, StreamExt as _},
 };
 use shoal_commands::program::Call;
@@ -72,6 +73,28 @@ impl Dispatcher {
         self.coordinator.read_level(key)
     }
 
+    /// `options` with the level that a request of `user` takes, unless they name one.
+    #[inline]
+    pub(super) fn options_of<'c>(
+        &self,
+        user: Option<&Identity>,
+        commands: impl IntoIterator<Item = &'c Command>,
+        options: RequestOptions,
+    ) -> RequestOptions {
+        let of_user = || {
+            let keys =
+                |command: &'c Command| command.keys().filter_map(|key| Some((command.operation()?, key)));
+            self.coordinator.level_of_user(user?.levels()?, commands.into_iter().flat_map(keys))
+        };
+        RequestOptions { consistency: options.consistency.or_else(of_user), ..options }
+    }
+
+    /// The level that a read of `key` by `user` has to name.
+    #[inline]
+    pub(super) fn read_level_of(&self, user: &Identity, key: &[u8]) -> Option<Consistency> {
+        self.coordinator.level_of_user(user.levels()?, std::iter::once((Operation::Get, key)))
+    }
+
     /// [`Backend::try_execute`] of a command that comes alone.
     ///
     /// # Errors
@@ -115,18 +138,25 @@ impl Dispatcher {
         answer
     }
 
-    /// Runs atomic operations side by side. Returns their results, and the time since they `began`.
+    /// Runs atomic operations side by side. Returns their results, the outcomes of those at ALL by their places, and the time since
+    /// they `began`.
     pub(super) async fn perform_each(
         &self,
         requests: &[AtomicRequest],
         began: Instant,
-    ) -> (Vec<Result<Output, CoordinatorError>>, Duration) {
-        let (results, took) = (self.coordinator.perform_each(requests).await, began.elapsed());
+    ) -> (Vec<Result<Output, CoordinatorError>>, Vec<(usize, Outcome)>, Duration) {
+        let (coordinator, results) = (&self.coordinator, self.coordinator.perform_each(requests).await);
+        let waits = Vec::from_iter(requests.iter().enumerate().filter_map(|(place, it)| {
+            let level =
+                coordinator.beyond_quorum(&it.program, &it.options).filter(|_| results[place].is_ok())?;
+            Some(coordinator.await_owners(&it.program, level).map(move |outcome| (place, outcome)))
+        }));
+        let (outcomes, took) = (join_all(waits).await, began.elapsed());
         for error in results.iter().filter_map(|result| result.as_ref().err()) {
             self.requests.failed(Operation::Atomic, failure_label(error));
         }
         self.requests.waited_together(Operation::Atomic, results.iter().map(|_| Consistency::Quorum), took);
-        (results, took)
+        (results, outcomes, took)
     }
 
     /// Runs an atomic operation, if this node is the sole owner of its keys. Nothing has happened otherwise. The caller has no other
@@ -259,7 +289,11 @@ impl Dispatcher {
                 Box::pin(coordinator.lease(&key, *command, options)).await.map(Box::new).map(Reply::Leased)
             }
             Command::Perform(program, number) => {
-                Box::pin(coordinator.perform(program, number, options)).await.map(Reply::Performed)
+                let output = Box::pin(coordinator.perform(program.clone(), number, options)).await?;
+                if let Some(level) = coordinator.beyond_quorum(&program, options) {
+                    Box::pin(coordinator.await_owners(&program, level)).await;
+                }
+                Ok(Reply::Performed(output))
             }
             Command::Query(program) => {
                 Box::pin(coordinator.query(program, options)).await.map(Reply::Queried)

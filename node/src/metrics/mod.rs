@@ -89,6 +89,8 @@ metrics! {
     extra_refused: Counter = "coordinator_extra_refused";
     /// Deletes that met ONE where QUORUM was out of reach.
     degraded_deletes: Counter = "degraded_deletes";
+    /// Edits at ALL that only a quorum was known to hold at their answer.
+    degraded_edits: Counter = "degraded_edits";
     /// Writes kept for an owner that could not be reached.
     hints_stored: Counter = "hints_stored";
     /// Hints delivered to their owner.

@@ -12,8 +12,8 @@ use crate::{
 };
 use bytes::Bytes;
 use shoal_proto::types::{
-    COMPRESSION_OF_NAMESPACE, ClusterConfig, MAX_NAMESPACES, MAX_PREFIX_BYTES, NamespaceLevels, Quota,
-    RingRecord,
+    COMPRESSION_OF_NAMESPACE, ClusterConfig, LevelsOf, MAX_NAMESPACES, MAX_PREFIX_BYTES, NamespaceLevels,
+    Quota, RingRecord,
 };
 use std::sync::Arc;
 use tokio::time::Instant;
@@ -92,10 +92,10 @@ impl ConfigChange {
         let (settings, mut config) = (record.settings(), record.settings().config().clone());
         self.apply(&mut config);
         check_bounds(&config).map_err(CoordinatorError::Invalid)?;
-        if default_levels(&config) != default_levels(settings.config())
-            && matches!(self, Self::Setting(_, Some(_)))
-        {
-            within_reach(record.table().replicas(), default_levels(&config))?;
+        if matches!(self, Self::Setting(_, Some(_))) {
+            let before = Vec::from_iter(default_levels(settings.config()));
+            let mut new = default_levels(&config).filter(|levels| !before.contains(levels));
+            new.try_for_each(|levels| within_reach(record.table().replicas(), levels))?;
         }
         Ok((config != *settings.config()).then(|| record.with_settings(settings.clone().with_config(config))))
     }
@@ -117,7 +117,11 @@ impl ConfigChange {
             }
             Self::Library(name, None) => drop(settings.remove(&[LIBRARY, name].concat())),
             Self::FlushLibraries => settings.retain(|name, _| !name.starts_with(LIBRARY)),
-            Self::DeleteUsers(names) => users.retain(|name, _| !names.contains(name)),
+            Self::DeleteUsers(names) => {
+                for name in names.iter().filter(|name| users.remove(*name).is_some()) {
+                    settings.remove(&LevelsOf::User(name.clone()).setting());
+                }
+            }
             Self::Quota(prefix, quota) => {
                 quotas.insert(prefix.clone(), *quota);
                 quotas.retain(|_, quota| *quota != Quota::default());
@@ -126,15 +130,25 @@ impl ConfigChange {
     }
 }
 
-/// The levels that the cluster sets for requests that name none.
-pub(super) fn default_levels(config: &ClusterConfig) -> NamespaceLevels {
+/// The levels that the cluster sets for all requests that name none, and for those of users and databases.
+pub(super) fn default_levels(config: &ClusterConfig) -> impl Iterator<Item = NamespaceLevels> {
     let level = |name: &str| config.settings.get(name)?.parse().ok();
-    NamespaceLevels { read: level("read_consistency"), write: level("write_consistency"), delete: None }
+    let all =
+        NamespaceLevels { read: level("read_consistency"), write: level("write_consistency"), delete: None };
+    LevelsOf::all(config).map(|(_, levels)| levels).chain([all])
 }
 
 fn check_bounds(ClusterConfig { settings, users, quotas, .. }: &ClusterConfig) -> Result<(), String> {
     let largest = quotas.values().flat_map(|quota| quota.limits()).max();
-    if users.iter().map(|(name, rules)| name.len() + rules.len()).sum::<usize>() > limits::ACL_BYTES {
+    let with_levels = || settings.keys().filter(|name| LevelsOf::of_setting(name).is_some());
+    if with_levels().count() > limits::LEVEL_HOLDERS
+        || with_levels().any(|name| name.len() > MAX_PREFIX_BYTES)
+    {
+        Err(format!(
+            "at most {} users and databases have levels, and a setting's name takes at most {MAX_PREFIX_BYTES} bytes",
+            limits::LEVEL_HOLDERS
+        ))
+    } else if users.iter().map(|(name, rules)| name.len() + rules.len()).sum::<usize>() > limits::ACL_BYTES {
         Err(format!("the names and rules of all users take at most {} bytes", limits::ACL_BYTES))
     } else if settings.iter().map(|(name, text)| name.len() + text.len()).sum::<usize>()
         > limits::LIBRARY_BYTES

@@ -131,7 +131,7 @@ impl Members {
     ) -> Result<MembersReply, CoordinatorError> {
         let view = self.cluster.view();
         let record = view.record().ok_or(CoordinatorError::NotReady)?;
-        within_reach(replicas, default_levels(record.settings().config()))?;
+        default_levels(record.settings().config()).try_for_each(|levels| within_reach(replicas, levels))?;
         for namespace in record.settings().namespaces() {
             within_reach(replicas, namespace.levels)?;
         }

@@ -4,7 +4,7 @@ use super::{
     RuntimeConfig, compression,
     table::{ROWS, Row},
 };
-use shoal_proto::types::COMPRESSION_OF_NAMESPACE;
+use shoal_proto::types::{COMPRESSION_OF_NAMESPACE, LevelsOf, NamespaceLevels};
 use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed};
 
 impl RuntimeConfig {
@@ -17,6 +17,12 @@ impl RuntimeConfig {
         if let Some(prefix) = name.strip_prefix(COMPRESSION_OF_NAMESPACE) {
             return Ok((name.into(), compression::normalize(prefix, text)?));
         }
+        if let Some(holder) = LevelsOf::of_setting(name) {
+            let expected = "expected the levels of reads, writes and deletes, such as QUORUM QUORUM -";
+            let levels = text.map(|text| NamespaceLevels::from_text(text).ok_or(expected)).transpose()?;
+            let levels = levels.filter(|levels| *levels != NamespaceLevels::default());
+            return Ok((holder.setting(), levels.map(NamespaceLevels::to_text)));
+        }
         let row = row_named(name)?;
         let value = text
             .map(|text| self.parse(row, text.trim()))
@@ -28,6 +34,8 @@ impl RuntimeConfig {
     /// Applies the settings of a ring record. A value that does not fit this node leaves its own in force.
     pub(crate) fn follow_cluster(&self, settings: &BTreeMap<String, String>) {
         self.follow_namespaces(settings);
+        let levels = settings.iter().filter(|(name, _)| LevelsOf::of_setting(name).is_some());
+        *self.levels.lock() = levels.map(|(name, text)| (name.clone(), text.clone())).collect();
         let mut overridden = self.overridden.lock();
         for row in ROWS {
             let warn = |why: &String| {
@@ -52,16 +60,20 @@ impl RuntimeConfig {
     /// All run-time settings or one, by name: the value, and whether it is the cluster's.
     pub(crate) fn sources(&self, name: Option<&str>) -> Result<BTreeMap<String, (String, bool)>, String> {
         let rows = match name {
-            Some(name) if name.starts_with(COMPRESSION_OF_NAMESPACE) => &[],
+            Some(name)
+                if name.starts_with(COMPRESSION_OF_NAMESPACE) || LevelsOf::of_setting(name).is_some() =>
+            {
+                &[]
+            }
             Some(name) => std::slice::from_ref(row_named(name)?),
             None => ROWS,
         };
-        let namespaces =
-            self.namespace_settings().into_iter().filter(|(it, _)| name.is_none_or(|name| name == it));
+        let named = self.namespace_settings().into_iter().chain(self.levels.lock().clone());
+        let named = named.filter(|(it, _)| name.is_none_or(|name| name == it));
         let overridden = self.overridden.lock();
         let rows =
             rows.iter().map(|row| (row.name.into(), (self.show(row), overridden.contains_key(row.name))));
-        Ok(rows.chain(namespaces.map(|(name, codec)| (name, (codec, true)))).collect())
+        Ok(rows.chain(named.map(|(name, value)| (name, (value, true)))).collect())
     }
 }
 

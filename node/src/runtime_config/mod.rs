@@ -48,6 +48,8 @@ pub struct RuntimeConfig {
     overridden: Mutex<BTreeMap<&'static str, u64>>,
     /// By prefix.
     namespace_codecs: Mutex<BTreeMap<String, Codec>>,
+    /// The settings with the levels of users and databases, to show them.
+    levels: Mutex<Vec<(String, String)>>,
     changes: watch::Sender<()>,
     /// It is only read from here.
     store: AssertUnwindSafe<OnceLock<Weak<Store>>>,
@@ -74,6 +76,7 @@ impl RuntimeConfig {
             told: config.told.clone(),
             overridden: Mutex::default(),
             namespace_codecs: Mutex::default(),
+            levels: Mutex::default(),
             changes: watch::Sender::new(()),
             store: AssertUnwindSafe::default(),
         }

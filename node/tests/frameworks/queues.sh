@@ -38,9 +38,7 @@ source benches/lib/redis.sh
 export URL=redis://127.0.0.1:$FIRST DONE=$WORK/done NODE_PATH=$OUT/node_modules PYTHONPYCACHEPREFIX=$OUT/bytecode
 
 serve() {
-    # On a busy machine a debug build needs more than the default. A dead leader costs a quarter of it.
-    start_node "$1" --single-slot-databases 0 --eviction-policy volatile-lru --request-timeout 10s \
-        --redeliver-pops="$REDELIVER"
+    start_node "$1" --single-slot-databases 0 --eviction-policy volatile-lru --redeliver-pops="$REDELIVER"
 }
 
 program() {

@@ -414,6 +414,7 @@ async fn a_backup_carries_everything_to_a_cluster_of_another_size() {
     run(&from, "HSET fleeting a 1; HEXPIRE fleeting 3000 FIELDS 1 a").await;
     send::<()>(&from, "RPUSH largest ?", &vec![b'x'; MAX_VALUE_BYTES - 16]).await.unwrap();
     shoal(&old, "namespace set session: --read quorum", 0).await;
+    shoal(&old, "level set --database 3 --write quorum", 0).await;
     shoal(&old, &format!("backup {file}"), 0).await;
     assert_eq!(shoal(&new, &format!("restore {file}"), 0).await.json()["keys"], 21);
     for line in ["LLEN largest", "DEL largest", "HPEXPIRETIME large-expiring FIELDS 3 a b c"] {
@@ -421,6 +422,7 @@ async fn a_backup_carries_everything_to_a_cluster_of_another_size() {
     }
     assert_eq!(contents(&to, 4).await, contents(&from, 4).await);
     assert_eq!(shoal(&new, "namespace list", 0).await.json(), shoal(&old, "namespace list", 0).await.json());
+    assert_eq!(shoal(&new, "level list", 0).await.json()[0]["write"], "QUORUM");
 
     let complete = fs::read(&file).unwrap();
     old.kill_node(0).await;

@@ -9,6 +9,7 @@ mod event;
 mod key;
 mod key_digests;
 mod lease;
+mod levels;
 mod message;
 mod node_id;
 mod plain_writes;
@@ -36,6 +37,8 @@ pub use event::{EventClasses, KeyEvent, UnknownEventClass};
 pub use key::{Key, KeyTooLong, MAX_KEY_BYTES};
 pub use key_digests::{InvalidKeyDigests, KeyDigests};
 pub use lease::{LeaseAnswer, LeaseOp, LeaseToken};
+#[doc(hidden)]
+pub use levels::LevelsOf;
 pub use message::{Message, MessageBatch, MessageKind};
 pub use node_id::{InvalidNodeId, MAX_NODE_ID_BYTES, NodeId};
 pub use plain_writes::{InvalidPlainWrites, PlainWrite, PlainWrites, PlainWritesMut};

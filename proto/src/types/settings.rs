@@ -1,5 +1,6 @@
 use super::{
-    ClusterConfig, Consistency, DATABASES, Database, Databases, Keyspace, SingleSlots, Tag, single_slot,
+    ClusterConfig, Consistency, DATABASES, Database, Databases, Keyspace, LevelsOf, SingleSlots, Tag,
+    single_slot,
 };
 use bytes::Bytes;
 use std::sync::Arc;
@@ -27,6 +28,7 @@ pub struct Settings {
     config: Arc<ClusterConfig>,
     /// What the configuration says of them, since every request asks.
     single_slots: SingleSlots,
+    database_levels: Vec<(Database, NamespaceLevels)>,
 }
 
 /// What holds for all keys that begin alike.
@@ -144,7 +146,12 @@ impl Settings {
     #[must_use]
     pub fn with_config(self, config: impl Into<Arc<ClusterConfig>>) -> Self {
         let config = config.into();
-        Self { single_slots: SingleSlots::of(&config), config, ..self }
+        let of_database = |(holder, levels)| match holder {
+            LevelsOf::Database(database) => Some((database, levels)),
+            LevelsOf::User(_) => None,
+        };
+        let database_levels = LevelsOf::all(&config).filter_map(of_database).collect();
+        Self { single_slots: SingleSlots::of(&config), database_levels, config, ..self }
     }
 
     /// The keyspaces of single-slot databases.
@@ -180,7 +187,7 @@ impl Settings {
     }
 
     /// What the longest prefix of `key` says for which `level` finds something said. Levels hold in every keyspace. Without
-    /// one, a single-slot database is linearizable.
+    /// one, that of the key's database counts. Without that, a single-slot database is linearizable.
     #[must_use]
     pub fn level_of(
         &self,
@@ -189,7 +196,9 @@ impl Settings {
     ) -> Option<Consistency> {
         // Of prefixes of one key the longer sorts behind the shorter.
         let of_key = self.namespaces.iter().filter(|n| Keyspace::name_of(key).starts_with(&n.prefix));
-        of_key.rev().find_map(|namespace| level(&namespace.levels)).or_else(|| {
+        let is_its = |database| self.databases.keyspace(database) == Keyspace::of(key);
+        let of_database = || level(&self.database_levels.iter().find(|(database, _)| is_its(*database))?.1);
+        of_key.rev().find_map(|namespace| level(&namespace.levels)).or_else(of_database).or_else(|| {
             let all = self.single_slots.get(Keyspace::of(key)).map(|_| Consistency::Linearizable);
             level(&NamespaceLevels { read: all, write: all, delete: all })
         })

@@ -8,12 +8,14 @@ use super::{
     namespace,
     report::Progress,
 };
+use crate::cli::level;
 use crate::cli::{output, run::Signals};
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use shoal_membership::ring;
 use shoal_node::rdb::{self, Format, Writer};
+use shoal_proto::types::LevelsOf;
 use shoal_proto::types::{Collection, DATABASES, Splice, UnixMillis, Value};
 use std::{
     collections::BTreeSet,
@@ -118,6 +120,14 @@ impl Backup {
             .iter()
             .filter_map(namespace::encode)
             .for_each(|it| writer.auxiliary(namespace::FIELD, &it));
+        for (holder, levels) in level::list(remote.client()).await? {
+            if let LevelsOf::Database(database) = holder {
+                writer.auxiliary(
+                    namespace::DATABASE_FIELD,
+                    &namespace::field(levels, database.to_string().as_bytes()),
+                );
+            }
+        }
         let single =
             Vec::from_iter(remote.single_slot_databases().await?.iter().map(|it| it.database.into()));
         single

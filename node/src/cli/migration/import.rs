@@ -4,7 +4,7 @@ use super::{
     NO_ROOM, PIPE,
     cluster::{Cluster, ClusterOptions, Scan},
     load::{Loaded, load},
-    namespace,
+    namespace, parse,
     replica::{Job, Replica, rights},
     report::Progress,
     source::{Source, SourceTls},
@@ -16,6 +16,7 @@ use futures::future::{LocalBoxFuture, try_join_all};
 use shoal_client::{NodeStatus, Status};
 use shoal_node::limits;
 use shoal_proto::types::DATABASES;
+use shoal_proto::types::{Database, LevelsOf};
 use std::{
     fs::File,
     io,
@@ -110,6 +111,17 @@ impl Restore {
                 let (prefix, levels) =
                     namespace::decode(&field).context("a namespace in the file is damaged")?;
                 run.remote.set_namespace(prefix, levels).await.context("cannot restore a namespace")?;
+            }
+            for field in loaded.database_levels {
+                let (database, levels) = namespace::decode(&field)
+                    .and_then(|(number, levels)| Some((Database::new(parse::<u8>(number)?)?, levels)))
+                    .context("the levels of a database in the file are damaged")?;
+                let (name, text) = (LevelsOf::Database(database).setting(), levels.to_text());
+                run.remote
+                    .client()
+                    .set_setting(&name, Some(&text))
+                    .await
+                    .context("cannot restore the levels of a database")?;
             }
             Ok(())
         };

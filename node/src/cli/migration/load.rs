@@ -14,7 +14,7 @@ use shoal_node::{
     program::Item,
     rdb::{self, Reader, Record},
 };
-use shoal_proto::types::{Database, MAX_NAMESPACES, UnixMillis};
+use shoal_proto::types::{DATABASES, Database, MAX_NAMESPACES, UnixMillis};
 use std::{
     collections::BTreeSet,
     fs::File,
@@ -42,6 +42,7 @@ pub(super) struct Loaded {
     /// Keys that Shoal cannot hold.
     pub(super) unsupported: BTreeSet<Name>,
     pub(super) namespaces: Vec<Vec<u8>>,
+    pub(super) database_levels: Vec<Vec<u8>>,
     pub(super) libraries: Vec<Vec<u8>>,
     /// The database in which a replication stream goes on.
     pub(super) selected: u64,
@@ -120,6 +121,9 @@ impl Decoder {
                 b"aof-base" | b"aof-preamble" => self.loaded.is_log_base |= value == b"1",
                 namespace::FIELD if self.loaded.namespaces.len() < MAX_NAMESPACES => {
                     self.loaded.namespaces.push(value)
+                }
+                namespace::DATABASE_FIELD if self.loaded.database_levels.len() < DATABASES => {
+                    self.loaded.database_levels.push(value)
                 }
                 LIBRARY if self.loaded.libraries.len() < limits::LIBRARIES => {
                     self.loaded.libraries.push(value)

@@ -1,15 +1,19 @@
-//! The levels of a namespace as an auxiliary field of an RDB file: `READ WRITE DELETE prefix`, with `-` for no level.
+//! The levels of a namespace as an auxiliary field of an RDB file: `READ WRITE DELETE prefix`, with `-` for no level. Those of a
+//! database end with its number.
 
 use super::parse;
-use shoal_client::{Consistency, Namespace, NamespaceLevels};
+use shoal_client::{Namespace, NamespaceLevels};
 
 pub(super) const FIELD: &[u8] = b"shoal-namespace";
+pub(super) const DATABASE_FIELD: &[u8] = b"shoal-database-levels";
 
 /// `None` for a prefix that was only flushed.
 pub(super) fn encode(namespace: &Namespace) -> Option<Vec<u8>> {
-    let NamespaceLevels { read, write, delete } = namespace.levels;
-    let names = [read, write, delete].map(|level| level.map_or("-", Consistency::name)).join(" ");
-    read.or(write).or(delete).map(|_| [names.as_bytes(), b" ", &namespace.prefix].concat())
+    (namespace.levels != NamespaceLevels::default()).then(|| field(namespace.levels, &namespace.prefix))
+}
+
+pub(super) fn field(levels: NamespaceLevels, holder: &[u8]) -> Vec<u8> {
+    [levels.to_text().as_bytes(), b" ", holder].concat()
 }
 
 pub(super) fn decode(field: &[u8]) -> Option<(&[u8], NamespaceLevels)> {

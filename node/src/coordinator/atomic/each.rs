@@ -79,6 +79,7 @@ impl Coordinator {
                 is_clients: numbering.is_foreign(*number),
                 began,
                 deadline: began + self.timeout(options),
+                may_outlast: options.timeout.is_none(),
             };
             let leader = forwarding.ask_first_owner((&view, &links), vnode, reply, place)?;
             Some((forwarding, leader))

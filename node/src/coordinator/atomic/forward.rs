@@ -19,6 +19,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 const ATTEMPT_PART: u32 = 4;
 /// The longest pause between two attempts is two to this power in milliseconds.
 const BACKOFF_STEPS: u32 = 6;
+/// The pause before the attempts begin anew.
+const ANEW_AFTER: Duration = Duration::from_millis(50);
 
 /// The attempts at one operation.
 pub(super) struct Forwarding<'a> {
@@ -29,6 +31,8 @@ pub(super) struct Forwarding<'a> {
     pub(super) is_clients: bool,
     pub(super) began: Instant,
     pub(super) deadline: Instant,
+    /// Its client has set no timeout, so it may [outlast](Coordinator::outlasts) its deadline.
+    pub(super) may_outlast: bool,
 }
 
 /// The outcome of a first attempt.
@@ -105,7 +109,29 @@ impl Forwarding<'_> {
 
     /// Goes on after the `first` attempt, if there was one.
     async fn repeat(mut self, mut first: Option<(u16, ReplicaResult)>) -> Result<Decision, CoordinatorError> {
-        let Self { coordinator: Coordinator { replicas, metrics, .. }, deadline, .. } = self;
+        let (coordinator, began, timeout) = (self.coordinator, self.began, self.deadline - self.began);
+        loop {
+            let result = self.try_leaders(first.take()).await;
+            let key = self.program.keys[0].key.as_bytes();
+            let lacks_quorum = matches!(
+                result,
+                Err(CoordinatorError::Unavailable { .. } | CoordinatorError::Timeout { .. })
+            );
+            if !(lacks_quorum && self.may_outlast && coordinator.outlasts(key, began)) {
+                return result;
+            }
+            tokio::time::sleep(ANEW_AFTER).await;
+            self.began = Instant::now();
+            self.deadline = self.began + timeout;
+        }
+    }
+
+    /// Tries one leader after the other until the deadline.
+    async fn try_leaders(
+        &mut self,
+        mut first: Option<(u16, ReplicaResult)>,
+    ) -> Result<Decision, CoordinatorError> {
+        let Self { coordinator: Coordinator { replicas, metrics, .. }, deadline, .. } = *self;
         let (began, mut passed_over, mut tries, mut paused) = (self.began, Owners::new(), 0, 0_u8);
         loop {
             let view = self.coordinator.cluster.view();

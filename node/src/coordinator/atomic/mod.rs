@@ -7,6 +7,7 @@
 //! sole owner:          in_place: read -> run -> store, on the caller's task
 //! ```
 
+mod all_owners;
 mod courier;
 mod discovery;
 mod driver;
@@ -112,7 +113,9 @@ impl Coordinator {
                         Err(error) => Err(error),
                     }
                 }
-                None => self.perform_by(program.clone(), number, deadline).await,
+                None => {
+                    self.send_to_leader(program.clone(), number, deadline, options.timeout.is_none()).await
+                }
             };
             if may_extend && matches!(&performed, Ok(Output::Error(why)) if why == OUT_OF_TIME) {
                 let timeout = self.config.live.request_timeout() * limits::SCRIPT_EXTENSION;
@@ -147,6 +150,17 @@ impl Coordinator {
         number: Option<OperationNumber>,
         deadline: Instant,
     ) -> Result<Output, CoordinatorError> {
+        self.send_to_leader(program, number, deadline, false).await
+    }
+
+    /// The same for a request that `may_outlast` its deadline.
+    pub(super) async fn send_to_leader(
+        &self,
+        program: Arc<Program>,
+        number: Option<OperationNumber>,
+        deadline: Instant,
+        may_outlast: bool,
+    ) -> Result<Output, CoordinatorError> {
         self.know_time(deadline).await?;
         // The frontend has tried a slow program in place.
         if self.has_sole_owners()
@@ -162,7 +176,7 @@ impl Coordinator {
         {
             Box::pin(answered).await;
         }
-        self.forward(program.clone(), number, deadline).await.and_then(output)
+        self.forward(program.clone(), number, deadline, may_outlast).await.and_then(output)
     }
 
     /// Has the leader decide the version of a key, for a read that has found an undecided edit.
@@ -171,7 +185,7 @@ impl Coordinator {
         key: &Key,
         deadline: Instant,
     ) -> Result<Option<Entry>, CoordinatorError> {
-        match self.forward(Arc::new(Program::read(key.clone())), None, deadline).await? {
+        match self.forward(Arc::new(Program::read(key.clone())), None, deadline, false).await? {
             Decision::Read(entry) => Ok(entry),
             _ => Err(CoordinatorError::Invalid("the leader answered a read with an output".into())),
         }
@@ -182,14 +196,23 @@ impl Coordinator {
         program: Arc<Program>,
         number: Option<OperationNumber>,
         deadline: Instant,
+        may_outlast: bool,
     ) -> Result<Decision, CoordinatorError> {
         let view = self.cluster.view();
         let vnode = vnode_of(&view, &program)?;
         let numbering = self.numbering(&view, self.now());
         let (is_clients, number) = (numbering.is_foreign(number), numbering.of(number)?);
-        Forwarding { coordinator: self, program, number, is_clients, began: Instant::now(), deadline }
-            .run(&view, vnode)
-            .await
+        Forwarding {
+            coordinator: self,
+            program,
+            number,
+            is_clients,
+            began: Instant::now(),
+            deadline,
+            may_outlast,
+        }
+        .run(&view, vnode)
+        .await
     }
 
     /// A program without keys concerns no owner, unless it wants a key: it then goes on in the slot of the first.

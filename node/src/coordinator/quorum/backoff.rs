@@ -9,7 +9,7 @@ use std::time::Duration;
 const MOMENT: Duration = Duration::from_millis(250);
 /// The first pause before it looks again; doubled up to [`LONGEST_PAUSE`].
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
-const LONGEST_PAUSE: Duration = Duration::from_millis(100);
+pub(super) const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 
 impl Coordinator {
     /// The pause after which a request that has ended with `error` tries again, if it does: that an owner counts as dead, or was
@@ -22,17 +22,22 @@ impl Coordinator {
         (elapsed, timeout): (Duration, Duration),
     ) -> Option<Duration> {
         let &CoordinatorError::Unavailable { required, maybe, .. } = error else { return None };
-        let (view, replicas) = (self.cluster.view(), &self.replicas);
-        let pause = pause(paused, elapsed, timeout, are_heard(&view, vnode, required))?;
+        let pause = pause(paused, elapsed, timeout, are_heard(&self.cluster.view(), vnode, required))?;
         // What owners may have been sent already is more than the request needs.
         if maybe && !self.may_add() {
             return None;
         }
         sometimes("owners looked for again");
+        self.call_owners(vnode);
+        Some(pause)
+    }
+
+    /// Dials the owners that cannot be asked.
+    pub(in crate::coordinator) fn call_owners(&self, vnode: Vnode) {
+        let (view, replicas) = (self.cluster.view(), &self.replicas);
         for owner in view.holders(vnode).iter().filter(|owner| !replicas.can_ask(&view, **owner)) {
             replicas.peers.call(&view.member(*owner).node_id);
         }
-        Some(pause)
     }
 }
 

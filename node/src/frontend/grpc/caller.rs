@@ -13,7 +13,10 @@ use crate::{
 };
 use futures::{StreamExt, stream::BoxStream};
 use shoal_proto::wire::kv::v1::{self as kv, operation::Op, operation_result::Result as Answer};
-use shoal_proto::{results::EncodedResults, types::UnixMillis};
+use shoal_proto::{
+    results::EncodedResults,
+    types::{Consistency, UnixMillis},
+};
 
 pub(super) struct Caller {
     dispatcher: Dispatcher,
@@ -35,6 +38,11 @@ pub(super) struct Waiting {
 impl Caller {
     pub(super) fn new(dispatcher: Dispatcher, gate: Authorizer, identity: Identity) -> Self {
         Self { tally: dispatcher.tally(), dispatcher, gate, identity, now: None }
+    }
+
+    /// The level of a read of `key` that names none.
+    pub(super) fn read_level(&self, key: &[u8]) -> Consistency {
+        self.dispatcher.read_level_of(&self.identity, key).unwrap_or_else(|| self.dispatcher.read_level(key))
     }
 }
 
@@ -78,6 +86,7 @@ impl Worker for Caller {
             let failure = Answer::Failure(error_map::denial_failure(&denial));
             return Begun::Done(kv::OperationResult { id, result: Some(failure) });
         }
+        let options = self.dispatcher.options_of(Some(&self.identity), [&command], options);
         match self.dispatcher.try_execute(command, &options, now, &mut self.tally) {
             Ok(answer) => Begun::Done(session::tell(visit, translate::result(id, answer))),
             Err(command) => Begun::Waiting(Waiting { id, visit, command, options }),

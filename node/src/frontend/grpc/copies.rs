@@ -55,7 +55,7 @@ impl Granting {
             return None;
         }
         let level = kv::Consistency::level(get.consistency).ok()?;
-        let level = level.unwrap_or_else(|| self.coordinator.read_level(&get.key));
+        let level = level.unwrap_or_else(|| self.caller.read_level(&get.key));
         let key = Key::new(get.key.clone()).ok().filter(|_| copies::serve(level))?;
         let tracked_hash = if track { self.track(&key) } else { None };
         Some(Offer { id: operation.id, key, keep, tracked_hash })

@@ -89,10 +89,10 @@ impl GrpcFrontend {
         Ok(identity)
     }
 
-    /// The frontend for one call on keys. It holds each command to the caller's permissions and to quotas.
+    /// The frontend for one call on keys. It holds each command to the caller's permissions and levels, and to quotas.
     fn serving<T>(&self, request: &Request<T>, scope: Scope) -> Result<Cow<'_, Self>, Status> {
         let identity = access::caller(&self.gate, request, scope)?;
-        Ok(if identity.is_unchecked() {
+        Ok(if identity.is_plain() {
             Cow::Borrowed(self)
         } else {
             Cow::Owned(Self { checked: Some(identity), ..self.clone() })
@@ -119,6 +119,7 @@ impl GrpcFrontend {
         options: RequestOptions,
     ) -> Result<Result<Reply, CoordinatorError>, Status> {
         self.admit([&command])?;
+        let options = self.dispatcher.options_of(self.checked.as_ref(), [&command], options);
         match self.dispatcher.try_execute_one(command, &options) {
             Ok(answer) => Ok(answer),
             Err(command) => {
@@ -136,7 +137,10 @@ impl GrpcFrontend {
         patience: Option<Duration>,
     ) -> Result<Vec<Result<Reply, CoordinatorError>>, Status> {
         self.admit(operations.iter().flatten().map(|(command, _)| command))?;
-        let within = |(command, options)| (command, deadline::within(options, patience));
+        let within = |(command, options)| {
+            let options = self.dispatcher.options_of(self.checked.as_ref(), [&command], options);
+            (command, deadline::within(options, patience))
+        };
         let operations = operations.into_iter().map(|operation| operation.map(within)).collect();
         let dispatcher = self.dispatcher.clone();
         let running = tokio::spawn(async move {

@@ -65,7 +65,7 @@ impl Guard {
         } else {
             gate.allow_all_keys(&mut identity, *scope)?;
         }
-        Ok((!identity.is_unchecked()).then(|| Checked(gate.clone(), identity)))
+        Ok((!identity.is_plain()).then(|| Checked(gate.clone(), identity)))
     }
 }
 

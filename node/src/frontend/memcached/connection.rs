@@ -178,9 +178,10 @@ impl<'a> Connection<'a> {
         Next::End(ending)
     }
 
-    /// Runs a command at the level that keys like this one have.
+    /// Runs a command at the default level of its user and its key.
     pub(super) async fn execute(&mut self, command: Command) -> CommandResult {
-        let (dispatcher, options) = (&self.frontend.dispatcher, RequestOptions::default());
+        let dispatcher = &self.frontend.dispatcher;
+        let options = dispatcher.options_of(self.identity.as_ref(), [&command], RequestOptions::default());
         if self.written.holds_back(&command) {
             self.written = Written::Nothing;
             if let Some(answered) = dispatcher.await_writes() {

@@ -5,6 +5,7 @@ use super::{
     request::{CommandResult, Fault},
 };
 use crate::{
+    auth::Identity,
     auth::Scope,
     coordinator::{Expiry, GetReply, RequestOptions},
     frontend::{Backend as _, Command, Dispatcher, Reply},
@@ -100,6 +101,7 @@ impl Reads {
 /// one if there is but one, and it fits.
 pub(super) async fn read_first(
     dispatcher: &Dispatcher,
+    user: Option<&Identity>,
     commands: Vec<Command>,
     mut room: usize,
     tally: &mut Tally,
@@ -113,9 +115,10 @@ pub(super) async fn read_first(
         Some(answer)
     };
     let (mut answers, mut waiting) = (Vec::with_capacity(commands.len()), Vec::new());
-    let (now, options) = (dispatcher.now(), RequestOptions::default());
+    let now = dispatcher.now();
     dispatcher.prefetch(&mut commands.iter().filter_map(Command::key).map(Key::as_bytes));
     for (place, command) in commands.into_iter().enumerate() {
+        let options = dispatcher.options_of(user, [&command], RequestOptions::default());
         let answer = match dispatcher.try_execute(command, &options, now, tally) {
             Ok(answer) => admit(answer),
             Err(command) => {

@@ -119,8 +119,14 @@ impl Connection<'_> {
         let commands = reads.next(self.pace.next());
         self.admit_all(reads.scope(), &commands)?;
         let asked = commands.len();
-        let answers =
-            read_first(&self.frontend.dispatcher, commands, limits::BATCH_VALUE_BYTES, &mut self.tally).await;
+        let answers = read_first(
+            &self.frontend.dispatcher,
+            self.identity.as_ref(),
+            commands,
+            limits::BATCH_VALUE_BYTES,
+            &mut self.tally,
+        )
+        .await;
         self.pace.went(asked, answers.len());
         let is_done = reads.write(answers, &mut self.output)?;
         self.reads = (!is_done).then_some(reads);

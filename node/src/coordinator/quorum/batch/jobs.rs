@@ -5,7 +5,7 @@ use crate::{
     coordinator::{
         CoordinatorError, Elements, Expiry, RequestOptions,
         expire::{Decision, Expire},
-        floor,
+        floor, levels,
         quorum::{read::Mode, write::WriteOutcome},
         tags::{expires_at, is_outranked_by_value, needs_another_tag},
     },
@@ -114,7 +114,7 @@ impl Driver<'_, '_> {
         let (coordinator, view, key, named) =
             (self.batch.coordinator, self.view(), self.key(), self.request.options.consistency);
         let level = |operation| named.unwrap_or_else(|| coordinator.level_by(view, operation, key));
-        let chosen = |operation| named.or_else(|| crate::coordinator::of_namespace(view, operation, key));
+        let chosen = |operation| named.or_else(|| levels::of_key(view, operation, key));
         let mut history = History::default();
         let level = match &self.request.job {
             Job::Get(_) | Job::Exists | Job::Query(_) | Job::Entry | Job::Version => level(Operation::Get),
@@ -335,7 +335,9 @@ impl Driver<'_, '_> {
     fn expire_atomically(&mut self, expire: Expire, found: &Found) {
         let (coordinator, key, deadline) = (self.batch.coordinator, self.owned_key(), self.deadline());
         let read = coordinator.read_outcome(found, self.read_level(), &self.request.options);
-        let changed = async move { coordinator.expire_atomically(key, expire, read, deadline).await };
+        let options = RequestOptions { consistency: Some(self.request.level), ..self.request.options };
+        let changed =
+            async move { coordinator.expire_atomically(key, expire, read, (&options, deadline)).await };
         self.hand_over(changed, |driver, (written, value)| {
             driver.keep(value.map_or(Payload::None, Payload::Value));
             driver.end(Stage::Written(written));

@@ -17,7 +17,7 @@ pub(crate) use jobs::Job;
 pub(crate) use replies::{Ending, Kind};
 pub(in crate::coordinator) use replies::{Found, Written};
 
-use super::read::Read;
+use super::{backoff::LONGEST_PAUSE, read::Read};
 use crate::{
     coordinator::{Coordinator, CoordinatorError, Located, RequestOptions},
     limits,
@@ -554,7 +554,19 @@ impl<'a> Driver<'_, 'a> {
     fn backoff(&mut self, error: &CoordinatorError) -> Option<Duration> {
         let Request { vnode, paused, timeout, .. } = *self.request;
         self.request.paused = paused.saturating_add(1);
-        self.batch.coordinator.backoff(vnode, error, paused, (self.batch.elapsed, timeout))
+        let (coordinator, elapsed) = (self.batch.coordinator, self.batch.elapsed);
+        coordinator.backoff(vnode, error, paused, (elapsed, timeout)).or_else(|| {
+            let lacks_quorum =
+                matches!(error, CoordinatorError::Unavailable { .. } | CoordinatorError::Timeout { .. });
+            let goes_on = lacks_quorum
+                && self.request.options.timeout.is_none()
+                && coordinator.outlasts(self.key(), self.batch.began);
+            goes_on.then(|| {
+                coordinator.call_owners(vnode);
+                self.request.timeout = elapsed + coordinator.timeout(&self.request.options);
+                LONGEST_PAUSE
+            })
+        })
     }
 
     fn unavailable(&self, level: Consistency, available: usize, maybe: bool) -> CoordinatorError {

@@ -287,7 +287,7 @@ impl Driver<'_, '_> {
             return self.after_owners_stored(writing);
         } else {
             let counts = (writing.attempt.quorums().required(), writing.attempt.answered());
-            return self.after_write(writing, Err(self.timed_out(self.write_level(), counts, true)));
+            return self.fail_write(writing, self.timed_out(self.write_level(), counts, true));
         }
         self.request.stage = Stage::Writing(writing);
         self.wake_after(Duration::MAX);

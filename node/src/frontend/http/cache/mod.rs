@@ -85,6 +85,11 @@ impl Cache {
         Ok(gate.admit(identity, commands)?)
     }
 
+    /// `options` with the caller's default level.
+    fn options_of(&self, command: &Command, options: RequestOptions) -> RequestOptions {
+        self.dispatcher.options_of(self.checked.as_ref().map(|Checked(_, user)| user), [command], options)
+    }
+
     async fn run(
         &self,
         command: Command,
@@ -92,7 +97,7 @@ impl Cache {
         session: &mut Visit,
     ) -> Result<Reply, Problem> {
         self.admit([&command])?;
-        let key = command.key().cloned();
+        let (key, options) = (command.key().cloned(), self.options_of(&command, options));
         let options = key.as_ref().map_or(options, |key| session.hold(key, options));
         let problem = if command.is_read() { |error| Problem::from(&error) } else { of_write };
         let answer = match self.dispatcher.try_execute_one(command, &options) {
@@ -132,7 +137,7 @@ impl Cache {
         let commands = commands
             .into_iter()
             .map(|(key, command)| {
-                let options = session.hold(&key, options);
+                let options = session.hold(&key, self.options_of(&command, options));
                 (key, command, options)
             })
             .collect();

@@ -52,8 +52,14 @@ impl Connection<'_> {
         }
         let command = |get: &Get| Key::new(get.key.clone()).ok().map(Command::Get);
         let commands = gets.iter().map_while(command).collect();
-        let answers =
-            read_first(&self.frontend.dispatcher, commands, limits::BATCH_VALUE_BYTES, &mut self.tally).await;
+        let answers = read_first(
+            &self.frontend.dispatcher,
+            self.identity.as_ref(),
+            commands,
+            limits::BATCH_VALUE_BYTES,
+            &mut self.tally,
+        )
+        .await;
         self.pace.went(gets.len(), answers.len());
         let mut answered = 0;
         for (Get { head, key, end }, answer) in gets.into_iter().zip(answers) {

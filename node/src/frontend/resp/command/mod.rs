@@ -139,6 +139,9 @@ fn try_prepare(
     if session.keyspace != Keyspace::FIRST && !is_placed {
         plan.relocate(session.keyspace)?;
     }
+    if let Some(dispatcher) = frontend.backend.dispatcher() {
+        options = dispatcher.options_of(session.identity.as_ref(), plan.commands(), options);
+    }
     if row.has(STREAM)
         && let Some(blocking) = stream::prepare(frontend, session, row, &mut plan)?
     {
@@ -164,7 +167,8 @@ fn try_prepare(
         plan.terms.translate = dump::answer_in(frontend.live.dump_format());
     }
     plan.terms.with_outcome = session.with_outcome && row.route.takes_level();
-    plan.terms.is_batchable = row.has(BATCHABLE);
+    // Joined operations tell no outcome.
+    plan.terms.is_batchable = row.has(BATCHABLE) && !session.with_outcome;
     plan.terms.is_ordered = session.is_single_slot && plan.program().is_some();
     plan.terms.is_slow = plan.any_program().is_some_and(|program| program::is_slow_as(Some(row), program));
     Ok(Prepared::Plan(plan.named(row.head, options)))

@@ -27,7 +27,7 @@ use shoal_commands::{
     stream::read,
     table::flags::{NOT_IN_MULTI, UNQUEUED},
 };
-use shoal_proto::types::{Output, Program, UnixMillis};
+use shoal_proto::types::{Consistency, Output, Program, UnixMillis};
 use std::sync::Arc;
 use step::Step;
 
@@ -105,7 +105,8 @@ pub(super) fn exec(context: &mut Context<'_>, _: &Request) -> Result<(), Command
     (session.command, session.transaction) = ("EXEC", Phase::None);
     match chosen.inspect_err(|_| transaction.clear())? {
         Some((program, step)) => {
-            ask(context, "EXEC", program, move |context, answer| conclude(context, &step, answer))
+            let level = step.needs_all_owners.then_some(Consistency::All);
+            ask(context, ("EXEC", level), program, move |context, answer| conclude(context, &step, answer))
         }
         None => begin_array(context),
     }
@@ -156,13 +157,15 @@ pub(in crate::frontend::resp) fn tell_output(
 /// Has `program` run before anything else of the connection, and lets `then` answer the client.
 pub(super) fn ask(
     context: &mut Context<'_>,
-    name: &'static str,
+    (name, consistency): (&'static str, Option<Consistency>),
     program: Program,
     then: impl FnOnce(&mut Context<'_>, Answer) + Send + Sync + 'static,
 ) {
     let plan = Plan::one(Command::Perform(Arc::new(program), None), Answer::performed);
-    let plan =
-        Plan { tracked: context.session.keeps_copies(), ..plan.named(name, RequestOptions::default()) };
+    let plan = Plan {
+        tracked: context.session.keeps_copies(),
+        ..plan.named(name, RequestOptions { consistency, ..RequestOptions::default() })
+    };
     // A command of a running transaction may ask, too.
     let phase = std::mem::replace(&mut context.session.transaction, Phase::Asking);
     context.transaction.question =

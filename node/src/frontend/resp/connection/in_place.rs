@@ -170,9 +170,10 @@ impl<'a> Connection<'a> {
             self.waiting = Some(Prepared::Refused(denial.into()));
             return Some(());
         }
+        let level = session.consistency.or_else(|| dispatcher.read_level_of(identity, key));
         let is_shown = pipeline.show(output, |output, tally| {
             let (mut writer, mut bytes) = (Writer::new(output, session.protocol), 0);
-            let level = reads.show(located, session.consistency, *now, |seen| match lookup {
+            let level = reads.show(located, level, *now, |seen| match lookup {
                 Lookup::String => {
                     let (mut pages, mut rest) =
                         seen.string().filter(|(pages, _)| takes_pages || pages.len() == 0)?;
@@ -192,20 +193,15 @@ impl<'a> Connection<'a> {
             frontend.log_reply_bytes(session.id, short.row.head, key, bytes);
             level.map(|level| dispatcher.count_shown(key, level, tally)).is_some()
         });
-        let mut read = |located, job| pipeline.read((dispatcher, session), short.row.head, located, job);
+        let terms = (short.row.head, session.protocol, level);
         match lookup {
             _ if is_shown => {}
-            Lookup::String => read(located, Job::Get(Elements::None)),
-            Lookup::Exists => read(located, Job::Exists),
+            Lookup::String => pipeline.read(dispatcher, terms, located, Job::Get(Elements::None)),
+            Lookup::Exists => pipeline.read(dispatcher, terms, located, Job::Exists),
             Lookup::Field => {
                 let (at, program) = (located.1, Arc::new(short.take_query(input, session.keyspace)));
                 let key = program.keys[0].key.clone();
-                pipeline.read(
-                    (dispatcher, session),
-                    short.row.head,
-                    (key.as_bytes(), at),
-                    Job::Query(program),
-                );
+                pipeline.read(dispatcher, terms, (key.as_bytes(), at), Job::Query(program));
                 return Some(());
             }
         }
@@ -220,7 +216,8 @@ impl<'a> Connection<'a> {
         let is_permitted =
             |it: &&Identity| it.scope() >= Scope::Write && it.may_run_on(short.row, &input[short.word(1)]);
         let identity = session.identity.as_ref().filter(is_permitted)?;
-        let (command, options) = (short.take_write(write, input, session.keyspace), session.options());
+        let command = short.take_write(write, input, session.keyspace);
+        let options = here.dispatcher.options_of(Some(identity), [&command], session.options());
         if !identity.is_unchecked()
             && let Err(denial) = frontend.gate.charge(&[&command])
         {
@@ -307,12 +304,14 @@ impl<'a> Connection<'a> {
         Some(count)
     }
 
-    /// Begins an `MGET` on keys of the first keyspace that no quota covers.
+    /// Begins an `MGET` on keys of the first keyspace that no quota covers, for a user without levels.
     fn mget(&mut self, here: &Here<'a>) -> Option<()> {
         let Self { frontend, session, input, output, pipeline, .. } = self;
         // Replies that pile up for a client are bounded one by one.
-        let identity =
-            session.identity.as_ref().filter(|_| !self.is_ahead && session.keyspace == Keyspace::FIRST)?;
+        let identity = session
+            .identity
+            .as_ref()
+            .filter(|it| !self.is_ahead && session.keyspace == Keyspace::FIRST && it.levels().is_none())?;
         let (keys, end) = quick::mget(input).filter(|(keys, _)| pipeline.admits_mget(keys))?;
         let row = table::row("MGET");
         let locate = |key| {

@@ -9,6 +9,7 @@ use crate::{
             RespFrontend,
             plan::{Terms, answer::Answer},
             stats::slow_log::Waited,
+            wire::writer::Protocol,
         },
     },
     limits,
@@ -44,7 +45,7 @@ impl Edits {
         mut share: Share,
     ) -> Done {
         let began = Instant::now();
-        let (results, took) = dispatcher.perform_each(&self.requests, began).await;
+        let (results, outcomes, took) = dispatcher.perform_each(&self.requests, began).await;
         let (now, mut answers) = (dispatcher.now(), Vec::with_capacity(results.len()));
         for ((request, terms), result) in self.requests.iter().zip(&self.terms).zip(results) {
             let answer = terms.answer(result.map(Reply::Performed), now);
@@ -54,6 +55,15 @@ impl Edits {
                 Waited { frontend, client, name: terms.name, key: key.cloned(), began }.end();
             }
             answers.push(answer);
+        }
+        for (place, outcome) in outcomes {
+            // In RESP2 an outcome would change the shape of a released reply.
+            if let Terms { with_outcome: true, mute: false, protocol: Protocol::Resp3, .. } =
+                self.terms[place]
+            {
+                answers[place] =
+                    std::mem::replace(&mut answers[place], Answer::Nothing).with_outcomes(vec![outcome]);
+            }
         }
         share.hold(answers.iter().map(Answer::value_bytes).sum());
         if answers.len() == 1 {

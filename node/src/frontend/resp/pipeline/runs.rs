@@ -5,7 +5,7 @@ use super::{
     keys::{KeyHash, Use},
 };
 use crate::{
-    coordinator::{Batch, Elements, Job, Located},
+    coordinator::{Batch, Elements, Job, Located, RequestOptions},
     frontend::{
         Dispatcher,
         resp::{
@@ -63,16 +63,17 @@ impl<'a> Pipeline<'a> {
     #[inline]
     pub(in crate::frontend::resp) fn read(
         &mut self,
-        (dispatcher, session): (&'a Dispatcher, &Session),
-        name: &'static str,
+        dispatcher: &'a Dispatcher,
+        (name, protocol, consistency): (&'static str, Protocol, Option<Consistency>),
         (key, located): (&[u8], Located),
         job: Job,
     ) {
-        dispatcher.begin_read(key, session.consistency, &mut self.tally);
+        let options = RequestOptions { consistency, ..RequestOptions::default() };
+        dispatcher.begin_read(key, consistency, &mut self.tally);
         self.admitted += 1;
         self.bytes += key.len();
-        let add = |batch: &mut Batch<'a>| batch.add_read((key, located), job, &session.options());
-        self.add(dispatcher, (name, session.protocol), KeyHash::of(key), add);
+        let add = |batch: &mut Batch<'a>| batch.add_read((key, located), job, &options);
+        self.add(dispatcher, (name, protocol), KeyHash::of(key), add);
     }
 
     /// Adds a job that was admitted.

@@ -28,7 +28,9 @@ impl Series {
         command: &Command,
         terms: &Terms,
     ) -> bool {
+        let has_level = |(_, first): &(_, Terms)| first.options.consistency == terms.options.consistency;
         self.0.len() < limits::RESP_SERIES
+            && (command.expiry_change().is_some() || self.0.first().is_none_or(has_level))
             && match command {
                 Command::Perform(program, None) if terms.is_ordered => {
                     let keyspace = |named: &NamedKey| Keyspace::of(named.key.as_bytes());

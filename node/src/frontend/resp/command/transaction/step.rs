@@ -26,7 +26,7 @@ use shoal_proto::types::{Consistency, Key, Keyspace, NamedKey, Program};
 use std::sync::Arc;
 
 const UNGUARDED: &str = "after WATCH, each command must name keys, all or none of them in the watched hash slot, and those in \
-                         it must fit one atomic operation: no CL, at most 16,384 keys and 9 MiB";
+                         it must fit one atomic operation: at most 16,384 keys and 9 MiB";
 const TOO_MANY_READS: &str = "reads in one hash slot must fit one atomic operation, at most 16,384 keys and 9 MiB; \
                               send more without MULTI";
 
@@ -43,8 +43,10 @@ pub(super) struct Step {
     writes: usize,
     /// By itself, a plain read would ask fewer owners than a quorum.
     has_weak_read: bool,
-    /// A plain command is to reach every owner, which an atomic operation does not.
-    needs_all_owners: bool,
+    /// A command is to reach every owner.
+    pub(super) needs_all_owners: bool,
+    /// One of these cannot be asked. A plain write then has to fail, where an atomic operation would not.
+    lacks_owner: bool,
     /// A plain command is to tell its outcome, which an atomic operation does not.
     needs_outcome: bool,
 }
@@ -117,7 +119,11 @@ fn plain(request: &Request, plan: Option<&Plan>, keyspace: Keyspace) -> Program 
     let named =
         |key: &Key| NamedKey { name: key.to_bytes().slice(keyspace.prefix().len()..), key: key.clone() };
     let mut arguments = request.to_vec();
-    if has_level(request) && plan.is_some_and(|plan| plan.commands().iter().all(is_read)) {
+    // An atomic operation waits for no other region.
+    let suits = |plan: &Plan| {
+        plan.terms.options.consistency != Some(Consistency::EachQuorum) || plan.commands().iter().all(is_read)
+    };
+    if has_level(request) && plan.is_some_and(suits) {
         arguments.drain(..2);
     }
     Program { keys: keys.map(named).collect(), arguments }
@@ -142,13 +148,21 @@ impl Step {
             let level = frontend.backend.level(command, &plan.terms.options);
             self.has_weak_read |=
                 is_read(command) && matches!(level, Some(Consistency::One | Consistency::Two));
-            self.needs_all_owners |= matches!(level, Some(Consistency::Three | Consistency::All));
+            let coordinator = frontend.backend.dispatcher().map(|it| &it.coordinator);
+            if let Command::Perform(program, _) = command {
+                self.needs_all_owners |=
+                    coordinator.is_some_and(|it| it.beyond_quorum(program, &plan.terms.options).is_some());
+            } else if matches!(level, Some(Consistency::Three | Consistency::All)) {
+                self.needs_all_owners = true;
+                self.lacks_owner |=
+                    !coordinator.zip(command.key()).is_some_and(|(it, key)| it.reaches_all_owners(key));
+            }
             self.needs_outcome |= plan.terms.with_outcome;
         }
     }
 
     fn is_useful(&self) -> bool {
-        let is_unfit = self.needs_outcome || (self.needs_all_owners && self.may_write);
+        let is_unfit = self.needs_outcome || (self.lacks_owner && self.may_write);
         self.is_required || (!is_unfit && (self.has_weak_read || self.reads + self.writes > 1))
     }
 

@@ -1,0 +1,95 @@
+//! Which level a request is served at. `docs/CONSISTENCY.md` states the precedence.
+
+use super::{Coordinator, RequestOptions};
+use crate::metrics::Operation;
+use shoal_membership::ClusterView;
+use shoal_proto::types::{Consistency, Key, NamespaceLevels};
+
+impl Coordinator {
+    /// The level that is chosen for a request on `key`: by itself, or else by the key's namespace or database.
+    #[must_use]
+    pub fn chosen_level(
+        &self,
+        operation: Operation,
+        key: &Key,
+        options: &RequestOptions,
+    ) -> Option<Consistency> {
+        options.consistency.or_else(|| of_key(&self.cluster.view(), operation, key.as_bytes()))
+    }
+
+    /// The level a request of this kind is served at: the one that is chosen for it, or its default.
+    #[must_use]
+    pub fn level(&self, operation: Operation, key: &Key, options: &RequestOptions) -> Consistency {
+        options.consistency.unwrap_or_else(|| self.level_by(&self.cluster.view(), operation, key.as_bytes()))
+    }
+
+    /// The level at which reads of the key are served that name none.
+    #[must_use]
+    pub fn read_level(&self, key: &[u8]) -> Consistency {
+        self.level_by(&self.cluster.glance(), Operation::Get, key)
+    }
+
+    /// The level by `view` of a request that names none.
+    #[inline]
+    pub(super) fn level_by(&self, view: &ClusterView, operation: Operation, key: &[u8]) -> Consistency {
+        of_key(view, operation, key).unwrap_or_else(|| match operation {
+            Operation::Get => self.config.live.read_consistency(),
+            Operation::Set | Operation::Expire => self.config.live.write_consistency(),
+            Operation::Delete | Operation::Atomic => Consistency::Quorum,
+        })
+    }
+
+    /// Whether fewer owners than a quorum acknowledge a write of `key` with these options.
+    #[inline]
+    pub(super) fn writes_to_minority(
+        &self,
+        view: &ClusterView,
+        key: &[u8],
+        options: &RequestOptions,
+    ) -> bool {
+        let replicas = view.record().map_or(0, |record| record.table().replicas());
+        !options.consistency.unwrap_or_else(|| self.level_by(view, Operation::Set, key)).is_quorum(replicas)
+    }
+
+    /// The level that a request of a user with these default `levels` has to name, where the keys' own are weaker or not set.
+    /// One request has one level, so it is the strongest that any of its `operations` needs.
+    pub(crate) fn level_of_user<'k>(
+        &self,
+        levels: NamespaceLevels,
+        operations: impl Iterator<Item = (Operation, &'k [u8])>,
+    ) -> Option<Consistency> {
+        let view = self.cluster.glance();
+        let replicas = view.record()?.table().replicas();
+        let (mut strongest, mut is_raised) = (None, false);
+        for (operation, key) in operations {
+            // An atomic operation takes a quorum anyway, and ALL by the level of writes.
+            let operation = if operation == Operation::Atomic { Operation::Set } else { operation };
+            let rank = |level| strength(level, replicas);
+            let (users, keys) =
+                (of_operation(&levels, operation).map(rank), of_key(&view, operation, key).map(rank));
+            (strongest, is_raised) = (strongest.max(users).max(keys), is_raised || users > keys);
+        }
+        strongest.filter(|_| is_raised).map(|(.., level)| level)
+    }
+}
+
+/// The level that the namespace or else the database of `key` sets.
+#[inline]
+pub(super) fn of_key(view: &ClusterView, operation: Operation, key: &[u8]) -> Option<Consistency> {
+    view.record()?.settings().level_of(key, |levels| of_operation(levels, operation))
+}
+
+#[inline]
+fn of_operation(levels: &NamespaceLevels, operation: Operation) -> Option<Consistency> {
+    match operation {
+        Operation::Get => levels.read,
+        Operation::Set | Operation::Expire => levels.write,
+        Operation::Delete => levels.delete,
+        Operation::Atomic => None,
+    }
+}
+
+/// Orders levels. LINEARIZABLE holds only if all requests on a key use it, so it outranks all others.
+fn strength(level: Consistency, replicas: usize) -> (bool, bool, usize, Consistency) {
+    (level.is_linearizable(), level == Consistency::EachQuorum, level.required(replicas), level)
+}
