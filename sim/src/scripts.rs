@@ -69,7 +69,7 @@ pub const SCRIPTS: &[Script] = &[
         steps: || {
             let late =
                 [cut(3, 1), cut(3, 2), begin(delete(3)), ms(50), restart_empty(0), mend(3, 1)].concat();
-            let read = unheard_by(&[1], read(0));
+            let read = [ms(1), unheard_by(&[1], read(0))].concat();
             vec![vec![Step::Leave(3)], write(0), late, answered(3), read, mend(3, 2), vec![Step::Join(3)]]
         },
     },
