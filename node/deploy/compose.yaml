@@ -1,4 +1,4 @@
-# Three nodes on a laptop, with the RESP and HTTP ports of `shoal dev`:
+# Three nodes on a laptop, with the RESP, HTTP and Sentinel ports of `shoal dev --sentinel`:
 #
 #   export SHOAL_SECRET=$(openssl rand -hex 32) SHOAL_PASSWORD=$(openssl rand -hex 16)
 #   docker compose -f node/deploy/compose.yaml up --wait
@@ -24,6 +24,7 @@ x-settings: &settings
   SHOAL_HTTP: 0.0.0.0:7380
   SHOAL_GRPC: 0.0.0.0:7381
   SHOAL_GOSSIP: 0.0.0.0:7382
+  SHOAL_SENTINEL: 0.0.0.0:26379
   SHOAL_SNAPSHOT_DIR: /var/lib/shoal/snapshot
   # Databases that behave as one Redis server, such as 0. It counts when the cluster is founded.
   SHOAL_SINGLE_SLOT_DATABASES:
@@ -37,8 +38,10 @@ services:
       SHOAL_ADVERTISE_GOSSIP: 10.73.79.11:7382
       SHOAL_ADVERTISE_RESP: 127.0.0.1:7379
       SHOAL_ADVERTISE_HTTP: 127.0.0.1:7380
+      SHOAL_ADVERTISE_SENTINEL: 127.0.0.1:26379
+      SHOAL_ADVERTISE_STANDALONE: 127.0.0.1:26380
     networks: { default: { ipv4_address: 10.73.79.11 } }
-    ports: ["127.0.0.1:7379:7379", "127.0.0.1:7380:7380"]
+    ports: ["127.0.0.1:7379:7379", "127.0.0.1:7380:7380", "127.0.0.1:26379:26379", "127.0.0.1:26380:27379"]
     volumes: ["state-1:/var/lib/shoal"]
   shoal-2:
     <<: *node
@@ -48,8 +51,10 @@ services:
       SHOAL_ADVERTISE_GOSSIP: 10.73.79.12:7382
       SHOAL_ADVERTISE_RESP: 127.0.0.1:7479
       SHOAL_ADVERTISE_HTTP: 127.0.0.1:7480
+      SHOAL_ADVERTISE_SENTINEL: 127.0.0.1:26479
+      SHOAL_ADVERTISE_STANDALONE: 127.0.0.1:26480
     networks: { default: { ipv4_address: 10.73.79.12 } }
-    ports: ["127.0.0.1:7479:7379", "127.0.0.1:7480:7380"]
+    ports: ["127.0.0.1:7479:7379", "127.0.0.1:7480:7380", "127.0.0.1:26479:26379", "127.0.0.1:26480:27379"]
     volumes: ["state-2:/var/lib/shoal"]
   shoal-3:
     <<: *node
@@ -59,8 +64,10 @@ services:
       SHOAL_ADVERTISE_GOSSIP: 10.73.79.13:7382
       SHOAL_ADVERTISE_RESP: 127.0.0.1:7579
       SHOAL_ADVERTISE_HTTP: 127.0.0.1:7580
+      SHOAL_ADVERTISE_SENTINEL: 127.0.0.1:26579
+      SHOAL_ADVERTISE_STANDALONE: 127.0.0.1:26580
     networks: { default: { ipv4_address: 10.73.79.13 } }
-    ports: ["127.0.0.1:7579:7379", "127.0.0.1:7580:7380"]
+    ports: ["127.0.0.1:7579:7379", "127.0.0.1:7580:7380", "127.0.0.1:26579:26379", "127.0.0.1:26580:27379"]
     volumes: ["state-3:/var/lib/shoal"]
 
 networks:

@@ -186,6 +186,10 @@ pub trait ClusterInfo: Send + Sync + 'static {
     fn keys_without_quorum(&self) -> f64 {
         0.0
     }
+    /// Why a balancer should send no clients that need a quorum; `None` if the node is ready, reaches a majority and does not stop.
+    fn quorum_problem(&self) -> Option<String> {
+        (!self.is_ready()).then(|| "this node is not ready".into())
+    }
     /// The state of this node's background workers.
     fn workers(&self) -> Vec<WorkerStatus> {
         Vec::new()

@@ -61,6 +61,52 @@ impl Default for ClientGrants {
     }
 }
 
+/// A port, and the address under which clients reach it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Endpoint {
+    /// Where it is bound.
+    pub listen: SocketAddr,
+    /// What clients are told to dial (`host:port`).
+    pub advertise: String,
+}
+
+impl Endpoint {
+    /// Bound at `listen`, and dialled as `advertise`.
+    #[must_use]
+    pub fn new(listen: SocketAddr, advertise: String) -> Self {
+        Self { listen, advertise }
+    }
+}
+
+/// How a node helps Redis clients to leave it when it fails or stops.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FailoverConfig {
+    /// The Sentinel port. It names the standalone ports of the nodes.
+    pub sentinel: Option<Endpoint>,
+    /// The names of masters that Sentinel lists, besides `db0` to `db15`.
+    pub sentinel_names: Vec<String>,
+    /// A second RESP port, where the node calls itself one Redis server.
+    pub standalone: Option<Endpoint>,
+    /// A node that is cut off is not ready, and closes all RESP connections instead of only those that Sentinel has sent.
+    pub close_when_cut_off: bool,
+    /// Clients may ask for `MOVING` and `SMIGRATED`.
+    pub maint_notifications: bool,
+}
+
+impl Default for FailoverConfig {
+    fn default() -> Self {
+        Self {
+            sentinel: None,
+            sentinel_names: vec!["mymaster".into()],
+            standalone: None,
+            close_when_cut_off: false,
+            maint_notifications: true,
+        }
+    }
+}
+
 /// How many bytes a unit of sizes stands for, in capitals or not. `GB` is what it is for Redis, and the same as `GiB`.
 #[must_use]
 pub fn unit_bytes(unit: &str) -> Option<u64> {

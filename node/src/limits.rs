@@ -279,6 +279,12 @@ pub const SLOW_COMMANDS: usize = 128;
 /// Seconds in which there were slow commands that are remembered.
 pub const SLOW_SECONDS: usize = 160;
 
+/// Names of masters that the Sentinel port remembers having been asked for.
+pub(crate) const SENTINEL_NAMES: usize = 256;
+/// Subscriptions of one of its clients.
+pub(crate) const SENTINEL_SUBSCRIPTIONS: usize = 64;
+/// Bytes of such a name, channel or pattern.
+pub(crate) const SENTINEL_NAME_BYTES: usize = 128;
 /// Arguments of one RESP command of a client that has still to authenticate.
 pub const UNPROVEN_ARGUMENTS: usize = 10;
 /// Bytes of one of them.

@@ -22,11 +22,11 @@ use crate::frontend::{
 };
 use crate::{
     admin::ClusterInfo,
-    config::ListenAddresses,
+    config::{FailoverConfig, ListenAddresses},
     frontend::{
         Authorizer, Dispatcher,
         grpc::GrpcFrontend,
-        resp::{Ends, RespFrontend, serve},
+        resp::{Ends, Mode, RespFrontend, SentinelFrontend, serve_in},
     },
     limits,
     metrics::{Connections, Metrics, SecuredFrontend},
@@ -70,6 +70,8 @@ use unproven::Unproven;
 /// What a node listens on, bound before it starts.
 pub struct Sockets {
     resp: TcpListener,
+    standalone: Option<TcpListener>,
+    sentinel: Option<TcpListener>,
     #[cfg(not(madsim))]
     http: TcpListener,
     grpc: TcpListener,
@@ -84,6 +86,7 @@ pub(crate) struct Services {
     pub(crate) grpc: GrpcFrontend,
     pub(crate) grpc_connections: Arc<Connections>,
     pub(crate) resp: Arc<RespFrontend>,
+    pub(crate) sentinel: Arc<SentinelFrontend>,
     pub(crate) rest: FrontendParts,
     pub(crate) memcached: FrontendParts,
     pub(crate) info: Arc<dyn ClusterInfo>,
@@ -162,6 +165,8 @@ impl Sockets {
     pub async fn bind(addresses: &ListenAddresses) -> Result<Self, BindError> {
         Ok(Self {
             resp: bind("RESP", addresses.resp).await?,
+            standalone: None,
+            sentinel: None,
             #[cfg(not(madsim))]
             http: bind("HTTP", addresses.http).await?,
             grpc: bind("gRPC", addresses.grpc).await?,
@@ -173,6 +178,17 @@ impl Sockets {
         })
     }
 
+    /// Also binds the ports of `failover`.
+    pub(crate) async fn with_failover(mut self, failover: &FailoverConfig) -> Result<Self, BindError> {
+        if let Some(endpoint) = &failover.sentinel {
+            self.sentinel = Some(bind("Sentinel", endpoint.listen).await?);
+        }
+        if let Some(endpoint) = &failover.standalone {
+            self.standalone = Some(bind("standalone RESP", endpoint.listen).await?);
+        }
+        Ok(self)
+    }
+
     /// Opens the frontends until shutdown.
     pub(crate) fn open(
         self,
@@ -182,8 +198,17 @@ impl Sockets {
         tries_io_uring: bool,
         shutdown: &CancellationToken,
     ) -> Vec<JoinHandle<()>> {
-        let Services { replica, region, grpc, grpc_connections, resp, rest, memcached: for_memcached, info } =
-            services;
+        let Services {
+            replica,
+            region,
+            grpc,
+            grpc_connections,
+            resp,
+            sentinel,
+            rest,
+            memcached: for_memcached,
+            info,
+        } = services;
         replica.use_cores(
             cores.iter().cloned().map(|core| Box::new(move |task| drop(core.spawn(task))) as _).collect(),
         );
@@ -202,19 +227,36 @@ impl Sockets {
         let adopter = |core: &Core| Batcher::start(core, tries_io_uring, Some(preview.clone()));
         #[cfg(madsim)]
         let adopter = |_: &Core| Direct::default();
-        opening.open(SecuredFrontend::Resp, self.resp, adopter, |incoming| {
-            let resp = resp.clone();
-            serve_each(incoming, shutdown.clone(), move |(stream, peer), closing| {
+        let standalone = self.standalone.map(|listener| (listener, Mode::Standalone));
+        for (listener, mode) in [(self.resp, Mode::Cluster)].into_iter().chain(standalone) {
+            opening.open(SecuredFrontend::Resp, listener, adopter, |incoming| {
+                let resp = resp.clone();
+                serve_each(incoming, shutdown.clone(), move |(stream, peer), closing| {
+                    #[cfg(not(madsim))]
+                    let socket = stream.socket().stream();
+                    #[cfg(madsim)]
+                    let socket = stream.socket();
+                    #[cfg(not(madsim))]
+                    keep_alive(socket, resp.live().tcp_keepalive());
+                    let local = socket.local_addr().map_or_else(|_| String::new(), |local| local.to_string());
+                    serve_in(mode, stream, Ends { peer: peer.to_string(), local }, resp.clone(), closing)
+                })
+            });
+        }
+        // Peers and clients of Sentinel do not wait for a turn of other clients.
+        let direct = |_: &Core| Direct::default();
+        if let Some(listener) = self.sentinel {
+            opening.open(SecuredFrontend::Resp, listener, direct, |incoming| {
+                let sentinel = sentinel.clone();
                 #[cfg(not(madsim))]
-                let socket = stream.socket().stream();
-                #[cfg(madsim)]
-                let socket = stream.socket();
-                #[cfg(not(madsim))]
-                keep_alive(socket, resp.live().tcp_keepalive());
-                let local = socket.local_addr().map_or_else(|_| String::new(), |local| local.to_string());
-                serve(stream, Ends { peer: peer.to_string(), local }, resp.clone(), closing)
-            })
-        });
+                let live = live.clone();
+                serve_each(incoming, shutdown.clone(), move |(stream, peer), closing| {
+                    #[cfg(not(madsim))]
+                    keep_alive(stream.socket(), live.tcp_keepalive());
+                    sentinel.clone().serve(stream, peer.to_string(), closing)
+                })
+            });
+        }
         let mut server = Server::builder()
             .max_concurrent_streams(limits::GRPC_STREAMS)
             .http2_keepalive_interval(Some(limits::GRPC_PING))
@@ -243,8 +285,6 @@ impl Sockets {
             .max_decoding_message_size(limits::PEER_MESSAGE_BYTES)
             .max_encoding_message_size(limits::PEER_MESSAGE_BYTES);
         let region = RegionServer::new(region).max_decoding_message_size(limits::MAX_MESSAGE_BYTES);
-        // Peers do not wait for a turn of clients.
-        let direct = |_: &Core| Direct::default();
         #[cfg(not(madsim))]
         {
             let known = interceptor(gate);

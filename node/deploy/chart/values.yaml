@@ -20,6 +20,10 @@ resources:
 # Any settings of shoal.toml, such as `write_consistency: QUORUM` or `single_slot_databases: [0]`. A change restarts one pod at a time.
 settings: {}
 
+# Opens port 26379 of the Service for clients of Redis Sentinel, and port 27379, where pods call themselves one Redis server.
+# Sentinel names the addresses of pods, so its clients must run in the cluster, and with TLS check the Service's name.
+sentinel: false
+
 # A Secret with the keys `secret`, `password` and `tokens` (the files of SECURITY.md), and `metrics-token` for the
 # ServiceMonitor. By default the chart creates one at install. `helm template` and Argo CD need your own, because they would
 # create a new one each time.

@@ -10,6 +10,7 @@ use crate::{
     auth::Auth,
     config::{NodeConfig, OnLoss},
     coordinator::{Coordinator, CoordinatorConfig, Hints},
+    failover::Failover,
     limits,
     metrics::Metrics,
     rebuild::{Rebuild, RebuildConfig},
@@ -41,6 +42,7 @@ pub(super) struct Core {
     pub(super) metrics: Arc<Metrics>,
     pub(super) cluster: Arc<Cluster>,
     pub(super) replicas: Replicas,
+    pub(super) failover: Arc<Failover>,
     pub(super) hints: Arc<Hints>,
     pub(super) coordinator: Arc<Coordinator>,
     pub(super) timekeeper: Arc<Timekeeper>,
@@ -79,6 +81,7 @@ impl Core {
             shutdown.clone(),
         ));
         let replicas = Replicas { local: local.clone(), peers: peers.clone() };
+        let failover = Arc::new(Failover::new(options.failover.clone(), cluster.clone(), peers.clone()));
         let editor =
             RingEditor::new(local.ring.clone(), cluster.clone(), peers.clone(), env.rng("ring edits"));
         let editor = Arc::new(editor);
@@ -113,6 +116,7 @@ impl Core {
             metrics,
             cluster,
             replicas,
+            failover,
             hints,
             coordinator,
             timekeeper,

@@ -7,7 +7,7 @@ use crate::{
     frontend::{
         Authorizer, Dispatcher,
         grpc::GrpcFrontend,
-        resp::{RespCounters, RespFrontend, Tracker},
+        resp::{RespCounters, RespFrontend, SentinelFrontend, Tracker},
     },
     info::{NodeFacts, Parts},
     listen::{FrontendParts, Services},
@@ -41,6 +41,7 @@ pub(super) fn services(
         cluster: cluster.clone(),
         local: local.clone(),
         peers: peers.clone(),
+        failover: core.failover.clone(),
         inbound: inbound.clone(),
         hints: hints.clone(),
         hot: coordinator.hot.clone(),
@@ -89,9 +90,25 @@ pub(super) fn services(
         (rest(FrontendName::Rest, http_connections), rest(FrontendName::Memcached, memcached_connections));
     let memcached = FrontendParts { dispatcher: memcached.dispatcher.without_elements(), ..memcached };
     let resp = resp.with_config_editor(coordinator.operations().config.clone());
-    let resp = Arc::new(resp.with_bus(coordinator.bus.clone()));
+    let resp = Arc::new(resp.with_failover(core.failover.clone()).with_bus(coordinator.bus.clone()));
+    let sentinel =
+        SentinelFrontend::new(core.failover.clone(), gate(FrontendName::Resp), info.clone(), live.clone());
+    let sentinel = Arc::new(sentinel);
     local.store.listen(Arc::new(Changes(resp.tracker(), coordinator.bus.clone())));
-    (Services { replica, region, grpc, grpc_connections, resp, rest, memcached, info: info.clone() }, info)
+    (
+        Services {
+            replica,
+            region,
+            grpc,
+            grpc_connections,
+            resp,
+            sentinel,
+            rest,
+            memcached,
+            info: info.clone(),
+        },
+        info,
+    )
 }
 
 /// Passes on what the store tells of changes to the clients of the RESP frontend.

@@ -14,7 +14,7 @@ pub use running::{RunningNode, StoppedNode};
 
 use self::{core::Core, resume::UnspentSnapshot};
 use crate::{
-    config::NodeConfig,
+    config::{FailoverConfig, NodeConfig},
     listen::{Security, Sockets, start_cores},
     region::RegionConfig,
     store::{FlashConfig, MemoryPolicy},
@@ -46,6 +46,8 @@ pub struct StartOptions {
     pub avoids_io_uring: bool,
     /// Threads that the node starts to serve connections, beside the caller's runtime. They end with the node.
     pub own_threads: usize,
+    /// How Redis clients leave this node when it fails or stops. [`Node::start_with`] binds its ports.
+    pub failover: FailoverConfig,
     /// The log for the strings that memory evicts.
     #[doc(hidden)]
     pub flash: Option<FlashConfig>,
@@ -103,6 +105,7 @@ impl Node {
         env: Env,
         sockets: Sockets,
     ) -> Result<RunningNode, NodeError> {
+        let sockets = sockets.with_failover(&options.failover).await?;
         let mut core = Core::new(&config, &options, &env)?;
         // Gossip first: if it cannot start, no frontend has been opened.
         let gossip =
@@ -126,6 +129,13 @@ impl Node {
             Worker::new("scripts", services.resp.clone().inherit_scripts(ended())),
             Worker::new("database-swaps", services.resp.clone().follow_swaps(ended())),
         ]);
+        if core.failover.has_heartbeats() {
+            workers.extend([
+                Worker::new("heartbeats", core.failover.clone().send_heartbeats(core.shutdown.clone())),
+                Worker::new("cut-off", services.resp.clone().close_when_cut_off(ended())),
+            ]);
+        }
+        let resp = services.resp.clone();
         let workers = workers.into_iter().map(|worker| core.workers.start(worker)).collect();
         let security = Security { tls: config.tls, metrics: core.metrics.clone() };
         let cores = start_cores(options.own_threads, &core.shutdown);
@@ -134,6 +144,7 @@ impl Node {
         Ok(RunningNode {
             auth,
             info,
+            resp,
             core,
             gossip,
             closing,

@@ -5,6 +5,7 @@ use crate::{
     admin::ClusterInfo,
     auth::Auth,
     coordinator::Coordinator,
+    frontend::resp::RespFrontend,
     info::NodeFacts,
     limits, listen,
     replica::LocalReplica,
@@ -31,6 +32,7 @@ const STOP: Duration = Duration::from_secs(2);
 pub struct RunningNode {
     pub(super) auth: Arc<Auth>,
     pub(super) info: Arc<NodeFacts>,
+    pub(super) resp: Arc<RespFrontend>,
     pub(super) core: Core,
     pub(super) gossip: Option<Gossip>,
     /// Closes the frontends.
@@ -147,9 +149,10 @@ impl RunningNode {
         }
     }
 
-    /// Stops: frontends close, requests in progress are answered, stalled clients are cut off, hints are handed over, workers end,
-    /// gossip falls silent.
+    /// Stops: clients are told where to go, frontends close, requests in progress are answered, stalled clients are cut off, hints
+    /// are handed over, workers end, gossip falls silent.
     pub async fn shutdown(mut self) -> StoppedNode {
+        self.resp.announce_stop().await;
         self.closing.cancel();
         let frontends = std::mem::take(&mut self.frontends);
         let is_still = tokio::time::timeout(limits::DRAIN + CUT_OFF, join_all(frontends)).await.is_ok();

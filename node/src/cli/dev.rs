@@ -18,6 +18,8 @@ use tokio::{
 
 /// The frontends, as settings, with the ports of the first node.
 const FRONTENDS: [(&str, u16); 4] = [("resp", 7379), ("http", 7380), ("grpc", 7381), ("gossip", 7382)];
+/// The same with `--sentinel`.
+const SENTINEL: [(&str, u16); 2] = [("sentinel", 26379), ("standalone", 26380)];
 /// From one node's ports to the next one's.
 const PORT_STEP: u16 = 100;
 /// Copies of a key, if there are that many nodes.
@@ -44,6 +46,9 @@ pub(crate) struct Dev {
     #[arg(long, value_name = "N,...", num_args = 0..=1, default_missing_value = "0", value_delimiter = ',')]
     #[arg(value_parser = settings::read::<Database>)]
     single_slot: Vec<Database>,
+    /// Also listen for Redis Sentinel clients, from port 26379 on
+    #[arg(long)]
+    sentinel: bool,
     /// What to log
     #[arg(long, default_value = "warn", value_name = "LEVEL", value_parser = settings::read::<LogFilter>)]
     log: LogFilter,
@@ -58,13 +63,14 @@ impl Dev {
         // Removed when it goes out of scope, after the nodes have stopped.
         let directory = tempfile::tempdir()?;
         let (lines, region_secret) = (self.open_lines().await?, secret()?);
+        let frontends = [&FRONTENDS[..], if self.sentinel { &SENTINEL } else { &[] }].concat();
         let mut nodes = Vec::new();
         for (region, name) in (0..self.regions).zip(REGIONS) {
             let (secret, mut others) = (secret()?, lines.clone());
             others.remove(name);
             let config = RegionConfig::new(name.into(), others, Secrets::new([&region_secret]));
             for index in region * self.nodes..(region + 1) * self.nodes {
-                let mut setup = setup(index, self.nodes, directory.path(), &secret)?;
+                let mut setup = setup(index, self.nodes, &frontends, directory.path(), &secret)?;
                 setup.options.single_slot_databases.clone_from(&self.single_slot);
                 if self.regions > 1 {
                     setup.options.regions = Some(config.clone());
@@ -73,7 +79,7 @@ impl Dev {
                 nodes.push(Bound::new(setup).await?);
             }
         }
-        print_nodes(self.nodes, self.regions)?;
+        print_nodes(self.nodes, self.regions, &frontends)?;
         let announce = async |nodes: &[RunningNode]| {
             while nodes.iter().flat_map(|node| node.info().regions()).any(|region| region.problem.is_some()) {
                 sleep(LINK_POLL).await;
@@ -123,7 +129,13 @@ fn distance(text: &str) -> Result<Duration, String> {
 }
 
 /// What node `index` runs with: the defaults, on ports of its own. Each cluster has `nodes` in a row.
-fn setup(index: u16, nodes: u16, directory: &Path, secret: &str) -> Result<Setup, settings::SettingsError> {
+fn setup(
+    index: u16,
+    nodes: u16,
+    frontends: &[(&'static str, u16)],
+    directory: &Path,
+    secret: &str,
+) -> Result<Setup, settings::SettingsError> {
     let first = index - index % nodes;
     let seeds: Vec<String> = (first..first + nodes).map(|index| address(FRONTENDS[3].1, index)).collect();
     let mut values = BTreeMap::from([
@@ -131,7 +143,7 @@ fn setup(index: u16, nodes: u16, directory: &Path, secret: &str) -> Result<Setup
         ("replicas", nodes.min(REPLICAS).to_string()),
         ("state_dir", directory.join(index.to_string()).display().to_string()),
     ]);
-    values.extend(FRONTENDS.map(|(frontend, port)| (frontend, address(port, index))));
+    values.extend(frontends.iter().map(|(frontend, port)| (*frontend, address(*port, index))));
     let environment = BTreeMap::from([(settings::CLUSTER_SECRET.variable.to_owned(), secret.to_owned())]);
     let mut setup = settings::load(&Flags { config: None, values }, &environment)?;
     setup.node.gossip = GossipConfig::local();
@@ -148,15 +160,16 @@ fn address(first_port: u16, index: u16) -> String {
     format!("127.0.0.1:{}", first_port + PORT_STEP * index)
 }
 
-fn print_nodes(nodes: u16, regions: u16) -> anyhow::Result<()> {
+fn print_nodes(nodes: u16, regions: u16, frontends: &[(&str, u16)]) -> anyhow::Result<()> {
     let row = |index: u16| {
-        let frontends = FRONTENDS.map(|(_, port)| address(port, index));
+        let frontends = frontends.iter().map(|(_, port)| address(*port, index));
         let region = REGIONS[usize::from(index / nodes)];
         let name = if regions > 1 { format!("{index} ({region})") } else { index.to_string() };
         std::iter::once(name).chain(frontends).collect()
     };
     let rows: Vec<Vec<String>> = (0..nodes * regions).map(row).collect();
-    output::table(&["node", "RESP", "HTTP", "gRPC", "gossip (UDP)"], &rows)
+    let heads = ["node", "RESP", "HTTP", "gRPC", "gossip (UDP)", "Sentinel", "standalone"];
+    output::table(&heads[..=frontends.len()], &rows)
 }
 
 #[cfg(test)]
@@ -170,7 +183,7 @@ mod tests {
         for nodes in [1, 3, 32] {
             let directory = Path::new("/tmp/none");
             let setups: Vec<Setup> =
-                (0..nodes).map(|index| setup(index, nodes, directory, SECRET).unwrap()).collect();
+                (0..nodes).map(|index| setup(index, nodes, &FRONTENDS, directory, SECRET).unwrap()).collect();
             let mut ports: Vec<u16> = setups
                 .iter()
                 .flat_map(|setup| {
@@ -187,7 +200,9 @@ mod tests {
             assert!(setups.iter().all(|setup| setup.node.seeds.len() == usize::from(nodes)));
             assert!(setups.iter().all(|setup| setup.node.gossip == GossipConfig::local()));
         }
-        let second = setup(1, 3, Path::new("/tmp/none"), SECRET).unwrap();
+        let second =
+            setup(1, 3, &[&FRONTENDS[..], &SENTINEL].concat(), Path::new("/tmp/none"), SECRET).unwrap();
+        assert_eq!(second.options.failover.sentinel.unwrap().advertise, "127.0.0.1:26479");
         assert_eq!(second.node.listen.resp.to_string(), "127.0.0.1:7479");
         assert_eq!(second.state_dir, Path::new("/tmp/none/1"));
     }

@@ -12,7 +12,7 @@ use shoal_node::{RunningNode, coordinator::RequestOptions, limits};
 use shoal_proto::types::NodeId;
 use std::{num::NonZeroUsize, process::ExitCode, time::Duration};
 use tokio::time::Instant;
-use tracing::{info, warn};
+use tracing::{field::display, info, warn};
 
 /// The pause before a node that could not join tries again.
 const JOIN_AGAIN: Duration = Duration::from_secs(1);
@@ -60,6 +60,10 @@ impl Serve {
             max_memory = %layers.value("max_memory"),
             "starting"
         );
+        if let Some(standalone) = &setup.options.failover.standalone {
+            let sentinel = setup.options.failover.sentinel.as_ref().map(|it| display(it.listen));
+            info!(sentinel, standalone = %standalone.listen, "further ports for Redis clients");
+        }
         if setup.is_open_to_strangers() {
             warn!("clients are asked for nothing, and other machines can reach this node");
         }

@@ -13,6 +13,7 @@ use crate::{
         WorkerStatus,
     },
     coordinator::{Hints, HotSpots},
+    failover::Failover,
     frontend::resp::RespCounters,
     limits,
     metrics::{self, Connections, Load, Metrics},
@@ -69,6 +70,7 @@ pub(crate) struct Parts {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) local: Arc<LocalReplica>,
     pub(crate) peers: Arc<Peers>,
+    pub(crate) failover: Arc<Failover>,
     pub(crate) inbound: Arc<InboundLinks>,
     pub(crate) hints: Arc<Hints>,
     pub(crate) hot: Arc<HotSpots>,
@@ -306,11 +308,25 @@ impl ClusterInfo for NodeFacts {
     }
 
     fn is_ready(&self) -> bool {
-        self.parts.cluster.me().ready
+        let failover = &self.parts.failover;
+        self.parts.cluster.me().ready && !(failover.config.close_when_cut_off && failover.is_cut_off())
+    }
+
+    fn quorum_problem(&self) -> Option<String> {
+        let reach = self.parts.failover.roster().reach;
+        if self.parts.failover.is_stopping() {
+            Some("this node is stopping".into())
+        } else if !self.parts.cluster.me().ready {
+            Some("this node is not ready".into())
+        } else {
+            (!reach.is_majority()).then(|| format!("this node {reach}"))
+        }
     }
 
     fn notice(&self) -> Option<String> {
-        self.parts.local.shortage_notice().or_else(|| self.parts.local.ring.notice())
+        let Parts { local, failover, .. } = &self.parts;
+        let cut_off = || failover.is_cut_off().then(|| format!("is cut off: it {}", failover.roster().reach));
+        local.shortage_notice().or_else(|| local.ring.notice()).or_else(cut_off)
     }
 
     fn keys_without_quorum(&self) -> f64 {

@@ -62,12 +62,14 @@ const NODE: &Edges = &[
             "ring",
         ],
     ),
+    ("shoal_node::failover", &["config", "replica"]),
     (
         "shoal_node::frontend",
         &[
             "admin",
             "auth",
             "coordinator",
+            "failover",
             "limits",
             "runtime_config",
             "metrics",
@@ -84,6 +86,7 @@ const NODE: &Edges = &[
         &[
             "admin",
             "coordinator",
+            "failover",
             "frontend",
             "limits",
             "metrics",

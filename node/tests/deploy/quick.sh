@@ -59,7 +59,7 @@ check_pod() {
 # Runs a command with the variables of the rendered pod, as `kubectl exec` and probes do.
 in_pod() {
     local variables
-    mapfile -t variables < <(sed -n 's|/run/shoal/tls/||; s/^ *- { name: \(SHOAL_[A-Z_]*\), value: \(.*\) }$/\1=\2/p' manifests)
+    mapfile -t variables < <(sed -n 's|/run/shoal/tls/||; s/"//g; s/^ *- { name: \(SHOAL_[A-Z_]*\), value: \(.*\) }$/\1=\2/p' manifests)
     env -i PATH="$work/bin" SHOAL_TOKEN="$(<password)" "${variables[@]}" "$@"
 }
 
@@ -119,6 +119,8 @@ expect 0 "image: \"shoal:$version\"" render
 expect 1 'tag' render --values - <<<'image: {tag: 12345678901234567890}'
 expect 0 'name: temporary, mountPath: /tmp' render
 expect 0 'name: temporary, emptyDir' render
+expect 0 '^sentinel +0.0.0.0:26379 ' check_pod 10.0.0.1 --set sentinel=true
+expect 0 'name: standalone, port: 27379' render --set sentinel=true
 expect 0 'threads=4' render
 expect 0 'threads=6' render --set resources.requests.cpu=2600m
 expect 0 'flash-size=92100MiB' render --set flash.gibibytes=100

@@ -148,7 +148,12 @@ async fn http_asks_for_a_token_everywhere_but_at_its_health() {
     let basic = ("authorization", "Basic ZGVmYXVsdDp0aGUgcGFzc3dvcmQgb2YgdGhlIHRlc3Rz");
     assert_eq!(send(http, "GET", "/metrics", &[basic], b"").await.status, 200);
     // Alone, it is not safe to stop.
-    for (path, status) in [("/health/live", 200), ("/health/ready", 200), ("/health/safe-to-stop", 503)] {
+    for (path, status) in [
+        ("/health/live", 200),
+        ("/health/ready", 200),
+        ("/health/quorum", 200),
+        ("/health/safe-to-stop", 503),
+    ] {
         assert_eq!(send(http, "GET", path, &[], b"").await.status, status, "{path}");
     }
     assert_eq!(refused(&cluster, "rest", "missing"), 9);

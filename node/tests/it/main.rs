@@ -95,6 +95,7 @@ mod rest_client;
 mod room;
 mod rotation;
 mod rounds;
+mod sentinel;
 mod series;
 mod sessions;
 mod sharded;

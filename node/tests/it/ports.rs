@@ -20,7 +20,8 @@ pub(crate) fn free_addresses() -> ListenAddresses {
     ListenAddresses { resp: free(), http: free(), grpc: free(), gossip: free(), memcached: Some(free()) }
 }
 
-fn free() -> SocketAddr {
+/// One such address.
+pub(crate) fn free() -> SocketAddr {
     let range = u32::from(LAST - FIRST);
     let mine = process::id() * PER_PROCESS % range;
     (0..range)

@@ -10,7 +10,11 @@ use crate::{
 use futures::future::join_all;
 use shoal_node::config::ListenAddresses;
 use shoal_proto::wire::kv::v1::{Consistency, GetRequest, kv_client::KvClient};
-use std::{path::Path, process::Command, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    process::Command,
+    time::Duration,
+};
 use tempfile::TempDir;
 use tokio::{
     net::TcpStream,
@@ -66,9 +70,12 @@ impl Processes {
         self.serve_by(Path::new(shoal().get_program()), i)
     }
 
+    pub(crate) fn state_dir(&self, i: usize) -> PathBuf {
+        self.directory.path().join(i.to_string())
+    }
+
     pub(crate) fn serve_by(&self, program: &Path, i: usize) -> Process {
-        let directory = self.directory.path().join(i.to_string());
-        let ours = serve(&self.listen[..self.members], self.listen[i], &directory);
+        let ours = serve(&self.listen[..self.members], self.listen[i], &self.state_dir(i));
         let mut command = Command::new(program);
         command.env_clear().args(ours.get_args()).args(&self.options);
         command.envs(ours.get_envs().filter_map(|(name, value)| Some((name, value?))));

@@ -31,6 +31,55 @@ async fn redirected(client: &mut Raw, keys: impl Iterator<Item = String>) -> Opt
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn glide_is_told_only_first_owners() {
+    let cluster = TestCluster::start(3).await;
+    for (library, is_alone) in [("GlidePySync", true), ("jedis", false)] {
+        let mut client = connect(&cluster, 0, library).await;
+        client.ask(&[b"CLUSTER", b"SLOTS"]).await;
+        // A range has its first slot, its last slot, and its owners.
+        assert_eq!(client.line().await == "*3", is_alone, "{library}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_that_would_go_on_dialling_a_dead_node_hear_of_its_death() {
+    let mut cluster = TestCluster::start(3).await;
+    let (ranges, port) = (cluster.info(0).slot_ranges(), cluster.resp(0).port());
+    let is_own = |key: &String| {
+        let slot = ring::slot(key.as_bytes());
+        ranges.iter().any(|range| (range.start..=range.end).contains(&slot) && range.owners[0].port == port)
+    };
+    let keys: Vec<String> = all_keys().filter(is_own).take(80).collect();
+    let mut notified = connect(&cluster, 0, "node-redis").await;
+    notified.send(b"HELLO 3\r\nCLIENT MAINT_NOTIFICATIONS ON\r\n").await;
+    notified.until("+OK").await;
+    let mut routing = connect(&cluster, 0, "redis-rs").await;
+    assert_eq!(routing.ask(&[b"PING"]).await, "+PONG");
+
+    // A change may come before the node has a map to compare with, so another one follows if nothing is heard.
+    let (dead, mut changed) = (cluster.resp(2).to_string(), None::<Instant>);
+    let (mut is_redirected, mut pushed) = (false, String::new());
+    eventually("both have heard", async || {
+        if changed.is_none_or(|at| at.elapsed() > PATIENCE / 12) {
+            match cluster.nodes[2].running {
+                Some(_) => cluster.kill_node(2).await,
+                None => cluster.start_node(2).await,
+            }
+            changed = Some(Instant::now());
+        }
+        let told = redirected(&mut routing, keys.iter().cloned()).await;
+        is_redirected |= told.is_some_and(|told| told.starts_with("-MOVED"));
+        let mut line = notified.ask(&[b"PING"]).await;
+        while line != "+PONG" {
+            pushed += &std::mem::replace(&mut line, notified.line().await);
+        }
+        is_redirected && pushed.contains(&dead)
+    })
+    .await;
+    assert!(pushed.contains(">3$9SMIGRATED:"), "{pushed}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_client_hears_of_a_node_that_is_back_and_no_other_client_does() {
     let mut cluster = TestCluster::start_with(3, |config| {
         if config.listen.gossip.to_string() == config.seeds[1] {

@@ -74,6 +74,12 @@ const CLIENT: &[Command] = &[
             "Describes the connections of this node",
         )
         .flags(CONNECTION | ADMIN | NO_SCRIPT | ANY_TIME | FOR_READERS),
+    Command::node("CLIENT|MAINT_NOTIFICATIONS", -3, Handler::Client)
+        .doc(
+            "ON|OFF [MOVING-ENDPOINT-TYPE type]",
+            "Sends MOVING before this node stops, and SMIGRATED when others come or go",
+        )
+        .flags(CONNECTION | NO_SCRIPT | ANY_TIME),
     Command::node("CLIENT|NO-EVICT", 3, Handler::Client)
         .doc("ON|OFF", "Keeps this connection open when clients hold too much memory")
         .flags(CONNECTION | ADMIN | NO_SCRIPT | ANY_TIME | FOR_READERS),

@@ -9,7 +9,7 @@ const PERSISTENCE: &str = "is about data on disk; this store keeps it in the mem
 const MIGRATION: &str =
     "would let any client make the node connect elsewhere; use DUMP and RESTORE, or shoal export";
 const OPERATION: &str = "would let any client disturb the node, and is not offered";
-const SENTINEL: &str = "is for watching over leaders, and there are none: any node serves any key";
+const SENTINEL: &str = "has a port of its own, which the setting sentinel opens";
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command::refused("LCS", COMPUTING),

@@ -72,6 +72,9 @@ httpGet: { path: /health/{{ last . }}, port: http, scheme: {{ ternary "HTTP" "HT
 {{- range $flag, $port := dict "resp" 7379 "http" 7380 "grpc" 7381 "gossip" 7382 }}
   {{- $_ := set $flags $flag (print (ternary "[::]:" "0.0.0.0:" $.Values.ipv6) $port) }}
 {{- end }}
+{{- if .Values.sentinel }}
+  {{- $_ := set $flags "sentinel" (ternary "[::]:26379" "0.0.0.0:26379" .Values.ipv6) }}
+{{- end }}
 {{- $_ := set $flags "advertise-gossip" (ternary "[$(POD_IP)]:7382" "$(POD_IP):7382" .Values.ipv6) }}
 {{- range list "secret" "password" "tokens" }}
   {{- $_ := set $flags (print . "-file") (print "/run/shoal/credentials/" .) }}

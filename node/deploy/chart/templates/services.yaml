@@ -9,6 +9,10 @@ spec:
     - { name: resp, port: 7379 }
     - { name: http, port: 7380 }
     - { name: grpc, port: 7381 }
+    {{- if .Values.sentinel }}
+    - { name: sentinel, port: 26379 }
+    - { name: standalone, port: 27379 }
+    {{- end }}
     {{- with .Values.settings.memcached }}
     - { name: memcached, port: {{ splitList ":" . | last | int }} }
     {{- end }}

@@ -55,6 +55,8 @@ spec:
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: POD_IP, valueFrom: { fieldRef: { fieldPath: status.podIP } } }
             - { name: NODE_NAME, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
+            # node-redis keeps the address that MOVING names, and that of a pod does not last.
+            - { name: SHOAL_MAINT_NOTIFICATIONS, value: "false" }
             # For `kubectl exec POD -- shoal status`.
             - { name: SHOAL_TOKEN, valueFrom: { secretKeyRef: { name: {{ include "shoal.secret" . }}, key: password } } }
             {{- if .Values.tlsSecret }}
@@ -70,6 +72,10 @@ spec:
             - { name: http, containerPort: 7380 }
             - { name: grpc, containerPort: 7381 }
             - { name: gossip, containerPort: 7382, protocol: UDP }
+            {{- if .Values.sentinel }}
+            - { name: sentinel, containerPort: 26379 }
+            - { name: standalone, containerPort: 27379 }
+            {{- end }}
           resources: {{ toJson .Values.resources }}
           securityContext:
             allowPrivilegeEscalation: false

@@ -8,7 +8,7 @@ use super::{
     expiry_bytes, tag_bytes,
 };
 use crate::{
-    message::{Capacity, LastUse, Progress},
+    message::{Capacity, LastUse, Progress, Standing},
     round::{AcceptKind, Intent, Promise, TransactionState},
     transfer::{Chunk, Wanted},
 };
@@ -181,6 +181,7 @@ structs! {
     Capacity { limit, fixed, vnodes, saved, max_memory, compresses, lacked }
     Progress { caught_up, missing, missing_in }
     LastUse { tag, stamp, is_dead, at }
+    Standing { takes_clients, standalone, sentinel }
 }
 
 packed!(for bool, |it, bytes| bytes.push(u8::from(*it)), |source| Some(source.unread.byte()? != 0));
@@ -190,6 +191,7 @@ packed!(for Tag, |it, bytes| it.to_bits().pack(bytes), |source| source.unread.ta
 packed!(for UnixMillis, |it, bytes| it.0.pack(bytes), |source| Some(source.unread.expiry()?.unwrap_or_default()));
 packed!(for Version, |it, bytes| write_version(it, bytes), |source| read_version(&mut source.unread));
 packed!(for Bytes, |it, bytes| pack_bytes(it, bytes), |source| source.bytes());
+packed!(for String, |it, bytes| pack_bytes(it.as_bytes(), bytes), |source| source.text());
 packed!(for Key, |it, bytes| pack_bytes(it.as_bytes(), bytes), |source| Self::new(source.next::<Bytes>()?).ok());
 packed!(for NodeId, |it, bytes| pack_bytes(it.as_str().as_bytes(), bytes), |source| Self::new(&source.text()?).ok());
 packed!(for TierStats, |it, bytes| pack_bytes(&it.to_bytes(), bytes), |source| Self::from_bytes(source.unread.counted()?));

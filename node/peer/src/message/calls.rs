@@ -1,6 +1,6 @@
 //! The table of calls. A number is never used again, and neither fields nor replies change once they are released.
 
-use super::{Call, Capacity, LastUse, Progress};
+use super::{Call, Capacity, LastUse, Progress, Standing};
 use crate::{
     batch::{Packed, Source},
     transfer::{Chunk, Wanted},
@@ -132,6 +132,8 @@ calls! {
     16 ListScripts { after: Bytes } -> Vec<Bytes>;
     /// Has the node drop all scripts.
     17 FlushScripts -> ();
+    /// Whether the node takes clients, and where.
+    18 GetStanding -> Standing;
 }
 
 /// What clients subscribe to.

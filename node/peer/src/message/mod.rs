@@ -9,7 +9,7 @@ mod calls;
 mod replies;
 
 pub use calls::*;
-pub use replies::{Capacity, LastUse, Progress};
+pub use replies::{Capacity, LastUse, Progress, Standing};
 
 use crate::batch::Packed;
 use futures::future::BoxFuture;

@@ -32,6 +32,17 @@ pub struct Progress {
     pub missing_in: u64,
 }
 
+/// Whether a node takes clients, and where.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Standing {
+    /// It is ready, reaches the others and does not stop.
+    pub takes_clients: bool,
+    /// The address of its standalone port; empty without one.
+    pub standalone: String,
+    /// The same of its Sentinel port.
+    pub sentinel: String,
+}
+
 /// An owner's version of a key, and its last use there. Newer versions are larger.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LastUse {

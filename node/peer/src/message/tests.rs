@@ -27,6 +27,7 @@ pub(crate) fn samples() -> Vec<(Request, Reply)> {
     tiers.flash_hits = 7;
     let topics = |kind| ListTopics { kind, pattern: "*".into() }.into();
     let kind = Subscription::ShardChannel;
+    let standing = Standing { takes_clients: true, standalone: "a:1".into(), sentinel: String::new() };
     vec![
         (Ping.into(), Reply::Ping(())),
         (CountKeys.into(), Reply::CountKeys(vec![1, 0])),
@@ -48,6 +49,7 @@ pub(crate) fn samples() -> Vec<(Request, Reply)> {
         (GetScripts { digests: words() }.into(), Reply::GetScripts(words())),
         (ListScripts { after: Bytes::new() }.into(), Reply::ListScripts(words())),
         (FlushScripts.into(), Reply::FlushScripts(())),
+        (GetStanding.into(), Reply::GetStanding(standing)),
     ]
 }
 

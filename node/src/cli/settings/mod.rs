@@ -7,6 +7,7 @@
 
 mod cgroup;
 mod declare;
+mod failover;
 mod fault;
 mod flags;
 mod flash;

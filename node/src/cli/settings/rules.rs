@@ -1,7 +1,7 @@
 //! What settings must satisfy besides their types. Each rule is written once, here.
 
 use super::{
-    Settings,
+    Settings, failover,
     units::{HostPort, is_unspecified},
 };
 use shoal_node::limits::{MAX_CLIENTS, MAX_TCP_KEEPALIVE, MIN_MEMORY_BYTES};
@@ -114,6 +114,8 @@ fn frontends(settings: &Settings) -> Vec<(&'static str, SocketAddr)> {
         ("grpc", Some(settings.grpc.0)),
         ("gossip", Some(settings.gossip.0)),
         ("memcached", settings.memcached.0),
+        ("sentinel", settings.sentinel.0),
+        ("standalone", failover::standalone(settings)),
     ];
     frontends.into_iter().filter_map(|(name, address)| Some((name, address?))).collect()
 }
@@ -153,6 +155,8 @@ fn check_frontends(settings: &Settings, complaints: &mut Vec<Complaint>) {
         ),
         ("advertise_grpc", is_everywhere(&settings.advertise_grpc.0)),
         ("advertise_resp", is_everywhere(&settings.advertise_resp.0)),
+        ("advertise_sentinel", is_everywhere(&settings.advertise_sentinel.0)),
+        ("advertise_standalone", is_everywhere(&settings.advertise_standalone.0)),
         ("advertise_http", is_everywhere(&settings.advertise_http.0)),
     ] {
         if is_undiallable {

@@ -1,6 +1,7 @@
 use super::{
     Layers, LogFilter, Settings,
     declare::Derived,
+    failover,
     fault::SettingsError,
     flash::FlashSetup,
     regions,
@@ -118,13 +119,15 @@ impl Setup {
         let regions = regions::config(&settings, region_secrets, &secrets, &mut complaints);
         let flash = FlashSetup::of(&settings, &mut complaints);
         let advertise = advertise(&settings, &mut complaints);
+        let failover = failover::config(&settings, &advertise.resp, &mut complaints);
         let node_id = node_id(&settings, &advertise, &mut complaints);
         match node_id {
             Some(node_id) if complaints.is_empty() => {
                 let (secrets, seeds) = (Secrets::new(secrets), seeds(&settings, &advertise));
                 let derived =
                     Derived { secrets, credentials, tls, node_id, seeds, advertise, told: told(layers) };
-                let setup = Self::from_parts(settings, files, derived);
+                let mut setup = Self::from_parts(settings, files, derived);
+                setup.options.failover = failover;
                 Ok(Self { options: setup.options.regions(regions), flash, ..setup })
             }
             _ => {
@@ -164,7 +167,9 @@ impl Setup {
     pub(crate) fn is_open_to_strangers(&self) -> bool {
         let ListenAddresses { resp, http, grpc, memcached, .. } = self.node.listen;
         let is_reachable = |frontend: SocketAddr| !frontend.ip().is_loopback();
-        self.node.credentials.is_empty() && [resp, http, grpc].into_iter().chain(memcached).any(is_reachable)
+        let standalone = self.options.failover.standalone.as_ref().map(|endpoint| endpoint.listen);
+        let mut frontends = [resp, http, grpc].into_iter().chain(memcached).chain(standalone);
+        self.node.credentials.is_empty() && frontends.any(is_reachable)
     }
 
     fn from_parts(settings: Settings, files: Files, derived: Derived) -> Self {

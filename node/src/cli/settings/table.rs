@@ -69,10 +69,20 @@ settings! {
     gossip: SocketAddr = "127.0.0.1:7382", "ADDR" => listen.gossip;
     /// Listen here for memcached clients, such as 127.0.0.1:11211 [default: nowhere]
     memcached: Option<SocketAddr> = "", "ADDR" => listen.memcached;
+    /// Listen here for Redis Sentinel clients, such as 127.0.0.1:26379 [default: nowhere]
+    sentinel: Option<SocketAddr> = "", "ADDR";
+    /// Names of masters that Sentinel lists, besides db0 to db15
+    sentinel_names: Vec<Name> = "mymaster", "NAME,...";
+    /// Listen here for RESP as one Redis server, not a cluster; Sentinel sends clients here [default: its port + 1000]
+    standalone: Option<SocketAddr> = "", "ADDR";
     /// Batch the system calls of clients' sockets through io_uring, where the system allows it
     io_uring: bool = "true", "BOOL";
     /// Where clients reach RESP [default: the listen address]
     advertise_resp: Option<HostPort> = "", "HOST:PORT";
+    /// Where clients reach Sentinel [default: the listen address]
+    advertise_sentinel: Option<HostPort> = "", "HOST:PORT";
+    /// Where clients reach the standalone port [default: the listen address]
+    advertise_standalone: Option<HostPort> = "", "HOST:PORT";
     /// Where others reach HTTP [default: the listen address]
     advertise_http: Option<HostPort> = "", "HOST:PORT";
     /// Where peers and clients reach gRPC [default: the listen address]
@@ -135,6 +145,10 @@ settings! {
     debug_sleep: bool = "false", "BOOL" => clients.debug_sleep;
     /// Redirect a few reads of cluster clients when nodes come or go, so that they learn of it
     cluster_redirects: bool = "true", "BOOL";
+    /// Tell clients that ask for it of another node's address before this one stops, and of nodes that come or go
+    maint_notifications: bool = "true", "BOOL";
+    /// While cut off from most members, be not ready and close all RESP connections, not only those from Sentinel
+    close_when_cut_off: bool = "false", "BOOL";
     /// When too few owners still hold a vnode: go on with what survives, or stop serving it
     on_loss: OnLoss = "reset", "reset|stop" => node.on_loss;
     /// How long a restarted node waits for enough owners to rebuild from

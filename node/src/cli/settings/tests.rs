@@ -136,6 +136,29 @@ fn frontends_on_every_interface_follow_gossip_where_that_listens_for_others() {
 }
 
 #[test]
+fn sentinel_brings_a_standalone_port_and_both_follow_the_rules_of_resp() {
+    let ports = |values: Pairs<'_>| {
+        let values = [&[("bootstrap", "true"), ("insecure_bind", "true")], values].concat();
+        let failover = setup(&values).options.failover;
+        [failover.sentinel, failover.standalone].map(|it| it.map(|it| it.advertise).unwrap_or_default())
+    };
+    assert_eq!(ports(&[]), ["", ""]);
+    assert_eq!(ports(&[("standalone", "127.0.0.1:6379")]), ["", "127.0.0.1:6379"]);
+    assert_eq!(ports(&[("sentinel", "127.0.0.1:26379")]), ["127.0.0.1:26379", "127.0.0.1:27379"]);
+    let everywhere =
+        [("sentinel", "0.0.0.0:26379"), ("advertise_resp", "a:1"), ("advertise_sentinel", "b:2")];
+    assert_eq!(ports(&everywhere), ["b:2", "a:27379"]);
+    for (address, expected) in [
+        ("127.0.0.1:65000", "there is no port 1000 above"),
+        ("127.0.0.1:6379", "resp listens there already"),
+        ("10.0.0.1:26379", "anyone who reaches this address"),
+    ] {
+        let fault = fault("sentinel", address);
+        assert!(fault.contains(expected), "{fault}");
+    }
+}
+
+#[test]
 fn a_member_of_several_machines_has_its_grpc_where_the_others_reach_it() {
     let others = ("seed", "10.0.0.1:7382,10.0.0.2:7382");
     let gossip = ("gossip", "10.0.0.1:7382");

@@ -47,6 +47,12 @@ impl FromText for Vec<HostPort> {
     }
 }
 
+impl FromText for Vec<Name> {
+    fn from_text(text: &str) -> Result<Self, String> {
+        text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(Name::from_text).collect()
+    }
+}
+
 impl FromText for Database {
     fn from_text(text: &str) -> Result<Self, String> {
         let number = text.trim().parse::<u8>().ok();

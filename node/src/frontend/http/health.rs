@@ -40,6 +40,21 @@ static READY: Route = Route {
     problems: &[],
 };
 
+static QUORUM: Route = Route {
+    method: Method::GET,
+    path: "/health/quorum",
+    name: "quorum",
+    summary: "Whether the node is ready, reaches a majority of the members and is not stopping",
+    scope: None,
+    parameters: &[],
+    body: &[],
+    answers: &[
+        ResponseSpec { status: 200, about: "It is.", forms: &[Form::json::<Quorum>()], headers: &[] },
+        ResponseSpec { status: 503, about: "It is not.", forms: &[Form::json::<Quorum>()], headers: &[] },
+    ],
+    problems: &[],
+};
+
 static SAFE_TO_STOP: Route = Route {
     method: Method::GET,
     path: "/health/safe-to-stop",
@@ -72,7 +87,12 @@ const fn readiness(status: u16, about: &'static str) -> ResponseSpec {
 }
 
 pub(super) fn routes(info: Info) -> Vec<Served> {
-    vec![LIVE.by(live, ()), READY.by(ready, info.clone()), SAFE_TO_STOP.by(safe_to_stop, info)]
+    vec![
+        LIVE.by(live, ()),
+        READY.by(ready, info.clone()),
+        QUORUM.by(quorum, info.clone()),
+        SAFE_TO_STOP.by(safe_to_stop, info),
+    ]
 }
 
 /// How far a node is.
@@ -84,6 +104,15 @@ struct Readiness {
     /// What the node waits for, or what is wrong with its place in the cluster, with the node as the subject.
     #[serde(skip_serializing_if = "Option::is_none")]
     notice: Option<String>,
+}
+
+/// Whether a balancer should send clients.
+#[derive(Serialize, JsonSchema)]
+struct Quorum {
+    quorum: bool,
+    /// Why not.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<String>,
 }
 
 /// What stopping would do.
@@ -99,6 +128,12 @@ async fn safe_to_stop(State(info): State<Info>) -> (StatusCode, Json<Stopping>) 
     let risk = info.stop_risk();
     let status = if risk.is_none() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (status, Json(Stopping { safe: risk.is_none(), reason: risk.map(|risk| risk.to_string()) }))
+}
+
+async fn quorum(State(info): State<Info>) -> (StatusCode, Json<Quorum>) {
+    let reason = info.quorum_problem();
+    let status = if reason.is_none() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    (status, Json(Quorum { quorum: reason.is_none(), reason }))
 }
 
 async fn live() -> &'static str {

@@ -45,6 +45,7 @@ use std::sync::Arc;
 /// - `/`: a page that shows the cluster, and `/cluster.json`, which it shows;
 /// - `/health/live`: 200 as long as the process answers;
 /// - `/health/ready`: 200 once the node has its ring record and every vnode it owns is rebuilt, 503 before;
+/// - `/health/quorum`: 200 while it also reaches a majority of the members and is not stopping;
 /// - `/metrics`: all counters in OpenMetrics text;
 /// - `/openapi.json`: all routes, for programs.
 ///

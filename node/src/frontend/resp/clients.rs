@@ -2,14 +2,18 @@
 
 use super::session::Session;
 use crate::metrics::Ending;
+use bytes::Bytes;
+use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use shoal_proto::types::UnixMillis;
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
+    future::poll_fn,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
+    task::Poll,
     time::Duration,
 };
 use tokio::sync::Notify;
@@ -36,6 +40,9 @@ pub(super) struct Client {
     seen: Mutex<ClientState>,
     ending: Mutex<Option<Ending>>,
     ended: Notify,
+    /// A push about the nodes that its connection has yet to take. The next one replaces it.
+    notice: Mutex<Option<Bytes>>,
+    noticed: AtomicWaker,
 }
 
 /// What is known of a client.
@@ -99,6 +106,8 @@ impl Clients {
             seen: Mutex::new(seen),
             ending: Mutex::new(None),
             ended: Notify::new(),
+            notice: Mutex::new(None),
+            noticed: AtomicWaker::new(),
         });
         self.all.lock().insert(client.number, client.clone());
         Present { clients: self, client }
@@ -123,6 +132,30 @@ impl Clients {
         if let Some(client) = client {
             client.end(Ending::Killed);
         }
+    }
+
+    /// Lets those go that are `meant`.
+    pub(super) fn kill_where(&self, meant: impl Fn(&Session) -> bool) {
+        let all = self.all.lock();
+        all.values().filter(|it| meant(&it.seen.lock().session)).for_each(|it| it.end(Ending::Killed));
+    }
+
+    /// Whether any client is `meant`.
+    pub(super) fn any(&self, meant: impl Fn(&Session) -> bool) -> bool {
+        self.all.lock().values().any(|client| meant(&client.seen.lock().session))
+    }
+
+    /// Gives each client that has asked for notifications its `notice`, if there is one. Returns the numbers of those that got one.
+    pub(super) fn notify(&self, notice: impl Fn(&Session) -> Option<Bytes>) -> BTreeSet<u64> {
+        let all: Vec<Arc<Client>> = self.all.lock().values().cloned().collect();
+        let notified = all.iter().filter_map(|client| {
+            let notice =
+                Some(&client.seen.lock().session).filter(|it| it.notifications.is_some()).and_then(&notice);
+            *client.notice.lock() = Some(notice?);
+            client.noticed.wake();
+            Some(client.number)
+        });
+        notified.collect()
     }
 
     /// Lets those go that have sent no command for as long as `idle` and wait for nothing.
@@ -196,6 +229,14 @@ impl Present<'_> {
     /// Lets the client go.
     pub(super) fn end(&self, ending: Ending) {
         self.client.end(ending);
+    }
+
+    /// Waits for a push about the nodes.
+    pub(super) fn notice(&self) -> impl Future<Output = Bytes> {
+        poll_fn(|context| {
+            self.client.noticed.register(context.waker());
+            self.client.notice.lock().take().map_or(Poll::Pending, Poll::Ready)
+        })
     }
 
     /// Waits until the client is let go; says why.

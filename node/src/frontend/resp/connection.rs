@@ -14,7 +14,7 @@ use super::{
     plan::{Plan, answer::Answer},
     push::{monitor, news::News, tracking::Mode},
     redirects::Watch,
-    session::{Replies, Session},
+    session::{self, Replies, Session},
     stats::command_stats::Meter,
     transaction::{Phase, Transaction},
     wire::{
@@ -30,7 +30,7 @@ use crate::{
     limits,
     metrics::{Ending, Refused},
 };
-use bytes::{Buf as _, BytesMut};
+use bytes::{Buf as _, Bytes, BytesMut};
 use futures::FutureExt as _;
 use in_place::{Here, Prefetched};
 use patience::{Awaited, Patience};
@@ -73,6 +73,17 @@ pub async fn serve<S>(
 where
     S: AsyncRead + AsyncWrite,
 {
+    serve_in(session::Mode::Cluster, stream, ends, frontend, shutdown).await
+}
+
+/// [`serve`] on a port that has this mode.
+pub(crate) async fn serve_in(
+    mode: session::Mode,
+    stream: impl AsyncRead + AsyncWrite,
+    ends: Ends,
+    frontend: Arc<RespFrontend>,
+    shutdown: impl Future<Output = ()>,
+) -> io::Result<()> {
     let (mut reader, mut writer) = tokio::io::split(stream);
     let Some(mut place) = frontend.admit() else {
         writer.write_all(b"-ERR max number of clients reached\r\n").await?;
@@ -82,7 +93,13 @@ where
     let Ends { peer, local } = ends;
     let identity = frontend.gate.anonymous();
     let session = Session::new(place.number, peer.into(), local.into(), frontend.backend.now(), identity);
+    let session = Session { mode, ..session };
     let present = frontend.clients.enter(&session);
+    // Only once it is among the clients, so that it cannot miss the moment in which they are closed.
+    if frontend.turns_away(&session) {
+        place.ending = Ending::Killed;
+        return Ok(());
+    }
     let mut connection = Connection::new(&frontend, &present, session);
     let ended = connection.run(&mut reader, &mut writer, shutdown).await;
     if ended.is_err() {
@@ -177,6 +194,8 @@ struct Connection<'a> {
     kept: Option<(Answer, usize)>,
     /// Bytes of the messages that wait for the client.
     mail: usize,
+    /// A push about the nodes that waits for its place between replies.
+    notice: Option<Bytes>,
     patience: Patience,
     watch: Watch,
     /// Present once commands are measured.
@@ -222,6 +241,7 @@ impl<'a> Connection<'a> {
             is_ahead: false,
             kept: None,
             mail: 0,
+            notice: None,
             unflushed: false,
             patience: Patience::new(),
             watch: Watch::default(),
@@ -276,6 +296,7 @@ impl<'a> Connection<'a> {
             let missing = self.parser.missing_bytes(&self.input);
             let Self {
                 frontend,
+                present,
                 session,
                 input,
                 output,
@@ -331,6 +352,7 @@ impl<'a> Connection<'a> {
                     let is_reader = self.patience.awaited() == Awaited::Reader;
                     return Ok(if is_reader { Ending::SlowReader } else { Ending::SlowRequest });
                 }
+                notice = present.notice(), if session.notifications.is_some() => self.notice = Some(notice),
                 // Last, so that a flood of messages keeps no request from being read.
                 () = arrived(session.news.as_deref()), if session.news.is_some() => {}
             }
@@ -514,7 +536,7 @@ impl<'a> Connection<'a> {
             return false;
         }
         let (frontend, session) = (self.frontend, &mut self.session);
-        let is_get = |short: &Short| short.lookup() == Some(Lookup::String) && session.reads_plainly();
+        let is_get = |short: &Short| short.lookup() == Some(Lookup::String) && session.may_be_redirected();
         let Some((key, end)) = Short::find(&self.input).filter(is_get).map(|get| (get.word(1), get.end))
         else {
             return false;
@@ -616,16 +638,16 @@ impl<'a> Connection<'a> {
     /// have got before.
     fn tell_news(&mut self) {
         self.mail = 0;
+        if self.notice.is_some() && self.is_between_replies() {
+            let notice = self.notice.take().filter(|_| self.session.notifications.is_some());
+            Writer::new(&mut self.output, Protocol::Resp3).encoded(&notice.unwrap_or_default());
+        }
         if self.session.news.is_some() {
             self.session.identity = self.frontend.gate.renewed(self.session.identity.take());
         }
         let session = &self.session;
         let Some(news) = &session.news else { return };
-        if (self.pipeline.is_empty() || self.frontend.waiters.is_blocked(session.id))
-            && self.kept.is_none()
-            && !matches!(session.transaction, Phase::Asking | Phase::Running)
-            && self.output.len() < limits::RESP_CHUNK_BYTES
-        {
+        if self.is_between_replies() {
             let mut writer = Writer::new(&mut self.output, session.protocol);
             let identity = session.identity.as_ref();
             news.write(&mut writer, |key| identity.is_some_and(|it| it.may_read(key)));
@@ -640,6 +662,14 @@ impl<'a> Connection<'a> {
             Some(bytes) => self.mail = bytes,
             None => self.present.end(Ending::OutputLimit),
         }
+    }
+
+    /// Whether all that the client has asked for is answered, or blocks, and there is room for a push.
+    fn is_between_replies(&self) -> bool {
+        (self.pipeline.is_empty() || self.frontend.waiters.is_blocked(self.session.id))
+            && self.kept.is_none()
+            && !matches!(self.session.transaction, Phase::Asking | Phase::Running)
+            && self.output.len() < limits::RESP_CHUNK_BYTES
     }
 
     /// Notes what a turn has left.

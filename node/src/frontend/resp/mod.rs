@@ -15,6 +15,7 @@
 //! - `push` tells clients of messages, of changed keys and of the commands of others.
 //! - `scripts` keeps scripts and functions.
 //! - `redirects` has cluster clients ask again who owns which slots.
+//! - `departure` sends clients away from a node that is cut off or stops, and `sentinel` tells them where to go.
 //! - `pause` holds commands back as long as `CLIENT PAUSE` says.
 //! - `stats` measures commands for monitoring tools.
 
@@ -22,6 +23,7 @@ mod blocking;
 mod clients;
 mod command;
 mod connection;
+mod departure;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzzing;
 mod pause;
@@ -31,15 +33,19 @@ mod push;
 mod questions;
 mod redirects;
 mod scripts;
+mod sentinel;
 mod session;
 mod stats;
 mod transaction;
 mod users;
 mod wire;
 
+pub(crate) use connection::serve_in;
 pub use connection::{Ends, serve};
 pub(super) use push::tracking::Invalidations;
 pub use push::tracking::Tracker;
+pub(crate) use sentinel::SentinelFrontend;
+pub(crate) use session::Mode;
 pub use wire::output::Output;
 pub use wire::parser::{Parsed, Parser, ProtocolError, TooLarge};
 pub use wire::request::Request;
@@ -49,6 +55,7 @@ use super::Authorizer;
 pub use super::Backend;
 use crate::{
     admin::ClusterInfo,
+    failover::Failover,
     limits,
     metrics::{Connections, Load, Place},
     operations::ConfigEditor,
@@ -92,6 +99,8 @@ pub struct RespFrontend {
     bus: Option<Arc<Bus>>,
     /// Without it, users cannot change.
     config_editor: Option<ConfigEditor>,
+    /// Without it, no client is sent to another node.
+    failover: Option<Arc<Failover>>,
     slow: SlowLog,
     large_requests: CommandLog,
     large_replies: CommandLog,
@@ -163,6 +172,7 @@ impl RespFrontend {
             waiters: Arc::new(Waiters::new(counters.clone())),
             bus: None,
             config_editor: None,
+            failover: None,
             counters,
             live,
             clients: Clients::default(),

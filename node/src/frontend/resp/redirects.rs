@@ -6,14 +6,28 @@
 //!
 //! Nobody says that it is a cluster client, and any other would take `MOVED` for a failure. One that routes by slots is known by
 //! what it asks a node for: keys from everywhere but from the parts of some other nodes.
+//!
+//! Some libraries do not even ask when a node has died. node-redis gets the push `SMIGRATED`; `router` sees to go-redis and redis-rs.
 
-use super::{RespFrontend, command::told_ranges, session::Session};
-use crate::{admin::ClusterInfo, limits};
+mod router;
+
+use super::{
+    RespFrontend,
+    command::told_ranges,
+    push::maintenance,
+    session::{Mode, Session},
+};
+use crate::{
+    admin::{ClusterInfo, NodeAddress},
+    limits,
+};
 use futures::StreamExt as _;
 use parking_lot::Mutex;
+use router::Router;
 use shoal_proto::types::{NodeId, UnixMillis};
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
+    fmt::Write as _,
     pin::pin,
     sync::{
         Arc,
@@ -38,6 +52,10 @@ const REDIRECTS: u32 = 8;
 const ALL_REDIRECTS: u64 = 10_000;
 /// Time between two of them: most clients have asked again by then.
 const PAUSE: Duration = Duration::from_millis(200);
+/// How long nothing must change before clients hear of it.
+const SETTLE: Duration = Duration::from_millis(100);
+/// How often the map is looked at after a change, a second apart. A dead node stays in it while its last stream is fresh.
+const LOOKS_AT_MAP: u64 = limits::FRESH_STREAM.as_secs() + 2;
 
 /// The newest map, for all connections.
 #[derive(Debug, Default)]
@@ -59,6 +77,8 @@ struct Map {
     nodes: Vec<First>,
     /// Places in `nodes`, by slot.
     places: Vec<u16>,
+    /// Most members seem to live. A node that is cut off comes first for everything, and must draw no clients.
+    has_majority: bool,
 }
 
 /// A node that comes first for some slots.
@@ -75,26 +95,42 @@ impl RespFrontend {
     /// Follows who owns which slots, until `shutdown` completes.
     pub async fn follow_owners(self: Arc<Self>, shutdown: impl Future<Output = ()>) {
         let (mut shutdown, mut topologies) = (pin!(shutdown), self.info.topologies());
-        let mut is_new = false;
+        let (mut looks, mut announced) = (LOOKS_AT_MAP, None);
         loop {
             tokio::select! {
                 biased;
                 () = &mut shutdown => return,
-                Some(_) = topologies.next(), if self.live.cluster_redirects() => is_new = true,
-                // Who comes or goes may do so again. Clients have asked meanwhile, so that even the same map is news to them.
-                () = tokio::time::sleep(limits::RESP_SWEEP), if is_new => {
-                    is_new = false;
-                    self.redirects.update(&*self.info);
+                Some(_) = topologies.next(), if self.live.cluster_redirects() => looks = 0,
+                () = tokio::time::sleep(if looks == 0 { SETTLE } else { limits::RESP_SWEEP }), if looks < LOOKS_AT_MAP => {
+                    // Who comes or goes may do so again. Clients have asked meanwhile, so that even the same map is news to them.
+                    let map = Map::of(&*self.info).filter(|map| looks < 2 || self.redirects.differs(map));
+                    looks += 1;
+                    let Some(map) = map.map(Arc::new) else { continue };
+                    self.redirects.update(map.clone());
+                    if map.has_majority && let Some(before) = announced.replace(map.clone()) {
+                        self.announce_moves(&before, &map);
+                    }
                 }
             }
+        }
+    }
+
+    fn announce_moves(&self, before: &Map, after: &Map) {
+        let moves = before.moves_to(after);
+        if !moves.is_empty() && self.failover.as_ref().is_some_and(|it| !it.is_stopping()) {
+            let push = maintenance::migrated(&moves, self.backend.now());
+            self.clients.notify(|session| maintenance::needs_migrated(session).then(|| push.clone()));
         }
     }
 }
 
 impl Redirects {
-    fn update(&self, info: &dyn ClusterInfo) {
-        let Some(map) = Map::of(info) else { return };
-        *self.map.lock() = Some(Arc::new(map));
+    fn differs(&self, map: &Map) -> bool {
+        self.map.lock().as_ref().is_none_or(|known| !known.has_same_nodes(map))
+    }
+
+    fn update(&self, map: Arc<Map>) {
+        *self.map.lock() = Some(map);
         self.told.store(0, Relaxed);
         self.number.fetch_add(1, Relaxed);
     }
@@ -122,24 +158,55 @@ impl Map {
     /// `None` while there is no ring, or one that comes first is not ready for what it would be asked.
     fn of(info: &dyn ClusterInfo) -> Option<Self> {
         let status = info.status();
+        let members = || status.nodes.iter().filter(|node| node.member);
+        let has_majority = 2 * members().filter(|node| node.live).count() > members().count();
         let ready: BTreeSet<NodeId> =
             status.nodes.into_iter().filter(|node| node.info.ready).map(|node| node.info.node_id).collect();
-        let mut nodes = vec![First { node: status.me, address: String::new(), slots: 0 }];
+        let first = |it: &NodeAddress| First {
+            node: it.node_id.clone(),
+            address: format!("{}:{}", it.host, it.port),
+            slots: 0,
+        };
+        let mut nodes = vec![first(&info.me())];
         let mut places = vec![0; SLOTS];
         let ranges = told_ranges(info);
         for range in &ranges {
             let owner = range.owners.first().filter(|owner| ready.contains(&owner.node_id))?;
             let known = nodes.iter().position(|first| first.node == owner.node_id);
             let place = known.unwrap_or_else(|| {
-                let address = format!("{}:{}", owner.host, owner.port);
-                nodes.push(First { node: owner.node_id.clone(), address, slots: 0 });
+                nodes.push(first(owner));
                 nodes.len() - 1
             });
             let slots = &mut places[usize::from(range.start)..=usize::from(range.end)];
             slots.fill(place as u16);
             nodes[place].slots += slots.len();
         }
-        (!ranges.is_empty()).then_some(Self { nodes, places })
+        (!ranges.is_empty()).then_some(Self { nodes, places, has_majority })
+    }
+
+    fn address(&self, slot: usize) -> &str {
+        &self.nodes[usize::from(self.places[slot])].address
+    }
+
+    fn has_same_nodes(&self, other: &Self) -> bool {
+        let has = |first: &First| other.nodes.iter().any(|it| it.address == first.address);
+        self.nodes.len() == other.nodes.len() && self.nodes.iter().all(has)
+    }
+
+    /// The slots that another node comes first for in `after`, such as `0-15,32-47`, by their old and their new address.
+    fn moves_to<'a>(&'a self, after: &'a Self) -> BTreeMap<[&'a str; 2], String> {
+        let mut moves = BTreeMap::<_, String>::new();
+        let (ways, mut start) =
+            (Vec::from_iter((0..SLOTS).map(|slot| [self, after].map(|it| it.address(slot)))), 0);
+        for run in ways.chunk_by(|a, b| a == b) {
+            if run[0][0] != run[0][1] {
+                let slots = moves.entry(run[0]).or_default();
+                let comma = if slots.is_empty() { "" } else { "," };
+                let _ = write!(slots, "{comma}{start}-{}", start + run.len() - 1);
+            }
+            start += run.len();
+        }
+        moves
     }
 
     /// How unlikely it is, in bits, that somebody who does not route has asked for so many slots and met none but this node and
@@ -176,6 +243,8 @@ pub(super) struct Watch {
     redirects: u32,
     /// No redirect before then.
     rests_until: UnixMillis,
+    /// It outlasts the maps.
+    router: Router,
 }
 
 impl Watch {
@@ -183,7 +252,9 @@ impl Watch {
     pub(super) fn is_on(&mut self, redirects: &Redirects) -> bool {
         let number = redirects.number.load(Relaxed);
         if number != self.number {
-            *self = Self { number, map: redirects.map.lock().clone(), ..Self::default() };
+            let (map, router) = (redirects.map.lock().clone(), std::mem::take(&mut self.router));
+            *self = Self { number, map, router, ..Self::default() };
+            self.router.meet(self.map.as_ref());
         }
         self.map.is_some()
     }
@@ -199,6 +270,13 @@ impl Watch {
         now: UnixMillis,
     ) -> Option<String> {
         let map = self.map.take()?;
+        if Router::is_for(session) {
+            let address =
+                self.router.redirects(&map, slot, is_alone).then(|| map.address(slot.into()).to_owned());
+            self.looks += 1;
+            self.map = (!self.router.is_plain() && self.looks < LOOKS).then_some(map);
+            return address;
+        }
         let place = map.places[usize::from(slot)];
         if self.slots.len() < limits::RESP_SLOTS_SEEN {
             self.slots.insert(slot);
@@ -209,7 +287,10 @@ impl Watch {
         }
         self.looks += 1;
         let can_be_proven = map.proof(limits::RESP_SLOTS_SEEN, &self.others) >= PROOF;
-        let may_be_told = follows(&session.library) && !session.reads_replicas;
+        let may_be_told = follows(&session.library)
+            && !session.reads_replicas
+            && session.mode == Mode::Cluster
+            && !session.is_single_slot;
         if !may_be_told || !can_be_proven || self.looks >= LOOKS || self.redirects >= REDIRECTS {
             return None;
         }

@@ -1,9 +1,10 @@
 use super::{
     Backend,
     push::{
+        maintenance::Notifications,
         news::News,
         subscriptions::{Counts, Kind},
-        tracking::{Mode, Tracking},
+        tracking::{self, Tracking},
     },
     transaction::Phase,
     wire::writer::Protocol,
@@ -22,6 +23,8 @@ pub(super) struct Session {
     pub(super) peer: Arc<str>,
     /// The address it has connected to.
     pub(super) local: Arc<str>,
+    /// What the node is at that address.
+    pub(super) mode: Mode,
     /// The command it sent last.
     pub(super) command: &'static str,
     /// When it connected.
@@ -68,6 +71,26 @@ pub(super) struct Session {
     pub(super) transaction: Phase,
     /// It reads from any owner, as it has said.
     pub(super) reads_replicas: bool,
+    /// It has sent `PING`.
+    pub(super) has_pinged: bool,
+    /// It wants to hear of nodes that stop, come or go.
+    pub(super) notifications: Option<Notifications>,
+}
+
+/// What a port calls the node. Some libraries refuse databases and keys in several slots if they hear of a cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mode {
+    Cluster,
+    Standalone,
+}
+
+impl Mode {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Cluster => "cluster",
+            Self::Standalone => "standalone",
+        }
+    }
 }
 
 /// What `CLIENT CACHING` has said of single commands.
@@ -103,6 +126,7 @@ impl Session {
             id,
             peer,
             local,
+            mode: Mode::Cluster,
             command: "",
             since,
             identity,
@@ -126,6 +150,8 @@ impl Session {
             subscriptions: None,
             transaction: Phase::None,
             reads_replicas: false,
+            has_pinged: false,
+            notifications: None,
         }
     }
 
@@ -139,6 +165,7 @@ impl Session {
         self.no_evict = false;
         self.no_touch = false;
         self.reads_replicas = false;
+        self.notifications = None;
         (self.news, self.tracking, self.monitors) = (None, None, false);
         self.subscriptions = None;
         self.transaction = Phase::None;
@@ -178,10 +205,10 @@ impl Session {
     /// Whether the client keeps copies of what this command reads.
     pub(super) fn keeps_copies(&self) -> bool {
         self.tracking.as_ref().is_some_and(|tracking| match tracking.mode {
-            Mode::Reads => true,
-            Mode::OptIn => self.chosen.this == Some(true),
-            Mode::OptOut => self.chosen.this != Some(false),
-            Mode::Prefixes(_) => false,
+            tracking::Mode::Reads => true,
+            tracking::Mode::OptIn => self.chosen.this == Some(true),
+            tracking::Mode::OptOut => self.chosen.this != Some(false),
+            tracking::Mode::Prefixes(_) => false,
         })
     }
 
@@ -198,13 +225,17 @@ impl Session {
 
     /// Whether a read is answered with its value and has no other effect.
     pub(super) fn reads_plainly(&self) -> bool {
+        !self.is_single_slot && self.may_be_redirected()
+    }
+
+    /// Whether a read could as well be sent again over another connection.
+    pub(super) fn may_be_redirected(&self) -> bool {
         self.identity.is_some()
             && self.replies == Replies::On
             && self.tracking.is_none()
             && !self.only_listens()
             && !self.with_outcome
             && !self.closing
-            && !self.is_single_slot
             && self.transaction == Phase::None
     }
 

@@ -8,8 +8,9 @@ use super::{Context, error::CommandError, is, number::integer};
 use crate::frontend::resp::{
     blocking::waiters::Unblocked,
     pause::PauseScope,
+    push::maintenance::{EndpointType, Notifications},
     session::{Replies, Session},
-    wire::request::Request,
+    wire::{request::Request, writer::Protocol},
 };
 use bytes::Bytes;
 use std::{collections::BTreeSet, time::Duration};
@@ -66,6 +67,19 @@ pub(super) fn client(context: &mut Context<'_>, request: &Request) -> Result<(),
             session.no_touch = switch(request.argument(2))?;
             writer.ok();
         }
+        ("MAINT_NOTIFICATIONS", 3..) => {
+            let wanted = notifications(request)?;
+            if wanted.is_some() && frontend.failover.as_ref().is_some_and(|it| !it.config.maint_notifications)
+            {
+                return Err(CommandError::NotOffered("the setting maint_notifications is off"));
+            }
+            if wanted.is_some() && session.protocol != Protocol::Resp3 {
+                return Err(CommandError::NotOffered("notifications need RESP3: send HELLO 3 first"));
+            }
+            let database = session.database;
+            session.notifications = wanted.map(|endpoint_type| Notifications { endpoint_type, database });
+            writer.ok();
+        }
         ("GETREDIR", 2) => writer.integer(tracking::redirection(session)),
         ("TRACKINGINFO", 2) => tracking::info(context),
         ("TRACKING", 3..) => tracking::tracking(context, request)?,
@@ -100,6 +114,22 @@ pub(super) fn client(context: &mut Context<'_>, request: &Request) -> Result<(),
         _ => return Err(CommandError::arity(request)),
     }
     Ok(())
+}
+
+/// `CLIENT MAINT_NOTIFICATIONS ON|OFF [MOVING-ENDPOINT-TYPE type]`. A node has one address for internal and external clients.
+fn notifications(request: &Request) -> Result<Option<EndpointType>, CommandError> {
+    let is_any = |names: [&str; 2]| names.iter().any(|name| is(request.argument(4), name));
+    let wanted = match request.len() {
+        3 => EndpointType::Ip,
+        len if len != 5 || !is(request.argument(3), "MOVING-ENDPOINT-TYPE") => {
+            return Err(CommandError::Syntax);
+        }
+        _ if is_any(["INTERNAL-IP", "EXTERNAL-IP"]) => EndpointType::Ip,
+        _ if is_any(["INTERNAL-FQDN", "EXTERNAL-FQDN"]) => EndpointType::Name,
+        _ if is(request.argument(4), "NONE") => EndpointType::None,
+        _ => return Err(CommandError::Syntax),
+    };
+    Ok(switch(request.argument(2))?.then_some(wanted))
 }
 
 /// Which clients `CLIENT LIST` is to tell of.
@@ -161,7 +191,7 @@ fn switch(text: &[u8]) -> Result<bool, CommandError> {
 }
 
 /// A name that can stand in a line of `CLIENT LIST`: printable and without blanks.
-pub(super) fn checked(name: Bytes, what: &'static str) -> Result<Bytes, CommandError> {
+pub(in crate::frontend::resp) fn checked(name: Bytes, what: &'static str) -> Result<Bytes, CommandError> {
     if !name.iter().all(u8::is_ascii_graphic) {
         return Err(CommandError::Name(what));
     }

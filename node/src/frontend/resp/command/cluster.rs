@@ -53,7 +53,7 @@ pub(super) fn cluster(context: &mut Context<'_>, request: &Request) -> Result<()
         context.frontend.redirects.asks(&context.session.peer);
     }
     // Libraries give each node one role, and scan only primaries.
-    let owners = if super::slots::is_cluster_client(context.session) { 1 } else { usize::MAX };
+    let owners = if super::slots::takes_no_replicas(context.session) { 1 } else { usize::MAX };
     match (request.subcommand(), request.len()) {
         ("SLOTS", 2) => slots(info, owners, writer),
         ("SHARDS", 2) => shards(info, owners, writer),

@@ -1,7 +1,10 @@
 //! `CONFIG`: what the node was told, and what of it can be told anew.
 
 use super::{Context, error::CommandError};
-use crate::{frontend::resp::wire::request::Request, operations::Glob};
+use crate::{
+    frontend::resp::{session::Mode, wire::request::Request},
+    operations::Glob,
+};
 
 /// `CONFIG GET | SET | RESETSTAT`
 pub(super) fn config(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
@@ -16,7 +19,8 @@ pub(super) fn config(context: &mut Context<'_>, request: &Request) -> Result<(),
             writer.map(settings.len());
             for (name, value) in settings {
                 writer.bulk(name.as_bytes());
-                writer.bulk(value.as_bytes());
+                let is_denied = name == "cluster-enabled" && context.session.mode == Mode::Standalone;
+                writer.bulk(if is_denied { b"no" } else { value.as_bytes() });
             }
         }
         ("SET", 4..) if request.len().is_multiple_of(2) => {

@@ -6,6 +6,7 @@ use shoal_proto::types::Database;
 
 /// `PING [message]`
 pub(super) fn ping(context: &mut Context<'_>, request: &Request) -> Result<(), CommandError> {
+    context.session.has_pinged = true;
     if request.len() > 2 || !context.session.only_listens() {
         return atomic::keyless(context, request);
     }

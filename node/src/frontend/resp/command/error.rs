@@ -71,6 +71,8 @@ pub(in crate::frontend::resp) enum CommandError {
     Acl(String),
     #[error("No matching script. Please use EVAL.")]
     NoScript,
+    #[error("no node takes clients yet")]
+    NoMaster,
     #[error("No scripts in execution right now.")]
     NotBusy,
     #[error("unsupported protocol version")]
@@ -103,7 +105,7 @@ pub(in crate::frontend::resp) enum CommandError {
 
 impl CommandError {
     /// No command has the name of `request`.
-    pub(super) fn unknown(request: &Request) -> Self {
+    pub(in crate::frontend::resp) fn unknown(request: &Request) -> Self {
         // A browser tricked into posting here must not have the body of its request run as commands.
         if [&b"POST"[..], b"Host:"].iter().any(|word| request.argument(0).eq_ignore_ascii_case(word)) {
             return Self::Http;
@@ -121,7 +123,7 @@ impl CommandError {
     }
 
     /// `command` has no such subcommand.
-    pub(super) fn subcommand(command: &'static str, request: &Request) -> Self {
+    pub(in crate::frontend::resp) fn subcommand(command: &'static str, request: &Request) -> Self {
         Self::UnknownSubcommand { command, subcommand: shown(request.argument(1), 128) }
     }
 
@@ -151,6 +153,7 @@ impl CommandError {
             Self::Program(error) => error.to_string(),
             Self::CrossSlot => self.to_string(),
             Self::NoScript => format!("NOSCRIPT {self}"),
+            Self::NoMaster => format!("LOADING {self}"),
             Self::NotBusy => format!("NOTBUSY {self}"),
             Self::Protocol => format!("NOPROTO {self}"),
             Self::Unproven | Self::HelloUnproven | Self::Late => format!("NOAUTH {self}"),

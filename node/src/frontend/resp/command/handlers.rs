@@ -9,7 +9,7 @@ use crate::{
     frontend::resp::{
         RespFrontend,
         plan::{Plan, answer::Answer},
-        session::Session,
+        session::{Mode, Session},
         wire::request::Request,
     },
     operations::ConfigChange,
@@ -76,6 +76,9 @@ pub(super) fn handle(
     request: &Request,
 ) -> Result<Handled, CommandError> {
     match row.route {
+        _ if session.mode == Mode::Standalone && row.head == "CLUSTER" => {
+            Err(CommandError::NotOffered("This instance has cluster support disabled"))
+        }
         Route::Node(handler) => node(handler, frontend, session, request),
         Route::Keyless => Ok(Handled::Local(atomic::keyless)),
         Route::Help => Ok(Handled::Local(introspection::help)),

@@ -31,9 +31,11 @@ mod string;
 mod transaction;
 
 pub(super) use admission::charge;
+pub(super) use client::checked as checked_name;
 pub(super) use cluster::told_ranges;
 pub(super) use error::CommandError;
 pub(super) use handlers::{AsyncHandler, Caller};
+pub(super) use hello::{Greeting, write_hello};
 pub(super) use pubsub::{check_subscribed, is_subscription};
 pub(super) use transaction::{prepare_asking, prepare_within, read_at_quorum, tell_output};
 

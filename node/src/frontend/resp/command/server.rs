@@ -4,7 +4,9 @@ use super::{Caller, Context, error::CommandError, is, number::integer, slots};
 use crate::{
     admin::{ClusterStatus, NodeStats},
     coordinator::Confirmation,
-    frontend::resp::{RespFrontend, plan::answer::Answer, push::subscriptions::Kind, wire::request::Request},
+    frontend::resp::{
+        RespFrontend, plan::answer::Answer, push::subscriptions::Kind, session::Mode, wire::request::Request,
+    },
     limits,
 };
 use shoal_commands::REDIS_VERSION;
@@ -54,6 +56,8 @@ pub(super) fn info(context: &mut Context<'_>, request: &Request) -> Result<(), C
             })
     };
     let (stats, status) = (context.frontend.info.stats(), context.frontend.info.status());
+    let facts =
+        Facts { frontend: context.frontend, mode: context.session.mode, stats: &stats, status: &status };
     let mut text = String::new();
     for (name, lines) in SECTIONS {
         if asked(name) {
@@ -61,8 +65,7 @@ pub(super) fn info(context: &mut Context<'_>, request: &Request) -> Result<(), C
                 text.push_str("\r\n");
             }
             let _ = write!(text, "# {}{}\r\n", name[..1].to_ascii_uppercase(), &name[1..]);
-            for (field, value) in lines(&Facts { frontend: context.frontend, stats: &stats, status: &status })
-            {
+            for (field, value) in lines(&facts) {
                 let _ = write!(text, "{field}:{value}\r\n");
             }
         }
@@ -89,6 +92,7 @@ fn write_command_stats(frontend: &RespFrontend, text: &mut String) {
 
 struct Facts<'a> {
     frontend: &'a RespFrontend,
+    mode: Mode,
     stats: &'a NodeStats,
     status: &'a ClusterStatus,
 }
@@ -108,14 +112,14 @@ const SECTIONS: [Section; 9] = [
     ("keyspace", keyspace_lines),
 ];
 
-fn server_lines(Facts { frontend, stats, status }: &Facts<'_>) -> Lines {
+fn server_lines(Facts { frontend, mode, stats, status }: &Facts<'_>) -> Lines {
     vec![
         ("redis_version", REDIS_VERSION.into()),
-        ("redis_mode", "cluster".into()),
+        ("redis_mode", mode.name().into()),
         ("shoal_version", env!("CARGO_PKG_VERSION").into()),
         ("arch_bits", usize::BITS.to_string()),
         ("node_id", status.me.to_string()),
-        ("tcp_port", frontend.info.me().port.to_string()),
+        ("tcp_port", frontend.port(*mode).to_string()),
         ("server_time_usec", (frontend.backend.now().0 * 1000).to_string()),
         ("uptime_in_seconds", (stats.uptime_ms / 1000).to_string()),
         ("uptime_in_days", (stats.uptime_ms / 86_400_000).to_string()),
@@ -206,9 +210,9 @@ fn replication_lines(_: &Facts<'_>) -> Lines {
     vec![("role", "master".into()), ("connected_slaves", "0".into())]
 }
 
-fn cluster_lines(Facts { stats, status, .. }: &Facts<'_>) -> Lines {
+fn cluster_lines(Facts { mode, stats, status, .. }: &Facts<'_>) -> Lines {
     vec![
-        ("cluster_enabled", "1".into()),
+        ("cluster_enabled", u8::from(*mode == Mode::Cluster).to_string()),
         ("cluster_name", status.cluster.clone()),
         ("ring_epoch", status.epoch.to_string()),
         ("ring_replicas", status.replicas.to_string()),

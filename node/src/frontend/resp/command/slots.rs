@@ -16,7 +16,7 @@ use crate::{
         resp::{
             RespFrontend,
             plan::{Commands, Plan, answer::Answer},
-            session::Session,
+            session::{Mode, Session},
             wire::request::Request,
         },
     },
@@ -30,11 +30,16 @@ const EVERY_SLOT: RangeInclusive<u16> = 0..=SLOTS - 1;
 /// Slots that `ORDERBY` returns without a `LIMIT`, as in Valkey.
 const DEFAULT_LIMIT: usize = 16;
 
-/// Such a client must take every node for a primary, so `CLUSTER SLOTS` and `SHARDS` show it no replicas. GLIDE reads those
-/// over a connection with another name: it would scan only some nodes, and miss keys.
+/// GLIDE is none: it may have its slots from a node of an earlier release, scan only some nodes, and miss keys.
 pub(super) fn is_cluster_client(session: &Session) -> bool {
     let is_named = session.name.starts_with(b"redisinsight") || session.name.ends_with(b"cluster_client");
-    is_named && !session.library.starts_with(b"Glide")
+    is_named && session.mode == Mode::Cluster && !session.library.starts_with(b"Glide")
+}
+
+/// Whether `CLUSTER SLOTS` and `SHARDS` show only first owners. A cluster client must take every node for a primary. GLIDE gives
+/// each node one shard: with replicas, it would send all keys to one node.
+pub(super) fn takes_no_replicas(session: &Session) -> bool {
+    is_cluster_client(session) || session.library.starts_with(b"Glide")
 }
 
 fn own_slots(info: &dyn ClusterInfo, within: RangeInclusive<u16>) -> Slots {

@@ -2,6 +2,7 @@
 
 use super::subscriptions::Subscriptions;
 use crate::{
+    failover::Failover,
     frontend::resp::{RespFrontend, blocking::waiters::Waiters, questions, scripts::Scripts},
     pubsub::{Audience, Bus},
 };
@@ -10,11 +11,11 @@ use shoal_proto::types::{Message, MessageKind};
 use std::sync::Arc;
 
 /// The clients that wait for messages.
-struct Listeners(Arc<Subscriptions>, Arc<Waiters>, Arc<Scripts>);
+struct Listeners(Arc<Subscriptions>, Arc<Waiters>, Arc<Scripts>, Option<Arc<Failover>>);
 
 impl Audience for Listeners {
     fn deliver(&self, message: &Message) -> usize {
-        let Self(subscriptions, waiters, _) = self;
+        let Self(subscriptions, waiters, ..) = self;
         if message.kind != MessageKind::WakeUp {
             return subscriptions.deliver(message);
         }
@@ -23,6 +24,9 @@ impl Audience for Listeners {
     }
 
     fn answer(&self, request: &Request) -> Option<Reply> {
+        if let Request::GetStanding(_) = request {
+            return Some(Reply::GetStanding(self.3.as_ref()?.standing()));
+        }
         Some(match questions::answer(&self.0, &self.2, request)? {
             Reply::ListTopics(names) => {
                 Reply::ListTopics(names.filter(|names| questions::fit_a_message(names)))
@@ -39,6 +43,7 @@ impl RespFrontend {
             self.subscriptions.clone(),
             self.waiters.clone(),
             self.scripts.clone(),
+            self.failover.clone(),
         )));
         Self { bus: Some(bus), ..self }
     }

@@ -1,7 +1,8 @@
-//! What clients are told unasked: messages, keys that have changed, and the commands of others.
+//! What clients are told unasked: messages, keys that have changed, the commands of others, and nodes that come or go.
 
 pub(super) mod audience;
 pub(super) mod mailbox;
+pub(super) mod maintenance;
 pub(super) mod monitor;
 pub(super) mod news;
 pub(super) mod subscriptions;

@@ -16,6 +16,7 @@ fn map(nodes: usize) -> Map {
     Map {
         nodes: (0..nodes).map(first).collect(),
         places: (0..SLOTS).map(|slot| place(slot) as u16).collect(),
+        has_majority: true,
     }
 }
 
@@ -110,12 +111,47 @@ fn only_who_follows_is_redirected_and_only_by_a_read_that_came_alone() {
     assert!(stale().all(|slot| watch.redirect(&Redirects::default(), &client, slot, false, NOW).is_none()));
 }
 
+/// What is left of three nodes when the second has taken over from the third.
+fn without_third() -> Map {
+    let mut map = map(3);
+    map.nodes[1].slots += map.nodes.pop().unwrap().slots;
+    map.places.iter_mut().for_each(|place| *place = 1.min(*place));
+    map
+}
+
+#[test]
+fn moves_name_the_slots_that_have_another_first_node() {
+    let (before, after) = (map(3), without_third());
+    assert_eq!(before.moves_to(&after), [(["host:2", "host:1"], "10923-16383".to_owned())].into());
+    assert!(before.moves_to(&before).is_empty());
+}
+
+#[test]
+fn a_router_is_redirected_once_after_a_death_if_it_has_read_only_this_nodes_keys() {
+    let places = map(3).places;
+    let own = || slots().filter(|slot| places[usize::from(*slot)] == 0);
+    let pinging = Session { has_pinged: true, ..client("redis-rs") };
+    let after_death = |session: &Session, earlier: Vec<u16>, later: usize| {
+        let (redirects, mut watch) = (Redirects::default(), Watch::default());
+        redirects.update(Arc::new(map(3)));
+        assert!(watch.is_on(&redirects) && told(&mut watch, session, earlier.into_iter()).is_empty());
+        redirects.update(Arc::new(without_third()));
+        assert!(watch.is_on(&redirects));
+        Vec::from_iter(told(&mut watch, session, own().take(later)).into_iter().map(|(_, address)| address))
+    };
+    assert_eq!(after_death(&pinging, own().take(20).collect(), 1), ["host:0"]);
+    assert_eq!(after_death(&client("go-redis(,go1.26)"), Vec::new(), 500), ["host:0"]);
+    assert!(after_death(&pinging, own().take(10).collect(), 10).is_empty(), "too few keys");
+    assert!(after_death(&pinging, slots().take(20).collect(), 500).is_empty(), "it has read other keys");
+    assert!(after_death(&client("redis-rs"), own().take(20).collect(), 500).is_empty());
+}
+
 #[test]
 fn connections_are_watched_anew_when_nodes_have_come_or_gone() {
     let (redirects, mut watch) = (Redirects::default(), Watch::default());
     assert!(!watch.is_on(&redirects));
     for _ in 0..2 {
-        redirects.update(&ThreeNodes);
+        redirects.update(Arc::new(Map::of(&ThreeNodes).unwrap()));
         assert!(watch.is_on(&redirects));
         assert_eq!(watch.map.take().unwrap().nodes[1].address, "127.0.0.1:2");
         assert!(!watch.is_on(&redirects));

@@ -1,0 +1,74 @@
+//! Sends clients to other nodes: when this one is cut off, and before it stops.
+
+use super::{
+    RespFrontend,
+    push::maintenance,
+    session::{Mode, Session},
+};
+use crate::failover::{Failover, HEARTBEAT};
+use std::{sync::Arc, time::Duration};
+use tokio::time::{Instant, sleep};
+
+/// How long a node that stops goes on serving the clients that it has told to leave.
+const NOTICE: Duration = Duration::from_secs(1);
+
+impl RespFrontend {
+    /// The same frontend, which knows where else its clients can go.
+    pub(crate) fn with_failover(self, failover: Arc<Failover>) -> Self {
+        Self { failover: Some(failover), ..self }
+    }
+
+    /// Whether a connection must be closed now. No error would do: libraries pass it on instead of trying another node.
+    pub(super) fn turns_away(&self, session: &Session) -> bool {
+        self.failover.as_ref().is_some_and(|failover| {
+            (failover.config.close_when_cut_off || came_through_sentinel(failover, session))
+                && failover.is_cut_off()
+        })
+    }
+
+    /// Closes connections whenever this node is cut off, until `shutdown` completes.
+    pub(crate) async fn close_when_cut_off(self: Arc<Self>, shutdown: impl Future<Output = ()>) {
+        let Some(mut rosters) = self.failover.as_deref().map(Failover::subscribe) else { return };
+        let closing = async {
+            while rosters.changed().await.is_ok() {
+                if rosters.borrow_and_update().reach.is_cut_off() {
+                    self.clients.kill_where(|session| self.turns_away(session));
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            () = shutdown => {}
+            () = closing => {}
+        }
+    }
+
+    /// Has Sentinel name other nodes, and pushes `MOVING`. Returns once those clients have left, or have had their time.
+    pub(crate) async fn announce_stop(&self) {
+        let Some(failover) = &self.failover else { return };
+        failover.begin_stop();
+        let (roster, began, now) = (failover.roster(), Instant::now(), self.backend.now());
+        let port = |session: &Session| self.port(session.mode);
+        let told = self.clients.notify(|session| maintenance::moving(session, port(session), &roster, now));
+        if failover.config.sentinel.is_some() {
+            // The other sentinels learn it from the reply to their next heartbeat.
+            sleep(2 * HEARTBEAT).await;
+        }
+        let is_leaving =
+            |session: &Session| told.contains(&session.id) || came_through_sentinel(failover, session);
+        while !roster.targets.is_empty() && began.elapsed() < NOTICE && self.clients.any(is_leaving) {
+            sleep(HEARTBEAT / 2).await;
+        }
+    }
+
+    /// The port that clients in this mode are told to dial.
+    pub(super) fn port(&self, mode: Mode) -> u16 {
+        let standalone = self.failover.as_ref().and_then(|failover| failover.config.standalone.as_ref());
+        let port = standalone.and_then(|it| it.advertise.rsplit(':').next()?.parse().ok());
+        port.filter(|_| mode == Mode::Standalone).unwrap_or_else(|| self.info.me().port)
+    }
+}
+
+fn came_through_sentinel(failover: &Failover, session: &Session) -> bool {
+    failover.config.sentinel.is_some() && session.mode == Mode::Standalone
+}
