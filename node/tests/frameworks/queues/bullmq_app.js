@@ -3,7 +3,9 @@ const { appendFileSync } = require('node:fs');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { Queue, Worker } = require('bullmq');
 
-const options = { connection: { url: process.env.URL } };
+const { URL: url, SENTINELS, PASSWORD: password } = process.env;
+const sentinels = SENTINELS?.split(',').map((host) => ({ host, port: 26379 }));
+const options = { connection: sentinels ? { sentinels, name: 'mymaster', password } : { url } };
 
 async function produce(count) {
   const queue = new Queue('jobs', options).on('error', console.error);

@@ -13,6 +13,11 @@ app.conf.update(
     broker_connection_max_retries=None,
     result_backend_always_retry=True,
 )
+if "SENTINELS" in os.environ:
+    sentinels = ";".join(f"sentinel://:{os.environ['PASSWORD']}@{host}:26379" for host in os.environ["SENTINELS"].split(","))
+    master = {"master_name": "mymaster"}
+    app.conf.update(broker_url=sentinels, result_backend=sentinels, result_backend_transport_options=master)
+    app.conf.broker_transport_options |= master
 task = app.task(name="finish")(finish)
 
 if __name__ == "__main__" and sys.argv[1] == "work":

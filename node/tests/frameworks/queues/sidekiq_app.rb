@@ -3,6 +3,10 @@ require 'sidekiq/cli' if ARGV[0] == 'work'
 require 'sidekiq'
 
 ENV['REDIS_URL'] = ENV.fetch('URL')
+if ENV.key?('SENTINELS')
+  sentinels = ENV.fetch('SENTINELS').split(',').map { |host| { host: host, port: 26_379 } }
+  Sidekiq.redis = { sentinels: sentinels, password: ENV.fetch('PASSWORD') }
+end
 
 # It leaves its trace outside the server.
 class Finish
