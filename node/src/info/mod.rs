@@ -53,6 +53,8 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 /// How often the node's load is looked at.
 const PULSE: Duration = Duration::from_secs(1);
+/// How long after its start a node waits for gossip about all members before it takes clients. A dead one may never appear.
+const GOSSIP_WAIT: Duration = Duration::from_secs(2);
 
 /// Reads, never changes.
 pub(crate) struct NodeFacts {
@@ -309,7 +311,9 @@ impl ClusterInfo for NodeFacts {
 
     fn is_ready(&self) -> bool {
         let failover = &self.parts.failover;
-        self.parts.cluster.me().ready && !(failover.config.close_when_cut_off && failover.is_cut_off())
+        self.parts.cluster.me().ready
+            && !awaits_gossip(&self.parts.cluster.view(), self.started.elapsed())
+            && !(failover.config.close_when_cut_off && failover.is_cut_off())
     }
 
     fn quorum_problem(&self) -> Option<String> {
@@ -439,6 +443,11 @@ fn redis_id(node: &NodeId) -> String {
     format!("{:032x}{:08x}", xxh3_128(name), xxh3_64(name) as u32)
 }
 
+/// The ring record may arrive before the members' addresses. A cluster client would then learn only some of the nodes.
+fn awaits_gossip(view: &ClusterView, uptime: Duration) -> bool {
+    uptime < GOSSIP_WAIT && view.members().iter().any(|member| !view.nodes().contains_key(&member.node_id))
+}
+
 fn address(view: &ClusterView, node_id: &NodeId) -> NodeAddress {
     let resp = view.nodes().get(node_id).map(|node| node.addresses.resp.as_str()).unwrap_or_default();
     let (host, port) = resp.rsplit_once(':').unwrap_or((resp, ""));
@@ -454,6 +463,15 @@ fn address(view: &ClusterView, node_id: &NodeId) -> NodeAddress {
 mod tests {
     use super::*;
     use crate::test_support::{cluster_of, handing_over};
+
+    #[test]
+    fn a_new_node_waits_a_while_for_gossip_about_every_member() {
+        let cluster = cluster_of(3, 3, 8);
+        let all = cluster.view();
+        cluster.observe_nodes(all.nodes().values().filter(|node| node.node_id != *all.me()).take(1).cloned());
+        assert!(!awaits_gossip(&all, Duration::ZERO));
+        assert_eq!([Duration::ZERO, GOSSIP_WAIT].map(|it| awaits_gossip(&cluster.view(), it)), [true, false]);
+    }
 
     #[test]
     fn a_node_can_stop_while_enough_others_hold_what_it_holds() {
