@@ -42,6 +42,32 @@ async fn glide_is_told_only_first_owners() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_sizes_that_glide_adds_up_count_each_key_once() {
+    let cluster = TestCluster::start(3).await;
+    let mut standalone = connect(&cluster, 0, "GlidePySync").await;
+    standalone.send(b"INFO REPLICATION\r\nPING\r\n").await;
+    standalone.until("+PONG").await;
+    for key in all_keys().take(60) {
+        assert_eq!(standalone.ask(&[b"CL", b"ALL", b"SET", key.as_bytes(), b"v"]).await, "+OK");
+    }
+    let mut connections = Vec::new();
+    for node in 0..3 {
+        let mut management = connect(&cluster, node, "GlidePySync").await;
+        management.ask(&[b"CLIENT", b"SETNAME", b"glide_management_connection"]).await;
+        connections.push((connect(&cluster, node, "GlidePySync").await, management));
+    }
+    eventually("the sizes add up", async || {
+        let mut sum = 0;
+        for (client, _) in &mut connections {
+            sum += client.ask(&[b"DBSIZE"]).await[1..].parse::<usize>().unwrap();
+        }
+        sum == 60
+    })
+    .await;
+    assert_eq!(standalone.ask(&[b"DBSIZE"]).await, ":60");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_that_would_go_on_dialling_a_dead_node_hear_of_its_death() {
     let mut cluster = TestCluster::start(3).await;
     let (ranges, port) = (cluster.info(0).slot_ranges(), cluster.resp(0).port());

@@ -318,7 +318,7 @@ impl Watch {
 }
 
 /// The host of an address with a port.
-fn host(address: &str) -> &str {
+pub(super) fn host(address: &str) -> &str {
     address.rsplit_once(':').map_or(address, |(host, _)| host)
 }
 

@@ -73,6 +73,8 @@ pub(super) struct Session {
     pub(super) reads_replicas: bool,
     /// It has sent `PING`.
     pub(super) has_pinged: bool,
+    /// It has sent `INFO replication`.
+    pub(super) has_asked_role: bool,
     /// It wants to hear of nodes that stop, come or go.
     pub(super) notifications: Option<Notifications>,
 }
@@ -151,6 +153,7 @@ impl Session {
             transaction: Phase::None,
             reads_replicas: false,
             has_pinged: false,
+            has_asked_role: false,
             notifications: None,
         }
     }

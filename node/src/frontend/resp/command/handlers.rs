@@ -129,7 +129,7 @@ fn node(
         Handler::Config => Local(config::config),
         Handler::Copy => Placed(database::copy(frontend, session, request)?),
         Handler::CountKeysInSlot => Plan(cluster::count_keys(request)?),
-        Handler::DbSize if session.is_single_slot && !slots::is_cluster_client(session) => {
+        Handler::DbSize if session.is_single_slot && !slots::adds_sizes(frontend, session) => {
             Plan(atomic::perform(find(request)?, request)?)
         }
         Handler::DbSize => slots::dbsize(frontend, session).map_or(Local(server::dbsize), Plan),

@@ -16,7 +16,7 @@ use std::{fmt::Write as _, time::Duration};
 /// `DBSIZE`
 pub(super) fn dbsize(context: &mut Context<'_>, _: &Request) -> Result<(), CommandError> {
     let size = context.frontend.info.keyspace_sizes()[context.session.keyspace.index()];
-    context.writer.integer(as_integer(slots::share(&*context.frontend.info, context.session, size.entries)));
+    context.writer.integer(as_integer(slots::share(context.frontend, context.session, size.entries)));
     Ok(())
 }
 
@@ -55,6 +55,7 @@ pub(super) fn info(context: &mut Context<'_>, request: &Request) -> Result<(), C
                 is(name, section) || ["all", "default", "everything"].iter().any(|every| is(name, every))
             })
     };
+    context.session.has_asked_role |= request.len() == 2 && is(request.argument(1), "replication");
     let (stats, status) = (context.frontend.info.stats(), context.frontend.info.status());
     let facts =
         Facts { frontend: context.frontend, mode: context.session.mode, stats: &stats, status: &status };

@@ -72,7 +72,8 @@ fn wants_order(
         return Ok(level == Consistency::Linearizable);
     }
     if row.has(LISTS) {
-        return Ok(!is_cluster_client(session));
+        let counts_own_slots = matches!(plan.commands, Commands::One(Command::CountSlots(_)));
+        return Ok(!is_cluster_client(session) && !counts_own_slots);
     }
     let (Some(dispatcher), Some(first)) = (frontend.backend.dispatcher(), plan.commands().first()) else {
         return Ok(false);

@@ -16,6 +16,7 @@ use crate::{
         resp::{
             RespFrontend,
             plan::{Commands, Plan, answer::Answer},
+            redirects::host,
             session::{Mode, Session},
             wire::request::Request,
         },
@@ -33,13 +34,30 @@ const DEFAULT_LIMIT: usize = 16;
 /// GLIDE is none: it may have its slots from a node of an earlier release, scan only some nodes, and miss keys.
 pub(super) fn is_cluster_client(session: &Session) -> bool {
     let is_named = session.name.starts_with(b"redisinsight") || session.name.ends_with(b"cluster_client");
-    is_named && session.mode == Mode::Cluster && !session.library.starts_with(b"Glide")
+    is_named && session.mode == Mode::Cluster && !is_glide(session)
+}
+
+fn is_glide(session: &Session) -> bool {
+    session.library.starts_with(b"Glide")
+}
+
+/// Whether the client adds up the `DBSIZE` of all nodes. GLIDE does in cluster mode, where it keeps a second, named connection
+/// to each node. Its standalone client, which may run on the same host, begins by asking for the node's role.
+pub(super) fn adds_sizes(frontend: &RespFrontend, session: &Session) -> bool {
+    let manages = |other: &Session| {
+        other.name == "glide_management_connection" && host(&other.peer) == host(&session.peer)
+    };
+    is_cluster_client(session)
+        || is_glide(session)
+            && session.mode == Mode::Cluster
+            && !session.has_asked_role
+            && frontend.clients.any(manages)
 }
 
 /// Whether `CLUSTER SLOTS` and `SHARDS` show only first owners. A cluster client must take every node for a primary. GLIDE gives
 /// each node one shard: with replicas, it would send all keys to one node.
 pub(super) fn takes_no_replicas(session: &Session) -> bool {
-    is_cluster_client(session) || session.library.starts_with(b"Glide")
+    is_cluster_client(session) || is_glide(session)
 }
 
 fn own_slots(info: &dyn ClusterInfo, within: RangeInclusive<u16>) -> Slots {
@@ -80,7 +98,7 @@ fn over(slots: Slots, mut scan: Plan) -> Plan {
 
 /// `DBSIZE` of a cluster client, if the keys are few enough to count.
 pub(super) fn dbsize(frontend: &RespFrontend, session: &Session) -> Option<Plan> {
-    let counts = is_cluster_client(session) && frontend.info.stats().entries <= limits::DBSIZE_COUNTED;
+    let counts = adds_sizes(frontend, session) && frontend.info.stats().entries <= limits::DBSIZE_COUNTED;
     counts.then(|| {
         Plan::one(Command::CountSlots(own_slots(&*frontend.info, EVERY_SLOT)), |reply, _| {
             Answer::number(Some(counts_of(reply).iter().map(|(_, count)| count).sum()))
@@ -89,10 +107,11 @@ pub(super) fn dbsize(frontend: &RespFrontend, session: &Session) -> Option<Plan>
 }
 
 /// The part of this node's `entries` that `DBSIZE` reports without counting.
-pub(super) fn share(info: &dyn ClusterInfo, session: &Session, entries: u64) -> u64 {
-    if !is_cluster_client(session) {
+pub(super) fn share(frontend: &RespFrontend, session: &Session, entries: u64) -> u64 {
+    if !adds_sizes(frontend, session) {
         return entries;
     }
+    let info = &*frontend.info;
     let me = info.me().node_id;
     let held =
         info.slot_ranges().into_iter().filter(|range| range.owners.iter().any(|owner| owner.node_id == me));
