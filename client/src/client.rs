@@ -322,7 +322,8 @@ impl Client {
             Way::Owners { cluster, .. } => {
                 let (op, kind) = tagged(op, cluster, seen);
                 let slot = ring::slot(key(&op));
-                let answer = Course::new(cluster, op, kind, slot, patience).fetching(fetch).run().await;
+                let course = Course::new(cluster, op, kind, slot, patience).fetching(fetch);
+                let answer = course.with_fallback(self.session.is_none()).run().await;
                 if let Ok(answer) = &answer {
                     tags(answer).into_iter().flatten().for_each(|tag| cluster.heard.tag(tag));
                 }

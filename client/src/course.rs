@@ -49,6 +49,8 @@ pub(crate) struct Course<'a> {
     unreached: Vec<(String, String)>,
     /// Why a node that has reached enough owners could not meet the session.
     unmet: Option<String>,
+    /// The deadline from then on.
+    unmet_deadline: Instant,
 }
 
 /// Something to do while no answer comes.
@@ -95,12 +97,21 @@ impl<'a> Course<'a> {
             maybe: false,
             unreached: Vec::new(),
             unmet: None,
+            unmet_deadline: begun + patience,
         }
     }
 
     /// The result may become a copy.
     pub(crate) fn fetching(mut self, fetch: Option<Arc<Fetch>>) -> Self {
         self.fetch = fetch;
+        self
+    }
+
+    /// If the caller then reads without the session, half of the time is left for that. A frozen owner would take all of it.
+    pub(crate) fn with_fallback(mut self, has_fallback: bool) -> Self {
+        if has_fallback {
+            self.unmet_deadline = self.begun + (self.deadline - self.begun) / 2;
+        }
         self
     }
 
@@ -298,7 +309,7 @@ impl<'a> Course<'a> {
         }
         tracing::debug!(%error, "attempt failed");
         if let ClientError::SessionUnmet(why) = &error {
-            self.unmet = Some(why.clone());
+            (self.unmet, self.deadline) = (Some(why.clone()), self.unmet_deadline);
         }
         if !self.running.is_empty() {
             if self.running.iter().all(|attempt| attempt.is_slow) {

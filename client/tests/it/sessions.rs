@@ -1,10 +1,11 @@
 //! What a client asks of reads after what it has read and written.
 
 use crate::fake_cluster::FakeCluster;
-use crate::fake_node::{DEFAULTS, Mood, k, v};
+use crate::fake_node::{DEFAULTS, Mood, k, v, within};
 use shoal_client::{ClientError, Session, Tag};
 use shoal_proto::types;
 use shoal_proto::wire::kv::v1::{failure::Kind, operation::Op};
+use std::time::Duration;
 
 /// The sessions that were told to the first node, of every call.
 fn told(cluster: &FakeCluster) -> Vec<Option<types::Session>> {
@@ -54,6 +55,16 @@ async fn a_node_that_is_cut_off_does_not_hide_that_the_quorum_is_behind() {
     // It gets the first attempt and the last.
     cluster.nodes[0].feel(Mood::Fails(Kind::Unavailable, false));
     assert!(client.get(k("a"), &DEFAULTS).await.unwrap().outcome.stale);
+}
+
+#[tokio::test]
+async fn a_frozen_owner_leaves_time_to_read_an_older_version() {
+    let cluster = FakeCluster::start().await;
+    let client = cluster.connect().await;
+    client.set(k("a"), v("1"), None, &DEFAULTS).await.unwrap();
+    cluster.feel(Mood::IsBehind);
+    cluster.nodes[0].feel(Mood::Silent);
+    assert!(client.get(k("a"), &within(Duration::from_secs(6))).await.unwrap().outcome.stale);
 }
 
 #[tokio::test]
