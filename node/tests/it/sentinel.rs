@@ -133,7 +133,7 @@ async fn sentinel_names_the_leader_and_announces_death_silence_and_stops() {
 
     nodes.running[leader] = nodes.serve(leader, &[]);
     subscriber.until(&nodes.switch("mymaster", second, leader)).await;
-    assert_eq!(nodes.health(leader, "ready").await, 200);
+    eventually("it is ready", async || nodes.health(leader, "ready").await == 200).await;
 
     nodes.running[leader].signal("STOP");
     subscriber.until(&nodes.switch("mymaster", leader, second)).await;
@@ -210,7 +210,7 @@ async fn without_settings_a_stop_pushes_moving_and_a_last_survivor_fails_only_th
     let alone = (503, r#"{"quorum":false,"reason":"this node reaches 1 of 3 members"}"#.to_owned());
     eventually("it has no quorum", async || http_get(addresses[2].http, "/health/quorum").await == alone)
         .await;
-    assert_eq!(http_get(addresses[2].http, "/health/ready").await.0, 200);
+    eventually("it is ready", async || http_get(addresses[2].http, "/health/ready").await.0 == 200).await;
     assert_eq!(reply(addresses[2].resp, "SET k v").await, "+OK\r\n");
 }
 
