@@ -208,6 +208,10 @@ pub trait ClusterInfo: Send + Sync + 'static {
     }
     /// Why this node should not be stopped now; `None` if nothing would be lost.
     fn stop_risk(&self) -> Option<StopRisk>;
+    /// The same if all members of this node's zone stopped at once.
+    fn zone_stop_risk(&self) -> Option<StopRisk> {
+        self.stop_risk()
+    }
     /// Resident memory of the process in bytes, where the operating system tells.
     fn resident_bytes(&self) -> Option<u64>;
     /// Processor time of the process in user and in system mode, where the operating system tells.

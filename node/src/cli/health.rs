@@ -15,7 +15,7 @@ use std::process::ExitCode;
 #[derive(Debug, Args)]
 pub(crate) struct Health {
     /// The check to ask for
-    #[arg(default_value = "ready", value_parser = ["live", "ready", "quorum", "safe-to-stop"])]
+    #[arg(default_value = "ready", value_parser = ["live", "ready", "quorum", "safe-to-stop", "zone-safe-to-stop"])]
     check: String,
     /// HTTP address of the node
     #[arg(long, value_name = "HOST:PORT", env = "SHOAL_HTTP", default_value = "127.0.0.1:7380",

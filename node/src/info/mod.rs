@@ -346,7 +346,15 @@ impl ClusterInfo for NodeFacts {
     }
 
     fn stop_risk(&self) -> Option<StopRisk> {
-        stop_risk(&self.parts.cluster.view())
+        let view = self.parts.cluster.view();
+        stop_risk(&view, |member| member.node_id == *view.me())
+    }
+
+    fn zone_stop_risk(&self) -> Option<StopRisk> {
+        let (view, zone) = (self.parts.cluster.view(), self.parts.cluster.me().zone);
+        // A member whose zone has changed keeps the old one in the record until it joins again.
+        let gossiped = |member: &Member| view.nodes().get(&member.node_id).map(|node| &node.zone);
+        stop_risk(&view, |member| *gossiped(member).unwrap_or(&member.zone) == zone)
     }
 
     fn resident_bytes(&self) -> Option<u64> {
@@ -380,10 +388,11 @@ fn unseen(member: &Member) -> NodeInfo {
     }
 }
 
-/// Pure: see [`StopRisk`].
-fn stop_risk(view: &ClusterView) -> Option<StopRisk> {
-    let (record, me) = (view.record()?, view.my_index()?);
-    if record.handover().is_some() {
+/// Pure: the risk if every member `stops` of which that is true.
+fn stop_risk(view: &ClusterView, stops: impl Fn(&Member) -> bool) -> Option<StopRisk> {
+    let record = view.record()?;
+    let stops = |member: &u16| stops(&record.members()[usize::from(*member)]);
+    if record.handover().is_some() && (0..record.members().len() as u16).any(|member| stops(&member)) {
         return Some(StopRisk::Changing);
     }
     let is_ready = |member: &u16| {
@@ -393,9 +402,12 @@ fn stop_risk(view: &ClusterView) -> Option<StopRisk> {
             .get(&member.node_id)
             .is_some_and(|node| node.ready && node.generation >= member.generation)
     };
-    let others = view.living().into_iter().filter(|member| *member != me);
+    let others = view.living().into_iter().filter(|member| !stops(member));
     let ready: BTreeSet<u16> = others.filter(is_ready).collect();
-    let alone = view.my_vnodes().into_iter().filter(|vnode| !meets_every_quorum(view.owners(*vnode), &ready));
+    let alone = record
+        .table()
+        .rows()
+        .filter(|owners| owners.iter().any(stops) && !meets_every_quorum(owners, &ready));
     match alone.count() as u32 {
         0 => None,
         vnodes => Some(StopRisk::Alone(vnodes)),
@@ -474,6 +486,22 @@ mod tests {
     }
 
     #[test]
+    fn members_can_stop_together_if_they_share_no_vnode() {
+        let cluster = cluster_of(6, 3, 2);
+        let others = Vec::from_iter(cluster.view().nodes().values().cloned());
+        cluster.observe_nodes(others.into_iter().map(|node| NodeInfo { ready: true, ..node }));
+        cluster.set_ready(true);
+        let view = cluster.view();
+        let risk = |stopping: [u16; 2]| {
+            stop_risk(&view, |member| stopping.iter().any(|it| view.member(*it).node_id == member.node_id))
+        };
+        let [one, other] = [0, 1].map(|vnode| view.owners(shoal_proto::types::Vnode(vnode)));
+        let only_in = |own: &[u16], others: &[u16]| *own.iter().find(|it| !others.contains(it)).unwrap();
+        assert_eq!(risk([only_in(one, other), only_in(other, one)]), None);
+        assert!(matches!(risk([one[0], one[1]]), Some(StopRisk::Alone(_))));
+    }
+
+    #[test]
     fn a_node_can_stop_while_enough_others_hold_what_it_holds() {
         let risk_beside = |members, unready: usize| {
             let cluster = cluster_of(members, 3.min(members), 8);
@@ -481,7 +509,7 @@ mod tests {
             let others = view.nodes().values().filter(|node| node.node_id != *view.me()).cloned();
             let others = others.enumerate().map(|(i, node)| NodeInfo { ready: i >= unready, ..node });
             cluster.observe_nodes(others);
-            stop_risk(&cluster.view())
+            stop_risk(&cluster.view(), |member| member.node_id == *view.me())
         };
         assert_eq!(risk_beside(3, 0), None);
         assert_eq!(
@@ -490,6 +518,7 @@ mod tests {
             "one other may have missed a write at QUORUM"
         );
         assert_eq!((risk_beside(2, 0), risk_beside(1, 0)), (None, Some(StopRisk::Alone(8))));
-        assert_eq!(stop_risk(&handing_over()), Some(StopRisk::Changing));
+        assert_eq!(stop_risk(&handing_over(), |_| true), Some(StopRisk::Changing));
+        assert_eq!(stop_risk(&handing_over(), |_| false), None, "a gateway holds nothing");
     }
 }

@@ -153,6 +153,7 @@ async fn http_asks_for_a_token_everywhere_but_at_its_health() {
         ("/health/ready", 200),
         ("/health/quorum", 200),
         ("/health/safe-to-stop", 503),
+        ("/health/zone-safe-to-stop", 503),
     ] {
         assert_eq!(send(http, "GET", path, &[], b"").await.status, status, "{path}");
     }

@@ -55,7 +55,7 @@ async fn every_path_has_the_methods_that_the_document_gives_it_and_no_other() {
     }
     assert_eq!(
         seen,
-        6 + 4 + 5 + 4 + 16 + 2 * 8,
+        6 + 4 + 5 + 4 + 16 + 2 * 9,
         "a key, many keys, atomic operations, leases, collections, and all that can only be read"
     );
 }

@@ -1,5 +1,5 @@
 use super::route::{Form, ResponseSpec, Route, Served};
-use crate::admin::ClusterInfo;
+use crate::admin::{ClusterInfo, StopRisk};
 use axum::{
     Json,
     extract::State,
@@ -63,22 +63,26 @@ static SAFE_TO_STOP: Route = Route {
     scope: None,
     parameters: &[],
     body: &[],
-    answers: &[
-        ResponseSpec {
-            status: 200,
-            about: "Nothing would.",
-            forms: &[Form::json::<Stopping>()],
-            headers: &[],
-        },
-        ResponseSpec {
-            status: 503,
-            about: "Something might.",
-            forms: &[Form::json::<Stopping>()],
-            headers: &[],
-        },
-    ],
+    answers: STOPPING,
     problems: &[],
 };
+
+static ZONE_SAFE_TO_STOP: Route = Route {
+    method: Method::GET,
+    path: "/health/zone-safe-to-stop",
+    name: "zone_safe_to_stop",
+    summary: "Whether nothing would be lost if all members of this node's zone stopped now",
+    scope: None,
+    parameters: &[],
+    body: &[],
+    answers: STOPPING,
+    problems: &[],
+};
+
+const STOPPING: &[ResponseSpec] = &[
+    ResponseSpec { status: 200, about: "Nothing would.", forms: &[Form::json::<Stopping>()], headers: &[] },
+    ResponseSpec { status: 503, about: "Something might.", forms: &[Form::json::<Stopping>()], headers: &[] },
+];
 
 const READINESS: &[Form] = &[Form::json::<Readiness>()];
 
@@ -91,7 +95,8 @@ pub(super) fn routes(info: Info) -> Vec<Served> {
         LIVE.by(live, ()),
         READY.by(ready, info.clone()),
         QUORUM.by(quorum, info.clone()),
-        SAFE_TO_STOP.by(safe_to_stop, info),
+        SAFE_TO_STOP.by(safe_to_stop, info.clone()),
+        ZONE_SAFE_TO_STOP.by(zone_safe_to_stop, info),
     ]
 }
 
@@ -125,7 +130,14 @@ struct Stopping {
 }
 
 async fn safe_to_stop(State(info): State<Info>) -> (StatusCode, Json<Stopping>) {
-    let risk = info.stop_risk();
+    stopping(info.stop_risk())
+}
+
+async fn zone_safe_to_stop(State(info): State<Info>) -> (StatusCode, Json<Stopping>) {
+    stopping(info.zone_stop_risk())
+}
+
+fn stopping(risk: Option<StopRisk>) -> (StatusCode, Json<Stopping>) {
     let status = if risk.is_none() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (status, Json(Stopping { safe: risk.is_none(), reason: risk.map(|risk| risk.to_string()) }))
 }

@@ -46,6 +46,7 @@ use std::sync::Arc;
 /// - `/health/live`: 200 as long as the process answers;
 /// - `/health/ready`: 200 once the node has its ring record and every vnode it owns is rebuilt, 503 before;
 /// - `/health/quorum`: 200 while it also reaches a majority of the members and is not stopping;
+/// - `/health/safe-to-stop`, `/health/zone-safe-to-stop`: 200 while stopping the node, or its zone, loses nothing;
 /// - `/metrics`: all counters in OpenMetrics text;
 /// - `/openapi.json`: all routes, for programs.
 ///
