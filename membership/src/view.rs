@@ -25,6 +25,8 @@ pub struct ClusterView {
     record: Option<Arc<RingRecord>>,
     /// Parallel to the record's members.
     members: Vec<MemberView>,
+    /// The same.
+    ready: Vec<bool>,
     my_index: Option<u16>,
     nodes: BTreeMap<NodeId, NodeInfo>,
 }
@@ -80,6 +82,14 @@ impl ClusterView {
     #[must_use]
     pub fn member(&self, index: u16) -> &MemberView {
         &self.members[usize::from(index)]
+    }
+
+    /// Whether that member has last said that it is ready.
+    #[doc(hidden)]
+    #[must_use]
+    #[inline]
+    pub fn is_ready(&self, index: u16) -> bool {
+        self.ready[usize::from(index)]
     }
 
     /// Every node gossip tells of, this one and gateways included.
@@ -434,10 +444,13 @@ impl Facts {
                 left_behind: member.left_behind && known <= member.generation_floor,
             }
         });
+        let members: Vec<MemberView> = members.collect();
+        let is_ready = |member: &MemberView| self.nodes.get(&member.node_id).is_some_and(|node| node.ready);
         ClusterView {
             me: self.me.node_id.clone(),
             record: self.record.clone(),
-            members: members.collect(),
+            ready: members.iter().map(is_ready).collect(),
+            members,
             my_index: self.record.as_ref().and_then(|record| record.index_of(&self.me.node_id)),
             nodes: self.nodes.clone(),
         }

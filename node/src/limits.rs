@@ -483,7 +483,16 @@ pub(crate) const TRANSFERS: usize = 32;
 pub(crate) const ADMITTED_TRANSFERS: usize = 1_024;
 /// Bytes of a collection while its gaps are filled: parts of the old version, and parts of the new one.
 pub(crate) const TRANSFERRED_BYTES: usize = 2 * shoal_proto::types::MAX_COLLECTION_BYTES;
-/// Co-owners that a rebuilding node copies at the same time.
+/// The most threads that encode or decode a snapshot, beside the one that has the file. The simulation has only that one.
+pub(crate) const SNAPSHOT_THREADS: usize = if cfg!(madsim) { 0 } else { 16 };
+/// Vnodes that a node copies at the same time.
+pub(crate) const REBUILD_VNODES: usize = 32;
+/// The most pages that a rebuild or anti-entropy has under way.
+pub(crate) const PAGES_IN_FLIGHT: u32 = 32;
+/// Their bytes, unless one alone is larger.
+pub(crate) const BYTES_IN_FLIGHT: usize = 2 * 1024 * 1024;
+/// Co-owners that a rebuilding node of 0.1.1 copies at the same time.
+#[deprecated(note = "a rebuild copies all co-owners at once")]
 pub const REBUILD_SOURCES: usize = 2;
 /// Entries among which a warm-up picks the most used ones at a time.
 pub const WARM_UP_SAMPLE: usize = 1_024;
@@ -497,7 +506,8 @@ pub const ROUND_PAGE: usize = 1_024;
 pub const ROUND_MENDS: usize = 16;
 /// Writes to one owner of what it lacks that are under way at once.
 pub const ROUND_IN_FLIGHT: usize = 64;
-/// What rounds may send and be sent, in bytes a second, unless a tenth of what goes between nodes anyway is more.
+/// What the rounds of 0.1.1 may send and be sent, in bytes a second.
+#[deprecated(note = "the delay of clients paces anti-entropy")]
 pub const ROUND_BYTES_PER_SECOND: u64 = 1024 * 1024;
 /// How long owners have to answer one question of a round.
 pub const ROUND_ANSWER: Duration = Duration::from_secs(2);

@@ -156,6 +156,28 @@ pub const SCRIPTS: &[Script] = &[
             ]
         },
     },
+    // Further sources add all that the first one lacks. Either co-owner may be the first.
+    Script {
+        name: "first-source-missed-a-write",
+        catches: &["copy_only_the_first"],
+        cluster: |options| Options { request_timeout: Duration::from_secs(4), ..calm(options) },
+        steps: || {
+            let missed_by = |first, further| {
+                [unheard_by(&[first], write(1)), restart_empty(1), unheard_by(&[further], read(1))].concat()
+            };
+            vec![missed_by(0, 2), missed_by(2, 0)]
+        },
+    },
+    // The value is settled, and has expired only by the clock of node 0. Node 1 copies node 2 first, and its clock is between theirs.
+    Script {
+        name: "first-source-missed-an-expiry",
+        catches: &["copy_skips_expired"],
+        cluster: calm,
+        steps: || {
+            let found = [write_for(1, 5_000), ms(4_545), leap(0), unheard_by(&[2], read(0))].concat();
+            vec![found, vec![Step::Kill(1), Step::Start(1)], ms(100), unheard_by(&[0], read(2))]
+        },
+    },
     // Owners forget the tombstone once they have agreed on it. Node 0 was no owner then.
     Script {
         name: "owner-again",

@@ -10,7 +10,7 @@ use shoal_proto::types::{
     Cause, Entry, Key, Listing, Refusal, ReplicaAnswer, ReplicaOp, Tag, Version, Vnode,
 };
 use std::collections::BTreeMap;
-use tokio::time::Instant;
+use tokio::{sync::SemaphorePermit, time::Instant};
 
 /// About what one line of a list takes on the wire.
 const LISTED_BYTES: usize = 48;
@@ -28,7 +28,7 @@ impl Bringing<'_> {
     pub(super) async fn mend(&self, above: Option<Tag>, through: Tag) -> Option<()> {
         let mut after = None;
         loop {
-            let limit = limits::ROUND_PAGE as u32;
+            let (limit, admitted) = (limits::ROUND_PAGE as u32, self.admit().await);
             let op = ReplicaOp::List(Listing { vnode: self.vnode, above, through, after, limit });
             let asked = self.group.owners.iter().map(|owner| (*owner, op.clone()));
             let mut pages = Vec::with_capacity(self.group.owners.len());
@@ -37,7 +37,8 @@ impl Bringing<'_> {
                 pages.push(Page { listed: page, more });
             }
             let listed: usize = pages.iter().map(|page| page.listed.len()).sum();
-            self.spend(listed * LISTED_BYTES).await;
+            self.count(listed * LISTED_BYTES);
+            drop(admitted);
             let covered = mend::covered(&pages);
             self.send(mend::missing(&pages, covered.unwrap_or(u64::MAX))).await?;
             if covered.is_none_or(|covered| covered == u64::MAX) {
@@ -71,6 +72,7 @@ impl Bringing<'_> {
     async fn send_held(&self, holder: usize, mut held: &[Missing]) -> Option<Vec<Missing>> {
         let mut evicted = Vec::new();
         while !held.is_empty() {
+            let _admitted = self.admit().await;
             let hashes = held.iter().map(|missing| missing.hash).collect();
             let max_bytes = limits::REBUILD_PAGE_BYTES;
             let op = ReplicaOp::Fetch { vnode: self.vnode, hashes, max_bytes };
@@ -146,12 +148,13 @@ impl Bringing<'_> {
                 _ => return None,
             }
         }
-        self.spend(writes.iter().map(|(_, _, key, entry)| bytes_of(key, entry)).sum()).await;
+        self.count(writes.iter().map(|(_, _, key, entry)| bytes_of(key, entry)).sum());
         Some(declined)
     }
 
     async fn send_eviction_records(&self, evicted: &[Missing]) -> Option<()> {
         for evicted in evicted.chunks(limits::ROUND_PAGE) {
+            let _admitted = self.admit().await;
             let mut by_owner: BTreeMap<u16, Vec<(u64, Version)>> = BTreeMap::new();
             for missing in evicted {
                 for place in &missing.to {
@@ -166,18 +169,25 @@ impl Bringing<'_> {
             if !answers.iter().all(|answer| matches!(answer, Some(ReplicaAnswer::GhostsTaken))) {
                 return None;
             }
-            self.spend(evicted.len() * LISTED_BYTES).await;
+            self.count(evicted.len() * LISTED_BYTES);
         }
         Some(())
     }
 
-    async fn spend(&self, bytes: usize) {
-        self.settle.metrics.rounds_bytes.inc_by(bytes as u64);
-        let mut pace = self.settle.pace.lock().await;
+    /// Waits for the turn of a page.
+    async fn admit(&self) -> Option<SemaphorePermit<'_>> {
+        let AntiEntropy { pace, replicas, .. } = self.settle;
         // Every moment costs values then.
-        if !(self.group.settles && self.settle.replicas.local.store.is_crowded()) {
-            pace.spend(bytes).await;
+        if self.group.settles && replicas.local.store.is_crowded() {
+            return None;
         }
+        let other = self.group.owners.iter().find(|owner| Some(**owner) != self.view.my_index())?;
+        pace.admit(&replicas.peers, &self.view.member(*other).node_id).await
+    }
+
+    fn count(&self, bytes: usize) {
+        self.settle.metrics.rounds_bytes.inc_by(bytes as u64);
+        self.settle.pace.count(bytes);
     }
 }
 

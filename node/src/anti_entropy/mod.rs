@@ -12,24 +12,22 @@
 mod bring;
 pub mod decide;
 pub mod mend;
-mod pace;
 
 use crate::{
     limits,
     metrics::Metrics,
     mutant,
-    replica::{Replicas, Trust},
+    replica::{Pace, Replicas, Trust},
     runtime_config::RuntimeConfig,
 };
 use bring::Bringing;
 use decide::Comparison;
 use futures::{StreamExt as _, stream};
-use pace::Pace;
 use rand::{RngExt, rngs::StdRng};
 use shoal_membership::{Cluster, ClusterView, LogGate, cluster_time, hooks::sometimes};
 use shoal_proto::types::{Fence, ReplicaAnswer, ReplicaOp, Round, RoundAction, RoundState, Tag, Vnode};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
-use tokio::{sync::Mutex, time::Instant};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// How long after a request's deadline its writes may still arrive, clocks aside.
@@ -50,8 +48,8 @@ pub struct AntiEntropy {
     /// The length of a bucket of tags.
     bucket: Duration,
     rng: StdRng,
-    /// Held for as long as what was sent is worth, so that all together keep the pace.
-    pace: Mutex<Pace>,
+    /// That of the present turn.
+    pace: Pace,
     started: Instant,
     /// Up to where the living owners of a vnode have mended each other while it could not be settled.
     mended: BTreeMap<Vnode, Tag>,
@@ -86,7 +84,6 @@ impl AntiEntropy {
         bucket: Duration,
         rng: StdRng,
     ) -> Self {
-        let pace = Mutex::new(Pace::new(replicas.peers.counters()));
         let (generation, complaints) = (cluster.me().generation, LogGate::new(limits::LOGGED_AGAIN));
         let shortages = LogGate::new(limits::LOGGED_AGAIN).into();
         let (started, mended) = (Instant::now(), BTreeMap::new());
@@ -97,7 +94,7 @@ impl AntiEntropy {
             metrics,
             bucket,
             rng,
-            pace,
+            pace: Pace::new(),
             started,
             mended,
             generation,
@@ -148,6 +145,7 @@ impl AntiEntropy {
         let me = self.cluster.me();
         let has_returned =
             me.ready && std::mem::replace(&mut self.generation, me.generation) != me.generation;
+        self.pace = Pace::new();
         for group in self.due(&view, bound, has_returned) {
             for vnodes in group.vnodes.chunks(limits::ROUND_VNODES) {
                 let agreed = self.mend(&view, &group, vnodes, bound).await.unwrap_or_default();

@@ -3,7 +3,7 @@
 
 use crate::replica::{LocalReplica, Replicas};
 use parking_lot::Mutex;
-use shoal_proto::types::{NodeId, RebuildPage, Vnode};
+use shoal_proto::types::{Entry, Key, NodeId, Vnode};
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::Instant;
 
@@ -43,15 +43,16 @@ impl Awaited {
         self.tell(&replicas.local);
     }
 
-    /// Counts a page that `source` has sent.
-    pub(super) fn count(&self, local: &LocalReplica, source: &NodeId, page: &RebuildPage) {
-        let (view, mut vnodes) = (local.cluster.view(), self.vnodes.lock());
-        for (key, entry) in page.entries.iter().filter(|(_, entry)| local.store.spares(entry)) {
-            if let Some(bytes) = view.vnode_of(key.as_bytes()).and_then(|vnode| vnodes.get_mut(&vnode)) {
-                *bytes.sent.entry(source.clone()).or_default() += local.charge(key, entry);
-            }
+    /// Counts a page of `vnode` that `source` has sent.
+    pub(super) fn count(&self, local: &LocalReplica, vnode: Vnode, source: &NodeId, page: &[(Key, Entry)]) {
+        if !local.store.can_fill_up() {
+            return;
         }
-        drop(vnodes);
+        let spared = page.iter().filter(|(_, entry)| local.store.spares(entry));
+        let sent: u64 = spared.map(|(key, entry)| local.charge(key, entry)).sum();
+        if let Some(bytes) = self.vnodes.lock().get_mut(&vnode) {
+            *bytes.sent.entry(source.clone()).or_default() += sent;
+        }
         self.tell(local);
     }
 

@@ -1,10 +1,11 @@
 //! Copies what an owner has missed before keys get fewer owners. It votes meanwhile, and counts as one of its own sources.
 
-use super::{Pulls, Rebuild, change_of, co_owners, decide};
+use super::{Base, Job, Rebuild, Source, change_of, co_owners, decide};
 use crate::ring;
 use shoal_membership::{ClusterView, hooks::sometimes};
 use shoal_proto::types::{EditBallot, NodeId, Vnode};
 use std::collections::{BTreeMap, BTreeSet};
+use tokio::time::Instant;
 
 /// This node's part in one change of members.
 #[derive(Default)]
@@ -37,8 +38,12 @@ impl CatchUp {
 impl Rebuild {
     /// Asks every co-owner once about `vnodes`, which are ready, and copies from enough. Returns whether any vnode came further.
     pub(super) async fn catch_up(&mut self, view: &ClusterView, vnodes: &[Vnode]) -> bool {
+        let asked = Instant::now();
         let answers = self.ask_all(view, vnodes).await;
-        let (local, mut pulls, mut advanced) = (self.replicas.local.clone(), Pulls::new(), false);
+        let (local, mut jobs, mut advanced) = (self.replicas.local.clone(), Vec::new(), false);
+        // It takes back the spared keys that it has had no room for, but nothing that it has evicted.
+        let base =
+            if local.store.can_fill_up() && !local.store.is_whole() { Base::WithGaps } else { Base::Whole };
         for vnode in vnodes.iter().copied() {
             let Some(behind) = self.catch_up.behind.get_mut(&vnode) else { continue };
             let co_owners = co_owners(view, vnode, &answers, Some(&behind.pulled));
@@ -53,7 +58,11 @@ impl Rebuild {
                 view.owner_sets(vnode).all(|set| set.iter().any(|it| view.member(*it).node_id == *node))
             };
             if let Some(sources) = decide::catch_up(&co_owners, stays) {
-                sources.into_iter().for_each(|source| pulls.entry(source).or_default().push((vnode, None)));
+                jobs.push(Job {
+                    vnode,
+                    base,
+                    sources: sources.into_iter().map(Source::beside_own).collect(),
+                });
                 continue;
             }
             // It may lack the receipts of those rounds. Said this late, that concerns few operations that are still under way.
@@ -65,9 +74,11 @@ impl Rebuild {
             sometimes("owner caught up for fewer copies");
             local.vnodes.standing.lock().progress.caught_up = self.catch_up.change;
         }
-        for (vnode, source) in self.pull_all(view, &pulls, false).await {
-            self.catch_up.behind.entry(vnode).or_default().pulled.insert(source);
-            advanced = true;
+        let copied = self.copy_some(view, jobs, asked.elapsed()).await;
+        self.note_refused(view, &copied, asked);
+        for copied in copied {
+            advanced |= !copied.complete.is_empty();
+            self.catch_up.behind.entry(copied.vnode).or_default().pulled.extend(copied.complete);
         }
         advanced
     }

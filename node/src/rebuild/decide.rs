@@ -10,8 +10,7 @@
 //! 2. Enough co-owners are copied in full: Ready.
 //! 3. All co-owners answered and none is Ready: all are empty. They found the vnode anew under these generations, which each
 //!    remembers for rule 1.
-//! 4. Enough are Ready: copy their versions in pages of 128 KiB (`RebuildPull`), then their eviction records. A value is kept
-//!    even if another owner evicted it.
+//! 4. Enough are Ready: copy them.
 //! 5. Otherwise wait; once enough have answered, the vnode is Rebuilding. After `rebuild_patience` (1 min) copy from those that
 //!    are Ready. If none is left, `on_loss = reset` goes on with what survives and logs an error; `stop` keeps waiting. A node
 //!    that gets no answer at all always waits: it may be the one that is cut off.
@@ -21,6 +20,7 @@
 use super::Answer;
 use crate::mutant;
 use shoal_proto::types::{Consistency, Generations, NodeId, Tag};
+use std::collections::BTreeMap;
 
 /// Another owner of the vnode, as far as this round has told.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -124,9 +124,7 @@ pub fn decide(
         generations.insert(place, my_generation);
         return Decision::Found(generations);
     }
-    let untapped = others.iter().filter(|other| !other.pulled).filter(ready);
-    let sources: Vec<(NodeId, u64)> =
-        untapped.filter_map(|other| Some((other.node.clone(), other.answer.as_ref()?.0))).collect();
+    let sources = Vec::from_iter(untapped(others));
     if sources.len() + pulled >= needed {
         return Decision::Pull(sources.into_iter().take(needed - pulled).collect());
     }
@@ -199,13 +197,33 @@ pub(super) fn with_one_source(decision: Decision, others: &[CoOwner]) -> Decisio
 pub(super) fn catch_up(others: &[CoOwner], stays: impl Fn(&NodeId) -> bool) -> Option<Vec<(NodeId, u64)>> {
     let pulled = 1 + others.iter().filter(|other| other.pulled).count();
     let needed = sources_needed(others.len() + 1).saturating_sub(pulled);
-    let untapped = others.iter().filter(|other| !other.pulled).filter_map(|other| {
-        let (generation, _) = other.answer.as_ref().filter(|(_, state)| state.ready)?;
-        Some((other.node.clone(), *generation))
-    });
-    let (staying, mut sources): (Vec<_>, Vec<_>) = untapped.partition(|(node, _)| stays(node));
+    let (staying, mut sources): (Vec<_>, Vec<_>) = untapped(others).partition(|(node, _)| stays(node));
     sources.extend(staying.into_iter().take(needed.saturating_sub(sources.len())));
     (needed > 0 || !sources.is_empty()).then_some(sources)
+}
+
+/// The same for an owner that has been away. It copies all that are ready, and waits for silent ones only while it has copied none.
+pub(super) fn after_return(others: &[CoOwner]) -> Option<Vec<(NodeId, u64)>> {
+    let sources = Vec::from_iter(untapped(others));
+    let is_done =
+        others.iter().any(|other| other.pulled) || others.iter().all(|other| other.answer.is_some());
+    (!sources.is_empty() || !is_done).then_some(sources)
+}
+
+/// Those that are ready and not yet copied, each with its generation.
+fn untapped(others: &[CoOwner]) -> impl Iterator<Item = (NodeId, u64)> {
+    others.iter().filter(|other| !other.pulled).filter_map(|other| {
+        let (generation, _) = other.answer.as_ref().filter(|(_, state)| state.ready)?;
+        Some((other.node.clone(), *generation))
+    })
+}
+
+/// Moves the source to the front that is the first for the fewest vnodes so far: that one sends nearly all bytes.
+pub(super) fn spread(sources: &mut [(NodeId, u64)], firsts: &mut BTreeMap<NodeId, usize>) {
+    sources.sort_by_key(|(node, _)| firsts.get(node).copied());
+    if let Some((first, _)) = sources.first() {
+        *firsts.entry(first.clone()).or_default() += 1;
+    }
 }
 
 #[cfg(test)]
@@ -280,6 +298,25 @@ mod tests {
         assert_eq!(decide(None, 7, &others, true), Decision::Wait { answered: 3 });
         let empty = [0, 1, 2].map(|i| other(i, 1, false));
         assert_eq!(decide(None, 7, &empty, true), Decision::Wait { answered: 3 });
+    }
+
+    #[test]
+    fn an_owner_that_returns_copies_all_that_are_ready_and_waits_only_for_its_first_source() {
+        assert_eq!(after_return(&[]), None);
+        assert_eq!(after_return(&[other(1, 1, false), other(2, 1, false)]), None);
+        assert_eq!(after_return(&[other(1, 1, false), silent(2)]), Some(vec![]));
+        let copied = || CoOwner { pulled: true, ..other(1, 1, true) };
+        assert_eq!(after_return(&[copied(), other(2, 7, true)]), Some(vec![(node_id(2), 7)]));
+        assert_eq!(after_return(&[copied(), silent(2)]), None);
+    }
+
+    #[test]
+    fn sources_take_turns_to_be_the_first() {
+        let mut firsts = BTreeMap::new();
+        for _ in 0..10 {
+            spread(&mut [(node_id(1), 1), (node_id(2), 1)], &mut firsts);
+        }
+        assert_eq!(firsts, [(node_id(1), 5), (node_id(2), 5)].into());
     }
 
     proptest! {

@@ -1,11 +1,14 @@
 //! Fills the memory of a restarted node from its co-owners, and that of a new owner from those before it. `decide`
-//! decides, this drives. `catch_up` serves owners that stay among fewer, `awaited` keeps room, `stalled` waits
-//! for it, and `journal` logs.
+//! decides, this drives, `copy` copies a vnode, and `source` asks for that. `catch_up` serves owners that stay while others change,
+//! and `returned` those that were away. `awaited` keeps room, `stalled` waits for it, and `journal` logs.
 
 mod awaited;
 mod catch_up;
+mod copy;
 mod decide;
 mod journal;
+mod returned;
+mod source;
 mod stalled;
 mod suspended;
 mod warm_up;
@@ -21,36 +24,38 @@ use crate::{
 };
 use awaited::Awaited;
 use catch_up::CatchUp;
-use futures::{StreamExt as _, future::join_all, stream};
+use copy::{Base, Copied, Job};
+use futures::{StreamExt as _, stream};
 use journal::Journal;
+use returned::Returned;
 use shoal_membership::{Cluster, ClusterView, hooks::sometimes, view::MemberView};
-use shoal_proto::types::{
-    EditBallot, Fence, Listed, Listing, NodeId, Prepare, PullCursor, RebuildPage, RebuildState,
-    RebuildStates, ReplicaAnswer, ReplicaOp, Tag, UnixMillis, Vnode,
-};
+use shoal_proto::types::{NodeId, RebuildState, RebuildStates, ReplicaAnswer, ReplicaOp, Tag, Vnode};
+use source::Source;
 use stalled::{Refused, Stalled};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
     time::Duration,
 };
-use tokio::{
-    sync::{OnceCell, mpsc},
-    time::Instant,
-};
+use tokio::{sync::mpsc, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 /// How often a rebuild that cannot go on looks again.
 const ROUND: Duration = Duration::from_millis(100);
-/// How often one page is asked for again.
-const PAGE_RETRIES: u32 = 2;
+/// A round begins no further vnode after this time, so that the next one can declare those ready that are copied...
+const SLICE: Duration = Duration::from_millis(200);
+/// ...or after so many times as long as it took to ask the co-owners, of whom some may be silent.
+const SLICE_PER_QUESTION: u32 = 10;
 /// How long co-owners have to answer one question.
 const ANSWER: Duration = Duration::from_secs(2);
 
-/// A vnode to be pulled, and up to where its source has confirmed it.
-type Confirmed = (Vnode, Option<Tag>);
-/// The vnodes to pull, by their source and its generation.
-type Pulls = BTreeMap<(NodeId, u64), Vec<Confirmed>>;
+/// How far the copy of a vnode has come.
+#[derive(Default)]
+struct Pulled {
+    /// Co-owners whose memory has been taken over in full.
+    sources: BTreeSet<NodeId>,
+    base: Base,
+}
 
 /// What a rebuild needs to know.
 #[derive(Debug, Clone, Copy)]
@@ -67,13 +72,19 @@ pub struct Rebuild {
     replicas: Replicas,
     metrics: Arc<Metrics>,
     config: RebuildConfig,
-    /// Co-owners whose memory of a vnode has been taken over in full.
-    pulled: BTreeMap<Vnode, BTreeSet<NodeId>>,
+    /// The vnodes whose copy has begun.
+    pulled: BTreeMap<Vnode, Pulled>,
+    /// Where the next round begins to copy, so that vnodes that fail keep no others waiting.
+    next: Vnode,
+    pace: Pace,
+    /// The sources that have sent their most used entries.
+    warmed: BTreeSet<NodeId>,
     /// When there last were enough co-owners that hold memory of a vnode; its beginning if there never were.
     hopeful: BTreeMap<Vnode, Instant>,
     /// The vnodes that any one co-owner can fill: see [`suspended`].
     covered: BTreeSet<Vnode>,
     catch_up: CatchUp,
+    returned: Returned,
     awaited: Awaited,
     stalled: Stalled,
     journal: Journal,
@@ -94,9 +105,13 @@ impl Rebuild {
             metrics,
             config,
             pulled: BTreeMap::new(),
+            next: Vnode(0),
+            pace: Pace::new(),
+            warmed: BTreeSet::new(),
             hopeful: BTreeMap::new(),
             covered: BTreeSet::new(),
             catch_up: CatchUp::default(),
+            returned: Returned::new(),
             awaited: Awaited::default(),
             stalled: Stalled::new(),
             journal: Journal::default(),
@@ -104,14 +119,20 @@ impl Rebuild {
     }
 
     /// Works until every vnode this node owns is ready, and again whenever it comes to own more; until shutdown.
-    pub async fn run(mut self, shutdown: CancellationToken) {
-        let mut views = self.cluster.subscribe();
-        // What it holds it must be able to judge the expiry of.
+    pub async fn run(self, shutdown: CancellationToken) {
+        let local = self.replicas.local.clone();
         tokio::select! {
             biased;
-            () = shutdown.cancelled() => return,
-            () = self.replicas.local.time.wait_trusted() => {}
+            () = shutdown.cancelled() => {}
+            never = returned::watch(&local) => match never {},
+            () = self.work() => {}
         }
+    }
+
+    async fn work(mut self) {
+        let mut views = self.cluster.subscribe();
+        // What it holds it must be able to judge the expiry of.
+        self.replicas.local.time.wait_trusted().await;
         loop {
             let view = views.borrow_and_update().clone();
             self.forget_disowned().await;
@@ -123,35 +144,37 @@ impl Rebuild {
                 |vnode: &Vnode| open.binary_search(vnode).is_ok() || behind.binary_search(vnode).is_ok();
             self.awaited.follow(&self.replicas.local, &open);
             self.stalled.follow(&self.replicas.local, &view, is_wanted);
+            let missed = self.returned.follow(&self.replicas.local, &view);
+            let left = open.len() + behind.len() + missed.len();
             if !is_first_incarnation(&view, self.cluster.me().generation) {
-                self.journal.write(open.len() + behind.len(), view.held_vnodes().len(), &self.metrics);
+                self.journal.write(left, view.held_vnodes().len(), &self.metrics);
             }
-            self.cluster.set_ready(view.record().is_some() && can_be_read);
-            if open.is_empty() && behind.is_empty() {
-                tokio::select! {
-                    biased;
-                    () = shutdown.cancelled() => return,
-                    changed = views.changed() => if changed.is_err() { return },
+            self.cluster.set_ready(view.record().is_some() && can_be_read && missed.is_empty());
+            if left == 0 {
+                if views.changed().await.is_err() {
+                    return;
                 }
-                continue;
-            }
-            tokio::select! {
-                biased;
-                () = shutdown.cancelled() => return,
-                advanced = self.step(&view, open, behind) => if !advanced {
-                    tokio::time::sleep(ROUND).await;
-                },
+                (self.pace, self.warmed) = (Pace::new(), BTreeSet::new());
+            } else if !self.step(&view, open, behind, &missed).await {
+                tokio::time::sleep(ROUND).await;
             }
         }
     }
 
     /// Works on the vnodes that do not wait for room. Returns whether any came further.
-    async fn step(&mut self, view: &ClusterView, mut open: Vec<Vnode>, mut behind: Vec<Vnode>) -> bool {
+    async fn step(
+        &mut self,
+        view: &ClusterView,
+        mut open: Vec<Vnode>,
+        mut behind: Vec<Vnode>,
+        missed: &[Vnode],
+    ) -> bool {
         open.retain(|vnode| !self.stalled.is_paused(*vnode));
         behind.retain(|vnode| !self.stalled.is_paused(*vnode));
+        let returned = !missed.is_empty() && self.catch_up_after_return(view, missed).await;
         let rebuilt = !open.is_empty() && self.round(view, &open).await;
         let caught_up = !behind.is_empty() && self.catch_up(view, &behind).await;
-        rebuilt || caught_up
+        returned || rebuilt || caught_up
     }
 
     fn open_vnodes(&self, view: &ClusterView) -> Vec<Vnode> {
@@ -180,12 +203,12 @@ impl Rebuild {
         if self.judge_suspended(view, suspended).await {
             return true;
         }
-        let my_generation = self.cluster.me().generation;
+        let (my_generation, asked) = (self.cluster.me().generation, Instant::now());
         let newcomer = is_first_incarnation(view, my_generation);
         let answers = if newcomer { BTreeMap::new() } else { self.ask_all(view, open).await };
         self.inherit_promises(answers.values());
-        let mut pulls = Pulls::new();
-        let mut advanced = false;
+        let (mut jobs, mut firsts) = (Vec::new(), BTreeMap::new());
+        let (mut advanced, mut begins) = (false, false);
         for vnode in open.iter().copied() {
             if newcomer {
                 // It never held anything that could have been lost.
@@ -194,7 +217,7 @@ impl Rebuild {
                 advanced = true;
                 continue;
             }
-            let co_owners = co_owners(view, vnode, &answers, self.pulled.get(&vnode));
+            let co_owners = co_owners(view, vnode, &answers, self.pulled.get(&vnode).map(|it| &it.sources));
             let hopeful = *self.hopeful.entry(vnode).or_insert_with(Instant::now);
             let lost_patience = hopeful.elapsed() > self.config.patience;
             let mut decision = decide(my_place(view, vnode), my_generation, &co_owners, lost_patience);
@@ -213,14 +236,16 @@ impl Rebuild {
                     self.replicas.local.vnodes.found(vnode, generations);
                     advanced = true;
                 }
-                Decision::Pull(sources) => {
+                Decision::Pull(mut sources) => {
                     if !lost_patience {
-                        self.hopeful.insert(vnode, Instant::now());
+                        // The wait begins anew at the next round, however long the copy takes.
+                        self.hopeful.remove(&vnode);
                     }
-                    for source in sources {
-                        let confirmed = decide::confirmed(&co_owners, &source.0);
-                        pulls.entry(source).or_default().push((vnode, confirmed));
-                    }
+                    decide::spread(&mut sources, &mut firsts);
+                    let sources = sources.into_iter().map(|it| Source::of(it, &co_owners)).collect();
+                    begins |= !self.pulled.contains_key(&vnode);
+                    let base = self.pulled.entry(vnode).or_default().base;
+                    jobs.push(Job { vnode, base, sources });
                 }
                 Decision::Finished => {
                     sometimes("rebuild finished");
@@ -229,36 +254,53 @@ impl Rebuild {
                 Decision::Lost if self.config.on_loss == OnLoss::Reset => {
                     self.metrics.rebuild_lost_vnodes.inc();
                     self.journal.incomplete += 1;
+                    // Anti-entropy will have it confirm what the missing owners have settled.
+                    self.replicas.local.store.note_gap();
                     advanced |= self.finish(vnode, &co_owners);
                 }
                 Decision::Lost => {}
             }
         }
-        if !pulls.is_empty() || !(advanced || answers.is_empty()) {
-            self.awaited.measure(&self.replicas, open, !pulls.is_empty()).await;
+        if !jobs.is_empty() || !(advanced || answers.is_empty()) {
+            self.awaited.measure(&self.replicas, open, begins).await;
         }
-        for (vnode, source) in self.pull_all(view, &pulls, true).await {
-            self.pulled.entry(vnode).or_default().insert(source);
-            advanced = true;
+        let asking = asked.elapsed();
+        self.warm_up(view, &jobs).await;
+        let began = Instant::now();
+        let copied = self.copy_some(view, jobs, asking).await;
+        self.note_refused(view, &copied, began);
+        for Copied { vnode, base, complete, .. } in copied {
+            advanced |= !complete.is_empty();
+            let pulled = self.pulled.entry(vnode).or_default();
+            pulled.sources.extend(complete);
+            pulled.base = base;
         }
         advanced
     }
 
-    /// Takes over what the sources hold. Returns the vnodes that came to their end, each with its source.
-    async fn pull_all(&mut self, view: &ClusterView, pulls: &Pulls, warms_up: bool) -> Vec<(Vnode, NodeId)> {
-        let (began, warm) = (Instant::now(), OnceCell::new_with((!warms_up).then_some(())));
-        let each: Vec<_> = pulls.keys().map(|source| self.pull(view, source, pulls, &warm)).collect();
-        let pulled: Vec<_> = stream::iter(each).buffer_unordered(limits::REBUILD_SOURCES).collect().await;
-        let mut refused = Refused::new();
-        for (vnode, bytes) in pulled.iter().flat_map(|(_, refused)| refused) {
-            // The sources hold mostly the same keys.
-            let most = refused.entry(*vnode).or_default();
-            *most = (*most).max(*bytes);
-            // The wait for room must not use up the patience with sources.
-            self.hopeful.remove(vnode);
-        }
+    /// Runs as many of `jobs`, which ascend by vnode, as fit a round whose questions have taken the time `asking`.
+    async fn copy_some(&mut self, view: &ClusterView, mut jobs: Vec<Job>, asking: Duration) -> Vec<Copied> {
+        let until = Instant::now() + SLICE.max(asking * SLICE_PER_QUESTION);
+        jobs.retain(|job| !job.sources.is_empty());
+        let first = jobs.partition_point(|job| job.vnode < self.next);
+        jobs.rotate_left(first);
+        let order = Vec::from_iter(jobs.iter().map(|job| job.vnode));
+        let each = jobs
+            .into_iter()
+            .take_while(|_| Instant::now() < until)
+            .map(|job| self.copy(job, change_of(view)));
+        let copied: Vec<Copied> = stream::iter(each).buffer_unordered(limits::REBUILD_VNODES).collect().await;
+        self.next = order.get(copied.len()).copied().unwrap_or(Vnode(0));
+        copied
+    }
+
+    /// Has the vnodes wait that had no room in an attempt that `began` then.
+    fn note_refused(&mut self, view: &ClusterView, copied: &[Copied], began: Instant) {
+        let refused: Refused =
+            copied.iter().filter(|it| it.refused > 0).map(|it| (it.vnode, it.refused)).collect();
+        // The wait for room must not use up the timeout for sources.
+        self.hopeful.retain(|vnode, _| !refused.contains_key(vnode));
         self.stalled.note(&self.replicas.local, view, refused, began);
-        pulled.into_iter().flat_map(|(complete, _)| complete).collect()
     }
 
     /// Takes writes of a vnode from the moment on at which enough co-owners know of this incarnation.
@@ -272,8 +314,12 @@ impl Rebuild {
 
     fn finish(&mut self, vnode: Vnode, co_owners: &[CoOwner]) -> bool {
         self.adopt_watermarks(vnode, co_owners);
+        let has_gaps = self.pulled.remove(&vnode).is_none_or(|pulled| pulled.base != Base::Whole);
+        if has_gaps && co_owners.iter().any(|co_owner| !co_owner.pulled) {
+            // That owner may hold what the sources have evicted.
+            self.replicas.local.store.note_gap();
+        }
         self.replicas.local.vnodes.raise(vnode, Trust::Ready);
-        self.pulled.remove(&vnode);
         self.hopeful.remove(&vnode);
         self.metrics.rebuild_vnodes.inc();
         true
@@ -319,7 +365,7 @@ impl Rebuild {
                 vnodes: vnodes.to_vec(),
             };
             let (from, outcomes) = (node.clone(), outcomes.clone());
-            self.submit(node, None, op, Done::new(move |outcome| drop(outcomes.try_send((from, outcome)))));
+            self.submit(node, op, Done::new(move |outcome| drop(outcomes.try_send((from, outcome)))));
         };
         shared.iter().for_each(|(node, vnodes)| ask(node, vnodes));
         let (mut unheard, mut told) = (shared.len(), BTreeSet::new());
@@ -346,7 +392,7 @@ impl Rebuild {
                 // It may still acknowledge writes of which new owners are told nothing: it is told of them, and asked again.
                 if told.insert(from.clone()) {
                     let op = ReplicaOp::RingLearn(Box::new((**record).clone()));
-                    self.submit(&from, None, op, Done::new(|_| ()));
+                    self.submit(&from, op, Done::new(|_| ()));
                     ask(&from, vnodes);
                     unheard += 1;
                 }
@@ -354,7 +400,8 @@ impl Rebuild {
             }
             answers.insert(from, (vnodes.clone(), states));
             for vnode in vnodes.iter().copied() {
-                let co_owners = co_owners(view, vnode, &answers, self.pulled.get(&vnode));
+                let co_owners =
+                    co_owners(view, vnode, &answers, self.pulled.get(&vnode).map(|it| &it.sources));
                 let decision = decide(my_place(view, vnode), me.generation, &co_owners, false);
                 self.trust_writes(view, vnode, &decision, &co_owners);
             }
@@ -362,151 +409,8 @@ impl Rebuild {
         answers
     }
 
-    /// Takes over what one source of `pulls` holds. Returns the vnodes that came to their end, each with the source, and
-    /// what had no room. As soon as there is more than one page, the node warms up from all sources, once.
-    async fn pull(
-        &self,
-        view: &ClusterView,
-        from: &(NodeId, u64),
-        pulls: &Pulls,
-        warm: &OnceCell<()>,
-    ) -> (Vec<(Vnode, NodeId)>, Refused) {
-        let ((source, generation), told) = (from, &pulls[from]);
-        let (mut complete, mut refused) = (Vec::new(), Refused::new());
-        let vnodes: Vec<Vnode> = told.iter().map(|(vnode, _)| *vnode).collect();
-        let mut after = None;
-        let mut failures = 0;
-        let mut ended = 0;
-        let mut pace = Pace::new();
-        while ended < vnodes.len() {
-            let Some(page) = self.pull_page(source, *generation, &vnodes, after, false).await else {
-                failures += 1;
-                if failures > PAGE_RETRIES {
-                    break;
-                }
-                pace = Pace::new();
-                continue;
-            };
-            if change_of(view) != 0 && change_of(view) != change_of(&self.cluster.view()) {
-                // Anti-entropy goes on after a change, and may have dropped a tombstone that outranks an entry of this page.
-                break;
-            }
-            after = page.next;
-            self.metrics.rebuild_entries.inc_by(page.entries.len() as u64);
-            self.awaited.count(&self.replicas.local, source, &page);
-            self.take_over(page, &mut refused).await;
-            // What lies before the cursor has been sent in full: it need not be sent again if the rest fails.
-            let reached = after.map_or(vnodes.len(), |cursor| vnodes.partition_point(|v| *v < cursor.vnode));
-            // After the entries: what was evicted since is among them.
-            for told in told[ended..reached.max(ended)].chunks(limits::ROUND_IN_FLIGHT) {
-                let pull_rest = async |(vnode, _): &Confirmed| {
-                    (!refused.contains_key(vnode)).then_some(())?;
-                    self.pull_eviction_records(source, *vnode).await?;
-                    self.pull_transaction(source, *vnode).await
-                };
-                let pulled = join_all(told.iter().map(pull_rest)).await;
-                for ((vnode, confirmed), _) in told.iter().zip(pulled).filter(|(_, pulled)| pulled.is_some())
-                {
-                    // Up to there it held everything, and so does this node now. It must know: owners that are not asked
-                    // may have settled all that the asked ones had confirmed under the generation before.
-                    self.replicas.local.adopt_confirmed(*vnode, *confirmed);
-                    complete.push((*vnode, source.clone()));
-                }
-            }
-            ended = reached.max(ended);
-            pace.rest().await;
-            if after.is_some() && !warm.initialized() {
-                warm.get_or_init(|| self.warm_up(pulls)).await;
-                pace = Pace::new();
-            }
-        }
-        (complete, refused)
-    }
-
-    /// Takes over what `source` remembers to have evicted of a vnode. `None` if that did not come to its end.
-    async fn pull_eviction_records(&self, source: &NodeId, vnode: Vnode) -> Option<()> {
-        let stamp = self.cluster.view().stamp(vnode);
-        let mut after = None;
-        loop {
-            let through = Tag::from_bits(u64::MAX)?;
-            let limit = limits::ROUND_PAGE as u32;
-            let listing = Listing { vnode, above: None, through, after, limit };
-            let answer = self.ask(source, stamp.clone(), ReplicaOp::ListEvictionRecords(listing)).await?;
-            let ReplicaAnswer::Listed { page, more } = answer else { return None };
-            after = page.last().map(|listed| listed.hash);
-            for Listed { hash, version, .. } in page {
-                self.replicas.local.take_eviction_record(vnode, hash, version);
-            }
-            if !more || after.is_none() {
-                return Some(());
-            }
-        }
-    }
-
-    /// Takes over what `source` knows of the last transaction of a vnode. This node may have helped to decide or to overtake it.
-    async fn pull_transaction(&self, source: &NodeId, vnode: Vnode) -> Option<()> {
-        let local = &self.replicas.local;
-        if !local.has_promised(vnode) {
-            return Some(());
-        }
-        let (ballot, issued) = (EditBallot { tag: Tag::FIRST, floor: None }, UnixMillis(0));
-        let inquiry = Prepare { vnode, ballot, keys: Vec::new(), operations: Vec::new(), issued };
-        let answer =
-            self.ask(source, self.cluster.view().stamp(vnode), ReplicaOp::Prepare(inquiry.into())).await?;
-        let ReplicaAnswer::Promise(told) = answer else { return None };
-        local.inherit_transaction(vnode, Some(&told.into()));
-        Some(())
-    }
-
-    async fn take_over(&self, page: RebuildPage, refused: &mut Refused) {
-        let local = &self.replicas.local;
-        local.store.await_flash().await;
-        let (view, uses) = (self.cluster.view(), page.uses.into_iter().chain(std::iter::repeat(0)));
-        for ((key, entry), uses) in page.entries.iter().zip(uses) {
-            let Some(vnode) = view.vnode_of(key.as_bytes()) else { continue };
-            if local.vnodes.trust(vnode) == Trust::Ready && !local.has_missed(vnode, key, entry) {
-                continue;
-            }
-            local.take_over_uses(key, uses);
-            if let Err(bytes) = local.try_take_over(key, entry) {
-                *refused.entry(vnode).or_default() += bytes;
-            }
-        }
-    }
-
-    async fn pull_page(
-        &self,
-        source: &NodeId,
-        source_generation: u64,
-        vnodes: &[Vnode],
-        after: Option<PullCursor>,
-        popular: bool,
-    ) -> Option<RebuildPage> {
-        let me = self.cluster.me();
-        let op = ReplicaOp::RebuildPull {
-            node: me.node_id,
-            generation: me.generation,
-            vnodes: vnodes.to_vec(),
-            after,
-            max_bytes: limits::REBUILD_PAGE_BYTES,
-            source_generation,
-            popular,
-        };
-        match self.ask(source, None, op).await? {
-            ReplicaAnswer::RebuildPage(page) => Some(page),
-            _ => None,
-        }
-    }
-
-    async fn ask(&self, source: &NodeId, stamp: Option<Fence>, op: ReplicaOp) -> Option<ReplicaAnswer> {
-        let (outcomes, mut heard) = mpsc::channel(1);
-        let done = Done::new(move |outcome| drop(outcomes.try_send(outcome)));
-        self.submit(source, stamp, op, done);
-        heard.recv().await?.ok()
-    }
-
-    fn submit(&self, node: &NodeId, stamp: Option<Fence>, op: ReplicaOp, done: Done) {
-        let request = ReplicaRequest { stamp, op, deadline: Instant::now() + ANSWER, done };
+    fn submit(&self, node: &NodeId, op: ReplicaOp, done: Done) {
+        let request = ReplicaRequest { stamp: None, op, deadline: Instant::now() + ANSWER, done };
         self.replicas.peers.submit(node, request);
     }
 }

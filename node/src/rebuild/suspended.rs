@@ -37,6 +37,9 @@ impl Rebuild {
                 replaced += 1;
             }
         }
+        if kept > 0 {
+            states.fall_behind();
+        }
         if last_copies > 0 {
             self.metrics.rebuild_lost_vnodes.inc_by(last_copies);
             tracing::error!(vnodes = last_copies, "no co-owner has memory: going on with an old copy");

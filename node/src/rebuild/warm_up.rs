@@ -1,26 +1,45 @@
 //! Copies the most used entries ahead of the rest. A rebuilding owner answers reads at ONE with the values that it has.
 
-use super::{Pace, Pulls, Rebuild, Refused};
-use shoal_proto::types::Vnode;
+use super::{
+    Job, Rebuild, copy,
+    source::{Source, Sources},
+};
+use futures::future::join_all;
+use shoal_membership::ClusterView;
+use shoal_proto::types::{NodeId, Vnode};
+use std::collections::BTreeMap;
 
 impl Rebuild {
-    /// Asks every source, since each counts only the reads that it has served. The full copy makes up for any failure.
-    pub(super) async fn warm_up(&self, pulls: &Pulls) {
-        for ((source, generation), told) in pulls {
-            let vnodes: Vec<Vnode> = told.iter().map(|(vnode, _)| *vnode).collect();
-            let (mut after, mut pace) = (None, Pace::new());
-            loop {
-                let page = self.pull_page(source, *generation, &vnodes, after, true).await;
-                // A source that keeps no counts has no most used keys.
-                let Some(page) = page.filter(|page| page.uses.len() == page.entries.len()) else { break };
-                self.metrics.rebuild_warm_entries.inc_by(page.entries.len() as u64);
-                after = page.next;
-                let mut refused = Refused::new();
-                self.take_over(page, &mut refused).await;
-                if after.is_none() || !refused.is_empty() {
-                    break;
-                }
-                pace.rest().await;
+    /// Asks every source once, since each counts only the reads that it has served. The full copy makes up for any failure.
+    pub(super) async fn warm_up(&mut self, view: &ClusterView, jobs: &[Job]) {
+        let mut shared: BTreeMap<&NodeId, (&Source, Vec<Vnode>)> = BTreeMap::new();
+        // Nobody reads from a new owner before it has everything.
+        for job in jobs.iter().filter(|job| view.is_owner(job.vnode)) {
+            for source in job.sources.iter().filter(|source| !self.warmed.contains(&source.node)) {
+                shared.entry(&source.node).or_insert((source, Vec::new())).1.push(job.vnode);
+            }
+        }
+        let each = Vec::from_iter(shared.values().map(|(source, vnodes)| self.warm_up_from(source, vnodes)));
+        let answered = join_all(each).await;
+        self.warmed.extend(answered.into_iter().flatten());
+    }
+
+    /// Returns the source if it has answered at all.
+    async fn warm_up_from(&self, source: &Source, vnodes: &[Vnode]) -> Option<NodeId> {
+        let (local, mut after) = (&self.replicas.local, None);
+        loop {
+            let _admitted = self.pace.admit(&self.replicas.peers, &source.node).await;
+            let Some(page) = Sources(&self.replicas).popular(source, vnodes, after).await else {
+                return after.map(|_| source.node.clone());
+            };
+            self.metrics.rebuild_warm_entries.inc_by(page.entries.len() as u64);
+            self.pace.count(copy::bytes_of(&page.entries));
+            local.store.await_flash().await;
+            after = page.next;
+            // A source that keeps no counts has no most used keys.
+            let has_counts = page.uses.len() == page.entries.len();
+            if !has_counts || local.take_over_page(&page.entries, &page.uses) > 0 || after.is_none() {
+                return Some(source.node.clone());
             }
         }
     }

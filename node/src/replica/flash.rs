@@ -34,7 +34,7 @@ impl LocalReplica {
         tokio::spawn(async move { done.call(Ok(local.load_and_run(postponed).await)) });
     }
 
-    async fn load_and_run(&self, mut postponed: Box<Postponed>) -> ReplicaAnswer {
+    pub(super) async fn load_and_run(&self, mut postponed: Box<Postponed>) -> ReplicaAnswer {
         let Postponed { stamp, op, loads } = &mut *postponed;
         // Further values may have moved to flash meanwhile.
         for _ in 0..limits::FLASH_LOADS {

@@ -218,7 +218,7 @@ impl LocalReplica {
         key: &Key,
         now: UnixMillis,
     ) -> Option<Option<Entry>> {
-        let trusted = self.vnodes.trust(vnode) == Trust::Ready;
+        let trusted = self.vnodes.trust(vnode) == Trust::Ready && !self.vnodes.is_behind();
         trusted.then(|| self.get(view, vnode, key, now).ok())?.map(|found| match found {
             Found::Held(entry) => Some(entry),
             Found::Ghost(_) | Found::Nothing => None,
@@ -250,6 +250,7 @@ impl LocalReplica {
         look: impl FnOnce(&Seen<'_>) -> bool,
     ) -> bool {
         self.vnodes.trust(vnode) == Trust::Ready
+            && !self.vnodes.is_behind()
             && self.store.show_hashed((vnode, hash), key, now, |seen| {
                 !self.is_gone(view, key, seen.tag()) && look(seen)
             })

@@ -7,7 +7,8 @@
 //! keys whole; `sole_owner` edits without a round; `ledger` votes on ring records. `peers` keeps the links of [`shoal_peer`] to
 //! other nodes, and `server` answers theirs; `transfer` moves long collections for both. `digests` and `plain_writes` answer the batches
 //! of gRPC links. `activity` tells when keys were changed and used. `flash` postpones operations whose values are not in memory.
-//! `take_over` stores what a rebuild copies, and `room` tells whether that fits. `calls` answers typed calls.
+//! `walks` sends what a rebuild copies, `take_over` stores it, and `room` tells whether that fits. `pace` keeps such work from delaying
+//! clients. `calls` answers typed calls.
 
 mod acceptor;
 mod activity;
@@ -41,6 +42,7 @@ mod tests;
 mod transactions;
 mod transfer;
 mod vnodes;
+pub(crate) mod walks;
 mod warm_up;
 mod witness;
 

@@ -33,7 +33,8 @@ impl LocalReplica {
         // Held from the look at the generations until the watermark is raised: a co-owner that begins its rebuild
         // between the two would be told less than this owner has agreed to.
         let _agreeing = self.agreeing.lock();
-        if self.take_part(stamp, vnode).is_err() {
+        // While it catches up, a page may be on its way whose entries a settled tombstone would have kept out.
+        if self.take_part(stamp, vnode).is_err() || self.vnodes.is_behind() {
             return refused;
         }
         match action {

@@ -223,7 +223,7 @@ impl Handler for Parts {
     }
 
     fn answer_call(&self, peer: &NodeId, request: message::Request) -> Served {
-        use message::Request::{ConfirmWrites, GetStartId, KeepPop};
+        use message::Request::{ConfirmWrites, GetEntries, GetStartId, KeepPop, ListChanges};
         Served::Now(match (request, &self.coordinator) {
             (ConfirmWrites(_), Some(coordinator)) => {
                 return Served::Later(coordinator.clone().confirm_writes().map(Reply::ConfirmWrites).boxed());
@@ -232,6 +232,8 @@ impl Handler for Parts {
                 Some(Reply::KeepPop(coordinator.clone().keep_pop(peer, pop)))
             }
             (GetStartId(_), Some(coordinator)) => Some(Reply::GetStartId(coordinator.start_id())),
+            (GetEntries(call), _) => return self.local.serve_entries(peer, call.walk),
+            (ListChanges(call), _) => Some(Reply::ListChanges(self.local.list_changes(peer, &call))),
             (request, _) => self.local.answer_call(&request).or_else(|| self.bus.as_ref()?.answer(&request)),
         })
     }

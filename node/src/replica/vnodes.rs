@@ -13,6 +13,8 @@ use std::{
 pub struct VnodeStates {
     trust: Vec<AtomicU8>,
     ready: AtomicU32,
+    /// How often the node has returned since it last caught up.
+    returns: AtomicU32,
     // Touched when a vnode is declared empty and when a co-owner asks; never across an await.
     founding: Mutex<BTreeMap<Vnode, Generations>>,
     /// What the memory still has to forget before it is trusted anew. Held while trust changes; never across an await.
@@ -30,6 +32,7 @@ impl VnodeStates {
         Self {
             trust: (0..vnodes).map(|_| AtomicU8::new(Trust::Starting as u8)).collect(),
             ready: AtomicU32::new(0),
+            returns: AtomicU32::new(0),
             founding: Mutex::default(),
             disowned: Mutex::default(),
             suspended: Mutex::default(),
@@ -136,6 +139,26 @@ impl VnodeStates {
         if trust.swap(Trust::Starting as u8, Ordering::AcqRel) == Trust::Ready as u8 {
             self.ready.fetch_sub(1, Ordering::AcqRel);
         }
+    }
+
+    /// Whether the node has been away, and has yet to copy what it has missed. It votes, but reads prefer other owners.
+    #[inline]
+    pub(crate) fn is_behind(&self) -> bool {
+        self.returns() > 0
+    }
+
+    #[inline]
+    pub(crate) fn returns(&self) -> u32 {
+        self.returns.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn fall_behind(&self) {
+        self.returns.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// The node has caught up after so many `returns`. A further one leaves it behind.
+    pub(crate) fn catch_up(&self, returns: u32) {
+        _ = self.returns.compare_exchange(returns, 0, Ordering::AcqRel, Ordering::Acquire);
     }
 
     /// What the memory has to forget now.

@@ -37,7 +37,7 @@ impl LocalReplica {
     }
 
     /// Takes over another owner's use count of a key. Call before storing the key, so that eviction goes by it.
-    pub(crate) fn take_over_uses(&self, key: &Key, uses: u8) {
+    pub(super) fn take_over_uses(&self, key: &Key, uses: u8) {
         if uses >= LEAST_USES {
             self.store.inherit_uses(self.hash(&self.cluster.glance(), key), uses.into());
         }

@@ -45,7 +45,7 @@ pub(super) fn save(strings: Vec<Compressed>) -> Vec<u8> {
 }
 
 /// Takes the strings that follow `page`. Returns how many there were.
-pub(super) fn load(page: &[u8], vnode: Vnode, restore: &mut Restore<'_>) -> Result<u64, SnapshotError> {
+pub(super) fn load(page: &[u8], vnode: Vnode, restore: &Restore<'_>) -> Result<u64, SnapshotError> {
     let strings = PageAppendix::decode(page)?.strings;
     let count = strings.len() as u64;
     for SavedString { key, version, summary, bytes } in strings {

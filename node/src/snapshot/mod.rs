@@ -5,15 +5,18 @@
 //!
 //! The snapshot has the watermarks and the clock, and the state file has its checksum. The next start reads the snapshot,
 //! and removes the checksum before it serves: see `assembly/resume.rs`.
+//!
+//! The pages of different vnodes lie in any order. A vnode's first page has its watermarks, and chunks directly follow their page.
 
 mod compressed;
 mod flash;
 mod room;
+mod threads;
 
 use crate::{
     limits,
     replica::{LocalReplica, Trust, VnodeStates, packed},
-    store::{Restore, SavedPage, Store, Watermarks},
+    store::{List, Restore, SavedPage, Store, Wanted, Watermarks},
 };
 use bytes::Bytes;
 use prost::Message;
@@ -33,7 +36,10 @@ use shoal_proto::{
 use std::{
     collections::{BTreeMap, VecDeque},
     io::{self, BufReader, Read, Write},
+    iter,
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
 };
+use threads::Sink;
 use xxhash_rust::xxh3::Xxh3Default;
 
 /// A snapshot that cannot be used.
@@ -70,6 +76,35 @@ struct Appendix {
     chunk: Bytes,
 }
 
+/// The fields by which the thread that reads the file tells whether another one can take a page.
+#[derive(Message)]
+struct Outline {
+    #[prost(message, optional, tag = "2")]
+    state: Option<()>,
+    #[prost(bytes = "bytes", tag = "101")]
+    chunk: Bytes,
+}
+
+/// A page on its way to the file.
+struct Encoded {
+    vnode: Vnode,
+    bytes: Vec<u8>,
+    /// The collections that it refers to.
+    long: Vec<Value>,
+}
+
+/// Fills a store with pages, on any number of threads.
+struct Filling<'a> {
+    store: &'a Store,
+    restore: Restore<'a>,
+    at: UnixMillis,
+    has_log: bool,
+    has_compressed: bool,
+    entries: AtomicU64,
+    /// The values on a log that is gone.
+    lost: AtomicU64,
+}
+
 /// What a node takes up with the memory it has taken back.
 pub(crate) struct Resumed {
     head: SnapshotHead,
@@ -100,11 +135,13 @@ pub(crate) fn save(replica: &LocalReplica, time: KnownTime, file: &dyn SnapshotF
         }
         let head = wire::Head::from(head(replica, time)).encode_to_vec();
         write(&mut out, &[head, flash::save_log(store), room::save(store)].concat())?;
-        for vnode in replica.cluster.view().held_vnodes() {
-            if replica.vnodes.trust(vnode) != Trust::Starting {
-                save_vnode(replica, vnode, keeps_compressed, time.at, &mut out)?;
-            }
-        }
+        let mut vnodes = replica.cluster.view().held_vnodes();
+        vnodes.retain(|vnode| replica.vnodes.trust(*vnode) != Trust::Starting);
+        threads::gather(
+            vnodes,
+            |vnode, sink| save_vnode(replica, vnode, keeps_compressed, time.at, sink),
+            |page| write(&mut out, &page.bytes).and_then(|()| write_chunks(&mut out, &page)),
+        )?;
         checksum = out.hash.digest();
         Ok(())
     })?;
@@ -120,17 +157,19 @@ fn save_vnode(
     vnode: Vnode,
     keeps_compressed: bool,
     now: UnixMillis,
-    out: &mut impl Write,
-) -> io::Result<()> {
+    sink: Sink<'_, Encoded, ()>,
+) -> Result<(), ()> {
+    let mut write = |page: SnapshotPage, appendices: &[Vec<u8>], long| {
+        let mut bytes = wire::Page::from(page).encode_to_vec();
+        appendices.iter().for_each(|appendix| bytes.extend_from_slice(appendix));
+        sink(Encoded { vnode, bytes, long })
+    };
     let state = replica.rebuild_state(vnode);
     let released = state.regions.as_ref().map_or(state.settled, |marks| marks.released.min(state.settled));
-    let page = SnapshotPage { vnode, state: Some(state), entries: Vec::new(), ghosts: Vec::new() };
     let mut transaction = Promise::from(replica.save_transaction(vnode));
     let long = take_out(copied_values(&mut transaction), |value| value.long().is_some());
     let appendix = Appendix { transaction: Some(transaction.into()), ..Appendix::default() };
-    write(out, &[wire::Page::from(page).encode_to_vec(), appendix.encode_to_vec()].concat())?;
-    let page = SnapshotPage { vnode, state: None, entries: Vec::new(), ghosts: Vec::new() };
-    write_chunks(out, &page, &long)?;
+    write(SnapshotPage { state: Some(state), ..empty_page(vnode) }, &[appendix.encode_to_vec()], long)?;
     let mut after = None;
     loop {
         let SavedPage { compressed, held, next } = replica.store.scan_saved(
@@ -140,15 +179,11 @@ fn save_vnode(
             keeps_compressed,
             now,
         );
-        let mut filled = page.clone();
+        let mut filled = empty_page(vnode);
         let stubs = flash::fill_page(&mut filled, held, released, &replica.store);
         // An older release reads all others.
         let long = take_out(filled.entries.iter_mut().filter_map(|it| it.1.value_mut()), Value::is_oversized);
-        write(
-            out,
-            &[wire::Page::from(filled).encode_to_vec(), stubs, compressed::save(compressed)].concat(),
-        )?;
-        write_chunks(out, &page, &long)?;
+        write(filled, &[stubs, compressed::save(compressed)], long)?;
         after = next;
         if after.is_none() {
             break;
@@ -156,16 +191,20 @@ fn save_vnode(
     }
     let Some(through) = Tag::from_bits(u64::MAX) else { return Ok(()) };
     loop {
-        let (listed, next) = replica.store.list(vnode, released, through, after, limits::ROUND_PAGE, now);
-        let ghosts = listed.into_iter().filter(|listed| listed.ghost).collect::<Vec<_>>();
+        let list = List::new(Wanted::EvictionRecords, released, through, after, limits::ROUND_PAGE);
+        let (ghosts, next) = replica.store.fill(vnode, list, now);
         if !ghosts.is_empty() {
-            write(out, &wire::Page::from(SnapshotPage { ghosts, ..page.clone() }).encode_to_vec())?;
+            write(SnapshotPage { ghosts, ..empty_page(vnode) }, &[], Vec::new())?;
         }
         after = next;
         if after.is_none() {
             return Ok(());
         }
     }
+}
+
+fn empty_page(vnode: Vnode) -> SnapshotPage {
+    SnapshotPage { vnode, state: None, entries: Vec::new(), ghosts: Vec::new() }
 }
 
 fn copied_values(promise: &mut Promise) -> impl Iterator<Item = &mut Value> {
@@ -177,16 +216,17 @@ fn take_out<'a>(values: impl Iterator<Item = &'a mut Value>, is_meant: fn(&Value
     values.filter(|value| is_meant(value)).map(|value| std::mem::replace(value, value.shortened())).collect()
 }
 
-/// Writes the elements of the `long` collections, as appendices of the `empty` page.
-fn write_chunks(out: &mut impl Write, empty: &SnapshotPage, long: &[Value]) -> io::Result<()> {
-    for collection in long.iter().filter_map(Value::collection) {
+/// Writes the elements of the long collections of `page`, as appendices of empty pages.
+fn write_chunks(out: &mut impl Write, page: &Encoded) -> io::Result<()> {
+    for collection in page.long.iter().filter_map(Value::collection) {
         let mut gaps = VecDeque::from(collection.gaps_in(&Collection::new(collection.value_type())).0);
         while !gaps.is_empty() {
             let chunk = packed(&collection.chunk(&mut gaps, limits::CHUNK_BYTES as usize));
             let appendix = Appendix { transaction: None, chunk };
             write(
                 out,
-                &[wire::Page::from(empty.clone()).encode_to_vec(), appendix.encode_to_vec()].concat(),
+                &[wire::Page::from(empty_page(page.vnode)).encode_to_vec(), appendix.encode_to_vec()]
+                    .concat(),
             )?;
         }
     }
@@ -195,14 +235,14 @@ fn write_chunks(out: &mut impl Write, empty: &SnapshotPage, long: &[Value]) -> i
 
 /// Replaces the references among `values` by the collections that follow in `file`.
 fn read_chunks<'a>(
-    file: &mut impl Read,
+    file: &mut impl Iterator<Item = Result<Bytes, SnapshotError>>,
     values: impl Iterator<Item = &'a mut Value>,
 ) -> Result<(), SnapshotError> {
     for value in values.filter(|value| value.is_reference()) {
         let reference = value.collection().ok_or(SnapshotError::Damaged)?;
         let mut filled = Collection::new(reference.value_type());
         while filled.size() < reference.size() {
-            let Appendix { chunk, .. } = Appendix::decode(&*read(file)?.ok_or(SnapshotError::Damaged)?)?;
+            let Appendix { chunk, .. } = Appendix::decode(file.next().ok_or(SnapshotError::Damaged)??)?;
             let splices: Option<Vec<_>> = batch::Source::copy(&chunk);
             filled = splices.and_then(|splices| filled.patched(&splices)).ok_or(SnapshotError::Damaged)?;
         }
@@ -240,30 +280,18 @@ pub(crate) fn load(
     let mut resumed =
         Resumed { head, vnodes: Vec::new(), transactions: BTreeMap::new(), entries: 0, evicted: 0 };
     // As of when it was written: whatever has expired since is found to have once the time is known.
-    let mut restore = store.restore(room::load(&first, store)?, head.at);
-    while let Some(bytes) = read(&mut file)? {
-        let mut page = SnapshotPage::try_from(wire::Page::decode(&*bytes)?)?;
-        if page.state.is_some()
-            && let Some(transaction) = Appendix::decode(&*bytes)?.transaction
-        {
-            let mut transaction = transaction.try_into()?;
-            read_chunks(&mut file, copied_values(&mut transaction))?;
-            resumed.transactions.insert(page.vnode, transaction);
-        }
-        read_chunks(&mut file, page.entries.iter_mut().filter_map(|it| it.1.value_mut()))?;
-        if has_log {
-            resumed.entries += flash::load_stubs(&bytes, page.vnode, store, head.at)?;
-        } else {
-            let stubs = flash::count_stubs(&bytes)?;
-            resumed.entries += stubs;
-            resumed.evicted += stubs;
-        }
-        if has_compressed {
-            resumed.entries += compressed::load(&bytes, page.vnode, &mut restore)?;
-        }
-        resumed.take(page, store, &mut restore);
+    let restore = store.restore(room::load(&first, store)?, head.at);
+    let (entries, lost) = Default::default();
+    let filling = Filling { store, restore, at: head.at, has_log, has_compressed, entries, lost };
+    threads::scatter(
+        |sink| resumed.read_pages(&mut file, &filling, sink),
+        |bytes| filling.take(&bytes, decode_page(&bytes)?, &mut iter::empty()),
+    )?;
+    let evicted = filling.restore.finish().map_err(|missing| SnapshotError::Memory { missing })?;
+    (resumed.entries, resumed.evicted) = (filling.entries.into_inner(), evicted + filling.lost.into_inner());
+    if resumed.evicted > 0 {
+        store.note_gap();
     }
-    resumed.evicted += restore.finish().map_err(|missing| SnapshotError::Memory { missing })?;
     store.sort_stubs();
     // Last, as of a rebuild: nothing is taken there any more.
     for (vnode, state) in &resumed.vnodes {
@@ -272,25 +300,81 @@ pub(crate) fn load(
     Ok(resumed)
 }
 
-impl Resumed {
-    fn take(&mut self, page: SnapshotPage, store: &Store, restore: &mut Restore<'_>) {
-        let now = self.head.at;
-        if let Some(state) = page.state {
-            store.adopt(page.vnode, Watermarks { confirmed: None, ..watermarks(&state) });
-            store.adopt_region_marks(page.vnode, state.regions.as_ref(), state.settled);
-            self.vnodes.push((page.vnode, state));
+fn decode_page(bytes: &Bytes) -> Result<SnapshotPage, SnapshotError> {
+    Ok(wire::Page::decode(bytes.clone())?.try_into()?)
+}
+
+impl Filling<'_> {
+    /// Takes the `page` in `bytes`, and its chunks from the `rest` of the file.
+    fn take(
+        &self,
+        bytes: &[u8],
+        mut page: SnapshotPage,
+        rest: &mut impl Iterator<Item = Result<Bytes, SnapshotError>>,
+    ) -> Result<(), SnapshotError> {
+        read_chunks(rest, page.entries.iter_mut().filter_map(|it| it.1.value_mut()))?;
+        let mut entries = page.entries.len() as u64;
+        if self.has_log {
+            entries += flash::load_stubs(bytes, page.vnode, self.store, self.at)?;
+        } else {
+            let stubs = flash::count_stubs(bytes)?;
+            entries += stubs;
+            self.lost.fetch_add(stubs, Relaxed);
         }
-        self.entries += page.entries.len() as u64;
+        if self.has_compressed {
+            entries += compressed::load(bytes, page.vnode, &self.restore)?;
+        }
+        self.entries.fetch_add(entries, Relaxed);
         for (key, entry) in page.entries {
-            restore.put(page.vnode, &key, entry);
+            self.restore.put(page.vnode, &key, entry);
         }
         for eviction_record in page.ghosts {
-            store.put_eviction_record(page.vnode, eviction_record.hash, eviction_record.version, now);
+            self.store.put_eviction_record(
+                page.vnode,
+                eviction_record.hash,
+                eviction_record.version,
+                self.at,
+            );
         }
+        Ok(())
+    }
+}
+
+impl Resumed {
+    /// Gives the pages of `file` to `sink`. It takes those itself that must precede others: first pages, and those with chunks.
+    fn read_pages(
+        &mut self,
+        file: &mut impl Read,
+        filling: &Filling<'_>,
+        sink: Sink<'_, Bytes, SnapshotError>,
+    ) -> Result<(), SnapshotError> {
+        let outlined = |bytes: Bytes| Ok::<_, SnapshotError>((Outline::decode(bytes.clone())?, bytes));
+        let mut pages = iter::from_fn(|| read(file).transpose()).map(|it| outlined(it?.into())).peekable();
+        while let Some((outline, bytes)) = pages.next().transpose()? {
+            let has_chunks = matches!(pages.peek(), Some(Ok((next, _))) if !next.chunk.is_empty());
+            if outline.state.is_none() && !has_chunks {
+                sink(bytes)?;
+                continue;
+            }
+            let (mut page, mut rest) = (decode_page(&bytes)?, pages.by_ref().map(|it| Ok(it?.1)));
+            if let Some(state) = page.state.take() {
+                if let Some(transaction) = Appendix::decode(&*bytes)?.transaction {
+                    let mut transaction = transaction.try_into()?;
+                    read_chunks(&mut rest, copied_values(&mut transaction))?;
+                    self.transactions.insert(page.vnode, transaction);
+                }
+                filling.store.adopt(page.vnode, Watermarks { confirmed: None, ..watermarks(&state) });
+                filling.store.adopt_region_marks(page.vnode, state.regions.as_ref(), state.settled);
+                self.vnodes.push((page.vnode, state));
+            }
+            filling.take(&bytes, page, &mut rest)?;
+        }
+        Ok(())
     }
 
-    /// Has the node stand where it stood.
+    /// Has the node stand where it stood, which is behind the others.
     pub(crate) fn restore(&self, vnodes: &VnodeStates, clock: &HybridClock) {
+        vnodes.fall_behind();
         self.head.latest.into_iter().for_each(|latest| clock.observe(latest));
         for (vnode, state) in &self.vnodes {
             match &state.founding {

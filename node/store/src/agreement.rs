@@ -25,25 +25,38 @@ pub(crate) struct Agreement {
     /// The shards whose guarded tombstones exceed their room.
     crowded_shards: AtomicIsize,
     may_have_evicted: AtomicBool,
+    /// See [`Store::is_whole`].
+    has_gaps: AtomicBool,
 }
 
 impl Agreement {
     pub(crate) fn new(marks: Marks, digests: Digests) -> Self {
-        let (crowded_shards, may_have_evicted) = Default::default();
-        Self { marks, digests, retention: OnceLock::new(), crowded_shards, may_have_evicted }
+        let (crowded_shards, may_have_evicted, has_gaps) = Default::default();
+        Self { marks, digests, retention: OnceLock::new(), crowded_shards, may_have_evicted, has_gaps }
     }
 
     #[inline]
     pub(crate) fn note_eviction(&self) {
-        // A load leaves the cache line shared between cores.
-        if !self.may_have_evicted.load(Relaxed) {
-            self.may_have_evicted.store(true, Relaxed);
-        }
+        raise(&self.may_have_evicted);
+        self.note_gap();
+    }
+
+    #[inline]
+    pub(crate) fn note_gap(&self) {
+        raise(&self.has_gaps);
     }
 
     /// Counts a shard that has become crowded, or is so no longer.
     pub(crate) fn note_crowding(&self, is_crowded: bool) {
         self.crowded_shards.fetch_add(if is_crowded { 1 } else { -1 }, Relaxed);
+    }
+}
+
+#[inline]
+fn raise(flag: &AtomicBool) {
+    // A load leaves the cache line shared between cores.
+    if !flag.load(Relaxed) {
+        flag.store(true, Relaxed);
     }
 }
 
@@ -85,7 +98,7 @@ impl Store {
         settled.into_iter().for_each(|through| self.agreement.marks.note_dropped(vnode, through));
         if settled.is_some() && self.layout.policy.spared() != Spared::All {
             // The source of its values may have.
-            self.agreement.note_eviction();
+            raise(&self.agreement.may_have_evicted);
         }
     }
 
@@ -94,6 +107,19 @@ impl Store {
     #[inline]
     pub fn may_have_evicted(&self) -> bool {
         self.agreement.may_have_evicted.load(Relaxed)
+    }
+
+    /// Whether it holds every value that any owner holds up to `confirmed`. Ask after the walk that relies on it. Other regions
+    /// send versions long after their time is confirmed, to one owner after the other.
+    #[doc(hidden)]
+    pub fn is_whole(&self) -> bool {
+        !self.agreement.has_gaps.load(Relaxed) && !self.has_regions()
+    }
+
+    /// Notes that it is not [whole](Self::is_whole), although it may have evicted nothing itself.
+    #[doc(hidden)]
+    pub fn note_gap(&self) {
+        self.agreement.note_gap();
     }
 
     /// The change tag of the newest version in `vnode` that has left no trace.

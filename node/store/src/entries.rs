@@ -16,6 +16,7 @@ use super::{
     fault,
     index::Index,
     links::{Chain, Ends},
+    list::last_change,
     order::{CHAINS, GUARDED, LISTS, Order, STUBS, TOMBSTONES},
     policy::SPARED,
     record::{
@@ -299,6 +300,7 @@ impl Entries {
     pub(super) fn insert(&mut self, new: &New<'_>, list: usize) -> Option<Loc> {
         let at = self.write(new, self.shape(new, None))?;
         self.index.insert(new.fields.vnode, new.hash, at);
+        self.index.note_change(new.fields.vnode, last_change(&new.fields.rank()));
         self.push_first(at, list);
         self.count_spared(at, new.fields.vnode, u64::wrapping_add);
         Some(at)
@@ -326,6 +328,7 @@ impl Entries {
         let in_place =
             self.fits_slots_of(at, shape) && self.form(at).prefix_len() == 0 && new.form().prefix_len() == 0;
         let to = if in_place { self.overwrite(at, new, shape) } else { self.write(new, shape)? };
+        self.index.note_change(new.fields.vnode, last_change(&new.fields.rank()));
         let head = self.arena.slot_mut(to);
         record::set_list_links(head, links);
         record::set_list(head, list);
@@ -440,6 +443,11 @@ impl Entries {
     pub(super) fn due_in(&self, bucket: usize) -> impl Iterator<Item = Loc> {
         let next = |at: &Loc| Some(self.ends.before(&self.arena, Chain::Wheel, *at));
         std::iter::successors(self.any_due(bucket), move |at| next(at).filter(|at| at.as_end().is_none()))
+    }
+
+    /// See [`Index::may_have_changed`].
+    pub(super) fn may_have_changed(&self, vnode: Vnode, since: UnixMillis) -> bool {
+        self.index.may_have_changed(vnode, since)
     }
 
     /// See [`Index::walk`].

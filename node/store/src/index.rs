@@ -10,19 +10,26 @@
 use super::arena::Loc;
 use allocator_api2::{alloc::System, vec, vec::Vec};
 use prefetch_index::prefetch_index;
-use shoal_proto::types::Vnode;
+use shoal_proto::types::{UnixMillis, Vnode};
 
 /// Beyond this many tables vnodes share them, so that a cluster of many vnodes does not spend its memory on empty ones.
 const MAX_TABLES: u16 = 1_024;
 const CELL: usize = 5;
 /// A search reads so many cells as quickly as it finds a place. A large store that is nearly empty has only such tables.
 const FEW: u32 = 11;
+/// A search halves what is left of a run after so many cells. A copy of a vnode arrives in the order of hashes, so its entries
+/// form one run until the table has grown to its size.
+const LONG_RUN: usize = 32;
+/// The time of a change is kept in steps of about a second.
+const CHANGE_STEP_BITS: u32 = 10;
 /// The allocator adds a header to each block, and rounds it up.
 const BLOCK_HEADER: usize = 8;
 const BLOCK_STEP: usize = 16;
 
 pub(super) struct Index {
     tables: Box<[Table]>,
+    /// For each table, the latest change that it has ever held.
+    changed: Box<[u32]>,
     vnodes: u16,
     /// Leading bits of a hash that all entries share.
     shared_bits: u32,
@@ -33,8 +40,9 @@ pub(super) struct Index {
 impl Index {
     pub(super) fn new(vnodes: u16, shared_bits: u32) -> Self {
         let tables: Box<[Table]> = (0..vnodes.clamp(1, MAX_TABLES)).map(|_| Table::default()).collect();
-        let bytes = size_of_val(&*tables) as u64;
-        Self { tables, vnodes, shared_bits, bytes }
+        let changed: Box<[u32]> = tables.iter().map(|_| 0).collect();
+        let bytes = (size_of_val(&*tables) + size_of_val(&*changed)) as u64;
+        Self { tables, changed, vnodes, shared_bits, bytes }
     }
 
     /// The bytes that the index takes.
@@ -75,6 +83,21 @@ impl Index {
     pub(super) fn insert(&mut self, vnode: Vnode, hash: u64, at: Loc) {
         let mark = self.mark(hash);
         self.change(vnode, |table| table.insert(mark, at));
+    }
+
+    /// Notes that an entry of the vnode has changed `at` this time.
+    #[inline]
+    pub(super) fn note_change(&mut self, vnode: Vnode, at: UnixMillis) {
+        let table = self.table(vnode);
+        // A load leaves the cache line shared between cores.
+        if self.changed[table] < change_step(at) {
+            self.changed[table] = change_step(at);
+        }
+    }
+
+    /// False if no entry of the vnode has changed `since` this time.
+    pub(super) fn may_have_changed(&self, vnode: Vnode, since: UnixMillis) -> bool {
+        self.changed[self.table(vnode)] >= change_step(since)
     }
 
     pub(super) fn remove(&mut self, vnode: Vnode, hash: u64, at: Loc) {
@@ -121,6 +144,11 @@ impl Index {
     }
 }
 
+#[inline]
+fn change_step(at: UnixMillis) -> u32 {
+    u32::try_from(at.0 >> CHANGE_STEP_BITS).unwrap_or(u32::MAX)
+}
+
 /// A free cell has the location [`Loc::NONE`].
 struct Table {
     cells: Vec<[u8; CELL], System>,
@@ -154,7 +182,7 @@ impl Table {
     /// The first location under exactly this mark that `is_it`.
     #[inline]
     fn find(&self, mark: u16, is_it: impl Fn(Loc) -> bool) -> Option<Loc> {
-        let here = self.cells[self.place(mark)..].iter().skip_while(|cell| mark_of(cell) < mark);
+        let here = self.cells[self.first(mark)..].iter();
         // A free cell reads as the largest mark.
         for cell in here.take_while(|cell| mark_of(cell) == mark && !is_free(cell)) {
             let at = loc_of(cell);
@@ -211,10 +239,14 @@ impl Table {
     }
 
     /// The first cell at or behind the mark's place that is free or has this mark or a larger one.
+    #[inline]
     fn first(&self, mark: u16) -> usize {
-        let place = self.place(mark);
-        // A free cell reads as the largest mark.
-        place + self.cells[place..].iter().take_while(|cell| mark_of(cell) < mark).count()
+        // A free cell reads as the largest mark. No smaller mark lies behind it.
+        let (place, is_before) = (self.place(mark), |cell: &[u8; CELL]| mark_of(cell) < mark);
+        match self.cells[place..].iter().take(LONG_RUN).take_while(|cell| is_before(cell)).count() {
+            LONG_RUN => place + self.cells[place..].partition_point(is_before),
+            before => place + before,
+        }
     }
 
     #[inline]
@@ -293,5 +325,14 @@ mod tests {
             check(&table, number + 1..100);
         }
         assert!(table.bytes() <= 64);
+    }
+
+    #[test]
+    fn entries_that_arrive_in_the_order_of_their_hashes_are_found() {
+        let (mut table, at) = (Table::default(), |mark: u16| Loc::read(&[mark as u8, (mark >> 8) as u8, 0]));
+        (0..1_000).step_by(2).for_each(|mark| table.insert(mark, at(mark)));
+        for mark in 0..1_001 {
+            assert_eq!(table.find(mark, |_| true), (mark % 2 == 0 && mark < 1_000).then(|| at(mark)));
+        }
     }
 }

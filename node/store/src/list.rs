@@ -1,12 +1,13 @@
 //! Pure: collects a page of versions for owners to compare.
 
+use crate::fault;
 use shoal_proto::types::{Entry, Listed, Tag, UnixMillis, Value, Version};
 
 /// An entry or an eviction record on its way into a list.
 pub(super) enum ListItem {
     Entry(Entry),
-    /// A cold string, whose version is known without its value.
-    Cold(Version),
+    /// A string whose version is known without a copy of it: it is cold, or small.
+    Known(Version),
     EvictionRecord(Version),
 }
 
@@ -18,13 +19,40 @@ pub enum Wanted {
     All,
     /// Eviction records alone.
     EvictionRecords,
+    /// All, and the tombstones of older values that have expired in the range.
+    Changes,
+}
+
+/// Which entries belong on a list.
+#[derive(Clone, Copy)]
+pub(super) struct Filter {
+    pub(super) wanted: Wanted,
+    pub(super) above: Option<Tag>,
+    through: Tag,
+}
+
+impl Filter {
+    pub(super) fn includes(&self, version: &Version) -> bool {
+        let has_expired_since = |above: Tag| version.dead && version.expires_at > Some(above.millis());
+        version.stamp() <= self.through
+            && (Some(version.stamp()) > self.above
+                || (self.wanted == Wanted::Changes
+                    && self.above.is_some_and(has_expired_since)
+                    && !fault::active("copy_skips_expired")))
+    }
+}
+
+/// The time after which no list includes `version`.
+#[inline]
+pub(super) fn last_change(version: &Version) -> UnixMillis {
+    version.stamp().millis().max(version.expires_at.filter(|_| version.dead).unwrap_or_default())
 }
 
 /// One page of the entries whose change tags lie in a range, in ascending order of hash.
 pub struct List {
-    pub(super) wanted: Wanted,
-    above: Option<Tag>,
-    through: Tag,
+    pub(super) filter: Filter,
+    /// The entries that were looked at for it.
+    pub(super) examined: usize,
     all: Vec<(u64, ListItem)>,
     last: Option<u64>,
     bytes: usize,
@@ -38,16 +66,13 @@ impl List {
     /// An empty list for at most `max` entries whose hashes lie beyond `after`.
     #[must_use]
     pub fn new(wanted: Wanted, above: Option<Tag>, through: Tag, after: Option<u64>, max: usize) -> Self {
-        Self { wanted, above, through, all: Vec::new(), last: after, bytes: 0, max }
+        let filter = Filter { wanted, above, through };
+        Self { filter, examined: 0, all: Vec::new(), last: after, bytes: 0, max }
     }
 
     /// The hash beyond which to go on.
     pub(super) fn last(&self) -> Option<u64> {
         self.last
-    }
-
-    pub(super) fn wants(&self, change_tag: Tag) -> bool {
-        Some(change_tag) > self.above && change_tag <= self.through
     }
 
     /// As for a [`Page`](super::scan::Page): none of the last one's hash is refused.
@@ -67,7 +92,7 @@ impl List {
     pub(super) fn finish(self, end: bool, now: UnixMillis) -> (Vec<Listed>, Option<u64>) {
         let each = self.all.into_iter().map(|(hash, held)| match held {
             ListItem::Entry(entry) => Listed { hash, version: entry.version().as_of(now), ghost: false },
-            ListItem::Cold(version) => Listed { hash, version: version.as_of(now), ghost: false },
+            ListItem::Known(version) => Listed { hash, version: version.as_of(now), ghost: false },
             ListItem::EvictionRecord(version) => Listed { hash, version, ghost: true },
         });
         (each.collect(), self.last.filter(|_| !end))

@@ -379,7 +379,7 @@ impl Shard {
     /// Adds entries of `vnode` that follow the page's last one, until it is full; says whether all fitted.
     pub(super) fn scan(&self, vnode: Vnode, after: u64, now: UnixMillis, page: &mut Page) -> bool {
         let from = page.last();
-        self.in_order(vnode, after, from, |hash, at| {
+        self.in_order(self.entries.walk(vnode, after), from, |hash, at| {
             if record::is_eviction_record(self.entries.head(at)) {
                 return true;
             }
@@ -399,16 +399,15 @@ impl Shard {
         })
     }
 
-    /// Visits the entries and eviction records of `vnode` in ascending order of hash, from `after` on and beyond
-    /// `beyond`, until the visitor stops. Returns whether it visited all.
+    /// Visits the entries and eviction records of a `walk` in ascending order of hash, beyond `beyond`, until the visitor
+    /// stops. Returns whether it visited all.
     fn in_order(
         &self,
-        vnode: Vnode,
-        after: u64,
+        walk: impl Iterator<Item = (u16, Loc)>,
         beyond: Option<u64>,
         mut visit: impl FnMut(u64, Loc) -> bool,
     ) -> bool {
-        let mut walk = self.entries.walk(vnode, after).peekable();
+        let mut walk = walk.peekable();
         let mut alike = Vec::new();
         while let Some((mark, first)) = walk.next() {
             // In order of the bits that the index keeps; those alike in them are put in order here.

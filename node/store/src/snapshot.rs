@@ -13,7 +13,7 @@ use crate::{
     writes::weight_of,
 };
 use shoal_proto::types::{Cause, Entry, Key, UnixMillis, Value, Version, Vnode};
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// A compressed string.
 pub struct Compressed {
@@ -48,16 +48,16 @@ pub enum RoomSince {
     Unknown,
 }
 
-/// Fills an empty store from a snapshot.
+/// Fills an empty store from a snapshot, on any number of threads.
 pub struct Restore<'a> {
     store: &'a Store,
     now: UnixMillis,
     /// Beyond so many spared bytes it only counts, so that a snapshot of any size can be refused.
     budget: u64,
-    spared_bytes: u64,
+    spared_bytes: AtomicU64,
     /// Of the entries for which their shard had no address left.
-    unplaced_bytes: u64,
-    refused_values: u64,
+    unplaced_bytes: AtomicU64,
+    refused_values: AtomicU64,
 }
 
 #[doc(hidden)]
@@ -98,13 +98,14 @@ impl Store {
             // Earlier releases let long collections borrow from shards that were full.
             RoomSince::Unknown => limit.saturating_mul(2),
         };
-        Restore { store: self, now, budget, spared_bytes: 0, unplaced_bytes: 0, refused_values: 0 }
+        let (spared_bytes, unplaced_bytes, refused_values) = Default::default();
+        Restore { store: self, now, budget, spared_bytes, unplaced_bytes, refused_values }
     }
 }
 
 impl Restore<'_> {
     /// Takes a value or a tombstone.
-    pub fn put(&mut self, vnode: Vnode, key: &Key, entry: Entry) {
+    pub fn put(&self, vnode: Vnode, key: &Key, entry: Entry) {
         let (store, rank) = (self.store, entry.rank());
         match entry.value() {
             None => self.place(vnode, key, rank, None, false),
@@ -115,7 +116,7 @@ impl Restore<'_> {
                 let outcome = store.put(vnode, key, entry, Cause::Rebuild, self.now);
                 if matches!(outcome, PutOutcome::Full { .. } | PutOutcome::TooLarge { .. }) {
                     store.put_eviction_record(vnode, store.hash(key), rank, self.now);
-                    self.refused_values += 1;
+                    self.refused_values.fetch_add(1, Relaxed);
                 }
             }
         }
@@ -124,7 +125,7 @@ impl Restore<'_> {
     /// Takes a compressed string. `None` if it is malformed.
     #[must_use]
     pub fn put_compressed(
-        &mut self,
+        &self,
         vnode: Vnode,
         Compressed { key, rank, summary, bytes }: Compressed,
     ) -> Option<()> {
@@ -144,13 +145,15 @@ impl Restore<'_> {
     /// The bytes that the limit lacks for what the policy spares. The store is of no use then.
     pub fn finish(self) -> Result<u64, u64> {
         let stats = self.store.stats();
-        if self.spared_bytes > self.budget || self.unplaced_bytes > 0 {
-            return Err(self.spared_bytes.saturating_sub(stats.max_bytes).max(self.unplaced_bytes));
+        let (spared_bytes, unplaced_bytes) =
+            (self.spared_bytes.into_inner(), self.unplaced_bytes.into_inner());
+        if spared_bytes > self.budget || unplaced_bytes > 0 {
+            return Err(spared_bytes.saturating_sub(stats.max_bytes).max(unplaced_bytes));
         }
-        Ok(stats.evictions + self.refused_values)
+        Ok(stats.evictions + self.refused_values.into_inner())
     }
 
-    fn put_spared(&mut self, vnode: Vnode, key: &Key, rank: Version, value: &Value) {
+    fn put_spared(&self, vnode: Vnode, key: &Key, rank: Version, value: &Value) {
         let (store, plain) = (self.store, value.as_bytes());
         if let Some(collection) = value.collection() {
             store.lend_back(vnode, key, collection, self.now);
@@ -165,16 +168,17 @@ impl Restore<'_> {
         self.place(vnode, key, rank, Some(&body), true);
     }
 
-    fn place(&mut self, vnode: Vnode, key: &Key, rank: Version, body: Option<&Body<'_>>, is_spared: bool) {
+    fn place(&self, vnode: Vnode, key: &Key, rank: Version, body: Option<&Body<'_>>, is_spared: bool) {
         let (place, bytes) =
             (self.store.place(vnode, key), weight_of(key, rank, body.unwrap_or(&Body::default())));
-        if is_spared {
-            self.spared_bytes += bytes;
+        // Without a budget, threads need not share a sum.
+        if is_spared && self.budget < u64::MAX {
+            self.spared_bytes.fetch_add(bytes, Relaxed);
         }
-        if self.spared_bytes <= self.budget
+        if self.spared_bytes.load(Relaxed) <= self.budget
             && !self.store.lock_shard(place.hash).restore(place, rank, body, is_spared, self.now)
         {
-            self.unplaced_bytes += bytes;
+            self.unplaced_bytes.fetch_add(bytes, Relaxed);
         }
     }
 }

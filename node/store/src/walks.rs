@@ -6,6 +6,9 @@ use crate::{
 };
 use shoal_proto::types::{Entry, Key, Listed, Tag, UnixMillis, Vnode};
 
+/// After so many entries a list of changes enters no further shard.
+const EXAMINED: usize = 16 * 1024;
+
 impl Store {
     /// The entries of `vnode` whose hash is larger than `after`, in ascending order of hash, about `max_bytes` of them
     /// but at least one; and where the next page begins, `None` if there is none. An entry that is held throughout a
@@ -75,6 +78,36 @@ impl Store {
             all
         });
         list.finish(end, now)
+    }
+
+    /// Lists what has [changed](Wanted::Changes) in `vnode` above a change tag. A page may be empty: it ends after a bounded walk.
+    #[doc(hidden)]
+    pub fn changes(
+        &self,
+        vnode: Vnode,
+        above: Option<Tag>,
+        after: Option<u64>,
+        max: usize,
+        now: UnixMillis,
+    ) -> (Vec<Listed>, Option<u64>) {
+        let newest = Tag::from_bits(u64::MAX).expect("it is not zero");
+        let (mut list, mut from) = (List::new(Wanted::Changes, above, newest, after, max), after);
+        for number in after.map_or(0, |hash| self.shard_number(hash))..self.shards.len() {
+            if list.examined >= EXAMINED {
+                let first_hash = (number as u64) << (u64::BITS - self.layout.shared_bits);
+                return (list.finish(true, now).0, Some(first_hash - 1));
+            }
+            if !self.shards[number].lock().list(vnode, from.take().unwrap_or(0), &mut list) {
+                return list.finish(false, now);
+            }
+        }
+        list.finish(true, now)
+    }
+
+    /// Whether another owner has listed a newer version than this store holds, or one that it has evicted and wants back.
+    #[doc(hidden)]
+    pub fn lacks(&self, vnode: Vnode, listed: &Listed, wants_evicted: bool, now: UnixMillis) -> bool {
+        self.lock_shard(listed.hash).lacks(vnode, listed, wants_evicted, now)
     }
 
     /// The entries of `vnode` whose keys have these hashes, as far as they are held, about `max_bytes` of them; and how many

@@ -211,7 +211,13 @@ const KEPT: &Edges = &[
     ("std::process", &["shoal", "shoal_sim"]),
     (
         "std::thread",
-        &["shoal::cli", "shoal_sim::runner", "shoal_socket::cores", "shoal_store::flash::readers"],
+        &[
+            "shoal::cli",
+            "shoal_node::snapshot::threads",
+            "shoal_sim::runner",
+            "shoal_socket::cores",
+            "shoal_store::flash::readers",
+        ],
     ),
     ("std::time::Instant", &["shoal_membership::env::clock"]),
     ("std::time::SystemTime", &["shoal_membership::env::clock", "shoal_sim::journal"]),

@@ -38,6 +38,7 @@ async fn a_restarted_node_takes_over_everything_before_it_is_ready() {
     assert_eq!(cluster.info(1).stats().vnodes_ready, 64);
     assert_eq!(cluster.metric(1, "shoal_rebuild_lost_vnodes_total"), 0);
     assert_eq!(cluster.metric(1, "shoal_rebuild_vnodes_total"), 64);
+    assert!(cluster.metric(1, "shoal_rebuild_entries_total") <= 300, "each entry travels once");
     let mut own_frontend = cluster.connect(1).await;
     for (key, value) in expected {
         let found: Vec<u8> =

@@ -1,6 +1,6 @@
 //! Nodes that stop in order leave their memory to their next start.
 
-use crate::cluster::{TestCluster, at, eventually};
+use crate::cluster::{TestCluster, ask, at, eventually};
 use redis::aio::MultiplexedConnection;
 use shoal_membership::env::SnapshotFile as _;
 use shoal_node::{config::NodeConfig, store::EvictionPolicy};
@@ -63,6 +63,23 @@ async fn a_whole_cluster_stops_and_goes_on_with_everything() {
         let left: i64 = redis::cmd("PTTL").arg("k7").query_async(&mut client).await.unwrap();
         assert!((3_000_000..3_600_000).contains(&left), "{left}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_returns_copies_only_what_it_has_missed_and_is_read_last_until_then() {
+    let mut cluster = start(|config| config.hint_window = Duration::ZERO).await;
+    let client = cluster.connect(0).await;
+    let pairs = |count, value| String::from_iter((0..count).map(|n| format!(" k{n} {value}")));
+    ask::<()>(&client, &format!("CL ALL MSET{}", pairs(300, "old"))).await.unwrap();
+    cluster.stop_node(2).await;
+    ask::<()>(&client, &format!("CL QUORUM MSET{}", pairs(100, "new"))).await.unwrap();
+    cluster.start_node(2).await;
+    let own = cluster.connect(2).await;
+    let keys = String::from_iter((0..100).map(|n| format!(" k{n}")));
+    assert_eq!(ask(&own, &format!("CL ONE MGET{keys}")).await, Ok(vec!["new".to_owned(); 100]));
+    cluster.wait_ready().await;
+    assert_eq!(cluster.held(2), cluster.held(0));
+    assert!(cluster.metric(2, "shoal_rebuild_entries_total") <= 100);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

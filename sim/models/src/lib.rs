@@ -15,6 +15,8 @@ mod absence;
 pub mod atomic;
 pub mod handover;
 pub mod model;
+#[cfg(test)]
+mod refill;
 pub mod regions;
 #[cfg(test)]
 mod testing;

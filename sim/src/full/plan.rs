@@ -83,6 +83,7 @@ pub(super) struct Plan {
 impl Plan {
     pub(super) fn draw(drawn: Options) -> Self {
         let rng = &mut drawn.stream("full");
+        let fills_unevenly = drawn.stream("uneven").random_ratio(1, 4);
         let nodes = pick(rng, &[3, 3, 3, 3, 3, 3, 4, 4, 5]);
         let options = Options {
             nodes,
@@ -106,6 +107,9 @@ impl Plan {
         plan.work(rng.random_ratio(1, 3).then_some(Work::Backlog));
         plan.work([Work::Store(rng.random_range(10..50))]);
         (0..EPISODES).for_each(|_| plan.add_episode(rng));
+        if fills_unevenly && nodes == 3 && plan.spares(false) {
+            plan.fill_unevenly();
+        }
         plan
     }
 
@@ -176,6 +180,17 @@ impl Plan {
         (0..3).for_each(|_| self.work([Work::Favour(node), Work::Cache(40)]));
         self.steps.extend(rng.random_ratio(1, 3).then(|| Step::Away(node, keeping_memory(rng))));
         self.work([Work::Calls(100)]);
+    }
+
+    /// One owner has no room for spared keys that are settled, and the others crash in turn.
+    fn fill_unevenly(&mut self) {
+        for (node, percent) in [(0, 100), (1, 300), (2, 300)] {
+            self.steps.extend([Step::Memory(percent), Step::Away(node, Outage::Stopped), Step::Recover]);
+        }
+        self.work([Work::Store(150), Work::Populate]);
+        self.steps.push(Step::Wait(2 * SETTLED_MS));
+        self.steps
+            .extend([1, 2].into_iter().flat_map(|node| [Step::Away(node, Outage::Killed), Step::Recover]));
     }
 
     /// Full nodes restart together or in turn, perhaps with less memory than they have filled.

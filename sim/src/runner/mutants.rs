@@ -32,7 +32,7 @@ impl Mutant {
 }
 
 /// All of them, by the rule that each breaks.
-pub const MUTANTS: [Mutant; 117] = [
+pub const MUTANTS: [Mutant; 120] = [
     // A quorum is more than half of the owners, asked under the same generations.
     mutant("write_to_one"),
     mutant("read_from_one"),
@@ -56,6 +56,10 @@ pub const MUTANTS: [Mutant; 117] = [
     mutant("rebuild_from_one"),
     mutant("keep_what_others_forgot"),
     mutant("resume_again"),
+    // Further sources add all that the first one lacks.
+    mutant("copy_only_the_first"),
+    mutant("copy_skips_expired"),
+    on_full_nodes("copy_trusts_gaps", 1),
     // Deletions, expiries and flushes hide exactly what is older.
     mutant("delete_without_marker"),
     mutant("serve_expired"),

@@ -8,15 +8,15 @@ use super::{
     expiry_bytes, tag_bytes,
 };
 use crate::{
-    message::{Capacity, LastUse, Progress, Standing},
+    message::{Capacity, Changes, Entries, LastUse, Progress, Standing, Walk},
     round::{AcceptKind, Intent, Promise, TransactionState},
     transfer::{Chunk, Wanted},
 };
 use bytes::Bytes;
 use shoal_proto::types::{
-    Accept, Collection, EditBallot, Entry, Gap, Key, KeyCopy, NamedKey, NodeId, OperationNumber, Output,
-    Patch, Prepare, Program, Promise as ReleasedPromise, Receipt, Splice, Tag, TierStats, UnixMillis, Value,
-    Version, Vnode,
+    Accept, Collection, EditBallot, Entry, Gap, Key, KeyCopy, Listed, NamedKey, NodeId, OperationNumber,
+    Output, Patch, Prepare, Program, Promise as ReleasedPromise, Receipt, Splice, Tag, TierStats, UnixMillis,
+    Value, Version, Vnode,
 };
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -177,6 +177,10 @@ structs! {
     Gap { by_score, place, removed, added }
     Wanted { key, ballot, bases, gaps, max_bytes }
     Chunk { base, bytes, splices, gaps }
+    Walk { generation, source_generation, vnode, after }
+    Entries { entries, uses, next, is_whole }
+    Changes { listed, next }
+    Listed { hash, version, ghost }
     Receipt { operation, fingerprint, keys, output }
     Capacity { limit, fixed, vnodes, saved, max_memory, compresses, lacked }
     Progress { caught_up, missing, missing_in }

@@ -67,6 +67,7 @@ mod tests {
             let ReplicaOp::Perform(program, _) = to_question(&request) else { panic!("{request:?}") };
             assert!(is_question(&program));
             if matches!(request, Request::GetCapacity(_) | Request::GetProgress(_) | Request::GetStanding(_))
+                || matches!(request, Request::GetEntries(_) | Request::ListChanges(_))
             {
                 assert_eq!(from_answer(&request, to_answer(None)), Err(PeerError::UnknownCall));
             } else {

@@ -63,7 +63,7 @@ impl Link {
 
 fn from_answer(answer: ReplicaAnswer) -> Result<Reply, PeerError> {
     let ReplicaAnswer::Called(reply) = answer else { return Err(PeerError::NoReply) };
-    Source::copy::<Option<Reply>>(&reply).ok_or(PeerError::NoReply)?.ok_or(PeerError::UnknownCall)
+    Source::read::<Option<Reply>>(&reply, &reply).ok_or(PeerError::NoReply)?.ok_or(PeerError::UnknownCall)
 }
 
 #[cfg(test)]

@@ -1,12 +1,12 @@
 //! The table of calls. A number is never used again, and neither fields nor replies change once they are released.
 
-use super::{Call, Capacity, LastUse, Progress, Standing};
+use super::{Call, Capacity, Changes, Entries, LastUse, Progress, Standing, Walk};
 use crate::{
     batch::{Packed, Source},
     transfer::{Chunk, Wanted},
 };
 use bytes::Bytes;
-use shoal_proto::types::{NodeId, OperationNumber, Program, TierStats};
+use shoal_proto::types::{NodeId, OperationNumber, Program, Tag, TierStats};
 use std::sync::Arc;
 
 /// Makes a struct of each row, and a variant of [`Request`] and of [`Reply`].
@@ -134,6 +134,11 @@ calls! {
     17 FlushScripts -> ();
     /// Whether the node takes clients, and where.
     18 GetStanding -> Standing;
+
+    /// The next entries of a vnode; `None` unless it is ready under the expected generation.
+    40 GetEntries { walk: Walk } -> Option<Entries>;
+    /// The same for the versions that have changed or expired `above` a change tag.
+    41 ListChanges { walk: Walk, above: Option<Tag> } -> Option<Changes>;
 }
 
 /// What clients subscribe to.

@@ -7,9 +7,11 @@
 
 mod calls;
 mod replies;
+mod walks;
 
 pub use calls::*;
 pub use replies::{Capacity, LastUse, Progress, Standing};
+pub use walks::{Changes, Entries, Walk};
 
 use crate::batch::Packed;
 use futures::future::BoxFuture;

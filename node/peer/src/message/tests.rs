@@ -4,7 +4,9 @@ use crate::{
     transfer::{Chunk, Wanted},
 };
 use bytes::Bytes;
-use shoal_proto::types::{Key, NamedKey, NodeId, OperationNumber, Program, Tag, TierStats, UnixMillis};
+use shoal_proto::types::{
+    Entry, Key, Listed, NamedKey, NodeId, OperationNumber, Program, Tag, TierStats, UnixMillis, Vnode,
+};
 
 /// A request of each call, with a reply.
 pub(crate) fn samples() -> Vec<(Request, Reply)> {
@@ -28,6 +30,11 @@ pub(crate) fn samples() -> Vec<(Request, Reply)> {
     let topics = |kind| ListTopics { kind, pattern: "*".into() }.into();
     let kind = Subscription::ShardChannel;
     let standing = Standing { takes_clients: true, standalone: "a:1".into(), sentinel: String::new() };
+    let walk = Walk { generation: 1, source_generation: 2, vnode: Vnode(3), after: Some(4) };
+    let tombstone = Entry::tombstone(Tag::FIRST);
+    let listed = vec![Listed { hash: 1, version: tombstone.version(), ghost: false }];
+    let (changes, entries) = (Changes { listed, next: None }, vec![(Key::new("k").unwrap(), tombstone)]);
+    let entries = Entries { entries, uses: "u".into(), next: Some(5), is_whole: true };
     vec![
         (Ping.into(), Reply::Ping(())),
         (CountKeys.into(), Reply::CountKeys(vec![1, 0])),
@@ -50,6 +57,8 @@ pub(crate) fn samples() -> Vec<(Request, Reply)> {
         (ListScripts { after: Bytes::new() }.into(), Reply::ListScripts(words())),
         (FlushScripts.into(), Reply::FlushScripts(())),
         (GetStanding.into(), Reply::GetStanding(standing)),
+        (GetEntries { walk }.into(), Reply::GetEntries(Some(entries))),
+        (ListChanges { walk, above: Some(Tag::FIRST) }.into(), Reply::ListChanges(Some(changes))),
     ]
 }
 

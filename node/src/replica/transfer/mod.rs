@@ -15,14 +15,16 @@
 //! `messages` swaps collections and references, and `sources` answers the questions.
 
 mod messages;
+mod rests;
 mod sources;
 
 pub(super) use messages::{Asked, has_references};
 pub(crate) use sources::{Nearby, Source};
 
-use super::{Pace, Peers, Replicas};
+use super::{Peers, Replicas};
 use crate::{limits, mutant};
 use parking_lot::Mutex;
+use rests::Rests;
 use shoal_membership::hooks::sometimes;
 use shoal_peer::transfer::{Chunk, Wanted};
 use shoal_proto::types::{Collection, Entry, Key, Refusal, Value, Vnode};
@@ -124,7 +126,7 @@ impl Transfers {
         source: &dyn Source,
         is_lengthy: bool,
     ) -> Option<Collection> {
-        let (mut gaps, mut pace) = (VecDeque::new(), Pace::new());
+        let (mut gaps, mut rests) = (VecDeque::new(), Rests::new());
         loop {
             collection = collection.patched(&chunk.splices)?;
             self.bytes.fetch_add(chunk.splices.iter().map(|it| it.inserted.len() as u64).sum(), Relaxed);
@@ -136,7 +138,7 @@ impl Transfers {
             (!chunk.splices.is_empty() && collection.size() <= limits::TRANSFERRED_BYTES).then_some(())?;
             sometimes("collection took several chunks");
             if is_lengthy {
-                pace.rest().await;
+                rests.rest().await;
             }
             wanted.gaps = gaps.drain(..gaps.len().min(ASKED_GAPS)).collect();
             chunk = insist(source, &wanted).await?;

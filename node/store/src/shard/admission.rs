@@ -107,6 +107,7 @@ impl Shard {
 
     /// Counts a value that is gone although the policy has not chosen it.
     pub(crate) fn note_lost(&mut self, bytes: u64) {
+        self.agreement.note_gap();
         self.lost.count += 1;
         self.lost.bytes += bytes;
     }

@@ -170,7 +170,7 @@ impl Shard {
     fn sweep(&mut self) -> bool {
         let Some((vnode, after)) = self.cooling.sweep else { return false };
         let mut visited = Vec::with_capacity(SWEPT_AT_ONCE);
-        let is_end = self.in_order(vnode, after.unwrap_or(0), after, |hash, at| {
+        let is_end = self.in_order(self.entries.walk(vnode, after.unwrap_or(0)), after, |hash, at| {
             visited.push((hash, at));
             visited.len() < SWEPT_AT_ONCE
         });

@@ -25,6 +25,7 @@ impl Shard {
         holders: Holders,
         now: UnixMillis,
     ) {
+        self.agreement.note_gap();
         let here = self.entries.find_by_hash(vnode, hash).or_else(|| self.find_eviction_record(vnode, hash));
         let eviction_record = Fields {
             vnode,

@@ -2,25 +2,48 @@
 
 use super::*;
 use crate::list::{List, ListItem, Wanted};
+use shoal_proto::types::Listed;
 
 impl Shard {
     /// Adds the entries and eviction records of `vnode` to a list until that is full. Returns whether all fitted.
     pub(crate) fn list(&self, vnode: Vnode, after: u64, list: &mut List) -> bool {
-        let (from, is_all) = (list.last(), list.wanted == Wanted::All);
-        if !is_all && self.eviction_records.count == 0 {
+        let (filter, mut examined) = (list.filter, 0);
+        let wants_all = filter.wanted != Wanted::EvictionRecords;
+        if !(wants_all || self.eviction_records.count > 0)
+            || filter.above.is_some_and(|above| !self.entries.may_have_changed(vnode, above.millis()))
+        {
             return true;
         }
-        self.in_order(vnode, after, from, |hash, at| {
-            let is_wanted = is_all || record::is_eviction_record(self.entries.head(at));
-            if !is_wanted || !list.wants(self.entries.rank(at).stamp()) {
-                return true;
-            }
+        let wanted = self.entries.walk(vnode, after).filter(|(_, at)| {
+            examined += 1;
+            (wants_all || record::is_eviction_record(self.entries.head(*at)))
+                && filter.includes(&self.entries.rank(*at))
+        });
+        let has_all = self.in_order(wanted, list.last(), |hash, at| {
             let has_room = list.has_room(hash);
             if has_room {
                 list.add(hash, self.listed(at));
             }
             has_room
-        })
+        });
+        list.examined += examined;
+        has_all
+    }
+
+    /// See [`Store::lacks`](crate::Store::lacks).
+    pub(crate) fn lacks(&self, vnode: Vnode, listed: &Listed, wants_evicted: bool, now: UnixMillis) -> bool {
+        let rank = Version { value_hash: 0, ..listed.version };
+        let Some(at) = self.entries.find_by_hash(vnode, listed.hash) else {
+            let evicted = self.find_eviction_record(vnode, listed.hash).map(|at| self.entries.rank(at));
+            return evicted.is_none_or(|it| it < rank || (wants_evicted && it.revision() == rank.revision()));
+        };
+        match self.entries.rank(at).as_of(now).cmp(&rank) {
+            // Two clients may have made the same tag.
+            Ordering::Equal if !rank.dead && rank.ballot().is_none() => {
+                Seen { entries: &self.entries, at, expanded: &OnceLock::new() }.version() < listed.version
+            }
+            order => order.is_lt(),
+        }
     }
 
     /// Adds the hashes of values beyond `after` until there are `most`; says whether there is room for more.
@@ -31,7 +54,7 @@ impl Shard {
         most: usize,
         hashes: &mut Vec<u64>,
     ) -> bool {
-        self.in_order(vnode, after.unwrap_or(0), after, |hash, at| {
+        self.in_order(self.entries.walk(vnode, after.unwrap_or(0)), after, |hash, at| {
             hashes.extend(self.is_live(at).then_some(hash));
             hashes.len() < most
         })
@@ -49,8 +72,12 @@ impl Shard {
     }
 
     fn listed(&self, at: Loc) -> ListItem {
-        match self.cold_version(at) {
-            Some(version) => ListItem::Cold(version),
+        let small = || {
+            let (_, value) = self.entries.small_string(at).filter(|_| self.is_live(at))?;
+            Some(Version { value_hash: Value::hash_of(value), ..self.entries.rank(at) })
+        };
+        match self.cold_version(at).or_else(small) {
+            Some(version) => ListItem::Known(version),
             None if record::is_eviction_record(self.entries.head(at)) => {
                 ListItem::EvictionRecord(self.entries.rank(at))
             }

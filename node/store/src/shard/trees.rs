@@ -14,7 +14,7 @@ impl Shard {
     /// The large collections among the next entries of `vnode`, and the hash after which to go on.
     pub(crate) fn keys_of_trees(&self, vnode: Vnode, after: Option<u64>) -> (Vec<Key>, Option<u64>) {
         let (mut keys, mut visited, mut last) = (Vec::new(), 0, None);
-        let is_end = self.in_order(vnode, after.unwrap_or(0), after, |hash, at| {
+        let is_end = self.in_order(self.entries.walk(vnode, after.unwrap_or(0)), after, |hash, at| {
             if self.is_live(at) && record::form(self.entries.head(at)) == Form::Shelved {
                 keys.extend(Key::new(self.entries.key(at)));
             }

@@ -321,3 +321,46 @@ fn a_change_tag_far_ahead_hides_nothing_of_what_is_compared() {
     let [sum, same] = sums();
     assert_eq!((sum, sum.count), (same, 2));
 }
+
+#[test]
+fn changes_are_the_newer_versions_and_the_values_that_have_expired_since() {
+    let (source, copy) = (store(AMPLE, 0.1), store(AMPLE, 0.1));
+    let expired = |at: u64| Entry::marker(tag(1), 0, Some(tag(at).millis()));
+    for (name, entry) in [("old", small(5)), ("new", small(15)), ("gone", expired(5)), ("going", expired(15))]
+    {
+        put(&source, name, entry, Cause::User);
+    }
+    let changes = |above| source.changes(HERE, Some(tag(above)), None, 10, NOW).0;
+    let mut hashes = ["new", "going"].map(|name| source.hash(&key(name)));
+    hashes.sort_unstable();
+    assert_eq!(Vec::from_iter(changes(10).iter().map(|it| it.hash)), hashes);
+    assert_eq!(changes(20), []);
+
+    let lacking = || changes(10).iter().filter(|it| copy.lacks(HERE, it, false, NOW)).count();
+    put(&copy, "new", small(14), Cause::User);
+    assert_eq!(lacking(), 2);
+    put(&copy, "new", small(15), Cause::User);
+    put(&copy, "going", expired(15), Cause::User);
+    assert_eq!(lacking(), 0);
+}
+
+#[test]
+fn a_list_of_changes_ends_its_page_after_a_bounded_walk_and_misses_nothing() {
+    let store = store(256 << 20, 0.1);
+    for number in 0..20_000 {
+        let entry = small(if number % 200 == 0 { 15 } else { 5 });
+        store.put(HERE, &key(&number.to_string()), entry, Cause::User, NOW);
+    }
+    let (first, next) = store.changes(HERE, Some(tag(10)), None, 1_000, NOW);
+    let (second, end) = store.changes(HERE, Some(tag(10)), Some(next.unwrap()), 1_000, NOW);
+    assert_eq!((first.len() + second.len(), end), (100, None));
+}
+
+#[test]
+fn a_store_is_whole_until_it_does_without_a_value() {
+    let store = store(AMPLE, 0.1);
+    store.adopt(HERE, Watermarks { settled: Some(tag(20)), ..Watermarks::default() });
+    assert!(store.is_whole());
+    store.put_eviction_record(HERE, 7, small(5).rank(), NOW);
+    assert!(!store.is_whole());
+}

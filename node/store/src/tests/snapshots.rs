@@ -20,7 +20,7 @@ fn it_takes_back_lists_tombstones_and_eviction_records_in_any_order() {
     for room in [RoomSince::NoLess, RoomSince::NoLess, RoomSince::Unknown] {
         let store = store_with(MemoryPolicy::Volatile(EvictionPolicy::Lru), 64 << 20, 0.05);
         store.seal(HERE, Tag::FIRST);
-        let mut restore = store.restore(room, NOW);
+        let restore = store.restore(room, NOW);
         for (number, (key, entry)) in entries.iter().enumerate() {
             restore.put(HERE, key, entry.clone());
             store.put_eviction_record(HERE, store.hash_of(&number.to_le_bytes()), small(1).rank(), NOW);

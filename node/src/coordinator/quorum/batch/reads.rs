@@ -111,7 +111,8 @@ impl Driver<'_, '_> {
         self.wake_after(pause);
     }
 
-    /// Asks the best owner `among` these: this node, or else a living one, in its own zone, to which a message is about to leave.
+    /// Asks the best owner `among` these: this node unless it is behind, or else a living one that is ready, in its own zone, to which
+    /// a message is about to leave.
     #[inline]
     fn ask(&mut self, among: Places, is_hedge: bool) {
         let (links, is_query) = (self.links(), matches!(self.request.job, Job::Query(_)));
@@ -120,11 +121,18 @@ impl Driver<'_, '_> {
             let owner = owners[*place];
             // A query keeps to the owner that the rounds of this node's edits wait for.
             let is_leaving = !is_query && links.to(owner).is_some_and(|it| it.operations.is_leaving());
-            (!view.member(owner).live, !links.is_near(owner), !is_leaving)
+            (
+                Some(owner) == view.my_index(),
+                !view.member(owner).live,
+                !view.is_ready(owner),
+                !links.is_near(owner),
+                !is_leaving,
+            )
         };
         let own = each_place(among).find(|place| Some(owners[*place]) == view.my_index());
+        let own = own.filter(|_| !self.batch.coordinator.replicas.local.vnodes.is_behind());
         let Some(place) = own.or_else(|| each_place(among).min_by_key(rank)) else { return };
-        let (owner, is_own) = (owners[place], own.is_some());
+        let (owner, is_own) = (owners[place], Some(owners[place]) == view.my_index());
         let Stage::Reading(read) = &mut self.request.stage else { return };
         let with_payload = read.ask(place, is_hedge);
         let (mode, asks_more) = (read.mode, read.terms.also != 0);

@@ -1,0 +1,202 @@
+//! Copies one vnode, each entry once.
+//!
+//! An empty owner takes all entries of its first source. An owner that has a copy, that one or its own, has a source list its versions,
+//! and fetches those that it lacks. The list begins above `confirmed` unless the copy has gaps.
+
+use super::{
+    Rebuild, change_of,
+    source::{Source, Sources},
+};
+use crate::mutant;
+use shoal_membership::hooks::sometimes;
+use shoal_peer::message::{Changes, Entries};
+use shoal_proto::types::{Entry, Key, Listed, NodeId, Tag, Vnode};
+use std::collections::BTreeSet;
+
+/// About what one line of a list takes on the wire.
+const LISTED_BYTES: usize = 44;
+/// The same for an entry, beyond its key and value.
+const ENVELOPE_BYTES: usize = 36;
+
+/// What this node has of a vnode.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Base {
+    #[default]
+    Nothing,
+    /// A copy that may lack values that other owners have confirmed.
+    WithGaps,
+    /// A copy that has all it needs up to `confirmed`.
+    Whole,
+    /// The same, by which it has voted all along. So no quorum depends on what it copies now.
+    Voting,
+}
+
+/// What is to be copied of a vnode.
+pub(super) struct Job {
+    pub(super) vnode: Vnode,
+    pub(super) base: Base,
+    /// In the order in which they are read.
+    pub(super) sources: Vec<Source>,
+}
+
+/// What has come of a job.
+pub(super) struct Copied {
+    pub(super) vnode: Vnode,
+    pub(super) base: Base,
+    /// The sources of which nothing is missing any more.
+    pub(super) complete: Vec<NodeId>,
+    /// The bytes that had no room.
+    pub(super) refused: u64,
+}
+
+/// A job at work. Each step is `None` if it did not come to its end.
+struct Copying<'a> {
+    rebuild: &'a Rebuild,
+    sources: Sources<'a>,
+    /// The change of members under which it began.
+    change: u64,
+    done: Copied,
+}
+
+impl Rebuild {
+    /// Runs a job that was planned during this `change` of members.
+    pub(super) async fn copy(&self, Job { vnode, base, sources }: Job, change: u64) -> Copied {
+        let done = Copied { vnode, base, complete: Vec::new(), refused: 0 };
+        let mut copying = Copying { rebuild: self, sources: Sources(&self.replicas), change, done };
+        for source in sources {
+            if copying.take_from(&source).await.is_some() {
+                copying.done.complete.push(source.node);
+            } else if copying.done.refused > 0 {
+                break;
+            }
+        }
+        copying.done
+    }
+}
+
+impl Copying<'_> {
+    async fn take_from(&mut self, source: &Source) -> Option<()> {
+        let (local, vnode, mut base) = (&self.rebuild.replicas.local, self.done.vnode, self.done.base);
+        let confirmed = local.store.watermarks(vnode).confirmed;
+        match base {
+            Base::Nothing => base = self.take_all(source).await?,
+            Base::WithGaps => self.take_missing(source, None).await?,
+            _ if mutant::active("copy_only_the_first") => {}
+            Base::Whole | Base::Voting => self.take_missing(source, confirmed).await?,
+        }
+        (self.done.refused == 0).then_some(())?;
+        // This node may have helped to decide or to overtake the last transaction.
+        if base != Base::Voting && local.has_promised(vnode) {
+            local.inherit_transaction(vnode, Some(&self.sources.transaction(source, vnode).await?.into()));
+        }
+        // Up to there the source held everything, and so does this node now. It must know: owners that are not asked may have
+        // settled all that the asked ones had confirmed under the generation before.
+        local.adopt_confirmed(vnode, source.confirmed);
+        self.done.base = base;
+        Some(())
+    }
+
+    async fn take_all(&mut self, source: &Source) -> Option<Base> {
+        let (Rebuild { pace, replicas, awaited, .. }, vnode) = (self.rebuild, self.done.vnode);
+        let mut after = None;
+        loop {
+            let admitted = pace.admit(&replicas.peers, &source.node).await;
+            let Entries { entries, uses, next, is_whole } =
+                self.sources.entries(source, vnode, after).await?;
+            awaited.count(&replicas.local, vnode, &source.node, &entries);
+            self.store(&entries, &uses).await?;
+            drop(admitted);
+            after = next;
+            if after.is_none() && (is_whole || mutant::active("copy_trusts_gaps")) {
+                return Some(Base::Whole);
+            } else if after.is_none() {
+                // After the entries: what was evicted since is among them.
+                return self.take_eviction_records(source).await.map(|()| Base::WithGaps);
+            }
+        }
+    }
+
+    async fn take_eviction_records(&self, source: &Source) -> Option<()> {
+        let (Rebuild { pace, replicas, .. }, vnode) = (self.rebuild, self.done.vnode);
+        let mut after = None;
+        loop {
+            let _admitted = pace.admit(&replicas.peers, &source.node).await;
+            let Changes { listed, next } = self.sources.eviction_records(source, vnode, after).await?;
+            pace.count(listed.len() * LISTED_BYTES);
+            self.store_eviction_records(&listed)?;
+            after = next;
+            if after.is_none() {
+                return Some(());
+            }
+        }
+    }
+
+    async fn take_missing(&mut self, source: &Source, above: Option<Tag>) -> Option<()> {
+        let (Rebuild { pace, replicas, .. }, vnode, base) = (self.rebuild, self.done.vnode, self.done.base);
+        let (local, mut after) = (&replicas.local, None);
+        loop {
+            let admitted = pace.admit(&replicas.peers, &source.node).await;
+            let Changes { mut listed, next } =
+                self.sources.changes(source, vnode, (above, after), base != Base::Voting).await?;
+            pace.count(listed.len() * LISTED_BYTES);
+            // A value is kept even if another owner has evicted it.
+            let (wants_evicted, now) = (base == Base::WithGaps || local.store.can_fill_up(), local.now());
+            listed.retain(|it| local.store.lacks(vnode, it, wants_evicted && !it.ghost, now));
+            drop(admitted);
+            let (evicted, held): (Vec<_>, Vec<_>) = listed.into_iter().partition(|it| it.ghost);
+            self.store_eviction_records(&evicted)?;
+            self.fetch(source, &held).await?;
+            after = next;
+            if after.is_none() {
+                return Some(());
+            }
+        }
+    }
+
+    async fn fetch(&mut self, source: &Source, mut wanted: &[Listed]) -> Option<()> {
+        let Rebuild { pace, replicas, .. } = self.rebuild;
+        while !wanted.is_empty() {
+            sometimes("copy fetched what it lacked");
+            let _admitted = pace.admit(&replicas.peers, &source.node).await;
+            let (entries, answered) = self.sources.fetch(source, self.done.vnode, wanted).await?;
+            let (asked, later) = wanted.split_at_checked(answered).filter(|(asked, _)| !asked.is_empty())?;
+            self.store(&entries, &[]).await?;
+            if entries.len() < asked.len() {
+                // The source has evicted the others since it listed them. Older values must not outlive them.
+                let sent = BTreeSet::from_iter(entries.iter().map(|(key, _)| replicas.local.store.hash(key)));
+                let evicted = Vec::from_iter(asked.iter().copied().filter(|it| !sent.contains(&it.hash)));
+                self.store_eviction_records(&evicted)?;
+            }
+            wanted = later;
+        }
+        Some(())
+    }
+
+    async fn store(&mut self, entries: &[(Key, Entry)], uses: &[u8]) -> Option<()> {
+        let Rebuild { pace, replicas, metrics, .. } = self.rebuild;
+        replicas.local.store.await_flash().await;
+        self.is_current().then_some(())?;
+        pace.count(bytes_of(entries));
+        metrics.rebuild_entries.inc_by(entries.len() as u64);
+        self.done.refused += replicas.local.take_over_page(entries, uses);
+        Some(())
+    }
+
+    fn store_eviction_records(&self, evicted: &[Listed]) -> Option<()> {
+        self.is_current().then_some(())?;
+        for Listed { hash, version, .. } in evicted {
+            self.rebuild.replicas.local.take_eviction_record(self.done.vnode, *hash, *version);
+        }
+        Some(())
+    }
+
+    /// Anti-entropy goes on after a change, and may have dropped a tombstone that outranks an entry of a late page.
+    fn is_current(&self) -> bool {
+        self.change == 0 || self.change == change_of(&self.rebuild.cluster.glance())
+    }
+}
+
+/// About what a page takes on the wire.
+pub(super) fn bytes_of(entries: &[(Key, Entry)]) -> usize {
+    entries.iter().map(|(key, entry)| ENVELOPE_BYTES + key.as_bytes().len() + entry.value_size()).sum()
+}

@@ -1,0 +1,190 @@
+//! The questions of a rebuild to its sources, in the form that each of them knows.
+
+use super::{ANSWER, CoOwner};
+use crate::{
+    limits,
+    replica::{Done, Nearby, Need, ReplicaRequest, Replicas, walks},
+};
+use shoal_peer::message::{Call, Changes, Entries, GetEntries, ListChanges, PeerError, Walk};
+use shoal_proto::types::{
+    EditBallot, Entry, Fence, Key, Listed, Listing, NodeId, Prepare, Promise, PullCursor, RebuildPage,
+    ReplicaAnswer, ReplicaOp, Tag, UnixMillis, Vnode,
+};
+use tokio::{sync::oneshot, time::Instant};
+
+/// How often one page is asked for.
+const ATTEMPTS: u32 = 3;
+
+/// An owner that is ready, as it has answered.
+#[derive(Debug, Clone)]
+pub(super) struct Source {
+    pub(super) node: NodeId,
+    pub(super) generation: u64,
+    /// Up to where this node has confirmed the vnode once it has all that the source holds.
+    pub(super) confirmed: Option<Tag>,
+}
+
+impl Source {
+    /// For a node that does not vote yet, and takes over the source's watermark.
+    pub(super) fn of((node, generation): (NodeId, u64), co_owners: &[CoOwner]) -> Self {
+        Self { confirmed: super::decide::confirmed(co_owners, &node), node, generation }
+    }
+
+    /// For a node that keeps its own watermarks.
+    pub(super) fn beside_own((node, generation): (NodeId, u64)) -> Self {
+        Self { node, generation, confirmed: None }
+    }
+}
+
+/// Asks sources. Each answer is `None` if it was refused, or did not come.
+#[derive(Clone, Copy)]
+pub(super) struct Sources<'a>(pub(super) &'a Replicas);
+
+impl Sources<'_> {
+    pub(super) async fn entries(self, source: &Source, vnode: Vnode, after: Option<u64>) -> Option<Entries> {
+        let walk = self.walk(source, vnode, after);
+        let mut page = match self.call(source, GetEntries { walk }).await {
+            Err(PeerError::UnknownCall) => {
+                let op = walks::pull(self.0.local.cluster.view().me().clone(), walk);
+                // Protocol 3 does not tell what a source has evicted.
+                walks::entries_of(self.ask(source, None, op).await?, false)?
+            }
+            reply => reply.ok()??,
+        };
+        self.fill(source, &mut page.entries).await?;
+        Some(page)
+    }
+
+    /// The most used entries of `vnodes`.
+    pub(super) async fn popular(
+        self,
+        source: &Source,
+        vnodes: &[Vnode],
+        after: Option<PullCursor>,
+    ) -> Option<RebuildPage> {
+        let me = self.0.local.cluster.me();
+        let op = ReplicaOp::RebuildPull {
+            node: me.node_id,
+            generation: me.generation,
+            vnodes: vnodes.to_vec(),
+            after,
+            max_bytes: limits::REBUILD_PAGE_BYTES,
+            source_generation: source.generation,
+            popular: true,
+        };
+        let ReplicaAnswer::RebuildPage(page) = self.ask_once(source, None, op).await? else { return None };
+        Some(page)
+    }
+
+    /// The versions `above` a change tag. If it `needs_expired`, also the tombstones of older values that have expired since.
+    pub(super) async fn changes(
+        self,
+        source: &Source,
+        vnode: Vnode,
+        (above, after): (Option<Tag>, Option<u64>),
+        needs_expired: bool,
+    ) -> Option<Changes> {
+        match self.call(source, ListChanges { walk: self.walk(source, vnode, after), above }).await {
+            // Protocol 3 lists by change tags alone.
+            Err(PeerError::UnknownCall) => {
+                self.list(source, ReplicaOp::List, vnode, (above.filter(|_| !needs_expired), after)).await
+            }
+            reply => reply.ok()?,
+        }
+    }
+
+    pub(super) async fn eviction_records(
+        self,
+        source: &Source,
+        vnode: Vnode,
+        after: Option<u64>,
+    ) -> Option<Changes> {
+        self.list(source, ReplicaOp::ListEvictionRecords, vnode, (None, after)).await
+    }
+
+    /// The entries that the source holds of the first so many that are `wanted`.
+    pub(super) async fn fetch(
+        self,
+        source: &Source,
+        vnode: Vnode,
+        wanted: &[Listed],
+    ) -> Option<(Vec<(Key, Entry)>, usize)> {
+        let hashes = wanted.iter().map(|listed| listed.hash).collect();
+        let op = ReplicaOp::Fetch { vnode, hashes, max_bytes: limits::REBUILD_PAGE_BYTES };
+        let answer = self.ask(source, Some(self.fence(source, vnode)?), op).await?;
+        let ReplicaAnswer::Fetched { mut entries, answered } = answer else { return None };
+        self.fill(source, &mut entries).await?;
+        Some((entries, answered as usize))
+    }
+
+    /// What the source knows of the vnode's last transaction.
+    pub(super) async fn transaction(self, source: &Source, vnode: Vnode) -> Option<Promise> {
+        let (ballot, issued) = (EditBallot { tag: Tag::FIRST, floor: None }, UnixMillis(0));
+        let inquiry = Prepare { vnode, ballot, keys: Vec::new(), operations: Vec::new(), issued };
+        let answer = self.ask(source, Some(self.fence(source, vnode)?), ReplicaOp::Prepare(inquiry.into()));
+        let ReplicaAnswer::Promise(told) = answer.await? else { return None };
+        Some(told)
+    }
+
+    async fn list(
+        self,
+        source: &Source,
+        op: fn(Listing) -> ReplicaOp,
+        vnode: Vnode,
+        (above, after): (Option<Tag>, Option<u64>),
+    ) -> Option<Changes> {
+        let (through, limit) = (Tag::from_bits(u64::MAX)?, limits::ROUND_PAGE as u32);
+        let op = op(Listing { vnode, above, through, after, limit });
+        let answer = self.ask(source, Some(self.fence(source, vnode)?), op).await?;
+        let ReplicaAnswer::Listed { page, more } = answer else { return None };
+        Some(Changes { next: page.last().filter(|_| more).map(|listed| listed.hash), listed: page })
+    }
+
+    /// Fetches the long collections that `entries` refer to.
+    async fn fill(self, source: &Source, entries: &mut [(Key, Entry)]) -> Option<()> {
+        for (key, entry) in entries.iter_mut().filter(|it| it.1.value().is_some_and(|it| it.is_reference())) {
+            self.0.fill(key, entry, Need::Page, &Nearby::new(self.0, Some(&source.node))).await.ok()?;
+        }
+        Some(())
+    }
+
+    fn walk(self, source: &Source, vnode: Vnode, after: Option<u64>) -> Walk {
+        let generation = self.0.local.cluster.me().generation;
+        Walk { generation, source_generation: source.generation, vnode, after }
+    }
+
+    /// `None` once the source has begun another generation.
+    fn fence(self, source: &Source, vnode: Vnode) -> Option<Fence> {
+        let view = self.0.local.cluster.view();
+        let member = view.member(view.record()?.index_of(&source.node)?);
+        view.stamp(vnode).filter(|_| member.generation == source.generation)
+    }
+
+    async fn call<C: Call>(self, source: &Source, call: C) -> Result<C::Reply, PeerError> {
+        for _ in 1..ATTEMPTS {
+            match self.0.peers.ask(&source.node, call.clone(), ANSWER).await {
+                Err(PeerError::NoReply) => {}
+                reply => return reply,
+            }
+        }
+        self.0.peers.ask(&source.node, call, ANSWER).await
+    }
+
+    async fn ask(self, source: &Source, fence: Option<Fence>, op: ReplicaOp) -> Option<ReplicaAnswer> {
+        for _ in 0..ATTEMPTS {
+            if let Some(answer) = self.ask_once(source, fence.clone(), op.clone()).await {
+                return Some(answer);
+            }
+        }
+        None
+    }
+
+    async fn ask_once(self, source: &Source, stamp: Option<Fence>, op: ReplicaOp) -> Option<ReplicaAnswer> {
+        let (tell, told) = oneshot::channel();
+        let done = Done::new(move |outcome| drop(tell.send(outcome)));
+        self.0
+            .peers
+            .submit(&source.node, ReplicaRequest { stamp, op, deadline: Instant::now() + ANSWER, done });
+        told.await.ok()?.ok()
+    }
+}
