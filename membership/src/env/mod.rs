@@ -27,6 +27,22 @@ pub struct Env {
     pub snapshot: Option<Arc<dyn SnapshotFile>>,
 }
 
+/// Does `work`, which waits for a disk, off the threads that serve. The simulator runs it as a task.
+///
+/// # Errors
+/// Its own, and one for a runtime that ends meanwhile.
+#[doc(hidden)]
+pub async fn on_disk(
+    work: impl FnOnce() -> Result<(), StateError> + Send + 'static,
+) -> Result<(), StateError> {
+    #[cfg_attr(madsim, expect(deprecated, reason = "the simulator runs it as a task"))]
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(|error| StateError::Io {
+        path: "node.state".into(),
+        source: std::io::Error::other(error.to_string()),
+    })?
+}
+
 impl Env {
     /// A random stream of its own for `purpose`: drawing from one does not shift another.
     #[must_use]

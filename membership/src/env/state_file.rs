@@ -6,9 +6,10 @@ use shoal_proto::{
     wire::ring::v1 as wire,
 };
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     fs, io,
     io::Write as _,
+    net::SocketAddr,
     path::{Path, PathBuf},
 };
 use xxhash_rust::xxh3::xxh3_64;
@@ -17,6 +18,8 @@ use xxhash_rust::xxh3::xxh3_64;
 const MAGIC: [u8; 8] = *b"shoal\0s1";
 /// Magic, then the hash of the rest.
 const HEADER_BYTES: usize = 16;
+/// The file beside it that has a line for each member: its gossip address and its id.
+const ADDRESSES: &str = "addresses";
 
 /// Where a node keeps what it must not forget across restarts.
 pub trait StateFile: Send + Sync + 'static {
@@ -31,6 +34,21 @@ pub trait StateFile: Send + Sync + 'static {
     /// # Errors
     /// When it could not be made durable; the old state may still stand.
     fn save(&self, state: &NodeState) -> Result<(), StateError>;
+
+    /// Where the members gossiped when they were last seen. By default nothing is kept.
+    #[doc(hidden)]
+    fn load_addresses(&self) -> BTreeMap<NodeId, SocketAddr> {
+        BTreeMap::new()
+    }
+
+    /// Replaces them.
+    ///
+    /// # Errors
+    /// When they could not be made durable.
+    #[doc(hidden)]
+    fn save_addresses(&self, _addresses: &BTreeMap<NodeId, SocketAddr>) -> Result<(), StateError> {
+        Ok(())
+    }
 
     /// No node calls it. It remains for programs that implement it, and by default names nobody.
     ///
@@ -138,6 +156,22 @@ impl StateFile for DiskState {
     fn save(&self, state: &NodeState) -> Result<(), StateError> {
         write_synced(&self.path, &encode(state))
             .map_err(|source| StateError::Io { path: self.path.clone(), source })
+    }
+
+    // What cannot be read is left to the seeds.
+    fn load_addresses(&self) -> BTreeMap<NodeId, SocketAddr> {
+        let parse = |line: &str| {
+            let (address, node) = line.split_once(' ')?;
+            Some((NodeId::new(node).ok()?, address.parse().ok()?))
+        };
+        let text = fs::read_to_string(self.path.with_file_name(ADDRESSES)).unwrap_or_default();
+        text.lines().filter_map(parse).collect()
+    }
+
+    fn save_addresses(&self, addresses: &BTreeMap<NodeId, SocketAddr>) -> Result<(), StateError> {
+        let lines = Vec::from_iter(addresses.iter().map(|(node, address)| format!("{address} {node}\n")));
+        let path = self.path.with_file_name(ADDRESSES);
+        write_synced(&path, lines.concat().as_bytes()).map_err(|source| StateError::Io { path, source })
     }
 }
 

@@ -1,5 +1,6 @@
 use super::{
-    GossipEvent,
+    GossipEvent, SEED_GREETING,
+    address_book::AddressBook,
     chitchat::Agent,
     schema::{self, Pair},
     seeds::Lookups,
@@ -17,7 +18,7 @@ use tokio::{
 };
 use tracing::error;
 
-/// How many seeds that do not live, as far as is known, are greeted in a round.
+/// How many members that do not live, as far as is known, are greeted in a round.
 const GREETED: usize = 3;
 
 /// Carries facts both ways between one node's chitchat and its cluster view.
@@ -25,8 +26,9 @@ pub(super) struct Driver {
     agent: Agent,
     cluster: Arc<Cluster>,
     lookups: Arc<Lookups>,
-    /// Whose turn to be greeted it is.
-    greeted: usize,
+    book: Arc<AddressBook>,
+    /// How many greetings have gone to seeds, and how many to other members: that says whose turn it is.
+    greeted: [usize; 2],
     events: watch::Sender<Option<GossipEvent>>,
     published: Published,
 }
@@ -44,10 +46,11 @@ impl Driver {
         agent: Agent,
         cluster: Arc<Cluster>,
         lookups: Lookups,
+        book: AddressBook,
         events: watch::Sender<Option<GossipEvent>>,
     ) -> Self {
         let (lookups, published) = (Arc::new(lookups), Published::default());
-        Self { agent, cluster, lookups, greeted: 0, events, published }
+        Self { agent, cluster, lookups, book: Arc::new(book), greeted: [0; 2], events, published }
     }
 
     /// Runs until `stopped` resolves or chitchat ends.
@@ -58,8 +61,13 @@ impl Driver {
         let mut terminated = std::pin::pin!(self.agent.terminated());
         let (lookups, cluster) = (self.lookups.clone(), self.cluster.clone());
         let mut looking_up = std::pin::pin!(lookups.run(&cluster));
-        let mut rounds = tokio::time::interval(interval);
-        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let book = self.book.clone();
+        let mut keeping = std::pin::pin!(book.run(&cluster));
+        let [mut rounds, mut greetings] = [interval, SEED_GREETING].map(|period| {
+            let mut ticks = tokio::time::interval(period);
+            ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            ticks
+        });
         loop {
             tokio::select! {
                 biased;
@@ -78,8 +86,10 @@ impl Driver {
                 // Nodes that are known and not alive do not announce themselves.
                 _ = rounds.tick() => {
                     self.observe().await;
-                    self.greet();
+                    self.greet_members();
                 }
+                _ = greetings.tick() => self.greet_seed(),
+                never = &mut keeping => match never {},
                 never = &mut looking_up => match never {},
             }
         }
@@ -105,18 +115,28 @@ impl Driver {
         }
     }
 
-    /// Greets those found by name who do not live, as far as is known, in turn. Chitchat itself greets those given by address.
-    fn greet(&mut self) {
-        let mut silent = self.lookups.by_name();
+    fn greet_seed(&mut self) {
+        self.greeted[0] = self.greet(self.lookups.addresses(), self.greeted[0], 1);
+    }
+
+    fn greet_members(&mut self) {
+        let seeds = self.lookups.addresses();
+        let members = self.book.addresses().into_iter().filter(|address| !seeds.contains(address));
+        self.greeted[1] = self.greet(members.collect(), self.greeted[1], GREETED);
+    }
+
+    /// Greets the next `most` of the `addresses` at which nobody lives, as far as is known. Returns the next `turn`.
+    fn greet(&self, mut addresses: BTreeSet<SocketAddr>, turn: usize, most: usize) -> usize {
         let view = self.cluster.view();
-        let live = view.nodes().values().filter(|node| node.live);
-        let live: BTreeSet<SocketAddr> = live.filter_map(|node| node.addresses.gossip.parse().ok()).collect();
-        silent.retain(|address| !live.contains(address));
-        let count = GREETED.min(silent.len());
-        for address in silent.iter().cycle().skip(self.greeted).take(count) {
-            self.agent.greet(*address);
+        // A broken stream tells of a death before the failure detector does.
+        let down = BTreeSet::from_iter(view.members().iter().filter(|it| !it.live).map(|it| &it.node_id));
+        let live = view.nodes().values().filter(|node| node.live && !down.contains(&node.node_id));
+        for address in live.filter_map(|node| node.addresses.gossip.parse().ok()) {
+            addresses.remove(&address);
         }
-        self.greeted = (self.greeted + count).checked_rem(silent.len()).unwrap_or(0);
+        let count = most.min(addresses.len());
+        addresses.iter().cycle().skip(turn).take(count).for_each(|address| self.agent.greet(*address));
+        (turn + count).checked_rem(addresses.len()).unwrap_or(0)
     }
 
     /// Returns whether it is the first event: the others do not matter any more.
@@ -198,7 +218,8 @@ mod tests {
         agent.crash();
         let (events_tx, events) = watch::channel(None);
         let (_stop, stopped) = oneshot::channel();
-        Driver::new(agent, cluster, Lookups::new(&[]), events_tx)
+        let book = AddressBook::open(Arc::new(crate::env::MemoryState::default()));
+        Driver::new(agent, cluster, Lookups::new(&[]), book, events_tx)
             .run(Duration::from_millis(100), stopped)
             .await;
         assert!(matches!(&*events.borrow(), Some(GossipEvent::Terminated(_))));

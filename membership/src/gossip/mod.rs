@@ -8,6 +8,7 @@
 //! Gossip spreads facts and suspicion and decides nothing: a node that counts as dead is asked last, and stays an
 //! owner. Nothing is answered, and chitchat sees nothing, before its seal has been opened.
 
+mod address_book;
 mod chitchat;
 mod counters;
 mod driver;
@@ -28,6 +29,7 @@ pub use seeds::{Seeds, is_own};
 
 use self::chitchat::{Agent, Introduction};
 use crate::{Secrets, config::GossipConfig, env::Env, view::Cluster};
+use address_book::AddressBook;
 use driver::Driver;
 use sealed_socket::{SealedSocket, Sealing};
 use seeds::Lookups;
@@ -40,6 +42,10 @@ use tracing::warn;
 
 /// The shortest time between rounds.
 pub const MIN_INTERVAL: Duration = Duration::from_millis(10);
+
+/// How often a node greets a seed that seems dead. One that returns with an empty disk must hear of the cluster before it founds another.
+#[doc(hidden)]
+pub const SEED_GREETING: Duration = Duration::from_millis(100);
 
 /// What gossip is started with.
 #[derive(Clone)]
@@ -163,7 +169,8 @@ impl Gossip {
         let (events_tx, events) = watch::channel(None);
         let (stop, stopped) = oneshot::channel();
         let seeds = lookups.subscribe();
-        let driver = tokio::spawn(Driver::new(agent, cluster, lookups, events_tx).run(interval, stopped));
+        let driver = Driver::new(agent, cluster, lookups, AddressBook::open(env.state.clone()), events_tx);
+        let driver = tokio::spawn(driver.run(interval, stopped));
         Ok(Self { advertised: advertise, counters, seeds, events, stop, driver })
     }
 

@@ -38,10 +38,9 @@ impl Lookups {
         self.found.subscribe()
     }
 
-    /// The addresses found by name.
-    pub(super) fn by_name(&self) -> BTreeSet<SocketAddr> {
-        let found = self.found.borrow();
-        self.names.iter().filter_map(|name| found.get(name)).flatten().copied().collect()
+    /// The addresses of all seeds, as far as they are known.
+    pub(super) fn addresses(&self) -> BTreeSet<SocketAddr> {
+        self.found.borrow().values().flatten().copied().collect()
     }
 
     /// Looks all names up, each at its own pace, until dropped.

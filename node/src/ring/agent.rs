@@ -10,7 +10,7 @@ use crate::replica::{Done, Peers, ReplicaRequest};
 use rand::{Rng, SeedableRng as _, rngs::StdRng, seq::IndexedRandom};
 use shoal_membership::{
     Cluster, ClusterView, NodeInfo,
-    gossip::{Seeds, is_own},
+    gossip::{SEED_GREETING, Seeds, is_own},
     ring::{self, change, table},
 };
 use shoal_proto::types::{
@@ -28,6 +28,8 @@ use tokio_util::sync::CancellationToken;
 const TICK: Duration = Duration::from_millis(100);
 /// How long an election or a fetch may take.
 const ATTEMPT: Duration = Duration::from_secs(1);
+/// How long a node without a record listens before it founds a cluster. Members greet it meanwhile if it has only lost its disk.
+const LISTEN: Duration = SEED_GREETING.saturating_mul(3);
 /// How long a candidate pauses at most after an election that came to nothing.
 const PAUSE: Duration = Duration::from_millis(300);
 /// How long there must have been something to tell before it is told. Most is over before.
@@ -170,6 +172,7 @@ impl RingAgent {
             let sighted = founders.sight(view);
             let unchanged = self.lull.lasts(&founders, &sighted, self.began.elapsed());
             match founders.wait(view, &sighted, unchanged) {
+                None if self.began.elapsed() < LISTEN => {}
                 None if self.shared.as_ref().is_some_and(|shared| shared.borrow().is_none()) => {
                     self.tell(Some("asks the other regions before it founds its own".into()));
                 }
@@ -194,7 +197,9 @@ impl RingAgent {
     async fn fetch(&mut self, from: NodeId, founders: &Founders, view: &ClusterView) {
         let (votes, mut answers) = mpsc::channel(1);
         self.electorate.ask(&from, ReplicaOp::RingFetch, Instant::now() + ATTEMPT, votes);
-        let has_learnt = match answers.recv().await {
+        let answer = answers.recv().await;
+        let is_silent = answer.is_none();
+        let has_learnt = match answer {
             Some((_, ReplicaAnswer::RingState(Some(record)))) => {
                 if view.record().is_none() && founders.seat(&record, view).is_some() {
                     self.electorate.cluster.await_seat(true);
@@ -203,6 +208,13 @@ impl RingAgent {
             }
             _ => false,
         };
+        if is_silent && view.record().is_some() && view.nodes().get(&from).is_some_and(|node| node.live) {
+            self.tell(Some(
+                "cannot fetch the newer ring record of other nodes: if `shoal status --json` shows another cluster_id there, \
+                 stop this node and remove its state directory"
+                    .into(),
+            ));
+        }
         if !has_learnt {
             // The peer is not reachable yet, or of no use; do not spin on the same news.
             tokio::time::sleep(TICK).await;
