@@ -128,11 +128,13 @@ impl RunningNode {
             Err(_) => None,
         };
         match event {
-            Some(GossipEvent::DuplicateNodeId { incarnation, gossip }) => NodeError::DuplicateNodeId {
-                node: self.core.cluster.me().node_id,
-                incarnation,
-                address: gossip,
-            },
+            Some(GossipEvent::DuplicateNodeId { incarnation, gossip: address }) => {
+                // Nobody else runs at this node's own address: that was an earlier start, which a lost state file has counted.
+                if address == gossip.advertised() {
+                    self.core.replicas.local.ring.skip_starts(incarnation).await;
+                }
+                NodeError::DuplicateNodeId { node: self.core.cluster.me().node_id, incarnation, address }
+            }
             Some(GossipEvent::Terminated(why)) => NodeError::GossipEnded(why),
             None => NodeError::GossipEnded("its driver is gone".into()),
         }
@@ -164,6 +166,7 @@ impl RunningNode {
         if workers > 0 {
             tracing::warn!(workers, "some workers did not stop in time, and are dropped");
         }
+        let _ = self.core.replicas.local.ring.saved().await;
         if let Some(gossip) = self.gossip.take() {
             gossip.shutdown().await;
         }

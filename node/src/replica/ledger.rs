@@ -1,9 +1,16 @@
-//! This node's votes on ring records, and the record that it has adopted. Both are durable before any peer hears of them.
+//! This node's votes on ring records, and the record that it has adopted.
+//!
+//! Both change in memory, and another thread saves them. A vote and the acknowledgement of a record wait for that. Requests do not: a
+//! record is chosen before anyone adopts it, and a node that crashes before it has saved one has lost its copies, too.
 
 use super::VnodeStates;
+use crate::mutant;
 use parking_lot::Mutex;
 use shoal_membership::{
-    Cluster, HybridClock, StateError, StateFile, hooks::sometimes, ring::ballot::Acceptor,
+    Cluster, HybridClock, StateError, StateFile,
+    env::on_disk,
+    hooks::{sometimes, stall},
+    ring::ballot::Acceptor,
 };
 use shoal_proto::types::{Ballot, ClusterConfig, NodeId, NodeState, RingRecord, RingVote};
 use std::{
@@ -13,15 +20,22 @@ use std::{
         atomic::{AtomicU64, Ordering::SeqCst},
     },
 };
+use tokio::{runtime::Handle, sync::Semaphore};
 
 /// Applies a changed configuration. It runs under the ledger's lock.
 type ConfigFollower = Box<dyn Fn(&ClusterConfig) + Send + Sync>;
 
 /// The node's voice and memory in elections of ring records.
 pub struct RingLedger {
-    // Held across the write of a few KB to disk, a handful of times in a cluster's life; never across an await.
+    // Never held across an await.
     state: Mutex<NodeState>,
-    file: Arc<dyn StateFile>,
+    /// How often the state has changed, which is counted under its lock, and how many of these changes are durable.
+    changes: AtomicU64,
+    saved: AtomicU64,
+    // Held across a write, and taken before `state`.
+    file: Mutex<Arc<dyn StateFile>>,
+    /// Lets one thread wait for the disk. The next write takes all changes that have come meanwhile.
+    turn: Arc<Semaphore>,
     cluster: Arc<Cluster>,
     /// Moves past every flush before anyone sees the record that tells of it.
     clock: Arc<HybridClock>,
@@ -89,7 +103,10 @@ impl RingLedger {
         Ok(Self {
             left_behind_at: AtomicU64::new(clock.ticks()),
             state,
-            file,
+            changes: AtomicU64::new(0),
+            saved: AtomicU64::new(0),
+            file: Mutex::new(file),
+            turn: Arc::new(Semaphore::new(1)),
             cluster,
             clock,
             founders,
@@ -167,22 +184,90 @@ impl RingLedger {
         self.state.lock().promised.as_ref().map_or(0, |ballot| ballot.round)
     }
 
-    /// Votes in the first phase of an election.
+    /// Votes in the first phase of an election. It blocks until the vote is durable.
     pub fn prepare(&self, epoch: u64, ballot: Ballot, voters: &[String]) -> RingVote {
-        self.vote(epoch, voters, |acceptor| acceptor.prepare(ballot))
+        let vote = self.cast_prepare(epoch, ballot, voters);
+        self.save().map_or_else(|error| RingVote::Refused(error.to_string()), |()| vote)
     }
 
-    /// Votes in the second phase of an election.
+    /// Votes in the second phase of an election. It blocks until the vote is durable.
     pub fn accept(&self, ballot: Ballot, record: RingRecord, voters: &[String]) -> RingVote {
-        self.vote(record.epoch(), voters, |acceptor| acceptor.accept(ballot, record.clone()))
+        let vote = self.cast_accept(ballot, record, voters);
+        self.save().map_or_else(|error| RingVote::Refused(error.to_string()), |()| vote)
     }
 
-    /// Adopts a chosen record if it is newer than the one at hand. Returns whether it was.
+    /// Adopts a chosen record if it is newer than the one at hand. Returns whether it was. It blocks until the record is durable.
     ///
     /// # Errors
     /// When the record belongs to another cluster or cannot be made durable.
     pub fn learn(&self, record: RingRecord) -> Result<bool, LearnError> {
+        let is_news = self.publish(record)?;
+        self.save()?;
+        Ok(is_news)
+    }
+
+    /// As [`Self::prepare`]. Nobody may hear of the vote before it is [saved](Self::saved).
+    pub(crate) fn cast_prepare(&self, epoch: u64, ballot: Ballot, voters: &[String]) -> RingVote {
+        self.vote(epoch, voters, |acceptor| acceptor.prepare(ballot))
+    }
+
+    /// As [`Self::accept`]. Nobody may hear of the vote before it is [saved](Self::saved).
+    pub(crate) fn cast_accept(&self, ballot: Ballot, record: RingRecord, voters: &[String]) -> RingVote {
+        self.vote(record.epoch(), voters, |acceptor| acceptor.accept(ballot, record))
+    }
+
+    /// As [`Self::learn`], but the record is saved in the background.
+    pub(crate) fn adopt(self: &Arc<Self>, record: RingRecord) -> Result<bool, LearnError> {
+        let Ok(runtime) = Handle::try_current() else { return self.learn(record) };
+        let is_news = self.publish(record)?;
+        if is_news {
+            let ledger = self.clone();
+            runtime.spawn(async move { ledger.saved().await });
+        }
+        Ok(is_news)
+    }
+
+    /// Whether everything is durable.
+    pub(crate) fn is_saved(&self) -> bool {
+        self.saved.load(SeqCst) >= self.changes.load(SeqCst) || mutant::active("vote_before_saved")
+    }
+
+    /// Waits until all changes so far are durable. It logs a failure, after which the next call tries again.
+    pub(crate) async fn saved(self: &Arc<Self>) -> Result<(), StateError> {
+        let wanted = self.changes.load(SeqCst);
+        let turn = self.turn.clone().acquire_owned().await;
+        if self.saved.load(SeqCst) >= wanted {
+            return Ok(());
+        }
+        stall("slow disk", self.cluster.view().me().as_str()).await;
+        let ledger = self.clone();
+        let saved = on_disk(move || (ledger.save(), turn).0).await;
+        saved.inspect_err(|error| tracing::error!(%error, "this node cannot vote, nor keep the ring record"))
+    }
+
+    /// The same, which blocks.
+    pub(super) fn save(&self) -> Result<(), StateError> {
+        let (file, state) = (self.file.lock(), self.state.lock());
+        let (changes, copy) = (self.changes.load(SeqCst), state.clone());
+        drop(state);
+        if self.saved.load(SeqCst) < changes {
+            file.save(&copy)?;
+            self.saved.store(changes, SeqCst);
+        }
+        Ok(())
+    }
+
+    fn change(&self, state: &mut NodeState, next: NodeState) {
+        if next != *state {
+            *state = next;
+            self.changes.fetch_add(1, SeqCst);
+        }
+    }
+
+    fn publish(&self, record: RingRecord) -> Result<bool, LearnError> {
         check_vnodes(&record, self.vnodes)?;
+        let begins_anew = is_left_behind(&record, &self.state.lock());
+        let file = begins_anew.then(|| self.file.lock());
         let mut state = self.state.lock();
         if let Some(known) = &state.record {
             if known.cluster_id() != record.cluster_id() {
@@ -204,7 +289,10 @@ impl RingLedger {
             accepted: None,
             ..state.clone()
         };
-        self.file.save(&next)?;
+        if let Some(file) = file {
+            // The next start would take a forgotten generation again. The node has been away for long, so it may block.
+            file.save(&next)?;
+        }
         self.tell_config(state.record.as_ref(), &record);
         self.trust.follow(state.record.as_ref(), &record, &state.node_id);
         if generation != state.generation {
@@ -220,7 +308,7 @@ impl RingLedger {
             // Writes under the old record are taken until the new one is published.
             self.left_behind_at.store(u64::MAX, SeqCst);
         }
-        *state = next;
+        self.change(&mut state, next);
         tracing::info!(
             epoch = record.epoch(),
             phase = record.phase().number(),
@@ -240,11 +328,22 @@ impl RingLedger {
     /// # Errors
     /// When that cannot be made durable: the next start is an empty one then.
     pub fn leave_snapshot(&self, checksum: u64) -> Result<(), StateError> {
+        self.update(|state| state.snapshot = Some(checksum));
+        self.save().inspect_err(|_| self.update(|state| state.snapshot = None))
+    }
+
+    /// Has the next start count on from `incarnation`. It keeps its own salt, so it repeats no generation.
+    pub(crate) async fn skip_starts(self: &Arc<Self>, incarnation: u64) {
+        let salt = |number: u64| number % (1 << NodeState::SALT_BITS);
+        let count = incarnation - salt(incarnation);
+        self.update(|state| state.incarnation = state.incarnation.max(count + salt(state.incarnation)));
+        let _ = self.saved().await;
+    }
+
+    fn update(&self, edit: impl FnOnce(&mut NodeState)) {
         let mut state = self.state.lock();
-        let next = NodeState { snapshot: Some(checksum), ..state.clone() };
-        self.file.save(&next)?;
-        *state = next;
-        Ok(())
+        edit(&mut state);
+        self.changes.fetch_add(1, SeqCst);
     }
 
     fn vote(&self, epoch: u64, voters: &[String], cast: impl FnOnce(&mut Acceptor) -> RingVote) -> RingVote {
@@ -270,14 +369,7 @@ impl RingLedger {
         let mut acceptor = Acceptor { promised: state.promised.clone(), accepted: state.accepted.clone() };
         let vote = cast(&mut acceptor);
         let next = NodeState { promised: acceptor.promised, accepted: acceptor.accepted, ..state.clone() };
-        if next != *state {
-            // A vote that might be forgotten must not be given.
-            if let Err(error) = self.file.save(&next) {
-                tracing::error!(%error, "cannot vote");
-                return RingVote::Refused(error.to_string());
-            }
-            *state = next;
-        }
+        self.change(&mut state, next);
         vote
     }
 }

@@ -81,10 +81,11 @@ impl LocalReplica {
         }
     }
 
-    /// Does what a coordinator, another node or this one, asks for. It refuses what would have to wait for flash.
+    /// Does what a coordinator, another node or this one, asks for. It refuses what would have to wait for flash, and blocks
+    /// until a vote or a ring record is durable.
     #[must_use]
     pub fn handle(&self, stamp: Option<&Fence>, op: ReplicaOp) -> ReplicaAnswer {
-        self.try_handle(stamp, op).unwrap_or(ReplicaAnswer::Refused(Refusal::Overloaded))
+        self.try_handle(stamp, op).unwrap_or_else(|postponed| self.finish_blocking(*postponed))
     }
 
     /// One run of an operation. Its answer is of no use unless `loads` are complete.
@@ -129,12 +130,12 @@ impl LocalReplica {
                 }
             }
             ReplicaOp::RingPrepare { epoch, ballot, voters } => {
-                ReplicaAnswer::RingVote(self.ring.prepare(epoch, ballot, &voters))
+                ReplicaAnswer::RingVote(self.ring.cast_prepare(epoch, ballot, &voters))
             }
             ReplicaOp::RingAccept { ballot, record, voters } => {
-                ReplicaAnswer::RingVote(self.ring.accept(ballot, *record, &voters))
+                ReplicaAnswer::RingVote(self.ring.cast_accept(ballot, *record, &voters))
             }
-            ReplicaOp::RingLearn(record) => match self.ring.learn(*record) {
+            ReplicaOp::RingLearn(record) => match self.ring.adopt(*record) {
                 Ok(_) => ReplicaAnswer::RingState(self.ring.record().map(|r| Box::new((*r).clone()))),
                 Err(error) => refused(Refusal::Invalid(error.to_string())),
             },
@@ -286,7 +287,7 @@ impl LocalReplica {
     pub fn learn(&self, view: &ClusterView, vnode: Vnode, refusal: Refusal) {
         let Refusal::StaleStamp { record, generations } = refusal else { return };
         match record {
-            Some(record) => match self.ring.learn(*record) {
+            Some(record) => match self.ring.adopt(*record) {
                 Ok(true) => sometimes("newer record adopted from a refusal"),
                 Ok(false) => {}
                 Err(error) => tracing::warn!(%error, "record from a refusal not adopted"),

@@ -6,7 +6,7 @@
 //! rounds of edits and remember them in `promises`, `receipt_log` and `outputs`; `staging` and `transactions` keep those on several
 //! keys whole; `sole_owner` edits without a round; `ledger` votes on ring records. `peers` keeps the links of [`shoal_peer`] to
 //! other nodes, and `server` answers theirs; `transfer` moves long collections for both. `digests` and `plain_writes` answer the batches
-//! of gRPC links. `activity` tells when keys were changed and used. `flash` postpones operations whose values are not in memory.
+//! of gRPC links. `activity` tells when keys were changed and used. `postponed` has the operations that wait for a disk.
 //! `walks` sends what a rebuild copies, `take_over` stores it, and `room` tells whether that fits. `pace` keeps such work from delaying
 //! clients. `calls` answers typed calls.
 
@@ -15,7 +15,6 @@ mod activity;
 mod batch;
 mod calls;
 mod digests;
-mod flash;
 mod flush;
 mod leases;
 pub(crate) mod ledger;
@@ -26,6 +25,7 @@ mod outputs;
 mod pace;
 mod peers;
 mod plain_writes;
+mod postponed;
 mod promises;
 mod query;
 mod receipt_log;

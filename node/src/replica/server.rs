@@ -2,8 +2,8 @@
 
 use super::{
     Done, InboundLinks, LocalReplica, Peers, Proof, Replicas,
-    flash::Postponed,
     handshake::Identity,
+    postponed::Postponed,
     transfer::{Asked, has_references},
 };
 use crate::limits;
@@ -150,8 +150,8 @@ impl Parts {
         None
     }
 
-    /// Answers a request once flash has given its values.
-    fn answer_loaded(
+    /// Answers a request once a disk has done its part.
+    fn answer_postponed(
         &self,
         (asked, postponed): (Asked, Box<Postponed>),
         received: &Received<'_>,
@@ -218,7 +218,7 @@ impl Handler for Parts {
                 Some(ReplicaAnswer::Accepted)
             }
             (op, _) if has_references(&op) => self.answer_filled(stamp, op, received),
-            (op, _) => self.handle(stamp, op).map_or_else(|it| self.answer_loaded(it, received), Some),
+            (op, _) => self.handle(stamp, op).map_or_else(|it| self.answer_postponed(it, received), Some),
         }
     }
 

@@ -14,7 +14,7 @@ impl LocalReplica {
         match self.try_handle(None, pull(peer.clone(), walk)) {
             Ok(answer) => Served::Now(Some(self.entries_reply(answer))),
             Err(postponed) => {
-                Served::Later(async move { local.entries_reply(local.load_and_run(postponed).await) }.boxed())
+                Served::Later(async move { local.entries_reply(local.wait_for_disk(postponed).await) }.boxed())
             }
         }
     }

@@ -26,7 +26,7 @@ use tokio_util::sync::CancellationToken;
 
 /// How often the agent looks around when nothing changes.
 const TICK: Duration = Duration::from_millis(100);
-/// How long an election or a fetch may take.
+/// How long a fetch may take.
 const ATTEMPT: Duration = Duration::from_secs(1);
 /// How long a node without a record listens before it founds a cluster. Members greet it meanwhile if it has only lost its disk.
 const LISTEN: Duration = SEED_GREETING.saturating_mul(3);
@@ -103,7 +103,7 @@ impl RingAgent {
         let known = ledger.founders().iter().map(|seed| (seed.clone(), seed.parse().into_iter().collect()));
         let seeds = watch::Sender::new(known.collect()).subscribe();
         Self {
-            electorate: Electorate { ledger, cluster, peers },
+            electorate: Electorate::new(ledger, cluster, peers),
             editor,
             settings,
             rng,
@@ -312,7 +312,7 @@ impl RingAgent {
         let ballot = Ballot { round: self.round, proposer: view.me().clone() };
         let motion = Motion { ballot, record, voters: founders.voters() };
         let asked: Vec<NodeId> = sighted.values().map(|node| node.node_id.clone()).collect();
-        match self.electorate.elect(motion, &asked, Instant::now() + ATTEMPT).await {
+        match self.electorate.elect(motion, &asked, None).await {
             Elected::Chosen(record) => Some(*record),
             Elected::Outbid { higher, .. } => {
                 self.round = self.round.max(higher.round);
@@ -340,7 +340,7 @@ impl RingAgent {
 
     /// Returns whether the record can be adopted, or is known.
     fn learn(&mut self, record: RingRecord) -> bool {
-        let learnt = self.ledger().learn(record);
+        let learnt = self.electorate.ledger.adopt(record);
         if let Err(error) = &learnt {
             self.tell(Some(format!("cannot adopt a ring record: {error}")));
         }

@@ -15,8 +15,6 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-/// How long one election may take.
-const ATTEMPT: Duration = Duration::from_secs(1);
 /// The pause after an election that was lost or came to nothing, on average; doubled up to the longest.
 const PAUSE: Duration = Duration::from_millis(10);
 const PAUSE_LONGEST: Duration = Duration::from_millis(200);
@@ -57,7 +55,7 @@ impl RingEditor {
     /// An editor of the record that `ledger` keeps.
     #[must_use]
     pub fn new(ledger: Arc<RingLedger>, cluster: Arc<Cluster>, peers: Arc<Peers>, rng: StdRng) -> Self {
-        let electorate = Electorate { ledger, cluster, peers };
+        let electorate = Electorate::new(ledger, cluster, peers);
         Self { electorate, rng: Mutex::new(rng), turn: Semaphore::new(1) }
     }
 
@@ -88,10 +86,9 @@ impl RingEditor {
             let asked: Vec<NodeId> =
                 asked.filter(|node| voters.iter().any(|voter| voter == node.as_str())).collect();
             let motion = Motion { ballot, voters, record: next };
-            let until = deadline.min(Instant::now() + ATTEMPT);
-            let votes = match self.electorate.elect(motion, &asked, until).await {
+            let votes = match self.electorate.elect(motion, &asked, Some(deadline)).await {
                 Elected::Chosen(chosen) => {
-                    let learnt = self.electorate.ledger.learn(*chosen);
+                    let learnt = self.electorate.ledger.adopt(*chosen);
                     learnt.map_err(|error| EditError::NotAdopted(error.to_string()))?;
                     continue;
                 }
@@ -134,7 +131,7 @@ mod tests {
         replica::{PeersConfig, VnodeStates, handshake::Identity},
         test_support::{cluster_of, node_id},
     };
-    use futures::{FutureExt as _, future::join};
+    use futures::future::join;
     use rand::SeedableRng as _;
     use shoal_membership::{
         Env, Secrets, Seed,
@@ -162,20 +159,18 @@ mod tests {
         RingEditor::new(Arc::new(ledger), cluster, Arc::new(peers), StdRng::seed_from_u64(1))
     }
 
-    #[tokio::test]
+    // The clock stands still while a thread saves.
+    #[tokio::test(start_paused = true)]
     async fn a_change_that_is_outbid_after_its_promises_may_still_take_effect() {
         let editor = editor();
-        let change = |record: &RingRecord| {
-            // Without a budget the election yields between its two phases.
-            while tokio::task::coop::consume_budget().now_or_never().is_some() {}
-            Some(record.with_settings(Settings::new(77, 0, Vec::new()).unwrap()))
-        };
-        let rival = async {
-            let ledger = &editor.electorate.ledger;
-            let (record, ballot) = (ledger.record().unwrap(), Ballot { round: 100, proposer: node_id(1) });
-            ledger.prepare(record.epoch() + 1, ballot, &RingLedger::voters(&record))
-        };
-        let (edited, _) = join(editor.edit(change, Instant::now()), rival).await;
+        let ledger = &editor.electorate.ledger;
+        let (record, ballot) = (ledger.record().unwrap(), Ballot { round: 100, proposer: node_id(1) });
+        let change =
+            |record: &RingRecord| Some(record.with_settings(Settings::new(77, 0, Vec::new()).unwrap()));
+        // It comes while the first promise is saved.
+        let rival = async { ledger.cast_prepare(record.epoch() + 1, ballot, &RingLedger::voters(&record)) };
+        let edit = editor.edit(change, Instant::now() + PAUSE);
+        let (edited, _) = join(edit, rival).await;
         assert_eq!(
             edited.err(),
             Some(EditError::NoMajority { votes: 0, needed: 1, members: 1, maybe: true })

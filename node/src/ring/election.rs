@@ -5,21 +5,30 @@ use crate::{
     mutant,
     replica::{Done, Peers, ReplicaRequest},
 };
+use parking_lot::Mutex;
 use shoal_membership::{
     Cluster,
     hooks::sometimes,
     ring::ballot::{Proposer, Step},
 };
 use shoal_proto::types::{Ballot, NodeId, ReplicaAnswer, ReplicaOp, RingRecord};
-use std::sync::Arc;
-use tokio::{sync::mpsc, time::Instant};
+use std::{sync::Arc, time::Duration};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, timeout},
+};
+
+/// An election may take twice as long as the last one took, within these bounds. Each phase waits for the voters' disks.
+const SHORTEST: Duration = Duration::from_secs(1);
+const LONGEST: Duration = Duration::from_secs(8);
 
 /// What it takes to ask other nodes, and oneself, about ring records.
-#[derive(Clone)]
 pub(super) struct Electorate {
     pub(super) ledger: Arc<RingLedger>,
     pub(super) cluster: Arc<Cluster>,
     pub(super) peers: Arc<Peers>,
+    /// That of the next election.
+    timeout: Mutex<Duration>,
 }
 
 /// What is put to the vote.
@@ -54,8 +63,20 @@ pub(super) enum Elected {
 }
 
 impl Electorate {
-    /// Puts `motion` to those of the voters that can be asked, the nodes `asked`.
-    pub(super) async fn elect(&self, motion: Motion, asked: &[NodeId], deadline: Instant) -> Elected {
+    pub(super) fn new(ledger: Arc<RingLedger>, cluster: Arc<Cluster>, peers: Arc<Peers>) -> Self {
+        Self { ledger, cluster, peers, timeout: Mutex::new(SHORTEST) }
+    }
+
+    /// Puts `motion` to those of the voters that can be asked, the nodes `asked`. It ends by the `deadline` if there is one.
+    pub(super) async fn elect(&self, motion: Motion, asked: &[NodeId], deadline: Option<Instant>) -> Elected {
+        let began = Instant::now();
+        let until = began + *self.timeout.lock();
+        let elected = self.count_votes(motion, asked, deadline.map_or(until, |it| it.min(until))).await;
+        *self.timeout.lock() = (2 * began.elapsed()).clamp(SHORTEST, LONGEST);
+        elected
+    }
+
+    async fn count_votes(&self, motion: Motion, asked: &[NodeId], deadline: Instant) -> Elected {
         let Motion { ballot, record, voters } = motion;
         let epoch = record.epoch();
         // The deliberate bug has whoever proposes a record choose it alone, so that there may be two for one epoch.
@@ -105,15 +126,22 @@ impl Electorate {
         if *node == self.cluster.me().node_id {
             let vote = match op {
                 ReplicaOp::RingPrepare { epoch, ballot, voters } => {
-                    self.ledger.prepare(epoch, ballot, &voters)
+                    self.ledger.cast_prepare(epoch, ballot, &voters)
                 }
                 ReplicaOp::RingAccept { ballot, record, voters } => {
-                    self.ledger.accept(ballot, *record, &voters)
+                    self.ledger.cast_accept(ballot, *record, &voters)
                 }
                 _ => return,
             };
-            // The channel has room for everyone who is asked.
-            return drop(answers.try_send((from, ReplicaAnswer::RingVote(vote))));
+            let ledger = self.ledger.clone();
+            return drop(tokio::spawn(async move {
+                // A stalled disk must not keep the election open.
+                let left = deadline.saturating_duration_since(Instant::now());
+                if let Ok(Ok(())) = timeout(left, ledger.saved()).await {
+                    // The channel has room for everyone who is asked.
+                    let _ = answers.try_send((from, ReplicaAnswer::RingVote(vote)));
+                }
+            }));
         }
         let done = Done::new(move |outcome| {
             if let Ok(answer) = outcome {
