@@ -43,6 +43,8 @@ pub struct Activity {
     pub regions: Vec<RegionStatus>,
     /// The keys that it treats as hot.
     pub hot_spots: Vec<HotSpot>,
+    /// The ids of the members that answer so late that requests avoid them.
+    pub slow_members: Vec<String>,
 }
 
 impl Activity {
@@ -61,6 +63,7 @@ impl Activity {
             })
         };
         Self {
+            slow_members: std::mem::take(&mut response.slow_members),
             notice: Some(std::mem::take(&mut response.notice)).filter(|notice| !notice.is_empty()),
             workers: response.workers.drain(..).map(worker).collect(),
             regions: response.regions.drain(..).map(Into::into).collect(),

@@ -47,6 +47,7 @@
 mod budget;
 pub mod clock;
 pub mod cluster_time;
+mod complaints;
 pub mod config;
 pub mod env;
 #[cfg(feature = "gossip")]

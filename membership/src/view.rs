@@ -1,5 +1,6 @@
 //! What one node knows of its cluster, published as immutable snapshots.
 
+use crate::complaints::{self, Complaints};
 use crate::key_rates::KeyRates;
 use crate::node_info::NodeInfo;
 use crate::ring;
@@ -27,6 +28,8 @@ pub struct ClusterView {
     members: Vec<MemberView>,
     /// The same.
     ready: Vec<bool>,
+    /// The same.
+    slow: Vec<bool>,
     my_index: Option<u16>,
     nodes: BTreeMap<NodeId, NodeInfo>,
 }
@@ -116,6 +119,14 @@ impl ClusterView {
     #[inline]
     pub fn single_slot(&self, keyspace: Keyspace) -> Option<u16> {
         self.record.as_ref()?.settings().single_slots().get(keyspace)
+    }
+
+    /// Whether the member at `index` lives, but half of the others find that it answers late.
+    #[doc(hidden)]
+    #[must_use]
+    #[inline]
+    pub fn is_slow(&self, index: u16) -> bool {
+        self.slow[usize::from(index)]
     }
 
     /// The members that are worth asking.
@@ -238,6 +249,8 @@ struct Facts {
     generations: BTreeMap<NodeId, u64>,
     /// Nodes our own calls cannot reach.
     unreachable: BTreeSet<NodeId>,
+    /// Whom nodes find slow, this one included. One that finds nobody slow has no entry.
+    complaints: BTreeMap<NodeId, Complaints>,
     /// All vnodes of this node are rebuilt.
     rebuilt: bool,
     /// It is to own some that it does not own yet.
@@ -255,6 +268,7 @@ impl Cluster {
             record: None,
             generations,
             unreachable: BTreeSet::new(),
+            complaints: BTreeMap::new(),
             rebuilt: false,
             awaits_seat: false,
         };
@@ -377,6 +391,33 @@ impl Cluster {
         });
     }
 
+    /// Replaces the nodes that this one finds slow.
+    #[doc(hidden)]
+    pub fn complain_of(&self, slow: &BTreeSet<NodeId>) {
+        self.change(|facts| {
+            let mut all = facts.complaints.clone();
+            all.insert(facts.me.node_id.clone(), complaints::of(slow));
+            facts.hear_complaints(all)
+        });
+    }
+
+    #[cfg(feature = "gossip")]
+    pub(crate) fn own_complaints(&self) -> Complaints {
+        let facts = self.facts.lock();
+        facts.complaints.get(&facts.me.node_id).cloned().unwrap_or_default()
+    }
+
+    /// Replaces the complaints of the other nodes.
+    #[cfg(feature = "gossip")]
+    pub(crate) fn observe_complaints(&self, mut all: BTreeMap<NodeId, Complaints>) {
+        self.change(|facts| {
+            all.extend(
+                facts.complaints.get(&facts.me.node_id).map(|own| (facts.me.node_id.clone(), own.clone())),
+            );
+            facts.hear_complaints(all)
+        });
+    }
+
     /// Publishes whether all vnodes of this node are rebuilt.
     pub fn set_ready(&self, ready: bool) {
         self.change(|facts| {
@@ -407,6 +448,12 @@ impl Cluster {
 }
 
 impl Facts {
+    /// Returns whether they are news.
+    fn hear_complaints(&mut self, mut all: BTreeMap<NodeId, Complaints>) -> bool {
+        all.retain(|_, complaints| !complaints.is_empty());
+        std::mem::replace(&mut self.complaints, all) != self.complaints
+    }
+
     /// Returns whether the node has become ready, or is so no longer.
     fn judge_readiness(&mut self) -> bool {
         let ready = self.rebuilt && !self.awaits_seat;
@@ -450,6 +497,7 @@ impl Facts {
             me: self.me.node_id.clone(),
             record: self.record.clone(),
             ready: members.iter().map(is_ready).collect(),
+            slow: complaints::judge(&members, &self.complaints),
             members,
             my_index: self.record.as_ref().and_then(|record| record.index_of(&self.me.node_id)),
             nodes: self.nodes.clone(),

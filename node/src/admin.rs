@@ -186,6 +186,10 @@ pub trait ClusterInfo: Send + Sync + 'static {
     fn keys_without_quorum(&self) -> f64 {
         0.0
     }
+    /// The members that live, but answer so late that requests avoid them.
+    fn slow_members(&self) -> Vec<NodeId> {
+        Vec::new()
+    }
     /// Why a balancer should send no clients that need a quorum; `None` if the node is ready, reaches a majority and does not stop.
     fn quorum_problem(&self) -> Option<String> {
         (!self.is_ready()).then(|| "this node is not ready".into())

@@ -222,6 +222,9 @@ pub struct StatusResponse {
     /// The other regions, as the answering node sees them.
     #[prost(message, repeated, tag = "20")]
     pub regions: ::prost::alloc::vec::Vec<Region>,
+    /// The members that answer so late that requests avoid them.
+    #[prost(string, repeated, tag = "30")]
+    pub slow_members: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Region {

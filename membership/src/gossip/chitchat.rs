@@ -5,7 +5,7 @@ use super::{
     schema::{self, Identity, Pair, SchemaError},
     sealed_socket::SealedSocket,
 };
-use crate::{config::GossipConfig, key_rates::KeyRate, node_info::NodeInfo};
+use crate::{complaints::Complaints, config::GossipConfig, key_rates::KeyRate, node_info::NodeInfo};
 use async_trait::async_trait;
 use chitchat::{
     Chitchat, ChitchatConfig, ChitchatHandle, ChitchatId, ChitchatMessage, Deserializable as _,
@@ -49,6 +49,8 @@ pub(super) struct Observation {
     pub(super) rival: Option<Rival>,
     /// What the living ones are asked for most.
     pub(super) key_rates: Vec<KeyRate>,
+    /// Whom they find slow.
+    pub(super) complaints: BTreeMap<NodeId, Complaints>,
 }
 
 /// Another process that runs under our node id.
@@ -184,7 +186,11 @@ fn observe(chitchat: &Chitchat, me: &ChitchatId, heard: &mut BTreeMap<ChitchatId
         .filter(|id| id.node_id == me.node_id && outranks(id, me))
         .max_by_key(|id| id.generation_id);
     let living = newest.values().filter(|(_, node)| node.live);
+    let complaints = living.clone().filter_map(|(id, node)| {
+        Some((node.node_id.clone(), schema::parse_slow(states.get(*id)?.get(schema::SLOW)?)))
+    });
     Observation {
+        complaints: complaints.collect(),
         key_rates: living
             .filter_map(|(id, _)| states.get(*id)?.get(schema::HOT))
             .flat_map(schema::parse_hot)

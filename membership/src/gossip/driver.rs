@@ -6,6 +6,7 @@ use super::{
     seeds::Lookups,
 };
 use crate::{
+    complaints::Complaints,
     node_info::RingDigest,
     ring,
     view::{Cluster, ClusterView},
@@ -39,6 +40,7 @@ struct Published {
     record: Option<Arc<RingRecord>>,
     ready: Option<bool>,
     generation: Option<u64>,
+    complaints: Complaints,
 }
 
 impl Driver {
@@ -97,7 +99,11 @@ impl Driver {
     }
 
     async fn publish(&mut self, view: &ClusterView) {
-        let news = self.published.news(view);
+        let (mut news, complaints) = (self.published.news(view), self.cluster.own_complaints());
+        if complaints != self.published.complaints {
+            news.push(schema::slow(&complaints));
+            self.published.complaints = complaints;
+        }
         if !news.is_empty() {
             self.agent.publish(news).await;
         }
@@ -106,6 +112,7 @@ impl Driver {
     async fn observe(&mut self) {
         let observation = self.agent.observe().await;
         self.cluster.observe_nodes(observation.nodes);
+        self.cluster.observe_complaints(observation.complaints);
         self.cluster.key_rates().observe(observation.key_rates);
         if let Some(rival) = observation.rival {
             let event = GossipEvent::DuplicateNodeId { incarnation: rival.incarnation, gossip: rival.gossip };

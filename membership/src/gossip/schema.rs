@@ -10,9 +10,11 @@
 //! | `ready` | `1` when all vnodes are rebuilt, else `0` |
 //! | `ring` | `epoch:phase:digest`, the digest in hexadecimal; absent without a record |
 //! | `hot` | `hash:reads:saved:keep_ms` of its most read keys, hexadecimal, with commas; absent until it has any |
+//! | `slow` | hashes of the ids of the nodes that it finds slow, hexadecimal, with commas; absent until there are any |
 //!
 //! The node's id and gossip address are part of its identity in gossip and have no keys; nor has the number of its start.
 
+use crate::complaints::{Complaints, MAX_COMPLAINTS};
 use crate::key_rates::{KeyRate, MAX_KEY_RATES};
 use crate::node_info::{Addresses, NodeInfo, RingDigest};
 use shoal_proto::types::{NodeId, Phase};
@@ -106,6 +108,19 @@ pub(super) fn parse_hot(value: &str) -> impl Iterator<Item = KeyRate> {
         let (hash, reads, saved) = (next()?, next()?.try_into().ok()?, next()?.try_into().ok()?);
         Some(KeyRate { hash, reads, saved, keep_ms: next()?.try_into().ok()? })
     })
+}
+
+/// The key of a node's [`Complaints`].
+pub(super) const SLOW: &str = "slow";
+const _: () = assert!(MAX_COMPLAINTS * "0123456789abcdef,".len() <= MAX_VALUE_BYTES);
+
+pub(super) fn slow(complaints: &Complaints) -> Pair {
+    (SLOW, Vec::from_iter(complaints.iter().map(|hash| format!("{hash:x}"))).join(","))
+}
+
+/// Skips what is malformed.
+pub(super) fn parse_slow(value: &str) -> Complaints {
+    value.split(',').take(MAX_COMPLAINTS).filter_map(|hash| u64::from_str_radix(hash, 16).ok()).collect()
 }
 
 /// Who the keys and values belong to.

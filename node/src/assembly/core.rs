@@ -165,6 +165,7 @@ impl Core {
             super::quotas::exchange(self.auth.quotas.clone(), local.clone(), coordinator.bus.clone());
         let mut workers = vec![
             Worker::new("peer-links", peers.clone().follow()),
+            Worker::new("peer-delays", peers.clone().watch_delays()),
             Worker::new("ring", agent.run(shutdown.clone())),
             Worker::new("timekeeper", timekeeper.clone().run(shutdown.clone())),
             Worker::new("rebuild", rebuild.run(shutdown.clone())).with_backlog(local, unready_vnodes),

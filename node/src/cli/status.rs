@@ -23,6 +23,9 @@ pub(crate) struct Status {
     /// List the node's background workers instead of the cluster
     #[arg(long)]
     workers: bool,
+    /// Exit with 1 if keys have no quorum
+    #[arg(long)]
+    check: bool,
 }
 
 #[derive(Serialize)]
@@ -37,6 +40,8 @@ struct Cluster<'a> {
     nodes: Vec<Node<'a>>,
     /// The members that are dead, or out of the answering node's reach.
     members_down: Vec<&'a str>,
+    /// The members that answer so late that requests avoid them.
+    members_slow: Vec<String>,
     /// The share of the keys, from 0 to 1, of which no majority of the owners is up and ready.
     keys_without_quorum_ratio: f64,
     local: LocalReport,
@@ -124,6 +129,7 @@ impl Status {
         let cluster = Cluster {
             keys_without_quorum_ratio: keys_without_quorum(&remote.ring().await?),
             notice: activity.notice,
+            members_slow: activity.slow_members,
             workers,
             regions,
             single_slot_databases,
@@ -138,7 +144,8 @@ impl Status {
         } else {
             cluster.print()?
         }
-        Ok(ExitCode::SUCCESS)
+        let lacks_quorum = cluster.epoch == 0 || cluster.keys_without_quorum_ratio > 0.0;
+        Ok(u8::from(self.check && lacks_quorum).into())
     }
 }
 
@@ -155,6 +162,7 @@ impl<'a> From<&'a shoal_client::Status> for Cluster<'a> {
             answered_by: status.node_id.as_str(),
             nodes: status.nodes.iter().map(Node::from).collect(),
             members_down: down.map(|node| node.node_id.as_str()).collect(),
+            members_slow: Vec::new(),
             keys_without_quorum_ratio: 0.0,
             local: status.local.into(),
             namespaces: Vec::new(),
@@ -284,6 +292,9 @@ impl Cluster<'_> {
                 "{down} of {members} members {are} down: {}",
                 self.members_down.join(", ")
             ))?;
+        }
+        if !self.members_slow.is_empty() {
+            output::line(format!("slow, and avoided by requests: {}", self.members_slow.join(", ")))?;
         }
         if share > 0.0 {
             output::line(format!("{} of the keys have no quorum", percent(share.max(0.001))))?;

@@ -337,6 +337,10 @@ impl ClusterInfo for NodeFacts {
         outages::keys_without_quorum(&self.parts.cluster.view())
     }
 
+    fn slow_members(&self) -> Vec<NodeId> {
+        outages::slow_members(&self.parts.cluster.view()).cloned().collect()
+    }
+
     fn regions(&self) -> Vec<RegionStatus> {
         self.parts.regions.as_ref().map(|regions| regions.status()).unwrap_or_default()
     }

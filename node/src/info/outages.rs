@@ -1,9 +1,12 @@
-//! Logs which members are down, and how many keys that leaves without a quorum.
+//! Logs which members are down or slow, and how many keys that leaves without a quorum.
 
 use crate::admin::share_without_quorum;
 use shoal_membership::ClusterView;
 use shoal_proto::types::NodeId;
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 /// A node that has just started has not heard of the living members yet.
 const FIRST_GOSSIP: Duration = Duration::from_secs(5);
@@ -12,6 +15,7 @@ const FIRST_GOSSIP: Duration = Duration::from_secs(5);
 #[derive(Default)]
 pub(super) struct Outages {
     members: BTreeMap<NodeId, Seen>,
+    slow: BTreeSet<NodeId>,
     share: f64,
 }
 
@@ -29,9 +33,19 @@ pub(super) fn keys_without_quorum(view: &ClusterView) -> f64 {
         .map_or(0.0, |record| share_without_quorum(record.table(), |owner| votes[usize::from(owner)]))
 }
 
+/// See [`crate::admin::ClusterInfo::slow_members`].
+pub(super) fn slow_members(view: &ClusterView) -> impl Iterator<Item = &NodeId> {
+    view.members().iter().zip(0..).filter(|(_, index)| view.is_slow(*index)).map(|(it, _)| &it.node_id)
+}
+
 impl Outages {
     /// Logs what has changed since the last view.
     pub(super) fn observe(&mut self, view: &ClusterView, uptime: Duration) {
+        let were_slow = std::mem::replace(&mut self.slow, slow_members(view).cloned().collect());
+        self.slow.difference(&were_slow).for_each(|member| tracing::warn!(%member, "member is slow"));
+        were_slow
+            .difference(&self.slow)
+            .for_each(|member| tracing::info!(%member, "member is no longer slow"));
         let before = std::mem::take(&mut self.members);
         for it in view.members().iter().filter(|member| member.node_id != *view.me()) {
             let (member, up) = (&it.node_id, Seen::Up { generation: it.generation });

@@ -231,6 +231,8 @@ fn membership(parts: &Parts) -> Vec<Family> {
         Family::gauge("members_live", "Members that seem to live").value(live),
         Family::gauge("members_down", "Members that are dead or out of this node's reach")
             .value(view.members().len() - live),
+        Family::gauge("members_slow", "Members that answer so late that requests avoid them")
+            .value(super::outages::slow_members(&view).count()),
         Family::gauge("keys_without_quorum_ratio", "Share of the keys without a majority of ready owners")
             .value(Value::Real(super::outages::keys_without_quorum(&view))),
         Family::gauge("gateways", "Nodes in sight that are no members").value(gateways),

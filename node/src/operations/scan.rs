@@ -418,7 +418,9 @@ impl Scanner {
     fn candidates(&self, view: &ClusterView, vnode: Vnode) -> Vec<u16> {
         let owners = view.owners(vnode).iter().copied();
         let mut owners: Vec<u16> = owners.filter(|owner| self.replicas.can_ask(view, *owner)).collect();
-        owners.sort_by_key(|owner| (Some(*owner) != view.my_index(), !view.member(*owner).live));
+        owners.sort_by_key(|owner| {
+            (Some(*owner) != view.my_index(), !view.member(*owner).live, view.is_slow(*owner))
+        });
         owners
     }
 }

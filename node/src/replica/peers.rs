@@ -3,6 +3,7 @@
 mod connect;
 mod links;
 mod messages;
+mod slowness;
 
 pub(crate) use links::Links;
 
@@ -19,12 +20,16 @@ use parking_lot::RwLock;
 use shoal_membership::{Cluster, ClusterView, Env, NodeInfo};
 use shoal_peer::{Link, LinkParts, payload_bytes};
 use shoal_proto::types::{Arrival, Cause, NodeId, PeerLink, ReplicaOp};
+use slowness::Slowness;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, OnceLock, Weak},
     time::Duration,
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
+
+/// How often the delays of the peers are sampled. Each is asked for its time as often, so none lacks samples.
+const SAMPLE: Duration = Duration::from_secs(1);
 
 /// What the links need to know of their node.
 #[derive(Clone)]
@@ -124,6 +129,16 @@ impl Peers {
                 () = self.shutdown.cancelled() => return self.peers.write().clear(),
                 changed = views.changed() => if changed.is_err() { return },
             }
+        }
+    }
+
+    /// Tells the cluster which peers this node finds slow, until shutdown.
+    pub(crate) async fn watch_delays(self: Arc<Self>) {
+        let mut slowness = Slowness::default();
+        while tokio::time::timeout(SAMPLE, self.shutdown.cancelled()).await.is_err() {
+            let sample = |(node, peer): (&NodeId, &Peer)| (node.clone(), peer.lanes.operations.take_delay());
+            let delays = self.peers.read().iter().map(sample).collect();
+            self.cluster.complain_of(&slowness.judge(&delays));
         }
     }
 

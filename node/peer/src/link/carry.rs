@@ -285,7 +285,7 @@ impl Outgoing {
             }
         };
         self.last_id = id;
-        Some(InFlight { deadline, waiter, slot: queued.slot })
+        Some(InFlight { sent: now, deadline, waiter, slot: queued.slot })
     }
 }
 
@@ -300,11 +300,14 @@ async fn receive(
     loop {
         let mut next = reader.next().await.map(Some);
         let (now, view) = (Instant::now(), cluster.glance());
+        let mut last_sent = None;
+        let mut take =
+            |id: u64| in_flight.lock().remove(&id).inspect(|it| last_sent = last_sent.max(Some(it.sent)));
         loop {
             match next {
                 Ok(Some(Message::One(reply))) => {
                     witness(view.me().as_str(), &reply);
-                    let waiting = in_flight.lock().remove(&reply.id);
+                    let waiting = take(reply.id);
                     if let Some(InFlight { waiter: Waiter::Request(done), slot: _slot, .. }) = waiting {
                         let answer = decode(reply, link);
                         if matches!(answer, ReplicaAnswer::Refused(Refusal::Behind { .. })) {
@@ -315,9 +318,10 @@ async fn receive(
                 }
                 Ok(Some(Message::Batch(head, answers))) => {
                     witness(view.me().as_str(), &answers);
-                    let waiting = in_flight.lock().remove(&head.id);
-                    if let Some(InFlight { waiter: Waiter::Batch(mut flight), slot: _slot, deadline }) =
-                        waiting
+                    let waiting = take(head.id);
+                    if let Some(InFlight {
+                        waiter: Waiter::Batch(mut flight), slot: _slot, deadline, ..
+                    }) = waiting
                     {
                         // The owner was too busy for it: its writes become hints, not further requests.
                         let is_dropped = answers.is_empty() && deadline <= now;
@@ -330,7 +334,7 @@ async fn receive(
                     let Some(output) = Source::read(&output, &output) else {
                         return StreamError::Malformed("undecodable").into();
                     };
-                    let waiting = in_flight.lock().remove(&head.id);
+                    let waiting = take(head.id);
                     if let Some(InFlight { waiter: Waiter::Request(done), slot: _slot, .. }) = waiting {
                         done.call(Ok(ReplicaAnswer::Decision(Decision::Done(output))));
                     }
@@ -341,6 +345,9 @@ async fn receive(
             }
             next = reader.buffered();
         }
+        // Answers that nobody waits for any more are late, however short their timeouts were.
+        let delay = last_sent.map_or(SILENCE, |sent| now.duration_since(sent).min(SILENCE));
+        link.quickest.fetch_min(delay.as_micros() as u32, Ordering::Relaxed);
         let owes_more = !in_flight.lock().is_empty();
         let silence = pulse.lock().heard(now, owes_more);
         if silence > QUIET {
@@ -389,14 +396,16 @@ async fn sweep(in_flight: &Mutex<InFlightById>, pulse: &Mutex<Pulse>, link: &Lin
         }
         tokio::time::sleep(SWEEP).await;
         let now = Instant::now();
-        for (id, InFlight { waiter, slot, .. }) in
+        for (id, InFlight { sent, waiter, slot, .. }) in
             take_out(in_flight, |_, operation| operation.deadline <= now)
         {
             sometimes("request outlived its deadline");
             pulse.lock().missed();
             if link.is_bulk && slot.has_write() && !matches!(waiter, Waiter::Nobody) {
                 // Requests on its key keep following it.
-                in_flight.lock().insert(id, InFlight { deadline: now + STALL, waiter: Waiter::Nobody, slot });
+                in_flight
+                    .lock()
+                    .insert(id, InFlight { sent, deadline: now + STALL, waiter: Waiter::Nobody, slot });
             }
             waiter.fail(ReplicaError::Timeout);
         }

@@ -112,6 +112,8 @@ pub struct Link {
     has_frames: AtomicBool,
     /// The peer protocol of the last stream; 0 before the first.
     protocol: AtomicU32,
+    /// The shortest time in microseconds that an answer took since [`Link::take_delay`].
+    quickest: AtomicU32,
     // Touched when the stream begins and when an operator asks.
     since: Mutex<Instant>,
     broken: Notify,
@@ -127,6 +129,7 @@ pub struct Link {
 type InFlightById = HashMap<u64, InFlight, BuildHasherDefault<DefaultHasher>>;
 
 struct InFlight {
+    sent: Instant,
     deadline: Instant,
     waiter: Waiter,
     slot: Slot,
@@ -172,6 +175,7 @@ impl Link {
             up: AtomicBool::new(false),
             has_frames: AtomicBool::new(false),
             protocol: AtomicU32::new(0),
+            quickest: AtomicU32::new(u32::MAX),
             since: Mutex::new(Instant::now()),
             broken: Notify::new(),
             busy: Notify::new(),
@@ -219,6 +223,13 @@ impl Link {
     #[must_use]
     pub fn age(&self) -> Option<Duration> {
         self.is_up().then(|| self.since.lock().elapsed())
+    }
+
+    /// The shortest time that an answer took since the last call; `None` without answers. Queues and requests that wait by
+    /// design do not raise it.
+    pub fn take_delay(&self) -> Option<Duration> {
+        let micros = self.quickest.swap(u32::MAX, Ordering::Relaxed);
+        (micros != u32::MAX).then(|| Duration::from_micros(micros.into()))
     }
 
     /// Requests and batches that wait for an answer or for the wire.

@@ -462,6 +462,7 @@ impl Driver {
             vnode: batch.vnode,
             ballot: self.ballot(view, batch.vnode, me, issued)?,
             dead,
+            slow: goal.targets.iter().copied().filter(|owner| view.is_slow(*owner)).collect(),
             goal,
             me,
             origins,
@@ -598,7 +599,8 @@ fn flush_of(view: &ClusterView, key: &Key) -> Option<Tag> {
 fn read_first_by(view: &ClusterView, vnode: Vnode, member: u16) -> Option<u16> {
     let (members, holders) = (view.record()?.members(), view.holders(vnode));
     let zone = |index: u16| &members[usize::from(index)].zone;
-    let is_near = |owner: &u16| view.member(*owner).live && zone(*owner) == zone(member);
+    let is_near =
+        |owner: &u16| view.member(*owner).live && !view.is_slow(*owner) && zone(*owner) == zone(member);
     holders.contains(&member).then_some(member).or_else(|| view.owners(vnode).iter().copied().find(is_near))
 }
 

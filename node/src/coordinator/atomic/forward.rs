@@ -49,10 +49,10 @@ enum Next {
     OtherLeader,
 }
 
-/// The owners of a vnode in the order in which they lead: the same on all nodes that agree on who lives.
+/// The owners of a vnode in the order in which they lead: the same on all nodes that agree on who lives and who is slow.
 pub(in crate::coordinator) fn leaders(replicas: &Replicas, view: &ClusterView, vnode: Vnode) -> Owners {
     let mut owners = Owners::from_slice(view.owners(vnode));
-    owners.sort_by_key(|owner| !replicas.lives(view, *owner));
+    owners.sort_by_key(|owner| (!replicas.lives(view, *owner), view.is_slow(*owner)));
     owners
 }
 
@@ -87,7 +87,8 @@ impl Forwarding<'_> {
         Attempted { leader: first, outcome: reply.outcome().await, forwarding: self }.go_on().await
     }
 
-    /// The usual attempt, which needs no plan. Its outcome appears at `place`. `None` unless the first owner lives and can be asked.
+    /// The usual attempt, which needs no plan. Its outcome appears at `place`. `None` unless the first owner that is not slow
+    /// lives and can be asked.
     pub(super) fn ask_first_owner(
         &self,
         (view, links): (&ClusterView, &Links),
@@ -95,13 +96,14 @@ impl Forwarding<'_> {
         reply: &Arc<Reply>,
         place: usize,
     ) -> Option<u16> {
-        let (leader, others) =
-            view.owners(vnode).split_first().filter(|(first, _)| view.member(**first).live)?;
+        let owners = view.owners(vnode);
+        let leader = owners.iter().find(|it| !view.is_slow(**it)).filter(|it| view.member(**it).live)?;
         if view.my_index() == Some(*leader) {
             self.lead_here(reply.expect(place, self.deadline));
         } else {
             let can_ask = |it: &u16| view.my_index() == Some(*it) || links.to(*it).is_some();
-            let (lanes, until) = (links.to(*leader)?, self.until(self.began, others.iter().any(can_ask)));
+            let has_successor = owners.iter().any(|it| it != leader && can_ask(it));
+            let (lanes, until) = (links.to(*leader)?, self.until(self.began, has_successor));
             lanes.submit(self.request(reply.expect(place, until)));
         }
         Some(*leader)

@@ -19,6 +19,8 @@ pub(super) struct Terms {
     pub(super) origins: Owners,
     /// The owners that count as dead.
     pub(super) dead: Owners,
+    /// Those that are asked last.
+    pub(super) slow: Owners,
     /// The keys lie in a single-slot database, whose clients read through rounds.
     pub(super) is_single_slot: bool,
     /// How long a phase waits for an owner before it asks another.
@@ -44,14 +46,16 @@ pub(super) struct Phase {
 }
 
 impl Terms {
-    /// The living owners that make a quorum with the leader, the origins first. The others follow the leader in the order of members,
+    /// The living owners that make a quorum with the leader, the origins first and the slow last. The others follow the leader in the order of members,
     /// so that most guesses of a turn share a message.
     pub(super) fn witnesses(&self) -> Owners {
         let Self { goal, me, .. } = self;
         let is_witness = |owner: &u16| owner != me && !self.dead.contains(owner) && self.takes_two();
         let mut witnesses = Owners::from_slice(&goal.targets);
         witnesses.retain(|owner| is_witness(owner));
-        witnesses.sort_unstable_by_key(|owner| (!self.origins.contains(owner), owner.wrapping_sub(*me)));
+        witnesses.sort_unstable_by_key(|owner| {
+            (!self.origins.contains(owner), self.slow.contains(owner), owner.wrapping_sub(*me))
+        });
         witnesses
     }
 

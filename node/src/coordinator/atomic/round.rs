@@ -134,7 +134,9 @@ impl Round {
     ) -> Self {
         let mut phase = Phase::new(&terms, now);
         phase.unasked.retain(|owner| *owner != terms.me);
-        phase.unasked.sort_by_key(|owner| (!terms.origins.contains(owner), terms.is_spare(*owner)));
+        phase.unasked.sort_by_key(|owner| {
+            (!terms.origins.contains(owner), terms.slow.contains(owner), terms.is_spare(*owner))
+        });
         Self {
             repeats,
             ..Self::at(terms, Stage::Prepare(Arc::new(prepare), Box::new(evidence)), phase, Kind::Direct)

@@ -38,6 +38,7 @@ fn terms(owners: u16, origins: &[u16]) -> Terms {
         me: A,
         origins: origins.into(),
         dead: Owners::new(),
+        slow: Owners::new(),
         is_single_slot: false,
         hedge_after: HEDGE_AFTER,
         deadline: 20 * HEDGE_AFTER,
@@ -205,6 +206,7 @@ fn a_leader_that_is_outbid_after_its_witness_abandons_the_guess() {
 fn a_witness_completes_a_quorum() {
     let witnesses = [1, 2, 3, 4, 5].map(|owners| terms(owners, &[]).witnesses().to_vec());
     assert_eq!(witnesses, [vec![], vec![B], vec![B, C], vec![], vec![]]);
+    assert_eq!(Terms { slow: [B][..].into(), ..terms(3, &[]) }.witnesses()[..], [C, B]);
     assert_eq!(Terms { dead: [B][..].into(), ..terms(3, &[]) }.witnesses()[..], [C]);
 }
 

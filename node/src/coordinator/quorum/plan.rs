@@ -53,7 +53,9 @@ impl Plan {
             return Err(Self::too_few(level, owners.len()));
         }
         // A stable sort keeps the preference order within each class.
-        owners.sort_by_key(|owner| (Some(*owner) != view.my_index(), !view.member(*owner).live));
+        owners.sort_by_key(|owner| {
+            (Some(*owner) != view.my_index(), !view.member(*owner).live, view.is_slow(*owner))
+        });
         let counterparts = view.owner_sets(vnode).nth(1).map(Owners::from_slice);
         let counterparts = counterparts.filter(|_| !mutant::active("one_quorum_while_owners_change"));
         Ok(Self { vnode, stamp, level, required, owners, counterparts })

@@ -321,7 +321,8 @@ impl Admin for GrpcFrontend {
     async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
         self.caller(&request, Scope::Read)?;
         let reports = self.info.survey().await;
-        Ok(Response::new(translate::status(
+        let slow_members = self.info.slow_members().iter().map(ToString::to_string).collect();
+        let status = translate::status(
             self.info.status(),
             self.info.stats(),
             self.info.notice(),
@@ -329,7 +330,8 @@ impl Admin for GrpcFrontend {
             self.info.regions(),
             self.info.hot_spots(&reports),
             reports,
-        )))
+        );
+        Ok(Response::new(StatusResponse { slow_members, ..status }))
     }
 
     async fn explain(&self, request: Request<ExplainRequest>) -> Result<Response<ExplainResponse>, Status> {

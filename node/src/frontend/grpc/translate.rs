@@ -246,6 +246,7 @@ pub(super) fn status(
         workers: workers.into_iter().map(worker).collect(),
         regions: regions.into_iter().map(Into::into).collect(),
         hot_spots: hot_spots.into_iter().map(hot_spot).collect(),
+        slow_members: Vec::new(),
     }
 }
 

@@ -53,6 +53,7 @@ async fn cluster(State(info): State<Arc<dyn ClusterInfo>>) -> ([(HeaderName, Hea
     });
     let document = Document {
         keys_without_quorum_ratio: info.keys_without_quorum(),
+        members_slow: info.slow_members().iter().map(ToString::to_string).collect(),
         regions,
         single_slot_databases: databases.collect(),
         tiers: tiers.into_iter().filter(|(_, stats)| stats.is_used()).map(Tiers::from).collect(),
@@ -79,6 +80,8 @@ struct Document {
     nodes: Vec<Node>,
     /// The members that are dead, or out of the answering node's reach.
     members_down: Vec<String>,
+    /// The members that answer so late that requests avoid them.
+    members_slow: Vec<String>,
     /// The share of the keys, from 0 to 1, of which no majority of the owners is up and ready.
     keys_without_quorum_ratio: f64,
     /// The keys that copies serve.
@@ -241,6 +244,7 @@ impl Document {
         Self {
             nodes: nodes.collect(),
             members_down: down.map(|node| node.info.node_id.to_string()).collect(),
+            members_slow: Vec::new(),
             keys_without_quorum_ratio: 0.0,
             regions: Vec::new(),
             single_slot_databases: Vec::new(),

@@ -111,8 +111,8 @@ impl Driver<'_, '_> {
         self.wake_after(pause);
     }
 
-    /// Asks the best owner `among` these: this node unless it is behind, or else a living one that is ready, in its own zone, to which
-    /// a message is about to leave.
+    /// Asks the best owner `among` these: this node unless it is behind, or else a living one that is ready and not slow, in its own zone,
+    /// to which a message is about to leave.
     #[inline]
     fn ask(&mut self, among: Places, is_hedge: bool) {
         let (links, is_query) = (self.links(), matches!(self.request.job, Job::Query(_)));
@@ -125,6 +125,7 @@ impl Driver<'_, '_> {
                 Some(owner) == view.my_index(),
                 !view.member(owner).live,
                 !view.is_ready(owner),
+                view.is_slow(owner),
                 !links.is_near(owner),
                 !is_leaving,
             )

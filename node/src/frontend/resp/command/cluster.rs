@@ -251,10 +251,12 @@ fn summary(info: &dyn ClusterInfo) -> String {
     }
     let members = status.nodes.iter().filter(|node| node.member).count();
     let state = if assigned == u32::from(SLOTS) && failed == 0 { "ok" } else { "fail" };
+    // They are served at ONE. Libraries refuse to connect to a cluster whose state is `fail`.
+    let without_quorum = (info.keys_without_quorum() * f64::from(SLOTS)) as u32;
     format!(
         "cluster_enabled:1\r\ncluster_state:{state}\r\ncluster_slots_assigned:{assigned}\r\ncluster_slots_ok:{}\r\n\
          cluster_slots_pfail:0\r\ncluster_slots_fail:{failed}\r\ncluster_known_nodes:{}\r\ncluster_size:{members}\r\n\
-         cluster_current_epoch:{}\r\ncluster_my_epoch:{}\r\n",
+         cluster_current_epoch:{}\r\ncluster_my_epoch:{}\r\ncluster_slots_without_quorum:{without_quorum}\r\n",
         assigned - failed,
         status.nodes.len(),
         status.epoch,
