@@ -3,6 +3,7 @@
 use crate::clock::ClusterClock;
 use crate::copies::Copies;
 use parking_lot::Mutex;
+use shoal_membership::ring::recovery::follows;
 use shoal_proto::types::{Tag, UnixMillis, WriterId};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -63,13 +64,13 @@ impl Heard {
     }
 
     /// Whether a node of this cluster may be talked to. The first one that has a ring decides which cluster it is;
-    /// whoever has no ring belongs to none yet.
+    /// whoever has no ring belongs to none yet. A cluster that was recovered from it takes its place.
     pub(crate) fn admits(&self, cluster_id: u64) -> bool {
         if cluster_id == 0 {
             return true;
         }
-        let met = self.cluster_id.compare_exchange(0, cluster_id, Ordering::AcqRel, Ordering::Acquire);
-        met.is_ok() || met == Err(cluster_id)
+        let admit = |met| (met == 0 || met == cluster_id || follows(cluster_id, met)).then_some(cluster_id);
+        self.cluster_id.fetch_update(Ordering::AcqRel, Ordering::Acquire, admit).is_ok()
     }
 }
 

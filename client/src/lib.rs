@@ -71,6 +71,7 @@ mod members;
 mod mutant;
 mod node;
 mod outcome;
+mod recovery;
 mod regions;
 mod retry;
 mod router;

@@ -85,7 +85,9 @@ impl Topology {
     /// What `told` is to whoever holds this one.
     pub(crate) fn compare(&self, told: &Self) -> News {
         let is_known = |topology: &Self| topology.cluster_id != 0;
-        if is_known(self) && is_known(told) && self.cluster_id != told.cluster_id {
+        let is_same =
+            self.cluster_id == told.cluster_id || ring::recovery::follows(told.cluster_id, self.cluster_id);
+        if is_known(self) && is_known(told) && !is_same {
             return News::Foreign;
         }
         match told.version().cmp(&self.version()) {

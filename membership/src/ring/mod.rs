@@ -2,6 +2,8 @@
 
 pub mod ballot;
 pub mod change;
+#[doc(hidden)]
+pub mod recovery;
 pub mod table;
 
 use crc::{CRC_16_XMODEM, Crc, Table};

@@ -9,6 +9,7 @@ use sha2::Sha256;
 use shoal_membership::{
     Cluster, Secrets,
     hooks::{buggify, sometimes},
+    ring::recovery::follows,
 };
 use shoal_proto::types::NodeId;
 use shoal_proto::wire::replica::v1::{Challenge, Hello};
@@ -319,7 +320,8 @@ enum Side {
 
 /// A node without a record has no founding to compare.
 fn same_founding(theirs: u64, ours: u64) -> Result<(), HandshakeError> {
-    if theirs != ours && theirs != 0 && ours != 0 {
+    // A member that has missed a recovery learns of it over its links.
+    if theirs != ours && theirs != 0 && ours != 0 && !follows(theirs, ours) && !follows(ours, theirs) {
         return Err(HandshakeError::OtherFounding { theirs, ours });
     }
     Ok(())

@@ -25,6 +25,7 @@ mod namespace;
 mod node_start;
 pub(crate) mod output;
 mod quota;
+mod recover;
 mod regions;
 mod reload;
 mod remote;
@@ -105,6 +106,8 @@ enum Command {
     Backup(migration::Backup),
     /// Load a backup into a cluster of any size
     Restore(migration::Restore),
+    /// Make a cluster of the survivors of a lost majority; without --confirm it shows the loss, with exit code 1
+    Recover(recover::Recover),
     /// Make a node a member: it takes over its share of the keys
     Join(members::Join),
     /// Have the node that is asked hand over its keys and be a member no longer
@@ -173,6 +176,7 @@ impl Cli {
             Command::Export(command) => command.run().await,
             Command::Backup(command) => command.run().await,
             Command::Restore(command) => command.run().await,
+            Command::Recover(command) => command.run().await,
             Command::Join(command) => command.run().await,
             Command::Leave(command) => command.run().await,
             Command::Remove(command) => command.run().await,

@@ -46,7 +46,19 @@ impl Remote {
     /// # Errors
     /// When none does; tells why of each. When the one that does asks for another token.
     pub(crate) async fn connect(target: &Target, consistency: Option<Consistency>) -> anyhow::Result<Self> {
-        let config = config(target)?;
+        Self::open(target, config(target)?, consistency).await
+    }
+
+    /// The same for calls that may take up to `timeout`.
+    pub(crate) async fn connect_within(target: &Target, timeout: Duration) -> anyhow::Result<Self> {
+        Self::open(target, ClientConfig { timeout, ..config(target)? }, None).await
+    }
+
+    async fn open(
+        target: &Target,
+        config: ClientConfig,
+        consistency: Option<Consistency>,
+    ) -> anyhow::Result<Self> {
         let is_plain = config.tls.is_none();
         let client =
             Client::connect(&target.node, config).await.map_err(|error| unreached(error, is_plain))?;

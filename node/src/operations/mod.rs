@@ -1,6 +1,7 @@
 //! Requests about the cluster or about many keys. No consistency level applies to them.
 //!
 //! - `members`, `config`, `namespace`, `flush`, `databases` and `single_slot` change the ring record through `agreement`.
+//! - `recovery` replaces the record when no majority is left to change it.
 //! - `scan` and `explain` ask owners what they hold; `cursor` and `explanation` decide for them.
 
 mod agreement;
@@ -12,6 +13,7 @@ mod explanation;
 mod flush;
 mod members;
 mod namespace;
+mod recovery;
 mod scan;
 mod single_slot;
 mod slots;
@@ -22,6 +24,7 @@ pub use explanation::{Explanation, Held, OwnerCopy};
 pub use flush::{FlushReply, Keyspaces};
 pub use members::{Members, MembersReply};
 pub use namespace::{NamespaceReply, Namespaces};
+pub use recovery::RecoveryPlan;
 pub use scan::{KeyFilter, ScanReply, ScanRequest, Scanner, SlotReply};
 pub use shoal_commands::glob::Glob;
 pub use slots::Slots;
@@ -46,6 +49,7 @@ pub struct Operations {
     pub scanner: Scanner,
     /// Reports the copies of a key.
     pub explainer: Explainer,
+    replicas: Replicas,
 }
 
 impl Operations {
@@ -64,6 +68,7 @@ impl Operations {
             keyspaces: Keyspaces::new(cluster.clone(), replicas.clone(), agreement),
             scanner: Scanner::new(cluster.clone(), replicas.clone(), live.clone()),
             explainer: Explainer::new(cluster.clone(), replicas.clone()),
+            replicas: replicas.clone(),
         }
     }
 }

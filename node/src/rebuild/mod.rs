@@ -221,7 +221,8 @@ impl Rebuild {
             let hopeful = *self.hopeful.entry(vnode).or_insert_with(Instant::now);
             let lost_patience = hopeful.elapsed() > self.config.patience;
             let mut decision = decide(my_place(view, vnode), my_generation, &co_owners, lost_patience);
-            if self.covered.contains(&vnode) {
+            let is_recovered = view.record().is_some_and(|it| self.replicas.local.ring.is_recovery(it));
+            if self.covered.contains(&vnode) || is_recovered {
                 decision = decide::with_one_source(decision, &co_owners);
             }
             self.trust_writes(view, vnode, &decision, &co_owners);

@@ -2,7 +2,7 @@
 
 use super::{LocalReplica, Replicas};
 use shoal_peer::message::{Call, PeerError, Reply, Request};
-use shoal_proto::types::NodeId;
+use shoal_proto::types::{NodeId, Trust};
 use std::time::Duration;
 
 impl LocalReplica {
@@ -19,6 +19,10 @@ impl LocalReplica {
             Request::GetChunk(call) => Reply::GetChunk(self.chunk(&call.wanted)),
             Request::GetChecksums(call) => Reply::GetChecksums(self.checksums(&call.keys)),
             Request::GetLastUses(call) => Reply::GetLastUses(self.last_uses(&call.keys)),
+            Request::ListReadyVnodes(_) => {
+                let held = self.cluster.view().held_vnodes().into_iter();
+                Reply::ListReadyVnodes(held.filter(|it| self.vnodes.trust(*it) == Trust::Ready).collect())
+            }
             _ => return None,
         })
     }

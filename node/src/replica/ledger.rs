@@ -10,7 +10,7 @@ use shoal_membership::{
     Cluster, HybridClock, StateError, StateFile,
     env::on_disk,
     hooks::{sometimes, stall},
-    ring::ballot::Acceptor,
+    ring::{ballot::Acceptor, recovery},
 };
 use shoal_proto::types::{Ballot, ClusterConfig, NodeId, NodeState, RingRecord, RingVote};
 use std::{
@@ -51,6 +51,8 @@ pub struct RingLedger {
     trust: Arc<VnodeStates>,
     follower: OnceLock<ConfigFollower>,
     left_behind_at: AtomicU64,
+    /// The epoch with which this start has entered a recovered cluster.
+    recovered_at: AtomicU64,
 }
 
 /// A record cannot be adopted.
@@ -102,6 +104,7 @@ impl RingLedger {
         let notice = Mutex::default();
         Ok(Self {
             left_behind_at: AtomicU64::new(clock.ticks()),
+            recovered_at: AtomicU64::new(0),
             state,
             changes: AtomicU64::new(0),
             saved: AtomicU64::new(0),
@@ -176,6 +179,11 @@ impl RingLedger {
     /// The ticks of the clock when this node last learnt that a member is left behind.
     pub(super) fn left_behind_at(&self) -> u64 {
         self.left_behind_at.load(SeqCst)
+    }
+
+    /// Whether `record` is that of a recovery. An operator has accepted then that vnodes are filled from a single copy.
+    pub(crate) fn is_recovery(&self, record: &RingRecord) -> bool {
+        self.recovered_at.load(SeqCst) == record.epoch()
     }
 
     /// The highest ballot round promised so far.
@@ -270,7 +278,15 @@ impl RingLedger {
         let file = begins_anew.then(|| self.file.lock());
         let mut state = self.state.lock();
         if let Some(known) = &state.record {
-            if known.cluster_id() != record.cluster_id() {
+            if recovery::follows(known.cluster_id(), record.cluster_id()) {
+                return Ok(false);
+            }
+            if recovery::follows(record.cluster_id(), known.cluster_id()) && known.epoch() < record.epoch() {
+                let cluster_id = format_args!("{:016x}", record.cluster_id());
+                let is_member = record.index_of(&state.node_id).is_some();
+                tracing::warn!(%cluster_id, is_member, "the cluster was recovered: only its members keep their keys");
+                self.recovered_at.store(record.epoch(), SeqCst);
+            } else if known.cluster_id() != record.cluster_id() {
                 return Err(LearnError::OtherCluster {
                     theirs: record.cluster_id(),
                     ours: known.cluster_id(),

@@ -6,7 +6,7 @@ use crate::{
     transfer::{Chunk, Wanted},
 };
 use bytes::Bytes;
-use shoal_proto::types::{NodeId, OperationNumber, Program, Tag, TierStats};
+use shoal_proto::types::{NodeId, OperationNumber, Program, Tag, TierStats, Vnode};
 use std::sync::Arc;
 
 /// Makes a struct of each row, and a variant of [`Request`] and of [`Reply`].
@@ -139,6 +139,9 @@ calls! {
     40 GetEntries { walk: Walk } -> Option<Entries>;
     /// The same for the versions that have changed or expired `above` a change tag.
     41 ListChanges { walk: Walk, above: Option<Tag> } -> Option<Changes>;
+
+    /// The vnodes that the node holds in full.
+    60 ListReadyVnodes -> Vec<Vnode>;
 }
 
 /// What clients subscribe to.

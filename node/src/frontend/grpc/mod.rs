@@ -17,6 +17,7 @@ pub(crate) mod fuzzing;
 mod keyspace;
 mod leases;
 mod pipeline;
+mod recovery;
 mod session;
 mod tiers;
 mod translate;
