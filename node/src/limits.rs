@@ -23,6 +23,13 @@ pub use shoal_peer::limits::{
 };
 pub(crate) use shoal_store::limits::HURRY_AT_PRESSURE;
 
+/// Backups of single-slot databases that a node leads at once.
+pub(crate) const UNDO_LOGS: usize = 4;
+/// The keys that are edited during such a backup, and their old values that it has not fetched yet.
+pub(crate) const UNDO_LOG_BYTES: usize = 128 << 20;
+/// What it fetches of them at once.
+pub(crate) const UNDO_PAGE_BYTES: usize = 512 << 10;
+
 /// How often one operation waits for flash before it is refused.
 pub(crate) const FLASH_LOADS: usize = 8;
 /// The longest that a command waits for others only to keep its order, whatever its timeout.

@@ -45,6 +45,36 @@ groups:
           description: >-
             All nodes are dead, or Prometheus cannot scrape them.
 
+      - alert: ShoalMemberSlow
+        expr: max by (job) (shoal_members_slow) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.job }}: members answer late: {{ $value }}"
+          description: >-
+            Requests avoid them, and wait for them once another owner fails. `shoal status` names them. Check their machines and networks.
+
+      # A node forgets both values when it restarts. After you end a schedule, silence it for a week.
+      - alert: ShoalBackupTooOld
+        expr: time() - max by (job) (max_over_time(shoal_backup_taken_at_seconds[7d])) > 2 * (max by (job) (max_over_time(shoal_backup_interval_seconds[7d])) > 0)
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.job }}: the newest backup is older than two intervals"
+          description: >-
+            `shoal backup --every` has stopped or fails. Its output has the cause.
+
+      - alert: ShoalTombstonesDropped
+        expr: increase(shoal_store_markers_dropped_total[10m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} dropped tombstones before all owners had them"
+          description: >-
+            Keys that were deleted at ONE may return from an owner that missed the deletion. Bring absent members back, or add memory.
+
       - alert: ShoalTombstonesDisplaceValues
         expr: shoal_store_tombstone_pressure > 1
         for: 2m

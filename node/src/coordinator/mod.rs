@@ -170,6 +170,10 @@ impl Coordinator {
         &self.operations
     }
 
+    pub(crate) fn metrics(&self) -> &Metrics {
+        &self.metrics
+    }
+
     /// Which keyspace each database names, by the newest record.
     #[must_use]
     pub fn databases(&self) -> Databases {

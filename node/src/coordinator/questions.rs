@@ -3,7 +3,7 @@
 use super::{Confirmation, Coordinator, Redelivery};
 use crate::replica::Coordinates;
 use futures::{FutureExt as _, future::BoxFuture};
-use shoal_peer::message::KeepPop;
+use shoal_peer::message::{KeepPop, Request, Served};
 use shoal_proto::types::{NodeId, UnixMillis};
 use std::sync::Arc;
 
@@ -18,5 +18,9 @@ impl Coordinates for Coordinator {
 
     fn start_id(&self) -> u64 {
         self.numbering(&self.cluster.view(), UnixMillis::default()).start()
+    }
+
+    fn answer_undo(self: Arc<Self>, request: Request) -> Served {
+        self.serve_undo(request)
     }
 }

@@ -32,7 +32,7 @@ pub use table::{Counters, Durations, Label, Labels};
 use parking_lot::Mutex;
 use prometheus_client::{
     encoding::text,
-    metrics::counter::Counter,
+    metrics::{counter::Counter, gauge::Gauge},
     registry::{Metric, Registry, Unit},
 };
 use sample::Scrape;
@@ -67,6 +67,10 @@ macro_rules! metrics {
 metrics! {
     /// Clients and requests refused for what they have not proven or may not do.
     auth_refused: Counters<(FrontendName, Refused)> = "auth_refused";
+    /// When the newest backup of a schedule that asks this node began, in Unix time; 0 without one.
+    backup_taken_at: Gauge = "backup_taken_at" in Seconds;
+    /// The time between the backups of that schedule; 0 without one.
+    backup_interval: Gauge = "backup_interval" in Seconds;
     /// Requests whose level was out of reach.
     unavailable: Counters<Consistency> = "coordinator_unavailable";
     /// Requests whose deadline passed.

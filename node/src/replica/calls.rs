@@ -23,6 +23,9 @@ impl LocalReplica {
                 let held = self.cluster.view().held_vnodes().into_iter();
                 Reply::ListReadyVnodes(held.filter(|it| self.vnodes.trust(*it) == Trust::Ready).collect())
             }
+            Request::HasRival(call) => {
+                Reply::HasRival(self.promises.lock().has_rival(call.vnode, call.ballot))
+            }
             _ => return None,
         })
     }

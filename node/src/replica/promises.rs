@@ -87,6 +87,12 @@ impl Promises {
         Ok(())
     }
 
+    /// Answers [`shoal_peer::message::HasRival`].
+    pub(super) fn has_rival(&mut self, vnode: Vnode, ballot: Tag) -> bool {
+        let state = self.of(vnode);
+        state.round.filter(|round| round.writer() != ballot.writer()).max(state.rival_round) > Some(ballot)
+    }
+
     /// Notes a round whose edits a silent owner may hold although this one lacks them.
     pub(super) fn note_rival(&mut self, vnode: Vnode, ballot: Tag) {
         let state = self.of(vnode);

@@ -126,6 +126,9 @@ pub(crate) trait Coordinates: Send + Sync {
 
     /// Answers [`message::GetStartId`].
     fn start_id(&self) -> u64;
+
+    /// Answers a call about an undo log.
+    fn answer_undo(self: Arc<Self>, request: message::Request) -> Served;
 }
 
 impl Parts {
@@ -223,10 +226,16 @@ impl Handler for Parts {
     }
 
     fn answer_call(&self, peer: &NodeId, request: message::Request) -> Served {
-        use message::Request::{ConfirmWrites, GetEntries, GetStartId, KeepPop, ListChanges};
+        use message::Request::{
+            CloseUndoLog, ConfirmWrites, GetEntries, GetStartId, KeepPop, ListChanges, OpenUndoLog,
+            ReadUndoLog,
+        };
         Served::Now(match (request, &self.coordinator) {
             (ConfirmWrites(_), Some(coordinator)) => {
                 return Served::Later(coordinator.clone().confirm_writes().map(Reply::ConfirmWrites).boxed());
+            }
+            (request @ (OpenUndoLog(_) | ReadUndoLog(_) | CloseUndoLog(_)), Some(coordinator)) => {
+                return coordinator.clone().answer_undo(request);
             }
             (KeepPop(pop), Some(coordinator)) => {
                 Some(Reply::KeepPop(coordinator.clone().keep_pop(peer, pop)))

@@ -13,9 +13,9 @@ impl LocalReplica {
         let local = self.clone();
         match self.try_handle(None, pull(peer.clone(), walk)) {
             Ok(answer) => Served::Now(Some(self.entries_reply(answer))),
-            Err(postponed) => {
-                Served::Later(async move { local.entries_reply(local.wait_for_disk(postponed).await) }.boxed())
-            }
+            Err(postponed) => Served::Later(
+                async move { local.entries_reply(local.wait_for_disk(postponed).await) }.boxed(),
+            ),
         }
     }
 

@@ -8,7 +8,7 @@ use super::{
     expiry_bytes, tag_bytes,
 };
 use crate::{
-    message::{Capacity, Changes, Entries, LastUse, Progress, Standing, Walk},
+    message::{Capacity, Changes, Entries, LastUse, OldValue, Progress, Standing, Walk},
     round::{AcceptKind, Intent, Promise, TransactionState},
     transfer::{Chunk, Wanted},
 };
@@ -184,6 +184,7 @@ structs! {
     Receipt { operation, fingerprint, keys, output }
     Capacity { limit, fixed, vnodes, saved, max_memory, compresses, lacked }
     Progress { caught_up, missing, missing_in }
+    OldValue { key, part, is_collection, expires_at }
     LastUse { tag, stamp, is_dead, at }
     Standing { takes_clients, standalone, sentinel }
 }

@@ -1,6 +1,6 @@
 //! The table of calls. A number is never used again, and neither fields nor replies change once they are released.
 
-use super::{Call, Capacity, Changes, Entries, LastUse, Progress, Standing, Walk};
+use super::{Call, Capacity, Changes, Entries, LastUse, OldValue, Progress, Standing, Walk};
 use crate::{
     batch::{Packed, Source},
     transfer::{Chunk, Wanted},
@@ -142,6 +142,14 @@ calls! {
 
     /// The vnodes that the node holds in full.
     60 ListReadyVnodes -> Vec<Vnode>;
+    /// Has the node log the values that its rounds replace in a single-slot database. The reply is the log's number, if there is room.
+    61 OpenUndoLog { database: u16 } -> Option<u64>;
+    /// The next values of that log, and whether it has more; `None` if it has ended.
+    62 ReadUndoLog { log: u64 } -> Option<(Vec<OldValue>, bool)>;
+    /// Ends the log. The reply says whether it has missed no edit.
+    63 CloseUndoLog { log: u64 } -> bool;
+    /// Whether the owner has promised a later ballot than `ballot` to another leader than that one's.
+    64 HasRival { vnode: Vnode, ballot: Tag } -> bool;
 }
 
 /// What clients subscribe to.

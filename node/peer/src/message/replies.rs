@@ -1,5 +1,6 @@
 //! The replies that have several fields.
 
+use bytes::Bytes;
 use shoal_proto::types::UnixMillis;
 
 /// The bytes of a node's memory that no eviction frees, and its limits.
@@ -54,4 +55,17 @@ pub struct LastUse {
     pub is_dead: bool,
     /// The last read, or the write of this version.
     pub at: UnixMillis,
+}
+
+/// What a key held when an undo log was opened. A long value comes in several parts in a row.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OldValue {
+    /// The key as clients name it.
+    pub key: Bytes,
+    /// A string, or an encoded collection; `None` if the key was missing.
+    pub part: Option<Bytes>,
+    /// The parts make up a collection.
+    pub is_collection: bool,
+    /// When it expires.
+    pub expires_at: Option<UnixMillis>,
 }

@@ -1,4 +1,4 @@
-//! Sends pipelines to a Shoal cluster at QUORUM, through one node at a time.
+//! Sends pipelines to a Shoal cluster at one level, through one node at a time.
 
 use super::connection::{Access, Connection, Interrupted, Reply, command};
 use crate::cli::{
@@ -12,7 +12,7 @@ use bytes::Bytes;
 use clap::Args;
 use shoal_client::Status;
 use shoal_node::limits;
-use shoal_proto::types::UnixMillis;
+use shoal_proto::types::{Consistency, UnixMillis};
 use std::collections::VecDeque;
 use tokio::time::{Instant, sleep};
 
@@ -31,6 +31,10 @@ pub(super) struct ClusterOptions {
 
 impl ClusterOptions {
     pub(super) async fn connect(&self) -> Result<(Remote, Status, Cluster)> {
+        self.connect_at(Consistency::Quorum).await
+    }
+
+    pub(super) async fn connect_at(&self, level: Consistency) -> Result<(Remote, Status, Cluster)> {
         let remote = Remote::connect(&self.target, None).await?;
         let status = remote.status().await?;
         ensure!(status.vnodes > 0, "the node has not joined a cluster yet");
@@ -42,7 +46,7 @@ impl ClusterOptions {
         }
         let password = self.target.token.read()?.map(|secret| secret.reveal().into());
         let access = Access { tls: self.target.tls.connector()?, user: self.user.clone().into(), password };
-        let mut cluster = Cluster { addresses, access, connection: None, window: limits::RESP_BATCH };
+        let mut cluster = Cluster { addresses, access, level, connection: None, window: limits::RESP_BATCH };
         cluster.connection = Some(cluster.dial().await?);
         Ok((remote, status, cluster))
     }
@@ -68,6 +72,7 @@ pub(super) struct Cluster {
     /// The node in use comes first.
     addresses: VecDeque<String>,
     access: Access,
+    level: Consistency,
     connection: Option<Connection>,
     /// Requests in one pipeline. It shrinks when the cluster does not keep up.
     window: usize,
@@ -78,7 +83,7 @@ impl Cluster {
     pub(super) fn fork(&self, number: usize) -> Self {
         let mut addresses = self.addresses.clone();
         addresses.rotate_left(number % addresses.len());
-        Self { addresses, access: self.access.clone(), connection: None, window: self.window }
+        Self { addresses, access: self.access.clone(), connection: None, ..*self }
     }
 
     /// Runs requests in any order. It repeats idempotent ones after a transient failure; the others get an error as their reply.
@@ -158,7 +163,7 @@ impl Cluster {
             let address = self.addresses.front().context("the cluster names no node")?;
             let opened = async {
                 let mut connection = Connection::open(address, &self.access).await?;
-                connection.ask("CL QUORUM").await?.checked()?;
+                connection.ask(&format!("CL {}", self.level)).await?.checked()?;
                 anyhow::Ok(connection)
             };
             let opened = opened.await.with_context(|| format!("node {address} (see --resp and --user)"));

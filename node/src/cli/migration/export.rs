@@ -4,34 +4,57 @@ use super::{
     Name, PIPE,
     cluster::{Cluster, ClusterOptions, Request, Scan},
     connection::Reply,
+    instant::UndoLog,
     load::{LIBRARY, SINGLE_SLOT},
     namespace,
     report::Progress,
+    schedule::Schedule,
 };
 use crate::cli::level;
-use crate::cli::{output, run::Signals};
+use crate::cli::{key_commands::positive_time, output, run::Signals};
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use shoal_membership::ring;
 use shoal_node::rdb::{self, Format, Writer};
 use shoal_proto::types::LevelsOf;
-use shoal_proto::types::{Collection, DATABASES, Splice, UnixMillis, Value};
+use shoal_proto::types::{Collection, Consistency, DATABASES, Splice, UnixMillis, Value, Vnode};
 use std::{
     collections::BTreeSet,
     fs::File,
     io::{self, BufWriter, Write},
+    num::NonZeroUsize,
     path::{Path, PathBuf},
     process::ExitCode,
+    time::Duration,
 };
+
+/// How many values wait in memory until the undo log has been read.
+const HELD_KEYS: usize = 256;
 
 /// `shoal backup`.
 #[derive(Debug, Args)]
 pub(crate) struct Backup {
-    /// The file to write, or - for standard output; a file appears, or replaces an older one, only when it is complete
-    file: PathBuf,
+    /// Go on taking backups this often, such as 1h; FILE is their directory then
+    #[arg(long, value_name = "TIME", value_parser = positive_time)]
+    every: Option<Duration>,
+    /// How many of them to keep
+    #[arg(long, value_name = "N", default_value = "24", requires = "every")]
+    keep: NonZeroUsize,
     #[command(flatten)]
-    cluster: ClusterOptions,
+    dump: Dump,
+}
+
+/// Where all keys come from and go to.
+#[derive(Debug, Args)]
+pub(super) struct Dump {
+    /// The file to write, or - for standard output; a file appears, or replaces an older one, only when it is complete
+    pub(super) file: PathBuf,
+    /// The level of the reads; ONE needs no quorum, and may miss the last writes
+    #[arg(long, value_name = "LEVEL", default_value = "QUORUM")]
+    consistency: Consistency,
+    #[command(flatten)]
+    pub(super) cluster: ClusterOptions,
 }
 
 /// `shoal export`.
@@ -41,7 +64,7 @@ pub(crate) struct Export {
     #[arg(long, value_enum, default_value = "portable")]
     format: Audience,
     #[command(flatten)]
-    backup: Backup,
+    dump: Dump,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -61,15 +84,20 @@ impl Export {
             Audience::Redis => Format::Redis74,
             Audience::Valkey => Format::Valkey9,
         };
-        self.backup.run_as(format).await
+        self.dump.run_as(format).await
     }
 }
 
 impl Backup {
     pub(crate) async fn run(self) -> Result<ExitCode> {
-        self.run_as(Format::Valkey9).await
+        match self.every {
+            Some(every) => Schedule { dump: &self.dump, every, keep: self.keep }.run().await,
+            None => self.dump.run_as(Format::Valkey9).await,
+        }
     }
+}
 
+impl Dump {
     async fn run_as(&self, format: Format) -> Result<ExitCode> {
         if self.file == Path::new(PIPE) {
             return self.pipe(format).await;
@@ -79,7 +107,7 @@ impl Backup {
             biased;
             () = signals.received() => bail!("interrupted: {} is not written", self.file.display()),
             never = progress.show() => match never {},
-            saved = Box::pin(self.save(format, &progress)) => saved.with_context(|| format!("cannot write {}", self.file.display()))?,
+            saved = Box::pin(self.save(&self.file, format, &progress, || Ok(()))) => saved?,
         }
         progress.finish("wrote", self.cluster.target.json)
     }
@@ -97,15 +125,34 @@ impl Backup {
             .finish_with("wrote", self.cluster.target.json, |report| Ok(writeln!(io::stderr(), "{report}")?))
     }
 
-    async fn save(&self, format: Format, progress: &Progress) -> Result<()> {
+    /// The file appears only if `check` passes once all is written.
+    pub(super) async fn save(
+        &self,
+        file: &Path,
+        format: Format,
+        progress: &Progress,
+        check: impl FnOnce() -> Result<()>,
+    ) -> Result<()> {
+        self.try_save(file, format, progress, check)
+            .await
+            .with_context(|| format!("cannot write {}", file.display()))
+    }
+
+    async fn try_save(
+        &self,
+        file: &Path,
+        format: Format,
+        progress: &Progress,
+        check: impl FnOnce() -> Result<()>,
+    ) -> Result<()> {
         // The rename must replace neither a link nor a device.
-        let path =
-            if self.file.exists() { self.file.canonicalize()? } else { std::path::absolute(&self.file)? };
+        let path = if file.exists() { file.canonicalize()? } else { std::path::absolute(file)? };
         ensure!(path.is_file() || !path.exists(), "it is no regular file; - writes to standard output");
         let folder = path.parent().unwrap_or(Path::new("/"));
         let mut partial =
             BufWriter::new(tempfile::Builder::new().prefix(".shoal-partial-").tempfile_in(folder)?);
         self.write(&mut partial, format, progress).await?;
+        check()?;
         let complete = partial.into_inner()?;
         complete.as_file().sync_all()?;
         complete.persist(&path)?;
@@ -113,7 +160,7 @@ impl Backup {
     }
 
     async fn write(&self, sink: &mut dyn Write, format: Format, progress: &Progress) -> Result<()> {
-        let (remote, status, mut cluster) = self.cluster.connect().await?;
+        let (remote, status, mut cluster) = self.cluster.connect_at(self.consistency).await?;
         let mut writer = Writer::new(sink, format);
         status
             .namespaces
@@ -138,8 +185,18 @@ impl Backup {
         }
         let mut exporter = Exporter { writer, format, progress };
         for database in 0..DATABASES as u64 {
-            let vnodes = if single.contains(&database) { 1 } else { status.vnodes.try_into()? };
-            exporter.database(&mut cluster, database, vnodes).await?;
+            let is_single = single.contains(&database);
+            let vnodes = if is_single { 1 } else { status.vnodes.try_into()? };
+            let mut undo = None;
+            if is_single && self.consistency != Consistency::One {
+                undo = UndoLog::open(remote.client(), &mut cluster, database).await?;
+                if undo.is_none() {
+                    progress.say(&format!(
+                        "warning: database {database} is not one instant while a node runs an older release"
+                    ));
+                }
+            }
+            exporter.database(&mut cluster, database, vnodes, undo).await?;
         }
         Ok(exporter.writer.finish()?)
     }
@@ -152,49 +209,95 @@ struct Exporter<'a> {
 }
 
 impl Exporter<'_> {
-    async fn database(&mut self, cluster: &mut Cluster, database: u64, vnodes: u16) -> Result<()> {
+    async fn database(
+        &mut self,
+        cluster: &mut Cluster,
+        database: u64,
+        vnodes: u16,
+        mut undo: Option<UndoLog<'_>>,
+    ) -> Result<()> {
         let (mut scan, mut seen) = (Scan::new(database), BTreeSet::new());
         while let Some(mut keys) = scan.page(cluster).await? {
+            let now = cluster.now().await?;
+            if let Some(undo) = &mut undo {
+                for keys in keys.chunks(HELD_KEYS) {
+                    let mut values = Vec::new();
+                    let mut hold = |key: &Bytes, value| {
+                        values.push((key.clone(), value));
+                        Ok(())
+                    };
+                    read(cluster, database, keys, &mut hold).await?;
+                    // The log has every key whose new value these reads may have seen.
+                    self.add_new(database, undo.read().await?.into_iter().chain(values), &mut seen, now)?;
+                }
+                continue;
+            }
             // A scan takes vnodes in order, and begins one again if its owner fails.
             keys.retain(|key| seen.insert((ring::vnode_of(key, vnodes), key.clone())));
             if let Some(&(vnode, _)) = seen.last() {
                 seen = seen.split_off(&(vnode, Bytes::new()));
             }
-            let reads: Vec<_> = keys.iter().map(|key| Request::idempotent(&[b"SHOAL.DUMP", key])).collect();
-            let now = cluster.now().await?;
-            let mut long = Vec::new();
-            let mut add = |place: usize, reply: Reply| {
-                let name = Name { database, key: keys[place].clone() };
-                match dumped(&reply)? {
-                    Some((value, _)) if value.is_reference() => long.push(name),
-                    Some((value, expiry)) => self.add(&name, &value, expiry, now)?,
-                    None => {}
-                }
-                Ok(())
-            };
-            cluster.run(database, &reads.iter().collect::<Vec<_>>(), &mut add).await?;
-            for name in long {
-                if let Some((value, expiry)) = read_in_chunks(cluster, &name).await? {
-                    self.add(&name, &value, expiry, now)?;
-                }
-            }
+            read(cluster, database, &keys, &mut |key, value| self.add(database, key, value, now)).await?;
+        }
+        let Some(mut undo) = undo else { return Ok(()) };
+        // Those that were deleted before the scan came to them.
+        self.add_new(database, undo.read().await?, &mut seen, cluster.now().await?)?;
+        if !undo.close().await {
+            self.progress.report().skip(&format!("one instant of database {database} (its leader or the ring changed, or too many keys did)"), None);
         }
         Ok(())
     }
 
-    fn add(&mut self, name: &Name, value: &Value, expiry: Option<UnixMillis>, now: UnixMillis) -> Result<()> {
-        self.writer.key(name.database, &name.key, value, expiry, now)?;
+    /// Adds the first value of each key of a single-slot database.
+    fn add_new(
+        &mut self,
+        database: u64,
+        values: impl IntoIterator<Item = (Bytes, Dumped)>,
+        seen: &mut BTreeSet<(Vnode, Bytes)>,
+        now: UnixMillis,
+    ) -> Result<()> {
+        let mut new =
+            values.into_iter().filter(|(key, _)| seen.insert((Vnode(0), Bytes::copy_from_slice(key))));
+        new.try_for_each(|(key, value)| self.add(database, &key, value, now))
+    }
+
+    fn add(&mut self, database: u64, key: &Bytes, value: Dumped, now: UnixMillis) -> Result<()> {
+        let Some((value, expiry)) = value else { return Ok(()) };
+        self.writer.key(database, key, &value, expiry, now)?;
         let mut report = self.progress.report();
         report.keys += 1;
-        if self.format == Format::Portable && rdb::has_expiring_fields(value, now) {
-            report.skip("expiries of fields (see --format)", Some(name));
+        if self.format == Format::Portable && rdb::has_expiring_fields(&value, now) {
+            report.skip("expiries of fields (see --format)", Some(&Name { database, key: key.clone() }));
         }
         Ok(())
     }
 }
 
+/// Gives `take` each of the `keys` with its value, in any order.
+async fn read(
+    cluster: &mut Cluster,
+    database: u64,
+    keys: &[Bytes],
+    take: &mut dyn FnMut(&Bytes, Dumped) -> Result<()>,
+) -> Result<()> {
+    let reads: Vec<_> = keys.iter().map(|key| Request::idempotent(&[b"SHOAL.DUMP", key])).collect();
+    let mut long = Vec::new();
+    let mut add = |place: usize, reply: Reply| match dumped(&reply)? {
+        Some((value, _)) if value.is_reference() => {
+            long.push(keys[place].clone());
+            Ok(())
+        }
+        value => take(&keys[place], value),
+    };
+    cluster.run(database, &reads.iter().collect::<Vec<_>>(), &mut add).await?;
+    for key in long {
+        take(&key, read_in_chunks(cluster, &Name { database, key: key.clone() }).await?)?;
+    }
+    Ok(())
+}
+
 /// A value with its expiry.
-type Dumped = Option<(Value, Option<UnixMillis>)>;
+pub(super) type Dumped = Option<(Value, Option<UnixMillis>)>;
 
 /// What an answer to `SHOAL.DUMP key` holds.
 fn dumped(reply: &Reply) -> Result<Dumped> {

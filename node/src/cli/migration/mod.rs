@@ -9,10 +9,12 @@ mod cluster;
 mod connection;
 mod export;
 mod import;
+mod instant;
 mod load;
 mod namespace;
 mod replica;
 mod report;
+mod schedule;
 mod source;
 mod write;
 

@@ -409,6 +409,7 @@ impl Driver {
             || operations.clone().map(|it| it.program.bytes()).sum::<usize>() <= limits::BULK_BYTES;
         let may_be_transaction = |it: &Operation| it.program.keys.len() > 1 && !is_read_only(&it.program);
         if may_guess
+            && !self.leader.undo_logs.cover(vnode)
             && repeats.is_empty()
             && !witnesses.is_empty()
             && is_small()
@@ -490,6 +491,11 @@ impl Driver {
     fn run_operations(&mut self, flight: &mut Flight, evidence: Evidence, now: Duration) {
         let Envelope { ref view, vnode, deadline, .. } = flight.envelope;
         let operations = flight.batch.operations(flight.count);
+        // A log that opens after a guess has begun lies after that guess.
+        if self.leader.undo_logs.cover(vnode) && !flight.round.is_guess() {
+            let may_write = operations.clone().any(|it| !is_read_only(&it.program));
+            self.leader.undo_logs.note(vnode, &evidence, may_write, self.now.millis);
+        }
         let mut slow = operations.clone().filter(|it| it.program.is_slow()).peekable();
         let time_limit =
             slow.peek().map(|_| self.turn.get_or_insert_with(|| Allowance::from_now(TURN)).clone());

@@ -51,7 +51,9 @@ impl Coordinator {
             return None;
         }
         let _locked = self.leader.locks.lock_idle(vnode)?;
-        if number.is_some_and(|number| !self.is_first_attempt(vnode, number)) {
+        if self.leader.undo_logs.cover(vnode)
+            || number.is_some_and(|number| !self.is_first_attempt(vnode, number))
+        {
             return None;
         }
         let wider;

@@ -7,6 +7,7 @@ use super::{
     proposal::{Operation, Proposal},
     queue::{Batch, Queue, Waiting},
     replies::Replies,
+    undo_log::UndoLogs,
     vnode_locks::VnodeLocks,
     vnode_of,
 };
@@ -44,6 +45,7 @@ pub(in crate::coordinator) struct Leader {
     pub(super) hedge_after: Duration,
     pub(super) locks: Arc<VnodeLocks>,
     pub(super) discovery: Discovery,
+    pub(super) undo_logs: UndoLogs,
     /// Never held across an await. No operation is answered under it.
     pub(super) inbox: Mutex<Inbox>,
     /// What this node waits for as a coordinator.
@@ -167,6 +169,7 @@ impl Leader {
             quotas: OnceLock::new(),
             hedge_after,
             locks: VnodeLocks::new(),
+            undo_logs: UndoLogs::default(),
             discovery: Discovery::default(),
             inbox: Mutex::default(),
             replies: Arc::new(Replies::new(Home::here())),

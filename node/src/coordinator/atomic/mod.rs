@@ -28,6 +28,7 @@ mod round;
 mod round_tests;
 #[cfg(test)]
 mod tests;
+mod undo_log;
 mod unpublished;
 mod vnode_locks;
 

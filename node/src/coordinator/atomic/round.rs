@@ -154,6 +154,10 @@ impl Round {
         Self { terms, repeats, stage, phase, decided, has_edited: false, kind, cleared: None }
     }
 
+    pub(super) fn is_guess(&self) -> bool {
+        self.kind == Kind::Guess
+    }
+
     /// Whether it has failed as a guess that a witness may hold and the leader does not.
     pub(super) fn is_abandoned(&self) -> bool {
         self.kind == Kind::Guess && self.has_edited && !self.phase.accepted.contains(&self.terms.me)

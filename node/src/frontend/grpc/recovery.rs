@@ -2,7 +2,11 @@
 
 use super::GrpcFrontend;
 use crate::{auth::Scope, frontend::error_map, operations::RecoveryPlan};
-use shoal_proto::wire::admin::v1::{self as admin, recovery_server::Recovery};
+use shoal_peer::message::{CloseUndoLog, OldValue, OpenUndoLog, PeerError, ReadUndoLog};
+use shoal_proto::{
+    types::{Database, NodeId},
+    wire::admin::v1::{self as admin, recovery_server::Recovery},
+};
 use tonic::{Request, Response, Status};
 
 #[tonic::async_trait]
@@ -27,5 +31,78 @@ impl Recovery for GrpcFrontend {
             incomplete_ratio: recovery.incomplete.len() as f64 / vnodes,
             lost_databases: lost_databases.iter().map(|database| database.number().into()).collect(),
         }))
+    }
+
+    async fn open_undo_log(
+        &self,
+        request: Request<admin::OpenUndoLogRequest>,
+    ) -> Result<Response<admin::OpenUndoLogResponse>, Status> {
+        self.caller(&request, Scope::Read)?;
+        let coordinator = &self.dispatcher.coordinator;
+        let place =
+            Database::new(request.get_ref().database).and_then(|it| Some((it, coordinator.leader_of(it)?)));
+        let (database, leader) =
+            place.ok_or_else(|| error_map::fault("database", "expected a single-slot database".into()))?;
+        let number =
+            match coordinator.ask_undo(&leader, OpenUndoLog { database: database.number().into() }).await {
+                Err(PeerError::UnknownCall) => {
+                    return Err(Status::unimplemented("the leader runs an older release"));
+                }
+                number => number.ok().flatten(),
+            };
+        let log = number.map(|number| admin::UndoLog { leader: leader.to_string(), number });
+        Ok(Response::new(admin::OpenUndoLogResponse { log }))
+    }
+
+    async fn read_undo_log(
+        &self,
+        request: Request<admin::UndoLog>,
+    ) -> Result<Response<admin::ReadUndoLogResponse>, Status> {
+        let (leader, log) = self.undo_log(&request)?;
+        let page = self.dispatcher.coordinator.ask_undo(&leader, ReadUndoLog { log }).await.ok().flatten();
+        let (has_ended, (values, has_more)) = (page.is_none(), page.unwrap_or_default());
+        let values = values.into_iter().map(|OldValue { key, part, is_collection, expires_at }| {
+            admin::read_undo_log_response::OldValue {
+                key,
+                part,
+                is_collection,
+                expires_at_ms: expires_at.map(|at| at.0),
+            }
+        });
+        Ok(Response::new(admin::ReadUndoLogResponse { values: values.collect(), has_more, has_ended }))
+    }
+
+    async fn close_undo_log(
+        &self,
+        request: Request<admin::UndoLog>,
+    ) -> Result<Response<admin::CloseUndoLogResponse>, Status> {
+        let (leader, log) = self.undo_log(&request)?;
+        let is_complete =
+            self.dispatcher.coordinator.ask_undo(&leader, CloseUndoLog { log }).await == Ok(true);
+        Ok(Response::new(admin::CloseUndoLogResponse { is_complete }))
+    }
+
+    async fn note_backup(
+        &self,
+        request: Request<admin::NoteBackupRequest>,
+    ) -> Result<Response<admin::NoteBackupResponse>, Status> {
+        self.caller(&request, Scope::Read)?;
+        let admin::NoteBackupRequest { taken_at, interval_seconds } = *request.get_ref();
+        let metrics = self.dispatcher.coordinator.metrics();
+        metrics.backup_taken_at.set(taken_at.cast_signed());
+        metrics.backup_interval.set(interval_seconds.cast_signed());
+        Ok(Response::new(admin::NoteBackupResponse {}))
+    }
+}
+
+impl GrpcFrontend {
+    /// The leader and the number of a log, for a caller that may read all keys.
+    fn undo_log(&self, request: &Request<admin::UndoLog>) -> Result<(NodeId, u64), Status> {
+        self.caller(request, Scope::Read)?;
+        let admin::UndoLog { leader, number } = request.get_ref();
+        let leader = NodeId::new(leader)
+            .ok()
+            .filter(|it| self.info.status().nodes.iter().any(|node| node.info.node_id == *it));
+        Ok((leader.ok_or_else(|| error_map::fault("leader", "expected the id of a node".into()))?, *number))
     }
 }

@@ -53,7 +53,10 @@ impl Peers {
     ) -> impl Future<Output = Result<C::Reply, PeerError>> + Send + use<C> {
         let bytes = match call.clone().into() {
             // Its reply would hold up the small operations.
-            Request::GetChunk(_) | Request::GetEntries(_) | Request::ListChanges(_) => usize::MAX,
+            Request::GetChunk(_)
+            | Request::GetEntries(_)
+            | Request::ListChanges(_)
+            | Request::ReadUndoLog(_) => usize::MAX,
             request => packed(&request).len(),
         };
         self.link_for(target, bytes).send_call(call, timeout)
