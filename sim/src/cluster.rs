@@ -303,7 +303,7 @@ impl Cluster {
             Step::Behave { node, quirk } => hooks::disarm(quirk.place(), &self.known_as(node, quirk)),
             Step::Write(_) | Step::WriteBriefly(..) | Step::Persist(_) | Step::Read(_) | Step::Burst(_) => {}
             Step::Stop(_) | Step::Wait(_) | Step::AwaitReady(_) | Step::AwaitCrash(_) => {}
-            Step::Leave(_) | Step::BeginJoin(_) | Step::Join(_) => {}
+            Step::Leave(_) | Step::BeginJoin(_) | Step::Join(_) | Step::Recover(_) => {}
             Step::Replace { .. } | Step::BeginReplace { .. } => {}
             Step::Call { .. } | Step::BeginCall { .. } | Step::AwaitAnswer(_) => {}
         }
@@ -320,6 +320,16 @@ impl Cluster {
         // So its process ends, whatever still runs.
         self.apply(Step::Kill(node));
         in_time && stopping.left_all.load(Ordering::Relaxed)
+    }
+
+    /// Has a node tell what a recovery would lose, and confirms that.
+    pub(crate) async fn recover(&self, node: usize) {
+        let Some(coordinator) = self.members[node].running().map(|running| running.coordinator()) else {
+            return;
+        };
+        let Ok(plan) = coordinator.operations().recover(None).await else { return };
+        let recovered = coordinator.operations().recover(Some(&plan.confirmation)).await;
+        tracing::info!(node, error = ?recovered.err(), "recovery");
     }
 
     /// Asks the nodes, until one agrees, to begin to make a node a member, perhaps in the place of another.

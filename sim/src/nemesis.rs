@@ -95,6 +95,7 @@ impl Nemesis {
                 Step::Leave(node) => self.world.cluster.change_members(None, Some(node)).await,
                 Step::BeginJoin(node) => self.world.cluster.begin_join(node, None).await,
                 Step::BeginReplace { node, old } => self.world.cluster.begin_join(node, Some(old)).await,
+                Step::Recover(node) => self.world.cluster.recover(node).await,
                 Step::Join(node) => self.world.cluster.change_members(Some(node), None).await,
                 Step::Replace { node, old } => {
                     self.world.cluster.change_members(Some(node), Some(old)).await;

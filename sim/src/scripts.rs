@@ -250,6 +250,31 @@ pub const SCRIPTS: &[Script] = &[
             vec![write(0), told_nothing(&[1, 2], [alone, flush(1)].concat()), read(0)]
         },
     },
+    // Node 1 dies before its disk has the flush, and is then filled by node 2, which has never heard of that.
+    Script {
+        name: "flush-lost-in-a-crash",
+        catches: &["vote_before_saved"],
+        cluster: |options| Options { rebuild_patience: Duration::from_secs(1), ..calm(options) },
+        steps: || {
+            let (quirk, how) = (Quirk::SlowDisk, How::Slow(REBUILD));
+            let slow_disk = vec![Step::Misbehave { node: 1, quirk, how }];
+            let flushed = [slow_disk, cut(0, 2), vec![Step::BreakStreams(0)], ms(300), flush(0)].concat();
+            let crash = vec![Step::Kill(1), Step::Behave { node: 1, quirk }, Step::Start(1)];
+            let apart = [flushed, cut(0, 1), crash, ms(6_000), read(2)].concat();
+            vec![at(Consistency::All, write(0)), told_nothing(&[1, 2], apart), mend(0, 1), mend(0, 2)]
+        },
+    },
+    // The majority was only cut off. It must not serve its own copies once it hears of the recovery.
+    Script {
+        name: "majority-that-returns-after-a-recovery",
+        catches: &["outlive_recovery"],
+        cluster: calm,
+        steps: || {
+            let apart = [cut(0, 1), cut(0, 2), vec![Step::Recover(0)], read(0), write(0)].concat();
+            let back = [mend(0, 1), mend(0, 2), ms(8_000), read(1)].concat();
+            vec![at(Consistency::All, write(0)), apart, back, vec![Step::Join(1), Step::Join(2)], read(2)]
+        },
+    },
     // Node 3 holds all there was before the write, and takes no part in it. Its co-owner 2 missed the write.
     Script {
         name: "write-while-owners-change",

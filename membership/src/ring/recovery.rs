@@ -51,9 +51,6 @@ pub fn recover(old: &RingRecord, survivors: &Survivors) -> Result<Recovery, Inva
         } else if !meets_every_quorum(old.table().row(vnode), &row.iter().copied().collect()) {
             incomplete.push(vnode);
         }
-        if crate::hooks::mutant::active("recover_without_holders") {
-            row.clear();
-        }
         rows.push(row);
     }
     let kept = Vec::from_iter(survivors.keys().copied());

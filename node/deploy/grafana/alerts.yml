@@ -67,11 +67,11 @@ groups:
             `shoal backup --every` has stopped or fails. Its output has the cause.
 
       - alert: ShoalTombstonesDropped
-        expr: increase(shoal_store_markers_dropped_total[10m]) > 0
+        expr: increase(shoal_store_markers_dropped_total[10m]) > 0 and shoal_members_down > 0
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} dropped tombstones before all owners had them"
+          summary: "{{ $labels.instance }} drops tombstones while a member is down"
           description: >-
             Keys that were deleted at ONE may return from an owner that missed the deletion. Bring absent members back, or add memory.
 

@@ -281,7 +281,10 @@ impl RingLedger {
             if recovery::follows(known.cluster_id(), record.cluster_id()) {
                 return Ok(false);
             }
-            if recovery::follows(record.cluster_id(), known.cluster_id()) && known.epoch() < record.epoch() {
+            if recovery::follows(record.cluster_id(), known.cluster_id())
+                && known.epoch() < record.epoch()
+                && (record.index_of(&state.node_id).is_some() || !mutant::active("outlive_recovery"))
+            {
                 let cluster_id = format_args!("{:016x}", record.cluster_id());
                 let is_member = record.index_of(&state.node_id).is_some();
                 tracing::warn!(%cluster_id, is_member, "the cluster was recovered: only its members keep their keys");

@@ -397,3 +397,43 @@ fn nodes_ahead(view: &ClusterView) -> Vec<NodeId> {
     let ahead = others.filter(|node| node.ring.map(|ring| (ring.epoch, ring.phase)) > mine);
     ahead.map(|node| node.node_id.clone()).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_support::{cluster_of, node_id};
+    use shoal_membership::{env::MemoryState, node_info::RingDigest};
+
+    /// Whether a sole seed without a record founds a cluster at once.
+    async fn founds(has_listened: bool, is_greeted: bool) -> bool {
+        let mut me = cluster_of(1, 1, 8).me();
+        me.addresses.gossip = "127.0.0.1:1".into();
+        let cluster = Arc::new(Cluster::new(me.clone()));
+        let Electorate { ledger, peers, .. } = Electorate::alone(
+            cluster.clone(),
+            Arc::new(MemoryState::default()),
+            vec![me.addresses.gossip.clone()],
+        );
+        let settings = RingSettings { replicas: 1, vnodes: 8 };
+        let mut agent = RingAgent::new(ledger, cluster.clone(), peers, settings, StdRng::seed_from_u64(1));
+        agent.began =
+            if has_listened { agent.began - LISTEN } else { agent.began + Duration::from_secs(3_600) };
+        if is_greeted {
+            let ring = Some(RingDigest { epoch: 4, phase: Phase::New, digest: 1 });
+            cluster.observe_nodes([NodeInfo {
+                node_id: node_id(1),
+                ring,
+                addresses: Default::default(),
+                ..me
+            }]);
+        }
+        agent.look_around(&cluster.view()).await;
+        cluster.view().record().is_some()
+    }
+
+    #[tokio::test]
+    async fn a_seed_founds_a_cluster_only_after_it_has_listened_in_vain() {
+        assert!(!founds(false, false).await && !founds(true, true).await);
+        assert!(founds(true, false).await);
+    }
+}

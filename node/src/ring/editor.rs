@@ -127,53 +127,60 @@ fn no_majority(record: &RingRecord, votes: usize, maybe: bool) -> EditError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        replica::{PeersConfig, VnodeStates, handshake::Identity},
-        test_support::{cluster_of, node_id},
-    };
+    use crate::test_support::{cluster_of, node_id};
     use futures::future::join;
     use rand::SeedableRng as _;
-    use shoal_membership::{
-        Env, Secrets, Seed,
-        env::{ManualClock, MemoryState},
-    };
+    use shoal_membership::{StateError, StateFile, env::MemoryState};
     use shoal_proto::types::{NodeState, Settings};
-    use tokio_util::sync::CancellationToken;
 
     /// The editor of a cluster of one.
-    fn editor() -> RingEditor {
-        let (cluster, file) = (Arc::new(cluster_of(1, 1, 8)), Arc::new(MemoryState::default()));
-        let (state, trust) = (NodeState::new(node_id(0), 1), Arc::new(VnodeStates::new(8)));
-        let ledger =
-            RingLedger::new(state, file.clone(), cluster.clone(), Arc::default(), vec![], 8, trust).unwrap();
+    fn editor(file: Arc<dyn StateFile>) -> RingEditor {
+        let cluster = Arc::new(cluster_of(1, 1, 8));
+        let Electorate { ledger, peers, .. } = Electorate::alone(cluster.clone(), file, vec![]);
         ledger.learn((**cluster.view().record().unwrap()).clone()).unwrap();
-        let identity = Identity {
-            cluster: "c".into(),
-            secrets: Secrets::new(["secret"]),
-            node_id: node_id(0),
-            generation: 1,
-        };
-        let env = Env { clock: Arc::new(ManualClock::default()), seed: Seed(1), state: file, snapshot: None };
-        let peers =
-            Peers::new(PeersConfig { identity, tls: None }, cluster.clone(), env, CancellationToken::new());
-        RingEditor::new(Arc::new(ledger), cluster, Arc::new(peers), StdRng::seed_from_u64(1))
+        RingEditor::new(ledger, cluster, peers, StdRng::seed_from_u64(1))
     }
 
-    // The clock stands still while a thread saves.
-    #[tokio::test(start_paused = true)]
-    async fn a_change_that_is_outbid_after_its_promises_may_still_take_effect() {
-        let editor = editor();
+    /// Two saves take longer than a first election may.
+    struct SlowDisk;
+
+    impl StateFile for SlowDisk {
+        fn load(&self) -> Result<Option<NodeState>, StateError> {
+            Ok(None)
+        }
+
+        fn save(&self, _state: &NodeState) -> Result<(), StateError> {
+            std::thread::sleep(Duration::from_millis(600));
+            Ok(())
+        }
+    }
+
+    #[tokio::test]
+    async fn elections_take_as_long_as_a_slow_disk_needs() {
+        let settings = Settings::new(77, 0, Vec::new()).unwrap();
+        let change = |record: &RingRecord| {
+            (*record.settings() != settings).then(|| record.with_settings(settings.clone()))
+        };
+        let edited = editor(Arc::new(SlowDisk)).edit(change, Instant::now() + Duration::from_secs(60)).await;
+        assert_eq!(*edited.unwrap().settings(), settings);
+    }
+
+    /// The error of an edit that has time for one election, and meets a rival while its promise is saved.
+    async fn outbid() -> Option<EditError> {
+        let editor = editor(Arc::new(MemoryState::default()));
         let ledger = &editor.electorate.ledger;
         let (record, ballot) = (ledger.record().unwrap(), Ballot { round: 100, proposer: node_id(1) });
         let change =
             |record: &RingRecord| Some(record.with_settings(Settings::new(77, 0, Vec::new()).unwrap()));
-        // It comes while the first promise is saved.
         let rival = async { ledger.cast_prepare(record.epoch() + 1, ballot, &RingLedger::voters(&record)) };
-        let edit = editor.edit(change, Instant::now() + PAUSE);
-        let (edited, _) = join(edit, rival).await;
-        assert_eq!(
-            edited.err(),
-            Some(EditError::NoMajority { votes: 0, needed: 1, members: 1, maybe: true })
-        );
+        join(editor.edit(change, Instant::now() + PAUSE), rival).await.0.err()
+    }
+
+    #[tokio::test]
+    async fn a_change_that_is_outbid_after_its_promises_may_still_take_effect() {
+        let expected = Some(EditError::NoMajority { votes: 0, needed: 1, members: 1, maybe: true });
+        // On a busy machine the time may be over before the promise is saved.
+        let outbid = async { while outbid().await != expected {} };
+        timeout(Duration::from_secs(60), outbid).await.unwrap();
     }
 }

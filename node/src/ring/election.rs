@@ -174,3 +174,26 @@ impl Electorate {
         }
     }
 }
+
+#[cfg(test)]
+impl Electorate {
+    /// That of a node without links, which has 8 vnodes.
+    pub(super) fn alone(
+        cluster: Arc<Cluster>,
+        file: Arc<dyn shoal_membership::StateFile>,
+        seeds: Vec<String>,
+    ) -> Self {
+        use crate::replica::{PeersConfig, VnodeStates, handshake::Identity};
+        use shoal_membership::{Env, Secrets, Seed, env::ManualClock};
+        let node_id = cluster.me().node_id;
+        let (state, trust) =
+            (shoal_proto::types::NodeState::new(node_id.clone(), 1), Arc::new(VnodeStates::new(8)));
+        let ledger =
+            RingLedger::new(state, file.clone(), cluster.clone(), Arc::default(), seeds, 8, trust).unwrap();
+        let identity =
+            Identity { cluster: "c".into(), secrets: Secrets::new(["secret"]), node_id, generation: 1 };
+        let env = Env { clock: Arc::new(ManualClock::default()), seed: Seed(1), state: file, snapshot: None };
+        let peers = Peers::new(PeersConfig { identity, tls: None }, cluster.clone(), env, Default::default());
+        Self::new(Arc::new(ledger), cluster, Arc::new(peers))
+    }
+}

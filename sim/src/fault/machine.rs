@@ -44,10 +44,13 @@ pub(super) fn crash_point(rng: &mut impl Rng, node: usize) -> Fault {
     const POINTS: [Quirk; 3] = [Quirk::DieBeforeAcknowledging, Quirk::DieAfterHint, Quirk::DieAfterRepair];
     let quirk = POINTS.choose(rng).copied().unwrap_or(POINTS[0]);
     let steps = [
+        // It also forgets the votes and records of its last moments.
+        Step::Misbehave { node, quirk: Quirk::SlowDisk, how: How::Slow(CRASH_PATIENCE) },
         Step::Misbehave { node, quirk, how: How::Crash },
         Step::AwaitCrash(CRASH_PATIENCE),
         Step::Kill(node),
         Step::Behave { node, quirk },
+        Step::Behave { node, quirk: Quirk::SlowDisk },
         wait(rng, 50, 3_000),
         Step::Start(node),
     ];
@@ -75,7 +78,8 @@ pub(super) fn pause(rng: &mut impl Rng, node: usize) -> Fault {
 }
 
 pub(super) fn slow_owner(rng: &mut impl Rng, node: usize) -> Fault {
-    let quirks = [(Quirk::SlowOwner, How::Slow(Duration::from_millis(rng.random_range(30..=1_500))))];
+    let how = How::Slow(Duration::from_millis(rng.random_range(30..=1_500)));
+    let quirks = [(Quirk::SlowOwner, how), (Quirk::SlowDisk, how)];
     Fault::misbehaving(FaultKind::SlowOwner, node, &quirks, wait(rng, 1_000, 8_000))
 }
 

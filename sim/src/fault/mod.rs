@@ -167,6 +167,7 @@ mod tests {
                 Step::SetWall { node, ahead_ms: 0 } => self.walls.remove(&node),
                 Step::SetWall { node, .. } => self.walls.insert(node),
                 Step::Leave(node) => self.left.insert(node),
+                Step::Recover(_) => false,
                 Step::BeginJoin(node) => self.left.contains(&node),
                 Step::Join(node) => self.left.remove(&node),
                 Step::Replace { node, old } => self.left.remove(&node) && self.left.insert(old),

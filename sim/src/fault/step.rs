@@ -35,6 +35,8 @@ pub enum Quirk {
     MinimalQuorum,
     /// It answers peers late.
     SlowOwner,
+    /// It saves votes and ring records late.
+    SlowDisk,
     /// It dies once it has stored what a peer sent, before it says so.
     DieBeforeAcknowledging,
     /// It dies once it has kept a hint, before the client is answered.
@@ -56,6 +58,7 @@ impl Quirk {
             Self::ReplayGossip => "gossip replayed",
             Self::MinimalQuorum => "minimal quorum",
             Self::SlowOwner => "slow owner",
+            Self::SlowDisk => "slow disk",
             Self::DieBeforeAcknowledging => "applied, not acknowledged",
             Self::DieAfterHint => "hinted, not acknowledged",
             Self::DieAfterRepair => "repaired, not answered",
@@ -187,6 +190,8 @@ pub enum Step {
         /// Who goes.
         old: usize,
     },
+    /// It forms a new cluster with the members that it reaches, if these are no majority.
+    Recover(usize),
     /// Time passes.
     Wait(Duration),
     /// Time passes until every node is ready, but no longer than this; if some are not by then, the fault kills no more.

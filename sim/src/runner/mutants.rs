@@ -32,7 +32,7 @@ impl Mutant {
 }
 
 /// All of them, by the rule that each breaks.
-pub const MUTANTS: [Mutant; 120] = [
+pub const MUTANTS: [Mutant; 122] = [
     // A quorum is more than half of the owners, asked under the same generations.
     mutant("write_to_one"),
     mutant("read_from_one"),
@@ -70,6 +70,8 @@ pub const MUTANTS: [Mutant; 120] = [
     mutant("flush_unadopted"),
     // Majorities choose records, and old and new owners share writes.
     mutant("choose_alone"),
+    mutant("vote_before_saved"),
+    mutant("outlive_recovery"),
     mutant("one_quorum_while_owners_change"),
     mutant("read_owners_that_hold_nothing"),
     // Tags and expiry go by the cluster's time.

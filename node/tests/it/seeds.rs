@@ -1,0 +1,49 @@
+//! Members that have lost their seed, or their state.
+
+use crate::{
+    child::run,
+    cluster::eventually,
+    processes::Processes,
+    raw::{http_get, metric},
+};
+use std::fs;
+
+async fn await_live(processes: &Processes, node: usize, members: u64) {
+    eventually(&format!("node {node} sees {members} members"), async || {
+        let (status, metrics) = http_get(processes.listen[node].http, "/metrics").await;
+        status == 200 && metric(&metrics, "shoal_members_live") == members
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn members_find_each_other_without_their_seed() {
+    let mut processes = Processes::start_with(1, 2, ["--vnodes", "16"]);
+    processes.all_ready().await;
+    for node in [1, 2] {
+        let grpc = processes.listen[node].grpc.to_string();
+        eventually("it joins", async || run(&["join", "--node", &grpc], b"").await.code == Some(0)).await;
+    }
+    let kept = |node| fs::read_to_string(processes.state_dir(node).join("addresses")).unwrap_or_default();
+    eventually("both have the others' addresses", async || {
+        [1, 2].map(|it| kept(it).lines().count()) == [2, 2]
+    })
+    .await;
+    processes.running.iter_mut().for_each(|process| process.kill());
+    processes.running[1] = processes.serve(1);
+    for _ in 0..2 {
+        processes.running[2].kill();
+        processes.running[2] = processes.serve(2);
+        await_live(&processes, 2, 2).await;
+    }
+
+    // The others remember three starts of it. It passes them with a single restart.
+    processes.running[2].kill();
+    fs::remove_dir_all(processes.state_dir(2)).unwrap();
+    let mut wiped = processes.serve(2);
+    wiped.ended().await;
+    assert!(wiped.stderr().contains("duplicate node id"));
+    processes.running[2] = processes.serve(2);
+    await_live(&processes, 2, 2).await;
+    await_live(&processes, 1, 2).await;
+}
