@@ -6,7 +6,8 @@ image:
 imagePullSecrets: []
 
 # Pods: at least `owners`. New pods join, and surplus pods hand their keys over. 0 stops the cluster and removes no member:
-# start it again with as many pods as before.
+# start it again with as many pods as before. An upgrade that leaves this value alone keeps what `kubectl scale` or an autoscaler has set.
+# To change it after those, Helm 4 needs `--force-conflicts`.
 replicas: 3
 # Copies of each key. As many pods found the cluster, so keep this value: `shoal replicas` changes the copies later.
 owners: 3
@@ -40,18 +41,34 @@ clusterDomain: cluster.local
 ipv6: false
 
 # Each pod keeps its identity on a volume. Uninstalling deletes the volumes.
+#
+# Kubernetes lets no upgrade change the volumes of a StatefulSet. To change `storage.size` or `flash` later:
+#   1. `kubectl delete statefulset NAME --cascade=orphan`, and upgrade.
+#   2. For a new size, also raise the request of each existing PersistentVolumeClaim.
+#   3. To add or remove flash, delete the pods one by one from 0 upwards, each once the last is ready again. Until then the
+#      StatefulSet updates and replaces no pod.
 storage:
   size: 1Gi
   className: ""
   # Keeps the data when all pods stop. Make `size` as large as the memory limit.
   snapshots: false
 
-# A second volume for the values that memory evicts: see FLASH.md. Take a class of local disks. Kubernetes adds no volume to a
-# running StatefulSet, so turn it on at install, or delete the StatefulSet with `--cascade=orphan` before the upgrade.
+# A second volume for the values that memory evicts: see FLASH.md. Take a class of local disks.
 flash:
-  # The size of the volume; 0 is none. The log takes nine tenths of it.
+  # The size of the volume; 0 is none. The log takes nine tenths of it, and leaves at least 300 MiB to the file system.
   gibibytes: 0
   className: ""
+
+# A pod that runs `shoal backup --every`. Its volume outlasts the release.
+backup:
+  # Such as 1h; "" takes no backups.
+  every: ""
+  keep: 24
+  # Room for one backup more than it keeps.
+  size: 32Gi
+  className: ""
+  resources:
+    requests: { cpu: 100m, memory: 256Mi }
 
 # How long a terminating pod waits for Services to stop sending it clients.
 preStopSeconds: 5

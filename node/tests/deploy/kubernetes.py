@@ -32,21 +32,9 @@ def server_certificate(name, subject):
                 "-addext", "basicConstraints=CA:false")
 
 
-class Kubernetes:
-    def __init__(self, image):
-        self.image, self.token = image, secrets.token_hex()
-        # By name of the pod: those that run, those that must not start yet, and those that DNS must not know yet.
-        self.containers, self.held, self.unresolved = {}, set(), set()
-        self.terminating = {}
-        self.start_control_plane()
-        for zone in ZONES:
-            self.api("/api/v1/nodes", {"metadata": {"name": f"node-{zone}", "labels": {"topology.kubernetes.io/zone": zone}}})
-        Path("hosts").touch()
-        self.dns = spawn("dns", "dnsmasq", "--no-daemon", "--conf-file=/dev/null", "--no-resolv", "--no-hosts",
-                         "--local=/cluster.local/", f"--addn-hosts={Path('hosts').resolve()}")
-        threading.Thread(target=self.follow, daemon=True).start()
-
-    def start_control_plane(self):
+class ControlPlane:
+    def __init__(self):
+        self.token = secrets.token_hex()
         certificate("ca")
         server_certificate("api", f"IP:{HOST}")
         Path("users").write_text(f"{self.token},admin,admin,system:masters\n")
@@ -79,6 +67,21 @@ class Kubernetes:
 
     def secret(self, name):
         return {key: base64.b64decode(value).decode() for key, value in self.api(f"secrets/{name}")["data"].items()}
+
+
+class Kubernetes(ControlPlane):
+    def __init__(self, image):
+        super().__init__()
+        self.image = image
+        # By name of the pod: those that run, those that must not start yet, and those that DNS must not know yet.
+        self.containers, self.held, self.unresolved = {}, set(), set()
+        self.terminating = {}
+        for zone in ZONES:
+            self.api("/api/v1/nodes", {"metadata": {"name": f"node-{zone}", "labels": {"topology.kubernetes.io/zone": zone}}})
+        Path("hosts").touch()
+        self.dns = spawn("dns", "dnsmasq", "--no-daemon", "--conf-file=/dev/null", "--no-resolv", "--no-hosts",
+                         "--local=/cluster.local/", f"--addn-hosts={Path('hosts').resolve()}")
+        threading.Thread(target=self.follow, daemon=True).start()
 
     def follow(self):
         while True:

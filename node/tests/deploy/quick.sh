@@ -124,6 +124,9 @@ expect 0 'name: standalone, port: 27379' render --set sentinel=true
 expect 0 'threads=4' render
 expect 0 'threads=6' render --set resources.requests.cpu=2600m
 expect 0 'flash-size=92100MiB' render --set flash.gibibytes=100
+expect 0 '^flash_size +724MiB ' check_pod 10.0.0.1 --set flash.gibibytes=1
+expect 0 '^compression +(off|false) ' check_pod 10.0.0.1 --values - <<<'settings: {compression: off}'
+expect 0 'every=1h' render --set backup.every=1h
 expect 0 'storage: 100Gi' render --values - <<<'flash: {gibibytes: 100, className: local}'
 expect 0 'httpGet: .*scheme: HTTPS' render --set tlsSecret=tls
 expect 0 'health, ready, "--http=\[::1\]:7380"' render --set tlsSecret=tls,ipv6=true,settings.tls-client-ca-file=ca.crt

@@ -61,6 +61,31 @@ httpGet: { path: /health/{{ last . }}, port: http, scheme: {{ ternary "HTTP" "HT
 {{- with (.Values.flash).gibibytes }}{{ int . }}{{ end }}
 {{- end }}
 
+{{/* The pods that run, if `replicas` is what the last upgrade had. Otherwise an upgrade would undo `kubectl scale`, or conflict with it. */}}
+{{- define "shoal.replicas" -}}
+{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "shoal.name" .) }}
+{{- $wanted := int .Values.replicas | toString }}
+{{- eq (dig "metadata" "annotations" "shoal/replicas" "" $live) $wanted | ternary (dig "spec" "replicas" 0 $live) $wanted }}
+{{- end }}
+
+{{/* What the commands of `shoal` need to reach the nodes. */}}
+{{- define "shoal.clientVariables" -}}
+- { name: SHOAL_TOKEN, valueFrom: { secretKeyRef: { name: {{ include "shoal.secret" . }}, key: password } } }
+{{- if .Values.tlsSecret }}
+- { name: SHOAL_TLS_CA, value: /run/shoal/tls/ca.crt }
+- { name: SHOAL_TLS_NAME, value: {{ include "shoal.host" . }} }
+{{- end }}
+{{- if include "shoal.clientCa" . }}
+- { name: SHOAL_TLS_CERT, value: /run/shoal/tls/tls.crt }
+- { name: SHOAL_TLS_KEY, value: /run/shoal/tls/tls.key }
+{{- end }}
+{{- end }}
+
+{{- define "shoal.image" -}}
+image: {{ print .Values.image.repository ":" (include "shoal.text" .Values.image.tag | default .Chart.AppVersion) | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy | quote }}
+{{- end }}
+
 {{/* The settings as flags. None depends on `replicas`, so scaling restarts no pod. */}}
 {{- define "shoal.flags" -}}
 {{- $name := include "shoal.name" . }}
@@ -95,7 +120,7 @@ httpGet: { path: /health/{{ last . }}, port: http, scheme: {{ ternary "HTTP" "HT
 {{- end }}
 {{- with include "shoal.flashGibibytes" . }}
   {{- $_ := set $flags "flash-dir" "/var/lib/shoal-flash" }}
-  {{- $_ := set $flags "flash-size" (printf "%dMiB" (mul . 921)) }}
+  {{- $_ := set $flags "flash-size" (printf "%dMiB" (min (mul . 921) (sub (mul . 1024) 300))) }}
 {{- end }}
 {{- range $setting, $value := .Values.settings }}
   {{- if not (kindIs "invalid" $value) }}{{ $_ := set $flags (replace "_" "-" $setting) $value }}{{ end }}

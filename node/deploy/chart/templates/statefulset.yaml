@@ -4,9 +4,10 @@
 apiVersion: apps/v1
 kind: StatefulSet
 {{ include "shoal.metadata" . }}
+  annotations: { shoal/replicas: {{ int .Values.replicas | quote }} }
 spec:
   serviceName: {{ include "shoal.name" . }}-peers
-  replicas: {{ int .Values.replicas }}
+  replicas: {{ include "shoal.replicas" . }}
   # Pods wait for each other, so they start together. Updates still replace one at a time.
   podManagementPolicy: Parallel
   # A pod that returns needs its count of starts; a new installation must not find old members.
@@ -42,8 +43,7 @@ spec:
         {{- end }}
       containers:
         - name: shoal
-          image: {{ print .Values.image.repository ":" (include "shoal.text" .Values.image.tag | default .Chart.AppVersion) | quote }}
-          imagePullPolicy: {{ .Values.image.pullPolicy | quote }}
+          {{- include "shoal.image" . | nindent 10 }}
           args:
             - serve
             - --pod=$(POD_NAME)
@@ -58,15 +58,7 @@ spec:
             # node-redis keeps the address that MOVING names, and that of a pod does not last.
             - { name: SHOAL_MAINT_NOTIFICATIONS, value: "false" }
             # For `kubectl exec POD -- shoal status`.
-            - { name: SHOAL_TOKEN, valueFrom: { secretKeyRef: { name: {{ include "shoal.secret" . }}, key: password } } }
-            {{- if .Values.tlsSecret }}
-            - { name: SHOAL_TLS_CA, value: /run/shoal/tls/ca.crt }
-            - { name: SHOAL_TLS_NAME, value: {{ include "shoal.host" . }} }
-            {{- end }}
-            {{- if include "shoal.clientCa" . }}
-            - { name: SHOAL_TLS_CERT, value: /run/shoal/tls/tls.crt }
-            - { name: SHOAL_TLS_KEY, value: /run/shoal/tls/tls.key }
-            {{- end }}
+            {{- include "shoal.clientVariables" . | nindent 12 }}
           ports:
             - { name: resp, containerPort: 7379 }
             - { name: http, containerPort: 7380 }
