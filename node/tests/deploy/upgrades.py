@@ -1,7 +1,6 @@
 """What upgrades.sh checks."""
 
 import os
-import traceback
 
 from kubernetes import ControlPlane
 from runtime import finish, make_bridge, until
@@ -55,13 +54,9 @@ def backups_outlast_the_release():
     assert "deletionTimestamp" not in plane.api("persistentvolumeclaims/shoal-backup")["metadata"]
 
 
-try:
-    make_bridge()
-    plane = ControlPlane()
-    for check in [volumes_change_as_described, an_upgrade_keeps_what_was_scaled, backups_outlast_the_release]:
-        check()
-        print("ok:", check.__name__.replace("_", " "), flush=True)
-except Exception:
-    traceback.print_exc()
-    finish(1)
+make_bridge()
+plane = ControlPlane()
+for check in [volumes_change_as_described, an_upgrade_keeps_what_was_scaled, backups_outlast_the_release]:
+    check()
+    print("ok:", check.__name__.replace("_", " "), flush=True)
 finish(0)
