@@ -10,12 +10,15 @@ use shoal_proto::types::{NodeId, Vnode};
 use std::collections::BTreeMap;
 
 impl Rebuild {
-    /// Asks every source once, since each counts only the reads that it has served. The full copy makes up for any failure.
+    /// Asks each source once, about the vnodes whose reads prefer it: it counts only those that it has served. The full copy makes
+    /// up for any failure.
     pub(super) async fn warm_up(&mut self, view: &ClusterView, jobs: &[Job]) {
         let mut shared: BTreeMap<&NodeId, (&Source, Vec<Vnode>)> = BTreeMap::new();
         // Nobody reads from a new owner before it has everything.
         for job in jobs.iter().filter(|job| view.is_owner(job.vnode)) {
-            for source in job.sources.iter().filter(|source| !self.warmed.contains(&source.node)) {
+            let source_at = |owner| job.sources.iter().find(|it| it.node == view.member(owner).node_id);
+            let preferred = view.co_owners(job.vnode).find_map(source_at);
+            if let Some(source) = preferred.filter(|source| !self.warmed.contains(&source.node)) {
                 shared.entry(&source.node).or_insert((source, Vec::new())).1.push(job.vnode);
             }
         }
