@@ -5,7 +5,7 @@ use bytes::Bytes;
 use shoal_proto::types::Output;
 
 pub(crate) const COMMANDS: &[Command] = &[
-    Command::read("PFCOUNT", -2, |w, a| Ok(Output::Integer(Sketch::of(w, &a[1..])?.count())))
+    Command::read("PFCOUNT", -2, count)
         .doc("key [key ...]", "Estimates how many distinct elements were added")
         .across(ALL)
         .uses(KeyUse::ReadAndCache)
@@ -208,16 +208,31 @@ impl Sketch {
         let register = &mut self.0[at];
         std::mem::replace(register, value.max(*register)) < value
     }
+}
 
-    /// Otmar Ertl, "New cardinality estimation algorithms for HyperLogLog sketches", 2017. It leaves out the correction for
-    /// full registers, which takes 2^50 elements to matter.
-    fn count(&self) -> i64 {
-        let all = REGISTERS as f64;
-        let empty = self.0.iter().filter(|it| **it == 0).count() as f64 / all;
-        let sigma = empty + (1..30).map(|k| empty.powi(1 << k) * f64::from(1 << (k - 1))).sum::<f64>();
-        let used: f64 = self.0.iter().filter(|it| **it > 0).map(|it| 1.0 / (1_u64 << it) as f64).sum();
-        (all * all / (2.0 * std::f64::consts::LN_2) / (all * sigma + used)).round() as i64
-    }
+/// It unpacks no [`Sketch`] for a single key.
+fn count(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
+    let [_, key] = arguments else {
+        return Ok(estimate(Sketch::of(workspace, &arguments[1..])?.0.into_iter().map(|value| (value, 1))));
+    };
+    workspace.charge(REGISTERS)?;
+    Ok(match workspace.get(key)?.map(|item| Encoding::of(item.value.as_bytes())).transpose()? {
+        None => Output::Integer(0),
+        Some(Encoding::Dense(dense)) => estimate((0..REGISTERS).map(|at| (register(dense, at), 1))),
+        Some(Encoding::Sparse(runs)) => estimate(runs),
+    })
+}
+
+/// Otmar Ertl, "New cardinality estimation algorithms for HyperLogLog sketches", 2017. It leaves out the correction for
+/// full registers, which takes 2^50 elements to matter.
+fn estimate(runs: impl IntoIterator<Item = Run>) -> Output {
+    let mut registers_by_value = [0; 64];
+    runs.into_iter().for_each(|(value, len)| registers_by_value[usize::from(value)] += len);
+    let all = REGISTERS as f64;
+    let empty = registers_by_value[0] as f64 / all;
+    let sigma = empty + (1..30).map(|k| empty.powi(1 << k) * f64::from(1 << (k - 1))).sum::<f64>();
+    let used: f64 = (1..64).map(|value| registers_by_value[value] as f64 / (1_u64 << value) as f64).sum();
+    Output::Integer((all * all / (2.0 * std::f64::consts::LN_2) / (all * sigma + used)).round() as i64)
 }
 
 /// Austin Appleby's MurmurHash64A, with the seed that the format prescribes.

@@ -90,11 +90,12 @@ impl Coordinator {
         let wanted = if expiry == Expiry::Keep { read.expires_at } else { self.expires_at(expiry, None) };
         let replaceable = replaceable(condition.unwrap_or_default(), wanted);
         let program = Arc::new(touch::program(key, wanted, replaceable, reads));
-        let performed = self.send_to_leader(program.clone(), None, deadline, options.timeout.is_none()).await;
+        let performed =
+            self.perform_by(program.clone(), None, super::atomic::Deadline::of(options, deadline)).await;
         let output = self.counted(Consistency::Quorum, performed)?;
         let mut read = Outcome { reached: Consistency::Quorum, ..read };
-        if let Some(level) = self.beyond_quorum(&program, options) {
-            read = Outcome { tag: read.tag, ..self.await_owners(&program, level).await };
+        if let Some(reached) = self.await_level(&program, options) {
+            read = Outcome { tag: read.tag, ..reached.await };
         }
         let (existed, expires_at, value, revision) = match touch::Touched::of(output) {
             Some(it) => (it.is_changed, it.expires_at, Some(it.value), it.revision),

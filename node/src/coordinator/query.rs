@@ -10,7 +10,9 @@ use shoal_commands::{
     program,
     table::{self, Route},
 };
-use shoal_proto::types::{Consistency, Decision, Key, Output, Program, ReplicaAnswer, ReplicaOp, UnixMillis};
+use shoal_proto::types::{
+    Consistency, Decision, Entry, Key, Output, Program, ReplicaAnswer, ReplicaOp, UnixMillis, Value,
+};
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 use tokio::time::Instant;
 
@@ -69,15 +71,37 @@ impl Coordinator {
         options: &RequestOptions,
         now: UnixMillis,
     ) -> Option<Result<QueryReply, CoordinatorError>> {
-        let [named] = &program.keys[..] else { return None };
+        let [named] = &program.keys[..] else { return self.query_own_copies(program, options, now).map(Ok) };
         if is_dump(program) {
             let read = (program.arguments.len() == 2).then(|| self.try_get(&named.key, options, now))??;
             return Some(read.map(|read| self.dump_reply(&named.key, program, read)));
         }
         let (found, level) = self.read_here(&named.key, options, now)?;
-        let output = inspect(program, found.entry(), now, self.seed(now));
+        let output = self.inspect(program, found.entry(), now);
         let outcome = Some(self.read_outcome(&found, level, options));
         Some(Ok(QueryReply { output, is_miss: !found.is_live(), outcome }))
+    }
+
+    /// Answers a query on several keys, if this node's copies are enough for all and within the limits.
+    fn query_own_copies(
+        &self,
+        program: &Program,
+        options: &RequestOptions,
+        now: UnixMillis,
+    ) -> Option<QueryReply> {
+        let mut room = (program.keys.len() <= limits::ATOMIC_KEYS).then_some(limits::CROSS_SLOT_BYTES)?;
+        let values = program.keys.iter().map(|named| {
+            let value = self.read_here(&named.key, options, now)?.0.value;
+            room = room.checked_sub(value.as_ref().map_or(0, Value::size))?;
+            Some(value)
+        });
+        let values: Vec<_> = values.collect::<Option<_>>()?;
+        Some(program::inspect(program, values, now, self.seed(now)).into())
+    }
+
+    /// The output of a query whose key holds `entry`.
+    pub(crate) fn inspect(&self, program: &Program, entry: Option<Entry>, now: UnixMillis) -> Output {
+        inspect(program, entry, now, self.seed(now))
     }
 
     /// Runs a program that only reads, at the level of a read of its keys. Several keys are not read in one step.
@@ -122,10 +146,11 @@ impl Coordinator {
         }
         let get = Job::Get(if needs_elements { Elements::All } else { Elements::None });
         let (found, now) = (self.run(key.clone(), get, &options.until(deadline)).await.found(0)?, self.now());
-        Ok((inspect(&program, found.entry(), now, self.seed(now)), Some(found)))
+        Ok((self.inspect(&program, found.entry(), now), Some(found)))
     }
 
-    /// Has an owner run the query if a read might fetch a large value. `None` leaves it to a read, with half of the time.
+    /// Has an owner run the query if a read might fetch a large value: the output did not fit a batch, the owners differ, or they run
+    /// the last release. `None` leaves it to a read, with half of the time.
     async fn delegate(
         &self,
         program: &Arc<Program>,

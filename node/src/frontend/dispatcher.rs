@@ -147,9 +147,8 @@ impl Dispatcher {
     ) -> (Vec<Result<Output, CoordinatorError>>, Vec<(usize, Outcome)>, Duration) {
         let (coordinator, results) = (&self.coordinator, self.coordinator.perform_each(requests).await);
         let waits = Vec::from_iter(requests.iter().enumerate().filter_map(|(place, it)| {
-            let level =
-                coordinator.beyond_quorum(&it.program, &it.options).filter(|_| results[place].is_ok())?;
-            Some(coordinator.await_owners(&it.program, level).map(move |outcome| (place, outcome)))
+            results[place].as_ref().ok()?;
+            Some(coordinator.await_level(&it.program, &it.options)?.map(move |outcome| (place, outcome)))
         }));
         let (outcomes, took) = (join_all(waits).await, began.elapsed());
         for error in results.iter().filter_map(|result| result.as_ref().err()) {
@@ -290,8 +289,8 @@ impl Dispatcher {
             }
             Command::Perform(program, number) => {
                 let output = Box::pin(coordinator.perform(program.clone(), number, options)).await?;
-                if let Some(level) = coordinator.beyond_quorum(&program, options) {
-                    Box::pin(coordinator.await_owners(&program, level)).await;
+                if let Some(reached) = coordinator.await_level(&program, options) {
+                    reached.await;
                 }
                 Ok(Reply::Performed(output))
             }
@@ -459,9 +458,11 @@ impl Backend for Dispatcher {
         tally: &mut Tally,
         look: ValueReader<'_>,
     ) -> bool {
-        let Some(level) = self.coordinator.show_part(key, field, level, now, look) else { return false };
-        self.count_shown(key, level, tally);
-        true
+        let shown = match field {
+            None => self.coordinator.show(key, level, now, look),
+            Some(field) => self.coordinator.show_field((key, field), level, now, look),
+        };
+        shown.map(|level| self.count_shown(key, level, tally)).is_some()
     }
 
     fn try_set(

@@ -148,6 +148,11 @@ impl NodeFacts {
             before = now;
         }
     }
+
+    /// Whether it holds its keys, and knows where the other members are.
+    fn has_started(&self) -> bool {
+        self.parts.cluster.me().ready && !awaits_gossip(&self.parts.cluster.view(), self.started.elapsed())
+    }
 }
 
 impl Reporter for NodeFacts {
@@ -311,16 +316,14 @@ impl ClusterInfo for NodeFacts {
 
     fn is_ready(&self) -> bool {
         let failover = &self.parts.failover;
-        self.parts.cluster.me().ready
-            && !awaits_gossip(&self.parts.cluster.view(), self.started.elapsed())
-            && !(failover.config.close_when_cut_off && failover.is_cut_off())
+        self.has_started() && !(failover.config.close_when_cut_off && failover.is_cut_off())
     }
 
     fn quorum_problem(&self) -> Option<String> {
         let reach = self.parts.failover.roster().reach;
         if self.parts.failover.is_stopping() {
             Some("this node is stopping".into())
-        } else if !self.parts.cluster.me().ready {
+        } else if !self.has_started() {
             Some("this node is not ready".into())
         } else {
             (!reach.is_majority()).then(|| format!("this node {reach}"))

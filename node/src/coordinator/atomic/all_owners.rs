@@ -8,7 +8,7 @@ use crate::{
     limits,
     metrics::Operation,
 };
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use shoal_commands::program;
 use shoal_membership::ClusterView;
 use shoal_proto::types::{Consistency, Key, Owners, Program, ReadAnswer, ReplicaAnswer, ReplicaOp};
@@ -36,8 +36,18 @@ impl Coordinator {
         vnode.is_some_and(|vnode| view.owners(vnode).iter().all(|owner| self.replicas.can_ask(&view, *owner)))
     }
 
+    /// Waits for the further owners that the level of `program` needs, once it has run. `None` if a quorum is enough.
+    #[inline]
+    pub(crate) fn await_level<'a>(
+        &'a self,
+        program: &'a Program,
+        options: &RequestOptions,
+    ) -> Option<BoxFuture<'a, Outcome>> {
+        self.beyond_quorum(program, options).map(|level| Box::pin(self.await_owners(program, level)) as _)
+    }
+
     /// Waits until the living owners hold what `program` has made of its keys, and tells how many do.
-    pub(crate) async fn await_owners(&self, program: &Program, level: Consistency) -> Outcome {
+    async fn await_owners(&self, program: &Program, level: Consistency) -> Outcome {
         let (view, options) = (self.cluster.view(), RequestOptions::default());
         let deadline = Instant::now() + order_timeout(self.timeout(&options));
         let replicas = view.record().map_or(0, |record| record.table().replicas());

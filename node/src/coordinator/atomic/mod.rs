@@ -50,6 +50,27 @@ use tokio::time::Instant;
 const TOO_LARGE: CoordinatorError =
     CoordinatorError::TooLarge("the arguments, the values or the answer of an atomic operation exceed 9 MiB");
 
+/// Until when an operation is attempted.
+#[derive(Clone, Copy)]
+pub(super) struct Deadline {
+    at: Instant,
+    /// Its client has set no timeout, so it may [outlast](Coordinator::outlasts) that.
+    may_outlast: bool,
+}
+
+impl Deadline {
+    /// That of a client's request.
+    pub(super) fn of(options: &RequestOptions, at: Instant) -> Self {
+        Self { at, may_outlast: options.timeout.is_none() }
+    }
+}
+
+impl From<Instant> for Deadline {
+    fn from(at: Instant) -> Self {
+        Self { at, may_outlast: false }
+    }
+}
+
 impl Coordinator {
     /// Runs `program` once, at one moment between the call and its return. It takes a quorum, whatever level `options` name. A
     /// caller that repeats operations gives each a `number`.
@@ -114,9 +135,7 @@ impl Coordinator {
                         Err(error) => Err(error),
                     }
                 }
-                None => {
-                    self.send_to_leader(program.clone(), number, deadline, options.timeout.is_none()).await
-                }
+                None => self.perform_by(program.clone(), number, Deadline::of(options, deadline)).await,
             };
             if may_extend && matches!(&performed, Ok(Output::Error(why)) if why == OUT_OF_TIME) {
                 let timeout = self.config.live.request_timeout() * limits::SCRIPT_EXTENSION;
@@ -149,20 +168,10 @@ impl Coordinator {
         &self,
         program: Arc<Program>,
         number: Option<OperationNumber>,
-        deadline: Instant,
+        deadline: impl Into<Deadline>,
     ) -> Result<Output, CoordinatorError> {
-        self.send_to_leader(program, number, deadline, false).await
-    }
-
-    /// The same for a request that `may_outlast` its deadline.
-    pub(super) async fn send_to_leader(
-        &self,
-        program: Arc<Program>,
-        number: Option<OperationNumber>,
-        deadline: Instant,
-        may_outlast: bool,
-    ) -> Result<Output, CoordinatorError> {
-        self.know_time(deadline).await?;
+        let deadline = deadline.into();
+        self.know_time(deadline.at).await?;
         // The frontend has tried a slow program in place.
         if self.has_sole_owners()
             && !program::is_slow(&program)
@@ -177,7 +186,7 @@ impl Coordinator {
         {
             Box::pin(answered).await;
         }
-        self.forward(program.clone(), number, deadline, may_outlast).await.and_then(output)
+        self.forward(program.clone(), number, deadline).await.and_then(output)
     }
 
     /// Has the leader decide the version of a key, for a read that has found an undecided edit.
@@ -186,7 +195,7 @@ impl Coordinator {
         key: &Key,
         deadline: Instant,
     ) -> Result<Option<Entry>, CoordinatorError> {
-        match self.forward(Arc::new(Program::read(key.clone())), None, deadline, false).await? {
+        match self.forward(Arc::new(Program::read(key.clone())), None, deadline.into()).await? {
             Decision::Read(entry) => Ok(entry),
             _ => Err(CoordinatorError::Invalid("the leader answered a read with an output".into())),
         }
@@ -196,8 +205,7 @@ impl Coordinator {
         &self,
         program: Arc<Program>,
         number: Option<OperationNumber>,
-        deadline: Instant,
-        may_outlast: bool,
+        Deadline { at: deadline, may_outlast }: Deadline,
     ) -> Result<Decision, CoordinatorError> {
         let view = self.cluster.view();
         let vnode = vnode_of(&view, &program)?;

@@ -65,27 +65,10 @@ impl Coordinator {
         now: UnixMillis,
         look: ValueReader<'_>,
     ) -> Option<Consistency> {
-        self.show_part(key, None, level, now, look)
-    }
-
-    /// The same for a string, or for one `field` of a hash.
-    #[inline]
-    pub(crate) fn show_part(
-        &self,
-        key: &[u8],
-        field: Option<&[u8]>,
-        level: Option<Consistency>,
-        now: UnixMillis,
-        look: ValueReader<'_>,
-    ) -> Option<Consistency> {
         let reads = self.own_reads();
-        reads.show((key, reads.locate(key)?), level, now, |seen| match field {
-            None => (seen.is_string() && seen.value_len() <= limits::SHOWN_VALUE_BYTES)
-                .then(|| look(ValueInfo::of(seen), &mut seen.value())),
-            Some(name) => seen.with_field(name, now, |value| {
-                let info = ValueInfo { len: value.len(), ..ValueInfo::of(seen) };
-                (info.len <= limits::SHOWN_VALUE_BYTES).then(|| look(info, &mut std::iter::once(value)))
-            })?,
+        reads.show((key, reads.locate(key)?), level, now, |seen| {
+            (seen.is_string() && seen.value_len() <= limits::SHOWN_VALUE_BYTES)
+                .then(|| look(ValueInfo::of(seen), &mut seen.value()))
         })
     }
 }
@@ -170,20 +153,8 @@ impl Coordinator {
         Some((Found { asked: 1, answered: 1, ..Found::default() }.holding(entry), level))
     }
 
-    /// Stores a value at once if one acknowledgement is enough and this node can give it; the other owners get theirs
-    /// in the background. `None` when others must be waited for (use [`Coordinator::set`]).
-    #[must_use]
-    pub fn try_set(
-        &self,
-        key: &Key,
-        value: &Value,
-        expiry: Expiry,
-        options: &RequestOptions,
-    ) -> Option<Result<SetReply, CoordinatorError>> {
-        self.try_set_at((key, value, expiry), options, self.known_micros()?)
-    }
-
-    /// The same at a [`Coordinator::known_micros`] that the writes of one pipeline share.
+    /// Stores a value at once if one acknowledgement is enough and this node can give it; the other owners get theirs in the
+    /// background. `now` is a [`Coordinator::known_micros`] that the writes of one pipeline share.
     #[inline]
     pub(crate) fn try_set_at(
         &self,

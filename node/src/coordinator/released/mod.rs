@@ -1,6 +1,7 @@
 //! What only the programs of earlier releases call. Nothing else in the node uses it.
 
 mod digests;
+mod local;
 mod operations;
 mod resolve;
 mod together;

@@ -2,15 +2,14 @@
 
 use super::{
     classic::{END, write_value},
+    connection::Connection,
     request::{CommandResult, Fault},
 };
 use crate::{
-    auth::Identity,
     auth::Scope,
     coordinator::{Expiry, GetReply, RequestOptions},
-    frontend::{Backend as _, Command, Dispatcher, Reply},
+    frontend::{Backend as _, Command, Reply},
     limits,
-    metrics::Tally,
 };
 use bytes::{BufMut as _, BytesMut};
 use futures::StreamExt as _;
@@ -32,7 +31,7 @@ impl Pace {
     }
 
     /// Takes note that of so many there was room for so many.
-    pub(super) fn went(&mut self, asked: usize, answered: usize) {
+    fn went(&mut self, asked: usize, answered: usize) {
         self.0 = if answered < asked { answered.max(1) } else { (2 * self.0).min(limits::BATCH_IN_FLIGHT) };
     }
 }
@@ -97,48 +96,48 @@ impl Reads {
     }
 }
 
-/// Runs reads side by side, and hands on the answers to the first of them: to as many as `room` has bytes for. That is at least
-/// one if there is but one, and it fits.
-pub(super) async fn read_first(
-    dispatcher: &Dispatcher,
-    user: Option<&Identity>,
-    commands: Vec<Command>,
-    mut room: usize,
-    tally: &mut Tally,
-) -> Vec<CommandResult> {
-    let mut admit = |answer: CommandResult| {
-        let bytes = match &answer {
-            Ok(Reply::Value(reply)) => reply.value.as_ref().map_or(0, Value::size),
-            _ => 0,
+impl Connection<'_> {
+    /// Runs reads side by side, and returns the answers to the first of them: to as many as there is room for. That is at least
+    /// one if there is but one, and it fits.
+    pub(super) async fn read_first(&mut self, commands: Vec<Command>) -> Vec<CommandResult> {
+        let (dispatcher, user, tally) = (&self.frontend.dispatcher, self.identity.as_ref(), &mut self.tally);
+        let (asked, mut room) = (commands.len(), limits::BATCH_VALUE_BYTES);
+        let mut admit = |answer: CommandResult| {
+            let bytes = match &answer {
+                Ok(Reply::Value(reply)) => reply.value.as_ref().map_or(0, Value::size),
+                _ => 0,
+            };
+            room = room.checked_sub(bytes)?;
+            Some(answer)
         };
-        room = room.checked_sub(bytes)?;
-        Some(answer)
-    };
-    let (mut answers, mut waiting) = (Vec::with_capacity(commands.len()), Vec::new());
-    let now = dispatcher.now();
-    dispatcher.prefetch(&mut commands.iter().filter_map(Command::key).map(Key::as_bytes));
-    for (place, command) in commands.into_iter().enumerate() {
-        let options = dispatcher.options_of(user, [&command], RequestOptions::default());
-        let answer = match dispatcher.try_execute(command, &options, now, tally) {
-            Ok(answer) => admit(answer),
-            Err(command) => {
-                answers.push(None);
-                waiting.push((place, command, options));
-                continue;
+        let (mut answers, mut waiting) = (Vec::with_capacity(commands.len()), Vec::new());
+        let now = dispatcher.now();
+        dispatcher.prefetch(&mut commands.iter().filter_map(Command::key).map(Key::as_bytes));
+        for (place, command) in commands.into_iter().enumerate() {
+            let options = dispatcher.options_of(user, [&command], RequestOptions::default());
+            let answer = match dispatcher.try_execute(command, &options, now, tally) {
+                Ok(answer) => admit(answer),
+                Err(command) => {
+                    answers.push(None);
+                    waiting.push((place, command, options));
+                    continue;
+                }
+            };
+            let is_full = answer.is_none();
+            answers.push(answer);
+            if is_full {
+                break;
             }
-        };
-        let is_full = answer.is_none();
-        answers.push(answer);
-        if is_full {
-            break;
         }
+        dispatcher.conclude(tally);
+        let mut running = pin!(dispatcher.execute_each(waiting));
+        while let Some((place, answer)) = running.next().await {
+            answers[place] = admit(answer);
+        }
+        let answers = Vec::from_iter(answers.into_iter().map_while(|answer| answer));
+        self.pace.went(asked, answers.len());
+        answers
     }
-    dispatcher.conclude(tally);
-    let mut running = pin!(dispatcher.execute_each(waiting));
-    while let Some((place, answer)) = running.next().await {
-        answers[place] = admit(answer);
-    }
-    answers.into_iter().map_while(|answer| answer).collect()
 }
 
 #[cfg(test)]

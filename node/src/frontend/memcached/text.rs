@@ -5,7 +5,7 @@ use super::{
     connection::{Connection, Next},
     parser::{Data, Frame, Parser},
     quick::{Get, gets},
-    reads::{Reads, read_first},
+    reads::Reads,
     request::{Fault, Prepared, prepare},
     statistics,
 };
@@ -118,16 +118,7 @@ impl Connection<'_> {
     async fn read(&mut self, mut reads: Reads) -> Result<Option<Ending>, Fault> {
         let commands = reads.next(self.pace.next());
         self.admit_all(reads.scope(), &commands)?;
-        let asked = commands.len();
-        let answers = read_first(
-            &self.frontend.dispatcher,
-            self.identity.as_ref(),
-            commands,
-            limits::BATCH_VALUE_BYTES,
-            &mut self.tally,
-        )
-        .await;
-        self.pace.went(asked, answers.len());
+        let answers = self.read_first(commands).await;
         let is_done = reads.write(answers, &mut self.output)?;
         self.reads = (!is_done).then_some(reads);
         Ok(None)

@@ -11,7 +11,6 @@ use crate::{
     },
     metrics::Operation,
     mutant,
-    replica::inspect,
 };
 use shoal_membership::hooks::sometimes;
 use shoal_peer::batch::{Change, Touch, fence};
@@ -225,7 +224,7 @@ impl Driver<'_, '_> {
                 if let Job::Query(program) = &self.request.job
                     && !matches!(self.request.payload, Payload::Output(_))
                 {
-                    let output = inspect(program, found.entry(), now, coordinator.seed(now));
+                    let output = coordinator.inspect(program, found.entry(), now);
                     self.keep(Payload::Output(output));
                 }
                 self.end_read(found);

@@ -3,7 +3,6 @@
 use super::{
     super::{
         connection::{Connection, Next},
-        reads::read_first,
         request::Fault,
         statistics,
     },
@@ -13,7 +12,6 @@ use super::{
 use crate::{
     auth::Scope,
     frontend::Command,
-    limits,
     metrics::{Ending, Refused},
 };
 use bytes::Buf as _;
@@ -52,15 +50,7 @@ impl Connection<'_> {
         }
         let command = |get: &Get| Key::new(get.key.clone()).ok().map(Command::Get);
         let commands = gets.iter().map_while(command).collect();
-        let answers = read_first(
-            &self.frontend.dispatcher,
-            self.identity.as_ref(),
-            commands,
-            limits::BATCH_VALUE_BYTES,
-            &mut self.tally,
-        )
-        .await;
-        self.pace.went(gets.len(), answers.len());
+        let answers = self.read_first(commands).await;
         let mut answered = 0;
         for (Get { head, key, end }, answer) in gets.into_iter().zip(answers) {
             head.tell(&key, answer, &mut self.output);

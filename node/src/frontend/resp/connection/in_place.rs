@@ -1,4 +1,4 @@
-//! Serves requests where they lie in the input, without a plan: reads whose reply is a stored value, writes that wait for no
+//! Serves requests where they lie in the input, without a plan: reads of one key, writes that wait for no
 //! other node, and the edits of a sole owner.
 //!
 //! The table of commands says which these are. Each gets the answer that its plan would give.
@@ -27,7 +27,7 @@ use shoal_commands::{
     table::{self, flags::POPS},
 };
 use shoal_membership::hooks::sometimes;
-use shoal_proto::types::{Key, Keyspace, UnixMillis};
+use shoal_proto::types::{Entry, Key, Keyspace, UnixMillis};
 use std::{collections::VecDeque, iter, sync::Arc};
 
 /// The keys of the last read from the socket.
@@ -171,6 +171,7 @@ impl<'a> Connection<'a> {
             return Some(());
         }
         let level = session.consistency.or_else(|| dispatcher.read_level_of(identity, key));
+        let (is_next, mut queried) = (pipeline.is_empty(), None);
         let is_shown = pipeline.show(output, |output, tally| {
             let (mut writer, mut bytes) = (Writer::new(output, session.protocol), 0);
             let level = reads.show(located, level, *now, |seen| match lookup {
@@ -189,16 +190,22 @@ impl<'a> Connection<'a> {
                 Lookup::Field => seen.with_field(&input[short.word(2)], *now, |value| {
                     (value.len() <= limits::SHOWN_VALUE_BYTES).then(|| writer.bulk(value))
                 })?,
+                // Its code runs once the shard's lock is free.
+                Lookup::Query => is_next.then(|| queried = Some(seen.to_entry())),
             });
             frontend.log_reply_bytes(session.id, short.row.head, key, bytes);
             level.map(|level| dispatcher.count_shown(key, level, tally)).is_some()
         });
         let terms = (short.row.head, session.protocol, level);
         match lookup {
+            _ if let Some(entry) = queried => {
+                self.query(short, entry, dispatcher, *now);
+                return Some(());
+            }
             _ if is_shown => {}
             Lookup::String => pipeline.read(dispatcher, terms, located, Job::Get(Elements::None)),
             Lookup::Exists => pipeline.read(dispatcher, terms, located, Job::Exists),
-            Lookup::Field => {
+            Lookup::Field | Lookup::Query => {
                 let (at, program) = (located.1, Arc::new(short.take_query(input, session.keyspace)));
                 let key = program.keys[0].key.clone();
                 pipeline.read(dispatcher, terms, (key.as_bytes(), at), Job::Query(program));
@@ -207,6 +214,20 @@ impl<'a> Connection<'a> {
         }
         input.advance(short.end);
         Some(())
+    }
+
+    /// Answers a query whose key holds `entry`.
+    fn query(&mut self, short: &Short, entry: Entry, dispatcher: &Dispatcher, now: UnixMillis) {
+        let (row, request) = (short.row, short.take(&mut self.input));
+        let name = Key::new(request.shared(1)).expect("a short request is no longer than a key may be");
+        let rest = (2..request.len()).map(|at| request.shared(at));
+        let output = self
+            .call
+            .get_or_insert_default()
+            .reused(row, name, rest, |call| dispatcher.coordinator.inspect(call, Some(entry), now));
+        let answer = Answer::Output(output);
+        self.frontend.log_reply_bytes(self.session.id, row.head, request.argument(1), answer.len());
+        self.write(answer);
     }
 
     /// Writes at once if this node's acknowledgement is enough. Otherwise it leaves its plan waiting.

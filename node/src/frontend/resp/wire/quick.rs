@@ -7,10 +7,11 @@ use super::{
 use crate::{coordinator::Expiry, frontend, limits};
 use bytes::{Buf as _, Bytes, BytesMut};
 use shoal_commands::{
+    dump::WITH_EXPIRY,
     options::SetOptions,
     table::{
         self, Command, Plain, Route,
-        flags::{BATCHABLE, BLOCKING, FIELD, WRITE},
+        flags::{BATCHABLE, BLOCKING, COMPUTES, FIELD, PATTERNS, WRITE},
         keys::Keys,
     },
     transaction,
@@ -33,12 +34,13 @@ pub(in crate::frontend::resp) struct Short {
     pub(in crate::frontend::resp) end: usize,
 }
 
-/// A read of one key whose reply needs no code of its command.
+/// A read of one key. Only a query needs the code of its command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::frontend::resp) enum Lookup {
     String,
     Exists,
     Field,
+    Query,
 }
 
 /// Several edits with the same name, key and number of arguments, as one transaction.
@@ -93,8 +95,20 @@ impl Short {
         match self.row.route {
             Route::Plain(Plain::Get) => Some(Lookup::String),
             Route::Plain(Plain::Exists) if self.count == 2 => Some(Lookup::Exists),
-            _ => self.row.has(FIELD).then_some(Lookup::Field),
+            _ if self.row.has(FIELD) => Some(Lookup::Field),
+            Route::Query | Route::Read if self.has_one_key() => {
+                // The coordinator has a part in the replies of dumps.
+                let needs_plan =
+                    self.row.has(COMPUTES | PATTERNS) || matches!(self.row.name, "DUMP" | WITH_EXPIRY);
+                (!needs_plan).then_some(Lookup::Query)
+            }
+            _ => None,
         }
+    }
+
+    #[inline]
+    fn has_one_key(&self) -> bool {
+        matches!(self.row.keys, Keys { first: 1, last: 1, movable: None, .. })
     }
 
     /// `None` also if an argument is wrong.
@@ -168,10 +182,7 @@ impl Short {
     #[inline]
     pub(in crate::frontend::resp) fn is_edit(&self) -> bool {
         let Self { row, .. } = self;
-        matches!(row.route, Route::Atomic)
-            && matches!(row.keys, Keys { first: 1, last: 1, movable: None, .. })
-            && row.has(WRITE)
-            && !row.has(BLOCKING)
+        matches!(row.route, Route::Atomic) && self.has_one_key() && row.has(WRITE) && !row.has(BLOCKING)
     }
 
     /// An edit and its repeats, `most` in all. `None` without a repeat.
@@ -360,6 +371,34 @@ mod tests {
                 prop_assert!(times == 1 || most == 1 || changed.is_some() || cut.is_some());
             }
         }
+    }
+
+    #[test]
+    fn every_query_is_taken_as_its_plan_has_it() {
+        let (frontend, now) = (frontend(Arc::<MapBackend>::default()), UnixMillis(1_000));
+        let mut session = Session::new(1, "".into(), "".into(), now, frontend.gate.anonymous());
+        session.keyspace = Keyspace::new(1).unwrap();
+        let mut queries = 0;
+        // Over a backend that is no dispatcher, a `Route::Read` has another plan.
+        for row in table::all().filter(|row| row.route != Route::Read) {
+            for count in 2..=SHORT {
+                let (name, rest) = (row.name, "$1\r\n1\r\n".repeat(count - 1));
+                let bytes = format!("*{count}\r\n${}\r\n{name}\r\n{rest}", name.len()).into_bytes();
+                let is_query = |it: &Short| matches!(it.lookup(), Some(Lookup::Field | Lookup::Query));
+                let Some(short) = Short::find(&bytes).filter(is_query) else { continue };
+                let query = frontend::Command::Query(
+                    short.take_query(&mut bytes[..].into(), session.keyspace).into(),
+                );
+                let request = short.take(&mut bytes[..].into());
+                let Prepared::Plan(plan) = prepare(&frontend, &mut session, request, now) else {
+                    panic!("{name}")
+                };
+                assert!(plan.terms.suit_run() && !plan.terms.is_slow, "{name}");
+                assert_eq!(plan.commands(), [query]);
+                queries += 1;
+            }
+        }
+        assert!(queries > 50, "{queries}");
     }
 
     #[test]
