@@ -107,6 +107,8 @@ pub use shoal_proto::types::{
     NodeReport, NodeStats, OwnerTable, Phase, Quota, RegionStatus, Tag, Trust, UnixMillis, Value, ValueType,
     WorkerStatus,
 };
+#[doc(hidden)]
+pub use shoal_proto::wire::admin::v1::{ChangeProgress, PlanRequest, PlanResponse};
 pub use stats::Stats;
 pub use status::{Activity, LocalStatus, NodeStatus, Status};
 pub use tls::TlsConfig;

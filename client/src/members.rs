@@ -2,8 +2,8 @@ use crate::keyspace::{shortly_before, undecided};
 use crate::{Client, ClientError};
 use shoal_proto::types::NodeId;
 use shoal_proto::wire::admin::v1::{
-    AddMemberRequest, ChangeMembersResponse, RemoveMemberRequest, SetReplicasRequest,
-    admin_client::AdminClient,
+    AddMemberRequest, ChangeMembersResponse, ChangeProgress, GetProgressRequest, PlanRequest, PlanResponse,
+    RemoveMemberRequest, SetReplicasRequest, admin_client::AdminClient, members_client::MembersClient,
 };
 
 /// A change of the members that has begun, or was not needed.
@@ -60,8 +60,8 @@ impl Client {
         Ok(answer.await.map_err(undecided)?.into_inner().into())
     }
 
-    /// Has keys have another number of owners. Returns as [`Client::add_member`] does. To fewer it goes by one: once that is
-    /// done, it is to be asked for again.
+    /// Has keys have another number of owners. Returns as [`Client::add_member`] does. Earlier releases go to fewer by one, and
+    /// have to be asked again once that is done.
     ///
     /// # Errors
     /// As [`Client::add_member`].
@@ -72,6 +72,46 @@ impl Client {
             AdminClient::new(channel).set_replicas(self.request(request)).await
         });
         Ok(answer.await.map_err(undecided)?.into_inner().into())
+    }
+
+    /// What a change of several members at once would do. It changes nothing.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    #[doc(hidden)]
+    pub async fn plan(&self, request: PlanRequest) -> Result<PlanResponse, ClientError> {
+        let request =
+            self.request(PlanRequest { deadline_ms: shortly_before(self.shared.config.timeout), ..request });
+        Ok(self
+            .over_channel(async |channel| MembersClient::new(channel).plan(request).await)
+            .await?
+            .into_inner())
+    }
+
+    /// Begins that change. Returns as [`Client::add_member`] does.
+    ///
+    /// # Errors
+    /// As [`Client::add_member`].
+    #[doc(hidden)]
+    pub async fn apply_plan(&self, request: PlanRequest) -> Result<MembersChanged, ClientError> {
+        let request =
+            self.request(PlanRequest { deadline_ms: shortly_before(self.shared.config.timeout), ..request });
+        let answer = self.over_channel(async |channel| MembersClient::new(channel).apply(request).await);
+        Ok(answer.await.map_err(undecided)?.into_inner().into())
+    }
+
+    /// How far the change of members has come; `None` without one, and from an earlier release.
+    ///
+    /// # Errors
+    /// When no node answers.
+    #[doc(hidden)]
+    pub async fn change_progress(&self) -> Result<Option<ChangeProgress>, ClientError> {
+        let request = self.request(GetProgressRequest {});
+        self.over_channel(async |channel| match MembersClient::new(channel).get_progress(request).await {
+            Err(status) if status.code() == tonic::Code::Unimplemented => Ok(None),
+            answer => Ok(answer?.into_inner().progress),
+        })
+        .await
     }
 }
 

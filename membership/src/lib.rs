@@ -59,6 +59,7 @@ pub mod node_info;
 pub mod ring;
 mod secrets;
 pub mod view;
+mod wish;
 
 pub use budget::Budget;
 pub use clock::HybridClock;
@@ -68,3 +69,5 @@ pub use log_gate::LogGate;
 pub use node_info::{Addresses, NodeInfo};
 pub use secrets::Secrets;
 pub use view::{Cluster, ClusterView};
+#[doc(hidden)]
+pub use wish::Wish;

@@ -3,7 +3,7 @@
 use crate::complaints::{self, Complaints};
 use crate::key_rates::KeyRates;
 use crate::node_info::NodeInfo;
-use crate::ring;
+use crate::{Wish, ring};
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
 use shoal_proto::types::{
@@ -32,6 +32,8 @@ pub struct ClusterView {
     slow: Vec<bool>,
     my_index: Option<u16>,
     nodes: BTreeMap<NodeId, NodeInfo>,
+    wishes: BTreeMap<NodeId, Wish>,
+    is_isolated: bool,
 }
 
 /// A member of the ring with what this node knows of it.
@@ -99,6 +101,21 @@ impl ClusterView {
     #[must_use]
     pub fn nodes(&self) -> &BTreeMap<NodeId, NodeInfo> {
         &self.nodes
+    }
+
+    /// What nodes last gossiped that they wish, this one and dead ones included.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn wishes(&self) -> &BTreeMap<NodeId, Wish> {
+        &self.wishes
+    }
+
+    /// Whether this node has reached too few members for so long that they may have cut it off.
+    #[doc(hidden)]
+    #[must_use]
+    #[inline]
+    pub fn is_isolated(&self) -> bool {
+        self.is_isolated
     }
 
     /// The vnode of a key; `None` before there is a ring.
@@ -255,6 +272,8 @@ struct Facts {
     rebuilt: bool,
     /// It is to own some that it does not own yet.
     awaits_seat: bool,
+    wishes: BTreeMap<NodeId, Wish>,
+    is_isolated: bool,
 }
 
 impl Cluster {
@@ -271,6 +290,8 @@ impl Cluster {
             complaints: BTreeMap::new(),
             rebuilt: false,
             awaits_seat: false,
+            wishes: BTreeMap::new(),
+            is_isolated: false,
         };
         let view = Arc::new(facts.view());
         let (views, _) = watch::channel(view.clone());
@@ -434,6 +455,34 @@ impl Cluster {
         });
     }
 
+    /// Replaces the wish that this node gossips.
+    #[doc(hidden)]
+    pub fn wish(&self, wish: Option<Wish>) {
+        self.change(|facts| {
+            let before = facts.wishes.remove(&facts.me.node_id);
+            facts.wishes.extend(wish.clone().map(|wish| (facts.me.node_id.clone(), wish)));
+            before != wish
+        });
+    }
+
+    /// Replaces what the other nodes wish.
+    #[doc(hidden)]
+    pub fn observe_wishes(&self, mut wishes: BTreeMap<NodeId, Wish>) {
+        self.change(|facts| {
+            wishes.extend(
+                facts.wishes.get_key_value(&facts.me.node_id).map(|(me, wish)| (me.clone(), wish.clone())),
+            );
+            std::mem::swap(&mut facts.wishes, &mut wishes);
+            facts.wishes != wishes
+        });
+    }
+
+    /// See [`ClusterView::is_isolated`]. Returns whether that is news.
+    #[doc(hidden)]
+    pub fn set_isolated(&self, is_isolated: bool) -> bool {
+        self.change(|facts| std::mem::replace(&mut facts.is_isolated, is_isolated) != is_isolated)
+    }
+
     fn change(&self, apply: impl FnOnce(&mut Facts) -> bool) -> bool {
         let mut facts = self.facts.lock();
         let changed = apply(&mut facts);
@@ -501,6 +550,8 @@ impl Facts {
             members,
             my_index: self.record.as_ref().and_then(|record| record.index_of(&self.me.node_id)),
             nodes: self.nodes.clone(),
+            wishes: self.wishes.clone(),
+            is_isolated: self.is_isolated,
         }
     }
 }

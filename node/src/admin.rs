@@ -133,6 +133,18 @@ pub struct SingleSlotDatabase {
     pub keys: Option<u64>,
 }
 
+/// How far a change of members has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ChangeProgress {
+    /// The copies of vnodes that new owners have to take over.
+    pub vnodes: u32,
+    /// Those that they have.
+    pub vnodes_done: u32,
+    /// At the pace so far; `None` before the first is done.
+    pub left: Option<std::time::Duration>,
+}
+
 /// The share of the vnodes, and so of the keys, of which no majority of the owners `votes`.
 #[doc(hidden)]
 pub fn share_without_quorum(table: &OwnerTable, votes: impl Fn(u16) -> bool) -> f64 {
@@ -209,6 +221,10 @@ pub trait ClusterInfo: Send + Sync + 'static {
     /// The numbers of compression and flash of every node that answers in time. It is shared like [`ClusterInfo::survey`].
     fn tiers(&self) -> BoxFuture<'_, BTreeMap<NodeId, TierStats>> {
         Box::pin(async { BTreeMap::new() })
+    }
+    /// `None` unless the members are changing.
+    fn change_progress(&self) -> BoxFuture<'_, Option<ChangeProgress>> {
+        Box::pin(async { None })
     }
     /// Why this node should not be stopped now; `None` if nothing would be lost.
     fn stop_risk(&self) -> Option<StopRisk>;

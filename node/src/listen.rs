@@ -40,11 +40,11 @@ use futures::{Stream, StreamExt as _};
 use handshakes::Handshakes;
 use shoal_proto::wire::{
     admin::v1::admin_server::AdminServer, admin::v1::config_server::ConfigServer,
-    admin::v1::databases_server::DatabasesServer, admin::v1::recovery_server::RecoveryServer,
-    admin::v1::tiers_server::TiersServer, atomic::v1::atomic_server::AtomicServer,
-    collections::v1::collections_server::CollectionsServer, kv::v1::kv_server::KvServer,
-    leases::v1::leases_server::LeasesServer, region::v1::region_server::RegionServer,
-    replica::v1::replica_server::ReplicaServer,
+    admin::v1::databases_server::DatabasesServer, admin::v1::members_server::MembersServer,
+    admin::v1::recovery_server::RecoveryServer, admin::v1::tiers_server::TiersServer,
+    atomic::v1::atomic_server::AtomicServer, collections::v1::collections_server::CollectionsServer,
+    kv::v1::kv_server::KvServer, leases::v1::leases_server::LeasesServer,
+    region::v1::region_server::RegionServer, replica::v1::replica_server::ReplicaServer,
 };
 #[cfg(not(madsim))]
 pub(crate) use shoal_socket::Core;
@@ -281,6 +281,7 @@ impl Sockets {
         let databases = DatabasesServer::new(grpc.clone());
         let tiers = TiersServer::new(grpc.clone());
         let recovery = RecoveryServer::new(grpc.clone());
+        let members = MembersServer::new(grpc.clone());
         let admin = AdminServer::new(grpc);
         let framed = replica.clone();
         let replica = ReplicaServer::new(replica)
@@ -300,6 +301,7 @@ impl Sockets {
                 .add_service(InterceptedService::new(databases, known.clone()))
                 .add_service(InterceptedService::new(tiers, known.clone()))
                 .add_service(InterceptedService::new(recovery, known.clone()))
+                .add_service(InterceptedService::new(members, known.clone()))
                 .add_service(Unproven(region))
                 .add_service(Unproven(replica));
             let router = standard::mount(router, known, info.clone(), shutdown.clone());
@@ -359,6 +361,7 @@ impl Sockets {
                 .add_service(databases)
                 .add_service(tiers)
                 .add_service(recovery)
+                .add_service(members)
                 .add_service(region)
                 .add_service(replica);
             // The simulator carries gRPC beside TCP, so every connection to the port speaks frames.

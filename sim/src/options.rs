@@ -34,6 +34,8 @@ pub const TRANSFER_SEEDS: std::ops::Range<u64> = 20_000_000..30_000_000;
 pub const REGION_SEEDS: std::ops::Range<u64> = 30_000_000..40_000_000;
 /// These seeds draw runs of [full nodes](crate::full) instead.
 pub const FULL_SEEDS: std::ops::Range<u64> = 40_000_000..50_000_000;
+/// In those of them, machines come and go without an operator.
+pub const FLEET_SEEDS: std::ops::Range<u64> = 45_000_000..FULL_SEEDS.end;
 
 /// Which runs to draw.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

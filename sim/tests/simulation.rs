@@ -3,7 +3,7 @@
 
 use shoal_sim::{
     flash,
-    options::{FIRST_ATOMIC_SEED, FULL_SEEDS, HOT_SEEDS, Profile, REGION_SEEDS, TRANSFER_SEEDS},
+    options::{FIRST_ATOMIC_SEED, FLEET_SEEDS, FULL_SEEDS, HOT_SEEDS, Profile, REGION_SEEDS, TRANSFER_SEEDS},
     runner::{Batch, Plan, build, try_scripts},
     scripts,
 };
@@ -21,6 +21,8 @@ const HOT_RUNS: usize = 4;
 const FLASH_RUNS: usize = 5;
 /// Runs of full nodes.
 const FULL_RUNS: usize = 24;
+/// Runs of a fleet, after the large one.
+const FLEET_RUNS: usize = 6;
 /// A change to the code changes what seeds meet. What none of them met is looked for in those up to this one, so many at a time.
 const SEEDS_MAX: u64 = 500;
 const MORE: u64 = 20;
@@ -42,6 +44,7 @@ fn clusters_keep_their_promises_under_faults() {
     batch.merge(plan.run_these(TRANSFER_SEEDS.take(ATOMIC_SEEDS as usize), &simulation, || {}));
     batch.merge(plan.run_these(HOT_SEEDS.take(HOT_RUNS), &simulation, || {}));
     batch.merge(plan.run_these(FULL_SEEDS.take(FULL_RUNS), &simulation, || {}));
+    batch.merge(plan.run_these(FLEET_SEEDS.skip(1).take(FLEET_RUNS), &simulation, || {}));
     // Seven apart, they differ in policy and compression too.
     let with_flash =
         flash::SEEDS.step_by(7).take(FLASH_RUNS).flat_map(|seed| [seed, FIRST_ATOMIC_SEED + seed]);
@@ -52,7 +55,8 @@ fn clusters_keep_their_promises_under_faults() {
         while batch.is_good() && !batch.never_met().is_empty() && next <= SEEDS_MAX {
             let more = (next..next + MORE).filter(|seed| !RARE.contains(seed));
             let more = more.flat_map(|seed| {
-                [0, FIRST_ATOMIC_SEED, TRANSFER_SEEDS.start, FULL_SEEDS.start].map(|first| first + seed)
+                [0, FIRST_ATOMIC_SEED, TRANSFER_SEEDS.start, FULL_SEEDS.start, FLEET_SEEDS.start]
+                    .map(|first| first + seed)
             });
             batch.merge(plan.run_these(more, &simulation, || {}));
             next += MORE;

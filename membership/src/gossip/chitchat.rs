@@ -5,7 +5,7 @@ use super::{
     schema::{self, Identity, Pair, SchemaError},
     sealed_socket::SealedSocket,
 };
-use crate::{complaints::Complaints, config::GossipConfig, key_rates::KeyRate, node_info::NodeInfo};
+use crate::{Wish, complaints::Complaints, config::GossipConfig, key_rates::KeyRate, node_info::NodeInfo};
 use async_trait::async_trait;
 use chitchat::{
     Chitchat, ChitchatConfig, ChitchatHandle, ChitchatId, ChitchatMessage, Deserializable as _,
@@ -51,6 +51,7 @@ pub(super) struct Observation {
     pub(super) key_rates: Vec<KeyRate>,
     /// Whom they find slow.
     pub(super) complaints: BTreeMap<NodeId, Complaints>,
+    pub(super) wishes: BTreeMap<NodeId, Wish>,
 }
 
 /// Another process that runs under our node id.
@@ -189,8 +190,10 @@ fn observe(chitchat: &Chitchat, me: &ChitchatId, heard: &mut BTreeMap<ChitchatId
     let complaints = living.clone().filter_map(|(id, node)| {
         Some((node.node_id.clone(), schema::parse_slow(states.get(*id)?.get(schema::SLOW)?)))
     });
+    let wish = |id| schema::parse_wish(states.get(id)?.get(schema::WISH)?);
     Observation {
         complaints: complaints.collect(),
+        wishes: newest.values().filter_map(|(id, node)| Some((node.node_id.clone(), wish(*id)?))).collect(),
         key_rates: living
             .filter_map(|(id, _)| states.get(*id)?.get(schema::HOT))
             .flat_map(schema::parse_hot)

@@ -6,6 +6,7 @@ use super::{
     seeds::Lookups,
 };
 use crate::{
+    Wish,
     complaints::Complaints,
     node_info::RingDigest,
     ring,
@@ -41,6 +42,7 @@ struct Published {
     ready: Option<bool>,
     generation: Option<u64>,
     complaints: Complaints,
+    wish: Option<Wish>,
 }
 
 impl Driver {
@@ -111,6 +113,7 @@ impl Driver {
 
     async fn observe(&mut self) {
         let observation = self.agent.observe().await;
+        self.cluster.observe_wishes(observation.wishes);
         self.cluster.observe_nodes(observation.nodes);
         self.cluster.observe_complaints(observation.complaints);
         self.cluster.key_rates().observe(observation.key_rates);
@@ -164,6 +167,10 @@ impl Published {
             let (epoch, phase) = record.number();
             news.push(schema::ring(RingDigest { epoch, phase, digest: ring::digest(record) }));
             self.record = Some(record.clone());
+        }
+        if self.wish.as_ref() != view.wishes().get(view.me()) {
+            self.wish = view.wishes().get(view.me()).cloned();
+            news.push(schema::wish(self.wish.as_ref()));
         }
         let Some(me) = view.nodes().get(view.me()) else { return news };
         if self.ready.replace(me.ready) != Some(me.ready) {

@@ -11,13 +11,16 @@
 //! | `ring` | `epoch:phase:digest`, the digest in hexadecimal; absent without a record |
 //! | `hot` | `hash:reads:saved:keep_ms` of its most read keys, hexadecimal, with commas; absent until it has any |
 //! | `slow` | hashes of the ids of the nodes that it finds slow, hexadecimal, with commas; absent until there are any |
+//! | `wish` | `join:` and the id of a member to replace, if any; `leave`; `restart:` and seconds; or empty |
 //!
 //! The node's id and gossip address are part of its identity in gossip and have no keys; nor has the number of its start.
 
+use crate::Wish;
 use crate::complaints::{Complaints, MAX_COMPLAINTS};
 use crate::key_rates::{KeyRate, MAX_KEY_RATES};
 use crate::node_info::{Addresses, NodeInfo, RingDigest};
 use shoal_proto::types::{NodeId, Phase};
+use std::time::Duration;
 
 /// Version of the table: raised only when older nodes would misread it. Keys can be added without.
 pub(super) const VERSION: &str = "2";
@@ -121,6 +124,32 @@ pub(super) fn slow(complaints: &Complaints) -> Pair {
 /// Skips what is malformed.
 pub(super) fn parse_slow(value: &str) -> Complaints {
     value.split(',').take(MAX_COMPLAINTS).filter_map(|hash| u64::from_str_radix(hash, 16).ok()).collect()
+}
+
+/// The key of a node's [`Wish`].
+pub(super) const WISH: &str = "wish";
+
+/// The pair that changes with it.
+pub(super) fn wish(wish: Option<&Wish>) -> Pair {
+    let value = match wish {
+        None => String::new(),
+        Some(Wish::Join(replaces)) => format!("join:{}", replaces.as_ref().map_or("", NodeId::as_str)),
+        Some(Wish::Leave) => "leave".into(),
+        Some(Wish::Restart(time)) => format!("restart:{}", time.as_secs()),
+    };
+    (WISH, value)
+}
+
+/// What is malformed is no wish.
+pub(super) fn parse_wish(value: &str) -> Option<Wish> {
+    match value.split_once(':') {
+        Some(("join", "")) => Some(Wish::Join(None)),
+        Some(("join", member)) => Some(Wish::Join(Some(NodeId::new(member).ok()?))),
+        Some(("restart", seconds)) => {
+            Some(Wish::Restart(Duration::from_secs(seconds.parse::<u32>().ok()?.into())))
+        }
+        _ => (value == "leave").then_some(Wish::Leave),
+    }
 }
 
 /// Who the keys and values belong to.

@@ -23,6 +23,10 @@ use std::{sync::Arc, time::Duration};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
+/// A slow disk writes and reads a snapshot at this rate.
+const RESTART_BYTES_PER_SECOND: u64 = 25_000_000;
+/// After so long, gossip has told some others.
+const GOSSIP_SPREAD: Duration = Duration::from_millis(1_500);
 /// How long connections that are cut off may take to end. Only a blocked thread makes them wait.
 const CUT_OFF: Duration = Duration::from_secs(15);
 /// How long the workers then have to end before they are dropped.
@@ -151,9 +155,20 @@ impl RunningNode {
         }
     }
 
+    /// Asks the members to keep this node's place while it writes and reads a large snapshot.
+    async fn announce_restart(&self) {
+        let bytes = self.snapshot.as_ref().map_or(0, |_| self.core.replicas.local.store.stats().bytes);
+        let time = Duration::from_secs(bytes / RESTART_BYTES_PER_SECOND);
+        if time > 2 * GOSSIP_SPREAD {
+            self.core.cluster.wish(Some(shoal_membership::Wish::Restart(time)));
+            tokio::time::sleep(GOSSIP_SPREAD).await;
+        }
+    }
+
     /// Stops: clients are told where to go, frontends close, requests in progress are answered, stalled clients are cut off, hints
     /// are handed over, workers end, gossip falls silent.
     pub async fn shutdown(mut self) -> StoppedNode {
+        self.announce_restart().await;
         self.resp.announce_stop().await;
         self.closing.cancel();
         let frontends = std::mem::take(&mut self.frontends);

@@ -3,10 +3,10 @@
 use super::{key_commands::Target, output, remote::Remote};
 use anyhow::bail;
 use clap::Args;
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use serde::Serialize;
-use shoal_client::{NodeId, NodeReport, Phase, Status};
-use std::{process::ExitCode, time::Duration};
+use shoal_client::{ChangeProgress, NodeId, Phase, Status};
+use std::{fmt, process::ExitCode, time::Duration};
 use tokio::time::Instant;
 
 /// How often it is looked how far a change is.
@@ -131,53 +131,55 @@ async fn remove(remote: &Remote, node: &NodeId, accept_loss: bool) -> anyhow::Re
     let status = finished(remote, begun).await?;
     if is_member(&status, node) {
         bail!(
-            "a node that was to take over from {node} ran out of room or was gone for too long: everything is as it was"
+            "a node that was to take over from {node} ran out of room or was gone for too long: {node} is still a member"
         );
     }
     Ok(status)
 }
 
 /// Waits until the change that began in this epoch has come to its end. It does so without being watched, too.
-async fn finished(remote: &Remote, begun: u64) -> anyhow::Result<Status> {
-    let progress = Progress::new()?;
+pub(super) async fn finished(remote: &Remote, begun: u64) -> anyhow::Result<Status> {
+    let style = ProgressStyle::with_template("{bar:40} {msg}")?;
+    let bar = ProgressBar::new(0).with_style(style).with_finish(ProgressFinish::AndClear);
     loop {
         let status = remote.status().await?;
-        progress.show(&status);
         if status.epoch >= begun && status.phase == Phase::New {
             return Ok(status);
+        }
+        if !bar.is_hidden()
+            && let Some(progress) = remote.client().change_progress().await?
+        {
+            bar.set_length(progress.vnodes.into());
+            bar.set_position(progress.vnodes_done.into());
+            bar.set_message(Progress::from(progress).to_string());
         }
         tokio::time::sleep(LOOK).await;
     }
 }
 
-/// On a terminal, how much of what is to be taken over has been.
-struct Progress(ProgressBar);
+/// How far a change has come.
+#[derive(Serialize)]
+pub(super) struct Progress {
+    vnodes: u32,
+    vnodes_done: u32,
+    left_ms: Option<u64>,
+}
 
-impl Progress {
-    fn new() -> anyhow::Result<Self> {
-        let style = ProgressStyle::with_template("{bar:40} {pos} of {len} vnodes taken over, {eta} left")?;
-        Ok(Self(ProgressBar::new(0).with_style(style)))
-    }
-
-    fn show(&self, status: &Status) {
-        let reports = status.nodes.iter().filter_map(|node| node.report.as_ref());
-        let missing = |report: &NodeReport| {
-            u64::from(report.stats.vnodes_owned.saturating_sub(report.stats.vnodes_ready))
-        };
-        let missing = reports.map(missing).sum();
-        let all = self.0.length().unwrap_or(0).max(missing);
-        self.0.set_length(all);
-        self.0.set_position(all - missing);
+impl From<ChangeProgress> for Progress {
+    fn from(ChangeProgress { vnodes, vnodes_done, left_ms }: ChangeProgress) -> Self {
+        Self { vnodes, vnodes_done, left_ms }
     }
 }
 
-impl Drop for Progress {
-    fn drop(&mut self) {
-        self.0.finish_and_clear();
+impl fmt::Display for Progress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} of {} vnodes taken over", self.vnodes_done, self.vnodes)?;
+        let left = self.left_ms.filter(|ms| *ms > 0).map(|ms| Duration::from_secs(ms.div_ceil(1_000)));
+        left.map_or(Ok(()), |left| write!(f, ", about {} left", output::time(left)))
     }
 }
 
-fn is_member(status: &Status, node: &NodeId) -> bool {
+pub(super) fn is_member(status: &Status, node: &NodeId) -> bool {
     status.nodes.iter().any(|known| known.node_id == *node && known.member)
 }
 

@@ -24,6 +24,7 @@ mod migration;
 mod namespace;
 mod node_start;
 pub(crate) mod output;
+mod plan;
 mod quota;
 mod recover;
 mod regions;
@@ -116,6 +117,8 @@ enum Command {
     Remove(members::Remove),
     /// Change how many owners keys have
     Replicas(members::Replicas),
+    /// Show or make a change of several members at once
+    Plan(plan::Plan),
     /// Show or change how users are divided among several clusters
     Cells(cells::CellsCommand),
     /// Show the nodes of a cluster
@@ -181,6 +184,7 @@ impl Cli {
             Command::Leave(command) => command.run().await,
             Command::Remove(command) => command.run().await,
             Command::Replicas(command) => command.run().await,
+            Command::Plan(command) => command.run().await,
             Command::Cells(command) => Box::pin(command.run()).await,
             Command::Status(command) => command.run().await,
             Command::Health(command) => command.run().await,

@@ -7,15 +7,10 @@ use super::{
 };
 use clap::Args;
 use futures::future::join_all;
-use shoal_membership::LogGate;
-use shoal_node::{RunningNode, coordinator::RequestOptions, limits};
+use shoal_node::RunningNode;
 use shoal_proto::types::NodeId;
-use std::{num::NonZeroUsize, process::ExitCode, time::Duration};
-use tokio::time::Instant;
+use std::{num::NonZeroUsize, process::ExitCode};
 use tracing::{field::display, info, warn};
-
-/// The pause before a node that could not join tries again.
-const JOIN_AGAIN: Duration = Duration::from_secs(1);
 
 /// Said where gossip is off loopback and gRPC is not.
 pub(crate) const UNREACHED_GRPC: &str =
@@ -24,7 +19,7 @@ pub(crate) const UNREACHED_GRPC: &str =
 /// `shoal serve`.
 #[derive(Debug, Args)]
 pub(crate) struct Serve {
-    /// Become a member as soon as the node is ready, unless it is one
+    /// Become a member as soon as the node is ready, in the place of a dead member of its zone if there is one
     #[arg(long)]
     join: bool,
     /// Become a member in the place of this one, which then leaves; dead or alive
@@ -98,26 +93,15 @@ impl Serve {
     }
 }
 
-/// Joins, and joins again if the change is undone or the others remove this node after a long partition.
+/// Joins, and joins again if the others remove this node after a long partition.
 async fn stay_member(node: &RunningNode, replaces: Option<&NodeId>) {
     let mut views = node.local().cluster.subscribe();
     loop {
         join(node, replaces).await;
         let _ = views.wait_for(|view| view.my_index().is_none()).await;
-        tokio::time::sleep(JOIN_AGAIN).await;
     }
 }
 
-/// Has the others make this node a member, once they can.
 async fn join(node: &RunningNode, replaces: Option<&NodeId>) {
-    let me = node.info().me().node_id;
-    let mut complaints = LogGate::new(limits::LOGGED_AGAIN);
-    while let Err(error) =
-        node.coordinator().operations().members.add(&me, replaces, &RequestOptions::default()).await
-    {
-        if let Some(held_back) = complaints.pass(Instant::now()) {
-            warn!(%error, held_back, "cannot join yet");
-        }
-        tokio::time::sleep(JOIN_AGAIN).await;
-    }
+    node.coordinator().operations().members.join(replaces).await;
 }

@@ -44,6 +44,9 @@ struct Cluster<'a> {
     members_slow: Vec<String>,
     /// The share of the keys, from 0 to 1, of which no majority of the owners is up and ready.
     keys_without_quorum_ratio: f64,
+    /// Absent unless the members are changing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    change: Option<super::members::Progress>,
     local: LocalReport,
     namespaces: Vec<namespace::ValueInfo>,
     /// What the answering node waits for, or what is wrong with its place in the cluster. Absent if nothing is.
@@ -128,6 +131,7 @@ impl Status {
         let regions = activity.regions.into_iter().map(Region::from).collect();
         let cluster = Cluster {
             keys_without_quorum_ratio: keys_without_quorum(&remote.ring().await?),
+            change: client.change_progress().await?.map(Into::into),
             notice: activity.notice,
             members_slow: activity.slow_members,
             workers,
@@ -171,6 +175,7 @@ impl<'a> From<&'a shoal_client::Status> for Cluster<'a> {
             regions: Vec::new(),
             single_slot_databases: Vec::new(),
             tiers: Vec::new(),
+            change: None,
         }
     }
 }
@@ -255,6 +260,9 @@ impl Cluster<'_> {
     fn print(&self) -> anyhow::Result<()> {
         output::line(self.summary())?;
         self.print_outage()?;
+        if let Some(change) = &self.change {
+            output::line(format!("the members are changing: {change}"))?;
+        }
         if let Some(notice) = &self.notice {
             output::line(format!("this node {notice}"))?;
         }

@@ -5,8 +5,8 @@ use futures::StreamExt as _;
 use shoal_proto::wire::{
     DESCRIPTORS, admin::v1::admin_server::SERVICE_NAME as ADMIN,
     admin::v1::config_server::SERVICE_NAME as CONFIG, admin::v1::databases_server::SERVICE_NAME as DATABASES,
-    admin::v1::recovery_server::SERVICE_NAME as RECOVERY, admin::v1::tiers_server::SERVICE_NAME as TIERS,
-    atomic::v1::atomic_server::SERVICE_NAME as ATOMIC,
+    admin::v1::members_server::SERVICE_NAME as MEMBERS, admin::v1::recovery_server::SERVICE_NAME as RECOVERY,
+    admin::v1::tiers_server::SERVICE_NAME as TIERS, atomic::v1::atomic_server::SERVICE_NAME as ATOMIC,
     collections::v1::collections_server::SERVICE_NAME as COLLECTIONS, kv::v1::kv_server::SERVICE_NAME as KV,
     leases::v1::leases_server::SERVICE_NAME as LEASES,
 };
@@ -49,6 +49,7 @@ pub fn mount(
             .with_service_name(DATABASES)
             .with_service_name(TIERS)
             .with_service_name(RECOVERY)
+            .with_service_name(MEMBERS)
             .with_service_name(tonic_health::pb::health_server::SERVICE_NAME)
     };
     match (reflection().build_v1(), reflection().build_v1alpha()) {
@@ -64,7 +65,8 @@ pub fn mount(
 
 /// Follows whether the node is ready.
 async fn report(reporter: HealthReporter, info: Arc<dyn ClusterInfo>, closing: CancellationToken) {
-    let services = [WHOLE, KV, ATOMIC, LEASES, COLLECTIONS, ADMIN, CONFIG, DATABASES, TIERS, RECOVERY];
+    let services =
+        [WHOLE, KV, ATOMIC, LEASES, COLLECTIONS, ADMIN, CONFIG, DATABASES, TIERS, RECOVERY, MEMBERS];
     let set = async |status| {
         for service in services {
             reporter.set_service_status(service, status).await;

@@ -1,5 +1,6 @@
 //! [`ClusterInfo`] over the parts of a running node.
 
+mod change;
 mod databases;
 mod outages;
 mod scrape;
@@ -342,6 +343,14 @@ impl ClusterInfo for NodeFacts {
 
     fn slow_members(&self) -> Vec<NodeId> {
         outages::slow_members(&self.parts.cluster.view()).cloned().collect()
+    }
+
+    fn change_progress(&self) -> BoxFuture<'_, Option<crate::admin::ChangeProgress>> {
+        Box::pin(async {
+            let record = self.parts.cluster.view().record().filter(|it| it.handover().is_some())?.clone();
+            let (_, since) = self.parts.local.vnodes.standing.lock().change?;
+            Some(change::progress(&record, &self.survey().await, since.elapsed()))
+        })
     }
 
     fn regions(&self) -> Vec<RegionStatus> {

@@ -75,7 +75,7 @@ impl ConfigEditor {
         next: &RingRecord,
         options: &RequestOptions,
     ) -> Result<(), CoordinatorError> {
-        for (node, room) in self.agreement.replicas.rooms(None, patience(options) / 4).await {
+        for (node, room) in self.agreement.replicas.rooms([], patience(options) / 4).await {
             let Some(room) = room else { continue };
             let [now, then] =
                 [record, next].map(|record| room.own.under(&record.settings().config().settings));

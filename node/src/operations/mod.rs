@@ -23,6 +23,7 @@ pub use explain::Explainer;
 pub use explanation::{Explanation, Held, OwnerCopy};
 pub use flush::{FlushReply, Keyspaces};
 pub use members::{Members, MembersReply};
+pub(crate) use members::{Preview, Request as MembersRequest};
 pub use namespace::{NamespaceReply, Namespaces};
 pub use recovery::RecoveryPlan;
 pub use scan::{KeyFilter, ScanReply, ScanRequest, Scanner, SlotReply};

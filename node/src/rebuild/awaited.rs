@@ -32,7 +32,7 @@ impl Awaited {
         {
             return;
         }
-        let mut rooms = replicas.rooms(None, ASKING).await;
+        let mut rooms = replicas.rooms([], ASKING).await;
         rooms.remove(replicas.local.cluster.view().me());
         self.asked = Some(Instant::now());
         for vnode in open {

@@ -219,7 +219,9 @@ impl Rebuild {
             }
             let co_owners = co_owners(view, vnode, &answers, self.pulled.get(&vnode).map(|it| &it.sources));
             let hopeful = *self.hopeful.entry(vnode).or_insert_with(Instant::now);
-            let lost_patience = hopeful.elapsed() > self.config.patience;
+            let is_hopeless = self.replicas.local.vnodes.is_orphaned(vnode)
+                && co_owners.iter().all(|it| it.answer.is_some());
+            let lost_patience = is_hopeless || hopeful.elapsed() > self.config.patience;
             let mut decision = decide(my_place(view, vnode), my_generation, &co_owners, lost_patience);
             let is_recovered = view.record().is_some_and(|it| self.replicas.local.ring.is_recovery(it));
             if self.covered.contains(&vnode) || is_recovered {

@@ -16,6 +16,7 @@ impl LocalReplica {
             Request::GetTierStats(_) => Reply::GetTierStats(self.store.tier_stats()),
             Request::GetCapacity(_) => Reply::GetCapacity(self.capacity()),
             Request::GetProgress(_) => Reply::GetProgress(self.vnodes.standing.lock().progress),
+            Request::GetAbsent(_) => Reply::GetAbsent(self.vnodes.standing.lock().absent.clone()),
             Request::GetChunk(call) => Reply::GetChunk(self.chunk(&call.wanted)),
             Request::GetChecksums(call) => Reply::GetChecksums(self.checksums(&call.keys)),
             Request::GetLastUses(call) => Reply::GetLastUses(self.last_uses(&call.keys)),

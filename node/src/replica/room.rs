@@ -3,9 +3,12 @@
 use super::{LocalReplica, Replicas};
 use crate::{runtime_config::MemorySettings, store::Footprint};
 use futures::future::join_all;
-use shoal_peer::message::{Capacity, GetCapacity, GetProgress, PeerError, Progress};
+use shoal_peer::message::{Absent, Capacity, GetCapacity, GetProgress, PeerError, Progress};
 use shoal_proto::types::NodeId;
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 use tokio::time::Instant;
 
 /// For so long a node that has run out of room gets no further vnodes, unless its limit rises. Otherwise automatic changes
@@ -32,11 +35,14 @@ impl From<Capacity> for Room {
     }
 }
 
-/// What this node's rebuild has to tell.
+/// What this node has to tell of its rebuild and of the other members.
 #[derive(Debug, Default)]
 pub(crate) struct Standing {
     pub(crate) progress: Progress,
     pub(crate) last_shortage: Option<Shortage>,
+    pub(crate) absent: Vec<(NodeId, Absent)>,
+    /// The last change of members, and when this node learnt of it.
+    pub(crate) change: Option<(u64, Instant)>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -71,13 +77,14 @@ impl Replicas {
     /// The rooms of the living members, and of a `newcomer`. A silent node is left out, and an older release has `None`.
     pub(crate) async fn rooms(
         &self,
-        newcomer: Option<&NodeId>,
+        newcomers: impl IntoIterator<Item = &NodeId>,
         timeout: Duration,
     ) -> BTreeMap<NodeId, Option<Room>> {
         let view = self.local.cluster.view();
         let living = (0..view.members().len() as u16).filter(|member| self.lives(&view, *member));
-        let nodes =
-            Vec::from_iter(living.map(|member| &view.member(member).node_id).chain(newcomer).cloned());
+        let nodes = BTreeSet::from_iter(
+            living.map(|member| view.member(member).node_id.clone()).chain(newcomers.into_iter().cloned()),
+        );
         let ask = async |node: NodeId| match self.ask(&node, GetCapacity, timeout).await {
             Err(PeerError::NoReply) => None,
             reply => Some((node, reply.ok().map(Room::from))),

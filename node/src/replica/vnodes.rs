@@ -21,6 +21,8 @@ pub struct VnodeStates {
     disowned: Mutex<BTreeSet<Vnode>>,
     /// What was ready when this node was left behind, with the epoch that told it so. It changes only under `disowned`.
     suspended: Mutex<BTreeMap<Vnode, u64>>,
+    /// What this node has gained from members that were cut off with a quorum of it, until it is ready. No lock is taken under it.
+    orphaned: Mutex<BTreeSet<Vnode>>,
     /// No other lock is taken under it.
     pub(crate) standing: Mutex<Standing>,
 }
@@ -36,6 +38,7 @@ impl VnodeStates {
             founding: Mutex::default(),
             disowned: Mutex::default(),
             suspended: Mutex::default(),
+            orphaned: Mutex::default(),
             standing: Mutex::default(),
         }
     }
@@ -60,7 +63,13 @@ impl VnodeStates {
         let before = trust.fetch_max(to as u8, Ordering::AcqRel);
         if to == Trust::Ready && before < Trust::Ready as u8 {
             self.ready.fetch_add(1, Ordering::AcqRel);
+            self.orphaned.lock().remove(&vnode);
         }
+    }
+
+    /// Whether too few of its earlier owners are left for an ordinary rebuild, so that waiting for more is in vain.
+    pub(crate) fn is_orphaned(&self, vnode: Vnode) -> bool {
+        self.orphaned.lock().contains(&vnode)
     }
 
     /// Declares `vnode` ready because all its owners were empty under these generations.
@@ -91,6 +100,12 @@ impl VnodeStates {
             });
             if !keeps && (held(vnode) || self.trust(vnode) > Trust::Starting) {
                 self.disown(vnode);
+            }
+            if keeps
+                && self.trust(vnode) != Trust::Ready
+                && before.is_some_and(|it| has_lost_quorum(it, after, vnode))
+            {
+                self.orphaned.lock().insert(vnode);
             }
         }
     }
@@ -136,6 +151,7 @@ impl VnodeStates {
         disowned.insert(vnode);
         self.suspended.lock().remove(&vnode);
         self.founding.lock().remove(&vnode);
+        self.orphaned.lock().remove(&vnode);
         if trust.swap(Trust::Starting as u8, Ordering::AcqRel) == Trust::Ready as u8 {
             self.ready.fetch_sub(1, Ordering::AcqRel);
         }
@@ -182,6 +198,13 @@ impl VnodeStates {
             ..RebuildState::default()
         }
     }
+}
+
+/// Whether a quorum of the owners of `vnode` is gone with the very next record, without having handed it over.
+fn has_lost_quorum(before: &RingRecord, after: &RingRecord, vnode: Vnode) -> bool {
+    let is_gone = |owner: &&u16| after.index_of(&before.members()[usize::from(**owner)].node_id).is_none();
+    after.epoch() == before.epoch() + 1
+        && before.table().row(vnode).iter().filter(is_gone).count() >= before.quorum()
 }
 
 #[cfg(test)]

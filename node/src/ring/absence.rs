@@ -1,17 +1,22 @@
 //! Has the others go on when a member is away for long: first without what it holds, and where others can take its place, in
-//! the end without the member.
+//! the end without the member. Once all are back, it evens out their shares.
 
-use super::{RingEditor, check_room, turn};
+use super::{Obstacle, Planner, RingEditor, Wishes, lease, plan, turn};
 use crate::{
+    config::OnLoss,
     limits,
     replica::{LocalReplica, Replicas},
 };
 use parking_lot::Mutex;
 use shoal_membership::{
-    Cluster, ClusterView, LogGate, NodeInfo, hooks::sometimes, ring::change, view::MemberView,
+    Cluster, ClusterView, LogGate, NodeInfo, Wish,
+    hooks::sometimes,
+    ring::change::{self, ChangeError},
+    view::MemberView,
 };
+use shoal_peer::message::Absent;
 use shoal_proto::types::{NodeId, RingRecord};
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -21,6 +26,12 @@ const LOOK: Duration = Duration::from_secs(1);
 const AGREEMENT: Duration = Duration::from_secs(5);
 /// How long gossip may take to report a member that links have already seen restart.
 const GOSSIP_LAG: Duration = Duration::from_secs(5);
+/// After so long a newcomer may take the place of an absent member.
+const VACANT: Duration = Duration::from_secs(5);
+/// Nobody is cut off sooner, however short the grace: a [lease](super::lease) of half of it must outlast a hiccup.
+const CUT_OFF_EARLIEST: Duration = Duration::from_secs(10);
+/// For so long all members must have been ready under one record before their shares are evened out.
+const CALM: Duration = Duration::from_secs(10);
 
 /// The members that are away.
 type Away = BTreeMap<NodeId, Absence>;
@@ -32,6 +43,8 @@ struct Absence {
     generation: u64,
     /// It gossips, but this node cannot reach it.
     gossips: bool,
+    /// The time that it has announced for a restart.
+    excused: Duration,
 }
 
 impl Absence {
@@ -46,7 +59,7 @@ pub struct AbsencePatience {
     /// Until the others go on without what they hold. They keep every deletion until then; if there is no room for that any
     /// more, they go on sooner.
     pub forget_after: Duration,
-    /// Until others take their place; zero is for ever.
+    /// Until others take their place. Zero is for ever, and turns off all changes that nobody asks for.
     pub remove_after: Duration,
 }
 
@@ -54,8 +67,9 @@ pub struct AbsencePatience {
 pub struct Absences {
     editor: Arc<RingEditor>,
     cluster: Arc<Cluster>,
-    local: Arc<LocalReplica>,
     patience: AbsencePatience,
+    on_loss: OnLoss,
+    planner: Planner,
     complaints: Mutex<LogGate>,
 }
 
@@ -69,33 +83,88 @@ impl Absences {
         patience: AbsencePatience,
     ) -> Self {
         let complaints = Mutex::new(LogGate::new(limits::LOGGED_AGAIN));
-        Self { editor, cluster, local, patience, complaints }
+        let planner =
+            Planner { replicas: Replicas { local, peers: editor.electorate.peers.clone() }, copies: 1 };
+        Self { editor, cluster, patience, on_loss: OnLoss::Stop, planner, complaints }
+    }
+
+    /// The same with a node's `on_loss`, and the copies that it is configured for.
+    pub(crate) fn healing(self, on_loss: OnLoss, copies: usize) -> Self {
+        Self { on_loss, planner: Planner { copies, ..self.planner }, ..self }
     }
 
     /// Looks after the members until shutdown.
     pub async fn run(self, shutdown: CancellationToken) {
-        let mut away = Away::new();
-        loop {
-            tokio::select! {
-                biased;
-                () = shutdown.cancelled() => return,
-                () = sleep(LOOK) => {}
+        let lease = async {
+            match self.cut_off_after() {
+                Some(absence) => lease::keep(&self.planner.replicas, absence / 2).await,
+                None => std::future::pending().await,
             }
-            let view = self.cluster.view();
-            away = still_away(&view, &away, Instant::now());
-            tokio::select! {
-                biased;
-                () = shutdown.cancelled() => return,
-                () = self.go_on(&view, &away) => {}
+        };
+        tokio::select! {
+            biased;
+            () = shutdown.cancelled() => {}
+            never = lease => match never {},
+            never = self.watch() => match never {},
+        }
+    }
+
+    async fn watch(&self) -> Infallible {
+        let (mut away, mut calm) = (Away::new(), (None, Instant::now()));
+        let mut last_attempt = Instant::now();
+        loop {
+            sleep(LOOK).await;
+            let (view, now) = (self.cluster.view(), Instant::now());
+            away = still_away(&view, &away, now);
+            let verdicts = away
+                .iter()
+                .filter_map(|(node, it)| Some((node.clone(), self.verdict(it, Duration::ZERO, now)?)));
+            self.planner.replicas.local.vnodes.standing.lock().absent = verdicts.collect();
+            let whole = view.record().filter(|_| is_whole(&view)).map(|record| record.number());
+            if whole.is_none() || whole != calm.0 {
+                calm = (whole, now);
+            }
+            // Only members act: gateways have no turn.
+            if view.my_index().is_none() {
+                continue;
+            }
+            if let Some(node) = self.to_leave_behind(&view, &away, now) {
+                self.leave_behind(&view, node).await;
+            } else if away.values().any(|it| self.verdict(it, turn(&view), now) >= Some(Absent::Removable)) {
+                // Each attempt asks every member.
+                if now - last_attempt >= turn(&view) && !is_progressing(&view) {
+                    last_attempt = now;
+                    self.heal(self.planner.wishes(None).await).await;
+                }
+            } else if now - calm.1 > CALM + turn(&view) && !self.patience.remove_after.is_zero() {
+                calm.1 = now;
+                self.heal(Wishes { rebalances: true, ..Wishes::default() }).await;
             }
         }
     }
 
-    async fn go_on(&self, view: &ClusterView, away: &Away) {
-        let Some(record) = view.record().filter(|_| !away.is_empty()) else { return };
-        let now = Instant::now();
-        let AbsencePatience { forget_after, remove_after } = self.patience;
-        let store = &self.local.store;
+    /// What may become of a member, if that has been so for `since` already.
+    fn verdict(&self, absence: &Absence, since: Duration, now: Instant) -> Option<Absent> {
+        let grace = Some(self.patience.remove_after).filter(|grace| !grace.is_zero())?;
+        let stages = [
+            (self.cut_off_after(), Absent::Expendable),
+            (Some(grace), Absent::Removable),
+            (Some(VACANT), Absent::Replaceable),
+        ];
+        let has_lasted =
+            |time: Duration| absence.has_lasted(time.saturating_add(absence.excused + since), now);
+        stages.into_iter().find(|(time, _)| time.is_some_and(has_lasted)).map(|(_, verdict)| verdict)
+    }
+
+    /// The absence after which a member may be cut off.
+    fn cut_off_after(&self) -> Option<Duration> {
+        let grace = self.patience.remove_after;
+        (self.on_loss == OnLoss::Reset && !grace.is_zero()).then_some(grace.max(CUT_OFF_EARLIEST))
+    }
+
+    fn to_leave_behind<'a>(&self, view: &ClusterView, away: &'a Away, now: Instant) -> Option<&'a NodeId> {
+        let (record, forget_after) = (view.record()?, self.patience.forget_after);
+        let store = &self.planner.replicas.local.store;
         for (node, absence) in away {
             // Another owner may reach a member that gossips, and settle with it.
             let (pressure, least) = if absence.gossips {
@@ -105,17 +174,10 @@ impl Absences {
             };
             let wait = if pressure >= limits::FORGET_AT_PRESSURE { least } else { forget_after.max(least) };
             if absence.has_lasted(wait + turn(view), now) && can_be_left_behind(record, node, view) {
-                return self.leave_behind(view, node).await;
+                return Some(node);
             }
         }
-        let is_dead = |it: &Absence| {
-            !it.gossips && !remove_after.is_zero() && it.has_lasted(remove_after + turn(view), now)
-        };
-        if let Some((node, _)) =
-            away.iter().find(|(node, it)| is_dead(it) && can_be_replaced(record, node, view))
-        {
-            self.remove(node).await;
-        }
+        None
     }
 
     async fn leave_behind(&self, view: &ClusterView, node: &NodeId) {
@@ -126,36 +188,56 @@ impl Absences {
                 sometimes("member left behind");
                 tracing::warn!(%node, "a member is away for too long: anti-entropy goes on without it");
             }
-            Err(error) => self.complain(node, &error, "the members cannot go on without one that is away"),
+            Err(error) => self.complain(&error, "the members cannot go on without one that is away"),
         }
     }
 
-    async fn remove(&self, node: &NodeId) {
-        let replicas = Replicas { local: self.local.clone(), peers: self.editor.electorate.peers.clone() };
-        let rooms = replicas.rooms(None, LOOK).await;
-        let begun = self.cluster.view().record().and_then(|record| change::leave(record, node).ok());
-        if let Some(Err(error)) = begun.map(|begun| check_room(&begun, &rooms)) {
-            return self.complain(node, &error, "a member that is dead cannot be removed yet");
-        }
-        let leave =
-            |record: &RingRecord| change::leave(record, node).ok().filter(|_| !has_left(record, node));
-        match self.editor.edit(leave, Instant::now() + AGREEMENT).await {
-            Ok(record) if has_left(&record, node) => {
-                let grace = self.patience.remove_after;
-                tracing::warn!(%node, ?grace, "a member was dead for too long: others take its place");
+    /// Begins the change that fulfils `wishes`, unless another one is under way.
+    async fn heal(&self, wishes: Wishes) {
+        const BLOCKED: &str = "the members cannot be changed yet";
+        let situation = self.planner.situation(&wishes).await;
+        let Some(before) = self.cluster.view().record().cloned() else { return };
+        let next = match plan(&before, &wishes, &situation) {
+            Ok(Some(_)) if wishes.rebalances && situation.rooms.values().any(Option::is_none) => return,
+            Ok(Some(next)) => next,
+            Ok(None) | Err(Obstacle::Change(ChangeError::UnderWay)) => return,
+            Err(obstacle) => return self.complain(&obstacle, BLOCKED),
+        };
+        let step = |record: &RingRecord| (record.number() == before.number()).then(|| next.clone());
+        let nodes = Vec::from_iter(wishes.leaving.iter().map(NodeId::as_str)).join(", ");
+        match self.editor.edit(step, Instant::now() + AGREEMENT).await {
+            Ok(chosen) if *chosen != next => {}
+            Ok(_) if wishes.rebalances => tracing::info!("the shares of the members are uneven: vnodes move"),
+            Ok(_) if next.handover().is_some() => {
+                tracing::warn!(nodes, "members were dead for too long: others take their place")
             }
-            // Another change came first.
-            Ok(_) => {}
-            Err(error) => self.complain(node, &error, "a member that is dead cannot be removed yet"),
+            Ok(_) => {
+                sometimes("dead members cut off");
+                tracing::error!(
+                    nodes,
+                    "members were dead for too long and are cut off: writes that only they held are lost"
+                );
+            }
+            Err(error) => self.complain(&error, BLOCKED),
         }
     }
 
     /// Once and then seldom, for it is tried again and again.
-    fn complain(&self, node: &NodeId, error: &dyn std::error::Error, what: &str) {
+    fn complain(&self, error: &dyn std::error::Error, what: &str) {
         if let Some(held_back) = self.complaints.lock().pass(Instant::now()) {
-            tracing::warn!(%node, %error, held_back, "{what}");
+            tracing::warn!(%error, held_back, "{what}");
         }
     }
+}
+
+/// Pure: whether a change is under way that can come to its end.
+fn is_progressing(view: &ClusterView) -> bool {
+    view.record().is_some_and(|it| it.handover().is_some() && change::out_of_reach(it, &view.living()) == 0)
+}
+
+/// Pure: whether all members are up and ready.
+fn is_whole(view: &ClusterView) -> bool {
+    view.members().iter().all(|it| it.live && view.nodes().get(&it.node_id).is_some_and(|node| node.ready))
 }
 
 /// Pure: who is dead or out of reach now, with since when. Nobody is unless a majority is there: a node that is cut off knows
@@ -174,7 +256,12 @@ fn still_away(view: &ClusterView, before: &Away, now: Instant) -> Away {
             Some(known) => known.since.max(now),
             None => now,
         };
-        (member.node_id.clone(), Absence { since, generation: member.generation, gossips })
+        let excused = match view.wishes().get(&member.node_id) {
+            Some(Wish::Restart(time)) => *time,
+            // Gossip forgets a dead node in the end.
+            _ => before.get(&member.node_id).map_or(Duration::ZERO, |known| known.excused),
+        };
+        (member.node_id.clone(), Absence { since, generation: member.generation, gossips, excused })
     };
     away.into_iter().map(absence).collect()
 }
@@ -201,19 +288,6 @@ fn can_be_left_behind(record: &RingRecord, node: &NodeId, view: &ClusterView) ->
 fn leaving_behind(record: &RingRecord, node: &NodeId, view: &ClusterView) -> Option<RingRecord> {
     let member = view.record().filter(|judged| judged.number() == record.number())?.index_of(node)?;
     Some(record.leaving_behind(member, view.member(member).generation))
-}
-
-/// Pure: whether keys keep as many owners without a member, and the others hold what it held.
-fn can_be_replaced(record: &RingRecord, node: &NodeId, view: &ClusterView) -> bool {
-    record.handover().is_none()
-        && record.index_of(node).is_some()
-        && change::keeps_replicas(record)
-        && change::out_of_reach(record, &view.living()) == 0
-}
-
-/// Or will have, once the change that is under way has come to its end.
-fn has_left(record: &RingRecord, node: &NodeId) -> bool {
-    record.index_of(node).is_none_or(|member| change::is_leaving(record, member))
 }
 
 #[cfg(test)]
@@ -279,12 +353,12 @@ mod tests {
     }
 
     #[test]
-    fn a_member_goes_only_where_keys_keep_their_owners_and_nothing_is_lost() {
-        let is_ready = |view: &ClusterView, i| can_be_replaced(view.record().unwrap(), &node(i), view);
-        assert!(is_ready(&without(&[2]), 2));
-        assert!(!is_ready(&without(&[2]), 7), "a stranger");
-        assert!(!is_ready(&without(&[2, 3]), 2), "two of three owners of some keys are dead");
-        assert!(!is_ready(&cluster_of(3, 3, 8).view(), 2), "keys would have two owners");
+    fn an_announced_restart_outlasts_the_gossip_of_it() {
+        let (cluster, time) = (whole(&[2]), Duration::from_secs(3_600));
+        cluster.observe_wishes([(node(2), Wish::Restart(time))].into());
+        let away = still_away(&cluster.view(), &Away::new(), Instant::now());
+        cluster.observe_wishes(BTreeMap::new());
+        assert_eq!(still_away(&cluster.view(), &away, Instant::now())[&node(2)].excused, time);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 
 use super::{
     RingEditor,
-    stayers::{can_do_without, stayers},
+    stayers::{can_take_over, stayers},
     tell, turn,
 };
 use crate::{limits, mutant, replica::Replicas};
@@ -50,6 +50,8 @@ enum Verdict {
     Wait,
     Advance,
     Abandon,
+    /// Only the vnodes of these new owners stay with their old ones.
+    Without(BTreeSet<u16>),
 }
 
 impl Handovers {
@@ -71,6 +73,7 @@ impl Handovers {
         let mut watch: Option<Watch> = None;
         loop {
             let view = views.borrow_and_update().clone();
+            self.note_change(&view);
             let record =
                 view.record().filter(|record| record.handover().is_some() && view.my_index().is_some());
             let Some(record) = record.cloned() else {
@@ -97,6 +100,15 @@ impl Handovers {
         }
     }
 
+    /// Remembers when a change began, for the estimate of its end.
+    fn note_change(&self, view: &ClusterView) {
+        let Some(handover) = view.record().and_then(|record| record.handover()) else { return };
+        let change = &mut self.replicas.local.vnodes.standing.lock().change;
+        if change.is_none_or(|(began, _)| began != handover.began) {
+            *change = Some((handover.began, Instant::now()));
+        }
+    }
+
     async fn look(&self, view: &ClusterView, watch: &mut Watch) {
         if watch.since.elapsed() < turn(view) {
             return;
@@ -110,6 +122,10 @@ impl Handovers {
                 Verdict::Abandon => {
                     sometimes("change of members given up");
                     change::abandon(&record)
+                }
+                Verdict::Without(gone) => {
+                    sometimes("change of members given up");
+                    change::without(&record, &gone)
                 }
             },
             Phase::WriteBothReadNew if change::has_passed(&record, &watch.adopted) => {
@@ -147,44 +163,50 @@ impl Handovers {
         let have_joined = self.have_joined(view, watch).await;
         let record = watch.record.clone();
         let (joiners, stayers) = (change::joiners(&record), stayers(&record));
-        if have_joined && stayers.is_empty() {
+        if have_joined && stayers.is_empty() && can_take_over(&record, &BTreeSet::new()) {
             return Verdict::Advance;
         }
         let (epoch, began) = (record.epoch(), record.handover().map_or(0, |handover| handover.began));
         let asked = BTreeSet::from_iter(joiners.keys().chain(stayers.keys()).copied());
         let ask = |member: &u16| self.replicas.progress(&view.member(*member).node_id, ANSWER);
         let questions = Vec::from_iter(asked.iter().map(ask));
-        let (mut behind, mut failed) = (BTreeSet::new(), BTreeMap::new());
+        let (mut caught_up, mut failed, mut is_awaited) = (BTreeSet::new(), BTreeMap::new(), false);
         for (member, progress) in asked.into_iter().zip(join_all(questions).await) {
             let heard = watch.heard.entry(member).or_insert(watch.since);
             if progress.is_some() && !joiners.contains_key(&member) {
                 *heard = Instant::now();
             }
-            if progress.is_none_or(|it| it.caught_up < began) {
-                behind.insert(member);
-            }
             let missing = progress.filter(|it| it.missing_in == began).map_or(0, |it| it.missing);
             if missing > 0 || heard.elapsed() > self.patience {
                 failed.insert(member, missing);
             }
+            match progress {
+                Some(it) if it.caught_up >= began => drop(caught_up.insert(member)),
+                // An owner that leaves may hold the only copy of a write at ONE.
+                Some(_) => is_awaited |= stayers.contains_key(&member) && missing == 0,
+                None => {}
+            }
         }
-        if have_joined && can_do_without(&record, &behind) {
+        if have_joined && !is_awaited && can_take_over(&record, &caught_up) {
             return Verdict::Advance;
         }
-        if !failed.keys().any(|member| joiners.contains_key(member))
-            && can_do_without(&record, &failed.keys().copied().collect())
+        let may_catch_up = stayers.into_keys().filter(|member| !failed.contains_key(member)).collect();
+        if !failed.keys().any(|member| joiners.contains_key(member)) && can_take_over(&record, &may_catch_up)
         {
             return Verdict::Wait;
         }
-        for (member, missing_bytes) in failed {
-            let node = &view.member(member).node_id;
-            if missing_bytes > 0 {
+        for (member, missing_bytes) in &failed {
+            let node = &view.member(*member).node_id;
+            if *missing_bytes > 0 {
                 tracing::warn!(epoch, %node, missing_bytes, "a new owner has no room: its change of members is given up");
             } else {
-                tracing::warn!(epoch, %node, "a new owner is gone: its change of members is given up");
+                tracing::warn!(epoch, %node, "a new owner is gone: its part of the change of members is given up");
             }
         }
-        Verdict::Abandon
+        match failed.values().any(|missing| *missing > 0) {
+            true => Verdict::Abandon,
+            false => Verdict::Without(failed.into_keys().collect()),
+        }
     }
 
     /// Whether all new owners hold what they need to be read.

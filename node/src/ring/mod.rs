@@ -1,7 +1,9 @@
 //! Agreement on the ring record: the replica's [`RingLedger`] votes and remembers.
 //! `agent` founds the cluster, when `founding` says so, and catches up. `editor` changes what was agreed. Both hold an `election`.
-//! `handover` takes a change of the members to its end. `absence` lets the others go on when a member is away for long.
-//! `room` says whether a change fits, and `stayers` who catches up during it.
+//!
+//! `plan` turns wishes into one change of members, and `room` says whether that fits. `healing` adds what the cluster wishes by itself,
+//! and `planner` collects the inputs of both. `handover` takes a change to its end, by the rule in `stayers`. `absence` acts when a
+//! member is away for long, and `lease` stops a minority that may have been cut off.
 
 mod absence;
 mod agent;
@@ -9,6 +11,10 @@ mod editor;
 mod election;
 mod founding;
 mod handover;
+mod healing;
+mod lease;
+mod plan;
+mod planner;
 mod room;
 mod single_slots;
 mod stayers;
@@ -18,7 +24,8 @@ pub use absence::{AbsencePatience, Absences};
 pub use agent::{RingAgent, RingSettings};
 pub use editor::{EditError, RingEditor};
 pub use handover::Handovers;
-pub(crate) use room::check_room;
+pub(crate) use plan::{Obstacle, Wishes, aim, check, plan};
+pub(crate) use planner::{Planner, member};
 pub(crate) use single_slots::choose_slot;
 pub(crate) use stayers::stayers;
 

@@ -21,21 +21,26 @@ fn listed(missing: &[(NodeId, u64)]) -> String {
     Vec::from_iter(missing.iter().map(|(node, bytes)| format!("{node} would lack {bytes} bytes"))).join(", ")
 }
 
-/// Checks the record that would begin a change. A member whose room is unknown passes.
-pub(crate) fn check_room(begun: &RingRecord, rooms: &BTreeMap<NodeId, Option<Room>>) -> Result<(), NoRoom> {
-    let Some(handover) = begun.handover() else { return Ok(()) };
+/// Checks the successor of `record` that would begin a change, or force it. A member whose room is unknown passes.
+pub(super) fn check_room(
+    record: &RingRecord,
+    begun: &RingRecord,
+    rooms: &BTreeMap<NodeId, Option<Room>>,
+) -> Result<(), NoRoom> {
+    let table = begun.handover().map_or(begun.table(), |handover| &handover.table);
     let known = || rooms.values().flatten().map(|room| &room.footprint);
     let size = |vnode: usize| known().filter_map(|it| it.vnodes.get(vnode).copied()).max().unwrap_or(0);
     let sizes = Vec::from_iter((0..begun.table().vnodes().into()).map(size));
     let stayers = stayers(begun);
     let missing = begun.members().iter().zip(0..).filter_map(|(member, index)| {
         let Room { footprint, lacked, .. } = rooms.get(&member.node_id)?.as_ref()?;
-        let Share { kept, gained, given } = Share::of(index, begun.table(), &handover.table, &sizes);
+        let before = record.index_of(&member.node_id);
+        let Share { kept, gained, given } = Share::of((before, record.table()), (index, table), &sizes);
         // An owner that stays gains no vnode, but has to copy the keys that it has missed.
         let gained = gained.or(stayers.contains_key(&index).then_some(0));
         let gained = gained.filter(|_| !footprint.vnodes.is_empty())?;
         let limit = footprint.limit;
-        let room = if begun.table().places().contains(&index) {
+        let room = if before.is_some() {
             // Beyond this it would refuse every write.
             let for_values = (limit as f64 * (1.0 - limits::TOMBSTONE_SHARE)) as u64;
             for_values.max(footprint.fixed.saturating_add(kept).saturating_add(given))
@@ -66,10 +71,14 @@ struct Share {
 }
 
 impl Share {
-    fn of(member: u16, old: &OwnerTable, new: &OwnerTable, sizes: &[u64]) -> Self {
+    fn of(
+        (before, old): (Option<u16>, &OwnerTable),
+        (member, new): (u16, &OwnerTable),
+        sizes: &[u64],
+    ) -> Self {
         let mut share = Self::default();
         for ((old, new), size) in old.rows().zip(new.rows()).zip(sizes) {
-            let sum = match (old.contains(&member), new.contains(&member)) {
+            let sum = match (before.is_some_and(|it| old.contains(&it)), new.contains(&member)) {
                 (true, true) => &mut share.kept,
                 (false, true) => share.gained.get_or_insert(0),
                 (true, false) => &mut share.given,
@@ -89,14 +98,15 @@ mod tests {
 
     /// The check of going from three copies to two. All members but `n0` hold `held` bytes in each vnode.
     fn fewer_copies(held: u64, first: impl Fn(Room) -> Room) -> Result<(), NoRoom> {
-        let begun = change::resize(cluster_of(3, 3, 8).view().record().unwrap(), 2).unwrap();
+        let record = cluster_of(3, 3, 8).view().record().unwrap().clone();
+        let begun = change::resize(&record, 2).unwrap();
         let vnodes = vec![held; begun.table().vnodes().into()];
         let limit = 1000 * vnodes.len() as u64;
         let room = Room { footprint: Footprint { limit, vnodes, ..Footprint::default() }, ..Room::default() };
         let mut rooms =
             BTreeMap::from_iter(begun.members().iter().map(|it| (it.node_id.clone(), Some(room.clone()))));
         rooms.insert(begun.members()[0].node_id.clone(), Some(first(room)));
-        check_room(&begun, &rooms)
+        check_room(&record, &begun, &rooms)
     }
 
     #[test]

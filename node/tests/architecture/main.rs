@@ -119,7 +119,7 @@ const NODE: &Edges = &[
     ),
     ("shoal_node::replica", &["limits", "mutant", "runtime_config", "store", "tls"]),
     ("shoal_node::request", &[]),
-    ("shoal_node::ring", &["limits", "mutant", "replica"]),
+    ("shoal_node::ring", &["config", "limits", "mutant", "replica"]),
     ("shoal_node::anti_entropy", &["limits", "runtime_config", "metrics", "mutant", "replica"]),
     ("shoal_node::snapshot", &["limits", "mutant", "replica", "store"]),
     ("shoal_node::store", &[]),

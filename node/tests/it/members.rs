@@ -1,5 +1,7 @@
 //! Members come and go while requests go on.
 
+mod unattended;
+
 use crate::{
     cluster::{TestCluster, at, eventually},
     load::{Cell, Load},
@@ -311,7 +313,7 @@ async fn keys_get_more_owners_or_fewer_and_nobody_notices() {
     let load = Load::start(&[0, 1].map(|i| cluster.resp(i)), 4, 3);
     eventually("the load is under way", async || cluster.requests(0, "set") > 50).await;
     let coordinator = cluster.node(0).coordinator();
-    for (wanted, next) in [(5, 5), (3, 4), (3, 3), (3, 3)] {
+    for (wanted, next) in [(5, 5), (2, 2), (3, 3), (3, 3)] {
         coordinator.operations().members.set_replicas(wanted, &RequestOptions::default()).await.unwrap();
         eventually(&format!("keys have {next} owners"), async || {
             (0..5).all(|i| {

@@ -133,7 +133,7 @@ async fn a_dead_member_is_removed_only_when_the_others_have_room() {
     }
     processes.running[3].kill();
     let is_logged = |text| processes.running.iter().any(|process| process.stderr().contains(text));
-    let removed = "others take its place";
+    let removed = "others take their place";
     eventually("the removal is due", async || is_logged("would lack") || is_logged(removed)).await;
     assert!(!is_logged(removed));
     for n in 0..200 {

@@ -175,7 +175,7 @@ impl Clients {
     /// How many entries of this size take so much of the cluster's memory.
     fn count(&self, percent: u64, bytes: usize) -> usize {
         let options = &self.plan.options;
-        (options.memory * percent / 100) as usize * options.nodes / options.replicas / bytes
+        (options.memory * percent / 100) as usize * self.plan.founders / options.replicas / bytes
     }
 
     fn add_key(&mut self, kind: Kind, database: u8) -> usize {

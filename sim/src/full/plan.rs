@@ -1,6 +1,12 @@
 //! Pure: the cluster and the steps of a run, drawn from its seed.
 
-use crate::{options::Options, scripts::calm, skew::Skew};
+mod fleet;
+
+use crate::{
+    options::{FLEET_SEEDS, Options},
+    scripts::calm,
+    skew::Skew,
+};
 use rand::{
     RngExt as _,
     rngs::StdRng,
@@ -67,6 +73,20 @@ pub(super) enum Step {
     Replicas(usize),
     /// Ends all faults, and waits until the nodes are ready and no owners change.
     Recover,
+    /// The node wishes to join.
+    Arrive(usize),
+    /// It wishes to leave.
+    Depart(usize),
+    /// It is killed for good.
+    Die(usize),
+    /// These two reach only each other, for good.
+    Split([usize; 2]),
+    /// Clients call through them all the same.
+    CallOn([usize; 2]),
+    /// The steady clients pause until the cluster has healed, because a write that only dead members hold may be lost.
+    Quiet,
+    /// Waits until exactly those nodes are members that live and want to be.
+    Heal,
     /// So many milliseconds pass.
     Wait(u64),
 }
@@ -74,6 +94,8 @@ pub(super) enum Step {
 /// A run. Between two recoveries, at most one node is killed.
 pub(super) struct Plan {
     pub(super) options: Options,
+    /// The first members. The other nodes begin as gateways.
+    pub(super) founders: usize,
     pub(super) policy: MemoryPolicy,
     /// Zero is for ever.
     pub(super) dead_node_grace: Duration,
@@ -82,6 +104,9 @@ pub(super) struct Plan {
 
 impl Plan {
     pub(super) fn draw(drawn: Options) -> Self {
+        if FLEET_SEEDS.contains(&drawn.seed) {
+            return Self::draw_fleet(drawn);
+        }
         let rng = &mut drawn.stream("full");
         let fills_unevenly = drawn.stream("uneven").random_ratio(1, 4);
         let nodes = pick(rng, &[3, 3, 3, 3, 3, 3, 4, 4, 5]);
@@ -102,7 +127,7 @@ impl Plan {
         let never = [MemoryPolicy::AllKeys(EvictionPolicy::NoEviction); 2];
         let policy = pick(rng, &MemoryPolicy::all().chain(never).collect::<Vec<_>>());
         let dead_node_grace = Duration::from_secs(pick(rng, &[0, 0, 3]));
-        let mut plan = Self { options, policy, dead_node_grace, steps: Vec::new() };
+        let mut plan = Self { options, founders: nodes, policy, dead_node_grace, steps: Vec::new() };
         plan.work([Work::Populate, Work::Calls(30)]);
         plan.work(rng.random_ratio(1, 3).then_some(Work::Backlog));
         plan.work([Work::Store(rng.random_range(10..50))]);

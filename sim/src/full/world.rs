@@ -1,5 +1,7 @@
 //! Takes the steps of a plan on real nodes, as faults and as their operator.
 
+mod fleet;
+
 use super::{
     clients::{Clients, SINGLE_SLOT},
     plan::{Outage, Plan, Step, Work},
@@ -22,7 +24,7 @@ use shoal_membership::hooks::{self, Quirk};
 use shoal_node::{StartOptions, admin::ClusterStatus, coordinator::RequestOptions, limits::MIN_MEMORY_BYTES};
 use shoal_proto::types::{Database, NodeId, Phase};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -55,6 +57,13 @@ struct World {
     away: Mutex<BTreeMap<usize, Outage>>,
     /// The `max_memory` with which each node has last gone away.
     limits: Mutex<BTreeMap<usize, u64>>,
+    /// The nodes of a fleet that should be members.
+    members: Mutex<BTreeSet<usize>>,
+    /// Those that never return.
+    gone: Mutex<BTreeSet<usize>>,
+    is_quiet: AtomicBool,
+    /// Some vnodes have lost a quorum of their owners for good.
+    may_give_up: AtomicBool,
 }
 
 /// Makes the run of the seed of `drawn`. See [`run_scenario`](crate::run_scenario) for `prepare`.
@@ -74,8 +83,13 @@ impl World {
         let start = StartOptions::default()
             .memory_policy(plan.policy)
             .single_slot_databases(Database::new(SINGLE_SLOT).into_iter().collect());
-        let cluster = Cluster::boot_with(&plan.options, journal.epoch(), &start, plan.dead_node_grace);
+        let cluster =
+            Cluster::boot_with(&plan.options, journal.epoch(), &start, plan.founders, plan.dead_node_grace);
         Self {
+            members: Mutex::new((0..plan.founders).collect()),
+            gone: Mutex::default(),
+            is_quiet: false.into(),
+            may_give_up: false.into(),
             plan: plan.into(),
             cluster: cluster.into(),
             journal: journal.into(),
@@ -117,7 +131,9 @@ impl World {
         };
         let meanwhile = async {
             while !is_over.load(Ordering::Relaxed) {
-                self.work(steady, Work::Calls(25)).await;
+                if !self.is_quiet.load(Ordering::Relaxed) {
+                    self.work(steady, Work::Calls(25)).await;
+                }
                 sleep(THINK).await;
             }
         };
@@ -159,6 +175,15 @@ impl World {
                 Step::Leave(_) | Step::Join(_) => _ = self.ask(step).await,
                 Step::Replicas(replicas) => self.change_copies(replicas).await?,
                 Step::Recover => self.recover().await?,
+                Step::Arrive(_)
+                | Step::Depart(_)
+                | Step::Die(_)
+                | Step::Split(_)
+                | Step::CallOn(_)
+                | Step::Quiet
+                | Step::Heal => {
+                    self.change_fleet(step, clients).await?;
+                }
                 Step::Wait(millis) => sleep(Duration::from_millis(millis)).await,
             }
         }
@@ -258,7 +283,7 @@ impl World {
         join_all(self.nodes().map(|node| self.bring_back(node))).await;
         let began = Instant::now();
         while !until(OPERATOR, || self.is_whole()).await {
-            let unready = self.cluster.unready();
+            let unready = self.unready();
             if began.elapsed() > LIMIT {
                 let records: Vec<_> = self.statuses().map(|it| (it.epoch, it.phase)).collect();
                 let what = format!(
@@ -272,7 +297,11 @@ impl World {
         }
         set_weather(self.plan.options.weather);
         // A node gives up only after a long wait, and metrics are dear.
-        match self.nodes().find(|node| began.elapsed() > OPERATOR && self.has_given_up(*node)) {
+        match self.nodes().find(|node| {
+            began.elapsed() > OPERATOR
+                && !self.may_give_up.load(Ordering::Relaxed)
+                && self.has_given_up(*node)
+        }) {
             Some(node) => Err(Violation::new(
                 "recovery",
                 format!("node {node} has waited in vain for owners with memory"),
@@ -302,7 +331,7 @@ impl World {
     }
 
     fn is_whole(&self) -> bool {
-        self.cluster.unready().is_empty()
+        self.unready().is_empty()
             && self.status().is_some_and(|newest| {
                 newest.phase == Phase::New.number() && self.statuses().all(|it| it.epoch == newest.epoch)
             })
@@ -316,8 +345,14 @@ impl World {
         self.nodes().filter_map(|node| Some(self.cluster.machine(node).1?.info().status()))
     }
 
-    fn nodes(&self) -> std::ops::Range<usize> {
-        0..self.cluster.size()
+    fn nodes(&self) -> impl Iterator<Item = usize> + use<> {
+        let gone = self.gone.lock().clone();
+        (0..self.cluster.size()).filter(move |node| !gone.contains(node))
+    }
+
+    fn unready(&self) -> Vec<usize> {
+        let unready = self.cluster.unready();
+        self.nodes().filter(|node| unready.contains(node)).collect()
     }
 
     /// The nodes to which a load balancer sends clients.

@@ -2,7 +2,9 @@ use clap::{Args, Parser, Subcommand};
 use shoal_sim::{
     fault::FaultKind,
     flash,
-    options::{Cut, FIRST_ATOMIC_SEED, FULL_SEEDS, HOT_SEEDS, Profile, REGION_SEEDS, TRANSFER_SEEDS},
+    options::{
+        Cut, FIRST_ATOMIC_SEED, FLEET_SEEDS, FULL_SEEDS, HOT_SEEDS, Profile, REGION_SEEDS, TRANSFER_SEEDS,
+    },
     runner::{Plan, Seed, mutant_names},
     scripts,
 };
@@ -21,7 +23,7 @@ pub(super) enum Subcommands {
     Build,
     /// Run many seeds and check what they promise.
     Run {
-        /// Seeds, both ends included. `atomic:1..40`, `transfers:1..40`, `hot:1..40`, `flash:1..40`, `full:1..40` and `regions:1..40` count within a workload.
+        /// Seeds, both ends included. `atomic:1..40`, `transfers:1..40`, `hot:1..40`, `flash:1..40`, `full:1..40`, `fleet:1..40` and `regions:1..40` count within a workload.
         #[arg(long, default_value = "1..40", value_parser = parse_seeds)]
         seeds: RangeInclusive<u64>,
         #[command(flatten)]
@@ -156,10 +158,11 @@ fn parse_seeds(text: &str) -> Result<RangeInclusive<u64>, String> {
         Some(("atomic", text)) => (FIRST_ATOMIC_SEED..=TRANSFER_SEEDS.start - 1, text),
         Some(("transfers", text)) => (TRANSFER_SEEDS.start..=TRANSFER_SEEDS.end - 1, text),
         Some(("regions", text)) => (REGION_SEEDS.start..=REGION_SEEDS.end - 1, text),
-        Some(("full", text)) => (FULL_SEEDS.start..=FULL_SEEDS.end - 1, text),
+        Some(("full", text)) => (FULL_SEEDS.start..=FLEET_SEEDS.start - 1, text),
+        Some(("fleet", text)) => (FLEET_SEEDS.start..=FLEET_SEEDS.end - 1, text),
         Some((name, _)) => {
             return Err(format!(
-                "unknown workload '{name}': expected atomic, transfers, hot, flash, full or regions"
+                "unknown workload '{name}': expected atomic, transfers, hot, flash, full, fleet or regions"
             ));
         }
     };

@@ -2,7 +2,7 @@
 
 use super::{Seed, Simulation, batch::in_parallel, process::broken_promise};
 use crate::{
-    options::{Cut, FULL_SEEDS, Profile},
+    options::{Cut, FLEET_SEEDS, FULL_SEEDS, Profile},
     scripts::{self, Script},
 };
 use std::{
@@ -32,7 +32,7 @@ impl Mutant {
 }
 
 /// All of them, by the rule that each breaks.
-pub const MUTANTS: [Mutant; 122] = [
+pub const MUTANTS: [Mutant; 125] = [
     // A quorum is more than half of the owners, asked under the same generations.
     mutant("write_to_one"),
     mutant("read_from_one"),
@@ -184,6 +184,10 @@ pub const MUTANTS: [Mutant; 122] = [
     on_full_nodes("missing_key_leaves_no_tombstone", 82),
     on_full_nodes("left_behind_without_agreement", 96),
     on_full_nodes("unsettled_tombstones_dropped", 30),
+    // A cluster that heals by itself keeps its copies, and has one quorum for each key.
+    in_a_fleet("automation_lowers_copies", 8),
+    in_a_fleet("cut_off_moves_living_copies", 24),
+    in_a_fleet("minority_outlives_its_lease", 5),
 ];
 
 /// Within how many seeds each must be caught that gets away with its script.
@@ -197,6 +201,11 @@ const fn mutant(name: &'static str) -> Mutant {
 /// A mutant that drawn runs of [full nodes](crate::full) catch, most likely that of `full:seed`.
 const fn on_full_nodes(name: &'static str, seed: u64) -> Mutant {
     Mutant { name, seed: FULL_SEEDS.start + seed }
+}
+
+/// The same for `fleet:seed`.
+const fn in_a_fleet(name: &'static str, seed: u64) -> Mutant {
+    Mutant { name, seed: FLEET_SEEDS.start + seed }
 }
 
 /// What all of them are called.
@@ -243,7 +252,10 @@ pub fn catch_all(
         caught
     };
     let search = |mutant: &Mutant| {
-        let base = if FULL_SEEDS.contains(&mutant.seed) { FULL_SEEDS.start } else { 0 };
+        let base = [FLEET_SEEDS, FULL_SEEDS]
+            .into_iter()
+            .find(|it| it.contains(&mutant.seed))
+            .map_or(0, |it| it.start);
         let seeds: Vec<u64> = (base + 1..=base + SEEDS).filter(|seed| *seed != mutant.seed).collect();
         let mut chunks = seeds.chunks(jobs.max(1));
         chunks.find_map(|chunk| {

@@ -8,7 +8,7 @@ use super::{
     expiry_bytes, tag_bytes,
 };
 use crate::{
-    message::{Capacity, Changes, Entries, LastUse, OldValue, Progress, Standing, Walk},
+    message::{Absent, Capacity, Changes, Entries, LastUse, OldValue, Progress, Standing, Walk},
     round::{AcceptKind, Intent, Promise, TransactionState},
     transfer::{Chunk, Wanted},
 };
@@ -155,6 +155,7 @@ macro_rules! enums {
 }
 
 enums! {
+    Absent { Replaceable, Removable, Expendable }
     AcceptKind { Store, Stage, Commit }
     TransactionState { Cleared, Staged, Committed }
 }

@@ -66,9 +66,15 @@ mod tests {
         for (request, reply) in samples() {
             let ReplicaOp::Perform(program, _) = to_question(&request) else { panic!("{request:?}") };
             assert!(is_question(&program));
-            if matches!(request, Request::GetCapacity(_) | Request::GetProgress(_) | Request::GetStanding(_))
-                || matches!(request, Request::GetEntries(_) | Request::ListChanges(_))
-            {
+            if matches!(
+                request,
+                Request::GetAbsent(_)
+                    | Request::GetCapacity(_)
+                    | Request::GetProgress(_)
+                    | Request::GetStanding(_)
+                    | Request::GetEntries(_)
+                    | Request::ListChanges(_)
+            ) {
                 assert_eq!(from_answer(&request, to_answer(None)), Err(PeerError::UnknownCall));
             } else {
                 assert_eq!(from_question(&program).as_ref(), Some(&request));

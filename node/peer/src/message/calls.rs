@@ -1,6 +1,6 @@
 //! The table of calls. A number is never used again, and neither fields nor replies change once they are released.
 
-use super::{Call, Capacity, Changes, Entries, LastUse, OldValue, Progress, Standing, Walk};
+use super::{Absent, Call, Capacity, Changes, Entries, LastUse, OldValue, Progress, Standing, Walk};
 use crate::{
     batch::{Packed, Source},
     transfer::{Chunk, Wanted},
@@ -134,6 +134,8 @@ calls! {
     17 FlushScripts -> ();
     /// Whether the node takes clients, and where.
     18 GetStanding -> Standing;
+    /// The members that the node has been unable to reach for some time.
+    19 GetAbsent -> Vec<(NodeId, Absent)>;
 
     /// The next entries of a vnode; `None` unless it is ready under the expected generation.
     40 GetEntries { walk: Walk } -> Option<Entries>;

@@ -33,6 +33,17 @@ pub struct Progress {
     pub missing_in: u64,
 }
 
+/// What may become of an absent member by one node's settings. Each stage follows the one before.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Absent {
+    /// A newcomer may take its place.
+    Replaceable,
+    /// The other members may take over its vnodes.
+    Removable,
+    /// They may, even if it holds acknowledged writes that no living member has.
+    Expendable,
+}
+
 /// Whether a node takes clients, and where.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Standing {

@@ -47,6 +47,7 @@ pub(crate) fn samples() -> Vec<(Request, Reply)> {
         (GetLastUses { keys: words() }.into(), Reply::GetLastUses(vec![None, Some(last_use)])),
         (ConfirmWrites.into(), Reply::ConfirmWrites(vec![NodeId::new("a").unwrap()])),
         (KeepPop { client: 3, number, program }.into(), Reply::KeepPop(true)),
+        (GetAbsent.into(), Reply::GetAbsent(vec![(NodeId::new("a").unwrap(), Absent::Expendable)])),
         (GetStartId.into(), Reply::GetStartId(u64::MAX)),
         (CountReceivers { kind, channel: "c".into() }.into(), Reply::CountReceivers(2)),
         (CountSubscribers { kind, channels: words() }.into(), Reply::CountSubscribers(vec![1, 2])),

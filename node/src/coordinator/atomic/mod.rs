@@ -270,6 +270,10 @@ fn vnode_of(view: &ClusterView, program: &Program) -> Result<Vnode, CoordinatorE
     if program.bytes() > limits::ATOMIC_BYTES {
         return Err(TOO_LARGE);
     }
+    if let Some(record) = view.record().filter(|_| view.is_isolated()) {
+        let (level, required, replicas) = (Consistency::Quorum, record.quorum(), record.table().replicas());
+        return Err(CoordinatorError::Unavailable { level, required, available: 1, replicas, maybe: false });
+    }
     match keys.next() {
         Some(first) if share_slot(view, program) => view.vnode_of(first).ok_or(CoordinatorError::NotReady),
         _ => Err(CoordinatorError::Invalid("an atomic operation takes keys of one hash slot".into())),

@@ -16,6 +16,7 @@ mod explain;
 pub(crate) mod fuzzing;
 mod keyspace;
 mod leases;
+mod members;
 mod pipeline;
 mod recovery;
 mod session;

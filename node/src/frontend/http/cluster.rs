@@ -54,6 +54,11 @@ async fn cluster(State(info): State<Arc<dyn ClusterInfo>>) -> ([(HeaderName, Hea
     let document = Document {
         keys_without_quorum_ratio: info.keys_without_quorum(),
         members_slow: info.slow_members().iter().map(ToString::to_string).collect(),
+        change: info.change_progress().await.map(|it| Change {
+            vnodes: it.vnodes,
+            vnodes_done: it.vnodes_done,
+            left_ms: it.left.map(|left| left.as_millis() as u64),
+        }),
         regions,
         single_slot_databases: databases.collect(),
         tiers: tiers.into_iter().filter(|(_, stats)| stats.is_used()).map(Tiers::from).collect(),
@@ -84,6 +89,9 @@ struct Document {
     members_slow: Vec<String>,
     /// The share of the keys, from 0 to 1, of which no majority of the owners is up and ready.
     keys_without_quorum_ratio: f64,
+    /// Absent unless the members are changing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    change: Option<Change>,
     /// The keys that copies serve.
     hot_spots: Vec<Spot>,
     /// The other regions as the answering node sees them; absent without any.
@@ -95,6 +103,15 @@ struct Document {
     /// The nodes that have flash or compressed values; absent without any.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     tiers: Vec<Tiers>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Change {
+    /// The copies of vnodes that new owners have to take over.
+    vnodes: u32,
+    vnodes_done: u32,
+    /// At the pace so far; `None` before the first is done.
+    left_ms: Option<u64>,
 }
 
 /// Counts are since the node's start.
@@ -246,6 +263,7 @@ impl Document {
             members_down: down.map(|node| node.info.node_id.to_string()).collect(),
             members_slow: Vec::new(),
             keys_without_quorum_ratio: 0.0,
+            change: None,
             regions: Vec::new(),
             single_slot_databases: Vec::new(),
             tiers: Vec::new(),

@@ -20,7 +20,8 @@ pub enum Sentence {
     TakeOverAnew,
     /// The old owners are let go only once too few are left, of those who know of no better, to answer a read.
     OldOwnersHavePassed,
-    /// Fewer owners are read only once a quorum of them has taken over like new ones. One that stays is its own source, too.
+    /// New owners are read only once every write is on a quorum of them. So where they are fewer, those that stay take over like new
+    /// ones, each its own source, too.
     StayersCatchUp,
 }
 

@@ -74,8 +74,18 @@ const ALL_MOVED: Nodes = Nodes::of(&[3, 4, 5]);
 const TWO: Nodes = Nodes::of(&[0, 1]);
 
 /// Everything that is tried.
-pub const ALL: [Scenario; 8] =
-    [ONE, GIVEN_UP, BOTH_OTHERS, STRANGERS, FEWER, MORE, THREE_TO_ONE, FIVE_TO_THREE];
+pub const ALL: [Scenario; 10] = [
+    ONE,
+    GIVEN_UP,
+    BOTH_OTHERS,
+    STRANGERS,
+    FEWER,
+    MORE,
+    THREE_TO_ONE,
+    FIVE_TO_THREE,
+    FIVE_TO_TWO,
+    FOUR_TO_ONE,
+];
 
 /// Another takes the place of one owner.
 pub const ONE: Scenario = Scenario { name: "one owner is replaced", records: &change(FIRST, ONE_MOVED) };
@@ -106,6 +116,16 @@ const MORE: Scenario = Scenario { name: "two owners become three", records: &cha
 /// Owners become fewer twice, and nothing mends them in between.
 pub const THREE_TO_ONE: Scenario =
     Scenario { name: "three owners become one", records: &changes(FIRST, TWO, Nodes::of(&[0])) };
+
+const FIVE_TO_TWO: Scenario = Scenario {
+    name: "five owners become two at once, of whom one is new",
+    records: &change(Nodes::of(&[0, 1, 2, 3, 4]), Nodes::of(&[0, 5])),
+};
+
+const FOUR_TO_ONE: Scenario = Scenario {
+    name: "four owners become one at once",
+    records: &change(Nodes::of(&[0, 1, 2, 3]), Nodes::of(&[0])),
+};
 
 const FIVE_TO_THREE: Scenario = Scenario {
     name: "five owners become three",

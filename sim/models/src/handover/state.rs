@@ -192,9 +192,12 @@ impl World {
                         && state.taken_over[*node].with(*node).meets_every_quorum_of(now.read)
                 };
                 let whole = now.also.each().filter(holds).fold(Nodes::NONE, Nodes::with);
-                let waits_for_stayers =
-                    now.stayers() != Nodes::NONE && self.rule.has(Sentence::StayersCatchUp);
-                now.joiners() - whole == Nodes::NONE && (!waits_for_stayers || whole.is_quorum_of(now.also))
+                let whole = whole & (now.joiners() | now.stayers());
+                let may_lack = now.read.count() - now.read.quorum();
+                let holders =
+                    whole.count() + ((now.also & now.read) - whole).count().saturating_sub(may_lack);
+                now.joiners() - whole == Nodes::NONE
+                    && (holders >= now.also.quorum() || !self.rule.has(Sentence::StayersCatchUp))
             }
             (Phase::WriteBothReadNew, Phase::New) if self.rule.has(Sentence::OldOwnersHavePassed) => {
                 let passed = now.also.each().filter(|node| state.adopted[*node] == state.chosen);

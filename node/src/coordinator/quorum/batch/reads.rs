@@ -43,6 +43,9 @@ impl Driver<'_, '_> {
         if terms.required > terms.owners {
             return self.fail(level, Plan::too_few(level, owners.len()));
         }
+        if terms.required > 1 && view.is_isolated() {
+            return self.fail(level, self.unavailable(level, 1, false));
+        }
         terms.reachable = places_of(owners, |it| Some(it) == view.my_index() || links.to(it).is_some());
         terms.is_moving = terms.is_binding && view.is_changing(vnode);
         // A sole owner is its own quorum.

@@ -3,16 +3,22 @@
 //! Every step is a record of its own epoch, so that a majority agrees on each and no two can be taken at once:
 //!
 //! ```text
-//! join, leave -> write both, read the old owners -> write both, read the new owners -> the new owners alone
-//!                               `-> abandoned: the old owners alone
+//! `Target` -> write both, read the old owners -> write both, read the new owners -> the new owners alone
+//!                            `-> abandoned: the old owners alone
 //! ```
 //!
 //! What must hold before the next step is told by [`joiners`] and [`has_passed`]; the model is Raft's joint consensus
 //! (Ongaro and Ousterhout, 2014) on the quorums of each vnode.
 
-use super::table::{self, Previous, TableError};
+mod released;
+mod target;
+
+pub use released::{cut_off, join, keeps_replicas, leave, replace, reshape, resize};
+pub use target::Target;
+
+use super::table::{self, TableError};
 use shoal_proto::types::{
-    Consistency, Handover, InvalidRecord, Member, NodeId, OwnerTable, Phase, RingRecord, Vnode, WriterId,
+    Consistency, Handover, InvalidRecord, Member, NodeId, OwnerTable, Phase, RingRecord, Vnode,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -42,34 +48,6 @@ pub enum ChangeError {
     Record(#[from] InvalidRecord),
 }
 
-/// The record by which `newcomer` begins to take over its share; its writer id is replaced by one that is free. Clusters
-/// that have had too few members for `replicas` owners per key get them.
-///
-/// # Errors
-/// While another change is under way, and when there is no room for one more.
-pub fn join(record: &RingRecord, newcomer: Member, replicas: usize) -> Result<RingRecord, ChangeError> {
-    let writer_id = free_writer(record.members()).ok_or(ChangeError::Writers)?;
-    let mut members = record.members().to_vec();
-    members.push(Member { writer_id, ..newcomer });
-    let owners = replicas_after(record, replicas, members.len());
-    hand_over(record, members.clone(), &members, owners)
-}
-
-/// The record by which `newcomer` begins to take over what `leaver` holds, as [`join`] and [`leave`] in one.
-///
-/// # Errors
-/// While another change is under way, when there is no such member, and when there is no room for one more.
-pub fn replace(record: &RingRecord, leaver: &NodeId, newcomer: Member) -> Result<RingRecord, ChangeError> {
-    let writer_id = free_writer(record.members()).ok_or(ChangeError::Writers)?;
-    let newcomer = Member { writer_id, ..newcomer };
-    let with_newcomer = |mut members: Vec<Member>| {
-        members.push(newcomer.clone());
-        members
-    };
-    let staying = with_newcomer(without(record.members(), leaver)?);
-    hand_over(record, with_newcomer(record.members().to_vec()), &staying, record.table().replicas())
-}
-
 /// The record in which `newcomer` has the place of `absent`, a first member that never came. Nothing moves: there is nothing
 /// that `absent` ever held.
 ///
@@ -82,36 +60,10 @@ pub fn seat(record: &RingRecord, absent: &NodeId, newcomer: Member) -> Result<Ri
     let index = record.index_of(absent).ok_or_else(|| ChangeError::Unknown(absent.clone()))?;
     let mut members = record.members().to_vec();
     let seat = &mut members[usize::from(index)];
-    // The table was laid out for this zone and capacity: see `reshape`.
+    // The table was laid out for this zone and capacity: a later join reshapes it.
     let (writer_id, zone, capacity) = (seat.writer_id, std::mem::take(&mut seat.zone), seat.capacity);
     *seat = Member { writer_id, zone, capacity, left_behind: false, ..newcomer };
     Ok(successor(record, Phase::New, members, record.table().clone())?)
-}
-
-/// The record by which a member's share begins to change to what its new zone and capacity entitle it to.
-///
-/// # Errors
-/// While another change is under way, and when there is no such member.
-pub fn reshape(record: &RingRecord, as_now: &Member) -> Result<RingRecord, ChangeError> {
-    let index =
-        record.index_of(&as_now.node_id).ok_or_else(|| ChangeError::Unknown(as_now.node_id.clone()))?;
-    let mut members = record.members().to_vec();
-    let known = &mut members[usize::from(index)];
-    (known.zone, known.capacity) = (as_now.zone.clone(), as_now.capacity);
-    hand_over(record, members.clone(), &members, record.table().replicas())
-}
-
-/// The record by which keys begin to have `replicas` owners, or one fewer than now on the way to that: who drops out may have
-/// been needed for a quorum, and of two that drop out at once both may have been.
-///
-/// # Errors
-/// While another change is under way, and when there are not as many members.
-pub fn resize(record: &RingRecord, replicas: usize) -> Result<RingRecord, ChangeError> {
-    let members = record.members();
-    if !(1..=members.len()).contains(&replicas) {
-        return Err(ChangeError::Replicas(replicas, members.len()));
-    }
-    hand_over(record, members.to_vec(), members, replicas.max(record.table().replicas() - 1))
 }
 
 /// Whether keys have `replicas` owners, or are on their way there.
@@ -132,32 +84,32 @@ pub fn fits(record: &RingRecord, as_now: &Member) -> bool {
     known.is_none_or(|known| (&known.zone, known.capacity) == (&as_now.zone, as_now.capacity))
 }
 
-/// The record by which the others begin to take over what `leaver` holds. With fewer members than owners per key, keys
-/// have fewer owners from then on: see [`keeps_replicas`].
-///
-/// # Errors
-/// While another change is under way, and for the last member or none.
-pub fn leave(record: &RingRecord, leaver: &NodeId) -> Result<RingRecord, ChangeError> {
-    let staying = not_empty(without(record.members(), leaver)?)?;
-    let owners = record.table().replicas().min(staying.len());
-    hand_over(record, record.members().to_vec(), &staying, owners)
+/// The members whose answers to reads do not count: newcomers, or those who have handed over.
+#[doc(hidden)]
+pub fn non_owners(record: &RingRecord) -> impl Iterator<Item = &NodeId> {
+    let owners = BTreeSet::from_iter(record.table().places());
+    let members = (0..).zip(record.members());
+    members.filter(move |(index, _)| !owners.contains(index)).map(|(_, member)| &member.node_id)
 }
 
-/// The record by which `leaver` is a member no longer, at once: those who take its place have only what the owners that
-/// are left can tell them.
-///
-/// # Errors
-/// As [`leave`], except that a change that is under way is dropped.
-pub fn cut_off(record: &RingRecord, leaver: &NodeId) -> Result<RingRecord, ChangeError> {
-    let staying = not_empty(without(&owners(record, record.table()), leaver)?)?;
-    let table = edited(record, &staying, record.table().replicas().min(staying.len()))?;
-    Ok(successor(record, Phase::New, staying, table)?)
-}
-
-/// Whether keys keep as many owners when one member leaves.
+/// Whether no change is under way, and some member's share is more than a tenth and a vnode off.
+#[doc(hidden)]
 #[must_use]
-pub fn keeps_replicas(record: &RingRecord) -> bool {
-    record.members().len() > record.table().replicas()
+pub fn is_lopsided(record: &RingRecord) -> bool {
+    let (table, mut held) = (record.table(), vec![0.0; record.members().len()]);
+    table.places().iter().for_each(|owner| held[usize::from(*owner)] += 1.0);
+    let targets = table::targets(record.members(), table.replicas(), table.vnodes()).unwrap_or_default();
+    record.handover().is_none()
+        && targets.iter().zip(held).any(|(it, held)| (it - held).abs() > 1.0 + it / 10.0)
+}
+
+/// The owners of each key among so many `members`: as many as before, or the `wanted` ones if there were too few members for more.
+#[doc(hidden)]
+#[must_use]
+pub fn copies_after_growth(record: &RingRecord, wanted: usize, members: usize) -> usize {
+    let (now, before) = (record.table().replicas(), record.members().len());
+    let wanted = if before <= now && members > before { now.max(wanted) } else { now };
+    wanted.min(members)
 }
 
 /// Whether `member` will own nothing once the change that is under way has come to its end.
@@ -181,7 +133,7 @@ pub fn out_of_reach(record: &RingRecord, living: &BTreeSet<u16>) -> usize {
 pub fn advance(record: &RingRecord) -> Option<RingRecord> {
     let Handover { began, table } = record.handover()?.clone();
     if record.phase() == Phase::WriteBothReadNew {
-        return alone(record, record.table().clone()).ok();
+        return alone(record, record.members(), record.table()).ok();
     }
     let handover = Handover { began, table: record.table().clone() };
     let next = successor(record, Phase::WriteBothReadNew, record.members().to_vec(), table);
@@ -193,7 +145,24 @@ pub fn advance(record: &RingRecord) -> Option<RingRecord> {
 pub fn abandon(record: &RingRecord) -> Option<RingRecord> {
     record.handover()?;
     // Once the new owners are read, the old ones have nothing that the new have not.
-    (record.phase() == Phase::WriteBothReadOld).then(|| alone(record, record.table().clone()).ok())?
+    (record.phase() == Phase::WriteBothReadOld)
+        .then(|| alone(record, record.members(), record.table()).ok())?
+}
+
+/// The same for only those vnodes that these members were to take over. The other new owners keep what they have copied.
+#[doc(hidden)]
+#[must_use]
+pub fn without(record: &RingRecord, gone: &BTreeSet<u16>) -> Option<RingRecord> {
+    let (old, Handover { began, table: new }) = (record.table(), record.handover()?);
+    if record.phase() != Phase::WriteBothReadOld || new.replicas() != old.replicas() {
+        return abandon(record);
+    }
+    let is_lost = |old: &[u16], new: &[u16]| new.iter().any(|it| gone.contains(it) && !old.contains(it));
+    let rows = old.rows().zip(new.rows()).flat_map(|(old, new)| if is_lost(old, new) { old } else { new });
+    let handover =
+        Handover { began: *began, table: OwnerTable::new(old.replicas(), rows.copied().collect()).ok()? };
+    let next = successor(record, Phase::WriteBothReadOld, record.members().to_vec(), old.clone()).ok()?;
+    next.with_handover(handover).ok().filter(|next| !joiners(next).is_empty()).or_else(|| abandon(record))
 }
 
 /// Who has yet to take over which vnodes before the new owners can be read.
@@ -228,55 +197,12 @@ pub fn meets_every_quorum(owners: &[u16], members: &BTreeSet<u16>) -> bool {
     others < Consistency::Quorum.required(owners.len())
 }
 
-fn without(members: &[Member], leaver: &NodeId) -> Result<Vec<Member>, ChangeError> {
-    let staying: Vec<Member> = members.iter().filter(|m| m.node_id != *leaver).cloned().collect();
-    if staying.len() == members.len() { Err(ChangeError::Unknown(leaver.clone())) } else { Ok(staying) }
-}
-
-fn not_empty(members: Vec<Member>) -> Result<Vec<Member>, ChangeError> {
-    if members.is_empty() { Err(ChangeError::Last) } else { Ok(members) }
-}
-
-/// The members that own something by `table`.
-fn owners(record: &RingRecord, table: &OwnerTable) -> Vec<Member> {
-    let owners: BTreeSet<u16> = table.places().iter().copied().collect();
-    owners.iter().map(|owner| record.members()[usize::from(*owner)].clone()).collect()
-}
-
-/// The table for `members` that differs least from the one that is read, counted by their order.
-fn edited(record: &RingRecord, members: &[Member], replicas: usize) -> Result<OwnerTable, TableError> {
-    let places = table::places(record.members(), members);
-    table::edit(Previous { table: record.table(), places: &places }, members, replicas)
-}
-
-/// Keys have as many owners as before, unless there were too few members for more.
-fn replicas_after(record: &RingRecord, wanted: usize, members: usize) -> usize {
-    let now = record.table().replicas();
-    let wanted = if record.members().len() <= now { now.max(wanted) } else { now };
-    wanted.min(members)
-}
-
-/// The first step: `members` are all there are meanwhile, `staying` those that own vnodes in the end.
-fn hand_over(
-    record: &RingRecord,
-    members: Vec<Member>,
-    staying: &[Member],
-    replicas: usize,
-) -> Result<RingRecord, ChangeError> {
-    if record.handover().is_some() {
-        return Err(ChangeError::UnderWay);
-    }
-    let table = renumber(&edited(record, staying, replicas)?, &table::places(staying, &members))?;
-    let began = record.epoch() + 1;
-    let next = successor(record, Phase::WriteBothReadOld, members, record.table().clone())?;
-    Ok(next.with_handover(Handover { began, table })?)
-}
-
-/// The last step: `table` alone, and only those as members that own something by it.
-fn alone(record: &RingRecord, table: OwnerTable) -> Result<RingRecord, InvalidRecord> {
-    let members = owners(record, &table);
-    let table = renumber(&table, &table::places(record.members(), &members))?;
-    successor(record, Phase::New, members, table)
+/// The last step: `table` alone, and only those of `members` that own something by it.
+fn alone(record: &RingRecord, members: &[Member], table: &OwnerTable) -> Result<RingRecord, InvalidRecord> {
+    let owners = BTreeSet::from_iter(table.places());
+    let owners = Vec::from_iter(owners.into_iter().map(|owner| members[usize::from(*owner)].clone()));
+    let table = renumber(table, &table::places(members, &owners))?;
+    successor(record, Phase::New, owners, table)
 }
 
 fn successor(
@@ -296,19 +222,11 @@ fn renumber(table: &OwnerTable, places: &[Option<u16>]) -> Result<OwnerTable, In
     OwnerTable::new(table.replicas(), moved.ok_or(InvalidRecord::Members("an owner is no member"))?)
 }
 
-/// A writer id that no member has, one that nobody had lately if possible: who left may not know it yet.
-fn free_writer(members: &[Member]) -> Option<WriterId> {
-    let taken: BTreeSet<u16> = members.iter().map(|member| member.writer_id.get()).collect();
-    let highest = taken.last().copied().unwrap_or(0);
-    let free = |id: &u16| !taken.contains(id) && WriterId::member(*id).is_some();
-    (highest + 1..=u16::MAX).take(1).chain(1..highest).find(free).and_then(WriterId::member)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use proptest::prelude::*;
-    use shoal_proto::types::Settings;
+    use shoal_proto::types::{Settings, WriterId};
 
     const WANTED: usize = 3;
 
