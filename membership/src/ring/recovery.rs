@@ -3,8 +3,8 @@
 //! No majority agrees on its first record, so it gets a new cluster id. That id tells which cluster it follows, and an old member that
 //! returns adopts the record like any newer one. The epoch leaps, so that no fence of the old cluster is mistaken for one of the new.
 
-use super::{change::meets_every_quorum, digest};
-use shoal_proto::types::{InvalidRecord, Member, OwnerTable, Owners, Phase, RingRecord, Vnode};
+use super::{change::meets_every_quorum, digest, table};
+use shoal_proto::types::{InvalidRecord, OwnerTable, Phase, RingRecord, Vnode};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The low bits of a cluster id tell recoveries of one cluster apart. Those above them count on with each recovery.
@@ -54,7 +54,7 @@ pub fn recover(old: &RingRecord, survivors: &Survivors) -> Result<Recovery, Inva
         rows.push(row);
     }
     let kept = Vec::from_iter(survivors.keys().copied());
-    fill(&mut rows, &kept, old.members(), replicas);
+    table::fill(&mut rows, replicas, (old.members(), &kept), |_, _| false);
     let places = rows.iter().flatten().map(|owner| kept.partition_point(|other| other < owner) as u16);
     let table = OwnerTable::new(replicas, places.collect())?;
     let members = Vec::from_iter(kept.iter().map(|member| old.members()[usize::from(*member)].clone()));
@@ -66,32 +66,11 @@ pub fn recover(old: &RingRecord, survivors: &Survivors) -> Result<Recovery, Inva
     Ok(Recovery { record: named(id)?, lost, incomplete })
 }
 
-/// Gives each free place to a member of the zone that the row has least of, and among those to the emptiest.
-fn fill(rows: &mut [Owners], kept: &[u16], members: &[Member], replicas: usize) {
-    let member = |index: u16| &members[usize::from(index)];
-    let mut places = vec![0_u64; members.len()];
-    rows.iter().flatten().for_each(|owner| places[usize::from(*owner)] += 1);
-    for row in rows {
-        while row.len() < replicas {
-            let rank = |index: &u16| {
-                let mates = row.iter().filter(|owner| member(**owner).zone == member(*index).zone).count();
-                (mates, (places[usize::from(*index)] << 32) / u64::from(member(*index).capacity.max(1)))
-            };
-            let Some(next) = kept.iter().copied().filter(|it| !row.contains(it)).min_by_key(rank) else {
-                break;
-            };
-            places[usize::from(next)] += 1;
-            row.push(next);
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ring::table;
     use proptest::prelude::*;
-    use shoal_proto::types::{NodeId, Settings, WriterId};
+    use shoal_proto::types::{Member, NodeId, Settings, WriterId};
 
     fn founded(cluster_id: u64) -> RingRecord {
         let members = Vec::from_iter((1..=9).map(|number| Member {

@@ -5,7 +5,7 @@ use crate::{
     hooks::mutant,
     ring::table::{self, Previous},
 };
-use shoal_proto::types::{Handover, Member, NodeId, OwnerTable, Phase, RingRecord, WriterId};
+use shoal_proto::types::{Handover, Member, NodeId, OwnerTable, Owners, Phase, RingRecord, WriterId};
 use std::collections::BTreeSet;
 
 /// What a record is to become. Any number of nodes join, leave and change their shares at once.
@@ -73,7 +73,7 @@ impl<'a> Target<'a> {
         if self.record.handover().is_some() {
             return Err(ChangeError::UnderWay);
         }
-        let dead_gains = |old: &[u16], owner: &u16| self.dead.contains(owner) && !old.contains(owner);
+        let dead_gains = |old: &[u16], owner: &u16| self.gains_while_dead(old, owner);
         let (old, table) = (self.record.table(), self.refilled(&self.balanced()?, dead_gains)?);
         let began = self.record.epoch() + 1;
         let next = successor(self.record, Phase::WriteBothReadOld, self.members.clone(), old.clone())?;
@@ -120,39 +120,26 @@ impl<'a> Target<'a> {
         Ok(renumber(&table, &table::places(&staying, &self.members))?)
     }
 
-    /// `table` with others in the places of the owners that `must_go` from a row, given its old owners. No other place moves. A
-    /// living member comes first, then one of another zone, an old owner, and the one with the least for its capacity.
+    /// `table` with others in the places of the owners that `must_go` from a row, given its old owners. No other place moves.
     fn refilled(
         &self,
         table: &OwnerTable,
         must_go: impl Fn(&[u16], &u16) -> bool,
     ) -> Result<OwnerTable, ChangeError> {
-        let old_rows = || self.record.table().rows();
-        let kept =
-            |(row, old): (&[u16], _)| Vec::from_iter(row.iter().copied().filter(|it| !must_go(old, it)));
-        let mut rows = Vec::from_iter(table.rows().zip(old_rows()).map(kept));
-        let mut held = vec![0_u64; self.members.len()];
-        rows.iter().flatten().for_each(|owner| held[usize::from(*owner)] += 1);
-        let member = |index: u16| &self.members[usize::from(index)];
-        for (row, old) in rows.iter_mut().zip(old_rows()) {
-            row.truncate(self.replicas);
-            while row.len() < self.replicas {
-                let rank = |it: &u16| {
-                    let zone_mates =
-                        row.iter().filter(|owner| member(**owner).zone == member(*it).zone).count();
-                    let load = (held[usize::from(*it)] << 32) / u64::from(member(*it).capacity.max(1));
-                    (self.dead.contains(it) && !old.contains(it), zone_mates, !old.contains(it), load)
-                };
-                let best = self
-                    .staying()
-                    .filter(|it| !row.contains(it))
-                    .min_by_key(rank)
-                    .ok_or(ChangeError::Last)?;
-                held[usize::from(best)] += 1;
-                row.push(best);
-            }
-        }
-        Ok(OwnerTable::new(self.replicas, rows.concat())?)
+        let old = Vec::from_iter(self.record.table().rows());
+        let kept = |(row, old): (&[u16], &&[u16])| {
+            Owners::from_iter(row.iter().copied().filter(|it| !must_go(old, it)))
+        };
+        let (mut rows, staying) =
+            (Vec::from_iter(table.rows().zip(&old).map(kept)), Vec::from_iter(self.staying()));
+        table::fill(&mut rows, self.replicas, (&self.members, &staying), |row, it| {
+            self.gains_while_dead(old[row], it)
+        });
+        Ok(OwnerTable::new(self.replicas, rows.into_iter().flatten().collect())?)
+    }
+
+    fn gains_while_dead(&self, old: &[u16], owner: &u16) -> bool {
+        self.dead.contains(owner) && !old.contains(owner)
     }
 }
 

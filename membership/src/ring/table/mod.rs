@@ -20,6 +20,7 @@
 mod balance;
 mod chunk;
 mod draft;
+mod fill;
 mod path;
 mod rule;
 mod shares;
@@ -29,6 +30,7 @@ mod tests;
 
 use balance::balance;
 use draft::Draft;
+pub(super) use fill::fill;
 use rule::{Firsts, Owners};
 use shares::{Shares, Targets};
 use shoal_proto::types::{InvalidRecord, MAX_MEMBERS, MAX_REPLICAS, MAX_VNODES, Member, OwnerTable};
