@@ -29,6 +29,7 @@ impl Members {
         let (wish, leaving) = (Wish::Join(replaces.clone()), replaces.into_iter().collect());
         let own =
             Wishes { joining: [(me.node_id.clone(), ring::member(me))].into(), leaving, ..Wishes::default() };
+        let _ = self.cluster.subscribe().wait_for(|view| is_current(view)).await;
         let (mut complaints, mut published) = (LogGate::new(limits::LOGGED_AGAIN), None);
         while !self.is_fulfilled(&own).await {
             published.get_or_insert_with(|| Published::new(&self.cluster, wish.clone()));
@@ -135,6 +136,14 @@ impl Members {
             newcomers.filter(|it| it.zone == down.zone).count() > leavers.count()
         })
     }
+}
+
+/// Whether gossip shows this node's record to be the newest. One from its state file may name it although it was removed.
+fn is_current(view: &ClusterView) -> bool {
+    let Some(record) = view.record() else { return false };
+    let others = view.nodes().values().filter(|node| node.node_id != *view.me());
+    let newest = others.filter_map(|node| node.ring).map(|ring| (ring.epoch, ring.phase)).max();
+    newest.map_or(record.members().len() == 1, |newest| newest <= record.number())
 }
 
 /// This node gossips a wish until this is dropped.
