@@ -28,7 +28,8 @@ pub(super) fn agreed(votes: impl IntoIterator<Item = Verdicts>, voters: usize) -
 pub(super) fn gather(
     record: &RingRecord,
     living: &BTreeSet<NodeId>,
-    (own, others): (Option<&(Member, Wish)>, &[(Member, Wish)]),
+    own: Option<&(Member, Wish)>,
+    others: &[(Member, Wish)],
     absent: &Verdicts,
 ) -> Wishes {
     let members = || record.members().iter();
@@ -92,7 +93,7 @@ mod tests {
         down: &[usize],
     ) -> Wishes {
         let others = Vec::from_iter(others.iter().map(|(node, wish)| (member(*node), wish.clone())));
-        gather(&founded(members, 3), &situation(members, down).living, (None, &others), &verdicts(absent))
+        gather(&founded(members, 3), &situation(members, down).living, None, &others, &verdicts(absent))
     }
 
     #[test]

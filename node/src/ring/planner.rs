@@ -58,7 +58,7 @@ impl Planner {
             None => (Vec::new(), self.dead_by_gossip(&view)),
         };
         let own = own.map(|wish| (member(me), wish));
-        healing::gather(record, &self.living(&view), (own.as_ref(), &others), &absent)
+        healing::gather(record, &self.living(&view), own.as_ref(), &others, &absent)
     }
 
     fn living(&self, view: &ClusterView) -> BTreeSet<NodeId> {
