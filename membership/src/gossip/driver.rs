@@ -92,7 +92,13 @@ impl Driver {
                     self.observe().await;
                     self.greet_members();
                 }
-                _ = greetings.tick() => self.greet_seed(),
+                _ = greetings.tick() => {
+                    // A seed that has lost its disk must see who has greeted it before it founds a cluster.
+                    if self.cluster.view().record().is_none() {
+                        self.observe().await;
+                    }
+                    self.greet_seed();
+                }
                 never = &mut keeping => match never {},
                 never = &mut looking_up => match never {},
             }

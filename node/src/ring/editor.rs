@@ -28,7 +28,7 @@ pub enum EditError {
     /// No majority agreed by the deadline.
     #[error("{votes} of {members} members agreed to a change of the ring record, {needed} are needed")]
     NoMajority {
-        /// Members that agreed in the last election.
+        /// Members that agreed in the election that came furthest.
         votes: usize,
         /// How many must.
         needed: usize,
@@ -72,7 +72,7 @@ impl RingEditor {
     ) -> Result<Arc<RingRecord>, EditError> {
         let left = deadline.saturating_duration_since(Instant::now());
         let turn = timeout(left, self.turn.acquire()).await;
-        let (mut round, mut pause, mut maybe) = (0, PAUSE, false);
+        let (mut round, mut pause, mut maybe, mut most_votes) = (0, PAUSE, false, 0);
         loop {
             let record = self.electorate.ledger.record().ok_or(EditError::NoRecord)?;
             let Some(next) = change(&record) else { return Ok(record) };
@@ -105,8 +105,10 @@ impl RingEditor {
                     votes
                 }
             };
+            // The deadline may end the last election before even this node's vote is saved.
+            most_votes = votes.max(most_votes);
             if Instant::now() + pause >= deadline {
-                return Err(no_majority(&record, votes, maybe));
+                return Err(no_majority(&record, most_votes, maybe));
             }
             // Competing proposers must not keep outbidding each other in step.
             sleep(self.about(pause)).await;
