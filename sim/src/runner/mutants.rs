@@ -193,7 +193,10 @@ pub const MUTANTS: [Mutant; 125] = [
 /// Within how many seeds each must be caught that gets away with its script.
 const SEEDS: u64 = 200;
 
-/// A mutant that a script provokes, with any seed.
+/// A script that races with background work provokes its mutant only with some seeds, so it gets so many.
+const SCRIPT_SEEDS: u64 = 16;
+
+/// A mutant that a script provokes.
 const fn mutant(name: &'static str) -> Mutant {
     Mutant { name, seed: 1 }
 }
@@ -245,9 +248,11 @@ pub fn catch_all(
     };
     let begin = |mutant: &Mutant| {
         let Some(script) = mutant.script() else { return attempt(mutant, mutant.seed) };
-        let command = |name: Option<&str>| simulation.script(script, mutant.seed, name);
-        let caught = catch(mutant, command, || scripted.is(script.name, || command(None)));
-        let caught = caught.map(|by| Catch { by, seed: mutant.seed });
+        let caught = (mutant.seed..mutant.seed + SCRIPT_SEEDS).find_map(|seed| {
+            let command = |name: Option<&str>| simulation.script(script, seed, name);
+            let caught = catch(mutant, command, || scripted.is((script.name, seed), || command(None)));
+            caught.map(|by| Catch { by, seed })
+        });
         progress(mutant, caught.as_ref());
         caught
     };
