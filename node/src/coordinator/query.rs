@@ -149,8 +149,8 @@ impl Coordinator {
         Ok((self.inspect(&program, found.entry(), now), Some(found)))
     }
 
-    /// Has an owner run the query if a read might fetch a large value: the output did not fit a batch, the owners differ, or they run
-    /// the last release. `None` leaves it to a read, with half of the time.
+    /// Has an owner run the query if a read might fetch a large value: the owners differ, or they run the last release, whose
+    /// batches take no queries. `None` leaves it to a read, with half of the time.
     async fn delegate(
         &self,
         program: &Arc<Program>,
