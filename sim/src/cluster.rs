@@ -97,7 +97,7 @@ type Slot = Arc<Mutex<Option<Arc<RunningNode>>>>;
 impl Cluster {
     /// Starts all nodes. They still have to find each other.
     pub(crate) fn boot(options: &Options, epoch: UnixMillis) -> Self {
-        Self::boot_with(options, epoch, &StartOptions::default(), options.nodes, Duration::ZERO)
+        Self::boot_with(options, epoch, &StartOptions::default(), options.nodes, |_| Duration::ZERO)
     }
 
     /// The same with further settings.
@@ -106,10 +106,14 @@ impl Cluster {
         epoch: UnixMillis,
         start: &StartOptions,
         founders: usize,
-        dead_node_grace: Duration,
+        dead_node_grace: impl Fn(usize) -> Duration,
     ) -> Self {
         let seeds = || (0..founders).map(|seed| address(seed, GOSSIP_PORT).to_string()).collect();
-        let config = |node| NodeConfig { dead_node_grace, seeds: seeds(), ..node_config(node, options) };
+        let config = |node| NodeConfig {
+            dead_node_grace: dead_node_grace(node),
+            seeds: seeds(),
+            ..node_config(node, options)
+        };
         let member = |node| Member::create(node, config(node), start.clone(), options, epoch);
         let members = (0..options.nodes).map(member).collect();
         let epoch = UnixMillis(epoch.0.saturating_add_signed(Skew::cluster_offset_ms(&options.skews)));

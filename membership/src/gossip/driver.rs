@@ -6,14 +6,19 @@ use super::{
     seeds::Lookups,
 };
 use crate::{
-    Wish,
+    NodeInfo, Wish,
     complaints::Complaints,
     node_info::RingDigest,
     ring,
     view::{Cluster, ClusterView},
 };
 use shoal_proto::types::RingRecord;
-use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+    sync::Arc,
+    time::Duration,
+};
 use tokio::{
     sync::{oneshot, watch},
     time::MissedTickBehavior,
@@ -144,9 +149,12 @@ impl Driver {
     /// Greets the next `most` of the `addresses` at which nobody lives, as far as is known. Returns the next `turn`.
     fn greet(&self, mut addresses: BTreeSet<SocketAddr>, turn: usize, most: usize) -> usize {
         let view = self.cluster.view();
-        // A broken stream tells of a death before the failure detector does.
-        let down = BTreeSet::from_iter(view.members().iter().filter(|it| !it.live).map(|it| &it.node_id));
-        let live = view.nodes().values().filter(|node| node.live && !down.contains(&node.node_id));
+        // Streams tell of a death before the failure detector does, and of a new start before gossip does.
+        let members = BTreeMap::from_iter(view.members().iter().map(|it| (&it.node_id, it)));
+        let is_current = |node: &NodeInfo| {
+            members.get(&node.node_id).is_none_or(|it| it.live && it.generation <= node.generation)
+        };
+        let live = view.nodes().values().filter(|node| node.live && is_current(node));
         for address in live.filter_map(|node| node.addresses.gossip.parse().ok()) {
             addresses.remove(&address);
         }

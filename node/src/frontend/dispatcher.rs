@@ -458,10 +458,7 @@ impl Backend for Dispatcher {
         tally: &mut Tally,
         look: ValueReader<'_>,
     ) -> bool {
-        let shown = match field {
-            None => self.coordinator.show(key, level, now, look),
-            Some(field) => self.coordinator.show_field((key, field), level, now, look),
-        };
+        let shown = self.coordinator.show_part((key, field), level, now, look);
         shown.map(|level| self.count_shown(key, level, tally)).is_some()
     }
 

@@ -48,10 +48,8 @@ impl Operations {
         let (view, answering) = share_newest_record(replicas).await?;
         let old = view.record().ok_or(CoordinatorError::NotReady)?;
         let survivors = survivors(replicas, &view, answering).await?;
-        let voters = RingLedger::voters(old);
-        let votes =
-            |member: &&u16| voters.iter().any(|voter| voter == view.member(**member).node_id.as_str());
-        let left = survivors.keys().filter(votes).count();
+        let voters = RingLedger::voter_ids(old);
+        let left = survivors.keys().filter(|member| voters.contains(&view.member(**member).node_id)).count();
         if 2 * left > voters.len() {
             let all = voters.len();
             return Err(invalid(format!(

@@ -4,7 +4,10 @@
 //! What it cannot get is left to anti-entropy.
 
 use super::{Base, Job, Rebuild, Source, co_owners, decide};
-use crate::replica::{LocalReplica, Trust};
+use crate::{
+    mutant,
+    replica::{LocalReplica, Trust},
+};
 use shoal_membership::{ClusterView, hooks::sometimes};
 use shoal_proto::types::{NodeId, Vnode};
 use std::{
@@ -44,7 +47,7 @@ impl Returned {
         }
         // The others are rebuilt anyway.
         self.left.retain(|vnode, _| local.vnodes.trust(*vnode) == Trust::Ready);
-        if self.left.is_empty() {
+        if self.left.is_empty() || mutant::active("ready_before_caught_up") {
             local.vnodes.catch_up(std::mem::take(&mut self.returns));
         }
         self.left.keys().copied().collect()

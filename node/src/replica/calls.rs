@@ -1,9 +1,10 @@
 //! The calls about a node's copies and memory. A caller need not know whether that node is this one.
 
 use super::{LocalReplica, Replicas};
-use shoal_peer::message::{Call, PeerError, Reply, Request};
+use shoal_peer::message::{Call, PeerError, RenewLease, Reply, Request, RevokeLeases};
 use shoal_proto::types::{NodeId, Trust};
 use std::time::Duration;
+use tokio::time::Instant;
 
 impl LocalReplica {
     /// `None` if the call is for another part of the node.
@@ -16,7 +17,22 @@ impl LocalReplica {
             Request::GetTierStats(_) => Reply::GetTierStats(self.store.tier_stats()),
             Request::GetCapacity(_) => Reply::GetCapacity(self.capacity()),
             Request::GetProgress(_) => Reply::GetProgress(self.vnodes.standing.lock().progress),
-            Request::GetAbsent(_) => Reply::GetAbsent(self.vnodes.standing.lock().absent.clone()),
+            Request::GetAbsent(_) => {
+                Reply::GetAbsent(Vec::from_iter(self.vnodes.standing.lock().absentees.verdicts.clone()))
+            }
+            Request::RenewLease(RenewLease { node, millis }) => {
+                Reply::RenewLease(self.ring.epoch_unless_removing(node).filter(|_| {
+                    self.vnodes.standing.lock().absentees.renew(
+                        node.clone(),
+                        duration(*millis),
+                        Instant::now(),
+                    )
+                }))
+            }
+            Request::RevokeLeases(RevokeLeases { members, millis }) => {
+                let absentees = &mut self.vnodes.standing.lock().absentees;
+                Reply::RevokeLeases(absentees.revoke(members, duration(*millis), Instant::now()))
+            }
             Request::GetChunk(call) => Reply::GetChunk(self.chunk(&call.wanted)),
             Request::GetChecksums(call) => Reply::GetChecksums(self.checksums(&call.keys)),
             Request::GetLastUses(call) => Reply::GetLastUses(self.last_uses(&call.keys)),
@@ -30,6 +46,10 @@ impl LocalReplica {
             _ => return None,
         })
     }
+}
+
+fn duration(millis: u32) -> Duration {
+    Duration::from_millis(millis.into())
 }
 
 impl Replicas {

@@ -163,17 +163,29 @@ impl RingLedger {
     /// before they hold their part, and who leaves none afterwards.
     #[must_use]
     pub fn voters(record: &RingRecord) -> Vec<String> {
-        let owners: BTreeSet<u16> = record.table().places().iter().copied().collect();
-        let names = owners.iter().map(|owner| record.members()[usize::from(*owner)].node_id.to_string());
-        let mut voters: Vec<String> = names.collect();
+        let mut voters = Vec::from_iter(Self::voter_ids(record).iter().map(NodeId::to_string));
         voters.sort();
         voters
+    }
+
+    /// The same in the order of the members.
+    pub(crate) fn voter_ids(record: &RingRecord) -> Vec<NodeId> {
+        let owners: BTreeSet<u16> = record.table().places().iter().copied().collect();
+        owners.into_iter().map(|owner| record.members()[usize::from(owner)].node_id.clone()).collect()
     }
 
     /// The adopted record.
     #[must_use]
     pub fn record(&self) -> Option<Arc<RingRecord>> {
         self.cluster.view().record().cloned()
+    }
+
+    /// The adopted epoch, unless this node has voted for a record without that member. Such a record may be chosen already.
+    pub(super) fn epoch_unless_removing(&self, node: &NodeId) -> Option<u64> {
+        let state = self.state.lock();
+        let Some(record) = &state.record else { return Some(0) };
+        let is_removed = state.accepted.as_ref().is_some_and(|(_, next)| next.index_of(node).is_none());
+        (!is_removed || record.index_of(node).is_none()).then(|| record.epoch())
     }
 
     /// The ticks of the clock when this node last learnt that a member is left behind.
@@ -483,6 +495,18 @@ mod tests {
         // What was promised for epoch 2 binds nobody in the election of epoch 3.
         assert_eq!(ledger.prepare(3, ballot(1), &members), RingVote::Granted { accepted: None });
         assert!(ledger.clock.ticks() >= Tag::from_bits(77).unwrap().ticks());
+    }
+
+    #[test]
+    fn a_vote_to_remove_a_member_ends_its_leases() {
+        let ledger = ledger(&Arc::new(MemoryState::default()));
+        ledger.learn(record()).unwrap();
+        let (r, two) = (record(), view_of(2, 2, 8).record().unwrap().clone());
+        let (members, table) = (two.members().to_vec(), two.table().clone());
+        let next = RingRecord::new(r.cluster_id(), 2, r.phase(), members, table, r.settings().clone());
+        ledger.accept(ballot(1), next.unwrap(), &RingLedger::voters(&r));
+        let epochs = [1, 2, 7].map(|node| ledger.epoch_unless_removing(&node_id(node)));
+        assert_eq!(epochs, [Some(1), None, Some(1)], "one that stays, one that goes, and a gateway");
     }
 
     #[test]

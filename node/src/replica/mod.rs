@@ -4,12 +4,13 @@
 //! elsewhere. Plain reads and writes travel in batches instead, which `batch` answers. `local` serves operations over the store,
 //! `flush` and `listing` what is about all keys, `rounds` that by which owners come to agree; `acceptor` and `witness` take part in
 //! rounds of edits and remember them in `promises`, `receipt_log` and `outputs`; `staging` and `transactions` keep those on several
-//! keys whole; `sole_owner` edits without a round; `ledger` votes on ring records. `peers` keeps the links of [`shoal_peer`] to
+//! keys whole; `sole_owner` edits without a round; `ledger` votes on ring records, `absentees` on members that are away. `peers` keeps the links of [`shoal_peer`] to
 //! other nodes, and `server` answers theirs; `transfer` moves long collections for both. `digests` and `plain_writes` answer the batches
 //! of gRPC links. `activity` tells when keys were changed and used. `postponed` has the operations that wait for a disk.
 //! `walks` sends what a rebuild copies, `take_over` stores it, and `room` tells whether that fits. `pace` keeps such work from delaying
 //! clients. `calls` answers typed calls.
 
+mod absentees;
 mod acceptor;
 mod activity;
 mod batch;

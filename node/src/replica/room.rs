@@ -1,9 +1,9 @@
 //! What nodes tell each other of their room for spared keys, and of their part in a change of members.
 
-use super::{LocalReplica, Replicas};
+use super::{LocalReplica, Replicas, absentees::Absentees};
 use crate::{runtime_config::MemorySettings, store::Footprint};
 use futures::future::join_all;
-use shoal_peer::message::{Absent, Capacity, GetCapacity, GetProgress, PeerError, Progress};
+use shoal_peer::message::{Capacity, GetCapacity, GetProgress, PeerError, Progress};
 use shoal_proto::types::NodeId;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -40,7 +40,7 @@ impl From<Capacity> for Room {
 pub(crate) struct Standing {
     pub(crate) progress: Progress,
     pub(crate) last_shortage: Option<Shortage>,
-    pub(crate) absent: Vec<(NodeId, Absent)>,
+    pub(crate) absentees: Absentees,
     /// The last change of members, and when this node learnt of it.
     pub(crate) change: Option<(u64, Instant)>,
 }

@@ -160,7 +160,7 @@ impl VnodeStates {
     /// Whether the node has been away, and has yet to copy what it has missed. It votes, but reads prefer other owners.
     #[inline]
     pub(crate) fn is_behind(&self) -> bool {
-        self.returns() > 0
+        self.returns() > 0 && !crate::mutant::active("serve_while_behind")
     }
 
     #[inline]

@@ -1,18 +1,13 @@
-//! Has the others go on when a member is away for long: first without what it holds, and where others can take its place, in
-//! the end without the member. Once all are back, it evens out their shares.
+//! Judges the members that are away, and has the others go on without what such a member holds.
 
-use super::{Obstacle, Planner, RingEditor, Wishes, lease, plan, turn};
+use super::{Planner, RingEditor, healer::Healer, lease, turn};
 use crate::{
     config::OnLoss,
     limits,
     replica::{LocalReplica, Replicas},
 };
-use parking_lot::Mutex;
 use shoal_membership::{
-    Cluster, ClusterView, LogGate, NodeInfo, Wish,
-    hooks::sometimes,
-    ring::change::{self, ChangeError},
-    view::MemberView,
+    Cluster, ClusterView, LogGate, NodeInfo, Wish, hooks::sometimes, ring::change, view::MemberView,
 };
 use shoal_peer::message::Absent;
 use shoal_proto::types::{NodeId, RingRecord};
@@ -22,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 /// How often it is looked who is away.
 const LOOK: Duration = Duration::from_secs(1);
-/// How long members have to agree on what follows.
+/// How long members have to agree on going on without one.
 const AGREEMENT: Duration = Duration::from_secs(5);
 /// How long gossip may take to report a member that links have already seen restart.
 const GOSSIP_LAG: Duration = Duration::from_secs(5);
@@ -30,8 +25,6 @@ const GOSSIP_LAG: Duration = Duration::from_secs(5);
 const VACANT: Duration = Duration::from_secs(5);
 /// Nobody is cut off sooner, however short the grace: a [lease](super::lease) of half of it must outlast a hiccup.
 const CUT_OFF_EARLIEST: Duration = Duration::from_secs(10);
-/// For so long all members must have been ready under one record before their shares are evened out.
-const CALM: Duration = Duration::from_secs(10);
 
 /// The members that are away.
 type Away = BTreeMap<NodeId, Absence>;
@@ -70,7 +63,6 @@ pub struct Absences {
     patience: AbsencePatience,
     on_loss: OnLoss,
     planner: Planner,
-    complaints: Mutex<LogGate>,
 }
 
 impl Absences {
@@ -82,10 +74,9 @@ impl Absences {
         local: Arc<LocalReplica>,
         patience: AbsencePatience,
     ) -> Self {
-        let complaints = Mutex::new(LogGate::new(limits::LOGGED_AGAIN));
         let planner =
             Planner { replicas: Replicas { local, peers: editor.electorate.peers.clone() }, copies: 1 };
-        Self { editor, cluster, patience, on_loss: OnLoss::Stop, planner, complaints }
+        Self { editor, cluster, patience, on_loss: OnLoss::Stop, planner }
     }
 
     /// The same with a node's `on_loss`, and the copies that it is configured for.
@@ -101,58 +92,45 @@ impl Absences {
                 None => std::future::pending().await,
             }
         };
+        let healer = async {
+            match self.patience.remove_after.is_zero() {
+                true => std::future::pending().await,
+                false => Healer::new(&self.editor, &self.planner).run().await,
+            }
+        };
         tokio::select! {
             biased;
             () = shutdown.cancelled() => {}
             never = lease => match never {},
             never = self.watch() => match never {},
+            never = healer => match never {},
         }
     }
 
     async fn watch(&self) -> Infallible {
-        let (mut away, mut calm) = (Away::new(), (None, Instant::now()));
-        let mut last_attempt = Instant::now();
+        let (mut away, mut complaints) = (Away::new(), LogGate::new(limits::LOGGED_AGAIN));
         loop {
             sleep(LOOK).await;
             let (view, now) = (self.cluster.view(), Instant::now());
             away = still_away(&view, &away, now);
-            let verdicts = away
-                .iter()
-                .filter_map(|(node, it)| Some((node.clone(), self.verdict(it, Duration::ZERO, now)?)));
-            self.planner.replicas.local.vnodes.standing.lock().absent = verdicts.collect();
-            let whole = view.record().filter(|_| is_whole(&view)).map(|record| record.number());
-            if whole.is_none() || whole != calm.0 {
-                calm = (whole, now);
-            }
+            let verdicts = away.iter().filter_map(|(node, it)| Some((node.clone(), self.verdict(it, now)?)));
+            self.planner.replicas.local.vnodes.standing.lock().absentees.verdicts = verdicts.collect();
             // Only members act: gateways have no turn.
-            if view.my_index().is_none() {
-                continue;
-            }
-            if let Some(node) = self.to_leave_behind(&view, &away, now) {
-                self.leave_behind(&view, node).await;
-            } else if away.values().any(|it| self.verdict(it, turn(&view), now) >= Some(Absent::Removable)) {
-                // Each attempt asks every member.
-                if now - last_attempt >= turn(&view) && !is_progressing(&view) {
-                    last_attempt = now;
-                    self.heal(self.planner.wishes(None).await).await;
-                }
-            } else if now - calm.1 > CALM + turn(&view) && !self.patience.remove_after.is_zero() {
-                calm.1 = now;
-                self.heal(Wishes { rebalances: true, ..Wishes::default() }).await;
+            if let Some(node) = view.my_index().and_then(|_| self.to_leave_behind(&view, &away, now)) {
+                self.leave_behind(&view, node, &mut complaints).await;
             }
         }
     }
 
-    /// What may become of a member, if that has been so for `since` already.
-    fn verdict(&self, absence: &Absence, since: Duration, now: Instant) -> Option<Absent> {
+    /// What may become of a member.
+    fn verdict(&self, absence: &Absence, now: Instant) -> Option<Absent> {
         let grace = Some(self.patience.remove_after).filter(|grace| !grace.is_zero())?;
         let stages = [
             (self.cut_off_after(), Absent::Expendable),
             (Some(grace), Absent::Removable),
             (Some(VACANT), Absent::Replaceable),
         ];
-        let has_lasted =
-            |time: Duration| absence.has_lasted(time.saturating_add(absence.excused + since), now);
+        let has_lasted = |time: Duration| absence.has_lasted(time.saturating_add(absence.excused), now);
         stages.into_iter().find(|(time, _)| time.is_some_and(has_lasted)).map(|(_, verdict)| verdict)
     }
 
@@ -180,7 +158,7 @@ impl Absences {
         None
     }
 
-    async fn leave_behind(&self, view: &ClusterView, node: &NodeId) {
+    async fn leave_behind(&self, view: &ClusterView, node: &NodeId, complaints: &mut LogGate) {
         match self.editor.edit(|record| leaving_behind(record, node, view), Instant::now() + AGREEMENT).await
         {
             Ok(record) if !record.members().iter().any(|it| it.node_id == *node && it.left_behind) => {}
@@ -188,56 +166,13 @@ impl Absences {
                 sometimes("member left behind");
                 tracing::warn!(%node, "a member is away for too long: anti-entropy goes on without it");
             }
-            Err(error) => self.complain(&error, "the members cannot go on without one that is away"),
-        }
-    }
-
-    /// Begins the change that fulfils `wishes`, unless another one is under way.
-    async fn heal(&self, wishes: Wishes) {
-        const BLOCKED: &str = "the members cannot be changed yet";
-        let situation = self.planner.situation(&wishes).await;
-        let Some(before) = self.cluster.view().record().cloned() else { return };
-        let next = match plan(&before, &wishes, &situation) {
-            Ok(Some(_)) if wishes.rebalances && situation.rooms.values().any(Option::is_none) => return,
-            Ok(Some(next)) => next,
-            Ok(None) | Err(Obstacle::Change(ChangeError::UnderWay)) => return,
-            Err(obstacle) => return self.complain(&obstacle, BLOCKED),
-        };
-        let step = |record: &RingRecord| (record.number() == before.number()).then(|| next.clone());
-        let nodes = Vec::from_iter(wishes.leaving.iter().map(NodeId::as_str)).join(", ");
-        match self.editor.edit(step, Instant::now() + AGREEMENT).await {
-            Ok(chosen) if *chosen != next => {}
-            Ok(_) if wishes.rebalances => tracing::info!("the shares of the members are uneven: vnodes move"),
-            Ok(_) if next.handover().is_some() => {
-                tracing::warn!(nodes, "members were dead for too long: others take their place")
+            Err(error) => {
+                if let Some(held_back) = complaints.pass(Instant::now()) {
+                    tracing::warn!(%error, held_back, "the members cannot go on without one that is away");
+                }
             }
-            Ok(_) => {
-                sometimes("dead members cut off");
-                tracing::error!(
-                    nodes,
-                    "members were dead for too long and are cut off: writes that only they held are lost"
-                );
-            }
-            Err(error) => self.complain(&error, BLOCKED),
         }
     }
-
-    /// Once and then seldom, for it is tried again and again.
-    fn complain(&self, error: &dyn std::error::Error, what: &str) {
-        if let Some(held_back) = self.complaints.lock().pass(Instant::now()) {
-            tracing::warn!(%error, held_back, "{what}");
-        }
-    }
-}
-
-/// Pure: whether a change is under way that can come to its end.
-fn is_progressing(view: &ClusterView) -> bool {
-    view.record().is_some_and(|it| it.handover().is_some() && change::out_of_reach(it, &view.living()) == 0)
-}
-
-/// Pure: whether all members are up and ready.
-fn is_whole(view: &ClusterView) -> bool {
-    view.members().iter().all(|it| it.live && view.nodes().get(&it.node_id).is_some_and(|node| node.ready))
 }
 
 /// Pure: who is dead or out of reach now, with since when. Nobody is unless a majority is there: a node that is cut off knows

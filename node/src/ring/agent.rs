@@ -5,6 +5,7 @@ use super::{
     RingEditor, RingLedger,
     election::{Elected, Electorate, Motion},
     founding::{Founders, Lull, Wait},
+    member,
 };
 use crate::replica::{Done, Peers, ReplicaRequest};
 use rand::{Rng, SeedableRng as _, rngs::StdRng, seq::IndexedRandom};
@@ -235,16 +236,7 @@ impl RingAgent {
         }
         self.ledger()
             .note(Some(format!("takes the place of {seat}, the first member that it was expected as")));
-        let me = self.electorate.cluster.me();
-        let newcomer = Member {
-            node_id: me.node_id,
-            generation_floor: me.generation,
-            writer_id: WriterId::client(0),
-            zone: me.zone,
-            capacity: me.capacity,
-            peer_address: me.addresses.grpc,
-            left_behind: false,
-        };
+        let newcomer = member(self.electorate.cluster.me());
         let sit = |record: &RingRecord| {
             founders.seat(record, view).and_then(|seat| change::seat(record, &seat, newcomer.clone()).ok())
         };

@@ -8,7 +8,7 @@ use crate::replica::Peers;
 use parking_lot::Mutex;
 use rand::{Rng as _, rngs::StdRng};
 use shoal_membership::Cluster;
-use shoal_proto::types::{Ballot, NodeId, RingRecord};
+use shoal_proto::types::{Ballot, RingRecord};
 use std::{sync::Arc, time::Duration};
 use tokio::{
     sync::Semaphore,
@@ -81,11 +81,8 @@ impl RingEditor {
             }
             round = self.electorate.ledger.highest_round().max(round) + 1;
             let ballot = Ballot { round, proposer: self.electorate.cluster.me().node_id };
-            let voters = RingLedger::voters(&record);
-            let asked = record.members().iter().map(|member| member.node_id.clone());
-            let asked: Vec<NodeId> =
-                asked.filter(|node| voters.iter().any(|voter| voter == node.as_str())).collect();
-            let motion = Motion { ballot, voters, record: next };
+            let motion = Motion { ballot, voters: RingLedger::voters(&record), record: next };
+            let asked = RingLedger::voter_ids(&record);
             let votes = match self.electorate.elect(motion, &asked, Some(deadline)).await {
                 Elected::Chosen(chosen) => {
                     let learnt = self.electorate.ledger.adopt(*chosen);

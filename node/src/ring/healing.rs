@@ -27,7 +27,6 @@ pub(super) fn agreed(votes: impl IntoIterator<Item = Verdicts>, voters: usize) -
 /// Of those who are to leave, only as many do as keys keep their copies: `own` first, then the dead.
 pub(super) fn gather(
     record: &RingRecord,
-    living: &BTreeSet<NodeId>,
     own: Option<&(Member, Wish)>,
     others: &[(Member, Wish)],
     absent: &Verdicts,
@@ -59,14 +58,25 @@ pub(super) fn gather(
     wishes.accepts_fewer_copies = copies < record.table().replicas();
     let more = Vec::from_iter(more.take(spare.saturating_sub(copies)));
     wishes.leaving.extend(more);
-
-    // One that has only just gone may return with what the others lack, and a living one can hand its keys over later.
-    let is_expendable = |node: &NodeId| absent.get(node) == Some(&Absent::Expendable);
-    // A sole owner is its own quorum, so no lease would stop it.
-    wishes.accepts_loss = record.quorum() > 1
-        && owners().all(|it| living.contains(&it.node_id) || is_expendable(&it.node_id))
-        && wishes.leaving.iter().all(|node| is_expendable(node) || record.index_of(node).is_none());
     wishes
+}
+
+/// The members that have to be cut off for `wishes`, if some vnode has lost its quorum. All that are down must be expendable: one that
+/// has only just gone may return with what the others lack. So must all that leave: a living one can hand its keys over later.
+pub(super) fn to_cut_off(
+    record: &RingRecord,
+    living: &BTreeSet<NodeId>,
+    wishes: &Wishes,
+) -> Option<Vec<NodeId>> {
+    let reached = living.iter().filter_map(|node| record.index_of(node)).collect();
+    let dropped = BTreeSet::from_iter(change::non_owners(record));
+    let members = record.members().iter().map(|it| &it.node_id);
+    let gone =
+        members.filter(|it| wishes.leaving.contains(it) || !(living.contains(it) || dropped.contains(it)));
+    // A sole owner is its own quorum, so no lease would stop it.
+    let is_due =
+        record.quorum() > 1 && !wishes.leaving.is_empty() && change::out_of_reach(record, &reached) > 0;
+    is_due.then(|| gone.cloned().collect())
 }
 
 #[cfg(test)]
@@ -86,14 +96,9 @@ mod tests {
     }
 
     /// Among so many members in three zones.
-    fn gathered(
-        members: usize,
-        others: &[(usize, Wish)],
-        absent: &[(usize, Absent)],
-        down: &[usize],
-    ) -> Wishes {
+    fn gathered(members: usize, others: &[(usize, Wish)], absent: &[(usize, Absent)]) -> Wishes {
         let others = Vec::from_iter(others.iter().map(|(node, wish)| (member(*node), wish.clone())));
-        gather(&founded(members, 3), &situation(members, down).living, None, &others, &verdicts(absent))
+        gather(&founded(members, 3), None, &others, &verdicts(absent))
     }
 
     #[test]
@@ -107,41 +112,34 @@ mod tests {
     #[test]
     fn a_newcomer_takes_the_place_of_one_dead_member_of_its_zone() {
         let (join, dead) = (Wish::Join(None), [(1, Replaceable), (4, Replaceable)]);
-        assert_eq!(gathered(6, &[(6, join.clone())], &dead, &[1, 4]).leaving, names([]));
-        assert_eq!(gathered(6, &[(7, join.clone())], &dead, &[1, 4]).leaving.len(), 1);
-        assert_eq!(
-            gathered(6, &[(7, join.clone()), (10, join.clone())], &dead, &[1, 4]).leaving,
-            names([1, 4])
-        );
-        assert_eq!(
-            gathered(6, &[(1, join)], &[(4, Replaceable)], &[4]).leaving,
-            names([]),
-            "it is no newcomer"
-        );
+        assert_eq!(gathered(6, &[(6, join.clone())], &dead).leaving, names([]));
+        assert_eq!(gathered(6, &[(7, join.clone())], &dead).leaving.len(), 1);
+        assert_eq!(gathered(6, &[(7, join.clone()), (10, join.clone())], &dead).leaving, names([1, 4]));
+        assert_eq!(gathered(6, &[(1, join)], &[(4, Replaceable)]).leaving, names([]), "it is no newcomer");
     }
 
     #[test]
     fn keys_keep_their_copies_and_the_dead_go_first() {
         let leaving = [0, 1, 2].map(|node| (node, Wish::Leave));
-        assert_eq!(gathered(5, &leaving, &[(4, Removable)], &[4]).leaving, names([0, 4]));
-        assert_eq!(gathered(3, &[], &[(2, Expendable)], &[2]).leaving, names([]));
+        assert_eq!(gathered(5, &leaving, &[(4, Removable)]).leaving, names([0, 4]));
+        assert_eq!(gathered(3, &[], &[(2, Expendable)]).leaving, names([]));
     }
 
     #[test]
-    fn members_are_cut_off_only_when_all_that_are_down_are_expendable() {
-        let next = |absent: &[_], down: &[_]| {
-            plan(&founded(7, 3), &gathered(7, &[], absent, down), &situation(7, down))
+    fn all_that_are_down_have_to_be_expendable_once_a_vnode_has_lost_its_quorum() {
+        let gone = |absent: &[_], down: &[_]| {
+            to_cut_off(&founded(7, 3), &situation(7, down).living, &gathered(7, &[], absent))
         };
-        let cut = next(&[(0, Expendable), (1, Expendable)], &[0, 1]).unwrap().unwrap();
+        let dead = [(0, Removable), (1, Removable)];
+        assert_eq!(gone(&dead, &[0, 1, 2]), Some([0, 1, 2].map(node_id).into()));
+        assert_eq!(gone(&dead[..1], &[0]), None, "nothing has to be lost");
+        assert_eq!(gone(&[], &[0, 1]), None, "nobody's time is up");
+
+        let next = |accepts_loss| {
+            plan(&founded(7, 3), &Wishes { accepts_loss, ..gathered(7, &[], &dead) }, &situation(7, &[0, 1]))
+        };
+        let cut = next(true).unwrap().unwrap();
         assert_eq!((cut.members().len(), cut.handover()), (5, None));
-        assert!(matches!(next(&[(0, Expendable), (1, Removable)], &[0, 1]), Err(Obstacle::OutOfReach(_))));
-        assert!(matches!(
-            next(&[(0, Expendable), (1, Expendable)], &[0, 1, 2]),
-            Err(Obstacle::OutOfReach(_))
-        ));
-        assert!(
-            next(&[(0, Expendable)], &[0]).unwrap().unwrap().handover().is_some(),
-            "nothing has to be lost"
-        );
+        assert!(matches!(next(false), Err(Obstacle::OutOfReach(_))));
     }
 }

@@ -1,12 +1,13 @@
 //! Keeps a partitioned minority from serving quorums after the majority has cut it off.
 //!
-//! A node coordinates quorums only for a lease after half of the voters have answered it. They cut off nobody before an absence of
-//! twice that length.
+//! A node coordinates quorums only under a lease from half of the voters. To cut it off takes a majority of them, whose leases have
+//! ended and who renew none until the election is over.
 
-use super::RingLedger;
+use super::{RingLedger, ask_voters};
 use crate::{mutant, replica::Replicas};
 use shoal_membership::{ClusterView, hooks::sometimes};
-use shoal_proto::types::{ReplicaAnswer, ReplicaOp};
+use shoal_peer::message::{PeerError, RenewLease, RevokeLeases};
+use shoal_proto::types::{NodeId, RingRecord};
 use std::{convert::Infallible, time::Duration};
 use tokio::time::{Instant, sleep};
 
@@ -18,12 +19,13 @@ const FIRST: Duration = Duration::from_secs(5);
 
 /// Renews the lease for ever, and publishes when it has lapsed.
 pub(super) async fn keep(replicas: &Replicas, length: Duration) -> Infallible {
+    let length = length.min(Duration::from_millis(u32::MAX.into()));
     let (cluster, mut end) = (&replicas.local.cluster, Instant::now() + FIRST.min(length));
     loop {
         // Also before asking: this node may have been paused.
         publish(replicas, end);
         let asked = Instant::now();
-        let is_renewed = reaches_half(replicas, &cluster.view()).await;
+        let is_renewed = renew(replicas, &cluster.view(), length).await;
         if is_renewed {
             end = asked + length;
         }
@@ -34,35 +36,47 @@ pub(super) async fn keep(replicas: &Replicas, length: Duration) -> Infallible {
     }
 }
 
+/// Whether `members` may be cut off within `window` from now. Never beside the last release, which holds no lease.
+pub(super) async fn revoke(
+    replicas: &Replicas,
+    record: &RingRecord,
+    members: Vec<NodeId>,
+    window: Duration,
+) -> bool {
+    let call = RevokeLeases { members, millis: window.as_millis() as u32 };
+    let replies = ask_voters(replicas, record, call, TIMEOUT).await;
+    let agreeing = replies.iter().filter(|reply| **reply == Ok(true)).count();
+    2 * agreeing > replies.len() && !replies.contains(&Err(PeerError::UnknownCall))
+}
+
 fn publish(replicas: &Replicas, end: Instant) {
     let has_lapsed = Instant::now() >= end && !mutant::active("minority_outlives_its_lease");
     match (replicas.local.cluster.set_isolated(has_lapsed), has_lapsed) {
         (true, true) => {
             sometimes("lease of a minority lapsed");
             tracing::warn!(
-                "this node reaches fewer than half of the members, who may cut it off: it serves only ONE"
+                "this node is in touch with fewer than half of the members, who may cut it off: it serves only ONE"
             );
         }
-        (true, false) => tracing::info!("this node reaches half of the members again"),
+        (true, false) => tracing::info!("this node is in touch with half of the members again"),
         (false, _) => {}
     }
 }
 
-/// Whether the voters that know no newer record leave no majority to the others. Always so where a minority owns no quorum,
-/// and among sole owners, who are never cut off.
-async fn reaches_half(replicas: &Replicas, view: &ClusterView) -> bool {
+/// Whether the voters that renew the lease, and know no newer record, leave no majority to the others. Always so where a minority
+/// owns no quorum, and among sole owners, who are never cut off.
+async fn renew(replicas: &Replicas, view: &ClusterView, length: Duration) -> bool {
     let Some(record) = view.record() else { return true };
-    let voters = RingLedger::voters(record);
-    if voters.len() <= 2 * record.quorum() || record.quorum() == 1 {
+    if RingLedger::voter_ids(record).len() <= 2 * record.quorum() || record.quorum() == 1 {
         return true;
     }
-    let asked =
-        (0..).zip(view.members()).filter(|(_, it)| voters.iter().any(|voter| voter == it.node_id.as_str()));
-    let questions = asked.map(|(voter, _)| (voter, ReplicaOp::RingFetch)).collect();
-    let answers = replicas.ask_each(view, None, questions, Instant::now() + TIMEOUT).await;
-    let known = replicas.local.ring.record().map(|record| record.number());
-    let agreeing = answers.iter().filter(|answer| {
-        matches!(answer, Some(Ok(ReplicaAnswer::RingState(Some(theirs)))) if Some(theirs.number()) <= known)
+    let call = RenewLease { node: view.me().clone(), millis: length.as_millis() as u32 };
+    let replies = ask_voters(replicas, record, call, TIMEOUT).await;
+    let known = replicas.local.ring.record().map_or(0, |record| record.epoch());
+    let agreeing = replies.iter().filter(|reply| match reply {
+        Ok(epoch) => epoch.is_some_and(|epoch| epoch <= known),
+        // The last release cuts off nobody.
+        Err(error) => *error == PeerError::UnknownCall,
     });
-    2 * agreeing.count() >= voters.len()
+    2 * agreeing.count() >= replies.len()
 }

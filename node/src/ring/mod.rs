@@ -2,8 +2,8 @@
 //! `agent` founds the cluster, when `founding` says so, and catches up. `editor` changes what was agreed. Both hold an `election`.
 //!
 //! `plan` turns wishes into one change of members, and `room` says whether that fits. `healing` adds what the cluster wishes by itself,
-//! and `planner` collects the inputs of both. `handover` takes a change to its end, by the rule in `stayers`. `absence` acts when a
-//! member is away for long, and `lease` stops a minority that may have been cut off.
+//! and `planner` collects the inputs of both. `handover` takes a change to its end, by the rule in `stayers`. `absence` judges members
+//! that are away, `healer` replaces them, and `lease` stops a minority that may have been cut off.
 
 mod absence;
 mod agent;
@@ -11,6 +11,7 @@ mod editor;
 mod election;
 mod founding;
 mod handover;
+mod healer;
 mod healing;
 mod lease;
 mod plan;
@@ -30,7 +31,9 @@ pub(crate) use single_slots::choose_slot;
 pub(crate) use stayers::stayers;
 
 use crate::replica::{ReplicaResult, Replicas};
+use futures::future::join_all;
 use shoal_membership::ClusterView;
+use shoal_peer::message::{Call, PeerError};
 use shoal_proto::types::{ReplicaAnswer, ReplicaOp, RingRecord};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -41,6 +44,17 @@ const TURN: Duration = Duration::from_secs(2);
 /// How long this member leaves it to those before it to do what all members can do.
 fn turn(view: &ClusterView) -> Duration {
     TURN * view.living().range(..view.my_index().unwrap_or(0)).count() as u32
+}
+
+/// The reply of each voter.
+async fn ask_voters<C: Call>(
+    replicas: &Replicas,
+    record: &RingRecord,
+    call: C,
+    timeout: Duration,
+) -> Vec<Result<C::Reply, PeerError>> {
+    let voters = RingLedger::voter_ids(record);
+    join_all(Vec::from_iter(voters.iter().map(|voter| replicas.ask(voter, call.clone(), timeout)))).await
 }
 
 /// Tells members of a record. Returns those that have adopted it, or a later one.

@@ -1,14 +1,14 @@
 //! Collects what the planner needs from gossip and from the members.
 
 use super::{
-    RingLedger,
+    ask_voters,
     healing::{self, Verdicts},
     plan::{Situation, Wishes},
 };
 use crate::replica::Replicas;
 use futures::future::join_all;
 use shoal_membership::{ClusterView, NodeInfo, Wish};
-use shoal_peer::message::{Absent, GetAbsent, PeerError};
+use shoal_peer::message::{Absent, GetAbsent, PeerError, Ping};
 use shoal_proto::types::{Member, NodeId, RingRecord, WriterId};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -49,7 +49,7 @@ impl Planner {
     }
 
     /// This node's wish, those that others gossip, and what follows from absences. Beside the last release, each node that joins or
-    /// leaves has a change of its own, and nobody is replaced or cut off.
+    /// leaves has a change of its own, and nobody is replaced.
     pub(crate) async fn wishes(&self, own: Option<Wish>) -> Wishes {
         let (view, me) = (self.replicas.local.cluster.view(), self.replicas.local.cluster.me());
         let Some(record) = view.record() else { return Wishes::default() };
@@ -58,28 +58,23 @@ impl Planner {
             None => (Vec::new(), self.dead_by_gossip(&view)),
         };
         let own = own.map(|wish| (member(me), wish));
-        healing::gather(record, &self.living(&view), own.as_ref(), &others, &absent)
+        healing::gather(record, own.as_ref(), &others, &absent)
     }
 
-    fn living(&self, view: &ClusterView) -> BTreeSet<NodeId> {
+    pub(super) fn living(&self, view: &ClusterView) -> BTreeSet<NodeId> {
         let living = (0..view.members().len() as u16).filter(|member| self.replicas.lives(view, *member));
         living.map(|member| view.member(member).node_id.clone()).collect()
     }
 
     /// What a majority of the voters says; `None` if one of them runs the last release.
     async fn absent(&self, record: &RingRecord) -> Option<Verdicts> {
-        let voters = RingLedger::voters(record);
-        let asked =
-            record.members().iter().filter(|it| voters.iter().any(|voter| voter == it.node_id.as_str()));
-        let calls = Vec::from_iter(asked.map(|it| self.replicas.ask(&it.node_id, GetAbsent, TIMEOUT)));
-        let replies = join_all(calls).await;
-        let is_mixed = replies.contains(&Err(PeerError::UnknownCall));
-        (!is_mixed)
-            .then(|| healing::agreed(replies.into_iter().flatten().map(Verdicts::from_iter), voters.len()))
+        let replies = ask_voters(&self.replicas, record, GetAbsent, TIMEOUT).await;
+        let (voters, is_mixed) = (replies.len(), replies.contains(&Err(PeerError::UnknownCall)));
+        (!is_mixed).then(|| healing::agreed(replies.into_iter().flatten().map(Verdicts::from_iter), voters))
     }
 
     fn dead_by_gossip(&self, view: &ClusterView) -> Verdicts {
-        let absent = self.replicas.local.vnodes.standing.lock().absent.clone();
+        let absent = self.replicas.local.vnodes.standing.lock().absentees.verdicts.clone();
         let is_dead = |(node, verdict): &(NodeId, Absent)| {
             *verdict >= Absent::Removable && view.nodes().get(node).is_none_or(|it| !it.live)
         };
@@ -92,7 +87,7 @@ impl Planner {
         let wishing =
             wishing.filter_map(|(node, wish)| Some((view.nodes().get(node).filter(|it| it.live)?, wish)));
         let confirm = async |(node, wish): (NodeInfo, Wish)| {
-            self.replicas.ask(&node.node_id, GetAbsent, TIMEOUT).await.ok().map(|_| (member(node), wish))
+            self.replicas.ask(&node.node_id, Ping, TIMEOUT).await.ok().map(|()| (member(node), wish))
         };
         let calls = Vec::from_iter(wishing.map(|(node, wish)| confirm((node.clone(), wish.clone()))));
         join_all(calls).await.into_iter().flatten().collect()

@@ -82,6 +82,18 @@ certificate() {
         "${@:2}" 2>/dev/null
 }
 
+# Runs the command of the backup pod against the pod at $host.
+check_backup_pod() {
+    local arguments
+    mapfile -t arguments < <(render --set backup.every=1h --show-only templates/backup.yaml |
+        sed -n "/args:/,/env:/{s|/backups|backups|; s/--node=.*/--node=$host:7381/; s/^ *- //p}")
+    mkdir backups
+    in_pod "$BASH" -c 'echo $$ >backup.pid; exec shoal "$@"' shoal "${arguments[@]}" &>backup.log &
+    eventually compgen -G 'backups/*.rdb'
+    kill "$(<backup.pid)"
+    expect 0 '"keys": *1' in_pod shoal restore backups/*.rdb --json --node "$host:7381"
+}
+
 # One pod that demands certificates, on an address of the loopback network. It founds a cluster by itself.
 check_client_certificates() {
     local host=127.73.$((RANDOM % 256)).$((RANDOM % 254 + 1)) flags
@@ -91,6 +103,7 @@ check_client_certificates() {
         --set settings.tls_client_ca_file=/run/shoal/tls/ca.crt,settings.request_timeout=30s,settings.vnodes=16 |
         sed "/^--seed=/d; /^--first-members=/d; s/0\.0\.0\.0/$host/")
     in_pod "$BASH" -c 'echo $$ >pid; exec shoal serve --bootstrap --state-dir state "$@"' shoal "${flags[@]}" 2>log &
+    local node=$!
     trap 'kill "$(<pid)" || true; rm -rf "$work"' EXIT
     eventually probe startupProbe
     eventually probe readinessProbe
@@ -101,9 +114,10 @@ check_client_certificates() {
     in_pod shoal set kept value --node "$host:7381" >/dev/null
     in_pod shoal backup - --node "$host:7381" >backup.rdb 2>/dev/null
     expect 0 '"keys": *1' in_pod shoal restore - --json --node "$host:7381" < <(cat backup.rdb)
+    check_backup_pod
     kill "$(<pid)"
     trap 'rm -rf "$work"' EXIT
-    wait $! || fail "the pod does not stop cleanly: $(<log)"
+    wait "$node" || fail "the pod does not stop cleanly: $(<log)"
     if grep SHOAL_TLS log; then fail "the node warns of the pod's variables"; fi
 }
 
@@ -126,7 +140,6 @@ expect 0 'threads=6' render --set resources.requests.cpu=2600m
 expect 0 'flash-size=92100MiB' render --set flash.gibibytes=100
 expect 0 '^flash_size +724MiB ' check_pod 10.0.0.1 --set flash.gibibytes=1
 expect 0 '^compression +(off|false) ' check_pod 10.0.0.1 --values - <<<'settings: {compression: off}'
-expect 0 'every=1h' render --set backup.every=1h
 expect 0 'storage: 100Gi' render --values - <<<'flash: {gibibytes: 100, className: local}'
 expect 0 'httpGet: .*scheme: HTTPS' render --set tlsSecret=tls
 expect 0 'health, ready, "--http=\[::1\]:7380"' render --set tlsSecret=tls,ipv6=true,settings.tls-client-ca-file=ca.crt

@@ -71,6 +71,8 @@ async fn requests_are_answered_while_a_vote_waits_for_the_disk() {
     assert!(node.info().status().epoch > epoch);
 }
 
+/// How late the slow member gets each request.
+const DELAY: Duration = Duration::from_millis(200);
 /// Keys with this name are only read.
 const READ: &str = "only-read";
 
@@ -82,7 +84,7 @@ async fn relay(near: TcpStream, target: SocketAddr, is_read: Arc<AtomicBool>) ->
         let mut buffer = vec![0; 64 << 10];
         while let count @ 1.. = from_near.read(&mut buffer).await? {
             is_read.fetch_or(buffer[..count].windows(READ.len()).any(|it| it == READ.as_bytes()), SeqCst);
-            sleep(Duration::from_millis(200)).await;
+            sleep(DELAY).await;
             to_far.write_all(&buffer[..count]).await?;
         }
         Ok(())

@@ -13,8 +13,12 @@
 #[cfg(test)]
 mod absence;
 pub mod atomic;
+#[cfg(test)]
+mod cut_off;
 pub mod handover;
 pub mod model;
+#[cfg(test)]
+mod recovery;
 #[cfg(test)]
 mod refill;
 pub mod regions;

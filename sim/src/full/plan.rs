@@ -97,8 +97,8 @@ pub(super) struct Plan {
     /// The first members. The other nodes begin as gateways.
     pub(super) founders: usize,
     pub(super) policy: MemoryPolicy,
-    /// Zero is for ever.
-    pub(super) dead_node_grace: Duration,
+    /// The `dead_node_grace` of each node. Zero is for ever.
+    pub(super) graces: Vec<Duration>,
     pub(super) steps: Vec<Step>,
 }
 
@@ -126,8 +126,8 @@ impl Plan {
         };
         let never = [MemoryPolicy::AllKeys(EvictionPolicy::NoEviction); 2];
         let policy = pick(rng, &MemoryPolicy::all().chain(never).collect::<Vec<_>>());
-        let dead_node_grace = Duration::from_secs(pick(rng, &[0, 0, 3]));
-        let mut plan = Self { options, founders: nodes, policy, dead_node_grace, steps: Vec::new() };
+        let graces = vec![Duration::from_secs(pick(rng, &[0, 0, 3])); nodes];
+        let mut plan = Self { options, founders: nodes, policy, graces, steps: Vec::new() };
         plan.work([Work::Populate, Work::Calls(30)]);
         plan.work(rng.random_ratio(1, 3).then_some(Work::Backlog));
         plan.work([Work::Store(rng.random_range(10..50))]);

@@ -83,8 +83,9 @@ impl World {
         let start = StartOptions::default()
             .memory_policy(plan.policy)
             .single_slot_databases(Database::new(SINGLE_SLOT).into_iter().collect());
-        let cluster =
-            Cluster::boot_with(&plan.options, journal.epoch(), &start, plan.founders, plan.dead_node_grace);
+        let cluster = Cluster::boot_with(&plan.options, journal.epoch(), &start, plan.founders, |node| {
+            plan.graces[node]
+        });
         Self {
             members: Mutex::new((0..plan.founders).collect()),
             gone: Mutex::default(),

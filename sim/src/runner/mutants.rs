@@ -32,7 +32,7 @@ impl Mutant {
 }
 
 /// All of them, by the rule that each breaks.
-pub const MUTANTS: [Mutant; 125] = [
+pub const MUTANTS: [Mutant; 128] = [
     // A quorum is more than half of the owners, asked under the same generations.
     mutant("write_to_one"),
     mutant("read_from_one"),
@@ -60,6 +60,9 @@ pub const MUTANTS: [Mutant; 125] = [
     mutant("copy_only_the_first"),
     mutant("copy_skips_expired"),
     on_full_nodes("copy_trusts_gaps", 1),
+    // A node that returns shows no old value at ONE.
+    mutant("serve_while_behind"),
+    mutant("ready_before_caught_up"),
     // Deletions, expiries and flushes hide exactly what is older.
     mutant("delete_without_marker"),
     mutant("serve_expired"),
@@ -188,6 +191,7 @@ pub const MUTANTS: [Mutant; 125] = [
     in_a_fleet("automation_lowers_copies", 8),
     in_a_fleet("cut_off_moves_living_copies", 24),
     in_a_fleet("minority_outlives_its_lease", 5),
+    in_a_fleet("cut_off_under_lease", 5),
 ];
 
 /// Within how many seeds each must be caught that gets away with its script.

@@ -1,6 +1,6 @@
 //! Scripts that provoke the deliberate bugs of copies. The key is hot, and node 3 does not own it once it has left.
 
-use super::{REBUILD, Script, at, begin, calm, each_call, ms, read, with_a_gateway, write};
+use super::{REBUILD, Script, at, begin, calm, each_call, ms, prompt, read, slow, with_a_gateway, write};
 use crate::{
     fault::Step,
     options::{HOT_SEEDS, Options},
@@ -54,6 +54,22 @@ pub(super) const SCRIPTS: &[Script] = &[
                 ms(5_000),
                 change(&[Step::Kill(1)], 150),
                 vec![Step::Start(1), Step::AwaitReady(REBUILD)],
+            ]
+        },
+    },
+    // An owner's memory is a copy too, once it has been away. Its co-owners are slow, so that it takes a while to catch up.
+    Script {
+        name: "return-from-a-snapshot",
+        catches: &["serve_while_behind", "ready_before_caught_up"],
+        cluster: |options| Options { request_timeout: Duration::from_secs(3), ..hot(calm(options)) },
+        steps: || {
+            vec![
+                at(Consistency::All, write(0)),
+                vec![Step::Stop(2)],
+                write(0),
+                [slow(0, 80), slow(1, 80), vec![Step::Start(2)], ms(300)].concat(),
+                (0..10).flat_map(|_| [glance(A, 2), ms(50)].concat()).collect(),
+                [prompt(0), prompt(1), vec![Step::AwaitReady(REBUILD)]].concat(),
             ]
         },
     },

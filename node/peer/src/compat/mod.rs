@@ -69,6 +69,8 @@ mod tests {
             if matches!(
                 request,
                 Request::GetAbsent(_)
+                    | Request::RenewLease(_)
+                    | Request::RevokeLeases(_)
                     | Request::GetCapacity(_)
                     | Request::GetProgress(_)
                     | Request::GetStanding(_)

@@ -11,9 +11,8 @@ use crate::{
         floor,
         tags::expires_at,
     },
-    limits,
     metrics::Operation,
-    replica::{Seen, ValueInfo, ValueReader, Wanted},
+    replica::{Seen, Wanted},
 };
 use arc_swap::Guard;
 use shoal_membership::ClusterView;
@@ -53,23 +52,6 @@ impl Coordinator {
     /// Prefetches what edits in place of these keys need beside their entries.
     pub(crate) fn prefetch_edits(&self, keys: impl Iterator<Item = Located>) {
         self.replicas.local.prefetch_rounds(keys.map(|key| key.vnode));
-    }
-
-    /// Shows `look` the value of a key as of `now`, if this node can answer a read of it alone at this level, or at that which
-    /// reads of the key are served by: returns that level. `None` otherwise, and nothing has happened.
-    #[must_use]
-    pub fn show(
-        &self,
-        key: &[u8],
-        level: Option<Consistency>,
-        now: UnixMillis,
-        look: ValueReader<'_>,
-    ) -> Option<Consistency> {
-        let reads = self.own_reads();
-        reads.show((key, reads.locate(key)?), level, now, |seen| {
-            (seen.is_string() && seen.value_len() <= limits::SHOWN_VALUE_BYTES)
-                .then(|| look(ValueInfo::of(seen), &mut seen.value()))
-        })
     }
 }
 

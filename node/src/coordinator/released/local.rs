@@ -21,20 +21,35 @@ impl Coordinator {
         self.try_set_at((key, value, expiry), options, self.known_micros()?)
     }
 
-    /// [`Coordinator::show`] for one `field` of a hash.
-    pub(crate) fn show_field(
+    /// Shows `look` the value of a key as of `now`, if this node can answer a read of it alone at this level, or at that which
+    /// reads of the key are served by: returns that level. `None` otherwise, and nothing has happened.
+    #[must_use]
+    pub fn show(
         &self,
-        (key, field): (&[u8], &[u8]),
+        key: &[u8],
+        level: Option<Consistency>,
+        now: UnixMillis,
+        look: ValueReader<'_>,
+    ) -> Option<Consistency> {
+        self.show_part((key, None), level, now, look)
+    }
+
+    /// The same, or for one `field` of a hash.
+    pub(crate) fn show_part(
+        &self,
+        (key, field): (&[u8], Option<&[u8]>),
         level: Option<Consistency>,
         now: UnixMillis,
         look: ValueReader<'_>,
     ) -> Option<Consistency> {
         let reads = self.own_reads();
-        reads.show((key, reads.locate(key)?), level, now, |seen| {
-            seen.with_field(field, now, |value| {
+        reads.show((key, reads.locate(key)?), level, now, |seen| match field {
+            None => (seen.is_string() && seen.value_len() <= limits::SHOWN_VALUE_BYTES)
+                .then(|| look(ValueInfo::of(seen), &mut seen.value())),
+            Some(field) => seen.with_field(field, now, |value| {
                 let info = ValueInfo { len: value.len(), ..ValueInfo::of(seen) };
                 (info.len <= limits::SHOWN_VALUE_BYTES).then(|| look(info, &mut std::iter::once(value)))
-            })?
+            })?,
         })
     }
 }

@@ -15,6 +15,7 @@ const ZONES: usize = 3;
 /// The machines of a run that are no first members.
 const SPARES: usize = 4;
 const EPISODES: usize = 2;
+const LONG_GRACE: Duration = Duration::from_secs(60);
 
 /// The machines while a plan is drawn.
 struct Fleet {
@@ -46,8 +47,8 @@ impl Plan {
         let policies = MemoryPolicy::all()
             .filter(|it| !matches!(it, MemoryPolicy::AllKeys(_) | MemoryPolicy::AllKeysRandom));
         let policy = pick(rng, &Vec::from_iter(policies));
-        let dead_node_grace = Duration::from_secs(pick(rng, &[3, 8]));
-        let plan = Self { options, founders, policy, dead_node_grace, steps: Vec::new() };
+        let graces = vec![Duration::from_secs(pick(rng, &[3, 8])); nodes];
+        let plan = Self { options, founders, policy, graces, steps: Vec::new() };
         let mut fleet = Fleet { plan, members: (0..founders).collect(), spares: (founders..nodes).collect() };
         fleet.plan.work([Work::Populate, Work::Calls(30), Work::Store(rng.random_range(3..12))]);
         if is_large {
@@ -72,7 +73,7 @@ impl Fleet {
         let may_cut_off = members > 2 * (COPIES - 1) && self.plan.options.old_nodes.is_empty();
         match rng.random_range(0..6) {
             0 if is_first && members == 2 * ZONES && self.plan.options.zones == ZONES => self.lose_zone(rng),
-            0..3 if may_cut_off => self.lose_two(rng, arrivals),
+            0..3 if may_cut_off => self.lose_two(rng, arrivals, is_first),
             0 | 1 if arrivals > 0 => {
                 self.die();
                 self.meanwhile(rng, 12_000);
@@ -101,10 +102,14 @@ impl Fleet {
     }
 
     /// Two members die together, or stay among themselves until they are cut off. Every key has a copy elsewhere.
-    fn lose_two(&mut self, rng: &mut StdRng, arrivals: usize) {
+    fn lose_two(&mut self, rng: &mut StdRng, arrivals: usize, is_first: bool) {
         let pair = [self.members[0], self.members[1]];
         self.plan.steps.extend([Step::Quiet, Step::Wait(SETTLED_MS)]);
         if rng.random() {
+            // Their leases outlast the grace of the others. In an earlier episode, verdicts would wait for them.
+            if is_first {
+                pair.into_iter().for_each(|node| self.plan.graces[node] = LONG_GRACE);
+            }
             self.plan.steps.extend([
                 Step::Split(pair),
                 Step::Heal,
