@@ -26,7 +26,7 @@ pub const ELEMENT_WORK_BYTES: usize = 96;
 pub(crate) const STREAM_RECORD_WORK_BYTES: usize = 1024;
 /// Bytes of a stream beyond which it takes no entry. The rest of a collection's room is for the consumers that drain it.
 pub(crate) const STREAM_BYTES: usize = if cfg!(test) { 1024 * 1024 } else { 448 * 1024 * 1024 };
-/// `XREADGROUP` delivers no further entry after this much work, so that its output fits an atomic operation.
+/// `XREADGROUP` delivers no further entry after this much work, which keeps its round short.
 pub(crate) const STREAM_READ_WORK_BYTES: usize = 16 * 1024 * 1024;
 /// A program with more arguments is slow.
 pub const QUICK_ARGUMENTS: usize = 256;

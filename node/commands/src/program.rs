@@ -274,6 +274,7 @@ pub fn inspect_items(
     let mut items = items.into_iter();
     let cell = |_: &_| Cell { item: items.next().flatten(), ..Cell::default() };
     let mut workspace = Workspace::new(&program.keys, now, Tag::from_bits(seed).unwrap_or(Tag::FIRST), cell);
+    workspace.output_bytes = limits::RESP_ANSWER_BYTES;
     let is_known = |row: &&Command| row.route == Route::Read || !row.has(SCRIPT_CODE);
     let output = match table::find(&program.arguments).filter(is_known) {
         Some(row) => run(row, &mut workspace, &program.arguments).unwrap_or_else(Output::from),

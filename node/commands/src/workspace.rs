@@ -79,6 +79,8 @@ pub struct Workspace<'a> {
     pub(crate) restriction: Option<Arc<Restriction>>,
     /// Bytes of values that the program has copied or scanned. A script takes them, and pays for them in steps.
     pub(crate) work: usize,
+    /// Bytes that the output may have.
+    pub(crate) output_bytes: usize,
     draws: u64,
     #[doc(hidden)]
     pub effects: Effects,
@@ -117,6 +119,7 @@ impl<'a> Workspace<'a> {
             databases: Databases::default(),
             restriction: None,
             work: 0,
+            output_bytes: limits::ATOMIC_BYTES,
             draws: 0,
             effects: Effects::default(),
             demand: Demand::default(),

@@ -147,3 +147,54 @@ async fn each_job_is_delivered_once_while_every_owner_dies_in_turn() {
     assert_eq!((done.len(), BTreeSet::from_iter(&done).len()), (ids.len(), ids.len()));
     check(&mut producer.clone(), "CL QUORUM XPENDING jobs g; CL ALL XLEN jobs", "[0 nil nil nil]; 92").await;
 }
+
+/// The ids of the entries in a reply.
+fn ids(reply: &Value) -> Vec<String> {
+    match reply.as_sequence() {
+        Some([Value::BulkString(id), Value::Array(_)]) if id.ends_with(b"-0") => {
+            vec![String::from_utf8_lossy(id).into()]
+        }
+        items => items.into_iter().flatten().flat_map(ids).collect(),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reader_that_is_behind_gets_its_backlog_in_parts() {
+    let cluster = start(3).await;
+    let mut client = cluster.connect(0).await;
+    for id in 1..=5 {
+        let mut add = redis::cmd("XADD");
+        add.arg(("s", id, "f", vec![b'v'; 2_000_000])).exec_async(&mut client).await.unwrap();
+    }
+    check(&mut client, "XGROUP CREATE s g 0; XGROUP CREATE s h 0", "OK; OK").await;
+    let mut send = async |line: &str| {
+        let words = Vec::from_iter(line.split(' '));
+        redis::Cmd::new().arg(words).query_async::<Value>(&mut client).await.expect(line)
+    };
+    let (most, rest) = (["1-0", "2-0", "3-0", "4-0"], ["5-0"]);
+    for (first, second) in [
+        ("XREAD BLOCK 100 STREAMS s 0", "XREAD BLOCK 100 STREAMS s 4"),
+        ("XREADGROUP GROUP g c COUNT 10 STREAMS s >", "XREADGROUP GROUP g c COUNT 10 STREAMS s >"),
+        ("XREADGROUP GROUP h c NOACK STREAMS s >", "XREADGROUP GROUP h c NOACK STREAMS s >"),
+        ("XREADGROUP GROUP g c STREAMS s 0", "XREADGROUP GROUP g c STREAMS s 4"),
+        ("XCLAIM s g d 0 1 2 3 4 5", "XCLAIM s g d 0 5"),
+    ] {
+        assert_eq!(ids(&send(first).await), most, "{first}");
+        assert_eq!(ids(&send(second).await), rest, "{second}");
+    }
+    let claimed = send("XAUTOCLAIM s g e 0 0").await.into_sequence().unwrap();
+    assert!(claimed[0] == Value::BulkString("5-0".into()) && ids(&claimed[1]) == most);
+    assert_eq!(ids(&send("CL QUORUM XREAD STREAMS s 0").await).len(), 5, "a plain read has more room");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_missing_group_on_another_slot_fails_the_read_before_it_delivers() {
+    let cluster = start(3).await;
+    let client = &mut cluster.connect(0).await;
+    check(client, "XADD one 1 f v; XGROUP CREATE one g 0; XADD two 2 f v", "1-0; OK; 2-0").await;
+    let read = "XREADGROUP GROUP g c STREAMS one two > >";
+    let refused = ask(client, read).await;
+    assert!(refused.contains("No such key 'two' or consumer group 'g' in XREADGROUP"), "{refused}");
+    check(client, "XGROUP CREATE two g 0", "OK").await;
+    check(client, read, "[[one [[1-0 [f v]]]] [two [[2-0 [f v]]]]]").await;
+}

@@ -1,6 +1,6 @@
 //! Commands on streams, and what they have in common.
 //!
-//! - `entries` adds, lists and removes entries, and `read` waits for them.
+//! - `entries` adds, lists and removes entries, and `read` waits for them. `page` bounds what readers get at once.
 //! - `groups` manages consumer groups, and `pending` their unacknowledged entries. `info` describes both.
 //! - `records` keeps all that in a collection.
 
@@ -8,6 +8,7 @@ pub(crate) mod entries;
 pub(crate) mod groups;
 mod id;
 pub(crate) mod info;
+mod page;
 pub(crate) mod pending;
 pub mod read;
 mod records;

@@ -1,7 +1,8 @@
 //! The entries that consumers have got and not acknowledged.
 
 use super::{
-    Delivery, Group, Id, Result, Stream, groups::NEW_CONSUMER, integer_output, no_key_or_group, quoted,
+    Delivery, Group, Id, Result, Stream, groups::NEW_CONSUMER, integer_output, no_key_or_group, page::Page,
+    quoted,
 };
 use crate::{
     ProgramError, Workspace,
@@ -30,7 +31,7 @@ pub(crate) const COMMANDS: &[Command] = &[
             "Takes over pending entries",
         )
         .uses(KeyUse::Update)
-        .flags(STREAM | FAST),
+        .flags(STREAM | FAST | REPLAYABLE),
     Command::read("XPENDING", -3, pending)
         .doc("key group [[IDLE min-idle-time] start end count [consumer]]", "Lists or sums up the pending entries of a group")
         .flags(STREAM),
@@ -53,6 +54,7 @@ struct Claim<'a> {
     is_forced: bool,
     /// The consumer gets only ids, which counts as no delivery.
     just_ids: bool,
+    page: Page,
 }
 
 enum Claimed {
@@ -61,6 +63,8 @@ enum Claimed {
     /// The entry was deleted, so it is pending no more.
     Deleted,
     Nothing,
+    /// The reply has no room, so nothing has changed.
+    Later,
 }
 
 impl Delivery<'_> {
@@ -71,7 +75,8 @@ impl Delivery<'_> {
 
 impl<'a> Claim<'a> {
     /// Of `command key group consumer min-idle-time`.
-    fn new(arguments: &'a [Bytes], now: u64, bad_idle_time: &'static str) -> Result<Self> {
+    fn new(workspace: &Workspace<'_>, arguments: &'a [Bytes], bad_idle_time: &'static str) -> Result<Self> {
+        let now = workspace.now().0;
         Ok(Self {
             group: &arguments[2],
             consumer: &arguments[3],
@@ -81,21 +86,31 @@ impl<'a> Claim<'a> {
             count: None,
             is_forced: false,
             just_ids: false,
+            page: Page::new(workspace, 0),
         })
     }
 
-    fn take(&self, workspace: &mut Workspace<'_>, stream: &mut Stream, id: Id) -> Result<Claimed> {
+    fn take(&mut self, workspace: &mut Workspace<'_>, stream: &mut Stream, id: Id) -> Result<Claimed> {
         let Self { group, consumer, .. } = *self;
         workspace.charge_records(1)?;
         let Some(entry) = stream.entry(id) else {
-            return Ok(if stream.acknowledge(group, id) { Claimed::Deleted } else { Claimed::Nothing });
+            return Ok(match self.page.add(workspace, id.into()) {
+                None => Claimed::Later,
+                Some(_) if stream.acknowledge(group, id) => Claimed::Deleted,
+                Some(_) => Claimed::Nothing,
+            });
         };
         let before = match stream.delivery(group, id) {
             Some(delivery) if delivery.idle(self.now) >= self.min_idle => delivery.count,
             None if self.is_forced => 1,
             _ => return Ok(Claimed::Nothing),
         };
-        let shown = if self.just_ids { id.into() } else { workspace.show(entry)? };
+        let shown = if self.just_ids {
+            self.page.add(workspace, id.into())
+        } else {
+            self.page.show(workspace, entry)?
+        };
+        let Some(shown) = shown else { return Ok(Claimed::Later) };
         let count = self.count.unwrap_or(before.saturating_add((!self.just_ids).into()));
         stream.deliver(group, Delivery { id, consumer, at: self.delivered_at, count });
         Ok(Claimed::Entry(shown))
@@ -143,7 +158,7 @@ fn acknowledge(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result {
 
 fn claim(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result {
     let ((mut stream, group), now) = (group_of(workspace, arguments)?, workspace.now().0);
-    let mut claim = Claim::new(arguments, now, "Invalid min-idle-time argument for XCLAIM")?;
+    let mut claim = Claim::new(workspace, arguments, "Invalid min-idle-time argument for XCLAIM")?;
     let ids: Vec<_> = words(&arguments[5..]).map_while(|id| Id::parse(id).ok()).collect();
     let (mut options, mut last_delivered) = (words(&arguments[5 + ids.len()..]).peekable(), Id::ZERO);
     while let Some(option) = options.next() {
@@ -170,16 +185,17 @@ fn claim(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result {
         .set_group(claim.group, Group { last_delivered: last_delivered.max(group.last_delivered), ..group });
     let mut claimed = Vec::new();
     for id in ids {
-        if let Claimed::Entry(shown) = claim.take(workspace, &mut stream, id)? {
-            claimed.push(shown);
+        match claim.take(workspace, &mut stream, id)? {
+            Claimed::Entry(shown) => claimed.push(shown),
+            Claimed::Deleted | Claimed::Nothing => {}
+            Claimed::Later => break,
         }
     }
     claim.end(workspace, &arguments[1], stream, &claimed).map(|()| Output::Array(claimed))
 }
 
 fn claim_idle(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result {
-    let mut claim =
-        Claim::new(arguments, workspace.now().0, "Invalid min-idle-time argument for XAUTOCLAIM")?;
+    let mut claim = Claim::new(workspace, arguments, "Invalid min-idle-time argument for XAUTOCLAIM")?;
     let (start, mut count, mut options) = (Id::parse_start(&arguments[5])?, 100, words(&arguments[6..]));
     while let Some(option) = options.next() {
         if is(option, "JUSTID") {
@@ -193,19 +209,21 @@ fn claim_idle(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result {
     let (before, _) = group_of(workspace, arguments)?;
     let (mut stream, mut claimed, mut deleted) = (before.clone(), Vec::new(), Vec::new());
     let mut ids = before.pending(claim.group, None, start..=Id::MAX).map(|delivery| delivery.id);
+    let mut left_out = None;
     for id in ids.by_ref().take(count * LOOKS_PER_CLAIM) {
         match claim.take(workspace, &mut stream, id)? {
             Claimed::Entry(shown) => claimed.push(shown),
             Claimed::Deleted => deleted.push(id.into()),
             Claimed::Nothing => {}
+            Claimed::Later => left_out = Some(id),
         }
-        if claimed.len() + deleted.len() == count {
+        if claimed.len() + deleted.len() == count || left_out.is_some() {
             break;
         }
     }
     claim.end(workspace, &arguments[1], stream, &claimed)?;
     Ok(Output::Array(vec![
-        ids.next().unwrap_or(Id::ZERO).into(),
+        left_out.or_else(|| ids.next()).unwrap_or(Id::ZERO).into(),
         Output::Array(claimed),
         Output::Array(deleted),
     ]))

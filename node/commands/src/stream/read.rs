@@ -1,6 +1,6 @@
 //! `XREAD` and `XREADGROUP`. Their code tries once; the frontend makes them wait.
 
-use super::{Delivery, Id, Result, Stream, groups::NEW_CONSUMER, no_key_or_group, or_all};
+use super::{Delivery, Id, Result, Stream, groups::NEW_CONSUMER, no_key_or_group, or_all, page::Page};
 use crate::{ProgramError, Workspace, is, limits, number::integer, table::prelude::*};
 use bytes::Bytes;
 use shoal_proto::types::{MAX_COLLECTION_BYTES, NamedKey, Output, Program, Value, ValueType};
@@ -132,6 +132,15 @@ impl<'a> Read<'a> {
         open.map(|(place, (name, _))| (place, question(name))).collect()
     }
 
+    /// A query that fails unless the group exists in the one stream of this read.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn group_check(&self, keys: &[NamedKey]) -> Option<Program> {
+        let (name, group) = (self.streams().next()?.0.clone(), Bytes::copy_from_slice(self.reader?[0]));
+        let arguments = vec!["XPENDING".into(), name, group, "-".into(), "+".into(), "0".into()];
+        Some(Program { keys: keys.to_vec(), arguments })
+    }
+
     /// Each key with its id.
     fn streams(&self) -> impl Iterator<Item = (&'a Bytes, &'a Bytes)> + use<'a> {
         self.arguments[self.keys.clone()].iter().zip(&self.arguments[self.keys.end..])
@@ -172,6 +181,7 @@ impl<'a> Read<'a> {
     fn entries(
         &self,
         workspace: &mut Workspace<'_>,
+        page: &mut Page,
         key: &[u8],
         wanted: Wanted,
     ) -> Result<Option<Vec<Output>>> {
@@ -179,37 +189,41 @@ impl<'a> Read<'a> {
         let (reader, now) = (self.reader.unwrap_or_default(), workspace.now().0);
         let shown = match wanted {
             Wanted::After(id) => {
-                workspace.show_all(stream.entries(stream.places(id.later())).take(self.count))?
+                page.show_all(workspace, stream.entries(stream.places(id.later())).take(self.count))?
             }
-            Wanted::Last => workspace.show_all(stream.last_entry().into_iter())?,
-            Wanted::New => self.deliver_new(workspace, &mut stream, reader)?,
-            Wanted::PendingAfter(id) => self.deliver_again(workspace, &mut stream, reader, id)?,
+            Wanted::Last => page.show_all(workspace, stream.last_entry().into_iter())?,
+            Wanted::New => self.deliver_new(workspace, page, &mut stream, reader)?,
+            Wanted::PendingAfter(id) => self.deliver_again(workspace, page, &mut stream, reader, id)?,
         };
         if let Some([group, consumer]) = self.reader {
             let is_served = matches!(wanted, Wanted::New) && self.is_acknowledged && !shown.is_empty();
             let events = stream.meet(group, consumer, now, is_served);
             workspace.keep_stream(key, stream, events)?;
         }
-        Ok(Some(shown).filter(|shown| !shown.is_empty() || matches!(wanted, Wanted::PendingAfter(_))))
+        // An empty list tells a consumer that nothing is pending.
+        let tells_of_none = matches!(wanted, Wanted::PendingAfter(_)) && !page.is_full();
+        Ok(Some(shown).filter(|shown| !shown.is_empty() || tells_of_none))
     }
 
     fn deliver_new(
         &self,
         workspace: &mut Workspace<'_>,
+        page: &mut Page,
         stream: &mut Stream,
         [name, consumer]: [&[u8]; 2],
     ) -> Result<Vec<Output>> {
         let (before, counts, mut shown) = (stream.clone(), stream.counts(), Vec::new());
         let Some(mut group) = stream.group(name) else { return Ok(shown) };
         for entry in before.entries(before.places(group.last_delivered.later())).take(self.count) {
+            if self.is_acknowledged && !has_room(workspace, stream) && !shown.is_empty() {
+                break;
+            }
+            let Some(item) = page.show(workspace, entry)? else { break };
             if self.is_acknowledged {
-                if !has_room(workspace, stream) && !shown.is_empty() {
-                    break;
-                }
                 workspace.charge_records(1)?;
                 stream.deliver(name, Delivery { id: entry.id, consumer, at: workspace.now().0, count: 1 });
             }
-            shown.push(workspace.show(entry)?);
+            shown.push(item);
             group = counts.advance(group, entry.id);
         }
         stream.set_group(name, group);
@@ -219,6 +233,7 @@ impl<'a> Read<'a> {
     fn deliver_again(
         &self,
         workspace: &mut Workspace<'_>,
+        page: &mut Page,
         stream: &mut Stream,
         [group, consumer]: [&[u8]; 2],
         after: Id,
@@ -226,21 +241,23 @@ impl<'a> Read<'a> {
         let (before, mut shown) = (stream.clone(), Vec::new());
         for delivery in before.pending(group, Some(consumer), after.later()).take(self.count) {
             workspace.charge_records(1)?;
-            let Some(entry) = before.entry(delivery.id) else {
-                shown.push(Output::Array(vec![delivery.id.into(), Output::NilArray]));
-                continue;
+            let entry = before.entry(delivery.id);
+            let item = match entry {
+                Some(entry) => page.show(workspace, entry)?,
+                None => page.add(workspace, Output::Array(vec![delivery.id.into(), Output::NilArray])),
             };
-            shown.push(workspace.show(entry)?);
-            stream.deliver(
-                group,
-                Delivery { at: workspace.now().0, count: delivery.count.saturating_add(1), ..delivery },
-            );
+            let Some(item) = item else { break };
+            shown.push(item);
+            if entry.is_some() {
+                let count = delivery.count.saturating_add(1);
+                stream.deliver(group, Delivery { at: workspace.now().0, count, ..delivery });
+            }
         }
         Ok(shown)
     }
 }
 
-/// Whether a read should deliver one more entry. A consumer that asks for a whole backlog gets a part, not an error.
+/// Whether one more entry should become pending.
 fn has_room(workspace: &Workspace<'_>, stream: &Stream) -> bool {
     stream.0.size() < limits::STREAM_BYTES.midpoint(MAX_COLLECTION_BYTES)
         && workspace.work < limits::STREAM_READ_WORK_BYTES
@@ -254,12 +271,12 @@ fn read(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result {
     };
     let wanted = read.streams().map(wanted).collect::<Result<Vec<_>>>()?;
     workspace.all_or_nothing(|workspace| {
-        let mut found = Vec::new();
+        let named =
+            |key: &Bytes, entries| Output::Array(vec![Output::Bulk(key.clone()), Output::Array(entries)]);
+        let names = read.streams().map(|(key, _)| named(key, Vec::new()).bytes()).sum();
+        let (mut page, mut found) = (Page::new(workspace, names), Vec::new());
         for ((key, _), wanted) in read.streams().zip(wanted) {
-            let entries = read.entries(workspace, key, wanted)?;
-            found.extend(
-                entries.map(|entries| Output::Array(vec![Output::Bulk(key.clone()), Output::Array(entries)])),
-            );
+            found.extend(read.entries(workspace, &mut page, key, wanted)?.map(|entries| named(key, entries)));
         }
         Ok(if found.is_empty() { Output::NilArray } else { Output::Array(found) })
     })

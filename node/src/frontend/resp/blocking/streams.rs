@@ -3,13 +3,14 @@
 use super::{Blocking, Kind, Performed};
 use crate::{
     frontend::{
-        Reply,
+        Command, Reply,
         resp::{RespFrontend, blocking::waiters::Waiter},
     },
     limits,
 };
+use futures::future::join_all;
 use shoal_commands::stream::read::Read;
-use shoal_proto::types::Output;
+use shoal_proto::types::{Output, Program};
 use std::sync::Arc;
 use tokio::time::timeout;
 
@@ -40,7 +41,8 @@ impl Blocking {
         waiter: &Waiter<'_>,
     ) -> Option<Performed> {
         let mut found = Vec::new();
-        for (number, program) in self.attempts().iter().enumerate() {
+        for number in self.order(frontend, waiter).await {
+            let program = &self.attempts()[number];
             let places = if self.whole.is_some() { 0..waiter.keys() } else { number..number + 1 };
             // Consumers that were blocked get the first entries. A newcomer tries in any case, since that creates its consumer.
             let mut may_try = !waiter.has_waited();
@@ -51,12 +53,35 @@ impl Blocking {
                 continue;
             }
             match self.attempt(frontend, waiter, program, places).await {
-                Ok(Ok(Reply::Performed(Output::Array(streams)))) => found.extend(streams),
+                Ok(Ok(Reply::Performed(Output::Array(streams)))) => found.push((number, streams)),
                 Ok(error) if found.is_empty() || self.kind == Kind::Read => return Some(error),
                 // A group has delivered the entries of earlier streams, and an error would hide them.
                 _ => {}
             }
         }
+        found.sort_by_key(|(number, _)| *number);
+        let found = Vec::from_iter(found.into_iter().flat_map(|(_, streams)| streams));
         (!found.is_empty()).then_some(Ok(Reply::Performed(Output::Array(found))))
+    }
+
+    /// The order of the attempts. Streams that seem to lack the group come first, so that the read fails before it has delivered anything.
+    async fn order(&self, frontend: &RespFrontend, waiter: &Waiter<'_>) -> Vec<usize> {
+        let mut order = Vec::from_iter(0..self.attempts().len());
+        if self.kind == Kind::ReadGroup && order.len() > 1 && !waiter.has_waited() {
+            let checks = Vec::from_iter(self.each.iter().map(|program| self.has_group(frontend, program)));
+            let has_group = join_all(checks).await;
+            order.sort_by_key(|number| has_group[*number]);
+        }
+        order
+    }
+
+    async fn has_group(&self, RespFrontend { backend, .. }: &RespFrontend, program: &Program) -> bool {
+        let check = Read::parse(&program.arguments).ok().and_then(|read| read.group_check(&program.keys));
+        let keyspace = backend.databases().keyspace(self.demand.0);
+        let Some(Ok(check)) = check.map(|check| self.relocated(&Arc::new(check), keyspace)) else {
+            return true;
+        };
+        let checked = backend.execute(Command::Query(check), self.terms.options).await;
+        !matches!(checked, Ok(Reply::Queried(reply)) if matches!(reply.output, Output::Error(_)))
     }
 }
