@@ -1,7 +1,7 @@
 //! Unions, intersections and differences of sets and sorted sets.
 
 use super::{Result, at_least, listing, members, number, operand};
-use crate::{ProgramError, Workspace, float, is, keyword, number::integer, table::prelude::*, words};
+use crate::{ProgramError, Workspace, float, is, keyword, limits, number::integer, table::prelude::*, words};
 use Operator::{Difference, Intersection, Union};
 use bytes::Bytes;
 use shoal_proto::types::{
@@ -235,6 +235,16 @@ fn count(
         [option, limit] if is(option, "LIMIT") => at_least(0, limit, "LIMIT can't be negative")?,
         _ => return Err(ProgramError::Syntax),
     };
-    let count = Operands::new(workspace, keys, types)?.combine(workspace, Intersection)?.len();
-    Ok(number(if limit == 0 { count } else { count.min(limit) }))
+    let mut sets = Operands::new(workspace, keys, types)?.weighted;
+    sets.sort_by_key(|(set, _)| set.elements().len());
+    let mut count = 0;
+    for member in sets[0].0.elements().iter() {
+        let holders = 1 + sets[1..].iter().take_while(|(set, _)| set.get(member.name).is_some()).count();
+        workspace.charge(member.name.len() + limits::ELEMENT_WORK_BYTES * sets.len().min(holders + 1))?;
+        count += usize::from(holders == sets.len());
+        if count == limit && limit > 0 {
+            break;
+        }
+    }
+    Ok(number(count))
 }

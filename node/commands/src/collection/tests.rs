@@ -1,11 +1,14 @@
 //! Commands on collections against naive ones. `node/tests/clients/differential.py` compares them with a real server.
 
 use crate::{
-    Item, parts,
+    Cell, Item, Workspace, parts,
+    program::call,
     tests::{check, keyspace, program, shown},
 };
 use proptest::{collection::vec, prelude::*, sample::select, test_runner::RngSeed};
-use shoal_proto::types::{Collection, Element, MAX_COLLECTION_BYTES, MAX_VALUE_BYTES, Output, Program};
+use shoal_proto::types::{
+    Collection, Element, MAX_COLLECTION_BYTES, MAX_VALUE_BYTES, Output, Program, Tag, UnixMillis, ValueType,
+};
 use std::collections::{BTreeMap, VecDeque};
 
 fn quoted(items: impl IntoIterator<Item = impl ToString>) -> String {
@@ -301,4 +304,16 @@ fn an_import_in_parts_gives_the_same_collection_even_if_it_repeats_them() {
             assert!(shown(&imported.run(&write)).starts_with("ERR"));
         }
     }
+}
+
+#[test]
+fn counting_an_intersection_ends_at_its_limit() {
+    let names = Vec::from_iter((0..10_000).map(|number: u32| number.to_string()));
+    let set = Collection::of(ValueType::Set, names.iter().map(|it| Element::named(it.as_bytes())).collect());
+    let item = Some(Item { value: set.try_into().unwrap(), expires_at: None });
+    let program = program("SINTERCARD 2 a b LIMIT 3");
+    let cell = |_: &_| Cell { item: item.clone(), ..Cell::default() };
+    let mut workspace = Workspace::new(&program.keys, UnixMillis(1), Tag::FIRST, cell);
+    assert_eq!(call(&mut workspace, &program.arguments), Ok(Output::Integer(3)));
+    assert!(workspace.work < 1_000, "{}", workspace.work);
 }
