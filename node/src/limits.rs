@@ -463,7 +463,7 @@ pub const IMPORT_STREAM_BYTES: usize = 256 * 1024 * 1024;
 pub const IMPORT_BATCH_BYTES: u64 = 4 * 1024 * 1024;
 /// The least time between two batches, so that a busy key is not copied for each change.
 pub const IMPORT_BATCH_PAUSE: Duration = Duration::from_millis(20);
-/// Words of the edits of one key in a batch. A key with more is copied.
+/// Words of edits after which a request that replays them takes no more.
 pub const IMPORT_REPLAYED_WORDS: usize = 16 * 1024;
 /// Copies that the source is asked for at once.
 pub const IMPORT_COPIES: usize = 64;

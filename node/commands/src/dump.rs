@@ -192,7 +192,7 @@ fn work(value: &Value) -> usize {
 fn replay(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
     let (key, mut unread, now) = (&arguments[1], arguments.len() - 2, workspace.now());
     for edit in groups(&arguments[2..]) {
-        if !is_replayable(edit) || edit.get(1) != Some(key) {
+        if replayed_key(edit) != Some(key) {
             return Err(ProgramError::Syntax);
         }
         let is_whole = |item: &&Item| item.value.collection().is_none_or(|hash| hash.expired(now) == 0);
@@ -209,5 +209,17 @@ fn replay(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, 
 /// Whether `SHOAL.REPLAY` takes the command: its effect follows from the value of its one key alone, exactly as in Redis.
 #[must_use]
 pub fn is_replayable(arguments: &[Bytes]) -> bool {
-    table::find(arguments).is_some_and(|command| command.has(REPLAYABLE))
+    table::find(arguments).is_some_and(|row| match (row.name, arguments) {
+        // So Redis 8 replicates `HINCRBYFLOAT`. A new expiry of a field may have passed when the edit arrives.
+        ("HSETEX", [_, _, option, ..]) => is(option, "KEEPTTL"),
+        ("LMOVE" | "RPOPLPUSH", [_, from, to, ..]) => from == to,
+        _ => row.has(REPLAYABLE),
+    })
+}
+
+/// The key of such a command.
+#[doc(hidden)]
+#[must_use]
+pub fn replayed_key(arguments: &[Bytes]) -> Option<&Bytes> {
+    arguments.get(table::find(arguments).filter(|_| is_replayable(arguments))?.keys.first as usize)
 }

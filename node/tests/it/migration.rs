@@ -1,6 +1,8 @@
 //! Keys move between real Redis servers, files and real nodes.
 
 mod files;
+mod functions;
+mod long_keys;
 mod source;
 mod tls;
 

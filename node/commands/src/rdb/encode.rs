@@ -1,7 +1,7 @@
 //! Writes values.
 
-use super::{kind, stream};
-use crate::stream::Stream;
+use super::{kind, packed, stream};
+use crate::stream::{Id, Stream};
 use shoal_proto::types::{Collection, UnixMillis, Value, ValueType};
 use std::str::FromStr;
 
@@ -53,6 +53,17 @@ impl FromStr for Format {
 #[must_use]
 pub fn has_expiring_fields(value: &Value, now: UnixMillis) -> bool {
     value.collection().and_then(|hash| next_expiry(hash, now)).is_some()
+}
+
+/// Whether it is a stream that Redis 8.8 and Valkey 9.1 encode otherwise than their predecessors. Each crashes on the other's encoding.
+#[doc(hidden)]
+#[must_use]
+pub fn has_disputed_length(value: &Value) -> bool {
+    let Some(stream) = value.collection().filter(|it| it.value_type() == ValueType::Stream) else {
+        return false;
+    };
+    let stream = Stream(stream.clone());
+    stream.entries(stream.places(Id::ALL)).flat_map(|entry| entry.words()).any(packed::is_disputed)
 }
 
 fn next_expiry(hash: &Collection, now: UnixMillis) -> Option<u64> {

@@ -49,13 +49,20 @@ pub struct Reader<'a> {
     source: &'a mut dyn Read,
     pub(super) version: u16,
     database: u64,
+    library: Option<Vec<u8>>,
 }
 
 impl<'a> Reader<'a> {
     /// # Errors
     /// When it is no RDB file.
     pub fn new(source: &'a mut dyn Read) -> Result<Self> {
-        Ok(Self { version: header(source)?, source, database: 0 })
+        Ok(Self { version: header(source)?, source, database: 0, library: None })
+    }
+
+    /// The source of the last [`Record::Library`], unless that is from a release candidate of Redis 7.0.
+    #[doc(hidden)]
+    pub fn take_library(&mut self) -> Option<Vec<u8>> {
+        self.library.take()
     }
 
     /// The next record; `None` at the end.
@@ -69,7 +76,10 @@ impl<'a> Reader<'a> {
             match input.byte()? {
                 kind::END => return Ok(None),
                 kind::AUXILIARY => return Ok(Some(Record::Auxiliary(input.string()?, input.string()?))),
-                kind::LIBRARY => return input.string().map(|_| Some(Record::Library)),
+                kind::LIBRARY => {
+                    self.library = Some(input.string()?);
+                    return Ok(Some(Record::Library));
+                }
                 kind::CANDIDATE_LIBRARY => {
                     return skip::candidate_library(input).map(|()| Some(Record::Library));
                 }
@@ -120,6 +130,13 @@ impl<'a> Writer<'a> {
         self.pending.push(kind::AUXILIARY);
         encode::string(&mut self.pending, name);
         encode::string(&mut self.pending, value);
+    }
+
+    /// Adds a [`Record::Library`], which Redis reads from 7.0 on.
+    #[doc(hidden)]
+    pub fn library(&mut self, source: &[u8]) {
+        self.pending.push(kind::LIBRARY);
+        encode::string(&mut self.pending, source);
     }
 
     /// Adds a key as it is at `now`. Redis refuses a file that has a key twice.

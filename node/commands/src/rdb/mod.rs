@@ -15,13 +15,13 @@ mod stream;
 
 pub use check::{check, verify};
 pub(crate) use elements::{fit_type, validated, validated_stream};
-pub use encode::{Format, has_expiring_fields};
+pub use encode::{Format, has_disputed_length, has_expiring_fields};
 pub use file::{Reader, Record, Writer};
 
 use crc::{CRC_64_REDIS, Crc, Table};
 use input::Input;
 use shoal_proto::types::{UnixMillis, Value, ValueType};
-use std::io;
+use std::io::{self, Read};
 
 static CHECKSUM: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS);
 
@@ -129,11 +129,21 @@ fn payload(value: &Value, format: Format, now: UnixMillis) -> Vec<u8> {
 /// # Errors
 /// When the payload is damaged or has an unknown type.
 pub fn from_payload(payload: &[u8]) -> Result<Decoded, RdbError> {
+    decode_payload(payload, |body, version| Input::new(body, version))
+}
+
+/// The same within the bounds of a file, for a payload that an operator has asked for.
+#[doc(hidden)]
+pub fn from_long_payload(payload: &[u8]) -> Result<Decoded, RdbError> {
+    decode_payload(payload, |body, version| Input::of_file(body, version))
+}
+
+fn decode_payload(payload: &[u8], input: fn(&mut dyn Read, u16) -> Input<'_>) -> Result<Decoded, RdbError> {
     let checked =
         payload.split_last_chunk().filter(|(rest, sum)| CHECKSUM.checksum(rest).to_le_bytes() == **sum);
     let (mut body, version) =
         checked.and_then(|(rest, _)| rest.split_last_chunk()).ok_or(RdbError::Checksum)?;
-    let mut input = Input::new(&mut body, u16::from_le_bytes(*version));
+    let mut input = input(&mut body, u16::from_le_bytes(*version));
     let mut kind = input.byte()?;
     if kind == kind::KEY_METADATA && !input.is_valkey {
         skip::key_metadata(&mut input)?;

@@ -132,13 +132,26 @@ impl<'a> Entries<'a> {
 }
 
 /// A listpack while it is written.
-#[derive(Default)]
 pub(super) struct Listpack {
     entries: Vec<u8>,
     len: usize,
+    /// It pads the [`DISPUTED`] lengths.
+    pads: bool,
+}
+
+/// Before Redis 8.8 and Valkey 9.1, these lengths of entries take one byte more than they need.
+const DISPUTED: [usize; 2] = [16_383, 2_097_151];
+
+/// Whether the entry of a string has such a length.
+pub(super) fn is_disputed(string: &[u8]) -> bool {
+    DISPUTED.contains(&(5 + string.len()))
 }
 
 impl Listpack {
+    pub(super) fn new(pads: bool) -> Self {
+        Self { entries: Vec::new(), len: 0, pads }
+    }
+
     pub(super) fn len(&self) -> usize {
         self.len
     }
@@ -164,10 +177,10 @@ impl Listpack {
         [&bytes.to_le_bytes()[..], &count.to_le_bytes(), &self.entries, &[END]].concat()
     }
 
-    /// The entry's own length follows it, in the widths that all releases read.
+    /// The entry's own length follows it.
     fn push(&mut self, head: &[u8], body: &[u8]) {
         let len = head.len() + body.len();
-        let width = 1 + [128, 16_383, 2_097_151].into_iter().filter(|bound| len >= *bound).count();
+        let width = 1 + len.ilog2() as usize / 7 + usize::from(self.pads && DISPUTED.contains(&len));
         let digit = |place: usize| (len >> (7 * place)) as u8 & 0x7f | u8::from(place + 1 < width) << 7;
         self.entries.extend(head.iter().chain(body).copied().chain((0..width).rev().map(digit)));
         self.len += 1;

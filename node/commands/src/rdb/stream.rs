@@ -169,7 +169,7 @@ pub(super) fn encode(out: &mut Vec<u8>, stream: &Stream, revision: usize) {
     number(out, packs.len() as u64);
     for entries in &packs {
         string(out, &entries[0].id.to_bytes());
-        string(out, &listpack(entries));
+        string(out, &listpack(entries, revision < COUNTERS));
     }
     let head = stream.head();
     number(out, stream.len() as u64);
@@ -200,8 +200,8 @@ fn packs(stream: &Stream) -> Vec<Vec<Entry<'_>>> {
 }
 
 /// Its entries share the fields of the first where they can.
-fn listpack(entries: &[Entry<'_>]) -> Vec<u8> {
-    let (first, mut pack) = (entries[0], Listpack::default());
+fn listpack(entries: &[Entry<'_>], is_portable: bool) -> Vec<u8> {
+    let (first, mut pack) = (entries[0], Listpack::new(is_portable));
     let shared = Vec::from_iter(first.words().step_by(2));
     [entries.len(), 0, shared.len()].into_iter().for_each(|count| pack.integer(count as i64));
     shared.iter().for_each(|field| pack.string(field));

@@ -15,27 +15,27 @@ const XGROUP: &[Command] = &[
         .doc("key group <id | $> [MKSTREAM] [ENTRIESREAD entries-read]", "Creates a consumer group")
         .on(SECOND)
         .uses(KeyUse::Insert)
-        .flags(STREAM | DENY_OOM),
+        .flags(STREAM | DENY_OOM | REPLAYABLE),
     Command::write("XGROUP|CREATECONSUMER", 5, NEW_CONSUMER, create_consumer)
         .doc("key group consumer", "Adds a consumer to a group")
         .on(SECOND)
         .uses(KeyUse::Insert)
-        .flags(STREAM | DENY_OOM),
+        .flags(STREAM | DENY_OOM | REPLAYABLE),
     Command::write("XGROUP|DELCONSUMER", 5, Event::stream("xgroup-delconsumer"), delete_consumer)
         .doc("key group consumer", "Removes a consumer, and forgets its pending entries")
         .on(SECOND)
         .uses(KeyUse::Trim)
-        .flags(STREAM),
+        .flags(STREAM | REPLAYABLE),
     Command::write("XGROUP|DESTROY", 4, Event::stream("xgroup-destroy"), destroy)
         .doc("key group", "Removes a consumer group")
         .on(SECOND)
         .uses(KeyUse::Trim)
-        .flags(STREAM),
+        .flags(STREAM | REPLAYABLE),
     Command::write("XGROUP|SETID", -5, Event::stream("xgroup-setid"), set_id)
         .doc("key group <id | $> [ENTRIESREAD entries-read]", "Sets the last id that a group has read")
         .on(SECOND)
         .uses(KeyUse::Update)
-        .flags(STREAM),
+        .flags(STREAM | REPLAYABLE),
     Command::help("XGROUP|HELP").flags(STREAM),
 ];
 

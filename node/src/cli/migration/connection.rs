@@ -209,11 +209,14 @@ pub(super) struct Input {
     pub(super) reader: BufReader<Box<dyn AsyncRead + Send + Unpin>>,
     /// Bytes of all lines and replies so far.
     pub(super) position: u64,
+    /// Longer strings are skipped.
+    pub(super) longest: u64,
 }
 
 impl Input {
     pub(super) fn new(reader: Box<dyn AsyncRead + Send + Unpin>) -> Self {
-        Self { reader: BufReader::with_capacity(limits::RESP_CHUNK_BYTES, reader), position: 0 }
+        let reader = BufReader::with_capacity(limits::RESP_CHUNK_BYTES, reader);
+        Self { reader, position: 0, longest: limits::RDB_RECORD_BYTES }
     }
 
     /// Waits for bytes, and consumes none.
@@ -263,7 +266,7 @@ impl Input {
     }
 
     async fn bulk(&mut self, len: u64) -> Result<Reply> {
-        let (mut bytes, mut left, is_kept) = (Vec::new(), len, len <= limits::RDB_RECORD_BYTES);
+        let (mut bytes, mut left, is_kept) = (Vec::new(), len, len <= self.longest);
         while left > 0 {
             let arrived = self.peek().await?;
             let part = left.min(arrived.len() as u64) as usize;

@@ -15,8 +15,8 @@ use crate::cli::{key_commands::positive_time, output, run::Signals};
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
+use shoal_commands::rdb::{self, Format, Writer};
 use shoal_membership::ring;
-use shoal_node::rdb::{self, Format, Writer};
 use shoal_proto::types::LevelsOf;
 use shoal_proto::types::{Collection, Consistency, DATABASES, Splice, UnixMillis, Value, Vnode};
 use std::{
@@ -67,24 +67,43 @@ pub(crate) struct Export {
     dump: Dump,
 }
 
-#[derive(Debug, Clone, Copy, ValueEnum)]
-enum Audience {
-    /// Redis from 5 on, and Valkey; fields of hashes lose their expiry
+#[derive(Debug, Clone, Copy, PartialEq, ValueEnum)]
+pub(super) enum Audience {
+    /// Redis from 5 on, and Valkey; without functions, and fields of hashes lose their expiry
     Portable,
     /// Redis from 7.4 on
     Redis,
     /// Valkey from 9 on
     Valkey,
+    /// A backup
+    #[value(skip)]
+    Shoal,
+}
+
+impl Audience {
+    fn format(self) -> Format {
+        match self {
+            Self::Portable => Format::Portable,
+            Self::Redis => Format::Redis74,
+            Self::Valkey | Self::Shoal => Format::Valkey9,
+        }
+    }
+
+    /// The warning for a stream whose encoding only some of these servers read.
+    fn disputed_length(self) -> Option<&'static str> {
+        match self {
+            Self::Portable => Some("Redis 8.8 and Valkey 9.1 crash on it, and need --format redis or valkey"),
+            Self::Redis | Self::Valkey => {
+                Some("servers before Redis 8.8 and Valkey 9.1 crash on it, and need --format portable")
+            }
+            Self::Shoal => None,
+        }
+    }
 }
 
 impl Export {
     pub(crate) async fn run(self) -> Result<ExitCode> {
-        let format = match self.format {
-            Audience::Portable => Format::Portable,
-            Audience::Redis => Format::Redis74,
-            Audience::Valkey => Format::Valkey9,
-        };
-        self.dump.run_as(format).await
+        self.dump.run_as(self.format).await
     }
 }
 
@@ -92,34 +111,34 @@ impl Backup {
     pub(crate) async fn run(self) -> Result<ExitCode> {
         match self.every {
             Some(every) => Schedule { dump: &self.dump, every, keep: self.keep }.run().await,
-            None => self.dump.run_as(Format::Valkey9).await,
+            None => self.dump.run_as(Audience::Shoal).await,
         }
     }
 }
 
 impl Dump {
-    async fn run_as(&self, format: Format) -> Result<ExitCode> {
+    async fn run_as(&self, audience: Audience) -> Result<ExitCode> {
         if self.file == Path::new(PIPE) {
-            return self.pipe(format).await;
+            return self.pipe(audience).await;
         }
         let (progress, mut signals) = (Progress::new(), Signals::install()?);
         tokio::select! {
             biased;
             () = signals.received() => bail!("interrupted: {} is not written", self.file.display()),
             never = progress.show() => match never {},
-            saved = Box::pin(self.save(&self.file, format, &progress, || Ok(()))) => saved?,
+            saved = Box::pin(self.save(&self.file, audience, &progress, || Ok(()))) => saved?,
         }
         progress.finish("wrote", self.cluster.target.json)
     }
 
     /// It catches no signal: there is nothing to remove, and a full pipe blocks the thread.
-    async fn pipe(&self, format: Format) -> Result<ExitCode> {
+    async fn pipe(&self, audience: Audience) -> Result<ExitCode> {
         ensure!(!output::is_terminal(), "standard output is a terminal: redirect it, or name a file");
         let (progress, mut sink) = (Progress::new(), BufWriter::new(io::stdout()));
         tokio::select! {
             biased;
             never = progress.show() => match never {},
-            written = Box::pin(self.write(&mut sink, format, &progress)) => written.context("cannot write to standard output")?,
+            written = Box::pin(self.write(&mut sink, audience, &progress)) => written.context("cannot write to standard output")?,
         }
         progress
             .finish_with("wrote", self.cluster.target.json, |report| Ok(writeln!(io::stderr(), "{report}")?))
@@ -129,11 +148,11 @@ impl Dump {
     pub(super) async fn save(
         &self,
         file: &Path,
-        format: Format,
+        audience: Audience,
         progress: &Progress,
         check: impl FnOnce() -> Result<()>,
     ) -> Result<()> {
-        self.try_save(file, format, progress, check)
+        self.try_save(file, audience, progress, check)
             .await
             .with_context(|| format!("cannot write {}", file.display()))
     }
@@ -141,7 +160,7 @@ impl Dump {
     async fn try_save(
         &self,
         file: &Path,
-        format: Format,
+        audience: Audience,
         progress: &Progress,
         check: impl FnOnce() -> Result<()>,
     ) -> Result<()> {
@@ -151,7 +170,7 @@ impl Dump {
         let folder = path.parent().unwrap_or(Path::new("/"));
         let mut partial =
             BufWriter::new(tempfile::Builder::new().prefix(".shoal-partial-").tempfile_in(folder)?);
-        self.write(&mut partial, format, progress).await?;
+        self.write(&mut partial, audience, progress).await?;
         check()?;
         let complete = partial.into_inner()?;
         complete.as_file().sync_all()?;
@@ -159,9 +178,9 @@ impl Dump {
         Ok(File::open(folder)?.sync_all()?)
     }
 
-    async fn write(&self, sink: &mut dyn Write, format: Format, progress: &Progress) -> Result<()> {
+    async fn write(&self, sink: &mut dyn Write, audience: Audience, progress: &Progress) -> Result<()> {
         let (remote, status, mut cluster) = self.cluster.connect_at(self.consistency).await?;
-        let mut writer = Writer::new(sink, format);
+        let mut writer = Writer::new(sink, audience.format());
         status
             .namespaces
             .iter()
@@ -181,9 +200,16 @@ impl Dump {
             .iter()
             .for_each(|database: &u64| writer.auxiliary(SINGLE_SLOT, database.to_string().as_bytes()));
         for library in cluster.ask(0, &[b"FUNCTION", b"LIST", b"WITHCODE"]).await?.items()? {
-            writer.auxiliary(LIBRARY, &library.items()?.last().context("a library has no code")?.text()?);
+            let source = library.items()?.last().context("a library has no code")?.text()?;
+            match audience {
+                Audience::Redis | Audience::Valkey => writer.library(&source),
+                Audience::Portable | Audience::Shoal => writer.auxiliary(LIBRARY, &source),
+            }
+            if audience == Audience::Portable {
+                progress.report().skip("libraries of functions (see --format)", None);
+            }
         }
-        let mut exporter = Exporter { writer, format, progress };
+        let mut exporter = Exporter { writer, audience, progress };
         for database in 0..DATABASES as u64 {
             let is_single = single.contains(&database);
             let vnodes = if is_single { 1 } else { status.vnodes.try_into()? };
@@ -204,7 +230,7 @@ impl Dump {
 
 struct Exporter<'a> {
     writer: Writer<'a>,
-    format: Format,
+    audience: Audience,
     progress: &'a Progress,
 }
 
@@ -264,9 +290,15 @@ impl Exporter<'_> {
     fn add(&mut self, database: u64, key: &Bytes, value: Dumped, now: UnixMillis) -> Result<()> {
         let Some((value, expiry)) = value else { return Ok(()) };
         self.writer.key(database, key, &value, expiry, now)?;
+        if let Some(warning) = self.audience.disputed_length().filter(|_| rdb::has_disputed_length(&value)) {
+            let key = output::printable(key);
+            self.progress.say(&format!(
+                "warning: the stream {key} has a value of 16,378 or 2,097,146 bytes: {warning}"
+            ));
+        }
         let mut report = self.progress.report();
         report.keys += 1;
-        if self.format == Format::Portable && rdb::has_expiring_fields(&value, now) {
+        if self.audience == Audience::Portable && rdb::has_expiring_fields(&value, now) {
             report.skip("expiries of fields (see --format)", Some(&Name { database, key: key.clone() }));
         }
         Ok(())

@@ -103,10 +103,6 @@ impl Restore {
         let (run, mut cluster) = Run::begin(&self.cluster).await?;
         let work = async {
             let loaded = run.load(&self.file, Some(&run.remote), &mut cluster).await?;
-            for source in &loaded.libraries {
-                let command: [&[u8]; _] = [b"FUNCTION", b"LOAD", b"REPLACE", source];
-                cluster.ask(0, &command).await.context("cannot restore a library of functions")?;
-            }
             for field in loaded.namespaces {
                 let (prefix, levels) =
                     namespace::decode(&field).context("a namespace in the file is damaged")?;

@@ -3,6 +3,7 @@
 use super::{
     Name,
     cluster::Cluster,
+    functions::LibraryChange,
     namespace, parse,
     report::Progress,
     write::{Write, Writes},
@@ -27,12 +28,13 @@ use tokio::sync::mpsc;
 pub(super) const FAR_DATABASE: &str = "databases beyond 15";
 /// The auxiliary field that names a single-slot database. It precedes all keys.
 pub(super) const SINGLE_SLOT: &[u8] = b"shoal-single-slot";
-/// The one that holds the source of a library of functions.
+/// The one that holds the source of a library of functions, in backups and where Redis 5 is to read the file.
 pub(super) const LIBRARY: &[u8] = b"shoal-library";
 
 /// What the decoder hands over.
 enum Step {
     SingleSlot(Database),
+    Library(Vec<u8>),
     Write(Writes),
 }
 
@@ -43,7 +45,6 @@ pub(super) struct Loaded {
     pub(super) unsupported: BTreeSet<Name>,
     pub(super) namespaces: Vec<Vec<u8>>,
     pub(super) database_levels: Vec<Vec<u8>>,
-    pub(super) libraries: Vec<Vec<u8>>,
     /// The database in which a replication stream goes on.
     pub(super) selected: u64,
     /// It is the beginning of an append-only log, whose other files have the later writes.
@@ -75,6 +76,10 @@ pub(super) async fn load(
                 continue;
             }
             (Step::SingleSlot(_), None) => continue,
+            (Step::Library(source), _) => {
+                LibraryChange::Load(source.into()).apply(cluster, progress).await?;
+                continue;
+            }
         };
         let (count, failures) = (writes.len(), writes.send(cluster).await?);
         let mut report = progress.report();
@@ -98,13 +103,20 @@ impl Decoder {
         file.rewind()?;
         let (mut reader, mut writes) = (Reader::new(&mut file)?, Writes::default());
         while let Some(record) = reader.record()? {
-            if let Record::Auxiliary(name, value) = &record
-                && name[..] == *SINGLE_SLOT
-            {
-                let database = parse::<u8>(value).and_then(Database::new);
-                batches.blocking_send(Step::SingleSlot(database.context("it names an unknown database")?))?;
+            match record {
+                Record::Auxiliary(name, value) if name == SINGLE_SLOT => {
+                    let database = parse::<u8>(&value).and_then(Database::new);
+                    batches
+                        .blocking_send(Step::SingleSlot(database.context("it names an unknown database")?))?;
+                }
+                Record::Auxiliary(name, source) if name == LIBRARY => {
+                    batches.blocking_send(Step::Library(source))?
+                }
+                Record::Library if let Some(source) = reader.take_library() => {
+                    batches.blocking_send(Step::Library(source))?;
+                }
+                record => self.take(record, &mut writes),
             }
-            self.take(record, &mut writes);
             if writes.is_full() {
                 batches.blocking_send(Step::Write(mem::take(&mut writes)))?;
             }
@@ -124,9 +136,6 @@ impl Decoder {
                 }
                 namespace::DATABASE_FIELD if self.loaded.database_levels.len() < DATABASES => {
                     self.loaded.database_levels.push(value)
-                }
-                LIBRARY if self.loaded.libraries.len() < limits::LIBRARIES => {
-                    self.loaded.libraries.push(value)
                 }
                 _ => {}
             },

@@ -8,6 +8,7 @@
 mod cluster;
 mod connection;
 mod export;
+mod functions;
 mod import;
 mod instant;
 mod load;

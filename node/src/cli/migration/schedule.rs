@@ -1,10 +1,12 @@
 //! `shoal backup --every`: takes backups into a directory, and removes the oldest.
 
-use super::{export::Dump, report::Progress};
+use super::{
+    export::{Audience, Dump},
+    report::Progress,
+};
 use crate::cli::{output, remote::Remote, run::Signals};
 use anyhow::{Context as _, Result, ensure};
 use shoal_membership::{Clock as _, env::SystemClock};
-use shoal_node::rdb::Format;
 use std::{
     convert::Infallible,
     fs,
@@ -70,7 +72,7 @@ impl Schedule<'_> {
             Ok(())
         };
         let path = self.path(now);
-        self.dump.save(&path, Format::Valkey9, progress, check).await?;
+        self.dump.save(&path, Audience::Shoal, progress, check).await?;
         taken.push(now);
         progress.finish(&format!("{}: wrote", path.display()), target.json)?;
         for old in taken.iter().rev().skip(self.keep.get()).map(|at| self.path(*at)) {

@@ -47,11 +47,17 @@ impl Write {
         Self { request, command, slot: value.collection().map(|_| ring::slot(key)), long, name }
     }
 
-    /// Runs commands on the key, each of which stands behind the number of its words.
-    pub(super) fn replay(name: Name, edits: &[Bytes]) -> Self {
-        let mut words: Vec<&[u8]> = vec![b"SHOAL.REPLAY", &name.key];
-        words.extend(edits.iter().map(|word| &word[..]));
-        let request = Request { bytes: command(&words), is_idempotent: false };
+    /// Runs as many of the first `edits` on the key as fit one request, and takes them off.
+    pub(super) fn replay(name: Name, edits: &mut &[Vec<Bytes>]) -> Self {
+        let mut words = vec![Bytes::from("SHOAL.REPLAY"), name.key.clone()];
+        while words.len() < limits::IMPORT_REPLAYED_WORDS
+            && let Some(edit) = edits.split_off_first()
+        {
+            words.push(edit.len().to_string().into());
+            words.extend_from_slice(edit);
+        }
+        let bytes = command(&Vec::from_iter(words.iter().map(|word| &word[..])));
+        let request = Request { bytes, is_idempotent: false };
         Self { request, command: b"SHOAL.REPLAY", slot: Some(ring::slot(&name.key)), long: None, name }
     }
 
@@ -74,7 +80,7 @@ impl Write {
     }
 }
 
-/// Writes of different keys.
+/// Writes of different keys, or replays of one key in their order.
 #[derive(Default)]
 pub(super) struct Writes {
     list: Vec<Write>,

@@ -17,7 +17,7 @@ pub(super) fn documented_rules() -> &'static str {
     manual.split('`').find(|part| part.contains("+psync")).unwrap()
 }
 
-async fn following(cluster: &TestCluster, url: &str) -> Process {
+pub(super) async fn following(cluster: &TestCluster, url: &str) -> Process {
     let import = import(cluster, url);
     eventually("it follows", async || import.stderr().contains("following")).await;
     import

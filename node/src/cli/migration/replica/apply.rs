@@ -11,6 +11,7 @@ use crate::cli::{
         Name,
         cluster::Scan,
         connection::interrupted,
+        functions::LibraryChange,
         load::FAR_DATABASE,
         write::{Write, Writes},
     },
@@ -38,6 +39,10 @@ impl Replica<'_> {
                     let what = format!("{} commands", printable(&command[0]).to_uppercase());
                     self.job.progress.report().skip(&what, None);
                 }
+                Effect::Library(LibraryChange::Flush) if self.job.merge => {
+                    self.job.progress.report().skip("FUNCTION FLUSH, because of --merge", None);
+                }
+                Effect::Library(change) => change.apply(&mut self.cluster, &self.job.progress).await?,
                 Effect::Flush(database) => self.flush(database, None).await?,
                 Effect::FlushSlot(slot) => self.flush(None, Some(slot)).await?,
                 Effect::SwapDatabases => {
@@ -49,10 +54,15 @@ impl Replica<'_> {
         }
         let mut writes = Writes::default();
         for (name, pending) in mem::take(&mut self.backlog.pending) {
-            writes.push(match pending {
-                Pending::Put(item) => Write::put(name, item.as_ref()),
-                Pending::Edits(edits) => Write::replay(name, &edits),
-            });
+            match pending {
+                Pending::Put(item) => writes.push(Write::put(name, item.as_ref())),
+                Pending::Edits(edits) => {
+                    let mut edits = &edits[..];
+                    while !edits.is_empty() {
+                        writes.push(Write::replay(name.clone(), &mut edits));
+                    }
+                }
+            }
         }
         self.write(writes).await
     }

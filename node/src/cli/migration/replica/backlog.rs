@@ -16,8 +16,8 @@ use std::{
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Pending {
     Put(Option<Item>),
-    /// Commands in their order, each behind the number of its words.
-    Edits(Vec<Bytes>),
+    /// Commands in their order.
+    Edits(Vec<Vec<Bytes>>),
 }
 
 #[derive(Debug, Default)]
@@ -46,11 +46,8 @@ impl Backlog {
         }
         match (change, self.pending.remove(&name).unwrap_or(Pending::Edits(Vec::new()))) {
             (Change::Put(item), _) => drop(self.pending.insert(name, Pending::Put(item))),
-            (Change::Edit(command), Pending::Edits(mut edits))
-                if offset > self.horizon && edits.len() + command.len() < limits::IMPORT_REPLAYED_WORDS =>
-            {
-                edits.push(command.len().to_string().into());
-                edits.extend(command);
+            (Change::Edit(command), Pending::Edits(mut edits)) if offset > self.horizon => {
+                edits.push(command);
                 self.pending.insert(name, Pending::Edits(edits));
             }
             _ => _ = self.stale.insert(name),
@@ -127,7 +124,7 @@ mod tests {
                 }
                 match backlog.pending.remove(&name) {
                     Some(Pending::Edits(_)) if rng.random_bool(0.1) => _ = backlog.stale.insert(name.clone()),
-                    Some(Pending::Edits(edits)) => held.extend(edits.chunks(2).map(|edit| edit[1][0])),
+                    Some(Pending::Edits(edits)) => held.extend(edits.iter().map(|edit| edit[0][0])),
                     Some(Pending::Put(_)) => held.clear(),
                     None => {}
                 }

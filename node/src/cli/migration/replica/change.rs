@@ -1,16 +1,14 @@
 //! Pure: what a command of a replication stream does to which keys.
 
-use crate::cli::migration::{Name, parse};
+use crate::cli::migration::{Name, functions::LibraryChange, parse};
 use bytes::Bytes;
+use shoal_commands::dump::replayed_key;
 use shoal_commands::table::{
     self,
     flags::{KEYSPACE, MOVES, NO_MANDATORY_KEYS, WRITE},
     keys::KeyUse,
 };
-use shoal_node::{
-    program::{Item, is_replayable},
-    rdb,
-};
+use shoal_node::{program::Item, rdb};
 use shoal_proto::types::{UnixMillis, Value};
 
 /// What has happened to one key.
@@ -36,6 +34,7 @@ pub(super) enum Effect {
     /// Empties one slot in all databases.
     FlushSlot(u16),
     SwapDatabases,
+    Library(LibraryChange),
     /// Whole slots come or go.
     Resharded,
     /// The key has come from a node of a Redis Cluster.
@@ -50,6 +49,10 @@ pub(super) fn effect(command: Vec<Bytes>, is_whole: bool, selected: &mut u64) ->
     let replaced = |key: &Bytes| (name(key), Change::Replaced);
     let replaced_in = |key: &Bytes, number: &[u8]| {
         (Name { database: parse(number).unwrap_or(database), ..name(key) }, Change::Replaced)
+    };
+    let edit = |verb: &'static str, key: &Bytes, rest: &[&Bytes]| {
+        let words = [verb.into(), key.clone()].into_iter().chain(rest.iter().copied().cloned());
+        (name(key), Change::Edit(words.collect()))
     };
     let set =
         |key: &Bytes, value: &Bytes, options: &[Bytes]| match (Value::new(value.clone()), expiry(options)) {
@@ -67,6 +70,10 @@ pub(super) fn effect(command: Vec<Bytes>, is_whole: bool, selected: &mut u64) ->
         (b"FLUSHALL", _) => return Effect::Flush(None),
         (b"FLUSHDB", _) => return Effect::Flush(Some(database)),
         (b"SWAPDB", _) => return Effect::SwapDatabases,
+        (b"FUNCTION", _) => {
+            let change = LibraryChange::of(arguments).filter(|_| is_whole);
+            return change.map_or(Effect::Unknown(database, command), Effect::Library);
+        }
         (b"CLUSTER", [action, slot, ..]) if action.eq_ignore_ascii_case(b"FLUSHSLOT") => {
             return parse(slot).map_or(Effect::Unknown(database, command), Effect::FlushSlot);
         }
@@ -86,7 +93,18 @@ pub(super) fn effect(command: Vec<Bytes>, is_whole: bool, selected: &mut u64) ->
             let to = options.windows(2).rfind(|pair| pair[0].eq_ignore_ascii_case(b"DB"));
             vec![to.map_or_else(|| replaced(key), |pair| replaced_in(key, &pair[1]))]
         }
-        (_, [key, ..]) if is_whole && is_replayable(&command) => vec![(name(key), Change::Edit(command))],
+        (b"SMOVE", [from, to, member]) if is_whole => {
+            vec![edit("SREM", from, &[member]), edit("SADD", to, &[member])]
+        }
+        // The stream does not tell which element has moved.
+        (b"RPOPLPUSH", [from, to]) if from != to => {
+            vec![edit("RPOP", from, &[]), (name(to), Change::Touched)]
+        }
+        (b"LMOVE", [from, to, side, _]) if from != to => {
+            let pop = if side.eq_ignore_ascii_case(b"LEFT") { "LPOP" } else { "RPOP" };
+            vec![edit(pop, from, &[]), (name(to), Change::Touched)]
+        }
+        _ if is_whole && let Some(key) = replayed_key(&command) => vec![(name(key), Change::Edit(command))],
         _ => match replaced_keys(&command) {
             Some(keys) => keys.iter().map(replaced).collect(),
             None => return Effect::Unknown(database, command),

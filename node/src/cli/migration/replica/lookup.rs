@@ -6,13 +6,13 @@ use crate::cli::migration::{
     connection::{Connection, Reply, command, interrupted},
 };
 use anyhow::{Context as _, Result};
-use shoal_node::{
-    program::Item,
-    rdb::{self, RdbError, Unsupported},
-};
+use shoal_commands::rdb::{self, RdbError, Unsupported};
+use shoal_node::{limits, program::Item};
 
 /// The commands that one copy takes.
 const READS: usize = 4;
+/// Redis may take more for a collection than Shoal does. A whole reply has room for this.
+const PAYLOAD_BYTES: u64 = limits::MIGRATION_REPLY_BYTES / 8 * 7;
 
 pub(super) struct Lookup {
     pub(super) connection: Connection,
@@ -33,6 +33,7 @@ pub(super) struct KeyCopy {
 
 impl Lookup {
     pub(super) async fn new(mut connection: Connection) -> Result<Self> {
+        connection.input.longest = PAYLOAD_BYTES;
         let has_expire_time = *connection.ask("COMMAND INFO pexpiretime").await?.at(0)? != Reply::Nil;
         Ok(Self { connection, has_expire_time, has_been_full: false, uses_multi: true })
     }
@@ -109,7 +110,7 @@ impl Lookup {
         let item = match payload {
             Reply::Nil => Ok(None),
             Reply::TooLong => Err(Unsupported::TooLarge.to_string()),
-            payload => match rdb::from_payload(&payload.text()?) {
+            payload => match rdb::from_long_payload(&payload.text()?) {
                 Ok(Ok(value)) => Ok(Some(Item { value, expires_at })),
                 Ok(Err(Unsupported::Empty)) => Ok(None),
                 Ok(Err(what)) => Err(what.to_string()),
