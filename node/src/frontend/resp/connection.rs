@@ -1,36 +1,33 @@
 //! One client: bytes from the socket to the pipeline and back.
 
 mod in_place;
+mod news;
 mod order;
 pub(super) mod patience;
 mod remote;
+mod replies;
+mod requests;
 
 use super::{
     RespFrontend,
     blocking::waiters::Unblocked,
     clients::{Holding, Present},
-    command::{self, CommandError, Context, Prepared},
+    command::Prepared,
     pipeline::{Arrival, Pipeline, hold::Hold},
-    plan::{Plan, answer::Answer},
-    push::{monitor, news::News, tracking::Mode},
+    plan::answer::Answer,
+    push::{news::News, tracking::Mode},
     redirects::Watch,
-    session::{self, Replies, Session},
+    session::{self, Session},
     stats::command_stats::Meter,
     transaction::{Phase, Transaction},
-    wire::{
-        output::Output,
-        parser::{Parsed, Parser},
-        quick::{Lookup, Short},
-        request::Request,
-        writer::{Protocol, Writer},
-    },
+    wire::{output::Output, parser::Parser},
 };
 use crate::{
     frontend::{Command, order::Written, rare::rare, receive::receive},
     limits,
-    metrics::{Ending, Refused},
+    metrics::Ending,
 };
-use bytes::{Buf as _, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use futures::FutureExt as _;
 use in_place::{Here, Prefetched};
 use patience::{Awaited, Patience};
@@ -502,19 +499,6 @@ impl<'a> Connection<'a> {
         }
     }
 
-    /// Looks up the keyspace of the selected database, also for a command that waits.
-    fn follow_swaps(&mut self) {
-        let (selected, databases) = (self.session.database, self.frontend.backend.databases());
-        self.session.select(selected, databases, &*self.frontend.backend);
-        let before = std::mem::replace(&mut self.databases, databases);
-        if before != databases
-            && let Some(Prepared::Plan(plan)) = &mut self.waiting
-            && let Err(error) = plan.follow_swap(selected, before, databases)
-        {
-            self.waiting = Some(Prepared::Refused(error.into()));
-        }
-    }
-
     /// Counts a slow program that has run in place. Returns whether others must have their turn.
     fn has_computed_enough(&mut self) -> bool {
         self.moved += limits::RESP_TURN_BYTES / limits::RESP_TURN_SCRIPTS;
@@ -530,72 +514,6 @@ impl<'a> Connection<'a> {
             && self.session.transaction == Phase::None
     }
 
-    /// Redirects the read at the front of what was received, if its client should ask again who owns which slots.
-    fn redirect(&mut self, now: UnixMillis) -> bool {
-        if !self.watch.is_on(&self.frontend.redirects) || self.parser.is_within() || self.waiting.is_some() {
-            return false;
-        }
-        let (frontend, session) = (self.frontend, &mut self.session);
-        let is_get = |short: &Short| short.lookup() == Some(Lookup::String) && session.may_be_redirected();
-        let Some((key, end)) = Short::find(&self.input).filter(is_get).map(|get| (get.word(1), get.end))
-        else {
-            return false;
-        };
-        let is_answered = self.pipeline.is_empty() && self.output.is_empty() && self.kept.is_none();
-        // A client that follows the redirect would leave its `WATCH` behind.
-        let is_alone = is_answered && !self.transaction.is_watching() && end == self.input.len();
-        let slot = frontend.info.key_slot(&self.input[key]);
-        let elsewhere = self.watch.redirect(&frontend.redirects, session, slot, is_alone, now);
-        if let Some(address) = &elsewhere {
-            self.input.advance(end);
-            session.command = "GET";
-            Writer::new(&mut self.output, session.protocol).error(&format!("MOVED {slot} {address}"));
-        }
-        elsewhere.is_some()
-    }
-
-    /// Until when the replies that are known wait for those behind them, if they do.
-    fn held_until(&mut self) -> Option<Instant> {
-        // A command that waits for the owners of earlier writes is as near as one that is under way.
-        let is_rest_near =
-            !self.pipeline.is_empty() && (!self.pipeline.is_about_all() || self.waiting.is_some());
-        self.output.whole().filter(|_| is_rest_near).and_then(|_| self.hold.deadline())
-    }
-
-    /// Whether the client must take replies before anything more is run.
-    fn is_full(&mut self) -> bool {
-        self.output.len() >= limits::RESP_CHUNK_BYTES && !self.may_pile_up() || self.kept.is_some()
-    }
-
-    /// Whether more is run although replies wait: for a client that may be sending all it has before it reads, and so that a
-    /// transaction does not stop half-way.
-    #[cold]
-    fn may_pile_up(&mut self) -> bool {
-        let is_running = self.session.transaction == Phase::Running;
-        self.is_ahead |= is_running || self.input.len() >= limits::RESP_AHEAD_BYTES;
-        let live = &self.frontend.live;
-        self.is_ahead && self.output.grown_bytes() < live.output_limit().min(live.client_memory() / 2)
-    }
-
-    /// Writes an answer, or keeps it until the client has taken those before it, if it would leave more unread than it may.
-    fn write(&mut self, answer: Answer) {
-        if let Some(question) = &mut self.transaction.question {
-            question.answer = Some(answer);
-            return;
-        }
-        if self.is_ahead && !self.output.is_empty() {
-            let bytes = answer.len();
-            if self.output.unsent() + bytes > self.frontend.live.output_limit() {
-                self.kept = Some((answer, bytes));
-                return;
-            }
-        }
-        match answer {
-            Answer::Encoded(replies) if self.output.is_empty() => self.output.encoded = replies.into(),
-            answer => answer.write(&mut Writer::new(&mut self.output, self.session.protocol)),
-        }
-    }
-
     /// Whether a request must wait for the end of a pause. `CLIENT` need not, which ends it, and neither does who has still to
     /// authenticate. A node that stops answers what it has received.
     fn is_held(&self, prepared: &Prepared) -> bool {
@@ -609,67 +527,6 @@ impl<'a> Connection<'a> {
             && self.session.identity.is_some()
             && self.stopping != Some(Ending::Shutdown)
             && self.frontend.pause.holds(is_write())
-    }
-
-    /// A client that follows prefixes may have heard of a change from an owner, and would keep an older copy for ever.
-    fn bypass_copies(&self, plan: &Plan) {
-        let named = plan.any_program().into_iter().flat_map(|it| &it.keys).map(|named| &named.key);
-        for key in plan.commands().iter().filter_map(Command::key).chain(named) {
-            self.frontend.backend.drop_copy(key);
-        }
-    }
-
-    /// Notes what the client is about to read: of what changes from now on it is told.
-    fn track(&self, plan: &Plan) {
-        let Some(tracking) = &self.session.tracking else { return };
-        let plain = plan
-            .commands()
-            .iter()
-            .filter(|command| command.is_read() && plan.any_program().is_none())
-            .filter_map(Command::key);
-        let atomic =
-            plan.any_program().into_iter().filter(|it| program::may_read(it)).flat_map(|it| &it.keys);
-        for key in plain.chain(atomic.map(|named| &named.key)) {
-            self.frontend.tracker.reads(tracking, self.frontend.backend.hears_of(key), key.as_bytes());
-        }
-    }
-
-    /// Tells the client what it has not asked for, once all it has asked for is answered: what it was told to forget it must
-    /// have got before.
-    fn tell_news(&mut self) {
-        self.mail = 0;
-        if self.notice.is_some() && self.is_between_replies() {
-            let notice = self.notice.take().filter(|_| self.session.notifications.is_some());
-            Writer::new(&mut self.output, Protocol::Resp3).encoded(&notice.unwrap_or_default());
-        }
-        if self.session.news.is_some() {
-            self.session.identity = self.frontend.gate.renewed(self.session.identity.take());
-        }
-        let session = &self.session;
-        let Some(news) = &session.news else { return };
-        if self.is_between_replies() {
-            let mut writer = Writer::new(&mut self.output, session.protocol);
-            let identity = session.identity.as_ref();
-            news.write(&mut writer, |key| identity.is_some_and(|it| it.may_read(key)));
-            let listens = session.protocol == Protocol::Resp3 || session.only_listens();
-            if listens && session.identity.is_some() {
-                news.take_messages(limits::RESP_CHUNK_BYTES).visible_to(identity).write(&mut writer);
-            } else {
-                news.take_messages(usize::MAX);
-            }
-        }
-        match news.message_bytes() {
-            Some(bytes) => self.mail = bytes,
-            None => self.present.end(Ending::OutputLimit),
-        }
-    }
-
-    /// Whether all that the client has asked for is answered, or blocks, and there is room for a push.
-    fn is_between_replies(&self) -> bool {
-        (self.pipeline.is_empty() || self.frontend.waiters.is_blocked(self.session.id))
-            && self.kept.is_none()
-            && !matches!(self.session.transaction, Phase::Asking | Phase::Running)
-            && self.output.len() < limits::RESP_CHUNK_BYTES
     }
 
     /// Notes what a turn has left.
@@ -702,179 +559,6 @@ impl<'a> Connection<'a> {
             output: self.output.held_bytes() + self.mail,
             running: self.pipeline.len() + usize::from(self.waiting.is_some()),
             under_way: self.pipeline.held_bytes() + self.kept.as_ref().map_or(0, |(_, bytes)| *bytes),
-        }
-    }
-
-    /// Prepares the next request, which may have been found to be `short`.
-    #[inline]
-    fn next_request(&mut self, short: Option<Short>, now: UnixMillis) -> Option<Prepared> {
-        if self.session.closing {
-            return None;
-        }
-        if self.session.transaction != Phase::None {
-            return self.next_of_transaction(now);
-        }
-        let parsed = match short {
-            Some(short) => Ok(short.take(&mut self.input)).inspect(|request| self.measure(request)),
-            None => self.parse()?,
-        };
-        self.session.begin();
-        Some(match parsed {
-            Ok(request) if self.session.only_listens() => command::check_subscribed(&request)
-                .map_or_else(Prepared::Refused, |()| self.prepare(request, now)),
-            Ok(request) if self.lacks_script(&request) => Prepared::Lacking(request),
-            Ok(request) => self.prepare(request, now),
-            Err(error) => Prepared::Refused(error),
-        })
-    }
-
-    /// The same between `MULTI` and `EXEC`, and while the commands between them are run.
-    #[cold]
-    fn next_of_transaction(&mut self, now: UnixMillis) -> Option<Prepared> {
-        if self.session.transaction == Phase::Asking {
-            return command::prepare_asking(&mut self.transaction);
-        }
-        if self.session.transaction == Phase::Running {
-            let Some(request) = self.transaction.pop() else {
-                self.session.transaction = Phase::None;
-                return self.next_request(None, now);
-            };
-            self.session.begin_within();
-            if let Some(Some(_)) = self.transaction.outputs.front() {
-                if self.frontend.monitors.watch() {
-                    self.frontend.monitors.show(&monitor::line(now, &self.session, &request));
-                }
-                return Some(Prepared::Local(command::tell_output, request));
-            }
-            self.transaction.outputs.pop_front();
-            return Some(self.prepare(request, now));
-        }
-        let parsed = self.parse()?;
-        self.session.begin_within();
-        Some(match parsed {
-            Ok(request) if self.lacks_script(&request) => Prepared::Lacking(request),
-            parsed => self.prepare_within(parsed, now),
-        })
-    }
-
-    /// Prepares a request that follows `MULTI`.
-    fn prepare_within(&mut self, parsed: Result<Request, CommandError>, now: UnixMillis) -> Prepared {
-        let prepared = match parsed {
-            Ok(request) => command::prepare_within(self.frontend, &mut self.session, request, now),
-            Err(error) => Prepared::Refused(error),
-        };
-        if matches!(prepared, Prepared::Refused(_)) {
-            // Nothing of a transaction takes effect in which one command cannot.
-            self.transaction.refuse();
-        }
-        prepared
-    }
-
-    fn parse(&mut self) -> Option<Result<Request, CommandError>> {
-        self.parser.grant(self.session.identity.is_some());
-        Some(match self.parser.next(&mut self.input).transpose()? {
-            Ok(Parsed::Request(request)) => {
-                self.measure(&request);
-                Ok(request)
-            }
-            Ok(Parsed::TooLarge(too_large)) => Err(too_large.into()),
-            Err(error) => Err(error.into()),
-        })
-    }
-
-    #[inline]
-    fn measure(&mut self, request: &Request) {
-        if let Some(meter) = &mut self.meter {
-            meter.request(self.session.id, request);
-        }
-    }
-
-    #[inline]
-    fn prepare(&mut self, request: Request, now: UnixMillis) -> Prepared {
-        let monitors = &self.frontend.monitors;
-        let line = (monitors.watch() && command::may_be_shown(&request))
-            .then(|| monitor::line(now, &self.session, &request));
-        let mut prepared = command::prepare(self.frontend, &mut self.session, request, now);
-        command::charge(self.frontend, &self.session, &mut prepared);
-        if let Some(line) = line.filter(|_| !matches!(prepared, Prepared::Refused(_))) {
-            monitors.show(&line);
-        }
-        match prepared {
-            Prepared::Plan(mut plan) => {
-                if self.transaction.is_watching() {
-                    command::read_at_quorum(self.frontend, &mut plan);
-                }
-                plan.tracked = self.session.keeps_copies();
-                (plan.terms.mute, plan.terms.protocol) = (self.session.is_mute(), self.session.protocol);
-                Prepared::Plan(plan)
-            }
-            prepared => prepared,
-        }
-    }
-
-    /// Answers what needs no coordinator.
-    fn answer(&mut self, prepared: Prepared) {
-        let (mut mute, place) = (self.session.is_mute(), self.output.place());
-        let writer = Writer::new(&mut self.output, self.session.protocol);
-        let (session, transaction) = (&mut self.session, &mut self.transaction);
-        let mut context = Context { frontend: self.frontend, session, transaction, writer };
-        let result = match prepared {
-            Prepared::Local(handler, request) => {
-                let result = handler(&mut context, &request);
-                self.present.agree(context.session);
-                // A confirmation is a message, and `CLIENT REPLY` silences only replies.
-                mute = mute && !(result.is_ok() && command::is_subscription(&request));
-                result
-            }
-            Prepared::Refused(error) => Err(error),
-            Prepared::Blocking(blocking) => {
-                // As in Redis, the wait for an element does not count.
-                if let Some(meter) = &mut self.meter {
-                    meter.end(0, false);
-                }
-                // A change of users looks at the permissions under which the client has begun to wait.
-                self.present.agree(context.session);
-                return self.pipeline.block(*blocking);
-            }
-            Prepared::ChangeUsers(change) => {
-                return self.pipeline.run_alone(self.frontend.change_users(*change), mute);
-            }
-            Prepared::Async(handler, request) => return self.begin_async(handler, request),
-            Prepared::Lacking(request) => return self.fetch_script(request),
-            Prepared::Plan(_) | Prepared::Fetched(_) => Ok(()),
-        };
-        let mut ending = Ending::Left;
-        if let Err(error) = result {
-            context.writer.error(&error.text());
-            self.wrong_passwords += u32::from(error == CommandError::WrongPassword);
-            let too_often = self.wrong_passwords >= limits::WRONG_PASSWORDS;
-            if error.ends_connection() || too_often {
-                let unproven = too_often || error == CommandError::Late;
-                ending = if unproven { Ending::Unproven } else { Ending::Protocol };
-                context.session.closing = true;
-            }
-        }
-        // `CLIENT REPLY ON` ends the silence, and is itself answered.
-        if mute && self.session.replies != Replies::On {
-            self.output.forget(place);
-        }
-        if self.session.closing {
-            self.stopping.get_or_insert(ending);
-        }
-    }
-
-    /// The client has not authenticated in time.
-    fn is_late(&mut self) {
-        self.frontend.gate.count(Refused::Late);
-        self.answer(Prepared::Refused(CommandError::Late));
-    }
-
-    /// Takes an answer that was waited for, and those after it that are known by now: many come together.
-    fn put(&mut self, answer: Option<Answer>) {
-        let mut next = answer;
-        while let Some(answer) = next {
-            self.write(answer);
-            next = if self.is_full() { None } else { self.pipeline.next().now_or_never().flatten() };
         }
     }
 

@@ -1,0 +1,79 @@
+//! What a client hears without asking: messages, notices, and changes of the keys that it tracks.
+
+use super::Connection;
+use crate::{
+    frontend::{
+        Command,
+        resp::{
+            plan::Plan,
+            transaction::Phase,
+            wire::writer::{Protocol, Writer},
+        },
+    },
+    limits,
+    metrics::Ending,
+};
+use shoal_commands::program;
+
+impl Connection<'_> {
+    /// Tells the client what it has not asked for, once all it has asked for is answered: what it was told to forget it must
+    /// have got before.
+    pub(super) fn tell_news(&mut self) {
+        self.mail = 0;
+        if self.notice.is_some() && self.is_between_replies() {
+            let notice = self.notice.take().filter(|_| self.session.notifications.is_some());
+            Writer::new(&mut self.output, Protocol::Resp3).encoded(&notice.unwrap_or_default());
+        }
+        if self.session.news.is_some() {
+            self.session.identity = self.frontend.gate.renewed(self.session.identity.take());
+        }
+        let session = &self.session;
+        let Some(news) = &session.news else { return };
+        if self.is_between_replies() {
+            let mut writer = Writer::new(&mut self.output, session.protocol);
+            let identity = session.identity.as_ref();
+            news.write(&mut writer, |key| identity.is_some_and(|it| it.may_read(key)));
+            let listens = session.protocol == Protocol::Resp3 || session.only_listens();
+            if listens && session.identity.is_some() {
+                news.take_messages(limits::RESP_CHUNK_BYTES).visible_to(identity).write(&mut writer);
+            } else {
+                news.take_messages(usize::MAX);
+            }
+        }
+        match news.message_bytes() {
+            Some(bytes) => self.mail = bytes,
+            None => self.present.end(Ending::OutputLimit),
+        }
+    }
+
+    /// Notes what the client is about to read: of what changes from now on it is told.
+    pub(super) fn track(&self, plan: &Plan) {
+        let Some(tracking) = &self.session.tracking else { return };
+        let plain = plan
+            .commands()
+            .iter()
+            .filter(|command| command.is_read() && plan.any_program().is_none())
+            .filter_map(Command::key);
+        let atomic =
+            plan.any_program().into_iter().filter(|it| program::may_read(it)).flat_map(|it| &it.keys);
+        for key in plain.chain(atomic.map(|named| &named.key)) {
+            self.frontend.tracker.reads(tracking, self.frontend.backend.hears_of(key), key.as_bytes());
+        }
+    }
+
+    /// A client that follows prefixes may have heard of a change from an owner, and would keep an older copy for ever.
+    pub(super) fn bypass_copies(&self, plan: &Plan) {
+        let named = plan.any_program().into_iter().flat_map(|it| &it.keys).map(|named| &named.key);
+        for key in plan.commands().iter().filter_map(Command::key).chain(named) {
+            self.frontend.backend.drop_copy(key);
+        }
+    }
+
+    /// Whether all that the client has asked for is answered, or blocks, and there is room for a push.
+    fn is_between_replies(&self) -> bool {
+        (self.pipeline.is_empty() || self.frontend.waiters.is_blocked(self.session.id))
+            && self.kept.is_none()
+            && !matches!(self.session.transaction, Phase::Asking | Phase::Running)
+            && self.output.len() < limits::RESP_CHUNK_BYTES
+    }
+}

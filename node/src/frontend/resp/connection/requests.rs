@@ -1,0 +1,166 @@
+//! Takes the next request off the input, and prepares it.
+
+use super::Connection;
+use crate::frontend::resp::{
+    command::{self, CommandError, Prepared},
+    push::monitor,
+    transaction::Phase,
+    wire::{
+        parser::Parsed,
+        quick::{Lookup, Short},
+        request::Request,
+        writer::Writer,
+    },
+};
+use bytes::Buf as _;
+use shoal_proto::types::UnixMillis;
+
+impl Connection<'_> {
+    /// Prepares the next request, which may have been found to be `short`.
+    #[inline]
+    pub(super) fn next_request(&mut self, short: Option<Short>, now: UnixMillis) -> Option<Prepared> {
+        if self.session.closing {
+            return None;
+        }
+        if self.session.transaction != Phase::None {
+            return self.next_of_transaction(now);
+        }
+        let parsed = match short {
+            Some(short) => Ok(short.take(&mut self.input)).inspect(|request| self.measure(request)),
+            None => self.parse()?,
+        };
+        self.session.begin();
+        Some(match parsed {
+            Ok(request) if self.session.only_listens() => command::check_subscribed(&request)
+                .map_or_else(Prepared::Refused, |()| self.prepare(request, now)),
+            Ok(request) if self.lacks_script(&request) => Prepared::Lacking(request),
+            Ok(request) => self.prepare(request, now),
+            Err(error) => Prepared::Refused(error),
+        })
+    }
+
+    /// Prepares a request that follows `MULTI`.
+    pub(super) fn prepare_within(
+        &mut self,
+        parsed: Result<Request, CommandError>,
+        now: UnixMillis,
+    ) -> Prepared {
+        let prepared = match parsed {
+            Ok(request) => command::prepare_within(self.frontend, &mut self.session, request, now),
+            Err(error) => Prepared::Refused(error),
+        };
+        if matches!(prepared, Prepared::Refused(_)) {
+            // Nothing of a transaction takes effect in which one command cannot.
+            self.transaction.refuse();
+        }
+        prepared
+    }
+
+    #[inline]
+    pub(super) fn prepare(&mut self, request: Request, now: UnixMillis) -> Prepared {
+        let monitors = &self.frontend.monitors;
+        let line = (monitors.watch() && command::may_be_shown(&request))
+            .then(|| monitor::line(now, &self.session, &request));
+        let mut prepared = command::prepare(self.frontend, &mut self.session, request, now);
+        command::charge(self.frontend, &self.session, &mut prepared);
+        if let Some(line) = line.filter(|_| !matches!(prepared, Prepared::Refused(_))) {
+            monitors.show(&line);
+        }
+        match prepared {
+            Prepared::Plan(mut plan) => {
+                if self.transaction.is_watching() {
+                    command::read_at_quorum(self.frontend, &mut plan);
+                }
+                plan.tracked = self.session.keeps_copies();
+                (plan.terms.mute, plan.terms.protocol) = (self.session.is_mute(), self.session.protocol);
+                Prepared::Plan(plan)
+            }
+            prepared => prepared,
+        }
+    }
+
+    /// Looks up the keyspace of the selected database, also for a command that waits.
+    pub(super) fn follow_swaps(&mut self) {
+        let (selected, databases) = (self.session.database, self.frontend.backend.databases());
+        self.session.select(selected, databases, &*self.frontend.backend);
+        let before = std::mem::replace(&mut self.databases, databases);
+        if before != databases
+            && let Some(Prepared::Plan(plan)) = &mut self.waiting
+            && let Err(error) = plan.follow_swap(selected, before, databases)
+        {
+            self.waiting = Some(Prepared::Refused(error.into()));
+        }
+    }
+
+    /// Redirects the read at the front of what was received, if its client should ask again who owns which slots.
+    pub(super) fn redirect(&mut self, now: UnixMillis) -> bool {
+        if !self.watch.is_on(&self.frontend.redirects) || self.parser.is_within() || self.waiting.is_some() {
+            return false;
+        }
+        let (frontend, session) = (self.frontend, &mut self.session);
+        let is_get = |short: &Short| short.lookup() == Some(Lookup::String) && session.may_be_redirected();
+        let Some((key, end)) = Short::find(&self.input).filter(is_get).map(|get| (get.word(1), get.end))
+        else {
+            return false;
+        };
+        let is_answered = self.pipeline.is_empty() && self.output.is_empty() && self.kept.is_none();
+        // A client that follows the redirect would leave its `WATCH` behind.
+        let is_alone = is_answered && !self.transaction.is_watching() && end == self.input.len();
+        let slot = frontend.info.key_slot(&self.input[key]);
+        let elsewhere = self.watch.redirect(&frontend.redirects, session, slot, is_alone, now);
+        if let Some(address) = &elsewhere {
+            self.input.advance(end);
+            session.command = "GET";
+            Writer::new(&mut self.output, session.protocol).error(&format!("MOVED {slot} {address}"));
+        }
+        elsewhere.is_some()
+    }
+
+    /// The same between `MULTI` and `EXEC`, and while the commands between them are run.
+    #[cold]
+    fn next_of_transaction(&mut self, now: UnixMillis) -> Option<Prepared> {
+        if self.session.transaction == Phase::Asking {
+            return command::prepare_asking(&mut self.transaction);
+        }
+        if self.session.transaction == Phase::Running {
+            let Some(request) = self.transaction.pop() else {
+                self.session.transaction = Phase::None;
+                return self.next_request(None, now);
+            };
+            self.session.begin_within();
+            if let Some(Some(_)) = self.transaction.outputs.front() {
+                if self.frontend.monitors.watch() {
+                    self.frontend.monitors.show(&monitor::line(now, &self.session, &request));
+                }
+                return Some(Prepared::Local(command::tell_output, request));
+            }
+            self.transaction.outputs.pop_front();
+            return Some(self.prepare(request, now));
+        }
+        let parsed = self.parse()?;
+        self.session.begin_within();
+        Some(match parsed {
+            Ok(request) if self.lacks_script(&request) => Prepared::Lacking(request),
+            parsed => self.prepare_within(parsed, now),
+        })
+    }
+
+    fn parse(&mut self) -> Option<Result<Request, CommandError>> {
+        self.parser.grant(self.session.identity.is_some());
+        Some(match self.parser.next(&mut self.input).transpose()? {
+            Ok(Parsed::Request(request)) => {
+                self.measure(&request);
+                Ok(request)
+            }
+            Ok(Parsed::TooLarge(too_large)) => Err(too_large.into()),
+            Err(error) => Err(error.into()),
+        })
+    }
+
+    #[inline]
+    fn measure(&mut self, request: &Request) {
+        if let Some(meter) = &mut self.meter {
+            meter.request(self.session.id, request);
+        }
+    }
+}
