@@ -70,6 +70,12 @@ impl<'a> Healer<'a> {
             wishes.accepts_loss = lease::revoke(replicas, before, members, AGREEMENT).await;
         }
         let situation = self.planner.situation(&wishes).await;
+        let dead = wishes.leaving.difference(&situation.living).map(NodeId::as_str);
+        let nodes = Vec::from_iter(dead).join(", ");
+        // The living begin their own changes.
+        if nodes.is_empty() && !wishes.rebalances {
+            return;
+        }
         let next = match plan(before, &wishes, &situation) {
             Ok(Some(_)) if wishes.rebalances && situation.rooms.values().any(Option::is_none) => return,
             Ok(Some(next)) => next,
@@ -77,7 +83,6 @@ impl<'a> Healer<'a> {
             Err(obstacle) => return self.complain(&obstacle),
         };
         let step = |record: &RingRecord| (record.number() == before.number()).then(|| next.clone());
-        let nodes = Vec::from_iter(wishes.leaving.iter().map(NodeId::as_str)).join(", ");
         match self.editor.edit(step, deadline).await {
             Ok(chosen) if *chosen != next => {}
             Ok(_) if wishes.rebalances => tracing::info!("the shares of the members are uneven: vnodes move"),

@@ -33,7 +33,7 @@ impl Members {
         let (mut complaints, mut published) = (LogGate::new(limits::LOGGED_AGAIN), None);
         while !self.is_fulfilled(&own).await {
             published.get_or_insert_with(|| Published::new(&self.cluster, wish.clone()));
-            self.rest(REST).await;
+            self.rest(REST, &own).await;
             if let Err(error) = self.attempt(&wish, &own).await {
                 if let Some(held_back) = complaints.pass(Instant::now()) {
                     tracing::warn!(%error, held_back, "cannot join yet");
@@ -56,7 +56,7 @@ impl Members {
             let _published = Published::new(&self.cluster, Wish::Leave);
             // A change is given up if one that takes over is gone.
             while !self.is_fulfilled(&own).await {
-                self.rest(REST.min(patience / 20)).await;
+                self.rest(REST.min(patience / 20), &own).await;
                 match self.attempt(&Wish::Leave, &own).await {
                     Ok(()) | Err(CoordinatorError::Unfinished { .. }) => {}
                     Err(error) => return Err(error),
@@ -86,8 +86,18 @@ impl Members {
         views.wait_for(is_known).await.is_ok_and(|view| view.record().is_some_and(|it| own.are_met_by(it)))
     }
 
-    /// Waits until the wishes of the nodes have not changed for so long, and it is this node's turn.
-    async fn rest(&self, length: Duration) {
+    /// Waits for this node's turn, unless another one begins a change for `own`. A wish that outlived it could undo a later one.
+    async fn rest(&self, length: Duration, own: &Wishes) {
+        let mut views = self.cluster.subscribe();
+        tokio::select! {
+            biased;
+            _ = views.wait_for(|view| view.record().is_some_and(|record| own.are_met_by(record))) => {}
+            () = self.await_turn(length) => {}
+        }
+    }
+
+    /// Waits until the wishes of the nodes have not changed for so long, and those before this one have had their chance.
+    async fn await_turn(&self, length: Duration) {
         let mut views = self.cluster.subscribe();
         let rested = async {
             loop {

@@ -54,6 +54,21 @@ async fn nodes_that_come_or_go_together_share_one_change() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_wish_to_join_that_is_fulfilled_does_not_undo_a_later_leave() {
+    let cluster = start(3, 1, PATIENCE).await;
+    let knows_the_record =
+        async || cluster.info(3).status().nodes.iter().filter(|node| node.info.ring.is_some()).count() >= 3;
+    eventually("it need not wait for gossip", knows_the_record).await;
+    let operator = async {
+        super::join(&cluster, 0, 3).await;
+        until_members_are(&cluster, &[0, 1, 2, 3]).await;
+        super::leave(&cluster, 0, 3).await;
+    };
+    tokio::join!(join(&cluster, &[3]), operator);
+    until_members_are(&cluster, &[0, 1, 2]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn newcomers_take_the_places_of_machines_that_die_in_turn() {
     let mut cluster = start_with(3, 2, |config| config.dead_node_grace = 15 * PATIENCE).await;
     fill(&cluster).await;
