@@ -24,6 +24,7 @@ async fn backup_is_one_instant(nodes: usize) {
         (Vec::from_iter((0..ACCOUNTS).map(|it| format!("a{it}"))), directory.path().join("all.rdb"));
     let setup = format!("MSET {} 0 step0 0; RPUSH list {}", accounts.join(" 0 "), "x".repeat(600_000));
     check(client, &setup, "OK; 1").await;
+    check(client, "HSETEX expiring EX 3600 FIELDS 1 f 0", "1").await;
     let is_done = Cell::new(false);
     let backup = async {
         let words = format!("backup {}", file.display());
@@ -35,7 +36,7 @@ async fn backup_is_one_instant(nodes: usize) {
         for step in (0..).take_while(|_| !is_done.get()) {
             let (from, to, next) = (step * 7 % ACCOUNTS, (step * 211 + 300) % ACCOUNTS, step + 1);
             let moves = format!("DECR a{from}; INCR a{to}; DEL step{step}; SET step{next} 0; RPUSH list y");
-            ask(client, &format!("MULTI; {moves}; EXEC")).await;
+            ask(client, &format!("MULTI; {moves}; HINCRBY expiring f 1; EXEC")).await;
         }
     };
     tokio::join!(backup, transfers);
@@ -44,7 +45,7 @@ async fn backup_is_one_instant(nodes: usize) {
     let units: Vec<i64> = redis::cmd("MGET").arg(&accounts).query_async(client).await.unwrap();
     assert_eq!(units.iter().sum::<i64>(), 0);
     let steps = ask(client, "LLEN list").await.parse::<u64>().unwrap() - 1;
-    check(client, "KEYS step*", &format!("[step{steps}]")).await;
+    check(client, "KEYS step*; HGET expiring f; TTL expiring", &format!("[step{steps}]; {steps}; -1")).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -152,30 +152,21 @@ impl Dump {
         progress: &Progress,
         check: impl FnOnce() -> Result<()>,
     ) -> Result<()> {
-        self.try_save(file, audience, progress, check)
-            .await
-            .with_context(|| format!("cannot write {}", file.display()))
-    }
-
-    async fn try_save(
-        &self,
-        file: &Path,
-        audience: Audience,
-        progress: &Progress,
-        check: impl FnOnce() -> Result<()>,
-    ) -> Result<()> {
-        // The rename must replace neither a link nor a device.
-        let path = if file.exists() { file.canonicalize()? } else { std::path::absolute(file)? };
-        ensure!(path.is_file() || !path.exists(), "it is no regular file; - writes to standard output");
-        let folder = path.parent().unwrap_or(Path::new("/"));
-        let mut partial =
-            BufWriter::new(tempfile::Builder::new().prefix(".shoal-partial-").tempfile_in(folder)?);
-        self.write(&mut partial, audience, progress).await?;
-        check()?;
-        let complete = partial.into_inner()?;
-        complete.as_file().sync_all()?;
-        complete.persist(&path)?;
-        Ok(File::open(folder)?.sync_all()?)
+        let saved = async {
+            // The rename must replace neither a link nor a device.
+            let path = if file.exists() { file.canonicalize()? } else { std::path::absolute(file)? };
+            ensure!(path.is_file() || !path.exists(), "it is no regular file; - writes to standard output");
+            let folder = path.parent().unwrap_or(Path::new("/"));
+            let mut partial =
+                BufWriter::new(tempfile::Builder::new().prefix(".shoal-partial-").tempfile_in(folder)?);
+            self.write(&mut partial, audience, progress).await?;
+            check()?;
+            let complete = partial.into_inner()?;
+            complete.as_file().sync_all()?;
+            complete.persist(&path)?;
+            Ok(File::open(folder)?.sync_all()?)
+        };
+        saved.await.with_context(|| format!("cannot write {}", file.display()))
     }
 
     async fn write(&self, sink: &mut dyn Write, audience: Audience, progress: &Progress) -> Result<()> {

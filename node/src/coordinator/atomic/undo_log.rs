@@ -124,7 +124,7 @@ impl UndoLog {
             part: value
                 .map(|value| value.collection().map_or_else(|| value.to_bytes(), |it| it.encode().into())),
             is_collection: value.is_some_and(|value| value.collection().is_some()),
-            expires_at: entry.as_ref().and_then(|entry| entry.rank().expires_at),
+            expires_at: entry.as_ref().and_then(Entry::key_expiry),
         })
     }
 }
