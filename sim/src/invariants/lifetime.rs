@@ -19,7 +19,9 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
         let touch = last_touch(history, miss, tag)?;
         let Answer::Acknowledged { tag: touched, expires_at, .. } = touch.answer else { return None };
         let fastest = history.wall(miss.end.plus(history.clock_bound));
-        let is_gone = is_deleted(history, miss.key, tag) || history.may_be_flushed(touched, miss.end);
+        let is_gone = is_deleted(history, miss.key, tag)
+            || history.may_be_flushed(touched, miss.end)
+            || (tag != touched && is_replaced(history, miss, touched));
         (lives(expires_at, fastest) && !is_gone).then(|| {
             let what = format!("{miss} came after {touch}");
             Violation::on("lifetime", history, miss.key, miss.end, what)
@@ -46,6 +48,12 @@ fn is_deleted(history: &History, key: KeyId, tag: Tag) -> bool {
     deletions.filter(|deletion| deletion.may_have_happened()).any(|deletion| deletion.is_of(tag))
 }
 
+/// The tombstone of a round does not name the version that it follows. That may be a later one than `touched`.
+fn is_replaced(history: &History, miss: &Operation, touched: Tag) -> bool {
+    let mut earlier = history.on(miss.key).filter(|it| it.start <= miss.end && it.may_have_happened());
+    earlier.any(|it| it.action == Action::Delete && it.own_tag() > Some(touched))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -68,11 +76,13 @@ mod tests {
     }
 
     #[test]
-    fn the_tombstone_of_a_round_ends_a_value_only_after_its_flush() {
+    fn the_tombstone_of_a_round_ends_a_value_only_after_its_flush_or_deletion() {
         let of_round = (1..).map(|bits| (1 << bits) - 1).find(|it| is_raised(tag(5), tag(*it))).unwrap();
         let missed = || miss_of(1, 11..12, of_round);
         assert_eq!(early(vec![touch(1, 2..3, 5), missed()]), 1);
         assert_eq!(early(vec![touch(1, 2..3, 5), flush(4..5, 6), missed()]), 0);
+        assert_eq!(early(vec![touch(1, 2..3, 5), delete(1, 4..5, 6), missed()]), 0);
+        assert_eq!(early(vec![touch(1, 2..3, 5), delete(1, 4..5, 4), missed()]), 1, "an older deletion");
     }
 
     #[test]

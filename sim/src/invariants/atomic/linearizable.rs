@@ -168,7 +168,7 @@ impl Search<'_> {
             let needed = open.iter().chain(&unspent).filter_map(|(_, step)| step.needs()).collect();
             // An increment of a value can wait until a call needs the sum.
             let can_wait = |step: &Step<'_>, state| {
-                step.amount().is_some() && order.state.is_some_and(|held| held.has_grown_to(state))
+                order.state.zip(step.amount()).is_some_and(|(held, amount)| held.has_grown_to(state, amount))
             };
             let waiting = unspent.iter().filter_map(|(call, step)| {
                 let amount = step.amount()?;

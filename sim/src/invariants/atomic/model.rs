@@ -22,9 +22,9 @@ pub(super) struct Held {
 }
 
 impl Held {
-    /// Whether `other` is the same but for a larger value.
-    pub(super) fn has_grown_to(self, other: State) -> bool {
-        other.is_some_and(|other| other.expiry == self.expiry && other.value > self.value)
+    /// Whether `other` is the same but for a value that is larger by `amount`.
+    pub(super) fn has_grown_to(self, other: State, amount: u64) -> bool {
+        self.value.is_some_and(|value| other == Some(self.with_value(value + amount)))
     }
 
     pub(super) fn with_value(self, value: u64) -> Self {

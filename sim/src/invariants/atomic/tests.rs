@@ -206,6 +206,13 @@ fn a_read_may_miss_a_value_that_is_renewed_as_it_expires() {
 }
 
 #[test]
+fn an_increment_in_doubt_may_follow_an_eviction() {
+    let calls = [(0..1, ONE_MORE, Number(1)), (2..3, Add(5, None), failed(true)), (4..5, Read, value(5))];
+    assert_eq!(broken(&calls), ["atomicity"]);
+    assert_eq!(broken_in(&Evidence { evicts: true, ..evidence(Vec::new()) }, &calls), [""; 0]);
+}
+
+#[test]
 fn a_flush_or_an_eviction_resets_counts_and_no_tokens() {
     let (flush, evicting) =
         ((2..3, Flush, Written(tag(1))), Evidence { evicts: true, ..evidence(Vec::new()) });
