@@ -1,4 +1,4 @@
-//! Pure: a voter's word on absent members. It never lets a member be cut off under a lease that it has renewed.
+//! A voter's word on absent members. It never lets a member be cut off under a lease that it has renewed.
 
 use crate::mutant;
 use shoal_peer::message::Absent;
