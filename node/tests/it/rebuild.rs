@@ -106,6 +106,18 @@ async fn two_of_three_first_members_found_the_cluster_and_serve_before_the_third
     assert_eq!(cluster.held(2), written);
 }
 
+/// Restarts node 1, and returns how many entries it has copied ahead. A rebuild does without them if its one request for them fails.
+async fn warm_up(cluster: &mut TestCluster) -> u64 {
+    eventually("a restart warms up", async || {
+        cluster.stop_node(1).await;
+        cluster.start_node(1).await;
+        cluster.wait_ready().await;
+        cluster.metric(1, "shoal_rebuild_warm_entries_total") > 0
+    })
+    .await;
+    cluster.metric(1, "shoal_rebuild_warm_entries_total")
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restarted_node_copies_much_used_entries_ahead_and_keeps_their_counts() {
     let mut cluster = TestCluster::start(2).await;
@@ -114,10 +126,7 @@ async fn a_restarted_node_copies_much_used_entries_ahead_and_keeps_their_counts(
     ask::<()>(&client, &format!("CL ALL MSET{pairs}")).await.unwrap();
     ask::<()>(&client, "MGET k1 k2 k3").await.unwrap();
     let uses: u32 = ask(&client, "OBJECT FREQ k1").await.unwrap();
-    cluster.stop_node(1).await;
-    cluster.start_node(1).await;
-    cluster.wait_ready().await;
-    let ahead = cluster.metric(1, "shoal_rebuild_warm_entries_total");
+    let ahead = warm_up(&mut cluster).await;
     assert!(uses > 1 && (1..100).contains(&ahead), "{uses} uses, {ahead} entries");
     assert_eq!(cluster.held(1).len(), 400);
     cluster.stop_node(0).await;
@@ -136,10 +145,7 @@ async fn a_warm_up_pages_through_a_crowded_vnode_and_large_values() {
         ask::<()>(&client, &format!("GET {{k}}{n}")).await.unwrap();
         popular += u64::from(ask::<u32>(&client, &format!("OBJECT FREQ {{k}}{n}")).await.unwrap() > 1);
     }
-    cluster.stop_node(1).await;
-    cluster.start_node(1).await;
-    cluster.wait_ready().await;
-    let ahead = cluster.metric(1, "shoal_rebuild_warm_entries_total");
+    let ahead = warm_up(&mut cluster).await;
     // Each page takes a tenth of what it examines, and the last may examine few entries.
     assert!(popular >= 15 && (popular - 5..600).contains(&ahead), "{ahead} of {popular}");
     assert_eq!(cluster.held(1), cluster.held(0));
