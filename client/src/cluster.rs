@@ -60,6 +60,12 @@ impl Routes {
         (node.experience() != Experience::Bad).then_some((index, node))
     }
 
+    /// The number of `node`, if it is still among them.
+    pub(crate) fn index_of(&self, node: &Arc<Node>) -> Option<u16> {
+        let is_it = |other: &Option<Arc<Node>>| other.as_ref().is_some_and(|other| Arc::ptr_eq(other, node));
+        self.nodes.iter().position(is_it).map(|index| index as u16)
+    }
+
     fn choose(&self, router: &Router, slot: u16, tried: &[u16]) -> Option<(u16, &Arc<Node>)> {
         let node = |index: u16| self.nodes.get(usize::from(index)).and_then(Option::as_ref);
         let experience = |index| node(index).map_or(Experience::None, |node| node.experience());

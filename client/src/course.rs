@@ -47,6 +47,9 @@ pub(crate) struct Course<'a> {
     maybe: bool,
     /// Nodes that could not be reached, and why.
     unreached: Vec<(String, String)>,
+    /// Nodes that cannot reach enough owners, and what the last one has said.
+    cut_off: SmallVec<[Arc<Node>; 2]>,
+    refusal: Option<ClientError>,
     /// Why a node that has reached enough owners could not meet the session.
     unmet: Option<String>,
     /// The deadline from then on.
@@ -96,6 +99,8 @@ impl<'a> Course<'a> {
             hedged: false,
             maybe: false,
             unreached: Vec::new(),
+            cut_off: SmallVec::new(),
+            refusal: None,
             unmet: None,
             unmet_deadline: begun + patience,
         }
@@ -241,11 +246,13 @@ impl<'a> Course<'a> {
         Job::Call(call)
     }
 
-    /// After every node was tried: a pause, and all of them again, as they are then.
+    /// After every node was tried: a pause, and all of them again, as they are then. While some are unreached, those that are cut off
+    /// get no further attempt: the unreached may be the majority.
     async fn next_round(&mut self) -> Result<(), ClientError> {
         let Some(wake) = self.round_ends() else {
             let attempts = std::mem::take(&mut self.unreached);
-            return Err(retry::last(ClientError::Connect { attempts }, self.maybe));
+            let error = self.refusal.take().unwrap_or(ClientError::Connect { attempts });
+            return Err(retry::last(error, self.maybe));
         };
         if wake >= self.deadline {
             sleep_until(self.deadline).await;
@@ -254,7 +261,9 @@ impl<'a> Course<'a> {
         sleep_until(wake).await;
         self.routes = self.cluster.routes();
         self.tried.clear();
-        self.unreached.clear();
+        if !std::mem::take(&mut self.unreached).is_empty() {
+            self.tried.extend(self.cut_off.iter().filter_map(|node| self.routes.index_of(node)));
+        }
         Ok(())
     }
 
@@ -294,6 +303,10 @@ impl<'a> Course<'a> {
             Err(error) if error.is_over_quota() => attempt.node.on_success(),
             // A node that reaches no other is as good as gone to those who need several.
             Err(_) => attempt.node.on_failure(),
+        }
+        if let Err(refusal @ ClientError::Unavailable { maybe: false, .. }) = &answer {
+            self.cut_off.push(attempt.node.clone());
+            self.refusal = Some(refusal.clone());
         }
         answer.map_err(|error| Failed { error, was_sent, index: attempt.index })
     }

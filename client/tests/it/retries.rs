@@ -1,7 +1,7 @@
 //! What a client repeats, how often, and under which tag.
 
 use crate::fake_cluster::{FakeCluster, config, eventually};
-use crate::fake_node::{DEFAULTS, Mood, k, v, within};
+use crate::fake_node::{DEFAULTS, FakeNode, Mood, k, v, within};
 use shoal_client::{CallOptions, Client, ClientConfig, ClientError, Tag};
 use shoal_proto::wire::kv::v1::failure::Kind;
 use shoal_proto::wire::kv::v1::operation::Op;
@@ -194,6 +194,19 @@ async fn a_read_asks_a_second_node_after_a_while_if_it_is_told_to() {
     // A write is not hedged; it is overtaken, later.
     client.set(k("a"), v("1"), None, &within(Duration::from_millis(400))).await.unwrap();
     assert_eq!((client.stats().hedges, client.stats().retries), (1, 1));
+}
+
+#[tokio::test]
+async fn a_node_without_a_quorum_is_asked_once_while_others_are_unreached_and_its_refusal_is_the_error() {
+    let cluster = FakeCluster::start().await;
+    cluster.nodes[0].feel(Mood::Fails(Kind::Unavailable, false));
+    cluster.nodes[1..].iter().for_each(FakeNode::stop);
+    for node in &cluster.nodes[1..] {
+        while node.connect().await.is_ok() {}
+    }
+    let error = cluster.connect().await.get(k("a"), &DEFAULTS).await.unwrap_err();
+    assert!(matches!(error, ClientError::Unavailable { maybe: false, .. }), "{error}");
+    assert_eq!(cluster.calls(), [1, 0, 0]);
 }
 
 #[tokio::test]
