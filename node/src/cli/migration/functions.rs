@@ -28,22 +28,25 @@ impl LibraryChange {
         }
     }
 
-    /// Reports a change that the cluster refuses as skipped.
-    pub(super) async fn apply(&self, cluster: &mut Cluster, progress: &Progress) -> Result<()> {
+    /// Reports a change that the cluster refuses as skipped, and returns the refusal.
+    pub(super) async fn apply(&self, cluster: &mut Cluster, progress: &Progress) -> Result<Option<String>> {
         let request = match self {
             Self::Load(source) => Request::idempotent(&[b"FUNCTION", b"LOAD", b"REPLACE", source]),
             Self::Delete(name) => Request::idempotent(&[b"FUNCTION", b"DELETE", name]),
             Self::Flush => Request::idempotent(&[b"FUNCTION", b"FLUSH"]),
         };
+        let mut refusal = None;
         let mut note = |_, reply| {
             // Each shard of a Redis Cluster deletes the library.
             if let Reply::Error(why) = reply
                 && why != "ERR Library not found"
             {
                 progress.report().skip(&format!("libraries of functions ({why})"), None);
+                refusal = Some(why);
             }
             Ok(())
         };
-        cluster.run(0, &[&request], &mut note).await
+        cluster.run(0, &[&request], &mut note).await?;
+        Ok(refusal)
     }
 }

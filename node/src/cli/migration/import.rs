@@ -103,6 +103,9 @@ impl Restore {
         let (run, mut cluster) = Run::begin(&self.cluster).await?;
         let work = async {
             let loaded = run.load(&self.file, Some(&run.remote), &mut cluster).await?;
+            if let Some(why) = loaded.library_refusal {
+                anyhow::bail!("cannot restore a library of functions: {why}");
+            }
             for field in loaded.namespaces {
                 let (prefix, levels) =
                     namespace::decode(&field).context("a namespace in the file is damaged")?;

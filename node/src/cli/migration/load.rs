@@ -43,6 +43,8 @@ enum Step {
 pub(super) struct Loaded {
     /// Keys that Shoal cannot hold.
     pub(super) unsupported: BTreeSet<Name>,
+    /// Why the cluster has refused a library of functions.
+    pub(super) library_refusal: Option<String>,
     pub(super) namespaces: Vec<Vec<u8>>,
     pub(super) database_levels: Vec<Vec<u8>>,
     /// The database in which a replication stream goes on.
@@ -65,6 +67,7 @@ pub(super) async fn load(
     let decoder =
         Decoder { only, now: cluster.now().await?, progress: progress.clone(), loaded: Loaded::default() };
     let decoding = tokio::task::spawn_blocking(move || decoder.run(file, &sender));
+    let mut library_refusal = None;
     while let Some(step) = batches.recv().await {
         let writes = match (step, settings) {
             (Step::Write(writes), _) => writes,
@@ -77,7 +80,8 @@ pub(super) async fn load(
             }
             (Step::SingleSlot(_), None) => continue,
             (Step::Library(source), _) => {
-                LibraryChange::Load(source.into()).apply(cluster, progress).await?;
+                let refusal = LibraryChange::Load(source.into()).apply(cluster, progress).await?;
+                library_refusal = library_refusal.or(refusal);
                 continue;
             }
         };
@@ -86,7 +90,8 @@ pub(super) async fn load(
         report.keys += count - failures.refused.len();
         failures.refused.iter().for_each(|(name, why)| report.skip(why, Some(name)));
     }
-    decoding.await?.with_context(|| format!("cannot read {title}"))
+    let loaded = decoding.await?.with_context(|| format!("cannot read {title}"))?;
+    Ok(Loaded { library_refusal, ..loaded })
 }
 
 struct Decoder {

@@ -58,6 +58,20 @@ async fn an_export_has_the_libraries_or_says_that_it_lacks_them() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_refused_library_fails_a_restore_and_is_skipped_by_an_import() {
+    let ((cluster, client), folder) = (cluster(1).await, tempdir().unwrap());
+    load(&client, "taken", 1).await;
+    let file = folder.path().join("backup").display().to_string();
+    shoal(&cluster, &format!("backup {file}"), 0).await;
+    run(&client, "FUNCTION FLUSH").await;
+    let rival = b"#!lua name=rival\nredis.register_function('taken', function() return 2 end)";
+    send::<()>(&client, "FUNCTION LOAD ?", rival).await.unwrap();
+    let said = shoal(&cluster, &format!("restore {file}"), 2).await;
+    assert!(said.stderr.contains("cannot restore a library of functions"), "{}", said.stderr);
+    shoal(&cluster, &format!("import {file}"), 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_format_chooses_the_width_of_a_disputed_length_and_the_export_warns() {
     let ((cluster, client), folder) = (cluster(1).await, tempdir().unwrap());
     let (value, file) = (vec![b'x'; 16_378], folder.path().join("dump.rdb"));

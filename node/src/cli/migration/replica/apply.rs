@@ -42,7 +42,7 @@ impl Replica<'_> {
                 Effect::Library(LibraryChange::Flush) if self.job.merge => {
                     self.job.progress.report().skip("FUNCTION FLUSH, because of --merge", None);
                 }
-                Effect::Library(change) => change.apply(&mut self.cluster, &self.job.progress).await?,
+                Effect::Library(change) => drop(change.apply(&mut self.cluster, &self.job.progress).await?),
                 Effect::Flush(database) => self.flush(database, None).await?,
                 Effect::FlushSlot(slot) => self.flush(None, Some(slot)).await?,
                 Effect::SwapDatabases => {
