@@ -3,7 +3,7 @@
 use super::{ANSWER, CoOwner};
 use crate::{
     limits,
-    replica::{Done, Nearby, Need, ReplicaRequest, Replicas, walks},
+    replica::{Done, Nearby, Need, ReplicaError, ReplicaRequest, ReplicaResult, Replicas, walks},
 };
 use shoal_peer::message::{Call, Changes, Entries, GetEntries, ListChanges, PeerError, Walk};
 use shoal_proto::types::{
@@ -72,7 +72,7 @@ impl Sources<'_> {
             source_generation: source.generation,
             popular: true,
         };
-        let ReplicaAnswer::RebuildPage(page) = self.ask_once(source, None, op).await? else { return None };
+        let ReplicaAnswer::RebuildPage(page) = self.ask(source, None, op).await? else { return None };
         Some(page)
     }
 
@@ -172,19 +172,24 @@ impl Sources<'_> {
 
     async fn ask(self, source: &Source, fence: Option<Fence>, op: ReplicaOp) -> Option<ReplicaAnswer> {
         for _ in 0..ATTEMPTS {
-            if let Some(answer) = self.ask_once(source, fence.clone(), op.clone()).await {
-                return Some(answer);
+            match self.ask_once(source, fence.clone(), op.clone()).await {
+                Ok(answer) => return Some(answer),
+                // The bulk stream may stand later than the one on which the source has answered.
+                Err(ReplicaError::Unreachable) => {
+                    self.0.peers.await_bulk_stream(&source.node, ANSWER / ATTEMPTS).await
+                }
+                Err(_) => {}
             }
         }
         None
     }
 
-    async fn ask_once(self, source: &Source, stamp: Option<Fence>, op: ReplicaOp) -> Option<ReplicaAnswer> {
+    async fn ask_once(self, source: &Source, stamp: Option<Fence>, op: ReplicaOp) -> ReplicaResult {
         let (tell, told) = oneshot::channel();
         let done = Done::new(move |outcome| drop(tell.send(outcome)));
         self.0
             .peers
             .submit(&source.node, ReplicaRequest { stamp, op, deadline: Instant::now() + ANSWER, done });
-        told.await.ok()?.ok()
+        told.await.unwrap_or(Err(ReplicaError::Disconnected))
     }
 }

@@ -106,15 +106,11 @@ async fn two_of_three_first_members_found_the_cluster_and_serve_before_the_third
     assert_eq!(cluster.held(2), written);
 }
 
-/// Restarts node 1, and returns how many entries it has copied ahead. A rebuild does without them if its one request for them fails.
+/// Restarts node 1, and returns how many entries it has copied ahead.
 async fn warm_up(cluster: &mut TestCluster) -> u64 {
-    eventually("a restart warms up", async || {
-        cluster.stop_node(1).await;
-        cluster.start_node(1).await;
-        cluster.wait_ready().await;
-        cluster.metric(1, "shoal_rebuild_warm_entries_total") > 0
-    })
-    .await;
+    cluster.stop_node(1).await;
+    cluster.start_node(1).await;
+    cluster.wait_ready().await;
     cluster.metric(1, "shoal_rebuild_warm_entries_total")
 }
 

@@ -34,14 +34,16 @@ impl Peers {
         if let Some(answered) = self.writes_beside(target, &link) {
             answered.await;
         }
-        while !link.is_up() && Instant::now() < deadline {
-            link.call();
-            tokio::time::sleep(LOOK_AGAIN).await;
-        }
+        await_stream(&link, deadline).await;
         let (tell, told) = oneshot::channel();
         let done = Done::new(move |outcome| drop(tell.send(outcome)));
         link.submit(ReplicaRequest { stamp: None, op: ReplicaOp::Publish(batch), deadline, done });
         matches!(told.await, Ok(Ok(ReplicaAnswer::Accepted)))
+    }
+
+    /// Waits until the bulk stream to `target` stands, at most for `timeout`.
+    pub(crate) async fn await_bulk_stream(&self, target: &NodeId, timeout: Duration) {
+        await_stream(&self.link_for(target, usize::MAX), Instant::now() + timeout).await;
     }
 
     /// Makes a call to a member or a gateway. See [`Link::send_call`].
@@ -79,5 +81,12 @@ impl Peers {
             (self.open(target, Lane::Bulk, closed.clone()), closed.drop_guard())
         };
         self.gateways.write().entry(target.clone()).or_insert_with(open).0.clone()
+    }
+}
+
+async fn await_stream(link: &Link, deadline: Instant) {
+    while !link.is_up() && Instant::now() < deadline {
+        link.call();
+        tokio::time::sleep(LOOK_AGAIN).await;
     }
 }
