@@ -1,14 +1,13 @@
-//! A voter's word on absent members. It never lets a member be cut off under a lease that it has renewed.
+//! Pure: a voter's word on absent members. It never lets a member be cut off under a lease that it has renewed.
 
 use crate::mutant;
 use shoal_peer::message::Absent;
 use shoal_proto::types::NodeId;
-use std::{collections::BTreeMap, time::Duration};
-use tokio::time::Instant;
+use std::{collections::BTreeMap, ops::Add, time::Duration};
 
 /// What this node thinks of the members that it cannot reach, and what it has promised about leases.
-#[derive(Debug, Default)]
-pub(crate) struct Absentees {
+#[derive(Debug)]
+pub(crate) struct Absentees<Instant> {
     pub(crate) verdicts: BTreeMap<NodeId, Absent>,
     /// When the leases end that it has renewed.
     renewed: BTreeMap<NodeId, Instant>,
@@ -16,7 +15,13 @@ pub(crate) struct Absentees {
     revoked: BTreeMap<NodeId, Instant>,
 }
 
-impl Absentees {
+impl<Instant> Default for Absentees<Instant> {
+    fn default() -> Self {
+        Self { verdicts: BTreeMap::new(), renewed: BTreeMap::new(), revoked: BTreeMap::new() }
+    }
+}
+
+impl<Instant: Copy + Ord + Add<Duration, Output = Instant>> Absentees<Instant> {
     /// Whether `node` gets a lease. One that can call but cannot be called gets none, or it could never be cut off.
     pub(super) fn renew(&mut self, node: NodeId, length: Duration, now: Instant) -> bool {
         self.expire(now);
@@ -46,7 +51,7 @@ impl Absentees {
     }
 }
 
-fn extend(ends: &mut BTreeMap<NodeId, Instant>, node: NodeId, end: Instant) {
+fn extend<Instant: Copy + Ord>(ends: &mut BTreeMap<NodeId, Instant>, node: NodeId, end: Instant) {
     ends.entry(node).and_modify(|known| *known = end.max(*known)).or_insert(end);
 }
 
@@ -59,7 +64,7 @@ mod tests {
 
     #[test]
     fn a_member_is_either_leased_or_cut_off() {
-        let (mut voter, start) = (Absentees::default(), Instant::now());
+        let (mut voter, start) = (Absentees::default(), Duration::ZERO);
         assert!(!voter.revoke(&[node_id(1)], TIME, start), "it is not absent");
         assert!(voter.renew(node_id(1), TIME, start));
 

@@ -20,18 +20,14 @@ impl LocalReplica {
             Request::GetAbsent(_) => {
                 Reply::GetAbsent(Vec::from_iter(self.vnodes.standing.lock().absentees.verdicts.clone()))
             }
-            Request::RenewLease(RenewLease { node, millis }) => {
-                Reply::RenewLease(self.ring.epoch_unless_removing(node).filter(|_| {
-                    self.vnodes.standing.lock().absentees.renew(
-                        node.clone(),
-                        duration(*millis),
-                        Instant::now(),
-                    )
-                }))
+            Request::RenewLease(RenewLease { node, length }) => {
+                let renew =
+                    || self.vnodes.standing.lock().absentees.renew(node.clone(), *length, Instant::now());
+                Reply::RenewLease(self.ring.epoch_unless_removing(node).filter(|_| renew()))
             }
-            Request::RevokeLeases(RevokeLeases { members, millis }) => {
+            Request::RevokeLeases(RevokeLeases { members, window }) => {
                 let absentees = &mut self.vnodes.standing.lock().absentees;
-                Reply::RevokeLeases(absentees.revoke(members, duration(*millis), Instant::now()))
+                Reply::RevokeLeases(absentees.revoke(members, *window, Instant::now()))
             }
             Request::GetChunk(call) => Reply::GetChunk(self.chunk(&call.wanted)),
             Request::GetChecksums(call) => Reply::GetChecksums(self.checksums(&call.keys)),
@@ -46,10 +42,6 @@ impl LocalReplica {
             _ => return None,
         })
     }
-}
-
-fn duration(millis: u32) -> Duration {
-    Duration::from_millis(millis.into())
 }
 
 impl Replicas {

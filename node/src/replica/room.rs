@@ -40,7 +40,7 @@ impl From<Capacity> for Room {
 pub(crate) struct Standing {
     pub(crate) progress: Progress,
     pub(crate) last_shortage: Option<Shortage>,
-    pub(crate) absentees: Absentees,
+    pub(crate) absentees: Absentees<tokio::time::Instant>,
     /// The last change of members, and when this node learnt of it.
     pub(crate) change: Option<(u64, Instant)>,
 }

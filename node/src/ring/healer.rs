@@ -66,10 +66,13 @@ impl<'a> Healer<'a> {
         let (replicas, deadline) = (&self.planner.replicas, Instant::now() + AGREEMENT);
         let view = replicas.local.cluster.view();
         let Some(before) = view.record() else { return };
-        if let Some(members) = healing::to_cut_off(before, &self.planner.living(&view), &wishes) {
+        let cut_off = healing::to_cut_off(before, &self.planner.living(&view), &wishes);
+        wishes.accepts_loss = cut_off.is_some();
+        let situation = self.planner.situation(&wishes).await;
+        // A member without a lease serves only ONE, so it keeps its lease unless there is a plan.
+        if let Some(members) = cut_off.filter(|_| matches!(plan(before, &wishes, &situation), Ok(Some(_)))) {
             wishes.accepts_loss = lease::revoke(replicas, before, members, AGREEMENT).await;
         }
-        let situation = self.planner.situation(&wishes).await;
         let dead = wishes.leaving.difference(&situation.living).map(NodeId::as_str);
         let nodes = Vec::from_iter(dead).join(", ");
         // The living begin their own changes.

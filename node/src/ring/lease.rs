@@ -43,7 +43,7 @@ pub(super) async fn revoke(
     members: Vec<NodeId>,
     window: Duration,
 ) -> bool {
-    let call = RevokeLeases { members, millis: window.as_millis() as u32 };
+    let call = RevokeLeases { members, window };
     let replies = ask_voters(replicas, record, call, TIMEOUT).await;
     let agreeing = replies.iter().filter(|reply| **reply == Ok(true)).count();
     2 * agreeing > replies.len() && !replies.contains(&Err(PeerError::UnknownCall))
@@ -70,7 +70,7 @@ async fn renew(replicas: &Replicas, view: &ClusterView, length: Duration) -> boo
     if RingLedger::voter_ids(record).len() <= 2 * record.quorum() || record.quorum() == 1 {
         return true;
     }
-    let call = RenewLease { node: view.me().clone(), millis: length.as_millis() as u32 };
+    let call = RenewLease { node: view.me().clone(), length };
     let replies = ask_voters(replicas, record, call, TIMEOUT).await;
     let known = replicas.local.ring.record().map_or(0, |record| record.epoch());
     let agreeing = replies.iter().filter(|reply| match reply {

@@ -19,7 +19,7 @@ use shoal_proto::types::{
     Value, Version, Vnode,
 };
 use smallvec::SmallVec;
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 /// Items of a list that get room before they have arrived.
 const RESERVED: usize = 16;
@@ -195,6 +195,7 @@ packed!(for (), |_it, _bytes| {}, |_source| Some(()));
 packed!(for Vnode, |it, bytes| it.0.pack(bytes), |source| source.next().map(Self));
 packed!(for Tag, |it, bytes| it.to_bits().pack(bytes), |source| source.unread.tag()?);
 packed!(for UnixMillis, |it, bytes| it.0.pack(bytes), |source| Some(source.unread.expiry()?.unwrap_or_default()));
+packed!(for Duration, |it, bytes| (it.as_millis() as u64).pack(bytes), |source| source.next().map(Self::from_millis));
 packed!(for Version, |it, bytes| write_version(it, bytes), |source| read_version(&mut source.unread));
 packed!(for Bytes, |it, bytes| pack_bytes(it, bytes), |source| source.bytes());
 packed!(for String, |it, bytes| pack_bytes(it.as_bytes(), bytes), |source| source.text());

@@ -7,7 +7,7 @@ use crate::{
 };
 use bytes::Bytes;
 use shoal_proto::types::{NodeId, OperationNumber, Program, Tag, TierStats, Vnode};
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 /// Makes a struct of each row, and a variant of [`Request`] and of [`Reply`].
 macro_rules! calls {
@@ -137,9 +137,9 @@ calls! {
     /// The members that the node has been unable to reach for some time.
     19 GetAbsent -> Vec<(NodeId, Absent)>;
     /// Has the voter agree to no cut-off of `node` for so long. If it promises that, the reply is its epoch.
-    20 RenewLease { node: NodeId, millis: u32 } -> Option<u64>;
+    20 RenewLease { node: NodeId, length: Duration } -> Option<u64>;
     /// Whether the voter lets `members` be cut off. It then renews none of their leases for so long.
-    21 RevokeLeases { members: Vec<NodeId>, millis: u32 } -> bool;
+    21 RevokeLeases { members: Vec<NodeId>, window: Duration } -> bool;
 
     /// The next entries of a vnode; `None` unless it is ready under the expected generation.
     40 GetEntries { walk: Walk } -> Option<Entries>;

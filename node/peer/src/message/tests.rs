@@ -7,6 +7,7 @@ use bytes::Bytes;
 use shoal_proto::types::{
     Entry, Key, Listed, NamedKey, NodeId, OperationNumber, Program, Tag, TierStats, UnixMillis, Vnode,
 };
+use std::time::Duration;
 
 /// A request of each call, with a reply.
 pub(crate) fn samples() -> Vec<(Request, Reply)> {
@@ -48,8 +49,14 @@ pub(crate) fn samples() -> Vec<(Request, Reply)> {
         (ConfirmWrites.into(), Reply::ConfirmWrites(vec![NodeId::new("a").unwrap()])),
         (KeepPop { client: 3, number, program }.into(), Reply::KeepPop(true)),
         (GetAbsent.into(), Reply::GetAbsent(vec![(NodeId::new("a").unwrap(), Absent::Expendable)])),
-        (RenewLease { node: NodeId::new("a").unwrap(), millis: 1 }.into(), Reply::RenewLease(Some(2))),
-        (RevokeLeases { members: Vec::new(), millis: 1 }.into(), Reply::RevokeLeases(true)),
+        (
+            RenewLease { node: NodeId::new("a").unwrap(), length: Duration::from_millis(1) }.into(),
+            Reply::RenewLease(Some(2)),
+        ),
+        (
+            RevokeLeases { members: Vec::new(), window: Duration::from_secs(1) }.into(),
+            Reply::RevokeLeases(true),
+        ),
         (GetStartId.into(), Reply::GetStartId(u64::MAX)),
         (CountReceivers { kind, channel: "c".into() }.into(), Reply::CountReceivers(2)),
         (CountSubscribers { kind, channels: words() }.into(), Reply::CountSubscribers(vec![1, 2])),
