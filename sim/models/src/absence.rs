@@ -2,9 +2,8 @@
 
 use crate::{
     model::Model,
-    testing::{assert_kept, assert_needed},
+    testing::{Without, assert_kept, assert_needed, hash},
 };
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 const CRASHING: usize = 0;
 const ABSENT: usize = 2;
@@ -66,18 +65,13 @@ enum Step {
     },
 }
 
-/// The rule without one sentence.
-struct Without(Option<Sentence>);
+type Rule = Without<Sentence>;
 
 fn counted(fence: Fence) -> usize {
     if fence == Fence::LeftBehind { ABSENT } else { ABSENT + 1 }
 }
 
-impl Without {
-    fn has(&self, sentence: Sentence) -> bool {
-        self.0 != Some(sentence)
-    }
-
+impl Rule {
     fn come_back(&self, state: &mut State, hears_all: bool) -> Option<()> {
         let (others, [own]) = state.owners.split_at_mut(ABSENT) else { return None };
         let heard = &mut others[usize::from(!hears_all)..];
@@ -94,7 +88,7 @@ impl Without {
     }
 }
 
-impl Model for Without {
+impl Model for Rule {
     type State = State;
     type Step = Step;
     type Broken = &'static str;
@@ -171,7 +165,7 @@ impl Model for Without {
     }
 
     fn fingerprint(&self, state: &State) -> u64 {
-        BuildHasherDefault::<DefaultHasher>::default().hash_one(state)
+        hash(state)
     }
 
     fn judge(&self, state: &State) -> Option<&'static str> {
@@ -185,12 +179,12 @@ impl Model for Without {
 
 #[test]
 fn no_write_is_lost_and_no_deleted_value_returns() {
-    assert_kept("absence", &Without(None), 1_000_000);
+    assert_kept("absence", &Without::<Sentence>(None), 1_000_000);
 }
 
 #[test]
 fn no_sentence_of_the_rule_can_be_left_out() {
     for sentence in [Sentence::CoverItsWrites, Sentence::KeepUntilCovered, Sentence::DropOnceCovered] {
-        assert_needed(sentence, "absence", &Without(Some(sentence)), &Without(None));
+        assert_needed(sentence, "absence", &Without(Some(sentence)), &Without::<Sentence>(None));
     }
 }

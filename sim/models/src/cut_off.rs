@@ -5,9 +5,8 @@
 
 use crate::{
     model::Model,
-    testing::{assert_kept, assert_needed},
+    testing::{Without, assert_kept, assert_needed, hash},
 };
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 const OTHERS: usize = 5;
 /// With the pair itself, half of the voters.
@@ -60,14 +59,7 @@ enum Step {
     Accept(usize),
 }
 
-/// The rule without one sentence.
-struct Without(Option<Sentence>);
-
-impl Without {
-    fn has(&self, sentence: Sentence) -> bool {
-        self.0 != Some(sentence)
-    }
-}
+type Rule = Without<Sentence>;
 
 impl State {
     fn count(&self, holds: fn(&Voter) -> bool) -> usize {
@@ -75,7 +67,7 @@ impl State {
     }
 }
 
-impl Model for Without {
+impl Model for Rule {
     type State = State;
     type Step = Step;
     type Broken = &'static str;
@@ -133,7 +125,7 @@ impl Model for Without {
     fn fingerprint(&self, state: &State) -> u64 {
         let mut state = *state;
         state.voters.sort();
-        BuildHasherDefault::<DefaultHasher>::default().hash_one(state)
+        hash(state)
     }
 
     fn judge(&self, state: &State) -> Option<&'static str> {
@@ -144,13 +136,13 @@ impl Model for Without {
 
 #[test]
 fn no_lease_outlasts_a_cut_off() {
-    assert_kept("cut-off", &Without(None), 1_000_000);
+    assert_kept("cut-off", &Without::<Sentence>(None), 1_000_000);
 }
 
 #[test]
 fn no_sentence_of_the_rule_can_be_left_out() {
     use Sentence::*;
     for sentence in [CountFromAsking, AwaitLease, WithholdInElection, WithholdOnceAccepted] {
-        assert_needed(sentence, "cut-off", &Without(Some(sentence)), &Without(None));
+        assert_needed(sentence, "cut-off", &Without(Some(sentence)), &Without::<Sentence>(None));
     }
 }

@@ -3,9 +3,8 @@
 
 use crate::{
     model::Model,
-    testing::{assert_kept, assert_needed},
+    testing::{Without, assert_kept, assert_needed, hash},
 };
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 const NODES: usize = 4;
 const SURVIVORS: usize = 2;
@@ -55,18 +54,13 @@ enum Step {
     Return(usize),
 }
 
-/// The rule without one sentence.
-struct Without(Option<Sentence>);
+type Rule = Without<Sentence>;
 
 fn is_owner(node: usize, epoch: u8) -> bool {
     node != if epoch == 1 { 3 } else { 0 }
 }
 
-impl Without {
-    fn has(&self, sentence: Sentence) -> bool {
-        self.0 != Some(sentence)
-    }
-
+impl Rule {
     fn recover(&self, state: &mut State, asked: usize) {
         let survivors = &mut state.nodes[..SURVIVORS];
         let known = survivors
@@ -84,7 +78,7 @@ impl Without {
     }
 }
 
-impl Model for Without {
+impl Model for Rule {
     type State = State;
     type Step = Step;
     type Broken = &'static str;
@@ -145,7 +139,7 @@ impl Model for Without {
     }
 
     fn fingerprint(&self, state: &State) -> u64 {
-        BuildHasherDefault::<DefaultHasher>::default().hash_one(state)
+        hash(state)
     }
 
     fn judge(&self, state: &State) -> Option<&'static str> {
@@ -157,12 +151,12 @@ impl Model for Without {
 
 #[test]
 fn the_plan_tells_every_loss_and_the_old_cluster_stays_out() {
-    assert_kept("recovery", &Without(None), 1_000_000);
+    assert_kept("recovery", &Without::<Sentence>(None), 1_000_000);
 }
 
 #[test]
 fn no_sentence_of_the_rule_can_be_left_out() {
     for sentence in [Sentence::ShareNewestRecord, Sentence::LeapEpoch, Sentence::ReturnEmpty] {
-        assert_needed(sentence, "recovery", &Without(Some(sentence)), &Without(None));
+        assert_needed(sentence, "recovery", &Without(Some(sentence)), &Without::<Sentence>(None));
     }
 }

@@ -3,9 +3,8 @@
 
 use crate::{
     model::Model,
-    testing::{assert_kept, assert_needed},
+    testing::{Without, assert_kept, assert_needed, hash},
 };
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 const EXPIRED: u8 = 3;
 const RESTARTS: u8 = 2;
@@ -71,8 +70,7 @@ enum Step {
     CopyFurther,
 }
 
-/// The rule without one sentence.
-struct Without(Option<Sentence>);
+type Rule = Without<Sentence>;
 
 fn change_tag(version: u8) -> u8 {
     version.min(EXPIRED - 1)
@@ -93,11 +91,7 @@ impl Owner {
     }
 }
 
-impl Without {
-    fn has(&self, sentence: Sentence) -> bool {
-        self.0 != Some(sentence)
-    }
-
+impl Rule {
     fn is_listed(&self, version: u8, above: u8, has_gaps: bool) -> bool {
         (change_tag(version) > above && self.has(Sentence::NewerVersions))
             || (version == EXPIRED && self.has(Sentence::ExpiredValues))
@@ -105,7 +99,7 @@ impl Without {
     }
 }
 
-impl Model for Without {
+impl Model for Rule {
     type State = State;
     type Step = Step;
     type Broken = &'static str;
@@ -188,7 +182,7 @@ impl Model for Without {
     }
 
     fn fingerprint(&self, state: &State) -> u64 {
-        BuildHasherDefault::<DefaultHasher>::default().hash_one(state)
+        hash(state)
     }
 
     fn judge(&self, state: &State) -> Option<&'static str> {
@@ -199,13 +193,13 @@ impl Model for Without {
 
 #[test]
 fn a_quorum_holds_every_acknowledged_version_after_each_refill() {
-    assert_kept("refill", &Without(None), 1_000_000);
+    assert_kept("refill", &Without::<Sentence>(None), 1_000_000);
 }
 
 #[test]
 fn no_sentence_of_the_rule_can_be_left_out() {
     use Sentence::*;
     for sentence in [NewerVersions, AboveConfirmed, ExpiredValues, AllAfterGaps] {
-        assert_needed(sentence, "refill", &Without(Some(sentence)), &Without(None));
+        assert_needed(sentence, "refill", &Without(Some(sentence)), &Without::<Sentence>(None));
     }
 }

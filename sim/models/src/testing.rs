@@ -1,7 +1,25 @@
 //! What the tests of all models share.
 
 use crate::model::{Model, exhaustive};
-use std::{env, fmt, thread};
+use std::{
+    env, fmt,
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash},
+    thread,
+};
+
+/// A rule without one of its sentences, or the whole of it.
+pub(crate) struct Without<S>(pub(crate) Option<S>);
+
+impl<S: PartialEq> Without<S> {
+    pub(crate) fn has(&self, sentence: S) -> bool {
+        self.0 != Some(sentence)
+    }
+}
+
+/// A [fingerprint](Model::fingerprint) of everything in `state`.
+pub(crate) fn hash(state: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(state)
+}
 
 /// What every change is checked with, unless `variable` asks for more.
 pub(crate) fn asked_for(variable: &str, ordinary: usize) -> usize {
