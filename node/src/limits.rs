@@ -465,6 +465,9 @@ pub const IMPORT_BATCH_BYTES: u64 = 4 * 1024 * 1024;
 pub const IMPORT_BATCH_PAUSE: Duration = Duration::from_millis(20);
 /// Words of edits after which a request that replays them takes no more.
 pub const IMPORT_REPLAYED_WORDS: usize = 16 * 1024;
+/// Bytes of one copy. Redis may take more for a collection than Shoal does. A whole reply has room for this.
+#[doc(hidden)]
+pub const IMPORT_PAYLOAD_BYTES: u64 = MIGRATION_REPLY_BYTES / 8 * 7;
 /// Copies that the source is asked for at once.
 pub const IMPORT_COPIES: usize = 64;
 /// Keys of which an import remembers that they are ahead of the stream, and as many that Shoal cannot hold.

@@ -209,17 +209,19 @@ fn replay(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, 
 /// Whether `SHOAL.REPLAY` takes the command: its effect follows from the value of its one key alone, exactly as in Redis.
 #[must_use]
 pub fn is_replayable(arguments: &[Bytes]) -> bool {
-    table::find(arguments).is_some_and(|row| match (row.name, arguments) {
-        // So Redis 8 replicates `HINCRBYFLOAT`. A new expiry of a field may have passed when the edit arrives.
-        ("HSETEX", [_, _, option, ..]) => is(option, "KEEPTTL"),
-        ("LMOVE" | "RPOPLPUSH", [_, from, to, ..]) => from == to,
-        _ => row.has(REPLAYABLE),
-    })
+    replayed_key(arguments).is_some()
 }
 
 /// The key of such a command.
 #[doc(hidden)]
 #[must_use]
 pub fn replayed_key(arguments: &[Bytes]) -> Option<&Bytes> {
-    arguments.get(table::find(arguments).filter(|_| is_replayable(arguments))?.keys.first as usize)
+    let row = table::find(arguments)?;
+    let is_replayable = match (row.name, arguments) {
+        // So Redis 8 replicates `HINCRBYFLOAT`. A new expiry of a field may have passed when the edit arrives.
+        ("HSETEX", [_, _, option, ..]) => is(option, "KEEPTTL"),
+        ("LMOVE" | "RPOPLPUSH", [_, from, to, ..]) => from == to,
+        _ => row.has(REPLAYABLE),
+    };
+    arguments.get(row.keys.first as usize).filter(|_| is_replayable)
 }

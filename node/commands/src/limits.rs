@@ -28,6 +28,10 @@ pub(crate) const STREAM_RECORD_WORK_BYTES: usize = 1024;
 pub(crate) const STREAM_BYTES: usize = if cfg!(test) { 1024 * 1024 } else { 448 * 1024 * 1024 };
 /// `XREADGROUP` delivers no further entry after this much work, which keeps its round short.
 pub(crate) const STREAM_READ_WORK_BYTES: usize = 16 * 1024 * 1024;
+/// A reply of a stream takes no further entry after this much work. The rest of a program's work suffices for the largest entry.
+pub(crate) const STREAM_PAGE_WORK_BYTES: usize = PROGRAM_WORK_BYTES / 4 * 3;
+/// Bytes of such a reply that are kept for what stands around its entries.
+pub(crate) const STREAM_FRAME_BYTES: usize = 1024;
 /// A program with more arguments is slow.
 pub const QUICK_ARGUMENTS: usize = 256;
 /// So is one that restores more bytes.

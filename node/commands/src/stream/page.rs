@@ -4,11 +4,6 @@ use super::{Entry, Result};
 use crate::{Workspace, limits};
 use shoal_proto::types::Output;
 
-/// Of the output, for what stands around the entries.
-const FRAME_BYTES: usize = 1024;
-/// The rest of a program's work suffices for the largest entry.
-const WORK_BYTES: usize = limits::PROGRAM_WORK_BYTES / 4 * 3;
-
 pub(super) struct Page {
     /// Bytes that further items may take.
     room: usize,
@@ -19,7 +14,7 @@ pub(super) struct Page {
 impl Page {
     /// For a reply that also has `beside` bytes of other things.
     pub(super) fn new(workspace: &Workspace<'_>, beside: usize) -> Self {
-        let room = workspace.output_bytes.saturating_sub(FRAME_BYTES + beside);
+        let room = workspace.output_bytes.saturating_sub(limits::STREAM_FRAME_BYTES + beside);
         Self { room, is_empty: true, is_full: false }
     }
 
@@ -31,7 +26,8 @@ impl Page {
     /// Returns `item` if it fits. The first one always does.
     pub(super) fn add(&mut self, workspace: &Workspace<'_>, item: Output) -> Option<Output> {
         let bytes = item.bytes();
-        self.is_full |= !self.is_empty && (bytes > self.room || workspace.work > WORK_BYTES);
+        self.is_full |=
+            !self.is_empty && (bytes > self.room || workspace.work > limits::STREAM_PAGE_WORK_BYTES);
         (self.room, self.is_empty) = (self.room.saturating_sub(bytes), false);
         (!self.is_full).then_some(item)
     }
@@ -45,7 +41,7 @@ impl Page {
     }
 
     /// As many of `entries` as fit.
-    pub(super) fn show_all<'a>(
+    pub(super) fn fill<'a>(
         &mut self,
         workspace: &mut Workspace<'_>,
         entries: impl Iterator<Item = Entry<'a>>,

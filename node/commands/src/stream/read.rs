@@ -189,9 +189,9 @@ impl<'a> Read<'a> {
         let (reader, now) = (self.reader.unwrap_or_default(), workspace.now().0);
         let shown = match wanted {
             Wanted::After(id) => {
-                page.show_all(workspace, stream.entries(stream.places(id.later())).take(self.count))?
+                page.fill(workspace, stream.entries(stream.places(id.later())).take(self.count))?
             }
-            Wanted::Last => page.show_all(workspace, stream.last_entry().into_iter())?,
+            Wanted::Last => page.fill(workspace, stream.last_entry().into_iter())?,
             Wanted::New => self.deliver_new(workspace, page, &mut stream, reader)?,
             Wanted::PendingAfter(id) => self.deliver_again(workspace, page, &mut stream, reader, id)?,
         };

@@ -11,8 +11,6 @@ use shoal_node::{limits, program::Item};
 
 /// The commands that one copy takes.
 const READS: usize = 4;
-/// Redis may take more for a collection than Shoal does. A whole reply has room for this.
-const PAYLOAD_BYTES: u64 = limits::MIGRATION_REPLY_BYTES / 8 * 7;
 
 pub(super) struct Lookup {
     pub(super) connection: Connection,
@@ -33,7 +31,7 @@ pub(super) struct KeyCopy {
 
 impl Lookup {
     pub(super) async fn new(mut connection: Connection) -> Result<Self> {
-        connection.input.longest = PAYLOAD_BYTES;
+        connection.input.longest = limits::IMPORT_PAYLOAD_BYTES;
         let has_expire_time = *connection.ask("COMMAND INFO pexpiretime").await?.at(0)? != Reply::Nil;
         Ok(Self { connection, has_expire_time, has_been_full: false, uses_multi: true })
     }
