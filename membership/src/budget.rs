@@ -22,7 +22,13 @@ impl Budget {
 
     /// A call was begun.
     pub fn earn(&mut self) {
-        self.parts = self.most.min(self.parts + 1);
+        self.earn_for(1);
+    }
+
+    /// The same for so many calls.
+    #[doc(hidden)]
+    pub fn earn_for(&mut self, calls: u64) {
+        self.parts = self.most.min(self.parts.saturating_add(calls));
     }
 
     /// Pays for an extra call, if there is enough.

@@ -64,6 +64,7 @@ pub mod assembly;
 pub mod auth;
 pub mod config;
 pub mod coordinator;
+mod cores;
 mod failover;
 pub mod frontend;
 #[cfg(any(test, fuzzing))]

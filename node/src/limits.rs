@@ -64,7 +64,7 @@ pub const LEASE_WAIT_MS: u64 = 60_000;
 /// Requests that wait for loads at one node.
 pub const LEASE_WAITERS: usize = 16_384;
 
-/// Atomic operations that wait at their leader.
+/// Atomic operations that wait in one lane of their leader.
 pub const ATOMIC_QUEUE: usize = 16_384;
 /// Their bytes.
 pub const ATOMIC_QUEUE_BYTES: usize = 64 * 1024 * 1024;

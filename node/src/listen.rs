@@ -23,6 +23,7 @@ use crate::frontend::{
 use crate::{
     admin::ClusterInfo,
     config::{FailoverConfig, ListenAddresses},
+    cores::Core,
     frontend::{
         Authorizer, Dispatcher,
         grpc::GrpcFrontend,
@@ -46,8 +47,6 @@ use shoal_proto::wire::{
     kv::v1::kv_server::KvServer, leases::v1::leases_server::LeasesServer,
     region::v1::region_server::RegionServer, replica::v1::replica_server::ReplicaServer,
 };
-#[cfg(not(madsim))]
-pub(crate) use shoal_socket::Core;
 #[cfg(not(madsim))]
 use shoal_socket::{Batcher, Preview};
 #[cfg(not(madsim))]
@@ -416,37 +415,6 @@ impl Opening<'_> {
             handshakes,
             self.shutdown.clone(),
         )));
-    }
-}
-
-/// The threads of the current runtime, and so many more that run until `stop` is cancelled.
-#[cfg(not(madsim))]
-pub(crate) fn start_cores(own_threads: usize, stop: &CancellationToken) -> Vec<Core> {
-    let started = (0..own_threads).map_while(|started| {
-        let core = Core::start(stop.clone().cancelled_owned());
-        core.inspect_err(|error| tracing::warn!(%error, started, "cannot start more threads")).ok()
-    });
-    Core::here().into_iter().chain(started).collect()
-}
-
-#[cfg(madsim)]
-pub(crate) fn start_cores(_: usize, _: &CancellationToken) -> Vec<Core> {
-    vec![Core]
-}
-
-/// The only core of a simulated node.
-#[cfg(madsim)]
-#[derive(Clone)]
-pub(crate) struct Core;
-
-#[cfg(madsim)]
-impl Core {
-    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
-        tokio::spawn(task)
-    }
-
-    fn take_over(&self, stream: TcpStream) -> io::Result<TcpStream> {
-        Ok(stream)
     }
 }
 

@@ -1,5 +1,6 @@
 //! Runs background work under a name, so that operators see its state.
 
+use crate::cores::Cores;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use shoal_proto::types::WorkerStatus;
@@ -46,13 +47,18 @@ struct Started {
 }
 
 impl Workers {
-    pub(crate) fn start(&self, Worker { name, mut work, backlog }: Worker) -> JoinHandle<()> {
+    /// The `cores` get the workers in turn.
+    pub(crate) fn start(&self, Worker { name, mut work, backlog }: Worker, cores: &Cores) -> JoinHandle<()> {
         let last_ran = Arc::new(Mutex::new(Instant::now()));
-        self.0.lock().push(Started { name, backlog, last_ran: Arc::downgrade(&last_ran) });
-        tokio::spawn(poll_fn(move |context| {
-            *last_ran.lock() = Instant::now();
-            work.as_mut().poll(context)
-        }))
+        let mut started = self.0.lock();
+        started.push(Started { name, backlog, last_ran: Arc::downgrade(&last_ran) });
+        cores.spawn(
+            started.len(),
+            poll_fn(move |context| {
+                *last_ran.lock() = Instant::now();
+                work.as_mut().poll(context)
+            }),
+        )
     }
 
     /// The state of each, in the order of their starts.
@@ -74,9 +80,13 @@ mod tests {
     #[tokio::test]
     async fn a_worker_reports_its_backlog_and_that_it_has_stopped() {
         let (workers, left) = (Workers::default(), Arc::new(Mutex::new(0)));
-        workers.start(Worker::new("waits", pending()).with_backlog(&left, |left| *left.lock()));
-        workers.start(Worker::new("returns", async {})).await.unwrap();
-        workers.start(Worker::new("panics", async { panic!("on purpose") })).await.unwrap_err();
+        workers
+            .start(Worker::new("waits", pending()).with_backlog(&left, |left| *left.lock()), &Cores::here());
+        workers.start(Worker::new("returns", async {}), &Cores::here()).await.unwrap();
+        workers
+            .start(Worker::new("panics", async { panic!("on purpose") }), &Cores::here())
+            .await
+            .unwrap_err();
         *left.lock() = 7;
         let status = workers.status();
         let states: Vec<_> = status.iter().map(|it| (&*it.name, it.idle.is_some(), it.backlog)).collect();

@@ -11,7 +11,7 @@ use crate::{
     snapshot::{Agreed, Snapshot},
 };
 use madsim::{net::NetSim, runtime::Handle, task::NodeId as Machine, time::TimeHandle};
-use rand::{Rng, seq::SliceRandom};
+use rand::{Rng, RngExt as _, seq::SliceRandom};
 use shoal_membership::{
     ClusterView, Env, Secrets, Seed,
     config::GossipConfig,
@@ -480,6 +480,8 @@ impl Member {
         epoch: UnixMillis,
     ) -> Self {
         let (name, ip) = (config.node_id.clone(), config.listen.grpc.ip());
+        // So nodes have one to four lanes.
+        start.own_threads = options.stream(&format!("threads of {name}")).random_range(0..4);
         if let Some(plan) = options.flash() {
             let device = Arc::new(SimulatedDisk::new(plan.disk, options.stream(&format!("disk of {name}"))));
             start.flash = Some(FlashConfig { device, size: plan.disk.size(), write_rate: None });

@@ -10,17 +10,20 @@ pub use judge::{DISAGREEMENT, Judgement, Sample, Standing, judge};
 pub use slew::Slew;
 
 use crate::env::Clock;
-use parking_lot::RwLock;
+use crossbeam_utils::sync::{ShardedLock, ShardedLockReadGuard};
 use shoal_proto::types::UnixMillis;
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, PoisonError},
+    time::Duration,
+};
 use tokio::sync::SetOnce;
 
 /// One node's clock of the cluster's time. Until it is trusted it reads the node's wall clock, which nothing but the
 /// founding of a cluster may be built on.
 pub struct ClusterTime {
     clock: Arc<dyn Clock>,
-    // Held for a few instructions; never across an await.
-    slew: RwLock<Option<Slew>>,
+    // Held for a few instructions; never across an await. Readers on different threads seldom share a shard.
+    slew: ShardedLock<Option<Slew>>,
     trusted: SetOnce<()>,
     /// How far the wall clock was ahead of the cluster's time when that was last known, in microseconds.
     last_error_us: i64,
@@ -37,7 +40,7 @@ impl ClusterTime {
     /// the time must be by now.
     #[must_use]
     pub fn resumed(clock: Arc<dyn Clock>, last_error_us: i64) -> Self {
-        Self { clock, slew: RwLock::default(), trusted: SetOnce::new(), last_error_us }
+        Self { clock, slew: ShardedLock::default(), trusted: SetOnce::new(), last_error_us }
     }
 
     /// The cluster's time.
@@ -49,7 +52,7 @@ impl ClusterTime {
     /// The cluster's time in microseconds, and whether it is that: it is the wall clock's otherwise.
     #[must_use]
     pub fn now_us(&self) -> (u64, bool) {
-        match *self.slew.read() {
+        match *self.slew() {
             Some(slew) => (u64::try_from(slew.read_us(self.clock.monotonic())).unwrap_or(0), true),
             None => {
                 (self.clock.wall().0.saturating_mul(1_000).saturating_add_signed(-self.last_error_us), false)
@@ -96,7 +99,7 @@ impl ClusterTime {
     /// How far the cluster's time is ahead of the node's monotonic clock, in microseconds; `None` until it is trusted.
     #[must_use]
     pub fn ahead_us(&self) -> Option<i64> {
-        self.slew.read().map(|slew| slew.ahead_us(self.clock.monotonic()))
+        self.slew().map(|slew| slew.ahead_us(self.clock.monotonic()))
     }
 
     /// How far the node's wall clock is ahead of the cluster's time, in microseconds; `None` until that is trusted.
@@ -105,9 +108,13 @@ impl ClusterTime {
         self.ahead_us().map(|ahead_us| self.wall_ahead_us().saturating_sub(ahead_us))
     }
 
+    fn slew(&self) -> ShardedLockReadGuard<'_, Option<Slew>> {
+        self.slew.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Does what was judged.
     pub fn follow(&self, judgement: Judgement) {
-        let mut slew = self.slew.write();
+        let mut slew = self.slew.write().unwrap_or_else(PoisonError::into_inner);
         let now = self.clock.monotonic();
         *slew = match (judgement, *slew) {
             (Judgement::Keep, slew) => slew,

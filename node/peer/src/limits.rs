@@ -26,7 +26,7 @@ pub const SHARE_BYTES: usize = 16 * 1024;
 /// Writes in one gRPC message.
 pub const WRITES: usize = 256;
 
-/// Attempts to connect to one peer that may be under way at once on each lane.
+/// Attempts to connect to one peer that may be under way at once on each link.
 pub const PEER_CALLS: usize = 4;
 /// How long a peer may take to prove itself.
 pub const PEER_HANDSHAKE: Duration = Duration::from_secs(5);

@@ -10,6 +10,7 @@ use crate::{
     auth::Auth,
     config::{NodeConfig, OnLoss},
     coordinator::{Coordinator, CoordinatorConfig, Hints},
+    cores::Cores,
     failover::Failover,
     limits,
     metrics::Metrics,
@@ -29,7 +30,7 @@ use std::{
     time::Duration,
 };
 use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// Everything that serves a request once a frontend has parsed it.
 pub(super) struct Core {
@@ -51,13 +52,17 @@ pub(super) struct Core {
     editor: Arc<RingEditor>,
     /// Ends all workers, and the frontends with them.
     pub(super) shutdown: CancellationToken,
+    pub(super) cores: Cores,
+    /// The threads outlast `shutdown`, because workers still finish then.
+    _threads: DropGuard,
 }
 
 impl Core {
     /// Builds the parts. None of them runs yet.
     pub(super) fn new(config: &NodeConfig, options: &StartOptions, env: &Env) -> Result<Self, NodeError> {
         let (shutdown, metrics) = (CancellationToken::new(), Arc::new(Metrics::default()));
-        let regions = options.regions.as_ref();
+        let (regions, threads) = (options.regions.as_ref(), CancellationToken::new().drop_guard());
+        let cores = Cores::start(options.own_threads, threads.token());
         let live = Arc::new(RuntimeConfig::new(config).with_memory_policy(options.memory_policy));
         let hints = Arc::new(Hints::new(
             limits::HINT_BYTES_PER_TARGET,
@@ -65,7 +70,8 @@ impl Core {
             config.hint_window,
             metrics.clone(),
         ));
-        let (local, incarnation, unspent) = local_replica(config, options, env, hints.clone(), live.clone())?;
+        let (local, incarnation, unspent) =
+            local_replica(config, options, env, (hints.clone(), live.clone()), &cores)?;
         live.protect(&local.store);
         let cluster = local.cluster.clone();
         let identity = Identity {
@@ -74,12 +80,15 @@ impl Core {
             node_id: config.node_id.clone(),
             generation: cluster.me().generation,
         };
-        let peers = Arc::new(Peers::new(
-            PeersConfig { identity: identity.clone(), tls: config.tls.clone() },
-            cluster.clone(),
-            env.clone(),
-            shutdown.clone(),
-        ));
+        let peers = Arc::new(
+            Peers::new(
+                PeersConfig { identity: identity.clone(), tls: config.tls.clone() },
+                cluster.clone(),
+                env.clone(),
+                shutdown.clone(),
+            )
+            .on_cores(cores.clone()),
+        );
         let replicas = Replicas { local: local.clone(), peers: peers.clone() };
         let failover = Arc::new(Failover::new(options.failover.clone(), cluster.clone(), peers.clone()));
         let editor =
@@ -124,6 +133,8 @@ impl Core {
             workers: Arc::default(),
             editor,
             shutdown,
+            cores,
+            _threads: threads,
         })
     }
 
@@ -209,14 +220,14 @@ fn local_replica(
     config: &NodeConfig,
     options: &StartOptions,
     env: &Env,
-    hints: Arc<Hints>,
-    live: Arc<RuntimeConfig>,
+    (hints, live): (Arc<Hints>, Arc<RuntimeConfig>),
+    cores: &Cores,
 ) -> Result<(Arc<LocalReplica>, u64, Option<UnspentSnapshot>), NodeError> {
     let Start { state, store, resumed } = resume(config, options, env, &live)?;
     let (resumed, unspent) = resumed.unzip();
     let cluster = Arc::new(Cluster::new(describe(config, &state)));
     let clock = Arc::<HybridClock>::default();
-    let vnodes = Arc::new(VnodeStates::new(config.vnodes));
+    let vnodes = Arc::new(VnodeStates::in_lanes(config.vnodes, cores.count()));
     let incarnation = state.incarnation;
     let mut wall_ahead_us = 0;
     if let Some(resumed) = &resumed {

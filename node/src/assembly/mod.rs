@@ -15,7 +15,7 @@ pub use running::{RunningNode, StoppedNode};
 use self::{core::Core, resume::UnspentSnapshot};
 use crate::{
     config::{FailoverConfig, NodeConfig},
-    listen::{Security, Sockets, start_cores},
+    listen::{Security, Sockets},
     region::RegionConfig,
     store::{FlashConfig, MemoryPolicy},
     workers::Worker,
@@ -44,7 +44,7 @@ pub struct StartOptions {
     pub single_slot_databases: Vec<Database>,
     /// The sockets of clients use ordinary system calls, even where the system allows io_uring.
     pub avoids_io_uring: bool,
-    /// Threads that the node starts to serve connections, beside the caller's runtime. They end with the node.
+    /// Threads that the node starts beside the caller's runtime. They end with the node.
     pub own_threads: usize,
     /// How Redis clients leave this node when it fails or stops. [`Node::start_with`] binds its ports.
     pub failover: FailoverConfig,
@@ -136,10 +136,10 @@ impl Node {
             ]);
         }
         let resp = services.resp.clone();
-        let workers = workers.into_iter().map(|worker| core.workers.start(worker)).collect();
+        let workers = workers.into_iter().map(|worker| core.workers.start(worker, &core.cores)).collect();
         let security = Security { tls: config.tls, metrics: core.metrics.clone() };
-        let cores = start_cores(options.own_threads, &core.shutdown);
-        let frontends = sockets.open(services, &security, cores.clone(), !options.avoids_io_uring, &closing);
+        let cores = core.cores.each().to_vec();
+        let frontends = sockets.open(services, &security, cores, !options.avoids_io_uring, &closing);
         let (gossip, leave_on_stop, snapshot) = (Some(gossip), config.leave_on_stop, env.snapshot);
         Ok(RunningNode {
             auth,
@@ -153,7 +153,6 @@ impl Node {
             leave_on_stop,
             snapshot,
             resumed_from,
-            cores,
         })
     }
 }

@@ -7,7 +7,7 @@ use crate::{
     coordinator::Coordinator,
     frontend::resp::RespFrontend,
     info::NodeFacts,
-    limits, listen,
+    limits,
     replica::LocalReplica,
     runtime_config::RuntimeConfig,
     snapshot::{self, KnownTime},
@@ -42,7 +42,6 @@ pub struct RunningNode {
     /// Closes the frontends.
     pub(super) closing: CancellationToken,
     pub(super) frontends: Vec<JoinHandle<()>>,
-    pub(super) cores: Vec<listen::Core>,
     pub(super) workers: Tasks,
     pub(super) leave_on_stop: Duration,
     pub(super) snapshot: Option<Arc<dyn SnapshotFile>>,
@@ -115,7 +114,7 @@ impl RunningNode {
     /// Makes a call on each thread that serves connections.
     #[doc(hidden)]
     pub async fn on_each_core(&self, call: fn()) {
-        join_all(self.cores.iter().map(|core| core.spawn(async move { call() }))).await;
+        join_all(self.core.cores.each().iter().map(|core| core.spawn(async move { call() }))).await;
     }
 
     /// Drops every stream to a peer; each is opened again.

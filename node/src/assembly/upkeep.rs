@@ -31,7 +31,7 @@ pub(super) async fn expire(local: Arc<LocalReplica>, shutdown: CancellationToken
         {
             tracing::error!(keys, bytes, "this node has lost copies that its eviction policy spares");
         }
-        local.promises.lock().expire(local.now());
+        local.lanes().expire_outputs(local.now());
         // However many expire at once, all are reclaimed now, and nobody waits for more than a few of them.
         while local.store.expire(mutant::judged_at(local.now()), EXPIRE_STEPS) == EXPIRE_STEPS
             && !shutdown.is_cancelled()

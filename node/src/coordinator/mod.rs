@@ -14,6 +14,7 @@
 mod activity;
 mod api;
 mod atomic;
+mod budget;
 mod confirm;
 mod cross_slot;
 mod elements;
@@ -60,18 +61,20 @@ pub use crate::operations::{
 };
 
 use crate::{
-    limits, metrics::Metrics, mutant, operations::Operations, pubsub::Bus, replica::Replicas,
-    ring::RingEditor, runtime_config::RuntimeConfig,
+    limits,
+    metrics::{Metrics, ThreadCounter},
+    mutant,
+    operations::Operations,
+    pubsub::Bus,
+    replica::Replicas,
+    ring::RingEditor,
+    runtime_config::RuntimeConfig,
 };
-use parking_lot::Mutex;
 use quorum::{Deliveries, Floor, Samples};
-use shoal_membership::{Budget, Cluster, ClusterView};
+use shoal_membership::{Cluster, ClusterView};
 use shoal_peer::Resend;
 use shoal_proto::types::{Consistency, Databases, Key, UnixMicros, UnixMillis};
-use std::{
-    sync::{Arc, atomic::AtomicU64},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
 /// The first name of [`BatchedReads`].
@@ -101,7 +104,7 @@ pub struct Coordinator {
     samples: Samples,
     pub(crate) hot: Arc<HotSpots>,
     /// Counts queries, to seed what they draw.
-    queries: AtomicU64,
+    queries: ThreadCounter,
     deliveries: Arc<Deliveries>,
     /// The same, as links take it.
     resend: Arc<dyn Resend>,
@@ -111,8 +114,8 @@ pub struct Coordinator {
     keeper: redelivery::Keeper,
     pauses: hiccups::Pauses,
     pub(crate) bus: Arc<Bus>,
-    /// What may be asked of other owners beyond what requests need. Held for an addition.
-    budget: Mutex<Budget>,
+    /// What may be asked of other owners beyond what requests need.
+    budget: budget::SharedBudget,
     operations: Operations,
 }
 
@@ -130,7 +133,7 @@ impl Coordinator {
         let operations = Operations::new(&cluster, &replicas, ring, &config.live, config.replicas);
         let samples = Samples::new(config.sampled_reads);
         let hot = Arc::new(HotSpots::new(cluster.clone(), config.live.clone()));
-        let budget = Mutex::new(Budget::new(limits::EXTRA_BURST));
+        let budget = budget::SharedBudget::new(limits::EXTRA_BURST);
         let bus =
             Arc::new(Bus::new(cluster.clone(), replicas.peers.clone(), config.live.clone(), metrics.clone()));
         let leader = atomic::Leader::new(
@@ -140,7 +143,6 @@ impl Coordinator {
             bus.clone(),
             config.read_patience,
         );
-        let leader = Arc::new(leader);
         let deliveries = Arc::new(Deliveries::new(replicas.clone(), hints.clone(), config.live.clone()));
         Self {
             cluster,
@@ -150,10 +152,10 @@ impl Coordinator {
             config,
             samples,
             hot,
-            queries: AtomicU64::new(0),
+            queries: ThreadCounter::default(),
             resend: deliveries.clone(),
             deliveries,
-            gate: Arc::new(cross_slot::Gate::new(leader.clone())),
+            gate: cross_slot::Gate::new(leader.clone()),
             leader,
             lease_queues: lease::Queues::default(),
             keeper: redelivery::Keeper::default(),
@@ -223,7 +225,7 @@ impl Coordinator {
 
     /// Whether owners may be asked for something that no request needs: where many are slow, it would make them slower.
     fn may_add(&self) -> bool {
-        let granted = self.budget.lock().spend();
+        let granted = self.budget.spend();
         if !granted {
             self.metrics.extra_refused.inc();
         }

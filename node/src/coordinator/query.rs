@@ -13,7 +13,7 @@ use shoal_commands::{
 use shoal_proto::types::{
     Consistency, Decision, Entry, Key, Output, Program, ReplicaAnswer, ReplicaOp, UnixMillis, Value,
 };
-use std::sync::{Arc, atomic::Ordering::Relaxed};
+use std::sync::Arc;
 use tokio::time::Instant;
 
 /// The answer to a query.
@@ -185,6 +185,6 @@ impl Coordinator {
 
     /// Differs from query to query.
     pub(super) fn seed(&self, now: UnixMillis) -> u64 {
-        (now.0 << 20).wrapping_add(self.queries.fetch_add(1, Relaxed))
+        (now.0 << 20).wrapping_add(self.queries.next())
     }
 }

@@ -1,10 +1,11 @@
-//! Durations in buckets of atomics.
+//! Durations in buckets of atomics, apart for each thread.
 //!
 //! Recorded once per turn of a connection, for all requests of the turn at once: two additions without a lock, however
 //! many they are. `prometheus_client`'s histogram takes them one by one, each under its lock. Measured by the benchmark
 //! `metrics` on two cores: 16 requests of a turn cost that one 119 ns and this one 8 ns; a whole turn of 16 reads, with
 //! its clock and its sample for hot keys, 93 ns.
 
+use crossbeam_utils::CachePadded;
 use prometheus_client::{
     encoding::{EncodeMetric, MetricEncoder, NoLabelSet},
     metrics::{MetricType, TypedMetric},
@@ -14,6 +15,7 @@ use std::{
     sync::atomic::{AtomicU64, Ordering::Relaxed},
     time::Duration,
 };
+use thread_local::ThreadLocal;
 
 /// Upper bounds of the buckets, inclusive, in microseconds: 5 µs to 10 s, so that the targets of 1 ms and 10 ms are among
 /// them. One more bucket takes what is slower.
@@ -24,7 +26,11 @@ const BOUNDS: [u64; 20] = [
 
 /// How long things took.
 #[derive(Debug, Default)]
-pub struct Histogram {
+pub struct Histogram(ThreadLocal<CachePadded<Part>>);
+
+/// What one thread has recorded.
+#[derive(Debug, Default)]
+struct Part {
     counts: [AtomicU64; BOUNDS.len() + 1],
     /// Of all, in nanoseconds.
     sum: AtomicU64,
@@ -35,28 +41,40 @@ impl Histogram {
     pub fn observe_many(&self, took: Duration, times: u64) {
         let nanos = took.as_nanos() as u64;
         let bucket = BOUNDS.partition_point(|bound| bound * 1_000 < nanos);
-        self.counts[bucket].fetch_add(times, Relaxed);
-        self.sum.fetch_add(nanos.saturating_mul(times), Relaxed);
+        let part = self.0.get_or_default();
+        part.counts[bucket].fetch_add(times, Relaxed);
+        part.sum.fetch_add(nanos.saturating_mul(times), Relaxed);
     }
 
     /// The upper bound in microseconds and the count of each bucket but the last, which has no bound.
     pub(crate) fn buckets(&self) -> impl Iterator<Item = (u64, u64)> {
-        BOUNDS.into_iter().zip(self.counts.iter().map(|count| count.load(Relaxed)))
+        BOUNDS.into_iter().zip(self.counts())
     }
 
     /// How long all took together.
     pub(crate) fn total(&self) -> Duration {
-        Duration::from_nanos(self.sum.load(Relaxed))
+        Duration::from_nanos(self.0.iter().map(|part| part.sum.load(Relaxed)).fold(0, u64::wrapping_add))
     }
 
     pub(crate) fn reset(&self) {
-        self.counts.iter().chain([&self.sum]).for_each(|number| number.store(0, Relaxed));
+        self.0
+            .iter()
+            .flat_map(|part| part.counts.iter().chain([&part.sum]))
+            .for_each(|number| number.store(0, Relaxed));
     }
 
     /// How many were recorded.
     #[must_use]
     pub fn count(&self) -> u64 {
-        self.counts.iter().map(|count| count.load(Relaxed)).sum()
+        self.counts().iter().sum()
+    }
+
+    fn counts(&self) -> [u64; BOUNDS.len() + 1] {
+        let mut counts = [0; _];
+        for part in &self.0 {
+            counts.iter_mut().zip(&part.counts).for_each(|(sum, count)| *sum += count.load(Relaxed));
+        }
+        counts
     }
 }
 
@@ -67,11 +85,10 @@ impl TypedMetric for Histogram {
 impl EncodeMetric for Histogram {
     fn encode(&self, mut encoder: MetricEncoder<'_>) -> fmt::Result {
         let bounds = BOUNDS.iter().map(|micros| *micros as f64 / 1e6).chain([f64::INFINITY]);
-        let counts = self.counts.iter().map(|count| count.load(Relaxed));
-        let buckets: Vec<(f64, u64)> = bounds.zip(counts).collect();
+        let buckets: Vec<(f64, u64)> = bounds.zip(self.counts()).collect();
         // Of the counts just read, so that the last bucket and the total agree.
         let count = buckets.iter().map(|(_, count)| count).sum();
-        let sum = self.sum.load(Relaxed) as f64 / 1e9;
+        let sum = self.total().as_nanos() as f64 / 1e9;
         encoder.encode_histogram::<NoLabelSet>(sum, count, &buckets, None)
     }
 

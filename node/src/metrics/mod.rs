@@ -14,6 +14,7 @@ mod regions;
 pub mod requests;
 mod sample;
 mod table;
+mod thread_counter;
 
 pub use connections::{Connections, Ending, Place};
 pub use handshakes::{HandshakeFailure, SecuredFrontend};
@@ -28,6 +29,7 @@ pub use requests::{DoorName, DoorRequests};
 pub use requests::{Failure, FrontendName, FrontendRequests, Operation, Requests, Tally};
 pub use sample::{Family, Value};
 pub use table::{Counters, Durations, Label, Labels};
+pub(crate) use thread_counter::ThreadCounter;
 
 use parking_lot::Mutex;
 use prometheus_client::{

@@ -5,6 +5,7 @@
 //! client sees none of the replies before it is over.
 
 use super::{
+    ThreadCounter,
     histogram::Histogram,
     table::{Labels, Table},
 };
@@ -93,10 +94,10 @@ pub(crate) const SAMPLED: u32 = 61;
 /// follows from how many did not.
 #[derive(Debug, Default)]
 struct Reads {
-    missed_gets: AtomicU64,
+    missed_gets: ThreadCounter,
     /// Reads that are more than a `get`.
-    other_hits: AtomicU64,
-    other_misses: AtomicU64,
+    other_hits: ThreadCounter,
+    other_misses: ThreadCounter,
     /// The most hits that were told.
     told_hits: AtomicU64,
 }
@@ -115,7 +116,7 @@ struct Counts {
     /// Sampled keys. Taken by one request in [`SAMPLED`], which does without if it would have to wait.
     hot_keys: Mutex<HotKeys>,
     /// Tallies begun, so that each begins its sample elsewhere.
-    tallies: AtomicU64,
+    tallies: ThreadCounter,
 }
 
 impl Requests {
@@ -147,7 +148,7 @@ impl Requests {
         );
         registry.register("request_errors", "Requests answered with an error", failures.clone());
         let hot_keys = Mutex::new(HotKeys::new(limits::HOT_KEYS, limits::HOT_KEY_BYTES));
-        let (reads, tallies) = (Reads::default(), AtomicU64::new(0));
+        let (reads, tallies) = (Reads::default(), ThreadCounter::default());
         Self(Arc::new(Counts { durations, failures, reads, hot_keys, tallies }))
     }
 
@@ -187,8 +188,8 @@ impl Requests {
             })
             .map(|row| failures.at(row).get())
             .sum();
-        let other = reads.other_hits.load(Relaxed);
-        let hits = (gets + other).saturating_sub(failed_gets + reads.missed_gets.load(Relaxed));
+        let other = reads.other_hits.sum();
+        let hits = (gets + other).saturating_sub(failed_gets + reads.missed_gets.sum());
         // What finds nothing is noted before it counts as answered: a number that seems to fall has not caught up yet.
         reads.told_hits.fetch_max(hits, Relaxed).max(hits)
     }
@@ -197,7 +198,7 @@ impl Requests {
     #[must_use]
     pub fn misses(&self) -> u64 {
         let reads = &self.0.reads;
-        reads.missed_gets.load(Relaxed) + reads.other_misses.load(Relaxed)
+        reads.missed_gets.sum() + reads.other_misses.sum()
     }
 
     /// The keys most requests are for, the hottest first, after letting older requests fade by the time `passed` since
@@ -256,7 +257,7 @@ impl FrontendRequests {
     /// A tally for one connection, or for one call.
     #[must_use]
     pub fn tally(&self) -> Tally {
-        let begun = self.counts.tallies.fetch_add(1, Relaxed);
+        let begun = self.counts.tallies.next();
         Tally { answered: [0; KINDS], kinds: 0, since: None, unsampled: (begun % u64::from(SAMPLED)) as u32 }
     }
 
@@ -337,7 +338,7 @@ impl FrontendRequests {
             (_, true) => &reads.other_hits,
             (_, false) => &reads.other_misses,
         };
-        count.fetch_add(1, Relaxed);
+        count.add(1);
     }
 }
 

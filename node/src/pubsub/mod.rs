@@ -20,7 +20,7 @@ use shoal_membership::Cluster;
 use shoal_peer::message::{Call, Reply, Request};
 use shoal_proto::types::{Message, MessageKind, NodeId};
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     sync::{Arc, OnceLock, atomic::AtomicU32},
     time::Duration,
 };
@@ -52,8 +52,7 @@ pub(crate) struct Bus {
     inbox: Mutex<Inbox>,
     /// The classes of events that any node has turned on. It changes under the lock of the inbox.
     events: AtomicU32,
-    /// Hashes of the keys that this node leads, each with the nodes whose clients are blocked on it. `None` is this node.
-    awaited: Mutex<BTreeMap<u64, BTreeSet<Option<NodeId>>>>,
+    awaited: Box<wake::Awaited>,
 }
 
 impl Bus {
@@ -74,7 +73,7 @@ impl Bus {
             outbox: Mutex::default(),
             queued: Notify::new(),
             inbox: Mutex::default(),
-            awaited: Mutex::default(),
+            awaited: Box::default(),
         }
     }
 

@@ -4,9 +4,27 @@
 
 use super::Bus;
 use crate::limits;
+use crossbeam_utils::CachePadded;
+use parking_lot::{Mutex, MutexGuard};
 use shoal_commands::program::Call;
 use shoal_proto::types::{Decision, Message, MessageKind, NamedKey, NodeId, Output};
+use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::xxh3_64;
+
+/// Every edit looks into one.
+const SHARDS: usize = 32;
+
+/// Hashes of the keys that this node leads, each with the nodes whose clients are blocked on it. `None` is this node.
+type Origins = BTreeMap<u64, BTreeSet<Option<NodeId>>>;
+
+#[derive(Default)]
+pub(super) struct Awaited([CachePadded<Mutex<Origins>>; SHARDS]);
+
+impl Awaited {
+    fn shard(&self, hash: u64) -> MutexGuard<'_, Origins> {
+        self.0[hash as usize % SHARDS].lock()
+    }
+}
 
 impl Bus {
     /// This node has led an attempt at `program`. `origin` is its coordinator, if that is another node.
@@ -22,24 +40,23 @@ impl Bus {
 
     /// A blocking command of `origin` has found nothing under `keys`.
     fn await_keys(&self, keys: &[NamedKey], origin: Option<&NodeId>) {
-        let mut awaited = self.awaited.lock();
-        if awaited.len() >= limits::AWAITED_KEYS {
-            // Clients that still wait are woken by that check.
-            awaited.clear();
-        }
         for named in keys {
-            awaited.entry(xxh3_64(named.key.as_bytes())).or_default().insert(origin.cloned());
+            let hash = xxh3_64(named.key.as_bytes());
+            let mut awaited = self.awaited.shard(hash);
+            if awaited.len() >= limits::AWAITED_KEYS / SHARDS {
+                // Clients that still wait are woken by that check.
+                awaited.clear();
+            }
+            awaited.entry(hash).or_default().insert(origin.cloned());
         }
     }
 
     /// An operation may have filled `keys`.
     fn wake(&self, keys: &[NamedKey]) {
-        let mut awaited = self.awaited.lock();
-        if awaited.is_empty() {
-            return;
-        }
         for key in keys.iter().map(|named| named.key.as_bytes()) {
-            for origin in awaited.remove(&xxh3_64(key)).into_iter().flatten() {
+            let hash = xxh3_64(key);
+            let origins = self.awaited.shard(hash).remove(&hash);
+            for origin in origins.into_iter().flatten() {
                 self.tell(origin.as_ref(), &Message::new(MessageKind::WakeUp, key, b""));
             }
         }

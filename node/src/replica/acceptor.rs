@@ -5,6 +5,7 @@ use crate::{
     limits, mutant,
     store::{Found, Loads},
 };
+use arc_swap::Guard;
 use parking_lot::MutexGuard;
 use shoal_membership::{
     ClusterView,
@@ -68,11 +69,13 @@ impl LocalReplica {
 
     /// Fetches the state of the vnodes whose rounds follow, so that these wait for memory once and not once each.
     pub(crate) fn prefetch_rounds(&self, vnodes: impl Iterator<Item = Vnode>) {
-        let mut vnodes = vnodes.peekable();
-        let Some(promises) = vnodes.peek().map(|_| self.promises.lock()) else { return };
-        for vnode in vnodes {
-            promises.prefetch(vnode);
-            self.store.prefetch_vnode(vnode);
+        let (lanes, mut vnodes) = (self.lanes(), vnodes.peekable());
+        while let Some(first) = vnodes.peek().copied() {
+            let promises = lanes.promises(first);
+            while let Some(vnode) = vnodes.next_if(|it| lanes.of(*it) == lanes.of(first)) {
+                promises.prefetch(vnode);
+                self.store.prefetch_vnode(vnode);
+            }
         }
     }
 
@@ -86,14 +89,15 @@ impl LocalReplica {
         loads: &mut Loads,
     ) -> Result<Promise, Refusal> {
         let Prepare { vnode, ballot, ref keys, ref operations, .. } = *prepare;
-        let _agreeing = self.agreeing.lock();
+        let _agreeing = self.lanes().agreeing(vnode);
         if operations.is_empty() {
             return self.admit_belief(belief, vnode).map(|_| self.inquire(vnode));
         }
         let view = self.admit_round(belief, vnode, ballot, keys.iter().map(|(key, _)| key))?;
         let votes = self.votes(vnode);
         let copies = self.copies(&view, prepare, now, loads)?;
-        Ok(self.promises.lock().with_receipts(prepare, Promise { votes, copies, ..Promise::default() }))
+        let (lanes, promise) = (self.lanes(), Promise { votes, copies, ..Promise::default() });
+        Ok(lanes.promises(vnode).with_receipts(prepare, promise, |ballot, it| lanes.with_output(ballot, it)))
     }
 
     /// Stores the entries of a round. One that a newer plain write supersedes counts as stored: it took effect just before.
@@ -104,7 +108,7 @@ impl LocalReplica {
         intent: Intent,
         now: UnixMillis,
     ) -> Result<(), Refusal> {
-        let _agreeing = self.agreeing.lock();
+        let _agreeing = self.lanes().agreeing(accept.vnode);
         let view = self.admit_round(belief, accept.vnode, accept.ballot, keys(accept))?;
         self.store_round(&view, accept, intent, now)
     }
@@ -146,19 +150,20 @@ impl LocalReplica {
                 Err(refusal) => {
                     if place > 0 || refusal != Refusal::Full {
                         // Some entries stand without the round.
-                        self.promises.lock().copy(vnode, ballot.tag);
+                        self.lanes().promises(vnode).copy(vnode, ballot.tag);
                     }
                     return Err(refusal);
                 }
             }
         }
-        let mut promises = self.promises.lock();
-        promises.keep_receipts(accept);
         // A transaction may follow its bases under the same ballot.
         let is_edit = |(_, entry): &(Key, Entry)| cause(entry) == Cause::User;
-        if !accept.receipts.is_empty() || accept.entries.iter().chain(&patched).any(is_edit) {
-            promises.transactions.clear(vnode, ballot.tag);
-        }
+        let has_edits = !accept.receipts.is_empty() || accept.entries.iter().chain(&patched).any(is_edit);
+        self.lanes().keep_receipts(accept, |promises| {
+            if has_edits {
+                promises.transactions.clear(vnode, ballot.tag);
+            }
+        });
         Ok(())
     }
 
@@ -203,7 +208,7 @@ impl LocalReplica {
         vnode: Vnode,
         ballot: EditBallot,
         mut keys: impl Iterator<Item = &'a Key> + Clone,
-    ) -> Result<Arc<ClusterView>, Refusal> {
+    ) -> Result<Guard<Arc<ClusterView>>, Refusal> {
         let view = self.admit_belief(belief, vnode)?;
         let is_foreign = |key: &Key| view.vnode_of(key.as_bytes()) != Some(vnode);
         if keys.clone().count() > limits::ROUND_KEYS || keys.any(is_foreign) {
@@ -218,9 +223,11 @@ impl LocalReplica {
         Ok(view)
     }
 
-    fn admit_belief(&self, belief: Belief<'_>, vnode: Vnode) -> Result<Arc<ClusterView>, Refusal> {
-        match (belief, self.cluster.view()) {
-            (Belief::Stamp(stamp), view) => self.admit_vnode(view, vnode, stamp),
+    fn admit_belief(&self, belief: Belief<'_>, vnode: Vnode) -> Result<Guard<Arc<ClusterView>>, Refusal> {
+        match (belief, self.cluster.glance()) {
+            (Belief::Stamp(stamp), view) => {
+                self.admit_vnode(Guard::into_inner(view), vnode, stamp).map(Guard::from_inner)
+            }
             (Belief::Fence(_), _) if !self.time.is_trusted() => Err(Refusal::Starting),
             (Belief::Fence(fence), view) if admits(&view, vnode, fence) => {
                 self.share_seed(&view);
@@ -293,7 +300,7 @@ impl LocalReplica {
     /// Raises this owner's promise to its watermarks: it takes no edit that is sealed, or ranks under a dropped tombstone.
     pub(super) fn raised_promises(&self, vnode: Vnode) -> MutexGuard<'_, Promises> {
         let (floor, marks) = (self.store.edit_floor(vnode), self.store.watermarks(vnode));
-        let mut promises = self.promises.lock();
+        let mut promises = self.lanes().promises(vnode);
         if let Some(tag) = marks.sealed {
             promises.raise(vnode, EditBallot { tag, floor });
         }
@@ -303,7 +310,7 @@ impl LocalReplica {
     /// Learns the promise of an owner that refused a ballot.
     pub(crate) fn learn_promise(&self, vnode: Vnode, promised: EditBallot) {
         self.clock.observe(promised.tag);
-        self.promises.lock().raise(vnode, promised);
+        self.lanes().promises(vnode).raise(vnode, promised);
     }
 
     /// Takes over a promise that this node may have made before it started. Its edits and receipts up to there prove nothing.
@@ -312,17 +319,17 @@ impl LocalReplica {
             return;
         }
         self.learn_promise(vnode, promised);
-        self.promises.lock().copy(vnode, promised.tag);
+        self.lanes().promises(vnode).copy(vnode, promised.tag);
     }
 
     /// Whether this owner knows of a round on `vnode`.
     pub(crate) fn has_promised(&self, vnode: Vnode) -> bool {
-        self.promises.lock().promised(vnode).is_some()
+        self.lanes().promises(vnode).promised(vnode).is_some()
     }
 
     /// Whether `version` is an edit that this owner has accepted. Ask after reading the version.
     pub(super) fn has_accepted(&self, vnode: Vnode, version: &Version) -> bool {
-        version.ballot().is_some_and(|ballot| self.promises.lock().has_accepted(vnode, ballot))
+        version.ballot().is_some_and(|ballot| self.lanes().promises(vnode).has_accepted(vnode, ballot))
     }
 
     /// Equal copies of an edit prove that it is decided only if their owners have accepted it.
@@ -334,7 +341,7 @@ impl LocalReplica {
     /// Call before storing a version that comes by another way than an `Accept`.
     pub(crate) fn note_copy(&self, vnode: Vnode, version: &Version) {
         if let Some(ballot) = version.local_ballot() {
-            let mut promises = self.promises.lock();
+            let mut promises = self.lanes().promises(vnode);
             promises.copy(vnode, ballot);
             promises.transactions.overtake(vnode, ballot);
         }

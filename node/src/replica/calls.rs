@@ -37,7 +37,7 @@ impl LocalReplica {
                 Reply::ListReadyVnodes(held.filter(|it| self.vnodes.trust(*it) == Trust::Ready).collect())
             }
             Request::HasRival(call) => {
-                Reply::HasRival(self.promises.lock().has_rival(call.vnode, call.ballot))
+                Reply::HasRival(self.lanes().promises(call.vnode).has_rival(call.vnode, call.ballot))
             }
             _ => return None,
         })

@@ -2,6 +2,7 @@
 
 use super::{
     Belief, Leases, Promises,
+    lanes::Lanes,
     ledger::RingLedger,
     stamp::{StampVerdict, check},
     vnodes::VnodeStates,
@@ -54,10 +55,9 @@ pub struct LocalReplica {
     pub hints: Arc<dyn PendingHints>,
     /// The tag of the last flush after which what it was about has been dropped from memory.
     pub swept: watch::Sender<u64>,
-    /// Held while a watermark is raised, while a co-owner that rebuilds is told of them, and through a phase of a round of edits;
-    /// never across an await.
+    /// Unused: each lane of vnodes has its own lock.
     pub agreeing: Mutex<()>,
-    /// What it has promised to leaders of edits. No other lock is taken under it.
+    /// Unused: each lane of vnodes has its own promises.
     pub promises: Mutex<Promises>,
     /// The leases that it has granted.
     pub leases: Leases,
@@ -79,6 +79,11 @@ impl LocalReplica {
         } else {
             UnixMicros(self.time.now_us().0)
         }
+    }
+
+    #[inline]
+    pub(crate) fn lanes(&self) -> &Lanes {
+        &self.vnodes.lanes
     }
 
     /// Does what a coordinator, another node or this one, asks for. It refuses what would have to wait for flash, and blocks

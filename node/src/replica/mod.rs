@@ -3,7 +3,7 @@
 //! A coordinator hands an operation and a [`Done`] to [`Replicas::submit`] and never learns whether the copy is here or
 //! elsewhere. Plain reads and writes travel in batches instead, which `batch` answers. `local` serves operations over the store,
 //! `flush` and `listing` what is about all keys, `rounds` that by which owners come to agree; `acceptor` and `witness` take part in
-//! rounds of edits and remember them in `promises`, `receipt_log` and `outputs`; `staging` and `transactions` keep those on several
+//! rounds of edits and remember them in `promises`, `receipt_log` and `outputs`, which `lanes` divides among the cores; `staging` and `transactions` keep those on several
 //! keys whole; `sole_owner` edits without a round; `ledger` votes on ring records, `absentees` on members that are away. `peers` keeps the links of [`shoal_peer`] to
 //! other nodes, and `server` answers theirs; `transfer` moves long collections for both. `digests` and `plain_writes` answer the batches
 //! of gRPC links. `activity` tells when keys were changed and used. `postponed` has the operations that wait for a disk.
@@ -17,6 +17,7 @@ mod batch;
 mod calls;
 mod digests;
 mod flush;
+mod lanes;
 mod leases;
 pub(crate) mod ledger;
 mod listing;

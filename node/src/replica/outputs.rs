@@ -27,11 +27,8 @@ pub(crate) struct ReceiptRoom {
 }
 
 impl LargeOutputs {
-    /// Keeps the output of `receipt` if it is large, and then returns the rest.
-    pub(super) fn keep(&mut self, ballot: Tag, receipt: &Arc<Receipt>) -> Option<Arc<Receipt>> {
-        if !receipt.output.as_ref().is_some_and(is_large_output) {
-            return None;
-        }
+    /// Keeps the output of `receipt`, and returns the rest.
+    pub(super) fn keep(&mut self, ballot: Tag, receipt: &Arc<Receipt>) -> Arc<Receipt> {
         let kept = self.leaders.entry(ballot.writer()).or_default();
         if kept.receipts.insert((ballot, receipt.operation), receipt.clone()).is_none() {
             kept.bytes += weight(receipt);
@@ -41,13 +38,12 @@ impl LargeOutputs {
         {
             largest.drop_oldest();
         }
-        Some(bare(receipt))
+        bare(receipt)
     }
 
-    /// `receipt` with its output, if that is still kept.
-    pub(super) fn whole<'a>(&'a self, ballot: Tag, receipt: &'a Arc<Receipt>) -> &'a Arc<Receipt> {
-        let kept = self.leaders.get(&ballot.writer());
-        kept.and_then(|kept| kept.receipts.get(&(ballot, receipt.operation))).unwrap_or(receipt)
+    /// The whole receipt of an operation, if it is still kept.
+    pub(super) fn get(&self, ballot: Tag, operation: u128) -> Option<Arc<Receipt>> {
+        self.leaders.get(&ballot.writer())?.receipts.get(&(ballot, operation)).cloned()
     }
 
     /// Drops the outputs that no coordinator waits for any more.
@@ -136,14 +132,14 @@ mod tests {
     #[test]
     fn the_last_outputs_of_a_silent_leader_outlast_the_traffic_of_others_until_they_expire() {
         let (mut outputs, large) = (LargeOutputs::default(), receipt(&vec![0; 1 << 20].into()));
-        let bare = outputs.keep(ballot(1, 1), &large).unwrap();
+        let bare = outputs.keep(ballot(1, 1), &large);
         assert_eq!(bare.output, None);
         for round in 2..1_000 {
             outputs.keep(ballot(round, 2), &large);
             assert!(outputs.bytes() <= limits::LARGE_OUTPUTS_BYTES);
         }
         let is_kept = |outputs: &LargeOutputs| {
-            [ballot(1, 1), ballot(2, 2), ballot(999, 2)].map(|it| outputs.whole(it, &bare).output.is_some())
+            [ballot(1, 1), ballot(2, 2), ballot(999, 2)].map(|it| outputs.get(it, bare.operation).is_some())
         };
         assert_eq!(is_kept(&outputs), [true, false, true]);
         outputs.expire(UnixMillis(500 + limits::LARGE_OUTPUT_LIFE.as_millis() as u64));

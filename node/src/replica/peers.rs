@@ -12,7 +12,7 @@ use super::{
     handshake::Identity,
     transfer::{Transfers, has_references},
 };
-use crate::{limits, tls::Tls};
+use crate::{cores::Cores, limits, tls::Tls};
 use arc_swap::ArcSwap;
 use connect::Connector;
 use futures::{FutureExt as _, future::join_all};
@@ -23,7 +23,10 @@ use shoal_proto::types::{Arrival, Cause, NodeId, PeerLink, ReplicaOp};
 use slowness::Slowness;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, OnceLock, Weak},
+    sync::{
+        Arc, OnceLock, Weak,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
     time::Duration,
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -41,25 +44,25 @@ pub struct PeersConfig {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Lane {
+enum LinkKind {
     Operations,
     Bulk,
 }
 
 /// Two links per peer: one for the many small operations, one for what would hold them up.
 #[derive(Clone)]
-pub(crate) struct Lanes {
+pub(crate) struct LinkPair {
     pub(crate) operations: Arc<Link>,
     bulk: Arc<Link>,
 }
 
 struct Peer {
-    lanes: Lanes,
+    pair: LinkPair,
     /// Ends both drivers when the node is no longer wanted.
     _closed: DropGuard,
 }
 
-impl Lanes {
+impl LinkPair {
     /// Gives `request` to the link that it belongs on.
     pub(crate) fn submit(&self, request: ReplicaRequest) {
         let bulky = is_background(&request.op)
@@ -89,6 +92,9 @@ pub struct Peers {
     parts: LinkParts,
     env: Env,
     shutdown: CancellationToken,
+    pub(crate) cores: Cores,
+    /// How many links of each kind it has opened.
+    opened: [AtomicUsize; 2],
 }
 
 impl Peers {
@@ -112,7 +118,14 @@ impl Peers {
             parts,
             env,
             shutdown,
+            cores: Cores::here(),
+            opened: Default::default(),
         }
+    }
+
+    /// The same for a node with these threads.
+    pub(crate) fn on_cores(self, cores: Cores) -> Self {
+        Self { cores, ..self }
     }
 
     /// Opens and closes links as the view changes, until shutdown, and calls whoever returns.
@@ -136,7 +149,7 @@ impl Peers {
     pub(crate) async fn watch_delays(self: Arc<Self>) {
         let mut slowness = Slowness::default();
         while tokio::time::timeout(SAMPLE, self.shutdown.cancelled()).await.is_err() {
-            let sample = |(node, peer): (&NodeId, &Peer)| (node.clone(), peer.lanes.operations.take_delay());
+            let sample = |(node, peer): (&NodeId, &Peer)| (node.clone(), peer.pair.operations.take_delay());
             let delays = self.peers.read().iter().map(sample).collect();
             self.cluster.complain_of(&slowness.judge(&delays));
         }
@@ -148,10 +161,10 @@ impl Peers {
             request = replicas.shorten_request(target, request);
         }
         let peers = self.peers.read();
-        let Some(Peer { lanes, .. }) = peers.get(target) else {
+        let Some(Peer { pair, .. }) = peers.get(target) else {
             return request.done.call(Err(ReplicaError::Unreachable));
         };
-        lanes.submit(request);
+        pair.submit(request);
     }
 
     /// Lets the long collections of requests travel as references to `local`, which answers the questions about them.
@@ -174,7 +187,7 @@ impl Peers {
         let (early, peers) = (self.ahead_of_gossip(&view), self.peers.read());
         let lives = |node: &NodeId| view.nodes().get(node).is_some_and(|it| it.live) || early.contains(node);
         let living = peers.iter().filter(|(node, _)| lives(node));
-        let links = living.flat_map(|(_, Peer { lanes, .. })| [&lanes.operations, &lanes.bulk]);
+        let links = living.flat_map(|(_, Peer { pair, .. })| [&pair.operations, &pair.bulk]);
         let waits: Vec<_> = links.filter_map(|link| link.writes().answered(timeout)).collect();
         (!waits.is_empty()).then(|| join_all(waits).map(drop))
     }
@@ -186,29 +199,29 @@ impl Peers {
 
     /// Sends the writes that have gathered.
     pub(crate) fn send_gathered(&self) {
-        self.peers.read().values().for_each(|peer| peer.lanes.operations.send_gathered());
+        self.peers.read().values().for_each(|peer| peer.pair.operations.send_gathered());
     }
 
     /// Has a node called soon to which no stream stands: something says that it can be reached, or somebody needs it.
     pub fn call(&self, target: &NodeId) {
-        if let Some(Peer { lanes, .. }) = self.peers.read().get(target) {
-            lanes.operations.call();
-            lanes.bulk.call();
+        if let Some(Peer { pair, .. }) = self.peers.read().get(target) {
+            pair.operations.call();
+            pair.bulk.call();
         }
     }
 
     /// Whether operations for `target` would be sent.
     #[must_use]
     pub fn is_up(&self, target: &NodeId) -> bool {
-        self.peers.read().get(target).is_some_and(|peer| peer.lanes.operations.is_up())
+        self.peers.read().get(target).is_some_and(|peer| peer.pair.operations.is_up())
     }
 
     /// The streams that stand.
     #[must_use]
     pub fn links(&self) -> Vec<PeerLink> {
         let peers = self.peers.read();
-        let each = peers.iter().flat_map(|(node, Peer { lanes, .. })| {
-            let ages = [lanes.operations.age(), lanes.bulk.age()].into_iter().flatten();
+        let each = peers.iter().flat_map(|(node, Peer { pair, .. })| {
+            let ages = [pair.operations.age(), pair.bulk.age()].into_iter().flatten();
             ages.map(|age| PeerLink { node: node.clone(), dialled: true, age })
         });
         each.collect()
@@ -217,7 +230,7 @@ impl Peers {
     /// How many peers have a stream that stands.
     #[must_use]
     pub fn up_count(&self) -> usize {
-        self.peers.read().values().filter(|peer| peer.lanes.operations.is_up()).count()
+        self.peers.read().values().filter(|peer| peer.pair.operations.is_up()).count()
     }
 
     /// What was sent to all of them, and who was refused a stream.
@@ -232,15 +245,15 @@ impl Peers {
         self.peers
             .read()
             .values()
-            .map(|Peer { lanes, .. }| lanes.operations.waiting() + lanes.bulk.waiting())
+            .map(|Peer { pair, .. }| pair.operations.waiting() + pair.bulk.waiting())
             .sum()
     }
 
     /// Drops every stream; each is opened again.
     pub fn break_streams(&self) {
-        for Peer { lanes, .. } in self.peers.read().values() {
-            lanes.operations.break_stream();
-            lanes.bulk.break_stream();
+        for Peer { pair, .. } in self.peers.read().values() {
+            pair.operations.break_stream();
+            pair.bulk.break_stream();
         }
     }
 
@@ -254,17 +267,19 @@ impl Peers {
             peers.entry(node.clone()).or_insert_with(|| {
                 let closed = self.shutdown.child_token();
                 let [operations, bulk] =
-                    [Lane::Operations, Lane::Bulk].map(|lane| self.open(&node, lane, closed.clone()));
-                Peer { lanes: Lanes { operations, bulk }, _closed: closed.drop_guard() }
+                    [LinkKind::Operations, LinkKind::Bulk].map(|kind| self.open(&node, kind, closed.clone()));
+                Peer { pair: LinkPair { operations, bulk }, _closed: closed.drop_guard() }
             });
         }
         self.by_owner.store(Links::new(view.clone(), &peers));
     }
 
-    fn open(&self, node: &NodeId, lane: Lane, closed: CancellationToken) -> Arc<Link> {
-        let rng = self.env.rng(&format!("link {node} {lane:?}"));
-        let (link, driver) = Link::new(node.clone(), lane == Lane::Bulk, self.parts.clone(), rng);
-        tokio::spawn(async move {
+    fn open(&self, node: &NodeId, kind: LinkKind, closed: CancellationToken) -> Arc<Link> {
+        let rng = self.env.rng(&format!("link {node} {kind:?}"));
+        let (link, driver) = Link::new(node.clone(), kind == LinkKind::Bulk, self.parts.clone(), rng);
+        // The streams that peers dial begin at the first core, so these begin at the last.
+        let (cores, opened) = (self.cores.count(), self.opened[kind as usize].fetch_add(1, Relaxed));
+        self.cores.spawn(cores - 1 - opened % cores, async move {
             tokio::select! {
                 biased;
                 () = closed.cancelled() => {}

@@ -1,7 +1,7 @@
 //! Pure: what an owner remembers of the rounds of edits that it took part in.
 
 use super::{
-    outputs::{LargeOutputs, ReceiptRoom},
+    outputs::ReceiptRoom,
     receipt_log::{Place, ReceiptLog},
     transactions::Transactions,
 };
@@ -14,13 +14,12 @@ use std::{
     sync::Arc,
 };
 
-/// Promises and receipts of the vnodes that have seen an atomic operation.
+/// Promises and receipts of a lane's vnodes that have seen an atomic operation.
 #[derive(Debug, Default)]
 pub struct Promises {
     /// By number; it grows as needed.
     vnodes: Vec<Option<Box<VnodePromises>>>,
     log: ReceiptLog,
-    large_outputs: LargeOutputs,
     pub(super) transactions: Transactions,
 }
 
@@ -138,28 +137,31 @@ impl Promises {
         state.horizon = state.horizon.max(through);
     }
 
-    /// Keeps the receipts of an accepted round, and drops the oldest ones beyond the bound.
-    pub(super) fn keep_receipts(&mut self, accept: &Accept) {
-        let (vnode, ballot) = (accept.vnode, accept.ballot.tag);
+    /// Keeps the receipts of an accepted round, or what `rest_of` leaves of one. Returns how many chunks of the log they have filled.
+    pub(super) fn keep_receipts(
+        &mut self,
+        accept: &Accept,
+        rest_of: impl Fn(&Arc<Receipt>) -> Option<Arc<Receipt>>,
+    ) -> usize {
+        let (vnode, ballot, full) = (accept.vnode, accept.ballot.tag, self.log.full_chunks());
         self.lose_receipts(vnode, accept.horizon);
         let is_duplicate = self.of(vnode).accepted >= Some(ballot);
         if is_duplicate || mutant::active("keep_no_receipts") {
-            return;
+            return 0;
         }
         for receipt in &accept.receipts {
-            let bare = self.large_outputs.keep(ballot, receipt);
-            let place = self.log.push(vnode, ballot, bare.as_ref().unwrap_or(receipt), |(vnode, ballot)| {
-                self.vnodes[usize::from(vnode.0)].iter_mut().for_each(|state| state.drop_oldest(ballot));
-            });
+            let place = self.log.push(vnode, ballot, rest_of(receipt).as_ref().unwrap_or(receipt));
             let state = self.of(vnode);
             state.receipts.push_back(place);
             state.accepted = Some(ballot);
         }
+        self.log.full_chunks() - full
     }
 
-    /// Drops the large outputs that no coordinator waits for any more.
-    pub(crate) fn expire(&mut self, now: UnixMillis) {
-        self.large_outputs.expire(now);
+    pub(super) fn drop_oldest_chunk(&mut self) {
+        self.log.drop_oldest(|(vnode, ballot)| {
+            self.vnodes[usize::from(vnode.0)].iter_mut().for_each(|state| state.drop_oldest(ballot));
+        });
     }
 
     /// Whether this owner has no receipt of an operation, and would still have one.
@@ -169,7 +171,12 @@ impl Promises {
     }
 
     /// `promise` with the receipts that the leader needs.
-    pub(super) fn with_receipts(&self, prepare: &Prepare, mut promise: Promise) -> Promise {
+    pub(super) fn with_receipts(
+        &self,
+        prepare: &Prepare,
+        mut promise: Promise,
+        with_output: impl Fn(Tag, Receipt) -> Arc<Receipt>,
+    ) -> Promise {
         let unknown_edits = prepare.keys.iter().zip(&promise.copies).filter_map(|((key, known), copy)| {
             let ballot: Tag = copy.as_ref()?.version.ballot()?;
             (known.and_then(|known| known.ballot()) != Some(ballot)).then(|| (ballot, Receipt::hash(key)))
@@ -179,19 +186,18 @@ impl Promises {
         promise.horizon = self.horizon(prepare.vnode);
         for (ballot, receipt) in self.of_operations(prepare).map(|place| self.log.get(place)).chain(of_edits)
         {
-            let (ballot, receipt) = (&ballot, &Arc::new(receipt));
             // A receipt may belong to an operation of the round and to several of its edits.
             if promise
                 .receipts
                 .iter()
-                .any(|(other, sent)| (other, sent.operation) == (ballot, receipt.operation))
+                .any(|(other, sent)| (other, sent.operation) == (&ballot, receipt.operation))
             {
                 continue;
             }
-            let receipt = self.large_outputs.whole(*ballot, receipt);
-            match room.take(receipt, receipt.output.as_ref()) {
-                Some(receipt) => promise.receipts.push((*ballot, receipt)),
-                None => promise.horizon = promise.horizon.max(Some(*ballot)),
+            let receipt = with_output(ballot, receipt);
+            match room.take(&receipt, receipt.output.as_ref()) {
+                Some(receipt) => promise.receipts.push((ballot, receipt)),
+                None => promise.horizon = promise.horizon.max(Some(ballot)),
             }
         }
         let Some(state) = self.get(prepare.vnode) else { return promise };
@@ -224,13 +230,10 @@ impl Promises {
         })
     }
 
-    /// The receipts of a round with their outputs, and its ballot if some may be missing.
-    pub(super) fn of_round(&self, vnode: Vnode, ballot: Tag) -> (Vec<Arc<Receipt>>, Option<Tag>) {
-        let whole = |(_, receipt)| self.large_outputs.whole(ballot, &Arc::new(receipt)).clone();
-        (
-            self.under(vnode, ballot).map(whole).collect(),
-            Some(ballot).filter(|it| Some(*it) <= self.horizon(vnode)),
-        )
+    /// The receipts of a round, and its ballot if some may be missing.
+    pub(super) fn of_round(&self, vnode: Vnode, ballot: Tag) -> (impl Iterator<Item = Receipt>, Option<Tag>) {
+        let receipts = self.under(vnode, ballot).map(|(_, receipt)| receipt);
+        (receipts, Some(ballot).filter(|it| Some(*it) <= self.horizon(vnode)))
     }
 
     /// The receipts that came with an edit, by its ballot and the hash of its key.
@@ -278,7 +281,6 @@ pub(crate) fn precedes(ballot: Option<Tag>, issued: UnixMillis) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::limits;
     use shoal_proto::types::{Output, WriterId};
 
     const VNODE: Vnode = Vnode(3);
@@ -308,7 +310,7 @@ mod tests {
         let reported = [20, 21].map(|issued| {
             let (keys, operations, issued) = (Vec::new(), vec![1], UnixMillis(issued));
             let prepare = Prepare { vnode: VNODE, ballot: ballot(40, 2, 0), keys, operations, issued };
-            promises.with_receipts(&prepare, Promise::default()).rival
+            promises.with_receipts(&prepare, Promise::default(), |_, it| Arc::new(it)).rival
         });
         assert_eq!(reported, [Some(ballot(20, 1, 0).tag), None]);
     }
@@ -322,29 +324,25 @@ mod tests {
                     Receipt { operation: round.into(), fingerprint: 0, keys: [7][..].into(), output: None };
                 let (ballot, receipts) = (ballot(round, 1, 0), vec![Arc::new(receipt)]);
                 let (entries, patches) = (Vec::new(), Vec::new());
-                promises.keep_receipts(&Accept {
-                    vnode: VNODE,
-                    ballot,
-                    entries,
-                    patches,
-                    receipts,
-                    horizon: None,
-                });
+                promises.keep_receipts(
+                    &Accept { vnode: VNODE, ballot, entries, patches, receipts, horizon: None },
+                    |_| None,
+                );
                 promises.note_guess(VNODE, ballot.tag, previous.map(|it| self::ballot(it, 1, 0).tag));
             }
             let (keys, operations, issued) = (Vec::new(), vec![1, 2], UnixMillis(1));
             let prepare = Prepare { vnode: VNODE, ballot: ballot(3, 2, 0), keys, operations, issued };
-            let promise = promises.with_receipts(&prepare, Promise::default());
+            let promise = promises.with_receipts(&prepare, Promise::default(), |_, it| Arc::new(it));
             Vec::from_iter(promise.guessed.iter().map(|ballot| ballot.millis().0))
         };
         assert_eq!([Some(1), None].map(marked), [vec![2], vec![1, 2]]);
     }
 
     #[test]
-    fn receipts_stay_within_their_bound_and_the_horizon_covers_all_that_are_dropped() {
-        const ROUNDS: u64 = 70_000;
+    fn the_horizon_covers_all_receipts_that_are_dropped() {
+        const ROUNDS: u64 = 1_000;
         let mut promises = Promises::default();
-        let output = Some(Output::Bulk(vec![0; limits::SMALL_OUTPUT_BYTES - Output::Nil.bytes()].into()));
+        let output = Some(Output::Bulk(vec![0; 200].into()));
         for round in 1..=ROUNDS {
             let receipt = Receipt {
                 operation: round.into(),
@@ -353,16 +351,19 @@ mod tests {
                 output: output.clone(),
             };
             let (ballot, receipts) = (ballot(round, 1, 0), vec![Arc::new(receipt)]);
-            promises.keep_receipts(&Accept {
-                patches: Vec::new(),
-                vnode: VNODE,
-                ballot,
-                entries: Vec::new(),
-                receipts,
-                horizon: None,
-            });
+            promises.keep_receipts(
+                &Accept {
+                    patches: Vec::new(),
+                    vnode: VNODE,
+                    ballot,
+                    entries: Vec::new(),
+                    receipts,
+                    horizon: None,
+                },
+                |_| None,
+            );
         }
-        assert!(promises.of(VNODE).receipts.len() * limits::SMALL_OUTPUT_BYTES <= limits::RECEIPT_BYTES);
+        promises.drop_oldest_chunk();
         let operations = (1..=ROUNDS.into()).collect();
         let all = Prepare {
             vnode: VNODE,

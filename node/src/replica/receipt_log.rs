@@ -1,17 +1,16 @@
-//! Pure: the receipts of all vnodes, packed one behind the other, the oldest first. Keeping and dropping one touches no other memory.
+//! Pure: the receipts of a lane, packed one behind the other, the oldest first. Keeping and dropping one touches no other memory.
 
-use crate::limits;
 use shoal_peer::batch::{Packed as _, Source};
 use shoal_proto::types::{Receipt, Tag, Vnode};
 use std::{collections::VecDeque, iter};
 
 /// Bytes of a chunk. The largest receipt without a large output takes a few thousand.
-const CHUNK_BYTES: usize = 64 * 1024;
+pub(super) const CHUNK_BYTES: usize = 64 * 1024;
 /// A record is its length, its vnode, its ballot and the receipt.
 const LENGTH_BYTES: usize = 4;
 const BALLOT_AT: usize = LENGTH_BYTES + 2;
 
-/// At most [`limits::RECEIPT_BYTES`] of records. It drops a chunk at a time.
+/// Records in chunks. It drops a chunk at a time.
 #[derive(Debug, Default)]
 pub(super) struct ReceiptLog {
     chunks: VecDeque<Vec<u8>>,
@@ -27,23 +26,11 @@ pub(super) struct Place {
 }
 
 impl ReceiptLog {
-    /// Keeps a receipt. Tells `dropped` the vnode and the ballot of each that makes room, the oldest first.
-    pub(super) fn push(
-        &mut self,
-        vnode: Vnode,
-        ballot: Tag,
-        receipt: &Receipt,
-        dropped: impl FnMut((Vnode, Tag)),
-    ) -> Place {
+    /// Keeps a receipt.
+    pub(super) fn push(&mut self, vnode: Vnode, ballot: Tag, receipt: &Receipt) -> Place {
         // Its memory exceeds its packed form.
         if self.chunks.back().is_none_or(|chunk| chunk.len() + BALLOT_AT + receipt.bytes() >= CHUNK_BYTES) {
-            let is_full = (self.chunks.len() + 1) * CHUNK_BYTES > limits::RECEIPT_BYTES;
-            let mut chunk =
-                self.chunks.pop_front_if(|_| is_full).unwrap_or_else(|| Vec::with_capacity(CHUNK_BYTES));
-            records(&chunk).for_each(dropped);
-            chunk.clear();
-            self.first = self.first.wrapping_add(is_full.into());
-            self.chunks.push_back(chunk);
+            self.chunks.push_back(Vec::with_capacity(CHUNK_BYTES));
         }
         let last = self.chunks.len() - 1;
         let chunk = &mut self.chunks[last];
@@ -53,6 +40,18 @@ impl ReceiptLog {
         let len = (chunk.len() - offset) as u32;
         chunk[offset..][..LENGTH_BYTES].copy_from_slice(&len.to_le_bytes());
         Place { chunk: self.first.wrapping_add(last as u16), offset: offset as u16 }
+    }
+
+    /// How many chunks take no further receipt.
+    pub(super) fn full_chunks(&self) -> usize {
+        self.chunks.len().saturating_sub(1)
+    }
+
+    /// Drops the oldest chunk. Tells `dropped` the vnode and the ballot of each of its receipts, the oldest first.
+    pub(super) fn drop_oldest(&mut self, dropped: impl FnMut((Vnode, Tag))) {
+        let Some(chunk) = self.chunks.pop_front() else { return };
+        self.first = self.first.wrapping_add(1);
+        records(&chunk).for_each(dropped);
     }
 
     /// The ballot and the operation of a receipt that it has not dropped.

@@ -59,7 +59,7 @@ impl LocalReplica {
     ) -> Result<VnodeSummary, Refusal> {
         self.store.region_marks(asked.vnode).ok_or_else(no_regions)?;
         // A co-owner that begins its rebuild either learns the new watermarks, or keeps them from rising.
-        let _agreeing = self.agreeing.lock();
+        let _agreeing = self.lanes().agreeing(asked.vnode);
         self.take_part_or_refuse(stamp, asked.vnode)?;
         self.store.raise_region_marks(asked.vnode, &asked.marks);
         self.store.summary(asked.vnode, asked.above, asked.through).ok_or_else(no_regions)

@@ -32,7 +32,7 @@ impl LocalReplica {
         let refused = RoundState::default();
         // Held from the look at the generations until the watermark is raised: a co-owner that begins its rebuild
         // between the two would be told less than this owner has agreed to.
-        let _agreeing = self.agreeing.lock();
+        let _agreeing = self.lanes().agreeing(vnode);
         // While it catches up, a page may be on its way whose entries a settled tombstone would have kept out.
         if self.take_part(stamp, vnode).is_err() || self.vnodes.is_behind() {
             return refused;
@@ -156,9 +156,9 @@ impl LocalReplica {
 
     /// What a co-owner that rebuilds must know of `vnode`. Its new generation has been adopted before.
     pub(crate) fn rebuild_state(&self, vnode: Vnode) -> RebuildState {
-        let _agreeing = self.agreeing.lock();
+        let _agreeing = self.lanes().agreeing(vnode);
         let Watermarks { sealed, confirmed, settled } = self.store.watermarks(vnode);
-        let promised = self.promises.lock().promised(vnode);
+        let promised = self.lanes().promises(vnode).promised(vnode);
         let regions = self.store.region_marks(vnode);
         RebuildState { sealed, confirmed, settled, promised, regions, ..self.vnodes.state(vnode) }
     }

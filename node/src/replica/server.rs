@@ -57,7 +57,7 @@ pub(crate) trait Delivers: Send + Sync {
 /// Leads atomic operations. It lies with the coordinator, of which a replica knows no more than this.
 pub(crate) trait Leads: Send + Sync {
     /// Answers when a round has decided the operation, or has failed.
-    fn lead(self: Arc<Self>, request: Forwarded);
+    fn lead(&self, request: Forwarded);
 }
 
 /// An attempt at an atomic operation, as its leader gets it.
@@ -213,7 +213,7 @@ impl Handler for Parts {
                 };
                 let origin = Some(received.peer.clone());
                 let deadline = received.at + received.timeout.min(limits::REQUEST_TIMEOUT);
-                leader.clone().lead(Forwarded { program, number, origin, deadline, done });
+                leader.lead(Forwarded { program, number, origin, deadline, done });
                 None
             }
             (ReplicaOp::Publish(batch), _) => {

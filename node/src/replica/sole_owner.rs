@@ -76,7 +76,7 @@ impl LocalReplica {
         now: UnixMillis,
     ) -> Option<Result<(), Decision>> {
         let full = |maybe| Some(Err(Decision::Failed { why: Setback::Full, maybe }));
-        let _agreeing = self.agreeing.lock();
+        let _agreeing = self.lanes().agreeing(vnode);
         if !Arc::ptr_eq(view, &self.cluster.glance()) {
             return None;
         }
@@ -96,14 +96,8 @@ impl LocalReplica {
         }
         if let Some(receipt) = receipt {
             let (entries, patches, receipts) = (Vec::new(), Vec::new(), vec![receipt]);
-            self.promises.lock().keep_receipts(&Accept {
-                vnode,
-                ballot,
-                entries,
-                patches,
-                receipts,
-                horizon: None,
-            });
+            self.lanes()
+                .keep_receipts(&Accept { vnode, ballot, entries, patches, receipts, horizon: None }, |_| ());
         }
         Some(Ok(()))
     }

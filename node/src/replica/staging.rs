@@ -18,7 +18,7 @@ impl LocalReplica {
         let entries = accept.entries.iter().cloned().chain(patched).collect();
         let receipts = accept.receipts.clone();
         let accept = Arc::new(Accept { entries, patches: Vec::new(), receipts, ..*accept });
-        self.promises.lock().transactions.keep(Unfinished { accept, is_committed: false });
+        self.lanes().promises(accept.vnode).transactions.keep(Unfinished { accept, is_committed: false });
     }
 
     /// Stores all entries of a transaction, or none.
@@ -43,16 +43,16 @@ impl LocalReplica {
             entries.extend(Key::new(Bytes::copy_from_slice(key.as_bytes())).map(|key| (key, nothing())));
         }
         let kept = Arc::new(Accept { entries, patches: Vec::new(), receipts: Vec::new(), ..*accept });
-        let mut promises = self.promises.lock();
-        promises.keep_receipts(accept);
-        promises.transactions.keep(Unfinished { accept: kept, is_committed: true });
+        let committed = Unfinished { accept: kept, is_committed: true };
+        self.lanes().keep_receipts(accept, |promises| promises.transactions.keep(committed));
         result
     }
 
     /// Checks for room, unless this owner has staged the transaction.
     pub(super) fn admit_transaction(&self, accept: &Accept, patched: &[(Key, Entry)]) -> Result<(), Refusal> {
         let mut entries = accept.entries.iter().chain(patched);
-        let is_admitted = self.promises.lock().transactions.last(accept.vnode).0 == accept.ballot.tag
+        let is_admitted = self.lanes().promises(accept.vnode).transactions.last(accept.vnode).0
+            == accept.ballot.tag
             || (self.store.takes_edits(accept.vnode, entries.clone())
                 && entries.all(|(key, entry)| self.store.can_hold(key, entry)));
         if is_admitted { Ok(()) } else { Err(Refusal::Full) }
@@ -65,7 +65,7 @@ impl LocalReplica {
 
     /// The same for a snapshot. Its pages have no room for large outputs, and no coordinator waits through a restart.
     pub(crate) fn save_transaction(&self, vnode: Vnode) -> Promise {
-        let _agreeing = self.agreeing.lock();
+        let _agreeing = self.lanes().agreeing(vnode);
         self.hand_over(
             vnode,
             |it| if it.output.as_ref().is_some_and(is_large_output) { bare(&it) } else { it },
@@ -73,12 +73,13 @@ impl LocalReplica {
     }
 
     fn hand_over(&self, vnode: Vnode, sent: impl Fn(Arc<Receipt>) -> Arc<Receipt>) -> Promise {
-        let promises = self.promises.lock();
+        let promises = self.lanes().promises(vnode);
         let (ballot, state) = promises.transactions.last(vnode);
         let unfinished =
             promises.transactions.unfinished(vnode).map(|Unfinished { accept, is_committed }| {
                 let (receipts, horizon) = if *is_committed {
-                    promises.of_round(vnode, ballot)
+                    let (receipts, horizon) = promises.of_round(vnode, ballot);
+                    (receipts.map(|it| self.lanes().with_output(ballot, it)).collect(), horizon)
                 } else {
                     (accept.receipts.clone(), None)
                 };
@@ -131,7 +132,7 @@ impl LocalReplica {
         if mutant::active("inherit_no_transaction") {
             return;
         }
-        let mut promises = self.promises.lock();
+        let mut promises = self.lanes().promises(vnode);
         if let Some(accept) = told.and_then(|it| it.unfinished.clone()).filter(|accept| accept.vnode == vnode)
         {
             sometimes("unfinished transaction inherited");
@@ -147,7 +148,7 @@ impl LocalReplica {
     /// Call before settling `through`. By then all owners hold what any has committed up to there, and none will commit more. A
     /// newer transaction takes the tombstones along that the store is about to drop.
     pub(super) fn settle_transactions(&self, vnode: Vnode, through: Tag) {
-        let mut promises = self.promises.lock();
+        let mut promises = self.lanes().promises(vnode);
         promises.transactions.clear(vnode, through);
         let staged = promises.transactions.unfinished(vnode).filter(|it| !it.is_committed).cloned();
         drop(promises);
@@ -155,18 +156,18 @@ impl LocalReplica {
             staged.filter(|_| !mutant::active("stage_without_tombstones"))
         {
             let accept = Arc::new(self.as_it_stands(&accept));
-            self.promises.lock().transactions.keep(Unfinished { accept, is_committed });
+            self.lanes().promises(vnode).transactions.keep(Unfinished { accept, is_committed });
         }
     }
 
     /// Notes that every transaction up to `through` is finished, or will never take effect.
     pub(crate) fn clear_transactions(&self, vnode: Vnode, through: Tag) {
-        self.promises.lock().transactions.clear(vnode, through);
+        self.lanes().promises(vnode).transactions.clear(vnode, through);
     }
 
     /// This node no longer owns `vnode`.
     pub(crate) fn forget_transaction(&self, vnode: Vnode) {
-        self.promises.lock().transactions.forget(vnode);
+        self.lanes().promises(vnode).transactions.forget(vnode);
     }
 }
 

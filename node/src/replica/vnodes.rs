@@ -1,6 +1,6 @@
 //! How far this node's memory of each vnode can be trusted since it started empty.
 
-use super::room::Standing;
+use super::{lanes::Lanes, room::Standing};
 use parking_lot::Mutex;
 use shoal_proto::types::{Generations, NodeId, Phase, RebuildState, RingRecord, Trust, Vnode};
 use std::{
@@ -25,13 +25,20 @@ pub struct VnodeStates {
     orphaned: Mutex<BTreeSet<Vnode>>,
     /// No other lock is taken under it.
     pub(crate) standing: Mutex<Standing>,
+    pub(super) lanes: Lanes,
 }
 
 impl VnodeStates {
     /// All of `vnodes` untrusted.
     #[must_use]
     pub fn new(vnodes: u16) -> Self {
+        Self::in_lanes(vnodes, 1)
+    }
+
+    /// The same for a node with so many cores.
+    pub(crate) fn in_lanes(vnodes: u16, lanes: usize) -> Self {
         Self {
+            lanes: Lanes::new(lanes),
             trust: (0..vnodes).map(|_| AtomicU8::new(Trust::Starting as u8)).collect(),
             ready: AtomicU32::new(0),
             returns: AtomicU32::new(0),

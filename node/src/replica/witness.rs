@@ -30,11 +30,11 @@ impl LocalReplica {
         now: UnixMillis,
         loads: &mut Loads,
     ) -> Option<OwnPromise> {
-        let _agreeing = self.agreeing.lock();
+        let _agreeing = self.lanes().agreeing(prepare.vnode);
         let named = prepare.keys.iter().map(|(key, _)| key);
         let view = self.admit_round(belief, prepare.vnode, prepare.ballot, named).ok()?;
         let copies = self.copies(&view, prepare, now, loads).ok()?;
-        let promises = self.promises.lock();
+        let promises = self.lanes().promises(prepare.vnode);
         let is_calm = self.votes(prepare.vnode)
             && copies.iter().flatten().all(is_calm)
             && promises.lacks_receipts(prepare)
@@ -49,7 +49,7 @@ impl LocalReplica {
     /// This node has sent a guess that it will not accept. A witness may hold its edits.
     pub(crate) fn abandon_guess(&self, vnode: Vnode, ballot: Tag) {
         if !mutant::active("forget_abandoned_guess") {
-            self.promises.lock().note_rival(vnode, ballot);
+            self.lanes().promises(vnode).note_rival(vnode, ballot);
         }
     }
 
@@ -57,9 +57,10 @@ impl LocalReplica {
     pub(super) fn witness(&self, belief: Belief<'_>, guess: &Guess, now: UnixMillis) -> Answer<'static> {
         let Guess { ref prepare, ref accept, previous, cleared } = *guess;
         let Prepare { vnode, ballot, .. } = *prepare;
-        let _agreeing = self.agreeing.lock();
+        let _agreeing = self.lanes().agreeing(vnode);
         // The leader runs the operations of a refused guess again, so a second copy of it must not be accepted.
-        let is_first = self.promises.lock().binding(vnode).is_none_or(|promised| promised.tag < ballot.tag);
+        let is_first =
+            self.lanes().promises(vnode).binding(vnode).is_none_or(|promised| promised.tag < ballot.tag);
         if !is_first {
             return Answer::Refused;
         }
@@ -75,7 +76,7 @@ impl LocalReplica {
         }
         match self.store_round(&view, accept, Intent::default(), now) {
             Ok(()) => {
-                self.promises.lock().note_guess(vnode, ballot.tag, previous);
+                self.lanes().promises(vnode).note_guess(vnode, ballot.tag, previous);
                 Answer::Accepted
             }
             Err(Refusal::LacksBase) => Answer::Refused,
@@ -95,7 +96,7 @@ impl LocalReplica {
     fn agrees(&self, view: &ClusterView, prepare: &Prepare, now: UnixMillis) -> bool {
         let has_versions =
             prepare.keys.iter().all(|(key, read)| self.holds_version(view, prepare.vnode, key, *read, now));
-        let promises = self.promises.lock();
+        let promises = self.lanes().promises(prepare.vnode);
         self.votes(prepare.vnode)
             && (promises.transactions.unfinished(prepare.vnode).is_none()
                 || mutant::active("witness_any_transaction"))

@@ -48,6 +48,7 @@ const NODE: &Edges = &[
     (
         "shoal_node::coordinator",
         &[
+            "cores",
             "hot_keys",
             "limits",
             "runtime_config",
@@ -62,6 +63,7 @@ const NODE: &Edges = &[
             "ring",
         ],
     ),
+    ("shoal_node::cores", &["limits"]),
     ("shoal_node::failover", &["config", "replica"]),
     (
         "shoal_node::frontend",
@@ -102,7 +104,7 @@ const NODE: &Edges = &[
     ("shoal_node::limits", &[]),
     (
         "shoal_node::listen",
-        &["admin", "config", "frontend", "limits", "metrics", "region", "replica", "tasks", "tls"],
+        &["admin", "config", "cores", "frontend", "limits", "metrics", "region", "replica", "tasks", "tls"],
     ),
     ("shoal_node::runtime_config", &["config", "limits", "store"]),
     ("shoal_node::metrics", &["hot_keys", "limits"]),
@@ -117,7 +119,7 @@ const NODE: &Edges = &[
         "shoal_node::region",
         &["anti_entropy", "config", "limits", "metrics", "mutant", "replica", "ring", "timekeeper", "tls"],
     ),
-    ("shoal_node::replica", &["limits", "mutant", "runtime_config", "store", "tls"]),
+    ("shoal_node::replica", &["cores", "limits", "mutant", "runtime_config", "store", "tls"]),
     ("shoal_node::request", &[]),
     ("shoal_node::ring", &["config", "limits", "mutant", "replica"]),
     ("shoal_node::anti_entropy", &["limits", "runtime_config", "metrics", "mutant", "replica"]),
@@ -126,7 +128,7 @@ const NODE: &Edges = &[
     ("shoal_node::tasks", &["limits"]),
     ("shoal_node::timekeeper", &["limits", "metrics", "replica"]),
     ("shoal_node::tls", &["metrics"]),
-    ("shoal_node::workers", &[]),
+    ("shoal_node::workers", &["cores"]),
 ];
 
 /// What no decision names: tasks, sockets, clocks, locks, generators nobody seeded.

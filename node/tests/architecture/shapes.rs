@@ -4,10 +4,10 @@ use crate::source::{tokens, without_tests};
 
 /// Where a build for the simulator may differ from a real one.
 const SIMULATED: &[&str] = &[
-    "node/src/coordinator/atomic/leader.rs",
     "membership/src/env/mod.rs",
     "membership/src/gossip/runtime.rs",
     "membership/src/gossip/tests/",
+    "node/src/cores.rs",
     "node/src/frontend/mod.rs",
     "node/src/fuzzing.rs",
     "node/src/limits.rs",

@@ -109,7 +109,7 @@ impl Courier {
         }
         let sent = |message| Sent { envelope: envelope.clone(), owner, message };
         let links = self.leader.replicas.peers.links_of(view);
-        let link = links.to(owner).map(|lanes| &lanes.operations).filter(|link| link.takes_reads());
+        let link = links.to(owner).map(|pair| &pair.operations).filter(|link| link.takes_reads());
         let Some((link, small)) = link.zip(in_batch(&message)) else {
             // A patch on the other stream must not overtake its base.
             link.into_iter().for_each(|link| link.send_gathered());
@@ -188,7 +188,7 @@ impl Courier {
         };
         let (Envelope { view, vnode, deadline, .. }, owner) = (sent.envelope.clone(), sent.owner);
         let leader = self.leader.clone();
-        let done = Done::new(move |outcome| leader.tell(News::Heard(sent, outcome.map(Into::into))));
+        let done = Done::new(move |outcome| leader.tell(vnode, News::Heard(sent, outcome.map(Into::into))));
         self.apart += 1;
         self.leader.replicas.submit(
             &view,
@@ -203,7 +203,7 @@ impl Courier {
         let Message::Accept(Offer { whole, .. }) = message else { return };
         match outcome {
             Ok(RoundAnswer::Refused(Refusal::LacksBase)) => {
-                self.leader.inbox.lock().queue.note_lagging(envelope.vnode, *owner);
+                self.leader.lane(envelope.vnode).inbox.lock().queue.note_lagging(envelope.vnode, *owner);
             }
             // What goes apart is overtaken by the leader's next round.
             Ok(RoundAnswer::Refused(Refusal::Outbid(promised)))

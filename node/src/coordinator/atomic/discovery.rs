@@ -36,7 +36,7 @@ const CURSOR_SHIFT: u32 = 12;
 /// `DBSIZE` walks over so many keys. The count of the store includes those that have just expired.
 const WALKED_KEYS: u64 = 1_000;
 
-/// Hashes of the [codes](Call::codes) of the scripts that have lacked keys at this leader.
+/// Hashes of the [codes](Call::codes) of the scripts that have lacked keys in one lane of this leader.
 #[derive(Default)]
 pub(super) struct Discovery(Mutex<BTreeSet<u64>>);
 
@@ -69,7 +69,7 @@ impl Leader {
     }
 
     fn widen(&self, batch: &mut Batch, view: &Arc<ClusterView>, now: UnixMillis) {
-        let mut rehearsed = 0;
+        let (discovery, mut rehearsed) = (&self.lane(batch.vnode).discovery, 0);
         for (place, waiting) in batch.waiting.iter_mut().take(limits::ATOMIC_BATCH).enumerate() {
             let Operation { program, number } = &mut waiting.operation;
             if !program.finds_keys() {
@@ -79,9 +79,9 @@ impl Leader {
             let has_lacked = program.search_in(self.slot(program, batch.vnode, view), seed, place == 0);
             if has_lacked {
                 sometimes("operation lacked keys");
-                self.discovery.remember(program);
+                discovery.remember(program);
             }
-            if self.discovery.recognize(program) {
+            if discovery.recognize(program) {
                 rehearsed = place + 1;
             }
         }

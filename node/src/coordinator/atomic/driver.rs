@@ -1,4 +1,4 @@
-//! The one task that drives the rounds of all vnodes that this node leads.
+//! The one task that drives the rounds that this node leads in one lane.
 //!
 //! A turn takes the answers that have come, answers the operations of the rounds that have ended, and begins a round on each vnode
 //! that has operations and none in flight. It reads the clocks twice, however many rounds it moves.
@@ -53,6 +53,8 @@ const TURN: Duration = Duration::from_millis(4);
 /// The rounds in flight, and the buffers of a turn.
 pub(super) struct Driver {
     leader: Arc<Leader>,
+    /// The number of its lane.
+    lane: usize,
     courier: Courier,
     /// Rounds count their times from here.
     began: Instant,
@@ -92,11 +94,12 @@ struct Ended {
 }
 
 impl Driver {
-    pub(super) fn new(leader: Arc<Leader>) -> Self {
+    pub(super) fn new(leader: Arc<Leader>, lane: usize) -> Self {
         let now = Now { instant: Instant::now(), millis: UnixMillis(0), is_trusted: false };
         Self {
             courier: Courier::new(leader.clone()),
             leader,
+            lane,
             began: now.instant,
             now,
             wake: IDLE,
@@ -145,7 +148,7 @@ impl Driver {
         if timer.deadline() != self.began + self.wake {
             timer.as_mut().reset(self.began + self.wake);
         }
-        let mut inbox = self.leader.inbox.lock();
+        let mut inbox = self.leader.lanes[self.lane].inbox.lock();
         let has_work = inbox.queue.is_due() || !inbox.news.is_empty() || !self.ended.is_empty();
         inbox.waker = Some(context.waker().clone());
         drop(inbox);
@@ -166,7 +169,7 @@ impl Driver {
 
     /// Gives back the batches that are answered, and takes the next ones. A driver that `is_idle` retires if there is none.
     fn exchange(&mut self, batches: &mut Vec<Batch>, is_idle: bool) {
-        let (mut inbox, mut expired) = (self.leader.inbox.lock(), Vec::new());
+        let (mut inbox, mut expired) = (self.leader.lanes[self.lane].inbox.lock(), Vec::new());
         self.answered.drain(..).for_each(|batch| inbox.queue.put_back(batch, self.now.instant, &mut expired));
         inbox.queue.take(batches);
         self.has_retired = is_idle && batches.is_empty();
@@ -191,7 +194,7 @@ impl Driver {
     fn hear_all(&mut self) {
         let (mut heard, now) = (mem::take(&mut self.heard), self.elapsed());
         self.courier.collect(&mut heard);
-        let news = mem::take(&mut self.leader.inbox.lock().news);
+        let news = mem::take(&mut self.leader.lanes[self.lane].inbox.lock().news);
         for news in news {
             match news {
                 News::Heard(sent, outcome) => {
@@ -366,7 +369,7 @@ impl Driver {
         self.loading += 1;
         tokio::spawn(async move {
             leader.replicas.local.store.load(&mut loads).await;
-            leader.tell(News::Loaded { batch, loads, may_guess });
+            leader.tell(batch.vnode, News::Loaded { batch, loads, may_guess });
         });
     }
 
@@ -517,7 +520,7 @@ impl Driver {
             })
         };
         tokio::spawn(async move {
-            leader.tell(News::Proposed(vnode, ballot, leader.compute(true, left, work).await))
+            leader.tell(vnode, News::Proposed(vnode, ballot, leader.compute(true, left, work).await))
         });
     }
 
@@ -578,7 +581,7 @@ impl Driver {
 impl Drop for Driver {
     fn drop(&mut self) {
         if !self.has_retired {
-            let abandoned = mem::take(&mut *self.leader.inbox.lock());
+            let abandoned = mem::take(&mut *self.leader.lanes[self.lane].inbox.lock());
             drop(abandoned);
         }
     }

@@ -66,8 +66,9 @@ impl Coordinator {
     ) -> Vec<Option<(Forwarding<'_>, u16)>> {
         let now = self.known_time().filter(|_| !self.has_sole_owners());
         let Some(now) = now else { return requests.iter().map(|_| None).collect() };
-        let (view, began) = (self.cluster.view(), Instant::now());
-        let (links, numbering) = (self.replicas.peers.links_of(&view), self.numbering(&view, now));
+        let (view, began) = (self.cluster.glance(), Instant::now());
+        let (links, mut numbering) = (self.replicas.peers.links_of(&view), self.numbering(&view, now));
+        let mut first_vnode = None;
         let attempts = requests.iter().enumerate().map(|(place, request)| {
             let AtomicRequest { program, number, options } = request;
             let is_small = program.keys.len() <= limits::ATOMIC_KEYS && program.bytes() <= limits::BULK_BYTES;
@@ -82,10 +83,11 @@ impl Coordinator {
                 may_outlast: options.timeout.is_none(),
             };
             let leader = forwarding.ask_first_owner((&view, &links), vnode, reply, place)?;
+            first_vnode.get_or_insert(vnode);
             Some((forwarding, leader))
         });
         let attempts = attempts.collect();
-        self.leader.replies.watch(reply);
+        first_vnode.into_iter().for_each(|vnode| self.leader.lane(vnode).replies.watch(reply));
         attempts
     }
 }

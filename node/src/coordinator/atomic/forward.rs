@@ -3,7 +3,7 @@
 use super::replies::Reply;
 use crate::{
     coordinator::{Coordinator, CoordinatorError, Plan},
-    replica::{Done, Forwarded, Links, ReplicaError, ReplicaRequest, ReplicaResult, Replicas},
+    replica::{Done, Forwarded, Leads as _, Links, ReplicaError, ReplicaRequest, ReplicaResult, Replicas},
 };
 use shoal_commands::{REBUILDING, program};
 use shoal_membership::{ClusterView, hooks::sometimes};
@@ -83,7 +83,7 @@ impl Forwarding<'_> {
         else {
             return Box::pin(self.repeat(None)).await;
         };
-        leader.replies.watch(&reply);
+        leader.lane(vnode).replies.watch(&reply);
         Attempted { leader: first, outcome: reply.outcome().await, forwarding: self }.go_on().await
     }
 
@@ -103,8 +103,8 @@ impl Forwarding<'_> {
         } else {
             let can_ask = |it: &u16| view.my_index() == Some(*it) || links.to(*it).is_some();
             let has_successor = owners.iter().any(|it| it != leader && can_ask(it));
-            let (lanes, until) = (links.to(*leader)?, self.until(self.began, has_successor));
-            lanes.submit(self.request(reply.expect(place, until)));
+            let (pair, until) = (links.to(*leader)?, self.until(self.began, has_successor));
+            pair.submit(self.request(reply.expect(place, until)));
         }
         Some(*leader)
     }
@@ -144,7 +144,7 @@ impl Forwarding<'_> {
             let (leader, outcome) = match (first.take(), untried.next(), untried.next()) {
                 (Some(first), ..) => first,
                 (None, Some(leader), successor) => {
-                    (leader, self.ask(&view, leader, successor.is_some()).outcome().await)
+                    (leader, self.ask(&view, plan.vnode, leader, successor.is_some()).outcome().await)
                 }
                 (None, None, _) => {
                     let unavailable = |maybe| plan.unavailable(reachable.len().min(plan.required - 1), maybe);
@@ -174,7 +174,7 @@ impl Forwarding<'_> {
         }
     }
 
-    fn ask(&self, view: &ClusterView, leader: u16, has_successor: bool) -> Arc<Reply> {
+    fn ask(&self, view: &ClusterView, vnode: Vnode, leader: u16, has_successor: bool) -> Arc<Reply> {
         let reply = Reply::new(1);
         if view.my_index() == Some(leader) {
             self.lead_here(reply.expect(0, self.deadline));
@@ -182,19 +182,13 @@ impl Forwarding<'_> {
             let request = self.request(reply.expect(0, self.until(Instant::now(), has_successor)));
             self.coordinator.replicas.submit(view, leader, request);
         }
-        self.coordinator.leader.replies.watch(&reply);
+        self.coordinator.leader.lane(vnode).replies.watch(&reply);
         reply
     }
 
     fn lead_here(&self, done: Done) {
         let Self { coordinator, ref program, number, deadline, .. } = *self;
-        coordinator.leader().lead(Forwarded {
-            program: program.clone(),
-            number,
-            origin: None,
-            deadline,
-            done,
-        });
+        coordinator.gate.lead(Forwarded { program: program.clone(), number, origin: None, deadline, done });
     }
 
     /// The request for another node that leads.

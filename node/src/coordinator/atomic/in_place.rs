@@ -50,7 +50,7 @@ impl Coordinator {
         if !call.is_small() || !share_slot(&view, call) || self.gate.delays(call) {
             return None;
         }
-        let _locked = self.leader.locks.lock_idle(vnode)?;
+        let _locked = self.leader.lane(vnode).locks.lock_idle(vnode)?;
         if self.leader.undo_logs.cover(vnode)
             || number.is_some_and(|number| !self.is_first_attempt(vnode, number))
         {
@@ -154,7 +154,7 @@ impl Coordinator {
     fn is_first_attempt(&self, vnode: Vnode, number: OperationNumber) -> bool {
         !number.is_repeat
             && self.check_not_ahead(number.issued).is_ok()
-            && self.replicas.local.promises.lock().rules_out(vnode, number)
+            && self.replicas.local.lanes().promises(vnode).rules_out(vnode, number)
     }
 
     /// A ballot above every tag that this node has seen. Where it has promised more, a round learns that.

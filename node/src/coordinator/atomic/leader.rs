@@ -1,4 +1,4 @@
-//! Takes the atomic operations that are sent to this node, and hands them to the driver of its rounds.
+//! Takes the atomic operations that are sent to this node, and hands them to the driver of their lane.
 
 use super::{
     courier::Sent,
@@ -20,17 +20,18 @@ use crate::{
     region::Regions,
     replica::{Forwarded, Leads, Loads, Replicas},
 };
+use crossbeam_utils::CachePadded;
 use parking_lot::{Mutex, MutexGuard};
 use shoal_commands::{TimeLimit, program::Call};
 use shoal_peer::round::RoundResult;
 use shoal_proto::types::{Decision, Refusal, ReplicaAnswer, Setback, Tag, Vnode};
 use std::{
     mem,
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, Weak},
     task::Waker,
     time::Duration,
 };
-use tokio::{runtime::Handle, sync::Semaphore, time::Instant};
+use tokio::time::Instant;
 
 /// Leads whatever it is sent. Two leaders of one vnode cost further rounds, never a wrong answer.
 pub(in crate::coordinator) struct Leader {
@@ -43,16 +44,20 @@ pub(in crate::coordinator) struct Leader {
     pub(super) quotas: OnceLock<Arc<Quotas>>,
     /// How long a round waits for an owner before it asks another.
     pub(super) hedge_after: Duration,
-    pub(super) locks: Arc<VnodeLocks>,
-    pub(super) discovery: Discovery,
     pub(super) undo_logs: UndoLogs,
+    pub(super) lanes: Box<[CachePadded<Lane>]>,
+    /// For the drivers that it starts.
+    itself: Weak<Self>,
+}
+
+/// A leader's part of one lane of vnodes. Its tasks run on the core with the lane's number.
+pub(super) struct Lane {
     /// Never held across an await. No operation is answered under it.
     pub(super) inbox: Mutex<Inbox>,
+    pub(super) locks: Arc<VnodeLocks>,
+    pub(super) discovery: Discovery,
     /// What this node waits for as a coordinator.
     pub(super) replies: Arc<Replies>,
-    home: Home,
-    /// Places of slow programs.
-    threads: Arc<Semaphore>,
 }
 
 /// What waits for the driver.
@@ -75,22 +80,6 @@ pub(super) enum News {
     Proposed(Vnode, Tag, Option<Proposal>),
     /// Flash has given the values that a batch needs for its round.
     Loaded { batch: Batch, loads: Loads, may_guess: bool },
-}
-
-/// The node's runtime. A task that serves all callers must not run on that of one, which may stop.
-pub(super) struct Home(Option<Handle>);
-
-impl Home {
-    pub(super) fn here() -> Self {
-        Self(Handle::try_current().ok())
-    }
-
-    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        drop(match &self.0 {
-            Some(runtime) => runtime.spawn(task),
-            None => tokio::spawn(task),
-        });
-    }
 }
 
 /// The time that slow programs may take.
@@ -117,7 +106,7 @@ impl TimeLimit for Allowance {
 }
 
 impl Leads for Leader {
-    fn lead(self: Arc<Self>, Forwarded { program, number, origin, deadline, done }: Forwarded) {
+    fn lead(&self, Forwarded { program, number, origin, deadline, done }: Forwarded) {
         let vnode = match vnode_of(&self.replicas.local.cluster.glance(), &program) {
             Ok(vnode) => vnode,
             Err(error) => return done.call(Ok(ReplicaAnswer::Refused(Refusal::Invalid(error.to_string())))),
@@ -129,6 +118,7 @@ impl Leads for Leader {
         }
         let bytes = program.bytes().max(limits::ATOMIC_QUEUE_BYTES / limits::ATOMIC_QUEUE);
         let operation = Operation { program: Call::new(program), number };
+        let lane = self.lane(vnode);
         let waiting = Waiting {
             operation,
             origin,
@@ -136,9 +126,9 @@ impl Leads for Leader {
             done,
             bytes,
             expires: None,
-            _queued: self.locks.queue(vnode),
+            _queued: lane.locks.queue(vnode),
         };
-        let mut inbox = self.inbox.lock();
+        let mut inbox = lane.inbox.lock();
         if !inbox.queue.takes(bytes) {
             drop(inbox);
             return waiting.refuse(Refusal::Overloaded);
@@ -146,8 +136,9 @@ impl Leads for Leader {
         inbox.queue.push(vnode, waiting);
         let has_driver = mem::replace(&mut inbox.has_driver, true);
         wake(inbox);
-        if !has_driver {
-            self.home.spawn(Driver::new(self.clone()).run());
+        if let Some(leader) = (!has_driver).then(|| self.itself.upgrade()).flatten() {
+            let number = self.replicas.local.lanes().of(vnode);
+            self.replicas.peers.cores.spawn(number, Driver::new(leader, number).run());
         }
     }
 }
@@ -159,8 +150,15 @@ impl Leader {
         metrics: Arc<Metrics>,
         bus: Arc<Bus>,
         hedge_after: Duration,
-    ) -> Self {
-        Self {
+    ) -> Arc<Self> {
+        let lane = |number| Lane {
+            inbox: Mutex::default(),
+            locks: VnodeLocks::new(),
+            discovery: Discovery::default(),
+            replies: Arc::new(Replies::new(replicas.peers.cores.clone(), number)),
+        };
+        let lanes = (0..replicas.local.lanes().count()).map(lane).map(CachePadded::new).collect();
+        Arc::new_cyclic(|itself| Self {
             replicas,
             hints,
             metrics,
@@ -168,24 +166,20 @@ impl Leader {
             regions: OnceLock::new(),
             quotas: OnceLock::new(),
             hedge_after,
-            locks: VnodeLocks::new(),
             undo_logs: UndoLogs::default(),
-            discovery: Discovery::default(),
-            inbox: Mutex::default(),
-            replies: Arc::new(Replies::new(Home::here())),
-            home: Home::here(),
-            threads: Arc::new(Semaphore::new(limits::SLOW_PROGRAMS)),
-        }
+            lanes,
+            itself: itself.clone(),
+        })
     }
 
-    /// Runs a task that serves all callers on the node's runtime.
-    pub(in crate::coordinator) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.home.spawn(task);
+    #[inline]
+    pub(super) fn lane(&self, vnode: Vnode) -> &Lane {
+        &self.lanes[self.replicas.local.lanes().of(vnode)]
     }
 
-    /// Gives the driver news that it waits for.
-    pub(super) fn tell(&self, news: News) {
-        let mut inbox = self.inbox.lock();
+    /// Gives the driver of `vnode` news that it waits for.
+    pub(super) fn tell(&self, vnode: Vnode, news: News) {
+        let mut inbox = self.lane(vnode).inbox.lock();
         inbox.news.push(news);
         wake(inbox);
     }
@@ -200,11 +194,8 @@ impl Leader {
         if !is_slow {
             return Some(work(None));
         }
-        let place = self.threads.clone().acquire_owned().await.ok()?;
-        let limit = Allowance::from_now(timeout / limits::SCRIPT_TIME_DIVISOR);
-        #[cfg_attr(madsim, expect(deprecated, reason = "the simulator runs it as a task"))]
-        let done = tokio::task::spawn_blocking(move || (work(Some(limit)), place));
-        done.await.ok().map(|(result, _)| result)
+        let time = timeout / limits::SCRIPT_TIME_DIVISOR;
+        self.replicas.peers.cores.run_aside(move || work(Some(Allowance::from_now(time)))).await
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! any node:            each -> forward: to the leader, again until there is an answer
-//! first living owner:  leader -> queue -> discovery -> driver -> courier: to the owners
+//! first living owner:  leader -> its lane -> queue -> discovery -> driver -> courier: to the owners
 //!                      round: Prepare -> evidence -> proposal -> offer: Accept
 //! sole owner:          in_place: read -> run -> store, on the caller's task
 //! ```
@@ -209,7 +209,7 @@ impl Coordinator {
     ) -> Result<Decision, CoordinatorError> {
         let view = self.cluster.view();
         let vnode = vnode_of(&view, &program)?;
-        let numbering = self.numbering(&view, self.now());
+        let mut numbering = self.numbering(&view, self.now());
         let (is_clients, number) = (numbering.is_foreign(number), numbering.of(number)?);
         Forwarding {
             coordinator: self,

@@ -2,7 +2,7 @@
 
 use crate::coordinator::{Coordinator, CoordinatorError};
 use shoal_membership::ClusterView;
-use shoal_proto::types::{OperationNumber, UnixMillis};
+use shoal_proto::types::{OperationNumber, UnixMillis, WriterId};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Numbers the operations that begin at one time.
@@ -12,6 +12,8 @@ pub(in crate::coordinator) struct Numbering<'a> {
     now: UnixMillis,
     /// A tag is unique within one start of a node. This hash of its name and generation tells starts apart.
     start: u64,
+    /// The lower half of the last id, and its time.
+    last: Option<(u64, UnixMillis)>,
 }
 
 impl Coordinator {
@@ -22,7 +24,7 @@ impl Coordinator {
     ) -> Numbering<'a> {
         let generation = view.nodes().get(view.me()).map_or(0, |me| me.generation);
         let start = xxh3_64_with_seed(view.me().as_str().as_bytes(), generation);
-        Numbering { coordinator: self, view, now, start }
+        Numbering { coordinator: self, view, now, start, last: None }
     }
 }
 
@@ -39,15 +41,22 @@ impl Numbering<'_> {
 
     /// The number that a client has made, or else a new one.
     pub(in crate::coordinator) fn of(
-        &self,
+        &mut self,
         made_by_client: Option<OperationNumber>,
     ) -> Result<OperationNumber, CoordinatorError> {
-        let Self { coordinator, view, now, start } = *self;
+        let Self { coordinator, view, now, start, last } = *self;
         if let Some(number) = made_by_client {
             return coordinator.check_not_ahead(number.issued).map(|()| number);
         }
-        let tag = coordinator.tag_at(view, None, None, now.into())?;
-        let id = u128::from(start) << 64 | u128::from(tag.to_bits());
-        Ok(OperationNumber { id, issued: tag.millis(), is_repeat: false })
+        // The ids of one tick count through the bits of its writer, so that all cores seldom write the clock.
+        let (low, issued) = match last.filter(|(low, _)| (low + 1).trailing_zeros() < WriterId::BITS) {
+            Some((low, issued)) => (low + 1, issued),
+            None => {
+                let tag = coordinator.tag_at(view, None, None, now.into())?;
+                (tag.ticks() << WriterId::BITS, tag.millis())
+            }
+        };
+        self.last = Some((low, issued));
+        Ok(OperationNumber { id: u128::from(start) << 64 | u128::from(low), issued, is_repeat: false })
     }
 }

@@ -24,11 +24,11 @@ pub(super) struct Waiting {
     pub(super) _queued: Queued,
 }
 
-/// The operations of all vnodes. A vnode has one batch out at a time.
+/// The operations of the vnodes of one lane. A vnode has one batch out at a time.
 #[derive(Default)]
 pub(super) struct Queue {
     /// By vnode; it grows as needed.
-    lanes: Vec<Lane>,
+    lines: Vec<Line>,
     /// The vnodes that have operations and no batch out.
     due: Vec<Vnode>,
     /// Of the operations here and in batches.
@@ -36,7 +36,7 @@ pub(super) struct Queue {
 }
 
 #[derive(Default)]
-struct Lane {
+struct Line {
     waiting: Vec<Waiting>,
     /// It is due, or has a batch out.
     is_busy: bool,
@@ -76,10 +76,10 @@ impl Queue {
 
     pub(super) fn push(&mut self, vnode: Vnode, waiting: Waiting) {
         self.bytes += waiting.bytes;
-        let lane = self.lane(vnode);
-        lane.waiting.reserve_exact(lane.waiting.is_empty().into());
-        lane.waiting.push(waiting);
-        if !mem::replace(&mut lane.is_busy, true) {
+        let line = self.line(vnode);
+        line.waiting.reserve_exact(line.waiting.is_empty().into());
+        line.waiting.push(waiting);
+        if !mem::replace(&mut line.is_busy, true) {
             self.due.push(vnode);
         }
     }
@@ -92,25 +92,25 @@ impl Queue {
     /// Adds a batch for each vnode that is due.
     pub(super) fn take(&mut self, batches: &mut Vec<Batch>) {
         batches.extend(self.due.drain(..).map(|vnode| {
-            let Lane { waiting, lagging, .. } = &mut self.lanes[usize::from(vnode.0)];
+            let Line { waiting, lagging, .. } = &mut self.lines[usize::from(vnode.0)];
             Batch { vnode, waiting: mem::take(waiting), lagging: mem::take(lagging), freed: 0 }
         }));
     }
 
     /// Takes back what is left of a batch. Adds the operations that have waited too long to `expired`.
     pub(super) fn put_back(&mut self, mut batch: Batch, now: Instant, expired: &mut Vec<Waiting>) {
-        let lane = self.lane(batch.vnode);
+        let line = self.line(batch.vnode);
         if !batch.waiting.is_empty() {
-            batch.waiting.append(&mut lane.waiting);
-            lane.waiting = batch.waiting;
+            batch.waiting.append(&mut line.waiting);
+            line.waiting = batch.waiting;
         }
         let has_expired = |waiting: &mut Waiting| {
             let expires = || now + waiting.deadline.saturating_duration_since(now) / BACKLOG;
             *waiting.expires.get_or_insert_with(expires) <= now
         };
-        expired.extend(lane.waiting.extract_if(.., has_expired).inspect(|it| batch.freed += it.bytes));
-        lane.is_busy = !lane.waiting.is_empty();
-        if lane.is_busy {
+        expired.extend(line.waiting.extract_if(.., has_expired).inspect(|it| batch.freed += it.bytes));
+        line.is_busy = !line.waiting.is_empty();
+        if line.is_busy {
             self.due.push(batch.vnode);
         }
         self.bytes -= batch.freed;
@@ -118,18 +118,18 @@ impl Queue {
 
     /// Has the next round of `vnode` wait for `owner`.
     pub(super) fn note_lagging(&mut self, vnode: Vnode, owner: u16) {
-        let lagging = &mut self.lane(vnode).lagging;
+        let lagging = &mut self.line(vnode).lagging;
         if !lagging.contains(&owner) {
             lagging.push(owner);
         }
     }
 
-    fn lane(&mut self, vnode: Vnode) -> &mut Lane {
+    fn line(&mut self, vnode: Vnode) -> &mut Line {
         let number = usize::from(vnode.0);
-        if self.lanes.len() <= number {
-            self.lanes.resize_with(number + 1, Lane::default);
+        if self.lines.len() <= number {
+            self.lines.resize_with(number + 1, Line::default);
         }
-        &mut self.lanes[number]
+        &mut self.lines[number]
     }
 }
 

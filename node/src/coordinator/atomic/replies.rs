@@ -1,7 +1,9 @@
-//! Waits for the answers of leaders. All waits of a node share one timer.
+//! Waits for the answers of leaders. All waits of a lane share one timer.
 
-use super::leader::Home;
-use crate::replica::{Done, ReplicaError, ReplicaResult};
+use crate::{
+    cores::Cores,
+    replica::{Done, ReplicaError, ReplicaResult},
+};
 use parking_lot::Mutex;
 use shoal_proto::types::{Decision, Output, ReplicaAnswer};
 use std::{
@@ -19,7 +21,9 @@ const SWEEP: Duration = Duration::from_millis(5);
 /// The waits that the timer has not seen ended.
 pub(super) struct Replies {
     waits: Mutex<Waits>,
-    home: Home,
+    cores: Cores,
+    /// The number of the core that the timer runs on.
+    core: usize,
 }
 
 #[derive(Default)]
@@ -47,8 +51,8 @@ struct Attempts {
 }
 
 impl Replies {
-    pub(super) fn new(home: Home) -> Self {
-        Self { waits: Mutex::default(), home }
+    pub(super) fn new(cores: Cores, core: usize) -> Self {
+        Self { waits: Mutex::default(), cores, core }
     }
 
     /// Has the timer end the attempts that `reply` expects by now.
@@ -57,7 +61,7 @@ impl Replies {
         let mut waits = self.waits.lock();
         waits.fresh.push((until, Arc::downgrade(reply)));
         if !mem::replace(&mut waits.has_timer, true) {
-            self.home.spawn(self.clone().time_out());
+            self.cores.spawn(self.core, self.clone().time_out());
         }
     }
 
@@ -159,7 +163,7 @@ mod tests {
     #[tokio::test]
     async fn a_task_wakes_once_for_all_successes_and_at_once_for_an_attempt_that_times_out() {
         let success = || Ok(ReplicaAnswer::Decision(Decision::Done(Output::Nil)));
-        let (replies, reply) = (Arc::new(Replies::new(Home::here())), Reply::new(4));
+        let (replies, reply) = (Arc::new(Replies::new(Cores::here(), 0)), Reply::new(4));
         let after = |millis| Instant::now() + Duration::from_millis(millis);
         let [first, late, third, last] = [(0, 600_000), (1, 1), (2, 600_000), (3, 600_000)]
             .map(|(place, it)| reply.expect(place, after(it)));

@@ -9,7 +9,11 @@ use crate::{
 use parking_lot::Mutex;
 use shoal_commands::{program, replace};
 use shoal_proto::types::{Decision, Key, Output, Program, Refusal, ReplicaAnswer};
-use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    convert::Infallible,
+    sync::{Arc, Weak},
+};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, oneshot},
     time::{Instant, timeout},
@@ -23,10 +27,11 @@ pub(super) const UNHOLD: &str = "SHOAL.UNHOLD";
 /// Stands between coordinators and this node's leader.
 pub(in crate::coordinator) struct Gate {
     leader: Arc<dyn Leads>,
-    /// Locked until the leader has queued an operation, so that none enters behind a hold.
     holds: Mutex<Holds>,
     /// Bytes of holds and delayed operations that may still be kept.
     room: Arc<Semaphore>,
+    /// For the timers of holds.
+    itself: Weak<Self>,
 }
 
 type Holds = BTreeMap<Key, Hold>;
@@ -40,26 +45,26 @@ struct Hold {
 }
 
 impl Leads for Gate {
-    fn lead(self: Arc<Self>, request: Forwarded) {
+    fn lead(&self, request: Forwarded) {
         if is(&request.program, UNHOLD) {
             request.program.keys.iter().for_each(|named| self.release(&named.key, request.number.id));
             return request.done.call(Ok(done()));
         }
-        let mut holds = self.holds.lock();
-        if !is(&request.program, HOLD) && held_key(&holds, &request.program).is_none() {
-            return self.leader.clone().lead(request);
+        if !is(&request.program, HOLD) && !self.delays(&request.program) {
+            return self.leader.lead(request);
         }
         let bytes = request.program.bytes().max(limits::ATOMIC_QUEUE_BYTES / limits::ATOMIC_QUEUE);
         match self.room.clone().try_acquire_many_owned(bytes as u32) {
-            Ok(room) => self.admit(&mut holds, request, room),
+            Ok(room) => self.admit(&mut self.holds.lock(), request, room),
             Err(_) => request.done.call(Ok(ReplicaAnswer::Refused(Refusal::Overloaded))),
         }
     }
 }
 
 impl Gate {
-    pub(in crate::coordinator) fn new(leader: Arc<dyn Leads>) -> Self {
-        Self { leader, holds: Mutex::default(), room: Arc::new(Semaphore::new(limits::ATOMIC_QUEUE_BYTES)) }
+    pub(in crate::coordinator) fn new(leader: Arc<dyn Leads>) -> Arc<Self> {
+        let room = Arc::new(Semaphore::new(limits::ATOMIC_QUEUE_BYTES));
+        Arc::new_cyclic(|itself| Self { leader, holds: Mutex::default(), room, itself: itself.clone() })
     }
 
     /// Whether `program` would have to wait for a hold.
@@ -69,26 +74,28 @@ impl Gate {
     }
 
     /// Delays a request, grants its hold, or gives it to the leader.
-    fn admit(self: &Arc<Self>, holds: &mut Holds, request: Forwarded, room: OwnedSemaphorePermit) {
+    fn admit(&self, holds: &mut Holds, request: Forwarded, room: OwnedSemaphorePermit) {
         if let Some(hold) = held_key(holds, &request.program).cloned().and_then(|key| holds.get_mut(&key)) {
             return hold.delayed.push((request, room));
         }
         let Some(named) = request.program.keys.first().filter(|_| is(&request.program, HOLD)) else {
-            return self.leader.clone().lead(request);
+            return self.leader.lead(request);
         };
-        let (gate, key, number) = (self.clone(), named.key.clone(), request.number.id);
+        let (gate, key, number) = (self.itself.clone(), named.key.clone(), request.number.id);
         let (_timer, released) = oneshot::channel();
         holds.insert(key.clone(), Hold { number, delayed: Vec::new(), _room: room, _timer });
         let left = request.deadline.saturating_duration_since(Instant::now());
         tokio::spawn(async move {
-            if timeout(left, released).await.is_err() {
+            if timeout(left, released).await.is_err()
+                && let Some(gate) = gate.upgrade()
+            {
                 gate.release(&key, number);
             }
         });
         request.done.call(Ok(done()));
     }
 
-    fn release(self: &Arc<Self>, key: &Key, number: u128) {
+    fn release(&self, key: &Key, number: u128) {
         let mut holds = self.holds.lock();
         let Some(hold) = holds.get_mut(key) else { return };
         if hold.number != number {
@@ -127,7 +134,7 @@ mod tests {
     struct Idle;
 
     impl Leads for Idle {
-        fn lead(self: Arc<Self>, request: Forwarded) {
+        fn lead(&self, request: Forwarded) {
             request.done.call(Ok(done()));
         }
     }
@@ -142,7 +149,7 @@ mod tests {
         left: Duration,
     ) {
         let log = log.clone();
-        gate.clone().lead(Forwarded {
+        gate.lead(Forwarded {
             program: Arc::new(Program::on(Key::new(key).unwrap(), name, [])),
             number: OperationNumber { id, issued: UnixMillis(1), is_repeat: false },
             origin: None,
@@ -155,7 +162,7 @@ mod tests {
 
     #[tokio::test]
     async fn writers_and_other_holders_follow_a_hold_in_order() {
-        let (gate, log) = (Arc::new(Gate::new(Arc::new(Idle))), Log::default());
+        let (gate, log) = (Gate::new(Arc::new(Idle)), Log::default());
         let send_all = |requests: &[_]| {
             requests.iter().for_each(|request| send(&gate, &log, *request, Duration::from_secs(600)));
             std::mem::take(&mut *log.lock())
@@ -170,7 +177,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_hold_of_a_dead_coordinator_ends_at_its_deadline() {
-        let (gate, log) = (Arc::new(Gate::new(Arc::new(Idle))), Log::default());
+        let (gate, log) = (Gate::new(Arc::new(Idle)), Log::default());
         send(&gate, &log, (1, HOLD, "k"), Duration::from_millis(1));
         send(&gate, &log, (2, "INCR", "k"), Duration::from_secs(600));
         assert_eq!(*log.lock(), [1]);

@@ -213,9 +213,9 @@ pub(super) fn in_batch<'l, 'a>(
         Action::Write { value: body, .. } | Action::Query { message: body, .. } => body.len(),
         _ => 0,
     };
-    let lanes =
+    let pair =
         links.to(owner).filter(|it| key.len() + bytes <= limits::BULK_BYTES && !it.has_large_write(key))?;
-    Some((&lanes.operations, lanes.operations.packed(action)?))
+    Some((&pair.operations, pair.operations.packed(action)?))
 }
 
 /// Whether an owner let the request's own deadline pass. That is no failure: the request ends now either way, and must say that it

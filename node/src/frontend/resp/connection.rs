@@ -33,12 +33,7 @@ use in_place::{Here, Prefetched};
 use patience::{Awaited, Patience};
 use shoal_commands::program;
 use shoal_proto::types::{Databases, UnixMicros, UnixMillis};
-use std::{
-    future::pending,
-    io,
-    pin::pin,
-    sync::{Arc, atomic::Ordering::Relaxed},
-};
+use std::{future::pending, io, pin::pin, sync::Arc};
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, WriteHalf},
     time::{Instant, timeout},
@@ -336,7 +331,7 @@ impl<'a> Connection<'a> {
                     0 => self.stopping = Some(Ending::Left),
                     count => {
                         self.moved(count);
-                        self.frontend.counters.bytes_read.fetch_add(count as u64, Relaxed);
+                        self.frontend.counters.bytes_read.add(count as u64);
                         self.hold = Hold::after_read(idle && self.output.is_empty());
                         self.prefetch();
                         // News that is older than a request precedes its answer.
@@ -467,7 +462,7 @@ impl<'a> Connection<'a> {
             meter.end(self.pipeline.len(), self.waiting.is_some());
         }
         self.tell_news();
-        self.frontend.counters.commands.fetch_add(received as u64, Relaxed);
+        self.frontend.counters.commands.add(received as u64);
         self.settle((received > 0).then_some((self.session.command, now)));
         turn
     }
@@ -572,7 +567,7 @@ impl<'a> Connection<'a> {
             return Err(io::ErrorKind::WriteZero.into());
         }
         self.moved(count);
-        self.frontend.counters.bytes_written.fetch_add(count as u64, Relaxed);
+        self.frontend.counters.bytes_written.add(count as u64);
         if self.output.took(count) {
             self.is_ahead = false;
             self.patience.renew();

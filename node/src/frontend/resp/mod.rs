@@ -126,9 +126,9 @@ pub struct RespFrontend {
 pub struct RespCounters {
     /// Its connections.
     pub connections: Arc<Connections>,
-    commands: AtomicU64,
-    bytes_read: AtomicU64,
-    bytes_written: AtomicU64,
+    commands: crate::metrics::ThreadCounter,
+    bytes_read: crate::metrics::ThreadCounter,
+    bytes_written: crate::metrics::ThreadCounter,
     subscriptions: AtomicU64,
     blocked: AtomicU64,
 }
@@ -137,7 +137,7 @@ impl RespCounters {
     /// Commands received.
     #[must_use]
     pub fn commands(&self) -> u64 {
-        self.commands.load(Relaxed)
+        self.commands.sum()
     }
 
     /// Subscriptions of all clients.
@@ -247,7 +247,7 @@ impl RespFrontend {
     fn note_rates(&self, at: Duration) {
         let RespCounters { commands, bytes_read, bytes_written, .. } = &*self.counters;
         for (rate, total) in self.rates.lock().iter_mut().zip([commands, bytes_read, bytes_written]) {
-            rate.note(at, total.load(Relaxed));
+            rate.note(at, total.sum());
         }
     }
 

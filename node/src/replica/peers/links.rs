@@ -1,6 +1,6 @@
 //! The links to the members of one view, by their place in the owner table. A batch finds them without a lock or a name.
 
-use super::{Lanes, Peer, Peers};
+use super::{LinkPair, Peer, Peers};
 use arc_swap::Guard;
 use shoal_membership::ClusterView;
 use shoal_proto::types::NodeId;
@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 pub(crate) struct Links {
     view: Arc<ClusterView>,
-    members: Vec<Option<Lanes>>,
+    members: Vec<Option<LinkPair>>,
     /// Whether each member stands in this node's zone.
     near: Vec<bool>,
 }
@@ -16,7 +16,7 @@ pub(crate) struct Links {
 impl Links {
     pub(super) fn new(view: Arc<ClusterView>, peers: &BTreeMap<NodeId, Peer>) -> Arc<Self> {
         let members =
-            view.members().iter().map(|member| Some(peers.get(&member.node_id)?.lanes.clone())).collect();
+            view.members().iter().map(|member| Some(peers.get(&member.node_id)?.pair.clone())).collect();
         let zones = || view.record().into_iter().flat_map(|record| record.members()).map(|it| &it.zone);
         let own = view.my_index().and_then(|me| zones().nth(me.into()));
         let near = zones().map(|zone| Some(zone) == own).collect();
@@ -36,8 +36,8 @@ impl Links {
 
     /// The links to the member at `owner`, if a stream to it stands.
     #[inline]
-    pub(crate) fn to(&self, owner: u16) -> Option<&Lanes> {
-        self.members[usize::from(owner)].as_ref().filter(|lanes| lanes.operations.is_up())
+    pub(crate) fn to(&self, owner: u16) -> Option<&LinkPair> {
+        self.members[usize::from(owner)].as_ref().filter(|pair| pair.operations.is_up())
     }
 }
 

@@ -1,6 +1,6 @@
 //! Carries published messages and calls, which gateways receive as well as members.
 
-use super::{Lane, Lanes, Peer, Peers};
+use super::{LinkKind, LinkPair, Peer, Peers};
 use crate::{
     limits,
     replica::{Done, ReplicaRequest},
@@ -23,7 +23,7 @@ impl Peers {
         let peers = self.peers.read();
         let doubted = peers.iter().filter(|(node, _)| view.nodes().get(*node).is_none_or(|it| !it.live));
         let shown = doubted
-            .filter(|(_, peer)| peer.lanes.operations.age().is_some_and(|age| age < limits::FRESH_STREAM));
+            .filter(|(_, peer)| peer.pair.operations.age().is_some_and(|age| age < limits::FRESH_STREAM));
         shown.map(|(node, _)| node.clone()).collect()
     }
 
@@ -67,18 +67,18 @@ impl Peers {
     /// Waits for the writes on the other link to `target`. A message often tells of one, and must not overtake it.
     fn writes_beside(&self, target: &NodeId, link: &Arc<Link>) -> Option<impl Future<Output = ()> + use<>> {
         let peers = self.peers.read();
-        let Lanes { operations, bulk } = &peers.get(target)?.lanes;
+        let LinkPair { operations, bulk } = &peers.get(target)?.pair;
         let other = if Arc::ptr_eq(link, bulk) { operations } else { bulk };
         other.writes().answered(limits::ORDER_PATIENCE)
     }
 
     fn link_for(&self, target: &NodeId, bytes: usize) -> Arc<Link> {
-        if let Some(Peer { lanes, .. }) = self.peers.read().get(target) {
-            return if bytes > limits::BULK_BYTES { lanes.bulk.clone() } else { lanes.operations.clone() };
+        if let Some(Peer { pair, .. }) = self.peers.read().get(target) {
+            return if bytes > limits::BULK_BYTES { pair.bulk.clone() } else { pair.operations.clone() };
         }
         let open = || {
             let closed = self.shutdown.child_token();
-            (self.open(target, Lane::Bulk, closed.clone()), closed.drop_guard())
+            (self.open(target, LinkKind::Bulk, closed.clone()), closed.drop_guard())
         };
         self.gateways.write().entry(target.clone()).or_insert_with(open).0.clone()
     }

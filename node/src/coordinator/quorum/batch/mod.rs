@@ -288,10 +288,7 @@ impl<'a> Batch<'a> {
     pub(crate) async fn advance(&mut self) {
         let shared = &mut self.shared;
         let coordinator = shared.coordinator;
-        if shared.unearned > 0 {
-            let mut budget = coordinator.budget.lock();
-            (0..std::mem::take(&mut shared.unearned)).for_each(|_| budget.earn());
-        }
+        coordinator.budget.earn(std::mem::take(&mut shared.unearned) as u64);
         // Tasks have their own deadlines, so this only keeps the timer in range.
         let pause = shared.timer.saturating_sub(shared.began.elapsed()).min(limits::REQUEST_TIMEOUT);
         let mut ended = Vec::new();

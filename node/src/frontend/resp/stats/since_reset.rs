@@ -1,5 +1,4 @@
 use crate::{admin::NodeStats, frontend::resp::RespFrontend};
-use std::sync::atomic::Ordering::Relaxed;
 
 /// The counters that `INFO` shows and `CONFIG RESETSTAT` lets begin anew. Metrics never do: whoever scrapes them takes
 /// differences.
@@ -45,8 +44,8 @@ impl RespFrontend {
             accepted: connections.accepted(),
             refused: connections.refused(),
             commands: self.counters.commands(),
-            bytes_read: self.counters.bytes_read.load(Relaxed),
-            bytes_written: self.counters.bytes_written.load(Relaxed),
+            bytes_read: self.counters.bytes_read.sum(),
+            bytes_written: self.counters.bytes_written.sum(),
             hits: stats.hits,
             misses: stats.misses,
             expirations: stats.expirations,

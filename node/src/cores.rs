@@ -1,0 +1,90 @@
+//! The threads of a node. Connections, lanes, links and background work each stay on one.
+
+use crate::limits;
+#[cfg(not(madsim))]
+pub(crate) use shoal_socket::Core;
+use std::sync::Arc;
+use tokio::{sync::Semaphore, task::JoinHandle};
+use tokio_util::sync::CancellationToken;
+
+/// A task that serves all callers runs on one of these, because the runtime of a caller may stop.
+#[derive(Clone)]
+pub(crate) struct Cores {
+    /// Empty if the node was built outside a runtime.
+    each: Arc<[Core]>,
+    /// Places of the work that runs [aside](Self::run_aside).
+    aside: Arc<Semaphore>,
+}
+
+impl Cores {
+    /// The threads of the current runtime.
+    pub(crate) fn here() -> Self {
+        Self::start(0, &CancellationToken::new())
+    }
+
+    /// The same, and so many more that run until `stop` is cancelled.
+    pub(crate) fn start(own_threads: usize, stop: &CancellationToken) -> Self {
+        let started = (0..own_threads).map_while(|started| {
+            let core = Core::start(stop.clone().cancelled_owned());
+            core.inspect_err(|error| tracing::warn!(%error, started, "cannot start more threads")).ok()
+        });
+        let here = tokio::runtime::Handle::try_current().map(|_| Core::here()).unwrap_or_default();
+        let each = here.into_iter().chain(started).collect();
+        Self { each, aside: Arc::new(Semaphore::new(limits::SLOW_PROGRAMS)) }
+    }
+
+    pub(crate) fn each(&self) -> &[Core] {
+        &self.each
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.each.len().max(1)
+    }
+
+    /// Runs a task on the core with this number. Numbers wrap.
+    pub(crate) fn spawn(
+        &self,
+        number: usize,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) -> JoinHandle<()> {
+        match self.each.get(number % self.count()) {
+            Some(core) => core.spawn(task),
+            None => tokio::spawn(task),
+        }
+    }
+
+    /// Does slow `work` on a further thread, so that no core waits for it. `None` if it panics.
+    pub(crate) async fn run_aside<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
+        let place = self.aside.clone().acquire_owned().await.ok()?;
+        #[cfg_attr(madsim, expect(deprecated, reason = "the simulator runs it as a task"))]
+        let done = tokio::task::spawn_blocking(move || (work(), place));
+        done.await.ok().map(|(result, _)| result)
+    }
+}
+
+/// A core of a simulated node. The simulator interleaves the tasks of all.
+#[cfg(madsim)]
+#[derive(Clone)]
+pub(crate) struct Core;
+
+#[cfg(madsim)]
+impl Core {
+    fn here() -> Vec<Self> {
+        vec![Self]
+    }
+
+    fn start(_stop: impl Future<Output = ()>) -> std::io::Result<Self> {
+        Ok(Self)
+    }
+
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+        tokio::spawn(task)
+    }
+
+    pub(crate) fn take_over(&self, stream: tokio::net::TcpStream) -> std::io::Result<tokio::net::TcpStream> {
+        Ok(stream)
+    }
+}

@@ -1,0 +1,142 @@
+//! Divides the vnodes into *lanes*, one for each core. Rounds in different lanes share no lock.
+
+use super::{
+    Promises,
+    outputs::{LargeOutputs, is_large_output},
+    receipt_log::CHUNK_BYTES,
+};
+use crate::limits;
+use crossbeam_utils::CachePadded;
+use parking_lot::{Mutex, MutexGuard};
+use shoal_proto::types::{Accept, Receipt, Tag, UnixMillis, Vnode};
+use std::{collections::VecDeque, sync::Arc};
+
+/// This owner's locks and promises.
+#[derive(Debug)]
+pub(crate) struct Lanes {
+    each: Box<[CachePadded<Lane>]>,
+    /// The lane of each full chunk of receipts, the oldest first. So one busy lane can use the room of all.
+    full_chunks: Mutex<VecDeque<usize>>,
+    large_outputs: Mutex<LargeOutputs>,
+}
+
+#[derive(Debug, Default)]
+struct Lane {
+    agreeing: Mutex<()>,
+    promises: Mutex<Promises>,
+}
+
+impl Lanes {
+    pub(super) fn new(count: usize) -> Self {
+        let each = (0..count).map(|_| CachePadded::default()).collect();
+        Self { each, full_chunks: Mutex::default(), large_outputs: Mutex::default() }
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.each.len()
+    }
+
+    /// The lane of `vnode`. Fibonacci hashing spreads a node's vnodes evenly, whether they are a range or every n-th.
+    #[inline]
+    pub(crate) fn of(&self, vnode: Vnode) -> usize {
+        (usize::from(vnode.0.wrapping_mul(40_503)) * self.count()) >> u16::BITS
+    }
+
+    /// Held while a watermark of `vnode` is raised, while a co-owner that rebuilds is told of them, and through a phase of a round of
+    /// edits; never across an await.
+    #[inline]
+    pub(super) fn agreeing(&self, vnode: Vnode) -> MutexGuard<'_, ()> {
+        self.each[self.of(vnode)].agreeing.lock()
+    }
+
+    /// What this owner has promised to the leaders of `vnode`. Only the lock of large outputs is taken under it.
+    #[inline]
+    pub(crate) fn promises(&self, vnode: Vnode) -> MutexGuard<'_, Promises> {
+        self.each[self.of(vnode)].promises.lock()
+    }
+
+    /// Keeps the receipts of an accepted round, and does `then` under the same lock. The node's oldest receipts make room.
+    #[inline]
+    pub(super) fn keep_receipts(&self, accept: &Accept, then: impl FnOnce(&mut Promises)) {
+        let mut promises = self.promises(accept.vnode);
+        let filled = promises.keep_receipts(accept, |receipt| {
+            let is_large = receipt.output.as_ref().is_some_and(is_large_output);
+            is_large.then(|| self.large_outputs.lock().keep(accept.ballot.tag, receipt))
+        });
+        then(&mut promises);
+        drop(promises);
+        (0..filled).for_each(|_| self.count_full_chunk(self.of(accept.vnode)));
+    }
+
+    #[cold]
+    fn count_full_chunk(&self, lane: usize) {
+        let chunks = limits::RECEIPT_BYTES / CHUNK_BYTES;
+        let mut full = self.full_chunks.lock();
+        full.push_back(lane);
+        // Each lane also has a chunk that it fills.
+        let is_over = full.len() + self.count().min(chunks / 2) > chunks;
+        let oldest = full.pop_front_if(|_| is_over);
+        drop(full);
+        oldest.into_iter().for_each(|lane| self.each[lane].promises.lock().drop_oldest_chunk());
+    }
+
+    /// `receipt` with its output, if that is large and still kept.
+    pub(super) fn with_output(&self, ballot: Tag, receipt: Receipt) -> Arc<Receipt> {
+        let kept = receipt.output.is_none().then(|| self.large_outputs.lock().get(ballot, receipt.operation));
+        kept.flatten().unwrap_or_else(|| Arc::new(receipt))
+    }
+
+    /// Drops the large outputs that no coordinator waits for any more.
+    pub(crate) fn expire_outputs(&self, now: UnixMillis) {
+        self.large_outputs.lock().expire(now);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use shoal_proto::types::{EditBallot, OperationNumber, Output, WriterId};
+
+    #[test]
+    fn every_lane_gets_its_part_of_a_range_and_of_every_nth_vnode() {
+        for (count, step) in [2, 3, 8].into_iter().flat_map(|count| [1, 2, 3, 4, 8].map(|step| (count, step)))
+        {
+            let (lanes, mut sizes) = (Lanes::new(count), vec![0; count]);
+            (0..128).for_each(|place| sizes[lanes.of(Vnode(place * step))] += 1);
+            assert!(sizes.iter().all(|size| size * count <= 128 * 5 / 4), "every {step}: {sizes:?}");
+        }
+    }
+
+    #[test]
+    fn a_busy_lane_takes_the_room_of_all_and_leaves_a_quiet_one_its_last_receipts() {
+        const ROUNDS: u64 = 70_000;
+        let (lanes, [busy, quiet]) = (Lanes::new(8), [Vnode(0), Vnode(1)]);
+        assert_ne!(lanes.of(busy), lanes.of(quiet));
+        let output = Some(Output::Bulk(vec![0; limits::SMALL_OUTPUT_BYTES - Output::Nil.bytes()].into()));
+        let keep = |vnode, round: u64| {
+            let receipt = Receipt {
+                operation: round.into(),
+                fingerprint: 0,
+                keys: [7][..].into(),
+                output: output.clone(),
+            };
+            let tag =
+                Tag::from_ticks(Tag::first_tick(UnixMillis(round)), WriterId::member(1).unwrap()).unwrap();
+            let (ballot, receipts) = (EditBallot { tag, floor: None }, vec![Arc::new(receipt)]);
+            let accept = Accept { vnode, ballot, entries: vec![], patches: vec![], receipts, horizon: None };
+            lanes.keep_receipts(&accept, |_| ());
+        };
+        keep(quiet, 1);
+        (1..=ROUNDS).for_each(|round| keep(busy, round));
+        let rules_out = |vnode, id: u64, issued| {
+            let number = OperationNumber { id: id.into(), issued: UnixMillis(issued), is_repeat: true };
+            lanes.promises(vnode).rules_out(vnode, number)
+        };
+        // Above the horizon, it can tell an operation that has run from one that has not.
+        let room = (limits::RECEIPT_BYTES / limits::SMALL_OUTPUT_BYTES) as u64;
+        let (dropped, kept) = (ROUNDS - room, ROUNDS - room * 2 / 3);
+        assert_eq!([rules_out(busy, 0, dropped), rules_out(busy, 0, kept)], [false, true]);
+        assert!((dropped..ROUNDS).step_by(997).all(|round| !rules_out(busy, round, round)));
+        assert_eq!([rules_out(quiet, 1, 1), rules_out(quiet, 2, 1)], [false, true]);
+    }
+}
