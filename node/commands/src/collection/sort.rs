@@ -6,7 +6,7 @@ use crate::{
 };
 use bytes::Bytes;
 use shoal_proto::types::{
-    Element, Output,
+    Collection, Element, Output,
     ValueType::{Hash, List, Set, SortedSet},
 };
 
@@ -63,12 +63,55 @@ impl<'a> Options<'a> {
         }
         Ok(options)
     }
+
+    fn end(&self) -> End {
+        if self.is_descending { End::Back } else { End::Front }
+    }
 }
 
 fn sort(workspace: &mut Workspace<'_>, arguments: &[Bytes], may_store: bool) -> Result {
     let options = Options::parse(&arguments[2..], may_store)?;
     let held = workspace.any_collection(&arguments[1], &[List, Set, SortedSet])?;
-    let keeps_order = options.keeps_order && held.value_type() != Set;
+    let names = match options.keeps_order && held.value_type() != Set {
+        true => stored_page(workspace, &held, &options)?,
+        false => sorted_page(workspace, &held, &options)?,
+    };
+    let (patterns, mut items) =
+        (if options.gets.is_empty() { vec![ITSELF] } else { options.gets }, Vec::new());
+    for name in names {
+        for pattern in &patterns {
+            items.push(look_up(workspace, pattern, name)?);
+        }
+    }
+    match options.destination {
+        Some(key) => {
+            let items = items.iter().map(|item| Element::named(item.as_deref().unwrap_or_default()));
+            workspace.overwrite(key, List, items.collect())
+        }
+        None => Ok(Output::Array(items.into_iter().map(|it| it.map_or(Output::Nil, Output::Bulk)).collect())),
+    }
+}
+
+/// The names that `LIMIT` picks from a list or a sorted set as it is stored.
+fn stored_page<'a>(
+    workspace: &mut Workspace<'_>,
+    held: &'a Collection,
+    options: &Options<'_>,
+) -> Result<Vec<&'a [u8]>> {
+    let all = if held.value_type() == SortedSet { held.by_score() } else { held.elements() };
+    let first = options.offset.min(all.len());
+    let end = first.saturating_add(options.count.unwrap_or(usize::MAX)).min(all.len());
+    let places = if options.is_descending { all.len() - end..all.len() - first } else { first..end };
+    let names = workspace.gather(all.range(places))?.into_iter().map(|element| element.name);
+    Ok(options.end().nearest_first(names.collect()))
+}
+
+/// The names that it picks after sorting.
+fn sorted_page<'a>(
+    workspace: &mut Workspace<'_>,
+    held: &'a Collection,
+    options: &Options<'_>,
+) -> Result<Vec<&'a [u8]>> {
     let mut weighted = Vec::new();
     for Element { name, .. } in workspace.gather(held.live(workspace.now()))? {
         let by = options.by.filter(|_| !options.keeps_order);
@@ -81,25 +124,9 @@ fn sort(workspace: &mut Workspace<'_>, arguments: &[Bytes], may_store: bool) -> 
         };
         weighted.push((number + 0.0, found.flatten().filter(|_| options.is_alphabetic), name));
     }
-    if !keeps_order {
-        weighted.sort_unstable_by(|a, b| a.0.total_cmp(&b.0).then_with(|| (&a.1, a.2).cmp(&(&b.1, b.2))));
-    }
-    let sorted = if options.is_descending { End::Back } else { End::Front }.nearest_first(weighted);
-    let page = sorted.into_iter().skip(options.offset).take(options.count.unwrap_or(usize::MAX));
-    let (patterns, mut items) =
-        (if options.gets.is_empty() { vec![ITSELF] } else { options.gets }, Vec::new());
-    for (.., name) in page {
-        for pattern in &patterns {
-            items.push(look_up(workspace, pattern, name)?);
-        }
-    }
-    match options.destination {
-        Some(key) => {
-            let items = items.iter().map(|item| Element::named(item.as_deref().unwrap_or_default()));
-            workspace.overwrite(key, List, items.collect())
-        }
-        None => Ok(Output::Array(items.into_iter().map(|it| it.map_or(Output::Nil, Output::Bulk)).collect())),
-    }
+    weighted.sort_unstable_by(|a, b| a.0.total_cmp(&b.0).then_with(|| (&a.1, a.2).cmp(&(&b.1, b.2))));
+    let names = options.end().nearest_first(weighted).into_iter().map(|(.., name)| name);
+    Ok(names.skip(options.offset).take(options.count.unwrap_or(usize::MAX)).collect())
 }
 
 /// The pattern that stands for the element itself.

@@ -307,13 +307,24 @@ fn an_import_in_parts_gives_the_same_collection_even_if_it_repeats_them() {
 }
 
 #[test]
-fn counting_an_intersection_ends_at_its_limit() {
+fn a_command_with_a_limit_reads_no_further() {
     let names = Vec::from_iter((0..10_000).map(|number: u32| number.to_string()));
-    let set = Collection::of(ValueType::Set, names.iter().map(|it| Element::named(it.as_bytes())).collect());
-    let item = Some(Item { value: set.try_into().unwrap(), expires_at: None });
-    let program = program("SINTERCARD 2 a b LIMIT 3");
-    let cell = |_: &_| Cell { item: item.clone(), ..Cell::default() };
-    let mut workspace = Workspace::new(&program.keys, UnixMillis(1), Tag::FIRST, cell);
-    assert_eq!(call(&mut workspace, &program.arguments), Ok(Output::Integer(3)));
-    assert!(workspace.work < 1_000, "{}", workspace.work);
+    let named = Vec::from_iter(names.iter().map(|it| Element::named(it.as_bytes())));
+    let scored =
+        Vec::from_iter(names.iter().zip(0..).map(|(it, score)| Element::scored(it.as_bytes(), score.into())));
+    for (value_type, elements, command, expected) in [
+        (ValueType::Set, &named, "SINTERCARD 2 a b LIMIT 3", "3"),
+        (ValueType::List, &named, "SORT a BY nosort LIMIT 5000 2", "'5000' '5001'"),
+        (ValueType::List, &named, "SORT a BY nosort LIMIT 9999 -1 DESC", "'0'"),
+        (ValueType::List, &named, "SORT a BY nosort LIMIT 20000 2 DESC", ""),
+        (ValueType::SortedSet, &scored, "SORT a BY nosort LIMIT 1 2 DESC", "'9998' '9997'"),
+        (ValueType::SortedSet, &scored, "GEOSEARCH a FROMMEMBER 0 BYRADIUS 100 km COUNT 1 ANY", "'0'"),
+    ] {
+        let value = Collection::of(value_type, elements.clone()).try_into().unwrap();
+        let (item, program) = (Some(Item { value, expires_at: None }), program(command));
+        let cell = |_: &_| Cell { item: item.clone(), ..Cell::default() };
+        let mut workspace = Workspace::new(&program.keys, UnixMillis(1), Tag::FIRST, cell);
+        assert_eq!(shown(&call(&mut workspace, &program.arguments).unwrap()), expected, "{command}");
+        assert!(workspace.work < 1_000, "{command}: {}", workspace.work);
+    }
 }

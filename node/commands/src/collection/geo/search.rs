@@ -4,7 +4,7 @@ use super::{Point, coordinates, distance, locate, unit};
 use crate::{
     ProgramError, Workspace,
     collection::{Result, bulk, operand, pop::End},
-    float,
+    float, limits,
     number::integer,
     table::prelude::*,
     words,
@@ -228,12 +228,17 @@ fn search<'a>(
     let near = centre
         .surroundings(shape.reach())
         .flat_map(|scores| index.by_score().range(rank(scores.start)..rank(scores.end)));
-    let inside = workspace.gather(near)?.into_iter().filter_map(|member| {
-        let (score, point) = (member.score?, Point::of_score(member.score?));
-        shape.contains(centre, point).then(|| (centre.distance(point) / options.unit, member.name, score))
-    });
-    let mut found: Vec<_> =
-        inside.take(options.count.filter(|_| options.takes_any).unwrap_or(usize::MAX)).collect();
+    let (mut found, enough) = (Vec::new(), options.count.filter(|_| options.takes_any));
+    for (name, score) in near.filter_map(|member| Some((member.name, member.score?))) {
+        workspace.charge(limits::ELEMENT_WORK_BYTES + name.len())?;
+        let point = Point::of_score(score);
+        found.extend(
+            shape.contains(centre, point).then(|| (centre.distance(point) / options.unit, name, score)),
+        );
+        if Some(found.len()) == enough {
+            break;
+        }
+    }
     if let Some(order) = options.order.or(options.count.filter(|_| !options.takes_any).and(Some(End::Front)))
     {
         found.sort_by(|a, b| a.0.total_cmp(&b.0));
