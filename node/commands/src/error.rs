@@ -52,7 +52,7 @@ pub enum ProgramError {
     #[error("ERR increment or decrement would overflow")]
     Overflow,
     /// The result is too long to be a value.
-    #[error("ERR string exceeds maximum allowed size (proto-max-bulk-len)")]
+    #[error("ERR string exceeds maximum allowed size (proto-max-bulk-len) of 8 MiB")]
     TooLong(#[from] ValueTooLong),
     /// The result is too large to be a value.
     #[error("ERR {0}")]

@@ -59,7 +59,7 @@ fn strings_are_stored_under_conditions_and_edited() {
         ("SETRANGE a 5 ; TYPE a; SETRANGE a 1 xy; GETRANGE a 0 -2", r"0 none 3 '\x00x'"),
         (
             "SETRANGE a 8388607 x; APPEND a y",
-            "8388608 ERR string exceeds maximum allowed size (proto-max-bulk-len)",
+            "8388608 ERR string exceeds maximum allowed size (proto-max-bulk-len) of 8 MiB",
         ),
     ]);
 }
