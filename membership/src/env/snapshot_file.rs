@@ -3,7 +3,6 @@ use parking_lot::Mutex;
 use std::{
     fs,
     io::{self, BufWriter, Read, Write},
-    os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
 };
 
@@ -49,7 +48,9 @@ impl SnapshotFile for DiskSnapshot {
     fn write(&self, fill: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>) -> io::Result<()> {
         // It is as secret as what clients have stored.
         let mut only_for_me = fs::OpenOptions::new();
-        only_for_me.write(true).create(true).truncate(true).mode(0o600);
+        only_for_me.write(true).create(true).truncate(true);
+        #[cfg(unix)]
+        std::os::unix::fs::OpenOptionsExt::mode(&mut only_for_me, 0o600);
         let mut file = BufWriter::with_capacity(1 << 20, only_for_me.open(&self.path)?);
         fill(&mut file)?;
         file.into_inner()?.sync_all()?;

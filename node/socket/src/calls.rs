@@ -39,6 +39,7 @@ impl Caller {
     }
 
     /// Returns how many bytes each call has moved.
+    #[cfg_attr(not(target_os = "linux"), expect(unused_mut, reason = "only the ring changes calls"))]
     pub(crate) fn make(&mut self, mut calls: Vec<Call<'_>>) -> Vec<io::Result<usize>> {
         let mut results = Vec::with_capacity(calls.len());
         #[cfg(target_os = "linux")]
