@@ -140,11 +140,11 @@ class Machine:
     def __init__(self, stack: ExitStack) -> None:
         self.stack, self.directory = stack, Path(stack.enter_context(tempfile.TemporaryDirectory()))
 
-    def node(self, number: int, flash_mib: int, *flags: str, memory_mib: int = MEMORY_MIB) -> Server:
+    def node(self, number: int, flash_mib: int, *flags: str, memory_mib: int = MEMORY_MIB, threads: int = 1) -> Server:
         port, home = 17379 + 10 * number, self.directory / str(number)
         # Fails if the port is taken: whoever listens there must not get the load.
         socket.create_server(("127.0.0.1", port)).close()
-        command = [SHOAL, "serve", "--threads=1", "--log=warn", f"--state-dir={home}", f"--max-memory={memory_mib}MiB"]
+        command = [SHOAL, "serve", f"--threads={threads}", "--log=warn", f"--state-dir={home}", f"--max-memory={memory_mib}MiB"]
         command += [f"--{name}=127.0.0.1:{port + n}" for n, name in enumerate(["resp", "http", "grpc", "gossip"])]
         command += [f"--flash-dir={home}", f"--flash-size={flash_mib}MiB"] if flash_mib else []
         return Server(self.stack, port, [*command, *flags], home / "node.flash" if flash_mib else None)

@@ -9,6 +9,7 @@
 # SHOAL      the command; without it, it is built
 # REFERENCE  a redis-server or valkey-server that takes the place of the cluster
 # REPLICAS   its replicas; none by default
+# WAIT       programs connect through wait_proxy.py, which waits for so many of them. Give the cluster 0.
 #
 # Without KILL a job must also run only once. Libraries and logs are below target/frameworks.
 set -euo pipefail
@@ -99,5 +100,10 @@ else
     servers=$NODES
     for ((i = 0; i < NODES; i++)); do serve "$i"; done
     for ((i = 0; i < NODES; i++)); do ready "$i"; done
+fi
+if [[ -n ${WAIT:-} ]]; then
+    python3 "$HERE/wait_proxy.py" $((FIRST - 1)) "$FIRST" "$WAIT" 2>"$OUT/proxy.log" &
+    started[servers + 2]=$! URL=redis://127.0.0.1:$((FIRST - 1))
+    until redis-cli -u "$URL" PING &>/dev/null; do sleep 0.1; done
 fi
 for name in "${queues[@]}"; do run "$name"; done

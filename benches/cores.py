@@ -1,0 +1,69 @@
+#!/usr/bin/env python3
+"""How evenly three nodes with eight threads each spread their work.
+
+    cargo build --profile dist --bin shoal && benches/cores.py
+
+For each load it prints the largest share that one thread has of its node's processor time. An even share is 12.5 %. A node
+cannot keep more cores busy than 100 % divided by that share. It also prints the processor time of all nodes beside that
+with one thread each. Both are medians of the turns, with their range. Two cores suffice for the shares.
+
+redis-benchmark sends pipelines of 16 to all nodes. SHOAL names the command, and TURNS the turns. It needs Linux.
+"""
+
+import subprocess
+from contextlib import ExitStack
+from pathlib import Path
+
+from flash import TURNS, Machine, Server, spread
+
+THREADS, KEYS, REQUESTS, CONNECTIONS = 8, 100_000, 100_000, 32
+VALUE = "v" * 100
+SCRIPT = "local n = redis.call('INCR', KEYS[1]) if n == 1 then redis.call('EXPIRE', KEYS[1], 3600) end return n"
+LOADS = {
+    "SET": ["SET", "string:__rand_int__", VALUE],
+    "GET": ["GET", "string:__rand_int__"],
+    "INCR": ["INCR", "count:__rand_int__"],
+    "HSET": ["HSET", "hash:__rand_int__", "field", VALUE],
+    "EVAL": ["EVAL", SCRIPT, "1", "limit:__rand_int__"],
+}
+
+
+def start(machine: Machine, first: int, threads: int) -> list[Server]:
+    numbers = range(first, first + 3)
+    seeds = ",".join(f"127.0.0.1:{17382 + 10 * number}" for number in numbers)
+    nodes = [machine.node(number, 0, f"--seed={seeds}", threads=threads) for number in numbers]
+    return [node.ready() for node in nodes]
+
+
+def times(node: Server) -> dict[str, int]:
+    """The nanoseconds of each thread."""
+    threads = Path(f"/proc/{node.process.pid}/task").glob("*/schedstat")
+    return {thread.parent.name: int(thread.read_text().split()[0]) for thread in threads}
+
+
+def turn(nodes: list[Server], words: list[str]) -> list[list[int]]:
+    """What each thread of each node takes for the load."""
+    before = [times(node) for node in nodes]
+    options = f"-q -P 16 -c {CONNECTIONS} -n {REQUESTS} -r {KEYS}".split()
+    commands = (["redis-benchmark", "-p", str(node.port), *options, *words] for node in nodes)
+    for generator in [subprocess.Popen(command, stdout=subprocess.DEVNULL) for command in commands]:
+        if generator.wait():
+            raise SystemExit(f"{words[0]} has failed")
+    return [[spent - old.get(thread, 0) for thread, spent in times(node).items()] for node, old in zip(nodes, before, strict=True)]
+
+
+def main() -> None:
+    with ExitStack() as stack:
+        machine = Machine(stack)
+        many, one = start(machine, 0, THREADS), start(machine, 3, 1)
+        print(f"{'load':8}{'busiest thread, %':28}time beside one thread")
+        for name, words in LOADS.items():
+            # The first turn fills the keys.
+            turns = [(turn(many, words), turn(one, words)) for _ in range(1 + TURNS)][1:]
+            shares = (max(100 * max(threads) / sum(threads) for threads in nodes) for nodes, _ in turns)
+            ratios = (sum(map(sum, ours)) / sum(map(sum, single)) for ours, single in turns)
+            print(f"{name:8}{spread(shares):28}{spread(ratios)}", flush=True)
+
+
+if __name__ == "__main__":
+    main()
