@@ -1,6 +1,7 @@
 //! The threads of a node. Connections, lanes, links and background work each stay on one.
 
 use crate::limits;
+use shoal_peer::in_batches;
 #[cfg(not(madsim))]
 pub(crate) use shoal_socket::Core;
 use std::sync::Arc;
@@ -51,6 +52,17 @@ impl Cores {
             Some(core) => core.spawn(task),
             None => tokio::spawn(task),
         }
+    }
+
+    /// Drivers do three eighths of the work of edits. More lanes would only make their batches smaller.
+    pub(crate) fn lanes(&self) -> usize {
+        (3 * self.count()).div_ceil(8)
+    }
+
+    /// Runs a task that takes work from all cores: a link, or a part of a lane. Numbers count from the last core, because the streams
+    /// that peers dial begin at the first.
+    pub(crate) fn spawn_shared(&self, number: usize, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn(self.count() - 1 - number % self.count(), in_batches(task));
     }
 
     /// Does slow `work` on a further thread, so that no core waits for it. `None` if it panics.

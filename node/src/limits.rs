@@ -80,12 +80,18 @@ pub(crate) const IN_PLACE_STRING_BYTES: usize = 64 * 1024;
 pub const ATOMIC_BATCH: usize = 256;
 /// Their bytes.
 pub const ATOMIC_KEY_BYTES: usize = 512 * 1024;
-/// Edits of larger collections travel as patches. A smaller one travels whole, which no owner can refuse for lack of its base.
+/// About the least that a patch takes. No smaller value is compared with its base.
+pub(crate) const PATCH_BYTES: usize = 64;
+/// Unused: an edit travels as a patch whenever that is shorter.
 pub const UNPATCHED_BYTES: usize = 1024;
 /// Values that a command on several hash slots fetches, together.
 pub const CROSS_SLOT_BYTES: usize = 64 * 1024 * 1024;
 /// Of them, how many it fetches at once.
 pub const CROSS_SLOT_READS: usize = 4;
+/// A query that copies or scans more is slow, and runs again on a thread of its own.
+pub(crate) const QUERY_WORK_BYTES: usize = 1024 * 1024;
+/// The same for the query of a peer, which would have to ask again. It suffices for every output that a message takes.
+pub(crate) const PEER_QUERY_WORK_BYTES: usize = 4 * ATOMIC_BYTES;
 /// Slow programs, such as scripts, that run at once, each on a thread.
 pub const SLOW_PROGRAMS: usize = 4;
 /// Bytes of the receipts by which a node knows a repeated operation. It drops the oldest beyond them.
@@ -203,6 +209,8 @@ pub const RESP_CHUNK_BYTES: usize = 256 * 1024;
 pub const RESP_SHARED_BYTES: usize = 64 * 1024;
 /// Bytes that one RESP connection may move before others have their turn, and the most that it reads at once: some ten microseconds.
 pub const RESP_TURN_BYTES: usize = 128 * 1024;
+/// Items of a reply beyond which it is encoded in slices of that size.
+pub(crate) const RESP_SLICE_ITEMS: usize = 8_192;
 /// Pieces that replies are given to the socket in, at most at once.
 pub const RESP_PIECES: usize = 72;
 /// Bytes of replies that the socket is given at once. Each further call for a large value wakes its client again.
@@ -240,7 +248,7 @@ pub const RESP_BATCH: usize = 1_024;
 pub const RESP_SLOW_WEIGHT: usize = 64;
 /// Slow programs that a connection runs in place before others have their turn.
 pub(crate) const RESP_TURN_SCRIPTS: usize = 128;
-/// Pipelined changes of one key that run as one atomic operation.
+/// Pipelined edits of one slot that run as one atomic operation.
 pub const RESP_SERIES: usize = 48;
 /// Blocking pops of a key take turns until so many in a row have ended without finding it empty.
 pub(crate) const BLOCKED_TURNS: usize = 32;
@@ -267,6 +275,8 @@ pub const PUBSUB_PATIENCE: Duration = Duration::from_secs(10);
 pub const PUBSUB_HEARTBEAT: Duration = Duration::from_secs(1);
 /// How long they remember that, and its last batch.
 pub const PUBSUB_LEASE: Duration = Duration::from_secs(30);
+/// How long a node sends a peer only the messages of the channels that the peer has named.
+pub(crate) const PUBSUB_INTEREST_LEASE: Duration = Duration::from_secs(5);
 /// Distinct patterns that the clients of a node subscribe to. Every message is held against each.
 pub const PUBSUB_PATTERNS: usize = 4_096;
 /// Bytes of all subscriptions on a node.

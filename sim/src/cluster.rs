@@ -481,7 +481,7 @@ impl Member {
     ) -> Self {
         let (name, ip) = (config.node_id.clone(), config.listen.grpc.ip());
         // So nodes have one to four lanes.
-        start.own_threads = options.stream(&format!("threads of {name}")).random_range(0..4);
+        start.own_threads = options.stream(&format!("threads of {name}")).random_range(0..10);
         if let Some(plan) = options.flash() {
             let device = Arc::new(SimulatedDisk::new(plan.disk, options.stream(&format!("disk of {name}"))));
             start.flash = Some(FlashConfig { device, size: plan.disk.size(), write_rate: None });

@@ -271,16 +271,34 @@ pub fn inspect_items(
     now: UnixMillis,
     seed: u64,
 ) -> Output {
+    inspect_within(program, items, now, seed, usize::MAX).unwrap_or_else(|| ProgramError::TooMuchWork.into())
+}
+
+/// The same for a thread that others wait for. `None` if the program would copy or scan more bytes than `work`.
+#[doc(hidden)]
+#[must_use]
+#[inline]
+pub fn inspect_within(
+    program: &Program,
+    items: impl IntoIterator<Item = Option<Item>>,
+    now: UnixMillis,
+    seed: u64,
+    work: usize,
+) -> Option<Output> {
     let mut items = items.into_iter();
     let cell = |_: &_| Cell { item: items.next().flatten(), ..Cell::default() };
     let mut workspace = Workspace::new(&program.keys, now, Tag::from_bits(seed).unwrap_or(Tag::FIRST), cell);
     workspace.output_bytes = limits::RESP_ANSWER_BYTES;
+    (workspace.must_be_brief, workspace.brief_work) = (work < usize::MAX, work);
     let is_known = |row: &&Command| row.route == Route::Read || !row.has(SCRIPT_CODE);
     let output = match table::find(&program.arguments).filter(is_known) {
         Some(row) => run(row, &mut workspace, &program.arguments).unwrap_or_else(Output::from),
         None => ProgramError::UnknownCommand.into(),
     };
-    if output.bytes() > limits::RESP_ANSWER_BYTES { ProgramError::Invalid(TOO_MUCH).into() } else { output }
+    (workspace.work <= work).then(|| match output.bytes() > limits::RESP_ANSWER_BYTES {
+        true => ProgramError::Invalid(TOO_MUCH).into(),
+        false => output,
+    })
 }
 
 /// Runs a command, and drops its changes. Its first key holds `item`, and the others nothing.

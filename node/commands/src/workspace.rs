@@ -79,6 +79,8 @@ pub struct Workspace<'a> {
     pub(crate) restriction: Option<Arc<Restriction>>,
     /// Bytes of values that the program has copied or scanned. A script takes them, and pays for them in steps.
     pub(crate) work: usize,
+    /// The work beyond which it ends its round.
+    pub(crate) brief_work: usize,
     /// Bytes that the output may have.
     pub(crate) output_bytes: usize,
     draws: u64,
@@ -119,6 +121,7 @@ impl<'a> Workspace<'a> {
             databases: Databases::default(),
             restriction: None,
             work: 0,
+            brief_work: limits::SHARED_ROUND_WORK_BYTES,
             output_bytes: limits::ATOMIC_BYTES,
             draws: 0,
             effects: Effects::default(),
@@ -202,7 +205,7 @@ impl<'a> Workspace<'a> {
             return Err(ProgramError::TooMuchWork);
         }
         self.work += bytes;
-        self.ends_round |= self.work > limits::SHARED_ROUND_WORK_BYTES;
+        self.ends_round |= self.work > self.brief_work;
         if self.ends_round && self.must_be_brief { Err(ProgramError::TooMuchWork) } else { Ok(()) }
     }
 

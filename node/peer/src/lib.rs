@@ -17,6 +17,7 @@
 pub mod batch;
 mod compat;
 mod counters;
+mod handover;
 pub mod handshake;
 mod inbound;
 pub mod limits;
@@ -31,8 +32,11 @@ pub mod transfer;
 
 pub use compat::long_keys;
 pub use counters::{LinkCounters, LinkCounts};
+pub use handover::in_batches;
 pub use inbound::InboundLinks;
-pub use link::{Awaited, Connect, ConnectError, Landed, Link, LinkParts, PendingWrites, Resend, Resent};
+pub use link::{
+    Awaited, Connect, ConnectError, Landed, Link, LinkParts, PendingWrites, Resend, Resent, Ticket,
+};
 pub use request::{Done, ReplicaError, ReplicaRequest, ReplicaResult, accept_bytes, payload_bytes};
 pub use server::{Handler, Proof, Received, Server};
 pub use shares::Spawn;

@@ -233,7 +233,7 @@ impl Server {
         };
         tokio::select! {
             biased;
-            _ = session.run(closing, &is_heard) => {}
+            _ = crate::in_batches(session.run(closing, &is_heard)) => {}
             () = abandoned(&is_heard), if has_frames => {}
         }
     }

@@ -33,7 +33,7 @@ impl Cores {
         Self { each, spawned: AtomicUsize::new(0) }
     }
 
-    /// The shares of a batch; `None` if it is not worth a wake-up. Rounds are not, since an owner takes them under one lock.
+    /// The shares of a batch; `None` if it is not worth a wake-up. Rounds are not, since those of many vnodes are one operation.
     pub(crate) fn split(&self, ops: &Ops) -> Option<Vec<Ops>> {
         let count =
             Some(self.each.len().min(ops.0.len() / limits::SHARE_BYTES)).filter(|count| *count > 1)?;

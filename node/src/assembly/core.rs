@@ -227,7 +227,7 @@ fn local_replica(
     let (resumed, unspent) = resumed.unzip();
     let cluster = Arc::new(Cluster::new(describe(config, &state)));
     let clock = Arc::<HybridClock>::default();
-    let vnodes = Arc::new(VnodeStates::in_lanes(config.vnodes, cores.count()));
+    let vnodes = Arc::new(VnodeStates::in_lanes(config.vnodes, cores.lanes()));
     let incarnation = state.incarnation;
     let mut wall_ahead_us = 0;
     if let Some(resumed) = &resumed {

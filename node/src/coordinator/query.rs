@@ -5,9 +5,9 @@ use super::{
     Coordinator, CoordinatorError, Elements, Job, Outcome, Plan, RequestOptions, cross_slot::CrossSlot,
     elements::is_dump, quorum::Found,
 };
-use crate::{limits, metrics::Operation, replica::inspect};
+use crate::{limits, metrics::Operation, replica::item};
 use shoal_commands::{
-    program,
+    Item, program,
     table::{self, Route},
 };
 use shoal_proto::types::{
@@ -77,7 +77,7 @@ impl Coordinator {
             return Some(read.map(|read| self.dump_reply(&named.key, program, read)));
         }
         let (found, level) = self.read_here(&named.key, options, now)?;
-        let output = self.inspect(program, found.entry(), now);
+        let output = self.inspect(program, found.entry(), now)?;
         let outcome = Some(self.read_outcome(&found, level, options));
         Some(Ok(QueryReply { output, is_miss: !found.is_live(), outcome }))
     }
@@ -93,15 +93,38 @@ impl Coordinator {
         let values = program.keys.iter().map(|named| {
             let value = self.read_here(&named.key, options, now)?.0.value;
             room = room.checked_sub(value.as_ref().map_or(0, Value::size))?;
-            Some(value)
+            Some(value.map(|value| Item { value, expires_at: None }))
         });
         let values: Vec<_> = values.collect::<Option<_>>()?;
-        Some(program::inspect(program, values, now, self.seed(now)).into())
+        program::inspect_within(program, values, now, self.seed(now), limits::QUERY_WORK_BYTES)
+            .map(Into::into)
     }
 
-    /// The output of a query whose key holds `entry`.
-    pub(crate) fn inspect(&self, program: &Program, entry: Option<Entry>, now: UnixMillis) -> Output {
-        inspect(program, entry, now, self.seed(now))
+    /// The output of a query whose key holds `entry`. `None` if it is slow.
+    #[inline]
+    pub(crate) fn inspect(&self, program: &Program, entry: Option<Entry>, now: UnixMillis) -> Option<Output> {
+        let item = item(entry);
+        // What is not long takes little time, whatever a command charges for it.
+        let is_long = item.as_ref().is_some_and(|item| item.value.long().is_some());
+        let work = if is_long { limits::QUERY_WORK_BYTES } else { usize::MAX };
+        program::inspect_within(program, [item], now, self.seed(now), work)
+    }
+
+    /// The output of a query whose keys hold `items`, from a thread of its own if it `is_slow` or turns out to be.
+    pub(super) async fn inspect_aside(
+        &self,
+        program: Arc<Program>,
+        items: Vec<Option<Item>>,
+        is_slow: bool,
+    ) -> Result<Output, CoordinatorError> {
+        let (now, work) = (self.now(), limits::QUERY_WORK_BYTES);
+        let seed = self.seed(now);
+        if !is_slow && let Some(output) = program::inspect_within(&program, items.clone(), now, seed, work) {
+            return Ok(output);
+        }
+        let output =
+            self.replicas.peers.cores.run_aside(move || program::inspect_items(&program, items, now, seed));
+        output.await.ok_or(CoordinatorError::Overloaded("the query was interrupted"))
     }
 
     /// Runs a program that only reads, at the level of a read of its keys. Several keys are not read in one step.
@@ -116,9 +139,8 @@ impl Coordinator {
         let [named] = &program.keys[..] else {
             let deadline = self.deadline(options);
             let reads = CrossSlot { coordinator: self }.get_all(&program, options, deadline).await?;
-            let values = reads.into_iter().map(|read| read.value);
-            let now = self.now();
-            return Ok(program::inspect(&program, values, now, self.seed(now)).into());
+            let items = reads.into_iter().map(|read| Some(Item { value: read.value?, expires_at: None }));
+            return self.inspect_aside(program, items.collect(), false).await.map(Into::into);
         };
         if is_dump(&program) {
             return self.dump(&named.key, &program, options).await;
@@ -145,8 +167,8 @@ impl Coordinator {
             return Ok((output, None));
         }
         let get = Job::Get(if needs_elements { Elements::All } else { Elements::None });
-        let (found, now) = (self.run(key.clone(), get, &options.until(deadline)).await.found(0)?, self.now());
-        Ok((self.inspect(&program, found.entry(), now), Some(found)))
+        let found = self.run(key.clone(), get, &options.until(deadline)).await.found(0)?;
+        Ok((self.inspect_aside(program, vec![item(found.entry())], false).await?, Some(found)))
     }
 
     /// Has an owner run the query if a read might fetch a large value: the owners differ, or they run the last release, whose

@@ -1,6 +1,6 @@
 //! Takes the batches of peers.
 
-use super::Bus;
+use super::{Bus, audiences::is_for_subscribers};
 use crate::{limits, replica::Delivers};
 use shoal_peer::message::{Reply, Request};
 use shoal_proto::types::{EventClasses, MessageBatch, NodeId};
@@ -40,14 +40,21 @@ impl Delivers for Bus {
         let mut inbox = self.inbox.lock();
         if inbox.admit(peer, batch, Instant::now()) {
             self.unite_events(&mut inbox);
-            for message in &batch.messages {
-                self.deliver(message);
+            let unwanted = batch.messages.iter().filter(|it| self.deliver(it) == 0 && is_for_subscribers(it));
+            if unwanted.count() > 0 {
+                self.decline(peer);
             }
         }
     }
 
-    fn answer(&self, request: &Request) -> Option<Reply> {
-        self.audience.get()?.answer(request)
+    fn connected(&self, peer: &NodeId) {
+        self.audiences.write().forget(peer);
+    }
+
+    fn answer(&self, peer: &NodeId, request: &Request) -> Option<Reply> {
+        let Request::SetInterest(call) = request else { return self.audience.get()?.answer(request) };
+        self.audiences.write().hear(peer, call, Instant::now());
+        Some(Reply::SetInterest(()))
     }
 }
 

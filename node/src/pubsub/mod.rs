@@ -1,20 +1,26 @@
-//! Carries published messages to the clients of every node: at most once, and in the order of their publisher.
+//! Carries published messages to the subscribers on every node: at most once, and in the order of their publisher.
 //!
 //! - `outbox` queues messages for peers, `relay` sends them, and `inbox` takes those of peers.
+//! - `announce` tells peers the `interest` of this node, and `audiences` keeps theirs.
 //! - `events` publishes keyspace events.
 //! - `wake` tells blocked clients when to try again.
 
+mod announce;
+mod audiences;
 mod events;
 mod inbox;
+mod interest;
 mod outbox;
 mod relay;
 mod wake;
+
+pub(crate) use interest::Interest;
 
 use crate::{metrics::Metrics, replica::Peers, runtime_config::RuntimeConfig};
 use futures::future::join_all;
 use inbox::Inbox;
 use outbox::Outbox;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use shoal_commands::effect::Effect;
 use shoal_membership::Cluster;
 use shoal_peer::message::{Call, Reply, Request};
@@ -24,12 +30,17 @@ use std::{
     sync::{Arc, OnceLock, atomic::AtomicU32},
     time::Duration,
 };
-use tokio::sync::Notify;
+use tokio::{sync::Notify, time::Instant};
 
 /// The clients of this node.
 pub(crate) trait Audience: Send + Sync {
     /// Returns how many subscriptions have received `message`. It may run under a lock of the store.
     fn deliver(&self, message: &Message) -> usize;
+
+    /// The channels that they may subscribe to.
+    fn interest(&self) -> Interest {
+        Interest::all()
+    }
 
     /// Answers what another node [asks](Bus::ask_all) about them.
     fn answer(&self, _request: &Request) -> Option<Reply> {
@@ -50,6 +61,8 @@ pub(crate) struct Bus {
     /// Tells the relay that the outbox has grown.
     queued: Notify,
     inbox: Mutex<Inbox>,
+    announced: Mutex<announce::Announced>,
+    audiences: RwLock<audiences::Audiences>,
     /// The classes of events that any node has turned on. It changes under the lock of the inbox.
     events: AtomicU32,
     awaited: Box<wake::Awaited>,
@@ -73,6 +86,8 @@ impl Bus {
             outbox: Mutex::default(),
             queued: Notify::new(),
             inbox: Mutex::default(),
+            announced: Mutex::default(),
+            audiences: RwLock::default(),
             awaited: Box::default(),
         }
     }
@@ -136,15 +151,16 @@ impl Bus {
         }
     }
 
-    /// Makes a batch due for every living peer.
+    /// Makes a batch due for every living peer, unless that has no subscriber of `message`.
     fn queue(&self, message: Option<&Message>) {
-        let view = self.cluster.glance();
-        let (early, mut outbox) = (self.peers.ahead_of_gossip(&view), self.outbox.lock());
+        let (view, audiences, now) = (self.cluster.glance(), self.audiences.read(), Instant::now());
+        let (early, mut outbox) = (self.peers.ahead_of_gossip(&view), None);
         let known = view.nodes().iter().filter(|(peer, _)| *peer != view.me() && !early.contains(peer));
+        let peers = known.map(|(peer, node)| (peer, node.live)).chain(early.iter().map(|peer| (peer, true)));
         for (peer, lives) in
-            known.map(|(peer, node)| (peer, node.live)).chain(early.iter().map(|peer| (peer, true)))
+            peers.filter(|(peer, _)| message.is_none_or(|it| audiences.may_want(peer, it, now)))
         {
-            if lives && outbox.push(peer, message) {
+            if lives && outbox.get_or_insert_with(|| self.outbox.lock()).push(peer, message) {
                 self.queued.notify_one();
             } else if message.is_some() {
                 self.metrics.pubsub_dropped.inc();

@@ -12,13 +12,14 @@ use shoal_membership::{
     hooks::{buggify, sometimes},
 };
 use shoal_peer::{
-    batch::{Action, Answer, AnswersMut, Op, Ops, Phase},
+    batch::{Action, AnswersMut, Op, Ops, Phase, Rounds, Verdict},
     round::{AcceptKind, Intent, Promise},
 };
 use shoal_proto::types::{
     Accept, Cause, EditBallot, Entry, Fence, Key, KeyCopy, Prepare, Refusal, Tag, Trust, UnixMillis, Value,
     Version, Vnode,
 };
+use smallvec::SmallVec;
 use std::sync::Arc;
 
 /// What the leader of a round believes of the owners of its vnode.
@@ -31,7 +32,7 @@ pub(crate) enum Belief<'a> {
 }
 
 impl LocalReplica {
-    /// Answers a message of a round that came in a batch. `None` if it has to go apart. Unless the node `takes` it, it is refused.
+    /// Answers an operation of a round that came in a batch. `None` if it has to go apart. What the node does not `take` is refused.
     pub(super) fn answer_round(
         &self,
         view: &ClusterView,
@@ -41,34 +42,56 @@ impl LocalReplica {
         answers: &mut AnswersMut,
     ) -> Option<()> {
         let Action::Round(phase, message) = op.action else { return None };
-        let belief = Belief::Fence(op.fence);
-        let is_lost = |place| buggify(place, view.me().as_str());
-        match phase {
-            Phase::Guess if is_lost("guess lost") => return None,
-            Phase::Guess => {
-                let guess = ops.guess(message)?;
-                let answer =
-                    if takes(phase) { self.witness(belief, &guess, now) } else { self.refuse_guess(&guess) };
-                answers.push(if is_lost("answer to a guess lost") { Answer::Apart } else { answer }, []);
-            }
-            _ if !takes(phase) => return None,
-            Phase::Prepare => {
-                let promise =
-                    self.prepare(belief, &ops.prepare(message)?, now, &mut Loads::default()).ok()?;
-                (promise.bytes() <= limits::BULK_BYTES && answers.has_room()).then_some(())?;
-                answers.push_promise(message, promise);
-            }
-            Phase::Accept => {
-                let (accept, intent) = ops.accept(message)?;
-                self.accept(belief, &accept, intent, now).ok()?;
-                answers.push(Answer::Accepted, []);
-            }
+        if phase == Phase::Prepare {
+            let prepare = ops.prepare(message).filter(|_| takes(phase))?;
+            let promise = self.prepare(Belief::Fence(op.fence), &prepare, now, &mut Loads::default()).ok()?;
+            let fits = promise.bytes() <= limits::BULK_BYTES && answers.has_room();
+            return fits.then(|| answers.push_promise(message, promise));
         }
+        let (mut rounds, mut verdicts) = (ops.rounds(op)?, SmallVec::<[_; limits::PREFETCHED]>::new());
+        for place in 0..rounds.heads().count() {
+            // The batch has prefetched for the first.
+            if place % limits::PREFETCHED == 1 {
+                self.prefetch_rounds(rounds.heads().take(limits::PREFETCHED));
+            }
+            verdicts.push(self.answer_next(view, phase, &mut rounds, takes(phase), now)?);
+        }
+        answers.push_verdicts(&verdicts);
         Some(())
     }
 
-    /// Fetches the state of the vnodes whose rounds follow, so that these wait for memory once and not once each.
-    pub(crate) fn prefetch_rounds(&self, vnodes: impl Iterator<Item = Vnode>) {
+    /// Answers the next guess or accept of an operation. `None` if it is malformed.
+    #[inline]
+    fn answer_next(
+        &self,
+        view: &ClusterView,
+        phase: Phase,
+        rounds: &mut Rounds<'_>,
+        is_taken: bool,
+        now: UnixMillis,
+    ) -> Option<Verdict> {
+        if phase == Phase::Accept {
+            let (fence, accept, intent) = rounds.next_accept()?;
+            let is_accepted = is_taken && self.accept(Belief::Fence(fence), accept, intent, now).is_ok();
+            return Some(if is_accepted { Verdict::Accepted } else { Verdict::Apart });
+        }
+        let ((fence, guess), is_lost) = (rounds.next_guess()?, |place| buggify(place, view.me().as_str()));
+        let verdict = match is_taken {
+            _ if is_lost("guess lost") => return Some(Verdict::Apart),
+            true => self.witness(Belief::Fence(fence), guess, now),
+            false => self.refuse_guess(guess),
+        };
+        Some(if is_lost("answer to a guess lost") { Verdict::Apart } else { verdict })
+    }
+
+    /// Fetches what rounds with these vnodes and first keys will use, so that they wait for memory once and not once each.
+    pub(crate) fn prefetch_rounds<'a>(&self, heads: impl Iterator<Item = (Vnode, &'a [u8])> + Clone) {
+        self.store.prefetch(heads.clone());
+        self.prefetch_vnodes(heads.map(|(vnode, _)| vnode));
+    }
+
+    /// The same without their keys.
+    pub(crate) fn prefetch_vnodes(&self, vnodes: impl Iterator<Item = Vnode>) {
         let (lanes, mut vnodes) = (self.lanes(), vnodes.peekable());
         while let Some(first) = vnodes.peek().copied() {
             let promises = lanes.promises(first);

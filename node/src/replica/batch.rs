@@ -50,7 +50,7 @@ impl LocalReplica {
                 return;
             }
             self.store.prefetch(next.iter().flatten().map(|op| (op.vnode, op.key)));
-            self.prefetch_rounds(next.iter().flatten().filter(|op| is_round(op)).map(|op| op.vnode));
+            self.prefetch_vnodes(next.iter().flatten().filter(|op| is_round(op)).map(|op| op.vnode));
             for op in &next {
                 let answered = op.as_ref().and_then(|op| match op.action {
                     Action::Round(..) => self.answer_round(&view, (ops, op), &takes, now, answers),
@@ -85,9 +85,15 @@ impl LocalReplica {
             }
             Action::Query { message, with_hash } if answers.has_room() => {
                 let (program, seed) = ops.unpack::<(Program, u64)>(message)?;
-                let (answer, output) = self.query_in_place(view, place, (&program, seed), now, with_hash);
+                let (answer, output) = self.query_in_place(
+                    view,
+                    place,
+                    (&program, seed, limits::PEER_QUERY_WORK_BYTES),
+                    now,
+                    with_hash,
+                );
                 let mut packed = Vec::new();
-                if let Some(output) = output {
+                if let Some(output) = output.transpose().ok()? {
                     let bytes = Some(output.bytes()).filter(|bytes| *bytes <= limits::ATOMIC_BYTES)?;
                     packed.reserve(bytes + limits::USUAL_ENTRY_BYTES);
                     output.pack(&mut packed);

@@ -1,4 +1,4 @@
-//! Divides the vnodes into *lanes*, one for each core. Rounds in different lanes share no lock.
+//! Divides the vnodes into *lanes*, each on a core of its own. Rounds in different lanes share no lock.
 
 use super::{
     Promises,

@@ -202,7 +202,11 @@ impl LocalReplica {
             }
             ReplicaOp::Lease(key, op) => self.lease(&key, op).map_or_else(refused, ReplicaAnswer::Lease),
             ReplicaOp::Query(program, seed) => {
-                self.query(stamp, &program, seed).map_or_else(refused, ReplicaAnswer::Decision)
+                let decision = self
+                    .query(stamp, &program, seed, usize::MAX)
+                    .transpose()
+                    .unwrap_or(Err(Refusal::Overloaded));
+                decision.map_or_else(refused, ReplicaAnswer::Decision)
             }
             ReplicaOp::Call(_) => refused(Refusal::Invalid("only peers make calls".into())),
             ReplicaOp::Publish(_) => refused(Refusal::Invalid("this node has no subscribers".into())),

@@ -277,9 +277,7 @@ impl Peers {
     fn open(&self, node: &NodeId, kind: LinkKind, closed: CancellationToken) -> Arc<Link> {
         let rng = self.env.rng(&format!("link {node} {kind:?}"));
         let (link, driver) = Link::new(node.clone(), kind == LinkKind::Bulk, self.parts.clone(), rng);
-        // The streams that peers dial begin at the first core, so these begin at the last.
-        let (cores, opened) = (self.cores.count(), self.opened[kind as usize].fetch_add(1, Relaxed));
-        self.cores.spawn(cores - 1 - opened % cores, async move {
+        self.cores.spawn_shared(self.opened[kind as usize].fetch_add(1, Relaxed), async move {
             tokio::select! {
                 biased;
                 () = closed.cancelled() => {}

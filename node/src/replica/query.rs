@@ -9,18 +9,21 @@ use shoal_commands::{
 };
 use shoal_membership::ClusterView;
 use shoal_peer::batch::Answer;
-use shoal_proto::types::{Decision, Entry, Fence, Key, Output, Program, Refusal, Setback, UnixMillis, Vnode};
+use shoal_proto::types::{
+    Decision, Entry, Fence, Key, Output, Program, Refusal, Setback, UnixMillis, Value, Vnode,
+};
 
 impl LocalReplica {
-    /// This node's answer to a read of a key that it owns, and the output of `program` if the key has a value.
+    /// This node's answer to a read of a key that it owns, and if the key has a value the output of `program`. The value stands in
+    /// its place if that takes more than `work`.
     pub(crate) fn query_in_place(
         &self,
         view: &ClusterView,
         place: (Vnode, &[u8]),
-        (program, seed): (&Program, u64),
+        (program, seed, work): (&Program, u64, usize),
         now: UnixMillis,
         with_hash: bool,
-    ) -> (Answer<'static>, Option<Output>) {
+    ) -> (Answer<'static>, Option<Result<Output, Value>>) {
         let row =
             table::find(&program.arguments).filter(|row| matches!(row.route, Route::Query | Route::Read));
         let Some(row) = row.filter(|row| row.takes(program.arguments.len())) else {
@@ -36,7 +39,12 @@ impl LocalReplica {
             entry = field.is_none().then(|| seen.to_entry());
         });
         // The command runs once the shard's lock is free.
-        (answer, field.map(Output::Bulk).or_else(|| Some(inspect(program, Some(entry?), now, seed))))
+        let run = |item: Item| {
+            let long = item.value.long().is_some().then(|| item.value.clone());
+            let work = if long.is_some() { work } else { usize::MAX };
+            program::inspect_within(program, [Some(item)], now, seed, work).map(Ok).or(long.map(Err))
+        };
+        (answer, field.map(|field| Ok(Output::Bulk(field))).or_else(|| run(item(entry)?)))
     }
 
     /// The size of this node's value of a key.
@@ -44,29 +52,32 @@ impl LocalReplica {
         self.store.peek(vnode, key, self.now()).map_or(0, |entry| entry.value_size())
     }
 
-    /// Runs `program` on this node's copy of its key, if that has a value, for a request of its own.
+    /// Runs `program` on this node's copy of its key, if that has a value, for a request of its own. `None` if that takes more than `work`.
     pub(super) fn query(
         &self,
         stamp: Option<&Fence>,
         program: &Program,
         seed: u64,
-    ) -> Result<Decision, Refusal> {
+        work: usize,
+    ) -> Result<Option<Decision>, Refusal> {
         let ([named], true) = (&program.keys[..], program::is_query(program)) else {
             return Err(Refusal::Invalid("a query reads one key".into()));
         };
         let ((view, vnode), now) = (self.admit(&named.key, stamp)?, self.now());
         let held = self.read_alone(&view, vnode, &named.key, now).flatten();
         let value = held.and_then(|entry| entry.into_value()).ok_or(Refusal::LacksBase)?;
-        Ok(match program::inspect(program, [Some(value)], now, seed) {
-            output if output.bytes() <= limits::ATOMIC_BYTES => Decision::Done(output),
-            _ => Decision::Failed { why: Setback::TooLarge, maybe: false },
-        })
+        let output =
+            program::inspect_within(program, [Some(Item { value, expires_at: None })], now, seed, work);
+        Ok(output.map(|output| match output.bytes() <= limits::ATOMIC_BYTES {
+            true => Decision::Done(output),
+            false => Decision::Failed { why: Setback::TooLarge, maybe: false },
+        }))
     }
 }
 
-/// The output of `program`, which reads one key that holds `entry`.
-pub(crate) fn inspect(program: &Program, entry: Option<Entry>, now: UnixMillis, seed: u64) -> Output {
-    let expires_at = entry.as_ref().and_then(Entry::key_expiry);
-    let item = entry.and_then(Entry::into_value).map(|value| Item { value, expires_at });
-    program::inspect_items(program, [item], now, seed)
+/// What a query sees of a key that holds `entry`.
+#[inline]
+pub(crate) fn item(entry: Option<Entry>) -> Option<Item> {
+    let expires_at = entry.as_ref()?.key_expiry();
+    Some(Item { value: entry?.into_value()?, expires_at })
 }

@@ -50,8 +50,11 @@ pub(crate) trait Delivers: Send + Sync {
     /// Waits for no client.
     fn receive(&self, peer: &NodeId, batch: &MessageBatch);
 
+    /// `peer` has opened a stream.
+    fn connected(&self, peer: &NodeId);
+
     /// Answers a call about their subscriptions or scripts.
-    fn answer(&self, request: &message::Request) -> Option<Reply>;
+    fn answer(&self, peer: &NodeId, request: &message::Request) -> Option<Reply>;
 }
 
 /// Leads atomic operations. It lies with the coordinator, of which a replica knows no more than this.
@@ -153,6 +156,23 @@ impl Parts {
         None
     }
 
+    /// Answers a slow request from a thread of its own, unless its coordinator has given up by then.
+    fn answer_aside(
+        &self,
+        stamp: Option<&Fence>,
+        op: ReplicaOp,
+        received: &Received<'_>,
+    ) -> Option<ReplicaAnswer> {
+        let Some(done) = received.answer_later() else {
+            return Some(ReplicaAnswer::Refused(Refusal::Overloaded));
+        };
+        let (local, cores, stamp) = (self.local.clone(), self.peers.cores.clone(), stamp.cloned());
+        let answered =
+            async move { cores.run_aside(move || done.call(Ok(local.handle(stamp.as_ref(), op)))).await };
+        tokio::spawn(tokio::time::timeout(received.timeout, answered));
+        None
+    }
+
     /// Answers a request once a disk has done its part.
     fn answer_postponed(
         &self,
@@ -197,6 +217,7 @@ impl Handler for Parts {
     fn connected(&self, peer: &NodeId) {
         // Who can reach this node can mostly be reached.
         self.peers.call(peer);
+        self.bus.iter().for_each(|bus| bus.connected(peer));
     }
 
     fn answer(&self, stamp: Option<&Fence>, op: ReplicaOp, received: &Received<'_>) -> Option<ReplicaAnswer> {
@@ -219,6 +240,13 @@ impl Handler for Parts {
             (ReplicaOp::Publish(batch), _) => {
                 self.bus.iter().for_each(|bus| bus.receive(received.peer, &batch));
                 Some(ReplicaAnswer::Accepted)
+            }
+            (ReplicaOp::Query(program, seed), _) => {
+                match self.local.query(stamp, &program, seed, limits::PEER_QUERY_WORK_BYTES) {
+                    Ok(Some(decision)) => Some(ReplicaAnswer::Decision(decision)),
+                    Ok(None) => self.answer_aside(stamp, ReplicaOp::Query(program, seed), received),
+                    Err(refusal) => refuse(refusal),
+                }
             }
             (op, _) if has_references(&op) => self.answer_filled(stamp, op, received),
             (op, _) => self.handle(stamp, op).map_or_else(|it| self.answer_postponed(it, received), Some),
@@ -243,7 +271,9 @@ impl Handler for Parts {
             (GetStartId(_), Some(coordinator)) => Some(Reply::GetStartId(coordinator.start_id())),
             (GetEntries(call), _) => return self.local.serve_entries(peer, call.walk),
             (ListChanges(call), _) => Some(Reply::ListChanges(self.local.list_changes(peer, &call))),
-            (request, _) => self.local.answer_call(&request).or_else(|| self.bus.as_ref()?.answer(&request)),
+            (request, _) => {
+                self.local.answer_call(&request).or_else(|| self.bus.as_ref()?.answer(peer, &request))
+            }
         })
     }
 

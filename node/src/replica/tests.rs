@@ -8,7 +8,7 @@ use crate::{
 };
 use shoal_membership::env::{ManualClock, MemorySnapshot};
 use shoal_peer::{
-    batch::{Answer, Guess, fence},
+    batch::{Guess, Verdict, fence},
     round::{AcceptKind, Intent, Promise, TransactionState},
 };
 use shoal_proto::types::{
@@ -89,9 +89,9 @@ fn a_refused_guess_is_never_accepted_later() {
         let guess = Guess { prepare, accept: Some(Arc::new(accept)), previous: None, cleared: None };
         owner.0.witness(owner.belief(), &guess, NOW)
     };
-    assert_eq!(guess(10), Answer::Refused);
+    assert_eq!(guess(10), Verdict::Refused);
     owner.write("a", &base);
-    assert_eq!([guess(10), guess(11)], [Answer::Refused, Answer::Accepted]);
+    assert_eq!([guess(10), guess(11)], [Verdict::Refused, Verdict::Accepted]);
 }
 
 #[test]

@@ -35,7 +35,7 @@ impl VnodeStates {
         Self::in_lanes(vnodes, 1)
     }
 
-    /// The same for a node with so many cores.
+    /// The same for a node with so many lanes.
     pub(crate) fn in_lanes(vnodes: u16, lanes: usize) -> Self {
         Self {
             lanes: Lanes::new(lanes),

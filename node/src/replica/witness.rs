@@ -7,7 +7,7 @@ use crate::{
 };
 use shoal_membership::ClusterView;
 use shoal_peer::{
-    batch::{Answer, Guess},
+    batch::{Guess, Verdict},
     round::{Intent, Promise},
 };
 use shoal_proto::types::{EditBallot, Key, KeyCopy, Prepare, Refusal, Tag, UnixMillis, Version, Vnode};
@@ -54,7 +54,7 @@ impl LocalReplica {
     }
 
     /// Accepts a guess if this owner's promise would have told its leader nothing new.
-    pub(super) fn witness(&self, belief: Belief<'_>, guess: &Guess, now: UnixMillis) -> Answer<'static> {
+    pub(super) fn witness(&self, belief: Belief<'_>, guess: &Guess, now: UnixMillis) -> Verdict {
         let Guess { ref prepare, ref accept, previous, cleared } = *guess;
         let Prepare { vnode, ballot, .. } = *prepare;
         let _agreeing = self.lanes().agreeing(vnode);
@@ -62,34 +62,34 @@ impl LocalReplica {
         let is_first =
             self.lanes().promises(vnode).binding(vnode).is_none_or(|promised| promised.tag < ballot.tag);
         if !is_first {
-            return Answer::Refused;
+            return Verdict::Refused;
         }
         let view = self.admit_round(belief, vnode, ballot, prepare.keys.iter().map(|(key, _)| key));
         view.iter().zip(cleared).for_each(|(_, through)| self.clear_transactions(vnode, through));
         let Some(view) = view.ok().filter(|view| self.agrees(view, prepare, now)) else {
             return self.refuse_guess(guess);
         };
-        let Some(accept) = accept else { return Answer::Accepted };
+        let Some(accept) = accept else { return Verdict::Accepted };
         let is_read = |key| prepare.keys.binary_search_by(|(other, _)| other.cmp(key)).is_ok();
         if (accept.vnode, accept.ballot) != (vnode, ballot) || !keys(accept).all(is_read) {
-            return Answer::Refused;
+            return Verdict::Refused;
         }
         match self.store_round(&view, accept, Intent::default(), now) {
             Ok(()) => {
                 self.lanes().promises(vnode).note_guess(vnode, ballot.tag, previous);
-                Answer::Accepted
+                Verdict::Accepted
             }
-            Err(Refusal::LacksBase) => Answer::Refused,
-            Err(Refusal::Full | Refusal::Invalid(_)) if keys(accept).count() == 1 => Answer::Refused,
+            Err(Refusal::LacksBase) => Verdict::Refused,
+            Err(Refusal::Full | Refusal::Invalid(_)) if keys(accept).count() == 1 => Verdict::Refused,
             // Some edits may stand.
-            Err(_) => Answer::Apart,
+            Err(_) => Verdict::Apart,
         }
     }
 
     /// Refuses a guess for good.
-    pub(super) fn refuse_guess(&self, Guess { prepare, .. }: &Guess) -> Answer<'static> {
+    pub(super) fn refuse_guess(&self, Guess { prepare, .. }: &Guess) -> Verdict {
         self.learn_promise(prepare.vnode, EditBallot { floor: None, ..prepare.ballot });
-        Answer::Refused
+        Verdict::Refused
     }
 
     /// Whether this owner holds the versions that the leader has read, and has nothing else to tell.

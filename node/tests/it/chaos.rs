@@ -85,7 +85,7 @@ impl Cluster {
     fn serve(&self, i: usize) -> Process {
         let listen = listen();
         let mut command = serve(&listen, listen[i], &self.state.path().join(i.to_string()));
-        command.arg("--insecure-bind");
+        command.args(["--insecure-bind", "--threads=8"]);
         Process::start(format!("node {i}"), &mut self.hosts.on(i, &command))
     }
 

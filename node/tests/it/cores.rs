@@ -1,8 +1,10 @@
 //! Nodes whose connections run on several threads, with io_uring and without.
 
 use crate::{
+    cluster::connect,
+    databases::{ask, check},
     processes::Processes,
-    raw::{Raw, command, http_get},
+    raw::{Raw, command, http_get, metric},
 };
 use futures::future::join_all;
 
@@ -88,5 +90,81 @@ async fn large_batches_of_a_peer_keep_the_order_of_each_key() {
     for number in 3 * KEYS..4 * KEYS {
         assert_eq!(clients[1].ask(&[b"GET", key(number).as_bytes()]).await, "$900");
         assert_eq!(clients[1].line().await, value(number));
+    }
+}
+
+/// Three nodes whose lanes differ.
+async fn unlike_nodes() -> Processes {
+    let mut processes = Processes::start_with(3, 0, ["--request-timeout", "30s"]);
+    processes.threads = vec![8, 1, 3];
+    for node in 0..3 {
+        processes.running[node].kill();
+        processes.running[node].ended().await;
+        processes.running[node] = processes.serve(node);
+    }
+    processes.all_ready().await;
+    join_all([0, 1, 2].map(|node| processes.connected(node))).await;
+    processes
+}
+
+#[tokio::test]
+async fn pipelined_edits_of_scattered_keys_count_once_in_every_lane() {
+    const KEYS: usize = 200;
+    const PASSES: usize = 3;
+    let processes = unlike_nodes().await;
+    let counts = join_all((0..CLIENTS).map(async |number| {
+        let (mut client, mut pipeline) = (connect(processes.listen[number % 3].resp).await, redis::pipe());
+        for key in (0..KEYS * PASSES).map(|key| key % KEYS) {
+            pipeline.incr(format!("k{key}"), 1);
+        }
+        pipeline.query_async::<Vec<usize>>(&mut client).await.unwrap()
+    }))
+    .await;
+    for key in 0..KEYS {
+        let each = counts.iter().map(|counts| Vec::from_iter(counts[key..].iter().step_by(KEYS).copied()));
+        let mut all =
+            Vec::from_iter(each.inspect(|own| assert!(own.is_sorted(), "k{key}: {own:?}")).flatten());
+        all.sort_unstable();
+        assert_eq!(all, Vec::from_iter(1..=CLIENTS * PASSES), "k{key}");
+    }
+}
+
+#[tokio::test]
+async fn pipelined_edits_of_one_slot_share_rounds_and_fail_alone() {
+    const PIPELINES: usize = 10;
+    let processes = unlike_nodes().await;
+    let mut client = connect(processes.listen[1].resp).await;
+    let wrong = "Operation against a key holding the wrong kind of value";
+    for number in 1..=PIPELINES {
+        let commands = format!(
+            "INCR {{a}}count; HSET {{a}}hash {number} v; LPUSH {{a}}hash v; EXPIRE {{a}}hash 1000; \
+             RPUSH {{a}}from {number}; RPOPLPUSH {{a}}from {{a}}to; SADD {{a}}set {number}; INCR {{a}}other"
+        );
+        check(&mut client, &commands, &format!("{number}; 1; {wrong}; 1; 1; {number}; 1; {number}")).await;
+    }
+    let sizes = ask(&mut client, "CL QUORUM; HLEN {a}hash; LLEN {a}from; LLEN {a}to; PERSIST {a}hash").await;
+    assert_eq!(sizes, format!("OK; {PIPELINES}; 0; {PIPELINES}; 1"));
+    let rounds = async |http| metric(&http_get(http, "/metrics").await.1, "shoal_atomic_rounds_total");
+    let rounds: u64 = join_all(processes.listen.iter().map(|it| rounds(it.http))).await.into_iter().sum();
+    assert!(rounds <= 4 * PIPELINES as u64, "{rounds} rounds");
+}
+
+#[tokio::test]
+async fn a_long_reply_keeps_its_place_in_a_pipeline() {
+    const ELEMENTS: usize = 30_000;
+    let processes = unlike_nodes().await;
+    let elements = Vec::from_iter((0..ELEMENTS).map(|number| format!("{number:060}")));
+    let mut fill = redis::pipe();
+    fill.cmd("CL").arg("ALL");
+    for elements in elements.chunks(1_000) {
+        fill.rpush("list", elements);
+    }
+    fill.exec_async(&mut connect(processes.listen[0].resp).await).await.unwrap();
+    for (listen, level) in processes.listen.iter().zip(["ONE", "QUORUM", "ALL"]) {
+        let mut pipeline = redis::pipe();
+        pipeline.cmd("CL").arg(level).ignore().llen("list").lrange("list", 0, -1).lindex("list", 7);
+        let (length, all, one): (usize, Vec<String>, String) =
+            pipeline.query_async(&mut connect(listen.resp).await).await.unwrap();
+        assert!((length, &all, &one) == (ELEMENTS, &elements, &elements[7]), "at {level}");
     }
 }

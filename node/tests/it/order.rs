@@ -16,13 +16,18 @@ use std::{net::SocketAddr, time::Duration};
 /// It travels on the bulk stream.
 const LARGE: usize = 300_000;
 
-/// Nodes that neither give up on a slow owner nor repair a missing copy during a test.
+/// Nodes with eight threads that neither give up on a slow owner nor repair a missing copy during a test.
 async fn start(count: usize) -> TestCluster {
-    TestCluster::start_with(count, |config| {
+    let mut cluster = TestCluster::prepare(count, |config| {
         (config.request_timeout, config.read_patience) = (Duration::from_secs(20), Duration::from_secs(5));
         (config.settle_step, config.sampled_reads) = (Duration::from_secs(600), 0);
-    })
-    .await
+    });
+    for node in 0..count {
+        cluster.nodes[node].options.own_threads = 6;
+        cluster.start_node(node).await;
+    }
+    cluster.wait_known().await;
+    cluster
 }
 
 /// Keys that node `node` does not own.
@@ -200,7 +205,7 @@ async fn a_paused_command_runs_in_its_database_after_a_swap() {
 /// Separate processes take a large value at different speeds.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_command_through_a_gateway_overtakes_a_large_write() {
-    let processes = Processes::start_with(3, 1, ["--request-timeout", "20s"]);
+    let processes = Processes::start_with(3, 1, ["--request-timeout", "20s", "--threads", "8"]);
     processes.all_ready().await;
     let gateway = processes.listen[3];
     eventually("it reaches all owners", async || measured(gateway.http, "shoal_peers_up").await == 3).await;

@@ -32,6 +32,8 @@ pub(crate) struct Processes {
     pub(crate) listen: Vec<ListenAddresses>,
     members: usize,
     options: Vec<&'static str>,
+    /// The threads of each node from its next start on. Without an entry, the options decide.
+    pub(crate) threads: Vec<usize>,
     directory: TempDir,
     pub(crate) running: Vec<Process>,
 }
@@ -61,7 +63,8 @@ impl Processes {
         let listen: Vec<ListenAddresses> = (0..members + gateways).map(|_| free_addresses()).collect();
         let directory = tempfile::tempdir().unwrap();
         let options = options.into_iter().collect();
-        let mut processes = Self { listen, members, options, directory, running: Vec::new() };
+        let mut processes =
+            Self { listen, members, options, threads: Vec::new(), directory, running: Vec::new() };
         processes.running = (0..members + gateways).map(|i| processes.serve_by(program, i)).collect();
         processes
     }
@@ -78,6 +81,7 @@ impl Processes {
         let ours = serve(&self.listen[..self.members], self.listen[i], &self.state_dir(i));
         let mut command = Command::new(program);
         command.env_clear().args(ours.get_args()).args(&self.options);
+        command.args(self.threads.get(i).map(|threads| format!("--threads={threads}")));
         command.envs(ours.get_envs().filter_map(|(name, value)| Some((name, value?))));
         Process::start(format!("node {i}"), &mut command)
     }

@@ -117,6 +117,34 @@ async fn messages_and_events_reach_another_node_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn messages_go_only_to_nodes_with_a_subscriber_and_to_a_new_one_at_once() {
+    const BYTES: u64 = 10_000;
+    let cluster = start().await;
+    let (mut publisher, mut first) = (Client::connect(&cluster, 0).await, Client::connect(&cluster, 1).await);
+    let (payload, sent) =
+        ("x".repeat(BYTES as usize), || cluster.metric(0, "shoal_peer_payload_bytes_total"));
+    first.check("SUBSCRIBE c", "subscribe c 1").await;
+    let mut copies = async || {
+        let before = sent();
+        for _ in 0..10 {
+            publisher.check(&format!("PUBLISH c {payload}"), "0").await;
+            assert!(first.next().await == format!("message c {payload}"));
+        }
+        (sent() - before) / (10 * BYTES)
+    };
+    eventually("one node gets them", async || copies().await == 1).await;
+
+    for (node, subscribe, message) in
+        [(2, "SUBSCRIBE d", "message d x"), (3, "PSUBSCRIBE d*", "pmessage d* d x")]
+    {
+        let mut subscriber = Client::connect(&cluster, node).await;
+        subscriber.ask(subscribe).await;
+        publisher.check("PUBLISH d x", "0").await;
+        assert_eq!(subscriber.next().await, message);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn messages_reach_a_peer_before_gossip_believes_in_it() {
     let mut cluster = TestCluster::prepare(2, |config| config.gossip.interval = Duration::from_secs(1));
     for node in 0..2 {

@@ -77,8 +77,7 @@ impl Hearsay {
 
     /// The request that stands for `action` in the call `id`.
     pub fn request(&self, id: WriteId, action: Action, rng: &mut StdRng) -> Request {
-        let number = u64::from(id.client) * SPACING + u64::from(id.sequence);
-        let unique = number * SPACING;
+        let (unique, amount) = (number(id) * SPACING, amount(id));
         if let Some(collection) = self.collections.get(&id.key) {
             return collection.request(action, unique, rng);
         }
@@ -88,9 +87,6 @@ impl Hearsay {
             Action::Write { ttl } | Action::Touch { ttl } => (Some(unique), ttl),
             Action::Delete => (None, None),
         };
-        // Amounts differ, so that a doubled increment does not pass for a late one.
-        let noise = xxh3_64(&number.to_le_bytes()) % NOISE;
-        let amount = noise + (1 << (POWERS.start + number % (POWERS.end - POWERS.start)));
         // Locks have few different TTLs, because the judge tries only one of several equal calls in doubt.
         let brief = ttl.and(Some(BRIEF));
         let (old, lease) = (self.heard.get(&id.key).copied(), brief.unwrap_or(LEASE));
@@ -106,4 +102,14 @@ impl Hearsay {
             _ => Request::Swap { old, new, ttl },
         }
     }
+}
+
+fn number(id: WriteId) -> u64 {
+    u64::from(id.client) * SPACING + u64::from(id.sequence)
+}
+
+/// What the call `id` adds to a counter. Amounts differ, so that a doubled increment does not pass for a late one.
+pub(super) fn amount(id: WriteId) -> u64 {
+    let noise = xxh3_64(&number(id).to_le_bytes()) % NOISE;
+    noise + (1 << (POWERS.start + number(id) % (POWERS.end - POWERS.start)))
 }

@@ -1,9 +1,14 @@
 //! What the Redis client of a run sends in one pipeline.
 //!
 //! Most commands are `GET`, `SET`, `DEL`, `EXISTS` and changes of expiry on keys that nobody else writes. RESP tells no tags, so only
-//! without rivals can a judge tell that a write was lost. The other commands read and edit the keys of all clients.
+//! without rivals can a judge tell that a write was lost. The other commands read and edit the keys of all clients. Some pipelines
+//! increment many counters, so that vnodes share a round.
 
-use super::{Reply, Request, Sighting, calls::Hearsay, decode};
+use super::{
+    Reply, Request, Sighting,
+    calls::{Hearsay, amount},
+    decode,
+};
 use crate::{
     calls::{self, LARGE_BYTES, SMALL_BYTES},
     content::{KeyId, WriteId},
@@ -17,6 +22,9 @@ use std::{ops::RangeInclusive, time::Duration};
 pub const CLIENT: u16 = 0;
 /// Its own keys, which follow those of all clients. Guarantees hold among calls at one level, so half are for ONE and half for QUORUM.
 pub const OWN_KEYS: u16 = 6;
+/// Its counters, which follow them.
+pub(crate) const COUNTERS: u16 = 48;
+const COUNTING_PERCENT: u32 = 10;
 const COMMANDS: RangeInclusive<u32> = 2..=10;
 const AT_ONE_PERCENT: u32 = 40;
 const SHARED_PERCENT: u32 = 20;
@@ -54,6 +62,9 @@ impl Pipeline {
         elapsed: Duration,
         rng: &mut StdRng,
     ) -> Self {
+        if rng.random_ratio(COUNTING_PERCENT, 100) {
+            return Self::counting(counters(options).filter(|_| rng.random()), CLIENT, sequence);
+        }
         let is_at_one = rng.random_ratio(AT_ONE_PERCENT, 100);
         let (level, first_key) = match is_at_one {
             true => (Consistency::One, options.keys),
@@ -79,6 +90,22 @@ impl Pipeline {
         let commands = (sequence + 1..=sequence + count).map(draw).collect();
         Self { level: (!is_at_one).then_some(level), commands }
     }
+
+    /// Increments each of `keys`, after `client` has made `sequence` calls.
+    pub(crate) fn counting(keys: impl Iterator<Item = KeyId>, client: u16, sequence: u32) -> Self {
+        let ids = keys.zip(sequence + 1..).map(|(key, sequence)| WriteId { client, sequence, key });
+        let count = |id| Command {
+            id,
+            request: Request::Add(amount(id), None),
+            level: Consistency::Quorum,
+            bytes: 0,
+        };
+        Self { level: None, commands: ids.map(count).collect() }
+    }
+}
+
+pub(crate) fn counters(options: &Options) -> impl Iterator<Item = KeyId> + use<> {
+    (options.keys + OWN_KEYS..).take(COUNTERS.into()).map(KeyId)
 }
 
 fn draw_plain(value: u64, rng: &mut StdRng) -> Request {

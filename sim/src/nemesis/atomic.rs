@@ -60,6 +60,11 @@ impl Nemesis {
                 Move::Begin(via, request) => calls.push(
                     workload::atomic::begin(&self.world, client, owners[via], request).map(drop).boxed(),
                 ),
+                Move::CountAll(via) => {
+                    calls.push(
+                        workload::atomic::count_all(&self.world, client, owners[via]).map(drop).boxed(),
+                    );
+                }
                 Move::Call(via, call) => {
                     let begin =
                         |ledger| workload::transfers::begin(&self.world, ledger, client, owners[via], call);

@@ -32,7 +32,7 @@ impl Mutant {
 }
 
 /// All of them, by the rule that each breaks.
-pub const MUTANTS: [Mutant; 128] = [
+pub const MUTANTS: [Mutant; 129] = [
     // A quorum is more than half of the owners, asked under the same generations.
     mutant("write_to_one"),
     mutant("read_from_one"),
@@ -138,6 +138,8 @@ pub const MUTANTS: [Mutant; 128] = [
     mutant("accept_own_guess_first"),
     mutant("trust_guessed_receipt"),
     mutant("forget_abandoned_guess"),
+    // Vnodes share a round only while they get the same answers.
+    mutant("share_another_vnodes_answer"),
     // An operation on several keys takes effect whole or not at all.
     mutant("store_undecided_transaction"),
     mutant("commit_before_decided"),
@@ -180,7 +182,7 @@ pub const MUTANTS: [Mutant; 128] = [
     mutant("answer_without_flash"),
     mutant("snapshot_without_stubs"),
     // What the policy spares outlasts snapshots, rebuilds and fewer copies.
-    on_full_nodes("snapshot_gives_up_when_full", 14),
+    on_full_nodes("snapshot_gives_up_when_full", 1),
     on_full_nodes("rebuild_ignores_full", 11),
     on_full_nodes("resize_skips_catch_up", 98),
     // Nothing returns, whatever is evicted and whoever is away.

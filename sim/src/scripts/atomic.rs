@@ -61,6 +61,8 @@ pub enum Move {
     Behave(usize, &'static str),
     /// A step on a node or the network, made from the owners' numbers.
     Apply(fn(&[usize]) -> Step),
+    /// A new client sends this owner a pipeline that increments many counters, and the key last.
+    CountAll(usize),
 }
 
 pub(super) type Moves = fn() -> Vec<Vec<Move>>;
@@ -206,6 +208,14 @@ pub(super) const SCRIPTS: &[(Script, Moves)] = &[
     (script::<400>("guess-on-a-missed-edit", &["witness_any_version", "accept_own_guess_first"]), || {
         vec![without_a(COUNT), call(A, COUNT)]
     }),
+    // The witness accepts the guesses of the other vnodes in the same round.
+    (
+        Script {
+            cluster: |options| Options { vnodes: 64, ..calm(options) },
+            ..script::<400>("shared-guess-on-a-missed-edit", &["share_another_vnodes_answer"])
+        },
+        || vec![without_a(COUNT), vec![Move::CountAll(A)], answered()],
+    ),
     // The second attempt finds a value, and only B and C keep its receipt. The first one reaches A when that is deleted.
     (script::<2_000>("guess-after-its-repeat", &["witness_any_operation"]), || {
         let held_up =

@@ -8,7 +8,7 @@ use crate::{
     atomic::{
         Exchange, Reply, Request,
         calls::Role,
-        pipeline::{Command, Pipeline},
+        pipeline::{self, Command, Pipeline},
     },
     content::{KeyId, WriteId},
     history::Operation,
@@ -22,6 +22,13 @@ pub(crate) fn begin(world: &World, client: u16, via: usize, request: Request) ->
     let (mut caller, id) =
         (Client::new(client, world.clone()), WriteId { client, sequence: 1, key: KeyId(0) });
     machine(client).spawn(async move { caller.exchange(via, id, request, Consistency::Quorum, 0).await })
+}
+
+/// Has a new client increment many counters in one pipeline, and the first key last.
+pub(crate) fn count_all(world: &World, client: u16, via: usize) -> JoinHandle<bool> {
+    let pipeline = Pipeline::counting(pipeline::counters(&world.options).chain([KeyId(0)]), client, 0);
+    let mut caller = Client::new(client, world.clone());
+    machine(client).spawn(async move { caller.send_pipeline(via, pipeline).await })
 }
 
 impl Client {
@@ -67,17 +74,19 @@ impl Client {
         while self.world.take_call() {
             self.think().await;
             let node = contact.unwrap_or_else(|| self.choose_node());
-            let stays = self.send_pipeline(node).await && !self.rng.random_ratio(WANDER_PERCENT, 100);
+            let World { options, journal, hearsay, .. } = &self.world;
+            let hearsay = hearsay.as_ref().expect("only runs with atomic operations have pipelines");
+            let pipeline =
+                Pipeline::draw(options, &hearsay.lock(), self.sequence, journal.elapsed(), &mut self.rng);
+            let stays =
+                self.send_pipeline(node, pipeline).await && !self.rng.random_ratio(WANDER_PERCENT, 100);
             contact = stays.then_some(node);
         }
     }
 
     /// Writes down each command. Returns whether all are answered.
-    async fn send_pipeline(&mut self, node: usize) -> bool {
-        let World { options, cluster, journal, hearsay, .. } = &self.world;
-        let hearsay = hearsay.as_ref().expect("only runs with atomic operations have pipelines");
-        let Pipeline { level, commands } =
-            Pipeline::draw(options, &hearsay.lock(), self.sequence, journal.elapsed(), &mut self.rng);
+    async fn send_pipeline(&mut self, node: usize, Pipeline { level, commands }: Pipeline) -> bool {
+        let World { options, cluster, journal, .. } = &self.world;
         self.sequence += commands.len() as u32;
         let endpoint = match level {
             Some(level) => Endpoint::with(cluster.resp_address(node), format!("CL {level}")),

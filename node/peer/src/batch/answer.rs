@@ -16,6 +16,7 @@ const REFUSED: u8 = 7;
 // Since protocol 4. An older coordinator takes them for `APART`.
 const HELD_COLLECTION: u8 = 8;
 const PROMISE: u8 = 9;
+const EACH: u8 = 10;
 
 /// The answer to one [`Op`](super::Op).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,6 +40,20 @@ pub enum Answer<'a> {
     Accepted,
     /// The owner has not accepted a guess, and never will.
     Refused,
+    /// The [`Verdict`] on each message of a shared round.
+    Each(&'a [u8]),
+}
+
+/// The answer to a guess or an accept, as one byte.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[repr(u8)]
+pub enum Verdict {
+    /// [`Answer::Apart`]
+    Apart = APART,
+    /// [`Answer::Accepted`]
+    Accepted = ACCEPTED,
+    /// [`Answer::Refused`]
+    Refused = REFUSED,
 }
 
 /// What an owner holds, apart from the bytes of the value.
@@ -67,6 +82,12 @@ pub struct Answers {
 }
 
 impl<'a> Answer<'a> {
+    /// The answer to the message at `place` of its operation.
+    pub(super) fn at(self, place: usize) -> Self {
+        let Self::Each(verdicts) = self else { return self };
+        verdicts.get(place..=place).map(Unread).and_then(Self::decode).unwrap_or(Self::Apart)
+    }
+
     #[inline]
     fn decode(mut bytes: Unread<'a>) -> Option<Self> {
         Some(match bytes.byte()? {
@@ -87,6 +108,7 @@ impl<'a> Answer<'a> {
             }
             ACCEPTED => Self::Accepted,
             REFUSED => Self::Refused,
+            EACH => Self::Each(bytes.0),
             _ => return None,
         })
     }
@@ -119,6 +141,15 @@ impl AnswersMut {
             }
             Answer::Accepted => bytes.push(ACCEPTED),
             Answer::Refused => bytes.push(REFUSED),
+            Answer::Each(verdicts) => bytes.extend([EACH].iter().chain(verdicts)),
+        });
+    }
+
+    /// Adds the answer to an operation with guesses or accepts. One verdict stands for all that are the same.
+    pub fn push_verdicts(&mut self, verdicts: &[Verdict]) {
+        counted(&mut self.0, |bytes| match verdicts {
+            [first, rest @ ..] if rest.iter().all(|it| it == first) => bytes.push(*first as u8),
+            _ => bytes.extend([EACH].into_iter().chain(verdicts.iter().map(|it| *it as u8))),
         });
     }
 

@@ -12,16 +12,17 @@
 
 mod answer;
 mod change;
+mod compact;
 mod op;
 mod packed;
 mod rounds;
 
-pub use answer::{Answer, Answers, AnswersMut, Held};
+pub use answer::{Answer, Answers, AnswersMut, Held, Verdict};
 pub use change::{Change, Touch};
 pub(crate) use op::OpsMut;
 pub use op::{Action, Guess, Op, Ops, Phase};
 pub use packed::{Packed, Source};
-pub use rounds::{Packet, RoundMessage};
+pub use rounds::{Packet, RoundMessage, Rounds};
 
 use shoal_membership::{ClusterView, hooks::mutant};
 use shoal_proto::types::{Tag, UnixMillis, Vnode};

@@ -13,7 +13,7 @@ const READ_VERSION: u8 = 2;
 const WRITE: u8 = 3;
 const MARKED_PREPARE: u8 = 4;
 const MARKED_ACCEPT: u8 = 5;
-const GUESS: u8 = 6;
+const MARKED_GUESS: u8 = 6;
 // Since protocol 4.
 const WRITE_ABOVE_ONE: u8 = 7;
 const DELETE: u8 = 8;
@@ -23,8 +23,9 @@ const QUERY: u8 = 11;
 const QUERY_WITH_HASH: u8 = 12;
 const PREPARE: u8 = 13;
 const ACCEPT: u8 = 14;
+const GUESS: u8 = 15;
 
-/// A plain read or write of one key, or a message of one round.
+/// A plain read or write of one key, or the messages of one round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Op<'a> {
     /// The key's vnode.
@@ -135,7 +136,10 @@ impl<'a> Op<'a> {
     fn decode(mut bytes: Unread<'a>) -> Option<Self> {
         let (kind, vnode, fence) = (bytes.byte()?, bytes.array().map(u16::from_le_bytes)?, bytes.number()?);
         let key = bytes.counted().filter(|key| key.len() <= MAX_KEY_BYTES)?;
-        let packet = Packet { bytes: bytes.0, has_marks: matches!(kind, MARKED_PREPARE | MARKED_ACCEPT) };
+        let packet = Packet {
+            bytes: bytes.0,
+            has_marks: matches!(kind, MARKED_PREPARE | MARKED_ACCEPT | MARKED_GUESS),
+        };
         let action = match kind {
             READ => Action::Read,
             READ_VERSION | READ_RANK => Action::ReadVersion { with_hash: kind == READ_VERSION },
@@ -156,7 +160,7 @@ impl<'a> Op<'a> {
             },
             PREPARE | MARKED_PREPARE => Action::Round(Phase::Prepare, packet),
             ACCEPT | MARKED_ACCEPT => Action::Round(Phase::Accept, packet),
-            GUESS => Action::Round(Phase::Guess, packet),
+            GUESS | MARKED_GUESS => Action::Round(Phase::Guess, packet),
             _ => return None,
         };
         Some(Self { vnode: Vnode(vnode), fence, key, action })
@@ -185,6 +189,7 @@ impl OpsMut {
                 Action::Write { .. } => WRITE_ABOVE_ONE,
                 Action::Round(Phase::Prepare, Packet { has_marks: true, .. }) => MARKED_PREPARE,
                 Action::Round(Phase::Accept, Packet { has_marks: true, .. }) => MARKED_ACCEPT,
+                Action::Round(Phase::Guess, Packet { has_marks: true, .. }) => MARKED_GUESS,
                 Action::Round(Phase::Prepare, _) => PREPARE,
                 Action::Round(Phase::Accept, _) => ACCEPT,
                 Action::Round(Phase::Guess, _) => GUESS,

@@ -44,7 +44,11 @@ pub struct Source<'a> {
 impl<'a> Source<'a> {
     /// Reads `part` of `whole`.
     pub(crate) fn read<T: Packed>(whole: &'a Bytes, part: &'a [u8]) -> Option<T> {
-        T::unpack(&mut Self { whole: Some(whole), unread: Unread(part) })
+        Self::of(whole, part).next()
+    }
+
+    pub(super) fn of(whole: &'a Bytes, part: &'a [u8]) -> Self {
+        Self { whole: Some(whole), unread: Unread(part) }
     }
 
     /// Reads from the front of `bytes`, and shares no memory with them.
@@ -61,7 +65,7 @@ impl<'a> Source<'a> {
     }
 
     #[inline]
-    fn next<T: Packed>(&mut self) -> Option<T> {
+    pub(super) fn next<T: Packed>(&mut self) -> Option<T> {
         T::unpack(self)
     }
 
@@ -160,7 +164,7 @@ enums! {
     TransactionState { Cleared, Staged, Committed }
 }
 
-numbers!(u16, u32, u64, i64, u128);
+numbers!(u8, u16, u32, u64, i64, u128);
 
 structs! {
     Program { keys, arguments }

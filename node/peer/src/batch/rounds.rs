@@ -1,14 +1,23 @@
 //! The messages of rounds in a batch.
+//!
+//! The guesses or the accepts of a shared round are one operation. It names its first vnode and key as every operation does, and the
+//! others ahead of the [compact](super::compact) messages, so that an owner can prefetch them.
+//!
+//! ```text
+//! body     length:u32 (vnode:u16 key_length:u32 key)... message (fence message)...
+//! answer   one for all messages, or a kind for each
+//! ```
 
-use super::{Action, Answer, AnswersMut, Guess, Ops, Packed as _, Phase, Source};
-use crate::{
-    Link,
-    round::{Intent, Promise, RoundAnswer},
+use super::{
+    Action, Answer, AnswersMut, Guess, Op, Ops, Packed as _, Phase, Source, Unread,
+    compact::{Reader, Writer},
+    counted,
 };
-use shoal_proto::types::{self as released, Accept, Prepare, Refusal};
-use std::sync::Arc;
+use crate::round::{Intent, Promise, RoundAnswer};
+use shoal_proto::types::{self as released, Accept, Key, Prepare, Refusal, Vnode};
+use std::{iter, sync::Arc};
 
-/// A packed message of a round, or a packed promise.
+/// Packed messages of rounds, or a packed promise.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Packet<'a> {
     pub(crate) bytes: &'a [u8],
@@ -27,59 +36,175 @@ pub enum RoundMessage<'a> {
     Guess(&'a Guess),
 }
 
-impl Link {
-    /// `message` as the peer takes it. It lies in `bytes`.
+/// The guesses or the accepts of one operation. They share the memory of the batch.
+pub struct Rounds<'a> {
+    ops: &'a Ops,
+    heads: Heads<'a>,
+    /// That of the first message, until it is read.
+    fence: Option<u64>,
+    has_marks: bool,
+    reader: Reader<'a>,
+    guess: Option<Guess>,
+    accept: Option<Arc<Accept>>,
+}
+
+#[derive(Clone)]
+struct Heads<'a> {
+    first: Option<(Vnode, &'a [u8])>,
+    further: &'a [u8],
+}
+
+impl<'a> RoundMessage<'a> {
+    /// The vnode of its round, and its first key.
+    #[must_use]
     #[inline]
-    pub fn pack_round<'b>(&self, message: RoundMessage<'_>, bytes: &'b mut Vec<u8>) -> Action<'b> {
-        let has_marks = self.is_older();
-        bytes.clear();
-        let phase = match message {
-            RoundMessage::Prepare(prepare) => {
-                prepare.pack(bytes);
-                Phase::Prepare
+    pub fn head(self) -> (Vnode, &'a [u8]) {
+        let (vnode, key) = match self {
+            Self::Prepare(prepare) | Self::Guess(Guess { prepare, .. }) => {
+                (prepare.vnode, prepare.keys.first().map(|(key, _)| key))
             }
-            RoundMessage::Accept(accept, intent) if has_marks => {
-                intent.mark(accept).pack(bytes);
-                Phase::Accept
-            }
-            RoundMessage::Accept(accept, intent) => {
-                accept.pack(bytes);
-                intent.pack(bytes);
-                Phase::Accept
-            }
-            RoundMessage::Guess(guess) => {
-                guess.pack(bytes);
-                Phase::Guess
+            Self::Accept(accept, _) => {
+                let patched = || accept.patches.first().map(|patch| &patch.key);
+                (accept.vnode, accept.entries.first().map(|(key, _)| key).or_else(patched))
             }
         };
-        Action::Round(phase, Packet { bytes, has_marks })
+        (vnode, key.map_or(&[], Key::as_bytes))
+    }
+
+    /// The operation with `messages`, which have one phase. It lies in `bytes`. `None` if each needs an operation of its own: a
+    /// prepare does, and so does every message in the form that `has_marks`.
+    pub(crate) fn pack(
+        messages: impl ExactSizeIterator<Item = Self> + Clone,
+        (fence, has_marks): (impl Fn(Vnode) -> u64, bool),
+        bytes: &'a mut Vec<u8>,
+    ) -> Option<Op<'a>> {
+        let first = messages.clone().next()?;
+        bytes.clear();
+        match first {
+            Self::Guess(_) | Self::Accept(..) if !has_marks => Self::pack_compact(messages, &fence, bytes),
+            _ if messages.len() > 1 => return None,
+            Self::Prepare(prepare) => prepare.pack(bytes),
+            Self::Accept(accept, intent) => intent.mark(accept).pack(bytes),
+            Self::Guess(guess) => guess.pack(bytes),
+        }
+        let phase = match first {
+            Self::Prepare(_) => Phase::Prepare,
+            Self::Accept(..) => Phase::Accept,
+            Self::Guess(_) => Phase::Guess,
+        };
+        let (vnode, key) = first.head();
+        Some(Op {
+            vnode,
+            fence: fence(vnode),
+            key,
+            action: Action::Round(phase, Packet { bytes, has_marks }),
+        })
+    }
+
+    fn pack_compact(
+        messages: impl Iterator<Item = Self> + Clone,
+        fence: impl Fn(Vnode) -> u64,
+        bytes: &mut Vec<u8>,
+    ) {
+        counted(bytes, |bytes| {
+            for (vnode, key) in messages.clone().skip(1).map(Self::head) {
+                vnode.pack(bytes);
+                counted(bytes, |bytes| bytes.extend_from_slice(key));
+            }
+        });
+        let mut writer = Writer::new(bytes);
+        for (place, message) in messages.enumerate() {
+            let vnode;
+            (vnode, writer.key) = message.head();
+            if place > 0 {
+                writer.number(fence(vnode));
+            }
+            match message {
+                Self::Guess(guess) => writer.guess(guess),
+                Self::Accept(accept, intent) => {
+                    writer.accept(accept);
+                    intent.pack(writer.bytes);
+                }
+                Self::Prepare(_) => unreachable!("all have the phase of the first"),
+            }
+        }
     }
 }
 
 impl Ops {
-    /// The message of a [`Phase::Prepare`]. Like the two below, it shares the memory of the batch.
+    /// The message of a [`Phase::Prepare`]. It shares the memory of the batch.
     #[must_use]
     pub fn prepare(&self, packet: Packet<'_>) -> Option<Prepare> {
         self.unpack(packet.bytes)
     }
 
-    /// The message of a [`Phase::Accept`].
+    /// The messages of one of them, if it has another phase.
     #[must_use]
-    #[inline]
-    pub fn accept(&self, packet: Packet<'_>) -> Option<(Accept, Intent)> {
-        if !packet.has_marks {
-            return self.unpack(packet.bytes);
-        }
-        let mut accept = self.unpack(packet.bytes)?;
-        let intent = Intent::unmark(&mut accept);
-        Some((accept, intent))
+    pub fn rounds<'a>(&'a self, op: &Op<'a>) -> Option<Rounds<'a>> {
+        let Action::Round(_, Packet { bytes, has_marks }) = op.action else { return None };
+        let mut unread = Unread(bytes);
+        let further = if has_marks { &[] } else { unread.counted()? };
+        Some(Rounds {
+            ops: self,
+            heads: Heads { first: Some((op.vnode, op.key)), further },
+            fence: Some(op.fence),
+            has_marks,
+            reader: Reader::new(Source::of(&self.0, unread.0)),
+            guess: None,
+            accept: None,
+        })
+    }
+}
+
+impl<'a> Rounds<'a> {
+    /// The vnode and the first key of each message that is still to be read.
+    pub fn heads(&self) -> impl Iterator<Item = (Vnode, &'a [u8])> + Clone + use<'a> {
+        let mut heads = self.heads.clone();
+        iter::from_fn(move || heads.next())
     }
 
-    /// The message of a [`Phase::Guess`].
-    #[must_use]
+    /// The next message of a [`Phase::Guess`], with its fence. `None` after the last one, and where the bytes are malformed.
     #[inline]
-    pub fn guess(&self, packet: Packet<'_>) -> Option<Guess> {
-        self.unpack(packet.bytes)
+    pub fn next_guess(&mut self) -> Option<(u64, &Guess)> {
+        let (vnode, key, fence) = self.next_head()?;
+        let guess = match self.has_marks {
+            true => self.reader.source.next()?,
+            false => self.reader.guess((vnode, &key), self.guess.take())?,
+        };
+        Some((fence, self.guess.insert(guess)))
+    }
+
+    /// The same for a [`Phase::Accept`].
+    #[inline]
+    pub fn next_accept(&mut self) -> Option<(u64, &Accept, Intent)> {
+        let (vnode, key, fence) = self.next_head()?;
+        let (accept, intent) = if self.has_marks {
+            let mut accept = self.reader.source.next()?;
+            let intent = Intent::unmark(&mut accept);
+            (Arc::new(accept), intent)
+        } else {
+            (self.reader.accept((vnode, &key), self.accept.take())?, self.reader.source.next()?)
+        };
+        Some((fence, self.accept.insert(accept), intent))
+    }
+
+    #[inline]
+    fn next_head(&mut self) -> Option<(Vnode, Key, u64)> {
+        let (vnode, key) = self.heads.next()?;
+        let fence = self.fence.take().or_else(|| self.reader.number())?;
+        Some((vnode, Key::new(self.ops.0.slice_ref(key)).ok()?, fence))
+    }
+}
+
+impl<'a> Heads<'a> {
+    #[inline]
+    fn next(&mut self) -> Option<(Vnode, &'a [u8])> {
+        self.first.take().or_else(|| {
+            let mut unread = Unread(self.further);
+            let head = (Vnode(unread.array().map(u16::from_le_bytes)?), unread.counted()?);
+            self.further = unread.0;
+            Some(head)
+        })
     }
 }
 
@@ -96,10 +221,10 @@ impl AnswersMut {
 }
 
 impl Answer<'_> {
-    /// What it says to a message of a round. `None` if that has to go apart.
+    /// What it says to the message at `place` of its operation. `None` if that has to go apart.
     #[must_use]
-    pub fn to_round(self) -> Option<RoundAnswer> {
-        Some(match self {
+    pub fn to_round(self, place: usize) -> Option<RoundAnswer> {
+        Some(match self.at(place) {
             Self::Accepted => RoundAnswer::Accepted,
             Self::Refused => RoundAnswer::Refused(Refusal::LacksBase),
             Self::Promised(Packet { bytes, has_marks: false }) => RoundAnswer::Promise(Source::copy(bytes)?),

@@ -82,6 +82,9 @@ proptest! {
             prop_assert!(entry.rank().expires_at <= Some(UnixMillis::MAX));
         }
         drop((Source::copy::<Guess>(&bytes), Source::copy::<Promise>(&bytes), Source::copy::<Program>(&bytes)));
+        let action = Action::Round(Phase::Guess, Packet { bytes: &ops.0, has_marks: false });
+        let op = Op { vnode: Vnode(0), fence: 0, key: &[], action };
+        ops.rounds(&op).into_iter().for_each(|mut rounds| while rounds.next_guess().is_some() {});
         let answers = Answers::new(bytes.into(), 8);
         for place in 0..9 {
             if let Answer::Held(held, _) = answers.get(place) {
@@ -114,6 +117,64 @@ fn travels<T: Packed + PartialEq + Debug>(message: T) {
     message.pack(&mut bytes);
     assert_eq!(Source::copy(&bytes), Some(message));
     assert!((0..bytes.len()).all(|len| Source::copy::<T>(&bytes[..len]).is_none()));
+}
+
+/// The same for `guess` and its edits in a shared round, beside others, and alone in the form of protocol 3.
+fn rounds_travel(guess: &Guess) {
+    let keys = vec![(Key::new("other").unwrap(), None)];
+    let other = |vnode, has_edits: bool| Guess {
+        prepare: Prepare { vnode, keys: keys.clone(), operations: vec![u128::MAX / 3], ..guess.prepare },
+        accept: guess
+            .accept
+            .as_ref()
+            .filter(|_| has_edits)
+            .map(|it| Accept { vnode, ..(**it).clone() }.into()),
+        ..*guess
+    };
+    let shared = [guess.clone(), other(Vnode(8), true), other(Vnode(9), false), other(Vnode(7), true)];
+    let (fence, intent) = (|vnode: Vnode| u64::MAX - u64::from(vnode.0 % 2), Intent::default());
+    let read = |messages: Vec<RoundMessage<'_>>, has_marks, cut: usize| {
+        let (mut packed, mut bytes, mut read) = (OpsMut::with_capacity(0), Vec::new(), Vec::new());
+        let mut op = RoundMessage::pack(messages.iter().copied(), (fence, has_marks), &mut bytes)?;
+        let Action::Round(phase, packet) = &mut op.action else { panic!("{op:?}") };
+        let phase = *phase;
+        packet.bytes = &packet.bytes[..packet.bytes.len().checked_sub(cut)?];
+        packed.push(&op);
+        let ops = packed.take();
+        let mut rounds = ops.rounds(&ops.iter().next()??)?;
+        assert!(rounds.heads().eq(messages.iter().map(|it| it.head())));
+        for message in &messages {
+            let fence = fence(message.head().0);
+            read.push(match (phase, *message) {
+                (Phase::Guess, RoundMessage::Guess(sent)) => rounds.next_guess()? == (fence, sent),
+                (Phase::Accept, RoundMessage::Accept(sent, _)) => {
+                    rounds.next_accept()? == (fence, sent, intent)
+                }
+                _ => false,
+            });
+        }
+        Some(!read.contains(&false))
+    };
+    let guesses = Vec::from_iter(shared.iter().map(RoundMessage::Guess));
+    let accepts =
+        shared.iter().flat_map(|it| &it.accept).map(|it| RoundMessage::Accept(it, intent)).collect();
+    for messages in [guesses, accepts] {
+        assert_eq!([read(messages.clone(), false, 0), read(messages.clone(), true, 0)], [Some(true), None]);
+        assert_eq!(read(messages[..1].to_vec(), true, 0), Some(true));
+        assert!((1..2_000).all(|cut| read(messages.clone(), false, cut).is_none()));
+    }
+}
+
+#[test]
+fn one_verdict_stands_for_all_that_are_the_same() {
+    use Verdict::{Accepted, Apart, Refused};
+    let mut packed = AnswersMut::default();
+    packed.push_verdicts(&[Accepted; 3]);
+    packed.push_verdicts(&[Refused, Apart, Accepted]);
+    let answers = Answers::new(packed.into_bytes(), 2);
+    assert_eq!(answers.get(0), Answer::Accepted);
+    let each = [0, 1, 2, 3].map(|place| answers.get(1).at(place));
+    assert_eq!(each, [Answer::Refused, Answer::Apart, Answer::Accepted, Answer::Apart]);
 }
 
 #[test]
@@ -157,7 +218,9 @@ fn atomic_operations_and_their_rounds_arrive_as_they_were_packed() {
     for state in [TransactionState::Cleared, TransactionState::Staged, TransactionState::Committed] {
         travels(state);
     }
-    travels(Guess { prepare, accept: Some(accept.clone()), previous: Some(tag), cleared: Some(later) });
+    let guess = Guess { prepare, accept: Some(accept.clone()), previous: Some(tag), cleared: Some(later) };
+    travels(guess.clone());
+    rounds_travel(&guess);
     travels(Promise {
         votes: true,
         copies: vec![Some(copy), None],

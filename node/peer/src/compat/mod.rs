@@ -74,6 +74,7 @@ mod tests {
                     | Request::GetCapacity(_)
                     | Request::GetProgress(_)
                     | Request::GetStanding(_)
+                    | Request::SetInterest(_)
                     | Request::GetEntries(_)
                     | Request::ListChanges(_)
             ) {

@@ -48,6 +48,9 @@ pub(super) struct Landing {
     resent: Mutex<Vec<(u16, Resent)>>,
 }
 
+/// Where the answer to one operation will appear.
+pub struct Ticket(pub(super) Arc<Landing>, pub(super) usize);
+
 /// The operations that one connection waits for, in any number of batches. `L` names an operation to the connection.
 pub struct Awaited<L>(SmallVec<[Landed<L>; 3]>);
 
@@ -108,6 +111,12 @@ impl<L> Awaited<L> {
             self.0.len() - 1
         });
         self.0[at].labels.push((label, place as u16));
+    }
+
+    /// Has the answer of `ticket` come under `label`.
+    #[inline]
+    pub fn expect(&mut self, Ticket(landing, place): Ticket, label: L) {
+        self.add(&landing, label, place);
     }
 
     /// Whether it waits for nothing.

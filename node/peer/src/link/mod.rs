@@ -31,7 +31,7 @@ mod queue;
 mod writes;
 
 pub use dial::{Connect, ConnectError};
-pub use flight::{Awaited, Landed, Resend, Resent};
+pub use flight::{Awaited, Landed, Resend, Resent, Ticket};
 pub use writes::PendingWrites;
 
 use crate::{

@@ -4,15 +4,16 @@
 
 use super::{
     Awaited, Link,
-    flight::{Flight, Resend},
+    flight::{Flight, Resend, Ticket},
     writes::{PendingWrite, PendingWrites},
 };
 use crate::{
     ReplicaError, ReplicaRequest,
-    batch::{Action, Op},
+    batch::{Action, Op, RoundMessage, fence},
     handshake::PROTOCOL_OF_LEVELS,
     limits, payload_bytes,
 };
+use shoal_membership::ClusterView;
 use std::{
     collections::VecDeque,
     sync::{
@@ -146,6 +147,17 @@ impl Link {
         if self.is_older() { crate::compat::to_action(action) } else { Some(action) }
     }
 
+    /// The operation with the `messages` of a round, as the peer takes it. It lies in `bytes`. `None` if each message needs its own.
+    #[inline]
+    pub fn pack_round<'a>(
+        &self,
+        view: &ClusterView,
+        messages: impl ExactSizeIterator<Item = RoundMessage<'a>> + Clone,
+        bytes: &'a mut Vec<u8>,
+    ) -> Option<Op<'a>> {
+        RoundMessage::pack(messages, (|vnode| fence(view, vnode), self.is_older()), bytes)
+    }
+
     /// Whether it takes an [`Action::Touch`] there.
     #[must_use]
     #[inline]
@@ -177,21 +189,20 @@ impl Link {
         Ok(())
     }
 
-    /// The same for a message of a round. One that `may_gather` leaves like a [gathered](Link::gather) write.
+    /// The same for a round, whose leader [expects](Awaited::expect) the answer. One that `may_gather` leaves like a [gathered](Link::gather) write.
     ///
     /// # Errors
     /// When nothing is sent.
     #[inline]
-    pub fn ask_for_round<L>(
+    pub fn ask_for_round(
         &self,
         op: &Op<'_>,
         timeout: Duration,
         may_gather: bool,
-        awaited: &mut Awaited<L>,
-        label: impl FnOnce() -> L,
-    ) -> Result<(), ReplicaError> {
+    ) -> Result<Ticket, ReplicaError> {
+        let mut ticket = None;
         self.pack(Some(op), timeout, None, |flight, place| {
-            awaited.add(&flight.landing, label(), place);
+            ticket = Some(Ticket(flight.landing.clone(), place));
             if may_gather && place == 0 {
                 self.gathered.notify_one();
             }
@@ -199,7 +210,7 @@ impl Link {
         if !may_gather {
             self.make_due();
         }
-        Ok(())
+        ticket.ok_or(ReplicaError::Overloaded)
     }
 
     /// Adds a write that nobody waits for. It leaves with whatever leaves next, or at [`Link::send_gathered`].

@@ -140,6 +140,8 @@ calls! {
     20 RenewLease { node: NodeId, length: Duration } -> Option<u64>;
     /// Whether the voter lets `members` be cut off. It then renews none of their leases for so long.
     21 RevokeLeases { members: Vec<NodeId>, window: Duration } -> bool;
+    /// Has the node send only messages on `channels`, a bitmap of their hashes. A call with a smaller `number` is late.
+    22 SetInterest { number: u64, channels: Bytes, renews_lease: bool } -> ();
 
     /// The next entries of a vnode; `None` unless it is ready under the expected generation.
     40 GetEntries { walk: Walk } -> Option<Entries>;

@@ -66,6 +66,10 @@ pub(crate) fn samples() -> Vec<(Request, Reply)> {
         (GetScripts { digests: words() }.into(), Reply::GetScripts(words())),
         (ListScripts { after: Bytes::new() }.into(), Reply::ListScripts(words())),
         (FlushScripts.into(), Reply::FlushScripts(())),
+        (
+            SetInterest { number: 1, channels: "bits".into(), renews_lease: true }.into(),
+            Reply::SetInterest(()),
+        ),
         (GetStanding.into(), Reply::GetStanding(standing)),
         (GetEntries { walk }.into(), Reply::GetEntries(Some(entries))),
         (ListChanges { walk, above: Some(Tag::FIRST) }.into(), Reply::ListChanges(Some(changes))),

@@ -1,6 +1,6 @@
 //! Carries the messages of rounds to the owners, and their answers back.
 //!
-//! A message is a few bytes in the owner's next batch. It goes apart, as a request of its own, if it is large, if the link speaks
+//! The messages of a round are one operation in the owner's next batch. One goes apart, as a request of its own, if it is large, if the link speaks
 //! gRPC, or if the owner has more to say than a batch holds. A guess travels only in a batch.
 
 use super::{
@@ -15,10 +15,11 @@ use crate::{
 use shoal_membership::ClusterView;
 use shoal_peer::{
     Awaited,
-    batch::{Op, RoundMessage},
+    batch::{Answer, fence},
     round::{Intent, RoundAnswer, RoundResult},
 };
-use shoal_proto::types::{Accept, Key, NodeId, Refusal, ReplicaOp, Tag, UnixMillis, Vnode};
+use shoal_proto::types::{Accept, NodeId, Refusal, ReplicaOp, Tag, UnixMillis, Vnode};
+use smallvec::{SmallVec, smallvec};
 use std::{sync::Arc, task::Context};
 use tokio::time::Instant;
 
@@ -26,10 +27,20 @@ use tokio::time::Instant;
 #[derive(Clone)]
 pub(super) struct Envelope {
     pub(super) view: Arc<ClusterView>,
-    pub(super) vnode: Vnode,
-    /// What `view` says of the vnode's owners.
-    pub(super) fence: u64,
     pub(super) deadline: Instant,
+}
+
+/// One message for each vnode of a round.
+pub(super) type Messages = SmallVec<[Message; 1]>;
+
+/// What is known at once of the messages of a round.
+pub(super) enum Sending {
+    /// They travel as one operation, and will have one outcome or else one each.
+    Together,
+    /// This node has accepted all.
+    Accepted,
+    /// Each has gone its own way.
+    Each(Vec<Option<RoundResult>>),
 }
 
 /// Where a message goes.
@@ -40,11 +51,11 @@ pub(super) struct Address {
     pub(super) may_gather: bool,
 }
 
-/// A message on its way. It may outlive its round.
+/// Messages on their way. They may outlive their round.
 pub(super) struct Sent {
     pub(super) envelope: Envelope,
     pub(super) owner: u16,
-    pub(super) message: Message,
+    pub(super) messages: Messages,
 }
 
 /// One reading of both clocks.
@@ -78,50 +89,70 @@ impl Courier {
         self.apart == 0 && self.batched.is_empty()
     }
 
-    /// Sends a message of a round whose first key is `key`. Returns its outcome if that is known at once.
+    /// Sends the messages of a round to one owner.
     pub(super) fn send(
         &mut self,
         envelope: &Envelope,
-        key: &Key,
-        Address { owner, may_gather }: Address,
-        message: Message,
+        address: Address,
+        messages: Messages,
         now: Now,
-    ) -> Option<RoundResult> {
-        let Envelope { ref view, vnode, fence, deadline } = *envelope;
-        if view.my_index() == Some(owner) {
-            return Some(Ok(self.answer_here(fence, &message, now.millis)));
+    ) -> Sending {
+        if envelope.view.my_index() == Some(address.owner) {
+            return self.answer_all_here(&envelope.view, &messages, now.millis);
         }
-        if let Message::Guess(guess) = &message
-            && let Some(accept) = &guess.accept
-        {
-            if mutant::active("accept_own_guess_first") {
-                let _ = self.leader.replicas.local.accept(
-                    Belief::Fence(fence),
-                    accept,
-                    Intent::default(),
-                    now.millis,
-                );
-            }
-            // A leader that refused the edits after its witness could not tell whether they take effect.
-            if !self.leader.replicas.local.store.takes_edits(vnode, accept.entries.iter()) {
-                return Some(Ok(RoundAnswer::Refused(Refusal::Full)));
-            }
+        let sent = Sent { envelope: envelope.clone(), owner: address.owner, messages };
+        let has_room = sent.messages.iter().all(|it| self.has_room_for(&envelope.view, it, now.millis));
+        match (has_room, sent.messages.len()) {
+            (false, 1) => Sending::Each(vec![Some(Ok(RoundAnswer::Refused(Refusal::Full)))]),
+            (false, _) => self.send_each(sent, address, now),
+            (true, _) => self.send_together(sent, address, now),
         }
-        let sent = |message| Sent { envelope: envelope.clone(), owner, message };
+    }
+
+    fn send_together(&mut self, sent: Sent, address: Address, now: Now) -> Sending {
+        let Envelope { ref view, deadline } = sent.envelope;
         let links = self.leader.replicas.peers.links_of(view);
-        let link = links.to(owner).map(|pair| &pair.operations).filter(|link| link.takes_reads());
-        let Some((link, small)) = link.zip(in_batch(&message)) else {
-            // A patch on the other stream must not overtake its base.
-            link.into_iter().for_each(|link| link.send_gathered());
-            return self.send_apart(sent(message)).map(|_| Err(ReplicaError::Unreachable));
+        let link = links.to(sent.owner).map(|pair| &pair.operations).filter(|link| link.takes_reads());
+        let (messages, count) = (sent.messages.iter().map(Message::as_sent), sent.messages.len());
+        let packed = link.filter(|_| is_small(&sent.messages[0])).and_then(|link| {
+            let op = link.pack_round(view, messages, &mut self.packed)?;
+            let timeout = deadline.saturating_duration_since(now.instant);
+            Some(link.ask_for_round(&op, timeout, address.may_gather))
+        });
+        match packed {
+            Some(Ok(ticket)) => {
+                self.batched.expect(ticket, sent);
+                Sending::Together
+            }
+            Some(Err(error)) => {
+                self.follow_up(&sent, &Err(error));
+                Sending::Each(vec![Some(Err(error)); count])
+            }
+            None if count > 1 => self.send_each(sent, address, now),
+            None => {
+                // A patch on the other stream must not overtake its base.
+                link.into_iter().for_each(|link| link.send_gathered());
+                Sending::Each(vec![self.send_apart(sent).map(|_| Err(ReplicaError::Unreachable))])
+            }
+        }
+    }
+
+    fn send_each(&mut self, Sent { envelope, messages, .. }: Sent, address: Address, now: Now) -> Sending {
+        let outcome = |message| match self.send(&envelope, address, smallvec![message], now) {
+            Sending::Each(mut outcomes) => outcomes.pop().flatten(),
+            Sending::Together | Sending::Accepted => None,
         };
-        let op = Op { vnode, fence, key: key.as_bytes(), action: link.pack_round(small, &mut self.packed) };
-        let timeout = deadline.saturating_duration_since(now.instant);
-        let error = link
-            .ask_for_round(&op, timeout, may_gather, &mut self.batched, || sent(message.clone()))
-            .err()?;
-        self.follow_up(&sent(message), &Err(error));
-        Some(Err(error))
+        Sending::Each(messages.into_iter().map(outcome).collect())
+    }
+
+    /// A leader that refused the edits of a guess after its witness could not tell whether they take effect.
+    fn has_room_for(&self, view: &ClusterView, message: &Message, now: UnixMillis) -> bool {
+        let Message::Guess(guess) = message else { return true };
+        let (Some(accept), local) = (&guess.accept, &self.leader.replicas.local) else { return true };
+        if mutant::active("accept_own_guess_first") {
+            let _ = local.accept(Belief::Fence(fence(view, accept.vnode)), accept, Intent::default(), now);
+        }
+        local.store.takes_edits(accept.vnode, accept.entries.iter())
     }
 
     /// Whether batches have come back. If none has, the next one wakes the task.
@@ -129,16 +160,24 @@ impl Courier {
         self.batched.poll_landed(context).is_ready()
     }
 
-    /// Adds the outcomes of the batches that have come back to `heard`.
+    /// Adds the outcomes of the batches that have come back to `heard`. Messages stay together only if all are accepted.
     pub(super) fn collect(&mut self, heard: &mut Vec<(Sent, RoundResult)>) {
         while let Some(landed) = self.batched.try_next() {
-            landed.take_each(|sent, answer| match answer.map(|answer| answer.to_round()).transpose() {
-                Some(outcome) => {
-                    self.follow_up(&sent, &outcome);
-                    heard.push((sent, outcome));
+            landed.take_each(|sent, answer| {
+                if answer == Ok(Answer::Accepted) {
+                    return heard.push((sent, Ok(RoundAnswer::Accepted)));
                 }
-                None => {
-                    heard.extend(self.send_apart(sent).map(|sent| (sent, Err(ReplicaError::Disconnected))))
+                let Sent { envelope, owner, messages } = sent;
+                for (place, message) in messages.into_iter().enumerate() {
+                    let sent = Sent { envelope: envelope.clone(), owner, messages: smallvec![message] };
+                    match answer.map(|answer| answer.to_round(place)).transpose() {
+                        Some(outcome) => {
+                            self.follow_up(&sent, &outcome);
+                            heard.push((sent, outcome));
+                        }
+                        None => heard
+                            .extend(self.send_apart(sent).map(|it| (it, Err(ReplicaError::Disconnected)))),
+                    }
                 }
             });
         }
@@ -162,6 +201,23 @@ impl Courier {
         });
     }
 
+    fn answer_all_here(&self, view: &ClusterView, messages: &[Message], now: UnixMillis) -> Sending {
+        let mut outcomes = Vec::new();
+        for (place, message) in messages.iter().enumerate() {
+            // The driver has prefetched for the first.
+            if place % limits::PREFETCHED == 1 {
+                let next = messages[place..].iter().take(limits::PREFETCHED);
+                self.leader.replicas.local.prefetch_rounds(next.map(|it| it.as_sent().head()));
+            }
+            let answer = self.answer_here(fence(view, message.vnode()), message, now);
+            if answer != RoundAnswer::Accepted {
+                outcomes.resize(messages.len(), Some(Ok(RoundAnswer::Accepted)));
+                outcomes[place] = Some(Ok(answer));
+            }
+        }
+        if outcomes.is_empty() { Sending::Accepted } else { Sending::Each(outcomes) }
+    }
+
     fn answer_here(&self, fence: u64, message: &Message, now: UnixMillis) -> RoundAnswer {
         let (local, belief) = (&self.leader.replicas.local, Belief::Fence(fence));
         let answer = match message {
@@ -179,15 +235,15 @@ impl Courier {
         })
     }
 
-    /// Returns a message that cannot go apart.
+    /// Sends one message apart. Returns one that cannot go that way.
     fn send_apart(&mut self, sent: Sent) -> Option<Sent> {
-        let op = match &sent.message {
+        let op = match &sent.messages[0] {
             Message::Guess(_) => return Some(sent),
             Message::Prepare(prepare) => ReplicaOp::Prepare(prepare.clone()),
             Message::Accept(offer) => ReplicaOp::Accept(offer.intent.mark(offer.sent())),
         };
-        let (Envelope { view, vnode, deadline, .. }, owner) = (sent.envelope.clone(), sent.owner);
-        let leader = self.leader.clone();
+        let (Envelope { view, deadline }, owner) = (sent.envelope.clone(), sent.owner);
+        let (leader, vnode) = (self.leader.clone(), sent.messages[0].vnode());
         let done = Done::new(move |outcome| leader.tell(vnode, News::Heard(sent, outcome.map(Into::into))));
         self.apart += 1;
         self.leader.replicas.submit(
@@ -199,33 +255,31 @@ impl Courier {
     }
 
     /// Notes what an owner has missed because it is out of reach or lags.
-    fn follow_up(&mut self, Sent { envelope, owner, message }: &Sent, outcome: &RoundResult) {
-        let Message::Accept(Offer { whole, .. }) = message else { return };
-        match outcome {
-            Ok(RoundAnswer::Refused(Refusal::LacksBase)) => {
-                self.leader.lane(envelope.vnode).inbox.lock().queue.note_lagging(envelope.vnode, *owner);
+    fn follow_up(&mut self, Sent { envelope, owner, messages }: &Sent, outcome: &RoundResult) {
+        for message in messages {
+            let Message::Accept(Offer { whole, .. }) = message else { return };
+            match outcome {
+                Ok(RoundAnswer::Refused(Refusal::LacksBase)) => {
+                    self.leader.lane(whole.vnode).inbox.lock().queue.note_lagging(whole.vnode, *owner);
+                }
+                // What goes apart is overtaken by the leader's next round.
+                Ok(RoundAnswer::Refused(Refusal::Outbid(promised)))
+                    if promised.tag.writer() == whole.ballot.tag.writer() => {}
+                Err(_)
+                | Ok(RoundAnswer::Refused(Refusal::Late | Refusal::Overloaded | Refusal::Behind { .. })) => {}
+                Ok(_) => return,
             }
-            // What goes apart is overtaken by the leader's next round.
-            Ok(RoundAnswer::Refused(Refusal::Outbid(promised)))
-                if promised.tag.writer() == whole.ballot.tag.writer() => {}
-            Err(_)
-            | Ok(RoundAnswer::Refused(Refusal::Late | Refusal::Overloaded | Refusal::Behind { .. })) => {}
-            Ok(_) => return,
+            self.missed.push((envelope.view.member(*owner).node_id.clone(), whole.clone()));
         }
-        self.missed.push((envelope.view.member(*owner).node_id.clone(), whole.clone()));
     }
 }
 
-/// `message` as a batch takes it, unless it is large.
-fn in_batch(message: &Message) -> Option<RoundMessage<'_>> {
-    let (message, bytes) = match message {
-        Message::Guess(guess) => (RoundMessage::Guess(guess), 0),
-        Message::Prepare(prepare) => {
-            (RoundMessage::Prepare(prepare), prepare.keys.iter().map(|(key, _)| key.as_bytes().len()).sum())
-        }
-        Message::Accept(offer) => {
-            (RoundMessage::Accept(offer.sent(), offer.intent), accept_bytes(offer.sent()))
-        }
+/// Whether a batch takes `message`. The messages of a shared round are all small.
+fn is_small(message: &Message) -> bool {
+    let bytes = match message {
+        Message::Guess(_) => 0,
+        Message::Prepare(prepare) => prepare.keys.iter().map(|(key, _)| key.as_bytes().len()).sum(),
+        Message::Accept(offer) => accept_bytes(offer.sent()),
     };
-    (bytes <= limits::BULK_BYTES).then_some(message)
+    bytes <= limits::BULK_BYTES
 }

@@ -1,11 +1,13 @@
 //! The one task that drives the rounds that this node leads in one lane.
 //!
 //! A turn takes the answers that have come, answers the operations of the rounds that have ended, and begins a round on each vnode
-//! that has operations and none in flight. It reads the clocks twice, however many rounds it moves.
+//! that has operations and none in flight. It reads the clocks twice, however many rounds it moves. Its rounds share a
+//! ballot, and its guesses for the same owners are one round.
 
 use super::{
-    courier::{Address, Courier, Envelope, Now, Sent},
+    courier::{Address, Courier, Envelope, Now, Sending, Sent},
     evidence::Evidence,
+    flight::{Flight, Operations},
     leader::{Allowance, Leader, News},
     phase::Terms,
     proposal::{Circumstances, Operation, propose},
@@ -32,11 +34,11 @@ use shoal_proto::types::{
     Consistency, Decision, EditBallot, Key, Keyspace, Owners, Prepare, Refusal, ReplicaAnswer, Setback, Tag,
     UnixMillis, Vnode,
 };
-use smallvec::SmallVec;
+use smallvec::{SmallVec, smallvec};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, VecDeque},
     future::poll_fn,
-    mem,
+    iter, mem,
     pin::{Pin, pin},
     slice,
     sync::Arc,
@@ -49,6 +51,9 @@ use tokio::time::{Instant, Sleep, sleep_until};
 const IDLE: Duration = Duration::from_millis(100);
 /// How long the scripts of one turn may run on the driver's thread. Further ones get other threads.
 const TURN: Duration = Duration::from_millis(4);
+
+/// Guesses that further ones may still join. Each new guess is compared with all of them.
+const OPEN_GUESSES: usize = 16;
 
 /// The rounds in flight, and the buffers of a turn.
 pub(super) struct Driver {
@@ -63,34 +68,22 @@ pub(super) struct Driver {
     wake: Duration,
     /// The time that this turn has for scripts, once it has one.
     turn: Option<Arc<dyn TimeLimit>>,
-    /// By vnode; it grows as needed.
+    /// The ballot that the rounds of this turn share.
+    ballot: Option<Tag>,
+    /// The guesses of this turn that have sent nothing yet.
+    open: VecDeque<Box<Flight>>,
+    /// By their first vnode; it grows as needed.
     flights: Vec<Option<Box<Flight>>>,
     /// The ballot of the last round of a vnode that has failed.
     failed: BTreeMap<Vnode, Tag>,
     unpublished: Unpublished,
-    ended: Vec<Ended>,
+    ended: Vec<(Operations, Result<Decided, Failure>)>,
     answered: Vec<Batch>,
     heard: Vec<(Sent, RoundResult)>,
     /// Batches that wait for flash.
     loading: usize,
     /// It has left the inbox to the next driver.
     has_retired: bool,
-}
-
-/// A round with its operations.
-struct Flight {
-    round: Round,
-    envelope: Envelope,
-    batch: Batch,
-    /// The operations of the batch that the round has.
-    count: usize,
-}
-
-/// A batch whose first `count` operations were in a round.
-struct Ended {
-    batch: Batch,
-    count: usize,
-    result: Result<Decided, Failure>,
 }
 
 impl Driver {
@@ -104,6 +97,8 @@ impl Driver {
             now,
             wake: IDLE,
             turn: None,
+            ballot: None,
+            open: VecDeque::new(),
             flights: Vec::new(),
             failed: BTreeMap::new(),
             unpublished: Unpublished::default(),
@@ -123,7 +118,7 @@ impl Driver {
             self.read_clocks();
             self.hear_all();
             let is_idle = self.elapsed() >= self.wake && self.wake_rounds();
-            if self.ended.iter().any(|ended| ended.result.as_ref().is_ok_and(|it| it.edits.is_some())) {
+            if self.ended.iter().any(|(_, result)| result.as_ref().is_ok_and(|it| it.edits.is_some())) {
                 crash_point("decided, not answered", self.leader.replicas.local.cluster.view().me().as_str())
                     .await;
             }
@@ -161,6 +156,7 @@ impl Driver {
     fn read_clocks(&mut self) {
         let local = &self.leader.replicas.local;
         self.now = Now { is_trusted: local.time.is_trusted(), instant: Instant::now(), millis: local.now() };
+        self.ballot = None;
     }
 
     fn elapsed(&self) -> Duration {
@@ -215,38 +211,40 @@ impl Driver {
                 }
             }
         }
+        self.send_guesses(0);
         let mut unheard = heard.drain(..);
         while let Some(next) = unheard.as_slice().chunks(limits::PREFETCHED).next() {
             // The leader stores the edits of a guess when its witness has answered.
-            let guesses = next.iter().filter(|(sent, _)| matches!(sent.message, Message::Guess(_)));
-            let flights = guesses
-                .filter_map(|(sent, _)| self.flights.get(usize::from(sent.envelope.vnode.0))?.as_ref());
-            self.prefetch(flights.map(|flight| &flight.batch));
-            for (Sent { envelope, owner, message }, outcome) in unheard.by_ref().take(limits::PREFETCHED) {
-                if let Some(mut flight) =
-                    self.flight(envelope.vnode).take_if(|it| it.round.awaits(owner, &message))
-                {
-                    self.hear(&mut flight, owner, outcome, now);
-                    self.advance(flight, now);
-                }
-            }
+            let guesses =
+                next.iter().map(|(sent, _)| &sent.messages[0]).filter(|it| matches!(it, Message::Guess(_)));
+            self.leader.replicas.local.prefetch_rounds(guesses.map(|it| it.as_sent().head()));
+            unheard.by_ref().take(limits::PREFETCHED).for_each(|(sent, it)| self.take_outcome(sent, it, now));
         }
         drop(unheard);
         self.heard = heard;
     }
 
-    /// Fetches what the rounds of `batches` will read and store, so that they wait for memory once and not once each.
-    fn prefetch<'a>(&self, batches: impl Iterator<Item = &'a Batch> + Clone) {
-        let local = &self.leader.replicas.local;
-        local
-            .store
-            .prefetch(batches.clone().map(|batch| (batch.vnode, first_key(&batch.waiting).as_bytes())));
-        local.prefetch_rounds(batches.map(|batch| batch.vnode));
+    /// Gives the outcome of messages to the rounds that await it. Several messages have the same only if all are accepted.
+    fn take_outcome(&mut self, Sent { owner, messages, .. }: Sent, outcome: RoundResult, now: Duration) {
+        let outcomes = iter::once(outcome).chain(iter::repeat_with(|| Ok(RoundAnswer::Accepted)));
+        for (message, outcome) in messages.iter().zip(outcomes) {
+            let awaits = |it: &mut Box<Flight>| it.round.awaits(owner, message);
+            let Some(mut flight) = self.flight(message.vnode()).take_if(awaits) else { continue };
+            if messages.len() == 1 && !mutant::active("share_another_vnodes_answer") {
+                flight.separate().for_each(|alone| self.keep(alone));
+            }
+            let is_for_all = !flight.shares.is_empty();
+            self.hear(&mut flight, owner, outcome, now);
+            self.advance(flight, now);
+            if is_for_all {
+                return;
+            }
+        }
     }
 
     fn hear(&self, flight: &mut Flight, owner: u16, outcome: RoundResult, now: Duration) {
         if let Ok(RoundAnswer::Refused(refusal)) = &outcome {
-            self.learn(&flight.envelope.view, flight.envelope.vnode, refusal);
+            self.learn(&flight.envelope.view, flight.round.terms.vnode, refusal);
         }
         flight.round.hear(owner, outcome, now);
     }
@@ -269,38 +267,74 @@ impl Driver {
     fn advance(&mut self, mut flight: Box<Flight>, now: Duration) {
         while let Some(step) = flight.round.next(now) {
             match step {
-                Step::Send(owner, message) => {
-                    let key = first_key(&flight.batch.waiting);
-                    let may_gather =
-                        matches!(message, Message::Accept(_)) && flight.round.terms.is_spare(owner);
-                    let address = Address { owner, may_gather };
-                    if let Some(outcome) =
-                        self.courier.send(&flight.envelope, key, address, message, self.now)
-                    {
-                        self.hear(&mut flight, owner, outcome, now);
-                    }
+                Step::Send(owner, message) => self.send(&mut flight, owner, message, now),
+                Step::Run(evidence) => {
+                    let Flight { round, envelope: Envelope { view, deadline }, operations, .. } =
+                        &mut *flight;
+                    self.run_operations(round, operations, (view, *deadline), *evidence, now);
                 }
-                Step::Run(evidence) => self.run_operations(&mut flight, *evidence, now),
+                Step::End(Ok(decided)) => {
+                    self.conclude(&flight.round, true);
+                    self.ended.push((flight.operations, Ok(decided)));
+                    let shares = flight.shares.into_iter();
+                    return self
+                        .ended
+                        .extend(shares.map(|(share, operations)| (operations, Ok(share.decided))));
+                }
+                Step::End(Err(failure)) => {
+                    flight.separate().for_each(|alone| self.fail(*alone, failure));
+                    return self.fail(*flight, failure);
+                }
                 Step::Retry => {
-                    return self.begin(
-                        flight.batch,
-                        &self.leader.replicas.local.cluster.view(),
-                        false,
-                        Loads::default(),
-                    );
-                }
-                Step::End(result) => {
-                    self.conclude(&flight.round, result.is_ok());
-                    if result.as_ref().is_err_and(|failure| failure.maybe) {
-                        self.unpublished.keep(flight.envelope.vnode, flight.round.take_effects());
-                    }
-                    return self.ended.push(Ended { count: flight.count, batch: flight.batch, result });
+                    let view = self.leader.replicas.local.cluster.view();
+                    let all =
+                        iter::once(flight.operations).chain(flight.shares.into_iter().map(|(_, it)| it));
+                    return all.for_each(|it| self.begin(it.batch, &view, false, Loads::default()));
                 }
             }
         }
+        if !flight.round.seeks_witness() {
+            flight.separate().for_each(|alone| self.keep(alone));
+        }
+        self.keep(flight);
+    }
+
+    /// Sends a message for each vnode of a round. They go on alone if their messages do.
+    fn send(&mut self, flight: &mut Flight, owner: u16, message: Message, now: Duration) {
+        let may_gather = matches!(message, Message::Accept(_)) && flight.round.terms.is_spare(owner);
+        match self.courier.send(
+            &flight.envelope,
+            Address { owner, may_gather },
+            flight.messages(message),
+            self.now,
+        ) {
+            Sending::Together => {}
+            Sending::Accepted => self.hear(flight, owner, Ok(RoundAnswer::Accepted), now),
+            Sending::Each(outcomes) => {
+                let mut outcomes = outcomes.into_iter();
+                let first = outcomes.next().flatten();
+                for (mut alone, outcome) in flight.separate().zip(outcomes) {
+                    outcome.into_iter().for_each(|outcome| self.hear(&mut alone, owner, outcome, now));
+                    self.advance(alone, now);
+                }
+                first.into_iter().for_each(|outcome| self.hear(flight, owner, outcome, now));
+            }
+        }
+    }
+
+    /// Keeps a round that waits.
+    fn keep(&mut self, flight: Box<Flight>) {
         self.wake = flight.round.wake().map_or(self.wake, |wake| wake.min(self.wake));
-        let vnode = flight.envelope.vnode;
+        let vnode = flight.round.terms.vnode;
         *self.flight(vnode) = Some(flight);
+    }
+
+    fn fail(&mut self, Flight { mut round, operations, .. }: Flight, failure: Failure) {
+        self.conclude(&round, false);
+        if failure.maybe {
+            self.unpublished.keep(round.terms.vnode, round.take_effects());
+        }
+        self.ended.push((operations, Err(failure)));
     }
 
     /// Notes how a round has ended.
@@ -339,27 +373,51 @@ impl Driver {
         self.read_clocks();
         let (view, mut batches) = (self.leader.replicas.local.cluster.view(), batches.drain(..));
         while let Some(next) = batches.as_slice().chunks(limits::PREFETCHED).next() {
-            self.prefetch(next.iter());
+            let heads = next.iter().map(|batch| (batch.vnode, first_key(&batch.waiting).as_bytes()));
+            self.leader.replicas.local.prefetch_rounds(heads);
             batches
                 .by_ref()
                 .take(limits::PREFETCHED)
                 .for_each(|batch| self.begin(batch, &view, true, Loads::default()));
         }
+        self.send_guesses(0);
     }
 
+    /// Begins the round of `batch`. A guess stays open until [`Self::send_guesses`].
     fn begin(&mut self, mut batch: Batch, view: &Arc<ClusterView>, may_guess: bool, mut loads: Loads) {
         batch.refuse_late(self.now.instant);
         self.leader.discover(&mut batch, view, self.now.millis);
         let names = batch.names();
         let (count, now) = (names.ids.len(), self.elapsed());
-        match self.promise_here(&batch, names, view, may_guess, now, &mut loads) {
-            Ok((round, envelope, evidence)) => {
-                let mut flight = Box::new(Flight { round, envelope, batch, count });
-                evidence.into_iter().for_each(|evidence| self.run_operations(&mut flight, evidence, now));
-                self.advance(flight, now);
-            }
-            Err(_) if !loads.is_complete() => self.load(batch, loads, may_guess),
-            Err(why) => self.ended.push(Ended { batch, count, result: Err(why.into()) }),
+        let (mut round, deadline, evidence) =
+            match self.promise_here(&batch, names, view, may_guess, now, &mut loads) {
+                Ok(promised) => promised,
+                Err(_) if !loads.is_complete() => return self.load(batch, loads, may_guess),
+                Err(why) => return self.ended.push((Operations { batch, count }, Err(why.into()))),
+            };
+        let operations = Operations { batch, count };
+        evidence
+            .into_iter()
+            .for_each(|it| self.run_operations(&mut round, &operations, (view, deadline), it, now));
+        let flight =
+            |round, operations| Flight::new(round, Envelope { view: view.clone(), deadline }, operations);
+        if !round.seeks_witness() {
+            self.advance(flight(round, operations), now);
+        } else if let Some(shared) = self.open.iter_mut().rev().find(|it| it.takes(&round, view, now)) {
+            sometimes("vnodes share a round");
+            shared.join(round, operations);
+        } else {
+            self.open.push_back(flight(round, operations));
+            self.send_guesses(OPEN_GUESSES);
+        }
+    }
+
+    /// Sends the open guesses, but for the last `kept`.
+    fn send_guesses(&mut self, kept: usize) {
+        while self.open.len() > kept
+            && let Some(flight) = self.open.pop_front()
+        {
+            self.advance(flight, self.elapsed());
         }
     }
 
@@ -375,20 +433,19 @@ impl Driver {
 
     /// Draws a ballot, and gets this owner's promise for it. A guess comes with the evidence that its operations run on.
     fn promise_here(
-        &self,
+        &mut self,
         batch: &Batch,
         Names { keys, ids }: Names,
         view: &Arc<ClusterView>,
         may_guess: bool,
         now: Duration,
         loads: &mut Loads,
-    ) -> Result<(Round, Envelope, Option<Evidence>), Setback> {
-        let Leader { replicas: Replicas { local, .. }, regions, .. } = &*self.leader;
+    ) -> Result<(Round, Instant, Option<Evidence>), Setback> {
         let (vnode, waiting) = (batch.vnode, &batch.waiting[..ids.len()]);
         let deadline = waiting.iter().map(|waiting| waiting.deadline).max().ok_or(Setback::Unavailable)?;
         let terms = self.terms(batch, waiting, view, deadline).ok_or(Setback::Unavailable)?;
-        let envelope = Envelope { view: view.clone(), vnode, fence: fence(view, vnode), deadline };
-        let (ballot, me, belief) = (terms.ballot, terms.me, Belief::Fence(envelope.fence));
+        let Leader { replicas: Replicas { local, .. }, regions, .. } = &*self.leader;
+        let (ballot, me, belief) = (terms.ballot, terms.me, Belief::Fence(fence(view, vnode)));
         let operations = batch.operations(ids.len());
         let issued = operations.clone().map(|it| it.number.issued).min().unwrap_or_default();
         let unknown = keys.iter().map(|key| (key.clone(), None)).collect();
@@ -399,7 +456,7 @@ impl Driver {
             ballot,
             keys,
             goal,
-            promises: vec![(me, own)],
+            promises: smallvec![(me, own)],
             writers,
             has_regions,
             owners,
@@ -430,7 +487,7 @@ impl Driver {
             // The witness makes the same promise, or none.
             let evidence = evidence(Goal::all(&[me]), own, SmallVec::new());
             let guess = Guess { prepare, accept: None, previous, cleared };
-            return Ok((Round::guess(terms, guess, witnesses, now), envelope, Some(evidence)));
+            return Ok((Round::guess(terms, guess, witnesses, now), deadline, Some(evidence)));
         }
 
         let own = local.prepare(belief, &prepare, self.now.millis, loads);
@@ -439,12 +496,12 @@ impl Driver {
         let with_writer = |owner: &u16| Some((*owner, writer(view, *owner, regions.get())?));
         let evidence =
             evidence(terms.goal.clone(), own, terms.goal.targets.iter().filter_map(with_writer).collect());
-        Ok((Round::new(terms, prepare, evidence, repeats, now), envelope, None))
+        Ok((Round::new(terms, prepare, evidence, repeats, now), deadline, None))
     }
 
     /// The terms of a round for `waiting`; `None` unless this node owns their vnode and knows the time.
     fn terms(
-        &self,
+        &mut self,
         batch: &Batch,
         waiting: &[Waiting],
         view: &ClusterView,
@@ -476,38 +533,55 @@ impl Driver {
         })
     }
 
-    /// A ballot above all that this node knows of, and not older than `issued`.
-    fn ballot(&self, view: &ClusterView, vnode: Vnode, me: u16, issued: UnixMillis) -> Option<EditBallot> {
+    /// A ballot above all that this node knows of in `vnode`, and not older than `issued`. Mostly that of the turn will do.
+    fn ballot(
+        &mut self,
+        view: &ClusterView,
+        vnode: Vnode,
+        me: u16,
+        issued: UnixMillis,
+    ) -> Option<EditBallot> {
         let local = &self.leader.replicas.local;
         // A tick by the wall clock would take this node's tags along, and then those of all others.
         if !self.now.is_trusted && !mutant::active("untrusted_ballots") {
             return None;
         }
         let promised = local.ballot_to_beat(vnode);
-        promised.iter().for_each(|promised| local.clock.observe(promised.tag));
-        let tag =
-            local.clock.tick(self.now.millis.max(issued), writer(view, me, self.leader.regions.get())?)?;
+        let writer = writer(view, me, self.leader.regions.get())?;
+        let beats =
+            |tag: &Tag| promised.is_none_or(|it| it.tag.ticks() < tag.ticks()) && tag.millis() >= issued;
+        let tag = self.ballot.filter(|tag| tag.writer() == writer && beats(tag)).or_else(|| {
+            promised.iter().for_each(|promised| local.clock.observe(promised.tag));
+            local.clock.tick(self.now.millis.max(issued), writer)
+        })?;
+        self.ballot = Some(tag);
         Some(EditBallot { tag, floor: promised.and_then(|promised| promised.floor) })
     }
 
     /// Runs the operations of a round: here, or on another thread if they take long.
-    fn run_operations(&mut self, flight: &mut Flight, evidence: Evidence, now: Duration) {
-        let Envelope { ref view, vnode, deadline, .. } = flight.envelope;
-        let operations = flight.batch.operations(flight.count);
+    fn run_operations(
+        &mut self,
+        round: &mut Round,
+        Operations { batch, count }: &Operations,
+        (view, deadline): (&Arc<ClusterView>, Instant),
+        evidence: Evidence,
+        now: Duration,
+    ) {
+        let (vnode, operations) = (batch.vnode, batch.operations(*count));
         // A log that opens after a guess has begun lies after that guess.
-        if self.leader.undo_logs.cover(vnode) && !flight.round.is_guess() {
+        if self.leader.undo_logs.cover(vnode) && !round.is_guess() {
             let may_write = operations.clone().any(|it| !is_read_only(&it.program));
             self.leader.undo_logs.note(vnode, &evidence, may_write, self.now.millis);
         }
         let mut slow = operations.clone().filter(|it| it.program.is_slow()).peekable();
         let time_limit =
             slow.peek().map(|_| self.turn.get_or_insert_with(|| Allowance::from_now(TURN)).clone());
-        let circumstances = || self.circumstances(view, &flight.round.terms, &evidence.keys);
+        let circumstances = || self.circumstances(view, &round.terms, &evidence.keys);
         if slow.all(|it| it.program.is_small()) {
             let brief = Circumstances { time_limit, must_be_brief: true, ..circumstances() };
             let proposal = propose(&evidence, operations.clone(), brief, |key| flush_of(view, key));
             if !proposal.decisions.is_empty() {
-                return flight.round.propose(Some(proposal), now);
+                return round.propose(Some(proposal), now);
             }
         }
         let circumstances = circumstances();
@@ -541,11 +615,12 @@ impl Driver {
     /// Answers the operations of the rounds that have ended.
     fn answer_all(&mut self) {
         let Leader { replicas, metrics, bus, regions, .. } = &*self.leader;
-        for Ended { mut batch, count, result } in self.ended.drain(..) {
+        let (mut rounds, mut led) = (0, 0);
+        for (Operations { mut batch, count }, result) in self.ended.drain(..) {
             let is_decided = result.is_ok();
             let Decided { edits, decisions, effects, recalled } =
                 result.unwrap_or_else(|Failure { why, maybe }| Decided {
-                    decisions: vec![Decision::Failed { why, maybe }; count],
+                    decisions: smallvec![Decision::Failed { why, maybe }; count],
                     ..Decided::default()
                 });
             if let Some((regions, edits)) = regions.get().zip(edits) {
@@ -561,8 +636,7 @@ impl Driver {
                 .iter()
                 .chain(&effects)
                 .for_each(|(_, effect)| bus.publish_effects(slice::from_ref(effect)));
-            metrics.atomic_rounds.inc_by((count > 0).into());
-            metrics.atomic_led.inc_by(decisions.len() as u64);
+            (rounds, led) = (rounds + u64::from(count > 0), led + decisions.len() as u64);
             if decisions.len() > 1 {
                 sometimes("operations share a round");
             }
@@ -573,6 +647,10 @@ impl Driver {
                 done.call(Ok(ReplicaAnswer::Decision(decision)));
             }
             self.answered.push(batch);
+        }
+        if rounds > 0 {
+            metrics.atomic_rounds.inc_by(rounds);
+            metrics.atomic_led.inc_by(led);
         }
     }
 }

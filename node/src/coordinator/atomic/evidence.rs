@@ -19,11 +19,11 @@ use std::sync::Arc;
 pub(super) struct Evidence {
     pub(super) ballot: EditBallot,
     /// The keys of the round, ascending.
-    pub(super) keys: Vec<Key>,
+    pub(super) keys: SmallVec<[Key; 1]>,
     /// The quorums. The first is of the owners that reads ask.
     pub(super) goal: Goal,
     /// By owner; each has one copy per key.
-    pub(super) promises: Vec<(u16, Promise)>,
+    pub(super) promises: SmallVec<[(u16, Promise); 1]>,
     /// Each owner with the writer id of its ballots. A first attempt needs them too, when its repeat has overtaken it.
     pub(super) writers: SmallVec<[(u16, WriterId); 4]>,
     pub(super) has_regions: bool,

@@ -50,7 +50,7 @@ pub(in crate::coordinator) struct Leader {
     itself: Weak<Self>,
 }
 
-/// A leader's part of one lane of vnodes. Its tasks run on the core with the lane's number.
+/// A leader's part of one lane of vnodes. Its tasks run on one core.
 pub(super) struct Lane {
     /// Never held across an await. No operation is answered under it.
     pub(super) inbox: Mutex<Inbox>,
@@ -138,7 +138,7 @@ impl Leads for Leader {
         wake(inbox);
         if let Some(leader) = (!has_driver).then(|| self.itself.upgrade()).flatten() {
             let number = self.replicas.local.lanes().of(vnode);
-            self.replicas.peers.cores.spawn(number, Driver::new(leader, number).run());
+            self.replicas.peers.cores.spawn_shared(number, Driver::new(leader, number).run());
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! any node:            each -> forward: to the leader, again until there is an answer
-//! first living owner:  leader -> its lane -> queue -> discovery -> driver -> courier: to the owners
+//! first living owner:  leader -> its lane -> queue -> discovery -> driver -> flight -> courier: to the owners
 //!                      round: Prepare -> evidence -> proposal -> offer: Accept
 //! sole owner:          in_place: read -> run -> store, on the caller's task
 //! ```
@@ -13,6 +13,7 @@ mod discovery;
 mod driver;
 mod each;
 mod evidence;
+mod flight;
 mod forward;
 mod in_place;
 mod leader;

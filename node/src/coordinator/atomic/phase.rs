@@ -8,7 +8,7 @@ use std::time::Duration;
 const COURTESY: u32 = 8;
 
 /// What stays the same through a round.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Terms {
     pub(super) vnode: Vnode,
     pub(super) ballot: EditBallot,
@@ -29,7 +29,7 @@ pub(super) struct Terms {
 }
 
 /// Where the owners stand in one phase.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Phase {
     pub(super) unasked: Owners,
     pub(super) awaited: Owners,

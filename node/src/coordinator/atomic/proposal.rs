@@ -17,7 +17,7 @@ use shoal_proto::types::{
     Databases, Decision, EditBallot, Entry, Key, NamedKey, OperationNumber, Output, Patch, Program, Receipt,
     Setback, Tag, UnixMillis, Value,
 };
-use smallvec::SmallVec;
+use smallvec::{SmallVec, smallvec};
 use std::{collections::BTreeSet, mem, sync::Arc};
 
 /// One attempt at an atomic operation.
@@ -46,6 +46,9 @@ fn sent_bytes(value: &Value) -> usize {
     if value.is_oversized() || value.long().is_some() { 0 } else { value.size() }
 }
 
+/// The answers to the operations of a round, in order.
+pub(super) type Decisions = SmallVec<[Decision; 1]>;
+
 /// What a round has made of its operations.
 #[derive(Debug, Default)]
 pub(super) struct Proposal {
@@ -65,7 +68,7 @@ pub(super) struct Proposal {
     pub(super) only_decides: bool,
     /// The answers once a quorum has accepted the edits: of the first operation, and of those that fit the round with it. There
     /// is none if the first was not brief, or has lacked keys.
-    pub(super) decisions: Vec<Decision>,
+    pub(super) decisions: Decisions,
     /// What the leader then publishes.
     pub(super) effects: Effects,
     /// The operations whose answers come from receipts of this leader's earlier rounds.
@@ -77,7 +80,7 @@ struct Draft<'a> {
     evidence: &'a Evidence,
     circumstances: Circumstances,
     /// Parallel to the round's keys; `None` until an operation has used the key.
-    keys: Vec<Option<(Base, Cell)>>,
+    keys: SmallVec<[Option<(Base, Cell)>; 1]>,
     /// At least the bytes of all entries and outputs so far.
     bytes: usize,
     receipts: Vec<Arc<Receipt>>,
@@ -100,7 +103,7 @@ pub(super) fn propose<'a>(
     flush_of: impl Fn(&Key) -> Option<Tag>,
 ) -> Proposal {
     let operations = operations.into_iter();
-    let keys = vec![None; evidence.keys.len()];
+    let keys = smallvec![None; evidence.keys.len()];
     let mut draft = Draft {
         evidence,
         circumstances,
@@ -114,7 +117,8 @@ pub(super) fn propose<'a>(
         effects: Vec::new(),
         recalled: Vec::new(),
     };
-    let mut decisions: Vec<_> = operations.clone().map_while(|operation| draft.add(operation).ok()).collect();
+    let mut decisions: Decisions =
+        operations.clone().map_while(|operation| draft.add(operation).ok()).collect();
     if decisions.is_empty() && !draft.is_closed {
         decisions.push(Decision::Failed { why: Setback::TooLarge, maybe: false });
     }
@@ -131,9 +135,9 @@ pub(super) fn propose<'a>(
         if cell.is_rewritten {
             let tag = base.entry.as_ref().map(|entry| entry.rank().tag);
             let edit = edit(evidence.ballot, tag, cell.item.take(), flush_of(key));
-            if let Some(base) = base.entry.as_ref().filter(|_| edit.value_size() > limits::UNPATCHED_BYTES) {
+            if let Some(base) = base.entry.as_ref().filter(|_| edit.value_size() > limits::PATCH_BYTES) {
                 let counted = edit.value().map_or(0, sent_bytes);
-                let most = (edit.value_size() / 2).min(room + counted);
+                let most = edit.value_size().min(room + counted);
                 patches.extend(
                     Patch::between(key, base, &edit)
                         .filter(|patch| patch.bytes() < most)

@@ -3,6 +3,7 @@
 use super::{proposal::Operation, vnode_locks::Queued};
 use crate::{limits, replica::Done};
 use shoal_proto::types::{Key, NodeId, Owners, Refusal, ReplicaAnswer, Vnode};
+use smallvec::SmallVec;
 use std::mem;
 use tokio::time::Instant;
 
@@ -57,7 +58,7 @@ pub(super) struct Batch {
 #[derive(Default)]
 pub(super) struct Names {
     /// Ascending.
-    pub(super) keys: Vec<Key>,
+    pub(super) keys: SmallVec<[Key; 1]>,
     /// One for each operation, ascending.
     pub(super) ids: Vec<u128>,
 }

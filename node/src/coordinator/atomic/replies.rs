@@ -22,8 +22,7 @@ const SWEEP: Duration = Duration::from_millis(5);
 pub(super) struct Replies {
     waits: Mutex<Waits>,
     cores: Cores,
-    /// The number of the core that the timer runs on.
-    core: usize,
+    lane: usize,
 }
 
 #[derive(Default)]
@@ -51,8 +50,8 @@ struct Attempts {
 }
 
 impl Replies {
-    pub(super) fn new(cores: Cores, core: usize) -> Self {
-        Self { waits: Mutex::default(), cores, core }
+    pub(super) fn new(cores: Cores, lane: usize) -> Self {
+        Self { waits: Mutex::default(), cores, lane }
     }
 
     /// Has the timer end the attempts that `reply` expects by now.
@@ -61,7 +60,7 @@ impl Replies {
         let mut waits = self.waits.lock();
         waits.fresh.push((until, Arc::downgrade(reply)));
         if !mem::replace(&mut waits.has_timer, true) {
-            self.cores.spawn(self.core, self.clone().time_out());
+            self.cores.spawn_shared(self.lane, self.clone().time_out());
         }
     }
 

@@ -10,11 +10,15 @@
 //! The driver takes [steps](Round::next) until there is none, and again after each answer and at [`Round::wake`]. Times count from
 //! the start of the driver.
 
+mod share;
+
+pub(super) use share::Share;
+
 use super::{
     evidence::{Evidence, LastTransaction, UNKNOWN},
     offer::Offer,
     phase::{Phase, Terms},
-    proposal::{Operation, Proposal, renewed},
+    proposal::{Decisions, Operation, Proposal, renewed},
     unpublished::Effects,
 };
 use crate::{
@@ -23,10 +27,10 @@ use crate::{
 };
 use shoal_membership::hooks::sometimes;
 use shoal_peer::{
-    batch::Guess,
+    batch::{Guess, RoundMessage},
     round::{AcceptKind, RoundAnswer, RoundResult},
 };
-use shoal_proto::types::{Accept, Decision, Owners, Prepare, Refusal, Setback, Tag};
+use shoal_proto::types::{Accept, Decision, Owners, Prepare, Refusal, Setback, Tag, Vnode};
 use std::{mem, sync::Arc, time::Duration};
 
 /// What a leader asks of an owner.
@@ -56,7 +60,7 @@ pub(super) struct Decided {
     /// What a quorum has accepted.
     pub(super) edits: Option<Arc<Accept>>,
     /// Of the first operation, and of those that fit the round with it. A round that has finished another's transaction has none.
-    pub(super) decisions: Vec<Decision>,
+    pub(super) decisions: Decisions,
     pub(super) effects: Effects,
     /// See [`Proposal::recalled`].
     pub(super) recalled: Vec<u128>,
@@ -115,6 +119,21 @@ enum Stage {
     Accept(Offer),
     Over(Result<(), Setback>),
     Retry,
+}
+
+impl Message {
+    pub(super) fn vnode(&self) -> Vnode {
+        self.as_sent().head().0
+    }
+
+    #[inline]
+    pub(super) fn as_sent(&self) -> RoundMessage<'_> {
+        match self {
+            Self::Prepare(prepare) => RoundMessage::Prepare(prepare),
+            Self::Guess(guess) => RoundMessage::Guess(guess),
+            Self::Accept(offer) => RoundMessage::Accept(offer.sent(), offer.intent),
+        }
+    }
 }
 
 impl From<Setback> for Failure {

@@ -55,7 +55,7 @@ fn promise() -> Promise {
 
 fn deletion() -> Option<Proposal> {
     let edits = vec![(Key::new("k").unwrap(), Entry::edit(Tag::FIRST, BALLOT.tag, None))];
-    Some(Proposal { edits, decisions: vec![Decision::Done(Output::Nil)], ..Proposal::default() })
+    Some(Proposal { edits, decisions: [Decision::Done(Output::Nil)].into(), ..Proposal::default() })
 }
 
 fn transaction() -> Option<Proposal> {
@@ -76,9 +76,9 @@ impl Play {
         let terms = terms(owners, &[]);
         let evidence = Evidence {
             ballot: BALLOT,
-            keys: Vec::new(),
+            keys: Default::default(),
             goal: terms.goal.clone(),
-            promises: vec![(A, own)],
+            promises: [(A, own)].into(),
             writers: Default::default(),
             has_regions: false,
             owners: 3,
@@ -200,6 +200,30 @@ fn a_leader_that_is_outbid_after_its_witness_abandons_the_guess() {
     let failure = Failure { why: Setback::Interrupted, maybe: true };
     assert!(matches!(play.0.next(play.1), Some(Step::End(Err(it))) if it == failure));
     assert!(play.0.is_abandoned());
+}
+
+#[test]
+fn only_guesses_that_take_the_same_steps_share_a_round() {
+    let can_share = |other: Play| Play::guess(&[]).0.can_share_with(&other.0, Duration::ZERO);
+    let due_at = |deadline| {
+        let mut play = Play::guess(&[]);
+        play.0.terms.deadline = deadline;
+        play
+    };
+    assert!(can_share(due_at(21 * HEDGE_AFTER)));
+    assert!(!can_share(due_at(10 * HEDGE_AFTER)));
+    assert!(!can_share(Play::guess(&[C])));
+}
+
+#[test]
+fn a_vnode_that_leaves_a_shared_round_goes_on_from_where_that_is() {
+    let (mut shared, share) = (Play::guess(&[]), Play::guess(&[]).0.into_share().unwrap());
+    assert_eq!(shared.steps(), "guess B");
+    assert_eq!(shared.wait(), "guess C");
+    let mut alone = Play(shared.0.copy_for(share), shared.1, deletion);
+    assert_eq!(shared.hear(C, ACCEPTED), "accept A; accept B; decided");
+    assert_eq!(alone.hear(C, REFUSED), "");
+    assert_eq!(alone.wait(), "Interrupted, maybe: true");
 }
 
 #[test]

@@ -93,7 +93,7 @@ fn evidence(promises: &[Promise]) -> Evidence {
     let owners = Owners::from_slice(&[0, 1, 2]);
     Evidence {
         ballot: EditBallot { tag: tag(NOW), floor: Some(tag(FLOOR)) },
-        keys: vec![key("a"), key("b")],
+        keys: vec![key("a"), key("b")].into(),
         goal: Goal { targets: owners.clone(), quorums: [(owners, 2)].into_iter().collect() },
         promises: (0..).zip(promises.iter().cloned()).collect(),
         writers: Default::default(),
@@ -138,7 +138,7 @@ fn count(count: i64) -> Decision {
 fn a_batch_makes_one_edit_above_its_base_and_under_later_writes() {
     let made = round(&[holding(&plain(20, "5")), holding(&plain(20, "5"))], &[add(1), read(), add(2)]);
     let result = edit(20, NOW, "7");
-    assert_eq!(made.decisions, [count(6), Decision::Read(Some(result.clone())), count(7)]);
+    assert_eq!(made.decisions.to_vec(), [count(6), Decision::Read(Some(result.clone())), count(7)]);
     assert!(plain(20, "5") < result && result < plain(21, "0"));
     assert_eq!((made.bases, made.edits, made.receipts.len()), (vec![], vec![(key("a"), result)], 2));
 }
@@ -204,12 +204,12 @@ fn a_repeat_runs_only_where_no_earlier_attempt_can_have_taken_effect() {
         (vec![with_receipt(its, &["a", "b"]), empty(), empty()], UNKNOWN),
         (vec![later.clone(), forgetful], Decision::TooOld(UnixMillis(ISSUED))),
     ] {
-        assert_eq!(round(&promises, &[repeat(add(1))]).decisions, [decision], "{promises:?}");
+        assert_eq!(round(&promises, &[repeat(add(1))]).decisions.to_vec(), [decision], "{promises:?}");
     }
     let other = operation(1, Program::on(key("a"), "INCRBY", ["2".into()]));
     let reused = round(&[knows(&later), later], &[other]);
     assert_eq!(
-        (reused.decisions, reused.edits),
+        (reused.decisions.to_vec(), reused.edits),
         (vec![Decision::Failed { why: Setback::Reused, maybe: false }], vec![])
     );
 }
@@ -237,7 +237,7 @@ fn a_repeat_that_changes_nothing_outranks_a_rival_round_unless_that_could_undo_a
             true => (vec![count(0)], vec![(key("a"), edit(20, NOW, "v"))]),
             false => (vec![UNKNOWN], vec![]),
         };
-        assert_eq!((made.decisions, made.edits), expected, "{base:?}");
+        assert_eq!((made.decisions.to_vec(), made.edits), expected, "{base:?}");
     }
 }
 
@@ -263,7 +263,7 @@ fn a_receipt_at_one_owner_beside_its_leader_is_decided() {
     for (leader, decision) in [(2, count(7)), (0, UNKNOWN)] {
         let mut evidence = evidence(&[with_receipt(later.clone(), &["a"]), later.clone()]);
         evidence.writers.push((leader, tag(60).writer()));
-        assert_eq!(propose(&evidence, &[repeat(add(1))], calm(), |_| None).decisions, [decision]);
+        assert_eq!(propose(&evidence, &[repeat(add(1))], calm(), |_| None).decisions.to_vec(), [decision]);
     }
 }
 
@@ -278,7 +278,7 @@ fn a_restarted_owner_stops_a_repeat_only_if_the_round_needs_it() {
         // Its edit may be that of the first attempt.
         (vec![old.clone(), restarted(&new), old.clone()], too_old),
     ] {
-        assert_eq!(round(&promises, &[repeat(add(1))]).decisions, [decision]);
+        assert_eq!(round(&promises, &[repeat(add(1))]).decisions.to_vec(), [decision]);
     }
 }
 
@@ -298,7 +298,7 @@ fn a_repeat_whose_output_found_no_room_beside_another_tries_again() {
     let bare = Receipt { output: None, ..(*known).clone() };
     full.receipts = [other, bare].map(|receipt| (ballot, Arc::new(receipt))).into();
     let again = Decision::Failed { why: Setback::Interrupted, maybe: true };
-    assert_eq!(round(&[full.clone(), full], &[repeat(add(1))]).decisions, [again]);
+    assert_eq!(round(&[full.clone(), full], &[repeat(add(1))]).decisions.to_vec(), [again]);
 }
 
 #[test]
@@ -360,7 +360,7 @@ fn what_one_message_cannot_hold_waits_for_the_next_round_or_is_refused() {
     let made = round(&[large.clone(), large], &[touching(1, "a"), touching(2, "b")]);
     assert_eq!((made.decisions.len(), made.edits.len()), (1, 1));
     let left_out = round(&[but(holding(&plain(20, "5")), |copy| copy.value = None), empty()], &[add(1)]);
-    assert_eq!(left_out.decisions, [Decision::Failed { why: Setback::TooLarge, maybe: false }]);
+    assert_eq!(left_out.decisions.to_vec(), [Decision::Failed { why: Setback::TooLarge, maybe: false }]);
 }
 
 #[test]
@@ -380,7 +380,7 @@ fn a_long_script_whose_time_is_over_changes_nothing_and_a_short_one_goes_on() {
         operation(turns.into(), Program { keys: vec![key("a").into()], arguments })
     };
     let (promises, scripts) = ([holding(&plain(FLOOR, "0")), empty()], [script(1_000), script(100_000)]);
-    assert_eq!(round(&promises, &scripts).decisions, [count(1), count(2)]);
+    assert_eq!(round(&promises, &scripts).decisions.to_vec(), [count(1), count(2)]);
     let made = propose(
         &evidence(&promises),
         &scripts,
@@ -388,7 +388,7 @@ fn a_long_script_whose_time_is_over_changes_nothing_and_a_short_one_goes_on() {
         |_| None,
     );
     let late = Output::Error("ERR Script exceeded the limit of its time and changed nothing".into());
-    assert_eq!(made.decisions, [count(1), Decision::Done(late.clone())]);
+    assert_eq!(made.decisions.to_vec(), [count(1), Decision::Done(late.clone())]);
     assert_eq!(made.edits, [(key("a"), edit(FLOOR, NOW, "1"))]);
 
     // A transaction fails as a whole, so that its coordinator may run it again.
@@ -397,21 +397,21 @@ fn a_long_script_whose_time_is_over_changes_nothing_and_a_short_one_goes_on() {
     let transaction = [operation(1, bundle.finish(&[]).unwrap())];
     let circumstances = Circumstances { time_limit: Some(Arc::new(Over)), ..calm() };
     let made = propose(&evidence(&promises), &transaction, circumstances, |_| None);
-    assert_eq!((made.decisions, made.edits), (vec![Decision::Done(late)], Vec::new()));
+    assert_eq!((made.decisions.to_vec(), made.edits), (vec![Decision::Done(late)], Vec::new()));
 }
 
 #[test]
 fn the_losers_of_a_lock_share_the_round_after_that_of_its_winner() {
     let callers = [1, 2, 3].map(|id| operation(id, Program::on(key("a"), "SETNX", ["mine".into()])));
     let first = round(&[empty(), empty()], &callers);
-    assert_eq!(first.decisions, [count(1)]);
+    assert_eq!(first.decisions.to_vec(), [count(1)]);
     let taken = holding(&first.edits[0].1);
-    assert_eq!(round(&[taken.clone(), taken], &callers[1..]).decisions, [count(0), count(0)]);
+    assert_eq!(round(&[taken.clone(), taken], &callers[1..]).decisions.to_vec(), [count(0), count(0)]);
 }
 
 #[test]
 fn a_deletion_outranks_a_settled_value_that_only_an_owner_outside_the_round_holds() {
     let made = round(&[empty(), empty()], &[operation(1, Program::on(key("a"), "GETDEL", []))]);
-    assert_eq!(made.decisions, [Decision::Done(Output::Nil)]);
+    assert_eq!(made.decisions.to_vec(), [Decision::Done(Output::Nil)]);
     assert!(made.edits[0].1.value().is_none() && made.edits[0].1 > plain(FLOOR, "kept"));
 }

@@ -169,6 +169,8 @@ struct Connection<'a> {
     databases: Databases,
     /// It has let blocked clients try first.
     has_yielded: bool,
+    /// It has told the other nodes of its subscription.
+    has_announced: bool,
     written: Written,
     /// The memory of edits in place.
     call: Option<program::Call>,
@@ -222,6 +224,7 @@ impl<'a> Connection<'a> {
             paused: false,
             databases: Databases::default(),
             has_yielded: false,
+            has_announced: false,
             written: Written::Nothing,
             call: None,
             transaction: Transaction::default(),

@@ -52,7 +52,7 @@ pub(super) struct Pipeline<'a> {
     running: FuturesOrdered<BoxFuture<'a, Done>>,
     /// Plain reads and writes that share a batch, and come after all that is running.
     run: Option<Box<Run<'a>>>,
-    /// Likewise changes of one key. There are none while there is a run.
+    /// Likewise edits of one slot. There are none while there is a run.
     series: Series,
     /// Atomic operations that come after all that is running, and before the series.
     edits: Edits,
@@ -160,8 +160,13 @@ impl<'a> Pipeline<'a> {
     }
 
     fn continues_series(&self, plan: &Plan) -> bool {
+        let Commands::One(command) = &plan.commands else { return false };
+        // A run on different keys is quicker side by side, since an operation on several takes a second round trip.
+        let would_wait =
+            || self.running.is_empty() && self.edits.is_empty() && !self.overlap.is_continued_by(plan);
         !self.series.0.is_empty()
-            && matches!(&plan.commands, Commands::One(it) if self.series.takes(self.backend, it, &plan.terms))
+            && (self.series.takes(self.backend, command, &plan.terms)
+                || (would_wait() && self.series.shares_slot(self.backend, command, &plan.terms)))
     }
 
     /// Whether `plan` is a change of expiry that joins the series. It then counts as a part of the edit before it.
@@ -181,7 +186,8 @@ impl<'a> Pipeline<'a> {
     /// waited for.
     #[inline]
     pub(super) fn start(&mut self, plan: Plan, now: UnixMillis) -> Option<Answer> {
-        if !self.continues_series(&plan) {
+        let continues_series = self.continues_series(&plan);
+        if !continues_series {
             if suits_run(&plan)
                 && let Some(dispatcher) = self.backend.dispatcher()
             {
@@ -197,7 +203,7 @@ impl<'a> Pipeline<'a> {
         self.end_run();
         self.admitted += commands.len();
         let answer = match commands {
-            Commands::One(command) => self.start_one(command, terms, now),
+            Commands::One(command) => self.start_one(command, terms, continues_series, now),
             Commands::Many(commands) => self.start_many(commands, terms, now),
         };
         if answer.is_none() {
@@ -255,6 +261,13 @@ impl<'a> Pipeline<'a> {
         self.running.push_back(answer.map(done).boxed());
     }
 
+    /// Makes the next answer of `answer`, ahead of all that is under way. Nothing starts meanwhile.
+    pub(super) fn run_first(&mut self, answer: impl Future<Output = Answer> + Send + 'a) {
+        self.about_all = true;
+        let share = Share::of(&self.budget);
+        self.running.push_front(answer.map(|answer| Done::Answer(answer, share)).boxed());
+    }
+
     /// What counts the requests that are answered at once.
     #[inline]
     pub(super) fn tally(&mut self) -> &mut Tally {
@@ -296,7 +309,13 @@ impl<'a> Pipeline<'a> {
         (self.admitted, self.bytes) = (0, 0);
     }
 
-    fn start_one(&mut self, command: Command, terms: Terms, now: UnixMillis) -> Option<Answer> {
+    fn start_one(
+        &mut self,
+        command: Command,
+        terms: Terms,
+        continues_series: bool,
+        now: UnixMillis,
+    ) -> Option<Answer> {
         let key = self.logged_key(&command);
         let tried = match self.try_edit(&command, &terms, now) {
             Some(result) => Ok(result),
@@ -326,7 +345,7 @@ impl<'a> Pipeline<'a> {
                 }
                 match command {
                     Command::Set(..) => self.send_now(command, terms),
-                    command if self.series.takes(self.backend, &command, &terms) => {
+                    command if continues_series || self.series.takes(self.backend, &command, &terms) => {
                         self.series.0.push((command, terms))
                     }
                     command => self.execute(command, terms),

@@ -4,6 +4,7 @@ pub(super) mod answer;
 pub(super) mod explanation;
 pub(super) mod outcome;
 pub(super) mod relocate;
+pub(super) mod slices;
 
 use super::wire::writer::Protocol;
 use crate::{

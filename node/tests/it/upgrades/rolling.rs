@@ -1,5 +1,5 @@
 //! A rolling upgrade and back, in which no request may fail. There are more nodes than copies, so old and new nodes forward to
-//! each other.
+//! each other. Each node returns with another number of threads.
 
 use super::{LAST_RELEASE, command_of, restart};
 use crate::{
@@ -34,6 +34,7 @@ async fn no_request_fails_through_an_upgrade_from_25a8092_and_back() {
     let folder = tempfile::tempdir().unwrap();
     let (old, new) = (command_of(LAST_RELEASE, &folder), PathBuf::from(shoal().get_program()));
     let mut processes = Processes::start_by(&old, NODES, 0, ["--request-timeout", "20s", "--vnodes", "64"]);
+    processes.threads = vec![8, 1, 3, 2];
     let mut clients = Vec::new();
     for i in 0..NODES {
         processes.ready(i).await;

@@ -11,6 +11,7 @@ use crate::{
     },
     metrics::Operation,
     mutant,
+    replica::item,
 };
 use shoal_membership::hooks::sometimes;
 use shoal_peer::batch::{Change, Touch, fence};
@@ -224,7 +225,13 @@ impl Driver<'_, '_> {
                 if let Job::Query(program) = &self.request.job
                     && !matches!(self.request.payload, Payload::Output(_))
                 {
-                    let output = coordinator.inspect(program, found.entry(), now);
+                    // This node has left a long value in the place of the output only if the query is slow.
+                    let is_slow = found.value.as_ref().is_some_and(|value| value.long().is_some());
+                    let Some(output) =
+                        (!is_slow).then(|| coordinator.inspect(program, found.entry(), now)).flatten()
+                    else {
+                        return self.query_aside(program.clone(), found);
+                    };
                     self.keep(Payload::Output(output));
                 }
                 self.end_read(found);
@@ -249,6 +256,15 @@ impl Driver<'_, '_> {
             }
             _ => self.write_new(),
         }
+    }
+
+    #[cold]
+    fn query_aside(&mut self, program: Arc<Program>, found: Found) {
+        let output = self.batch.coordinator.inspect_aside(program, vec![item(found.entry())], true);
+        self.hand_over(output, |driver, output| {
+            driver.keep(Payload::Output(output));
+            driver.end_read(found);
+        });
     }
 
     /// Ends a read, once it has the elements of a long collection if it needs them.

@@ -164,9 +164,14 @@ impl Driver<'_, '_> {
             && asked.with_payload
         {
             let output;
-            (answer, output) =
-                local.query_in_place(view, place, (program, coordinator.seed(now)), now, with_hash);
-            payload = output.map_or(payload, Payload::Output);
+            (answer, output) = local.query_in_place(
+                view,
+                place,
+                (program, coordinator.seed(now), crate::limits::QUERY_WORK_BYTES),
+                now,
+                with_hash,
+            );
+            payload = output.map_or(payload, |it| it.map_or_else(Payload::Value, Payload::Output));
         } else {
             let wanted = if asked.with_payload { Wanted::String } else { Wanted::Nothing };
             let on_flash = local.read_in_place(view, place, now, (wanted, with_hash), |found, seen| {

@@ -1,4 +1,4 @@
-//! Publish and subscribe. Messages reach every node. Counts cover this node as in Redis Cluster, or the whole cluster.
+//! Publish and subscribe. Messages reach the subscribers on every node. Counts cover this node as in Redis Cluster, or the whole cluster.
 
 use super::{Context, error::CommandError, find, slots::is_cluster_client};
 use crate::{

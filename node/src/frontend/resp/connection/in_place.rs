@@ -27,7 +27,7 @@ use shoal_commands::{
     table::{self, flags::POPS},
 };
 use shoal_membership::hooks::sometimes;
-use shoal_proto::types::{Entry, Key, Keyspace, UnixMillis};
+use shoal_proto::types::{Consistency, Entry, Key, Keyspace, UnixMillis};
 use std::{collections::VecDeque, iter, sync::Arc};
 
 /// The keys of the last read from the socket.
@@ -157,7 +157,7 @@ impl<'a> Connection<'a> {
         // Large replies that pile up, or wait behind others, are bounded one by one.
         let takes_pages = !self.is_ahead && self.pipeline.is_empty();
         let Self { frontend, session, input, output, pipeline, prefetched, .. } = self;
-        let (Here { dispatcher, reads, now, prefixed, .. }, name) = (here, short.word(1));
+        let (Here { dispatcher, reads, now, prefixed, .. }, name) = (&mut *here, short.word(1));
         let identity =
             session.identity.as_ref().filter(|it| it.may_run_on(short.row, &input[name.clone()]))?;
         let located = prefetched.take(session.keyspace, input.len() - name.start);
@@ -171,7 +171,7 @@ impl<'a> Connection<'a> {
             return Some(());
         }
         let level = session.consistency.or_else(|| dispatcher.read_level_of(identity, key));
-        let (is_next, mut queried) = (pipeline.is_empty(), None);
+        let (is_next, mut queried, mut queried_at) = (pipeline.is_empty(), None, None);
         let is_shown = pipeline.show(output, |output, tally| {
             let (mut writer, mut bytes) = (Writer::new(output, session.protocol), 0);
             let level = reads.show(located, level, *now, |seen| match lookup {
@@ -193,13 +193,17 @@ impl<'a> Connection<'a> {
                 // Its code runs once the shard's lock is free.
                 Lookup::Query => is_next.then(|| queried = Some(seen.to_entry())),
             });
+            if queried.is_some() {
+                queried_at = level;
+                return true;
+            }
             frontend.log_reply_bytes(session.id, short.row.head, key, bytes);
             level.map(|level| dispatcher.count_shown(key, level, tally)).is_some()
         });
         let terms = (short.row.head, session.protocol, level);
         match lookup {
-            _ if let Some(entry) = queried => {
-                self.query(short, entry, dispatcher, *now);
+            _ if let Some(found) = queried.zip(queried_at) => {
+                self.query(short, found, here);
                 return Some(());
             }
             _ if is_shown => {}
@@ -216,8 +220,9 @@ impl<'a> Connection<'a> {
         Some(())
     }
 
-    /// Answers a query whose key holds `entry`.
-    fn query(&mut self, short: &Short, entry: Entry, dispatcher: &Dispatcher, now: UnixMillis) {
+    /// Answers a query whose key holds `entry`. It leaves the plan of a slow one waiting.
+    fn query(&mut self, short: &Short, (entry, level): (Entry, Consistency), here: &mut Here<'a>) {
+        let (dispatcher, now) = (here.dispatcher, here.now);
         let (row, request) = (short.row, short.take(&mut self.input));
         let name = Key::new(request.shared(1)).expect("a short request is no longer than a key may be");
         let rest = (2..request.len()).map(|at| request.shared(at));
@@ -225,7 +230,12 @@ impl<'a> Connection<'a> {
             .call
             .get_or_insert_default()
             .reused(row, name, rest, |call| dispatcher.coordinator.inspect(call, Some(entry), now));
-        let answer = Answer::Output(output);
+        let Some(answer) = output.map(Answer::Output) else {
+            self.waiting = Some(self.prepare(request, now));
+            return;
+        };
+        let key = stored(self.session.keyspace, request.argument(1), &mut here.prefixed);
+        dispatcher.count_shown(key, level, self.pipeline.tally());
         self.frontend.log_reply_bytes(self.session.id, row.head, request.argument(1), answer.len());
         self.write(answer);
     }

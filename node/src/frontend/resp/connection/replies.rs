@@ -4,7 +4,7 @@ use super::Connection;
 use crate::{
     frontend::resp::{
         command::{self, CommandError, Context, Prepared},
-        plan::answer::Answer,
+        plan::{answer::Answer, slices},
         session::Replies,
         transaction::Phase,
         wire::writer::Writer,
@@ -71,7 +71,12 @@ impl Connection<'_> {
     pub(super) fn put(&mut self, answer: Option<Answer>) {
         let mut next = answer;
         while let Some(answer) = next {
-            self.write(answer);
+            match answer {
+                Answer::Output(output) if slices::is_long(&output) && self.transaction.question.is_none() => {
+                    return self.pipeline.run_first(slices::encode(output, self.session.protocol));
+                }
+                answer => self.write(answer),
+            }
             next = if self.is_full() { None } else { self.pipeline.next().now_or_never().flatten() };
         }
     }

@@ -1,4 +1,5 @@
-//! Pipelined changes of one key and of its expiry. They run as one atomic operation, since each would wait for the round of the last.
+//! Pipelined edits of one slot, and changes of their keys' expiry. They run as one atomic operation, since each would wait for the round of
+//! the last.
 //! In a single-slot database, any commands do.
 
 use crate::{
@@ -13,6 +14,7 @@ use crate::{
     limits,
 };
 use shoal_commands::{expiry, transaction::Bundle};
+use shoal_membership::ring::slot;
 use shoal_proto::types::{Consistency, Keyspace, NamedKey, Output, Program};
 use std::time::Duration;
 
@@ -43,11 +45,31 @@ impl Series {
                         && program.bytes() < limits::RESP_SHARED_BYTES
                         && self.key().is_none_or(|key| std::slice::from_ref(key) == program.keys)
                 }
-                _ => {
-                    self.key().is_some_and(|named| command.key() == Some(&named.key))
-                        && may_be_edit(backend, command, terms)
-                }
+                _ => self.key_of(command).is_some() && may_be_edit(backend, command, terms),
             }
+    }
+
+    /// Whether `command` may follow although it has other keys. Slow commands may not, since all share the limits of one operation.
+    pub(in crate::frontend::resp) fn shares_slot(
+        &self,
+        backend: &dyn Backend,
+        command: &Command,
+        terms: &Terms,
+    ) -> bool {
+        let (Some((Command::Perform(first, _), first_terms)), Command::Perform(program, None)) =
+            (self.0.first(), command)
+        else {
+            return false;
+        };
+        let slot_of = |named: &NamedKey| slot(named.key.as_bytes());
+        let level = |program| backend.dispatcher()?.coordinator.beyond_quorum(program, &terms.options);
+        self.0.len() < limits::RESP_SERIES
+            && !(terms.is_slow || terms.with_outcome || first_terms.is_ordered)
+            && first_terms.options.consistency == terms.options.consistency
+            && program.bytes() < limits::RESP_SHARED_BYTES
+            && !program.keys.is_empty()
+            && program.keys.iter().all(|named| Some(slot_of(named)) == self.key().map(slot_of))
+            && level(first) == level(program)
     }
 
     /// All of them as one program, if there are several.
@@ -58,7 +80,7 @@ impl Series {
                 bundle.push(program)?;
             } else {
                 let (expiry, condition) = command.expiry_change()?;
-                bundle.push(&expiry::program(self.key()?.clone(), expiry, condition))?;
+                bundle.push(&expiry::program(self.key_of(command)?.clone(), expiry, condition))?;
             }
         }
         bundle.finish(&[])
@@ -95,9 +117,9 @@ impl Series {
         Answer::Each(answers)
     }
 
-    /// Whether it has several commands of a single-slot database.
+    /// Whether it has several commands of a single-slot database, or several keys.
     pub(in crate::frontend::resp) fn is_ordered(&self) -> bool {
-        matches!(&self.0[..], [(_, terms), _, ..] if terms.is_ordered)
+        matches!(&self.0[..], [(_, terms), _, ..] if terms.is_ordered || self.keys().any(|it| Some(it) != self.key()))
     }
 
     /// Runs each command after the last has its answer.
@@ -111,6 +133,18 @@ impl Series {
 
     fn key(&self) -> Option<&NamedKey> {
         if let Some((Command::Perform(first, _), _)) = self.0.first() { first.keys.first() } else { None }
+    }
+
+    /// The key of `command`, if an edit has it.
+    fn key_of(&self, command: &Command) -> Option<&NamedKey> {
+        self.keys().find(|named| command.key() == Some(&named.key))
+    }
+
+    fn keys(&self) -> impl Iterator<Item = &NamedKey> {
+        self.0.iter().flat_map(|(command, _)| match command {
+            Command::Perform(program, _) => &program.keys[..],
+            _ => &[],
+        })
     }
 }
 

@@ -116,7 +116,7 @@ fn the_values_of_one_answer_are_bounded() {
     let fit = limits::RESP_ANSWER_BYTES / (large.len() + 32);
     let many = |count| Plan::many(vec![get("k"); count], Answer::string_or_null);
     assert!(matches!(pipeline.start(many(fit), NOW), Some(Answer::Values(_))));
-    let refused = |answer| matches!(answer, Some(Answer::Error(CoordinatorError::Overloaded(_))));
+    let refused = |answer| matches!(answer, Some(Answer::Error(CoordinatorError::TooLarge(_))));
     assert!(refused(pipeline.start(many(fit + 1), NOW)));
     assert!(matches!(pipeline.start(many(fit), NOW), Some(Answer::Values(_))));
 }
@@ -239,4 +239,26 @@ fn changes_of_one_counter_in_a_row_are_one_operation() {
     let count = |count| Answer::Output(shoal_proto::types::Output::Integer(count));
     assert_eq!(poll(&mut pipeline), Some(Answer::Each([1, 2, 3].map(count).into())));
     assert_eq!(poll(&mut pipeline), Some(count(1)));
+}
+
+#[test]
+fn different_edits_of_one_slot_are_one_operation_and_a_run_is_not() {
+    let held = |commands: &[(&'static str, &'static str)]| {
+        let backend = MapBackend::remote();
+        let frontend = frontend(backend.clone());
+        let mut pipeline = Pipeline::new(&frontend, 1);
+        for plan in commands.iter().map(|(name, key)| atomic(name, &[key])) {
+            pipeline.admits(&plan).then(|| pipeline.start(plan, NOW))?;
+        }
+        pipeline.conclude();
+        Some(backend.held_keys().len())
+    };
+    assert_eq!(held(&[("INCR", "r{t}1"), ("DECR", "r{t}2"), ("INCR", "r{t}3"), ("INCR", "r{t}2")]), Some(1));
+    assert_eq!(held(&[("INCR", "r{t}1"), ("INCR", "r{t}2")]), Some(2));
+    assert_eq!(held(&[("INCR", "r{t}1"), ("DECR", "r{u}2")]), None);
+    assert_eq!(
+        held(&[("INCR", "r{u}1"), ("INCR", "r{t}2"), ("DECR", "r{t}3")]),
+        None,
+        "it would overtake the first"
+    );
 }

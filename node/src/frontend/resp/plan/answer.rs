@@ -178,7 +178,7 @@ impl Answer {
             Self::Output(output) => write_output(output, writer),
             Self::Error(error) => writer.error(&resp_error(error)),
             Self::Untold(why) => writer.error(why),
-            Self::Encoded(replies) => writer.encoded(replies),
+            Self::Encoded(replies) => writer.encoded_shared(replies),
             Self::Each(answers) => answers.iter().for_each(|answer| answer.write(writer)),
         }
     }
@@ -195,6 +195,20 @@ fn write_value(value: Option<&Value>, writer: &mut Writer<'_>) {
 }
 
 pub(in crate::frontend::resp) fn write_output(output: &types::Output, writer: &mut Writer<'_>) {
+    use types::Output::{Array, Map, Pairs, Set};
+    let nests = write_head(output, writer);
+    let (Array(items) | Pairs(items) | Set(items) | Map(items)) = output else { return };
+    for pair in items.chunks(2) {
+        if nests {
+            writer.array(2);
+        }
+        pair.iter().for_each(|item| write_output(item, writer));
+    }
+}
+
+/// Writes all of `output` but its items. Returns whether each two of these form an array.
+#[inline]
+pub(super) fn write_head(output: &types::Output, writer: &mut Writer<'_>) -> bool {
     use types::Output::{Array, Bulk, Double, Error, Integer, Map, Nil, NilArray, Pairs, Set, Status};
     let nests = matches!(output, Pairs(_)) && writer.protocol() == Protocol::Resp3;
     match output {
@@ -210,13 +224,7 @@ pub(in crate::frontend::resp) fn write_output(output: &types::Output, writer: &m
         Set(items) => writer.set(items.len()),
         Map(items) => writer.map(items.len() / 2),
     }
-    let (Array(items) | Pairs(items) | Set(items) | Map(items)) = output else { return };
-    for pair in items.chunks(2) {
-        if nests {
-            writer.array(2);
-        }
-        pair.iter().for_each(|item| write_output(item, writer));
-    }
+    nests
 }
 
 /// Puts together the answers of many commands: numbers are added up, values stand in an array, and anything else, as OK, is the same for
@@ -256,7 +264,7 @@ impl Gathering {
             Answer::Value(value) => {
                 let bytes = value.as_ref().map_or(0, |value| value.as_bytes().len() + FRAME_BYTES);
                 if self.share.bytes() + bytes > limits::RESP_ANSWER_BYTES {
-                    self.fail(index, CoordinatorError::Overloaded(TOO_MUCH));
+                    self.fail(index, CoordinatorError::TooLarge(TOO_MUCH));
                 } else {
                     self.share.hold(bytes);
                     self.values.resize(self.len, None);

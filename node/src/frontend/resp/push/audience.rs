@@ -4,7 +4,7 @@ use super::subscriptions::Subscriptions;
 use crate::{
     failover::Failover,
     frontend::resp::{RespFrontend, blocking::waiters::Waiters, questions, scripts::Scripts},
-    pubsub::{Audience, Bus},
+    pubsub::{Audience, Bus, Interest},
 };
 use shoal_peer::message::{Reply, Request};
 use shoal_proto::types::{Message, MessageKind};
@@ -21,6 +21,10 @@ impl Audience for Listeners {
         }
         waiters.wake(&message.channel);
         0
+    }
+
+    fn interest(&self) -> Interest {
+        self.0.interest()
     }
 
     fn answer(&self, request: &Request) -> Option<Reply> {

@@ -1,7 +1,7 @@
 //! Which clients of this node subscribe to what.
 
 use super::news::News;
-use crate::{frontend::resp::RespCounters, limits, operations::Glob};
+use crate::{frontend::resp::RespCounters, limits, operations::Glob, pubsub::Interest};
 use bytes::Bytes;
 use parking_lot::RwLock;
 pub(in crate::frontend::resp) use shoal_commands::table::Subscription as Kind;
@@ -118,6 +118,14 @@ impl Subscriptions {
     /// The names that have subscribers.
     pub(in crate::frontend::resp) fn names(&self, kind: Kind) -> Vec<Bytes> {
         self.table.read().topics[kind as usize].keys().cloned().collect()
+    }
+
+    /// The channels on which a message may find a subscriber.
+    pub(in crate::frontend::resp) fn interest(&self) -> Interest {
+        let topics = &self.table.read().topics;
+        let is_all = !topics[Kind::Pattern as usize].is_empty()
+            || topics.iter().map(BTreeMap::len).sum::<usize>() > Interest::MOST_CHANNELS;
+        if is_all { Interest::all() } else { Interest::of(topics.iter().flat_map(BTreeMap::keys)) }
     }
 
     /// How many names have subscribers.

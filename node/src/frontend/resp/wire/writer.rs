@@ -109,6 +109,16 @@ impl<'a> Writer<'a> {
         self.output.encoded.extend_from_slice(replies);
     }
 
+    /// The same. Many bytes are not copied.
+    pub(in crate::frontend::resp) fn encoded_shared(&mut self, replies: &Bytes) {
+        if replies.len() < limits::RESP_SHARED_BYTES {
+            return self.encoded(replies);
+        }
+        // The output counts as empty without an encoded byte.
+        self.encoded(&replies[..1]);
+        self.output.share(replies.slice(1..));
+    }
+
     /// A value. A large one is not copied.
     pub fn value(&mut self, value: &Value) {
         match value.as_bytes() {
