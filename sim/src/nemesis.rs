@@ -12,7 +12,7 @@ use crate::{
 };
 use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use shoal_membership::hooks;
-use std::time::Duration;
+use std::{iter, mem, time::Duration};
 use tokio::{sync::watch, time::sleep};
 
 /// How long nodes may take to become ready again before no further fault is added.
@@ -23,6 +23,8 @@ const RETRY_MAX: Duration = Duration::from_secs(10);
 const SPIKE_MAX: Duration = Duration::from_secs(5);
 /// Atomic operations per key in a burst. Each one more doubles the orders that their judge tries.
 const ATOMIC_BURST: u16 = 6;
+/// How often a fault is drawn in the hope that it hits an owner.
+const REDRAWS: usize = 8;
 
 /// One source of faults.
 pub(crate) struct Nemesis {
@@ -40,6 +42,8 @@ impl Nemesis {
     /// Injects faults drawn from the stream named `lane` until told to stop.
     pub(crate) async fn run(mut self, lane: &'static str) {
         let mut rng = self.world.options.stream(lane);
+        // Most nodes own none of a few hot keys, and the run may end after two faults. So the first must hit an owner.
+        let mut redraws = if self.world.options.is_hot() { REDRAWS } else { 0 };
         while let Some(kind) = self.kinds.choose(&mut rng).copied() {
             self.wait(gap(&mut rng, self.world.options.fault_gap)).await;
             if *self.stop.borrow() {
@@ -53,7 +57,14 @@ impl Nemesis {
             let nodes = self.world.cluster.nodes_around(key, &mut rng);
             let Options { weather: calm, hint_window, rebuild_patience: patience, .. } = *self.world.options;
             let scene = Scene { calm, hint_window, patience };
-            self.inject(Fault::draw(kind, &mut rng, nodes, &scene), key).await;
+            let owners = self.world.cluster.owners().remove(&key).unwrap_or_default();
+            let mut drawn = iter::repeat_with(|| Fault::draw(kind, &mut rng, nodes.clone(), &scene));
+            let aimed = drawn
+                .by_ref()
+                .take(mem::take(&mut redraws))
+                .find(|it| it.nodes.iter().any(|node| owners.contains(node)));
+            let fault = aimed.or_else(|| drawn.next()).expect("the draws have no end");
+            self.inject(fault, key).await;
             // Memory may be lost on one node at a time only.
             if !kind.is_weather() && !kind.is_change() && !self.await_ready(RECOVERY).await {
                 return;
