@@ -12,9 +12,9 @@ redis-benchmark sends pipelines of 16 to all nodes. SHOAL names the command, and
 
 import subprocess
 from contextlib import ExitStack
-from pathlib import Path
 
 from flash import TURNS, Machine, Server, spread
+from scripts import thread_times
 
 THREADS, KEYS, REQUESTS, CONNECTIONS = 8, 100_000, 100_000, 32
 VALUE = "v" * 100
@@ -35,21 +35,16 @@ def start(machine: Machine, first: int, threads: int) -> list[Server]:
     return [node.ready() for node in nodes]
 
 
-def times(node: Server) -> dict[str, int]:
-    """The nanoseconds of each thread."""
-    threads = Path(f"/proc/{node.process.pid}/task").glob("*/schedstat")
-    return {thread.parent.name: int(thread.read_text().split()[0]) for thread in threads}
-
-
 def turn(nodes: list[Server], words: list[str]) -> list[list[int]]:
     """What each thread of each node takes for the load."""
-    before = [times(node) for node in nodes]
+    before = [thread_times(node.process.pid) for node in nodes]
     options = f"-q -P 16 -c {CONNECTIONS} -n {REQUESTS} -r {KEYS}".split()
     commands = (["redis-benchmark", "-p", str(node.port), *options, *words] for node in nodes)
     for generator in [subprocess.Popen(command, stdout=subprocess.DEVNULL) for command in commands]:
         if generator.wait():
             raise SystemExit(f"{words[0]} has failed")
-    return [[spent - old.get(thread, 0) for thread, spent in times(node).items()] for node, old in zip(nodes, before, strict=True)]
+    after = [thread_times(node.process.pid) for node in nodes]
+    return [[spent - old.get(thread, 0) for thread, spent in new.items()] for new, old in zip(after, before, strict=True)]
 
 
 def main() -> None:

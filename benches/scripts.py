@@ -17,7 +17,7 @@ import tempfile
 import time
 import uuid
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -144,6 +144,16 @@ def encode(words: Sequence[Word]) -> bytes:
     return b"*%d\r\n" % len(parts) + b"".join(b"$%d\r\n%s\r\n" % (len(it), it) for it in parts)
 
 
+def thread_times(pid: int) -> dict[str, int]:
+    """The nanoseconds of processor time of each thread."""
+    times = {}
+    for thread in Path(f"/proc/{pid}/task").iterdir():
+        # A thread may end meanwhile.
+        with suppress(FileNotFoundError, ProcessLookupError):
+            times[thread.name] = int((thread / "schedstat").read_text().split()[0])
+    return times
+
+
 class Server:
     def __init__(self, process: subprocess.Popen[bytes], port: int) -> None:
         self.process = process
@@ -169,8 +179,7 @@ class Server:
 
     def milliseconds(self) -> float:
         """The processor time of all its threads."""
-        threads = Path(f"/proc/{self.process.pid}/task").glob("*/schedstat")
-        return sum(int(thread.read_text().split()[0]) for thread in threads) / 1e6
+        return sum(thread_times(self.process.pid).values()) / 1e6
 
     def fill(self, data: str, size: int) -> None:
         self.ask("DEL", KEY)
