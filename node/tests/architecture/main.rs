@@ -216,6 +216,7 @@ const KEPT: &Edges = &[
         &[
             "shoal::cli",
             "shoal_node::snapshot::threads",
+            "shoal_peer::handover",
             "shoal_sim::runner",
             "shoal_socket::cores",
             "shoal_store::flash::readers",
