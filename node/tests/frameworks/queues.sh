@@ -104,6 +104,10 @@ fi
 if [[ -n ${WAIT:-} ]]; then
     python3 "$HERE/wait_proxy.py" $((FIRST - 1)) "$FIRST" "$WAIT" 2>"$OUT/proxy.log" &
     started[servers + 2]=$! URL=redis://127.0.0.1:$((FIRST - 1))
-    until redis-cli -u "$URL" PING &>/dev/null; do sleep 0.1; done
+    deadline=$((SECONDS + 30))
+    until redis-cli -u "$URL" PING &>/dev/null; do
+        ((SECONDS < deadline)) || fail "the proxy does not answer: $(tail -n 3 "$OUT/proxy.log")"
+        sleep 0.1
+    done
 fi
 for name in "${queues[@]}"; do run "$name"; done
