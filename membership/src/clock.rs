@@ -9,9 +9,9 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// The writer bits of a tick that no further tag may share. No member has them.
 const CLOSED: u64 = (1 << WriterId::BITS) - 1;
-/// Writes get a tick each until the clock is so many ahead of time. That is less than a round trip, so the next write through
-/// another node still wins.
-const LEAD: u64 = 32;
+/// Writes share a tick until time is so many ahead of it. That is less than a round trip, so a write still wins over the one before
+/// it through another node.
+const LAG: u64 = 16;
 /// Keys fall into so many groups. About 80 writes share a tick before two of one group meet.
 const GROUPS: usize = 4_096;
 
@@ -37,14 +37,13 @@ impl HybridClock {
         self.tick_at(Some(key), now.into(), writer)
     }
 
-    /// The same to the microsecond. A busy member gives the tag of a write of `key` to other keys too. Otherwise a million writes a
-    /// second would take the clock ahead of time without bound.
+    /// The same to the microsecond. A member gives the tag of a write of `key` to other keys too, so most writes only read the clock.
+    /// Otherwise all cores would fight for it, and a million writes a second would take it ahead of time without bound.
     #[doc(hidden)]
     #[inline]
     pub fn tick_at(&self, key: Option<&[u8]>, now: UnixMicros, writer: WriterId) -> Option<Tag> {
         let now = now.tick();
-        let is_busy = || self.newest.load(SeqCst) >> WriterId::BITS >= now + LEAD;
-        match key.filter(|_| !writer.is_client() && is_busy()) {
+        match key.filter(|_| !writer.is_client()) {
             Some(key) => self.share(key, now, writer),
             None => Tag::from_ticks(self.advance(now, CLOSED)?, writer),
         }
@@ -54,7 +53,8 @@ impl HybridClock {
         let groups = self.groups.get_or_init(|| (0..GROUPS).map(|_| AtomicU64::new(0)).collect());
         let group = &groups[xxh3_64(key) as usize % GROUPS];
         loop {
-            let open = Tag::from_bits(self.newest.load(SeqCst)).filter(|tag| tag.writer() == writer);
+            let newest = Tag::from_bits(self.newest.load(SeqCst));
+            let open = newest.filter(|tag| tag.writer() == writer && tag.ticks() + LAG > now);
             if let Some(tag) = open.filter(|tag| group.fetch_max(tag.ticks(), SeqCst) < tag.ticks()) {
                 return Some(tag);
             }
@@ -116,6 +116,19 @@ mod tests {
     }
 
     #[test]
+    fn steady_writes_seldom_move_the_clock_and_hardly_lag() {
+        let (clock, writer) = (HybridClock::default(), WriterId::member(3).unwrap());
+        let mut tags = Vec::from_iter((0..1_600).map(|n| {
+            let now = UnixMicros(UnixMicros::from(NOW).0 + n);
+            let tag = clock.tick_at(Some(&n.to_le_bytes()), now, writer).unwrap();
+            assert!(tag.ticks() + LAG > now.tick());
+            tag
+        }));
+        tags.dedup();
+        assert!(tags.len() < 120, "{} ticks", tags.len());
+    }
+
+    #[test]
     fn threads_never_give_one_key_the_same_tag_twice() {
         let (clock, writer) = (HybridClock::default(), WriterId::member(3).unwrap());
         let write =
@@ -133,7 +146,6 @@ mod tests {
             steps in proptest::collection::vec((0..8, 0..4_u8, 0..2_u64, 1..6_u16), 1..200)
         ) {
             let (clock, me) = (HybridClock::default(), WriterId::member(3).unwrap());
-            (0..=LEAD).for_each(|n| assert!(clock.tick_for(&n.to_le_bytes(), NOW, me).is_some()));
             let mut newest = clock.tick(NOW, me).unwrap();
             let mut floors = [newest; 4];
             for (step, key, ahead, writer) in steps {
