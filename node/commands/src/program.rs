@@ -265,13 +265,14 @@ pub fn inspect(
 
 /// The same for values with their expiries.
 #[must_use]
+#[inline]
 pub fn inspect_items(
     program: &Program,
     items: impl IntoIterator<Item = Option<Item>>,
     now: UnixMillis,
     seed: u64,
 ) -> Output {
-    inspect_within(program, items, now, seed, usize::MAX).unwrap_or_else(|| ProgramError::TooMuchWork.into())
+    query(program, items, now, seed, None).0
 }
 
 /// The same for a thread that others wait for. `None` if the program would copy or scan more bytes than `work`.
@@ -285,20 +286,33 @@ pub fn inspect_within(
     seed: u64,
     work: usize,
 ) -> Option<Output> {
+    let (output, done) = query(program, items, now, seed, Some(work));
+    (done <= work).then_some(output)
+}
+
+/// The output of a program that only reads, and the work that it has done. It may stop early once that exceeds `brief_work`.
+#[inline]
+fn query(
+    program: &Program,
+    items: impl IntoIterator<Item = Option<Item>>,
+    now: UnixMillis,
+    seed: u64,
+    brief_work: Option<usize>,
+) -> (Output, usize) {
     let mut items = items.into_iter();
     let cell = |_: &_| Cell { item: items.next().flatten(), ..Cell::default() };
     let mut workspace = Workspace::new(&program.keys, now, Tag::from_bits(seed).unwrap_or(Tag::FIRST), cell);
     workspace.output_bytes = limits::RESP_ANSWER_BYTES;
-    (workspace.must_be_brief, workspace.brief_work) = (work < usize::MAX, work);
+    if let Some(work) = brief_work {
+        (workspace.must_be_brief, workspace.brief_work) = (true, work);
+    }
     let is_known = |row: &&Command| row.route == Route::Read || !row.has(SCRIPT_CODE);
     let output = match table::find(&program.arguments).filter(is_known) {
         Some(row) => run(row, &mut workspace, &program.arguments).unwrap_or_else(Output::from),
         None => ProgramError::UnknownCommand.into(),
     };
-    (workspace.work <= work).then(|| match output.bytes() > limits::RESP_ANSWER_BYTES {
-        true => ProgramError::Invalid(TOO_MUCH).into(),
-        false => output,
-    })
+    let fits = output.bytes() <= limits::RESP_ANSWER_BYTES;
+    (if fits { output } else { ProgramError::Invalid(TOO_MUCH).into() }, workspace.work)
 }
 
 /// Runs a command, and drops its changes. Its first key holds `item`, and the others nothing.

@@ -5,7 +5,11 @@ use super::{
     Coordinator, CoordinatorError, Elements, Job, Outcome, Plan, RequestOptions, cross_slot::CrossSlot,
     elements::is_dump, quorum::Found,
 };
-use crate::{limits, metrics::Operation, replica::item};
+use crate::{
+    limits,
+    metrics::Operation,
+    replica::{inspect_one, item},
+};
 use shoal_commands::{
     Item, program,
     table::{self, Route},
@@ -103,11 +107,7 @@ impl Coordinator {
     /// The output of a query whose key holds `entry`. `None` if it is slow.
     #[inline]
     pub(crate) fn inspect(&self, program: &Program, entry: Option<Entry>, now: UnixMillis) -> Option<Output> {
-        let item = item(entry);
-        // What is not long takes little time, whatever a command charges for it.
-        let is_long = item.as_ref().is_some_and(|item| item.value.long().is_some());
-        let work = if is_long { limits::QUERY_WORK_BYTES } else { usize::MAX };
-        program::inspect_within(program, [item], now, self.seed(now), work)
+        inspect_one(program, item(entry), now, self.seed(now), limits::QUERY_WORK_BYTES)
     }
 
     /// The output of a query whose keys hold `items`, from a thread of its own if it `is_slow` or turns out to be.

@@ -202,11 +202,7 @@ impl LocalReplica {
             }
             ReplicaOp::Lease(key, op) => self.lease(&key, op).map_or_else(refused, ReplicaAnswer::Lease),
             ReplicaOp::Query(program, seed) => {
-                let decision = self
-                    .query(stamp, &program, seed, usize::MAX)
-                    .transpose()
-                    .unwrap_or(Err(Refusal::Overloaded));
-                decision.map_or_else(refused, ReplicaAnswer::Decision)
+                self.query(stamp, &program, seed).map_or_else(refused, ReplicaAnswer::Decision)
             }
             ReplicaOp::Call(_) => refused(Refusal::Invalid("only peers make calls".into())),
             ReplicaOp::Publish(_) => refused(Refusal::Invalid("this node has no subscribers".into())),

@@ -61,7 +61,7 @@ pub use peers::{Peers, PeersConfig};
 pub use plain_writes::add_write;
 pub use promises::Promises;
 pub(crate) use promises::precedes;
-pub(crate) use query::item;
+pub(crate) use query::{inspect_one, item};
 pub(crate) use regions::vnode_of_change;
 pub(crate) use room::{Room, Shortage};
 pub use server::ReplicaService;

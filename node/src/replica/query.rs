@@ -41,8 +41,7 @@ impl LocalReplica {
         // The command runs once the shard's lock is free.
         let run = |item: Item| {
             let long = item.value.long().is_some().then(|| item.value.clone());
-            let work = if long.is_some() { work } else { usize::MAX };
-            program::inspect_within(program, [Some(item)], now, seed, work).map(Ok).or(long.map(Err))
+            inspect_one(program, Some(item), now, seed, work).map(Ok).or(long.map(Err))
         };
         (answer, field.map(|field| Ok(Output::Bulk(field))).or_else(|| run(item(entry)?)))
     }
@@ -52,26 +51,59 @@ impl LocalReplica {
         self.store.peek(vnode, key, self.now()).map_or(0, |entry| entry.value_size())
     }
 
-    /// Runs `program` on this node's copy of its key, if that has a value, for a request of its own. `None` if that takes more than `work`.
+    /// Runs `program` on this node's copy of its key, if that has a value, for a request of its own.
     pub(super) fn query(
         &self,
         stamp: Option<&Fence>,
         program: &Program,
         seed: u64,
-        work: usize,
+    ) -> Result<Decision, Refusal> {
+        let item = self.queried(stamp, program)?;
+        Ok(decision(program::inspect_items(program, [Some(item)], self.now(), seed)))
+    }
+
+    /// The same on a thread that others wait for. `None` if it is slow.
+    pub(super) fn query_briefly(
+        &self,
+        stamp: Option<&Fence>,
+        program: &Program,
+        seed: u64,
     ) -> Result<Option<Decision>, Refusal> {
+        let item = self.queried(stamp, program)?;
+        Ok(inspect_one(program, Some(item), self.now(), seed, limits::PEER_QUERY_WORK_BYTES).map(decision))
+    }
+
+    fn queried(&self, stamp: Option<&Fence>, program: &Program) -> Result<Item, Refusal> {
         let ([named], true) = (&program.keys[..], program::is_query(program)) else {
             return Err(Refusal::Invalid("a query reads one key".into()));
         };
-        let ((view, vnode), now) = (self.admit(&named.key, stamp)?, self.now());
-        let held = self.read_alone(&view, vnode, &named.key, now).flatten();
+        let (view, vnode) = self.admit(&named.key, stamp)?;
+        let held = self.read_alone(&view, vnode, &named.key, self.now()).flatten();
         let value = held.and_then(|entry| entry.into_value()).ok_or(Refusal::LacksBase)?;
-        let output =
-            program::inspect_within(program, [Some(Item { value, expires_at: None })], now, seed, work);
-        Ok(output.map(|output| match output.bytes() <= limits::ATOMIC_BYTES {
-            true => Decision::Done(output),
-            false => Decision::Failed { why: Setback::TooLarge, maybe: false },
-        }))
+        Ok(Item { value, expires_at: None })
+    }
+}
+
+fn decision(output: Output) -> Decision {
+    match output.bytes() <= limits::ATOMIC_BYTES {
+        true => Decision::Done(output),
+        false => Decision::Failed { why: Setback::TooLarge, maybe: false },
+    }
+}
+
+/// The output of a query whose key holds `item`. `None` if that is long, and takes more than `work`. What is not long takes little
+/// time, whatever a command charges for it.
+#[inline]
+pub(crate) fn inspect_one(
+    program: &Program,
+    item: Option<Item>,
+    now: UnixMillis,
+    seed: u64,
+    work: usize,
+) -> Option<Output> {
+    match item.as_ref().is_some_and(|item| item.value.long().is_some()) {
+        true => program::inspect_within(program, [item], now, seed, work),
+        false => Some(program::inspect_items(program, [item], now, seed)),
     }
 }
 

@@ -241,13 +241,11 @@ impl Handler for Parts {
                 self.bus.iter().for_each(|bus| bus.receive(received.peer, &batch));
                 Some(ReplicaAnswer::Accepted)
             }
-            (ReplicaOp::Query(program, seed), _) => {
-                match self.local.query(stamp, &program, seed, limits::PEER_QUERY_WORK_BYTES) {
-                    Ok(Some(decision)) => Some(ReplicaAnswer::Decision(decision)),
-                    Ok(None) => self.answer_aside(stamp, ReplicaOp::Query(program, seed), received),
-                    Err(refusal) => refuse(refusal),
-                }
-            }
+            (ReplicaOp::Query(program, seed), _) => match self.local.query_briefly(stamp, &program, seed) {
+                Ok(Some(decision)) => Some(ReplicaAnswer::Decision(decision)),
+                Ok(None) => self.answer_aside(stamp, ReplicaOp::Query(program, seed), received),
+                Err(refusal) => refuse(refusal),
+            },
             (op, _) if has_references(&op) => self.answer_filled(stamp, op, received),
             (op, _) => self.handle(stamp, op).map_or_else(|it| self.answer_postponed(it, received), Some),
         }
