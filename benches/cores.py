@@ -7,16 +7,19 @@ For each load it prints the largest share that one thread has of its node's proc
 cannot keep more cores busy than 100 % divided by that share. It also prints the processor time of all nodes beside that
 with one thread each. Both are medians of the turns, with their range. Two cores suffice for the shares.
 
-redis-benchmark sends pipelines of 16 to all nodes. SHOAL names the command, and TURNS the turns. It needs Linux.
+redis-benchmark sends pipelines of 16 to all nodes. SHOAL names the command, TURNS the turns, and THREADS another number of
+threads. It needs Linux.
 """
 
+import os
 import subprocess
 from contextlib import ExitStack
 
 from flash import TURNS, Machine, Server, spread
 from scripts import thread_times
 
-THREADS, KEYS, REQUESTS, CONNECTIONS = 8, 100_000, 100_000, 32
+THREADS = int(os.environ.get("THREADS", "8"))
+KEYS, REQUESTS, CONNECTIONS = 100_000, 100_000, 32
 VALUE = "v" * 100
 SCRIPT = "local n = redis.call('INCR', KEYS[1]) if n == 1 then redis.call('EXPIRE', KEYS[1], 3600) end return n"
 LOADS = {
@@ -26,13 +29,6 @@ LOADS = {
     "HSET": ["HSET", "hash:__rand_int__", "field", VALUE],
     "EVAL": ["EVAL", SCRIPT, "1", "limit:__rand_int__"],
 }
-
-
-def start(machine: Machine, first: int, threads: int) -> list[Server]:
-    numbers = range(first, first + 3)
-    seeds = ",".join(f"127.0.0.1:{17382 + 10 * number}" for number in numbers)
-    nodes = [machine.node(number, 0, f"--seed={seeds}", threads=threads) for number in numbers]
-    return [node.ready() for node in nodes]
 
 
 def turn(nodes: list[Server], words: list[str]) -> list[list[int]]:
@@ -50,7 +46,7 @@ def turn(nodes: list[Server], words: list[str]) -> list[list[int]]:
 def main() -> None:
     with ExitStack() as stack:
         machine = Machine(stack)
-        many, one = start(machine, 0, THREADS), start(machine, 3, 1)
+        many, one = machine.three(0, threads=THREADS), machine.three(0, first=3)
         print(f"{'load':8}{'busiest thread, %':28}time beside one thread")
         for name, words in LOADS.items():
             # The first turn fills the keys.

@@ -152,9 +152,10 @@ class Machine:
     def alone(self, number: int, flash_mib: int, *flags: str, memory_mib: int = MEMORY_MIB) -> Server:
         return self.node(number, flash_mib, "--bootstrap", "--replicas=1", *flags, memory_mib=memory_mib).ready()
 
-    def three(self, flash_mib: int) -> list[Server]:
-        seeds = ",".join(f"127.0.0.1:{17382 + 10 * n}" for n in range(3))
-        nodes = [self.node(n, flash_mib, f"--seed={seeds}", f"--snapshot-dir={self.directory / str(n)}") for n in range(3)]
+    def three(self, flash_mib: int, first: int = 0, threads: int = 1) -> list[Server]:
+        numbers = range(first, first + 3)
+        seeds = "--seed=" + ",".join(f"127.0.0.1:{17382 + 10 * n}" for n in numbers)
+        nodes = [self.node(n, flash_mib, seeds, f"--snapshot-dir={self.directory / str(n)}", threads=threads) for n in numbers]
         return [node.ready() for node in nodes]
 
     def memcached(self, flash_mib: int) -> Server:
