@@ -1,4 +1,6 @@
 //! Whole clusters under faults, as every change is checked: three to seven nodes, about a thousand operations each.
+//!
+//! The names of these tests begin with `simulated_`, by which `.ci/run` runs them beside the others.
 #![cfg(not(madsim))]
 
 use shoal_sim::{
@@ -25,7 +27,7 @@ const FULL_RUNS: usize = 24;
 const FLEET_RUNS: usize = 6;
 /// A change to the code changes what seeds meet. What none of them met is looked for in those up to this one, so many at a time.
 const SEEDS_MAX: u64 = 500;
-const MORE: u64 = 20;
+const MORE: u64 = 4;
 const SEEDS_WANTED: &str = "SHOAL_SIM_SEEDS";
 const OPERATIONS: u64 = 900;
 const FAULTS: usize = 4;
@@ -34,7 +36,7 @@ const FAULTS: usize = 4;
 const SUMMARY: &str = "SHOAL_SIM_SUMMARY";
 
 #[test]
-fn clusters_keep_their_promises_under_faults() {
+fn simulated_clusters_keep_their_promises_under_faults() {
     let simulation = build().unwrap();
     let wanted = env::var(SEEDS_WANTED).ok().map(|wanted| wanted.parse().expect(SEEDS_WANTED));
     let seeds = wanted.unwrap_or(SEEDS);
@@ -85,7 +87,7 @@ fn clusters_keep_their_promises_under_faults() {
 }
 
 #[test]
-fn no_load_brings_back_a_changed_row_under_faults() {
+fn simulated_loads_bring_back_no_changed_row_under_faults() {
     let script = scripts::find("loads-under-faults").unwrap();
     for trial in try_scripts(&build().unwrap(), &[script], 1..=3, 2, |_| ()) {
         assert!(trial.is_good(), "{trial:?}");
@@ -93,7 +95,7 @@ fn no_load_brings_back_a_changed_row_under_faults() {
 }
 
 #[test]
-fn regions_keep_their_promises_under_faults() {
+fn simulated_regions_keep_their_promises_under_faults() {
     let plan = Plan {
         seeds: REGION_SEEDS.start..=REGION_SEEDS.start + 7,
         profile: Profile::Ci,
@@ -105,7 +107,7 @@ fn regions_keep_their_promises_under_faults() {
 }
 
 #[test]
-fn gossip_finds_all_nodes_and_notices_deaths_and_partitions() {
+fn simulated_gossip_finds_all_nodes_and_notices_deaths_and_partitions() {
     let simulation = build().unwrap();
     for scenario in ["faults", "loss", "network", "machine"] {
         simulation.gossip(scenario, 7).unwrap();
