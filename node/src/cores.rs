@@ -59,6 +59,14 @@ impl Cores {
         (3 * self.count()).div_ceil(8)
     }
 
+    /// How many links for small operations it opens to each of so many `peers`. Every link, and every stream that a peer dials, gets a
+    /// core that has no lane. More links would only make their batches smaller.
+    pub(crate) fn links_per_peer(&self, peers: usize) -> usize {
+        // Peers appear one by one while a cluster forms.
+        let ends = 2 * peers.max(2);
+        ((self.count() - self.lanes()) / ends).clamp(1, limits::LINKS_PER_PEER)
+    }
+
     /// Runs a task that takes work from all cores: a link, or a part of a lane. Numbers count from the last core, because the streams
     /// that peers dial begin at the first.
     pub(crate) fn spawn_shared(&self, number: usize, task: impl Future<Output = ()> + Send + 'static) {

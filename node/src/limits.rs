@@ -92,6 +92,8 @@ pub const CROSS_SLOT_READS: usize = 4;
 pub(crate) const QUERY_WORK_BYTES: usize = 1024 * 1024;
 /// The same for the query of a peer, which would have to ask again. It suffices for every output that a message takes.
 pub(crate) const PEER_QUERY_WORK_BYTES: usize = 4 * ATOMIC_BYTES;
+/// Links for small operations to one peer. Each has its own bounds on what waits.
+pub(crate) const LINKS_PER_PEER: usize = 4;
 /// Slow programs, such as scripts, that run at once, each on a thread.
 pub const SLOW_PROGRAMS: usize = 4;
 /// Bytes of the receipts by which a node knows a repeated operation. It drops the oldest beyond them.

@@ -26,6 +26,12 @@ struct Lane {
     promises: Mutex<Promises>,
 }
 
+/// The lane of `vnode` among so many. Fibonacci hashing spreads a node's vnodes evenly, whether they are a range or every n-th.
+#[inline]
+pub(super) fn lane_of(vnode: Vnode, lanes: usize) -> usize {
+    (usize::from(vnode.0.wrapping_mul(40_503)) * lanes) >> u16::BITS
+}
+
 impl Lanes {
     pub(super) fn new(count: usize) -> Self {
         let each = (0..count).map(|_| CachePadded::default()).collect();
@@ -36,10 +42,9 @@ impl Lanes {
         self.each.len()
     }
 
-    /// The lane of `vnode`. Fibonacci hashing spreads a node's vnodes evenly, whether they are a range or every n-th.
     #[inline]
     pub(crate) fn of(&self, vnode: Vnode) -> usize {
-        (usize::from(vnode.0.wrapping_mul(40_503)) * self.count()) >> u16::BITS
+        lane_of(vnode, self.count())
     }
 
     /// Held while a watermark of `vnode` is raised, while a co-owner that rebuilds is told of them, and through a phase of a round of

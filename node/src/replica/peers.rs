@@ -1,25 +1,26 @@
 //! The links to all peers.
 
 mod connect;
+mod link_set;
 mod links;
 mod messages;
 mod slowness;
 
+pub(crate) use link_set::LinkSet;
 pub(crate) use links::Links;
 
 use super::{
-    LinkCounters, LocalReplica, ReplicaError, ReplicaRequest, Replicas,
-    handshake::Identity,
-    transfer::{Transfers, has_references},
+    LinkCounters, LocalReplica, ReplicaError, ReplicaRequest, Replicas, handshake::Identity,
+    transfer::Transfers,
 };
-use crate::{cores::Cores, limits, tls::Tls};
+use crate::{cores::Cores, tls::Tls};
 use arc_swap::ArcSwap;
 use connect::Connector;
 use futures::{FutureExt as _, future::join_all};
 use parking_lot::RwLock;
 use shoal_membership::{Cluster, ClusterView, Env, NodeInfo};
-use shoal_peer::{Link, LinkParts, payload_bytes};
-use shoal_proto::types::{Arrival, Cause, NodeId, PeerLink, ReplicaOp};
+use shoal_peer::{Link, LinkParts};
+use shoal_proto::types::{NodeId, PeerLink};
 use slowness::Slowness;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -45,38 +46,14 @@ pub struct PeersConfig {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum LinkKind {
-    Operations,
+    Operations(usize),
     Bulk,
 }
 
-/// Two links per peer: one for the many small operations, one for what would hold them up.
-#[derive(Clone)]
-pub(crate) struct LinkPair {
-    pub(crate) operations: Arc<Link>,
-    bulk: Arc<Link>,
-}
-
 struct Peer {
-    pair: LinkPair,
-    /// Ends both drivers when the node is no longer wanted.
+    links: Arc<LinkSet>,
+    /// Ends their drivers when the node is no longer wanted.
     _closed: DropGuard,
-}
-
-impl LinkPair {
-    /// Gives `request` to the link that it belongs on.
-    pub(crate) fn submit(&self, request: ReplicaRequest) {
-        let bulky = is_background(&request.op)
-            || payload_bytes(&request.op) > limits::BULK_BYTES
-            || has_references(&request.op)
-            || self.bulk.writes().precede(&request.op);
-        if bulky { self.bulk.submit(request) } else { self.operations.submit(request) }
-    }
-
-    /// Whether a write of `key` is under way on the bulk stream. A batch would overtake it.
-    #[inline]
-    pub(crate) fn has_large_write(&self, key: &[u8]) -> bool {
-        self.bulk.writes().concern(key)
-    }
 }
 
 /// Carries operations to other nodes. Follows the cluster view: a link for every node that is, or may become, an owner.
@@ -149,7 +126,9 @@ impl Peers {
     pub(crate) async fn watch_delays(self: Arc<Self>) {
         let mut slowness = Slowness::default();
         while tokio::time::timeout(SAMPLE, self.shutdown.cancelled()).await.is_err() {
-            let sample = |(node, peer): (&NodeId, &Peer)| (node.clone(), peer.pair.operations.take_delay());
+            let sample = |(node, peer): (&NodeId, &Peer)| {
+                (node.clone(), peer.links.operations.iter().filter_map(|link| link.take_delay()).min())
+            };
             let delays = self.peers.read().iter().map(sample).collect();
             self.cluster.complain_of(&slowness.judge(&delays));
         }
@@ -161,10 +140,10 @@ impl Peers {
             request = replicas.shorten_request(target, request);
         }
         let peers = self.peers.read();
-        let Some(Peer { pair, .. }) = peers.get(target) else {
+        let Some(Peer { links, .. }) = peers.get(target) else {
             return request.done.call(Err(ReplicaError::Unreachable));
         };
-        pair.submit(request);
+        links.submit(&self.cluster.glance(), request);
     }
 
     /// Lets the long collections of requests travel as references to `local`, which answers the questions about them.
@@ -187,7 +166,7 @@ impl Peers {
         let (early, peers) = (self.ahead_of_gossip(&view), self.peers.read());
         let lives = |node: &NodeId| view.nodes().get(node).is_some_and(|it| it.live) || early.contains(node);
         let living = peers.iter().filter(|(node, _)| lives(node));
-        let links = living.flat_map(|(_, Peer { pair, .. })| [&pair.operations, &pair.bulk]);
+        let links = living.flat_map(|(_, peer)| peer.links.all());
         let waits: Vec<_> = links.filter_map(|link| link.writes().answered(timeout)).collect();
         (!waits.is_empty()).then(|| join_all(waits).map(drop))
     }
@@ -199,29 +178,28 @@ impl Peers {
 
     /// Sends the writes that have gathered.
     pub(crate) fn send_gathered(&self) {
-        self.peers.read().values().for_each(|peer| peer.pair.operations.send_gathered());
+        self.peers.read().values().flat_map(|peer| &peer.links.operations).for_each(|it| it.send_gathered());
     }
 
     /// Has a node called soon to which no stream stands: something says that it can be reached, or somebody needs it.
     pub fn call(&self, target: &NodeId) {
-        if let Some(Peer { pair, .. }) = self.peers.read().get(target) {
-            pair.operations.call();
-            pair.bulk.call();
+        if let Some(peer) = self.peers.read().get(target) {
+            peer.links.all().for_each(|link| link.call());
         }
     }
 
     /// Whether operations for `target` would be sent.
     #[must_use]
     pub fn is_up(&self, target: &NodeId) -> bool {
-        self.peers.read().get(target).is_some_and(|peer| peer.pair.operations.is_up())
+        self.peers.read().get(target).is_some_and(|peer| peer.links.is_up())
     }
 
     /// The streams that stand.
     #[must_use]
     pub fn links(&self) -> Vec<PeerLink> {
         let peers = self.peers.read();
-        let each = peers.iter().flat_map(|(node, Peer { pair, .. })| {
-            let ages = [pair.operations.age(), pair.bulk.age()].into_iter().flatten();
+        let each = peers.iter().flat_map(|(node, peer)| {
+            let ages = peer.links.all().filter_map(|link| link.age());
             ages.map(|age| PeerLink { node: node.clone(), dialled: true, age })
         });
         each.collect()
@@ -230,7 +208,7 @@ impl Peers {
     /// How many peers have a stream that stands.
     #[must_use]
     pub fn up_count(&self) -> usize {
-        self.peers.read().values().filter(|peer| peer.pair.operations.is_up()).count()
+        self.peers.read().values().filter(|peer| peer.links.is_up()).count()
     }
 
     /// What was sent to all of them, and who was refused a stream.
@@ -242,19 +220,12 @@ impl Peers {
     /// Operations that wait for an answer or for the wire.
     #[must_use]
     pub fn waiting(&self) -> usize {
-        self.peers
-            .read()
-            .values()
-            .map(|Peer { pair, .. }| pair.operations.waiting() + pair.bulk.waiting())
-            .sum()
+        self.peers.read().values().flat_map(|peer| peer.links.all()).map(|link| link.waiting()).sum()
     }
 
     /// Drops every stream; each is opened again.
     pub fn break_streams(&self) {
-        for Peer { pair, .. } in self.peers.read().values() {
-            pair.operations.break_stream();
-            pair.bulk.break_stream();
-        }
+        self.peers.read().values().flat_map(|peer| peer.links.all()).for_each(|link| link.break_stream());
     }
 
     fn fit_to(&self, view: &Arc<ClusterView>) {
@@ -263,12 +234,15 @@ impl Peers {
         self.gateways.write().retain(|node, _| lives(node) && !wanted.contains(node));
         let mut peers = self.peers.write();
         peers.retain(|node, _| wanted.contains(node));
+        // A peer keeps its number of links, or an operation could overtake another on its key.
+        let count = self.cores.links_per_peer(wanted.len());
         for node in wanted {
             peers.entry(node.clone()).or_insert_with(|| {
                 let closed = self.shutdown.child_token();
-                let [operations, bulk] =
-                    [LinkKind::Operations, LinkKind::Bulk].map(|kind| self.open(&node, kind, closed.clone()));
-                Peer { pair: LinkPair { operations, bulk }, _closed: closed.drop_guard() }
+                let open = |kind| self.open(&node, kind, closed.clone());
+                let operations = (0..count).map(|number| open(LinkKind::Operations(number))).collect();
+                let links = Arc::new(LinkSet::new(operations, open(LinkKind::Bulk), self.cores.lanes()));
+                Peer { links, _closed: closed.drop_guard() }
             });
         }
         self.by_owner.store(Links::new(view.clone(), &peers));
@@ -276,8 +250,9 @@ impl Peers {
 
     fn open(&self, node: &NodeId, kind: LinkKind, closed: CancellationToken) -> Arc<Link> {
         let rng = self.env.rng(&format!("link {node} {kind:?}"));
-        let (link, driver) = Link::new(node.clone(), kind == LinkKind::Bulk, self.parts.clone(), rng);
-        self.cores.spawn_shared(self.opened[kind as usize].fetch_add(1, Relaxed), async move {
+        let is_bulk = kind == LinkKind::Bulk;
+        let (link, driver) = Link::new(node.clone(), is_bulk, self.parts.clone(), rng);
+        self.cores.spawn_shared(self.opened[usize::from(is_bulk)].fetch_add(1, Relaxed), async move {
             tokio::select! {
                 biased;
                 () = closed.cancelled() => {}
@@ -306,21 +281,6 @@ fn returned<'a>(before: &'a ClusterView, now: &'a ClusterView) -> impl Iterator<
         })
     };
     now.nodes().values().filter(|node| node.live).filter(is_new).map(|node| &node.node_id)
-}
-
-/// Whether no client waits for it, and there may be a lot of it.
-fn is_background(op: &ReplicaOp) -> bool {
-    matches!(
-        op,
-        ReplicaOp::RebuildPull { .. }
-            | ReplicaOp::List(_)
-            | ReplicaOp::ListEvictionRecords(_)
-            | ReplicaOp::Fetch { .. }
-            | ReplicaOp::Ghosts { .. }
-            | ReplicaOp::Import(_, Arrival::Comparison { .. })
-            | ReplicaOp::KeepHint { .. }
-            | ReplicaOp::Write { cause: Cause::Round, .. }
-    )
 }
 
 #[cfg(test)]

@@ -1,6 +1,10 @@
 //! Writes that come together, of which other owners are sent many with one message.
 
-use crate::cluster::{TestCluster, at, eventually};
+use crate::{
+    cluster::{TestCluster, at, connect, eventually},
+    processes::Processes,
+};
+use futures::future::join_all;
 use redis::aio::MultiplexedConnection;
 use shoal_proto::types::Consistency;
 
@@ -94,5 +98,37 @@ async fn owners_agree_on_what_several_nodes_write_together() {
         for client in &mut clients {
             eventually("owners agree", async || read(client, Consistency::One, number).await == newest).await;
         }
+    }
+}
+
+/// An owner that returns makes deletions start again under its new generation. By then others hold only the tombstone.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn deletions_count_their_keys_while_an_owner_restarts() {
+    let mut processes = Processes::start_with(3, 0, ["--request-timeout", "20s", "--vnodes", "64"]);
+    processes.all_ready().await;
+    let resp = processes.listen[0].resp;
+    let work = async |client: usize| {
+        let keys = Vec::from_iter((0..KEYS).map(|number| key(client * KEYS + number)));
+        let (mut connection, mut pipeline) = (connect(resp).await, redis::pipe());
+        pipeline.cmd("CL").arg("QUORUM").ignore();
+        keys.iter().for_each(|key| _ = pipeline.set(key, "value").ignore());
+        pipeline.del(&keys);
+        loop {
+            assert_eq!(pipeline.query_async::<(usize,)>(&mut connection).await.unwrap(), (KEYS,));
+        }
+    };
+    let restarts = async {
+        for _ in 0..3 {
+            processes.connected(0).await;
+            processes.running[2].kill();
+            processes.running[2].ended().await;
+            processes.running[2] = processes.serve(2);
+            processes.ready(2).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = restarts => {}
+        _ = join_all((0..4).map(work)) => unreachable!("clients never stop"),
     }
 }

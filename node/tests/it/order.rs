@@ -4,7 +4,7 @@ use crate::{
     cluster::{TestCluster, connect, eventually},
     databases::{ask, check},
     processes::Processes,
-    raw::{Raw, http_get, metric},
+    raw::{Raw, command, http_get, metric},
     rest_client::{JSON, send},
 };
 use shoal_proto::{
@@ -18,12 +18,17 @@ const LARGE: usize = 300_000;
 
 /// Nodes with eight threads that neither give up on a slow owner nor repair a missing copy during a test.
 async fn start(count: usize) -> TestCluster {
+    start_on(count, 8).await
+}
+
+/// The same with so many `threads`, of which the test's runtime has two.
+async fn start_on(count: usize, threads: usize) -> TestCluster {
     let mut cluster = TestCluster::prepare(count, |config| {
         (config.request_timeout, config.read_patience) = (Duration::from_secs(20), Duration::from_secs(5));
         (config.settle_step, config.sampled_reads) = (Duration::from_secs(600), 0);
     });
     for node in 0..count {
-        cluster.nodes[node].options.own_threads = 6;
+        cluster.nodes[node].options.own_threads = threads - 2;
         cluster.start_node(node).await;
     }
     cluster.wait_known().await;
@@ -115,6 +120,37 @@ async fn every_owner_has_a_value_before_the_command_that_tells_of_it() {
             ask(&mut writer, &commands.replace(" k ", &format!(" {key} "))).await;
             assert_eq!(copies(&key), 3, "case {case}");
         }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn several_links_to_a_peer_keep_the_order_of_a_key_and_of_its_events() {
+    const KEYS: usize = 300;
+    let cluster = start_on(3, 16).await;
+    let dialled = || cluster.info(0).links().iter().filter(|link| link.dialled).count();
+    eventually("each peer has two links for operations, and one for bulk", async || dialled() == 6).await;
+    let (mut writer, mut subscriber) = (cluster.connect(0).await, Raw::connect(cluster.resp(1)).await);
+    check(&mut writer, "CONFIG SET notify-keyspace-events E$", "OK").await;
+    subscriber.send(&command(&[b"SUBSCRIBE", b"__keyevent@0__:set"])).await;
+    subscriber.until(":1").await;
+    let (mut writes, value) = (redis::pipe(), "x".repeat(2_000));
+    (0..KEYS).for_each(|number| _ = writes.set(format!("k{number}"), &value));
+    let events = async {
+        let local = cluster.node(1).local();
+        for _ in 0..KEYS {
+            subscriber.until("__keyevent@0__:set").await;
+            subscriber.line().await;
+            let key = Key::new(subscriber.line().await).unwrap();
+            let vnode = local.cluster.view().vnode_of(key.as_bytes()).unwrap();
+            assert!(local.store.peek(vnode, &key, local.now()).is_some(), "the event of {key:?} came first");
+        }
+    };
+    tokio::join!(writes.exec_async(&mut writer), events).0.unwrap();
+
+    let commands =
+        (0..KEYS / 10).map(|n| format!("SET k{n} 1; INCR k{n}; EXPIRE k{n} 1000; CL ALL GET k{n}"));
+    for commands in commands {
+        check(&mut writer, &commands, "OK; 2; 1; 2").await;
     }
 }
 

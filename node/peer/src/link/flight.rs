@@ -17,13 +17,11 @@ type Outcome = Result<Answers, ReplicaError>;
 
 /// Follows up the writes of a batch that an owner did not simply store, whether or not anybody still waits for them.
 pub trait Resend: Send + Sync {
-    /// `outcome` is the owner's answer, or why there is none. Returns the next outcome if it sends the write again under the
-    /// same `fence`.
+    /// `outcome` is the owner's answer, or why there is none. Returns the next outcome if it sends an answered write again.
     fn follow_up(
         &self,
         owner: &NodeId,
         write: (Key, Change),
-        fence: u64,
         outcome: Result<Answer<'_>, ReplicaError>,
     ) -> Option<Resent>;
 }
@@ -77,7 +75,7 @@ impl Flight {
                 if !matches!(answer, Ok(Answer::Written(WriteAnswer { superseded_by: None, .. })))
                     && let Some(op) = op
                     && let Some(write) = ops.written(&op)
-                    && let Some(resent) = resend.follow_up(&owner, write, op.fence, answer)
+                    && let Some(resent) = resend.follow_up(&owner, write, answer)
                 {
                     self.landing.resent.lock().push((place as u16, resent));
                 }

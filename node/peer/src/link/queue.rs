@@ -16,6 +16,7 @@ use crate::{
 use shoal_membership::ClusterView;
 use std::{
     collections::VecDeque,
+    future::poll_fn,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
@@ -257,6 +258,16 @@ impl Link {
         }
     }
 
+    /// Sends what waits, and ends when the peer has served all that the link has now, or after `timeout`. `None` if it has nothing.
+    pub fn drain(&self, timeout: Duration) -> Option<impl Future<Output = ()> + Send + use<>> {
+        (self.waiting() > 0).then_some(())?;
+        let mut awaited = Awaited::default();
+        self.pack(None, timeout, None, |flight, place| awaited.add(&flight.landing, (), place)).ok()?;
+        self.make_due();
+        let landed = poll_fn(move |context| awaited.poll_landed(context));
+        Some(async move { _ = tokio::time::timeout(timeout, landed).await })
+    }
+
     /// Adds `op` to the last batch, or to a new one. Tells `packed` where.
     #[inline]
     fn pack(
@@ -275,7 +286,10 @@ impl Link {
             return Err(ReplicaError::Overloaded);
         };
         *timeout = needed.max(*timeout);
-        let Some(op) = op else { return Ok(()) };
+        let Some(op) = op else {
+            packed(flight, 0);
+            return Ok(());
+        };
         slot.grow(op.payload_bytes());
         if op.action.is_write() && slot.write.is_none() {
             slot.write = Some(self.outstanding.writes.begin_on(None));

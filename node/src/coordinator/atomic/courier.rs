@@ -112,7 +112,8 @@ impl Courier {
     fn send_together(&mut self, sent: Sent, address: Address, now: Now) -> Sending {
         let Envelope { ref view, deadline } = sent.envelope;
         let links = self.leader.replicas.peers.links_of(view);
-        let link = links.to(sent.owner).map(|pair| &pair.operations).filter(|link| link.takes_reads());
+        let link =
+            links.to(sent.owner).map(|it| it.of(sent.messages[0].vnode())).filter(|link| link.takes_reads());
         let (messages, count) = (sent.messages.iter().map(Message::as_sent), sent.messages.len());
         let packed = link.filter(|_| is_small(&sent.messages[0])).and_then(|link| {
             let op = link.pack_round(view, messages, &mut self.packed)?;

@@ -103,8 +103,8 @@ impl Forwarding<'_> {
         } else {
             let can_ask = |it: &u16| view.my_index() == Some(*it) || links.to(*it).is_some();
             let has_successor = owners.iter().any(|it| it != leader && can_ask(it));
-            let (pair, until) = (links.to(*leader)?, self.until(self.began, has_successor));
-            pair.submit(self.request(reply.expect(place, until)));
+            let (to_leader, until) = (links.to(*leader)?, self.until(self.began, has_successor));
+            to_leader.submit(view, self.request(reply.expect(place, until)));
         }
         Some(*leader)
     }

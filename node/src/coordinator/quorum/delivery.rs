@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use shoal_membership::{ClusterView, hooks::sometimes};
 use shoal_peer::{
     Link, Resend, Resent,
-    batch::{Action, Answer, Change, Touch, fence},
+    batch::{Action, Answer, Change, Touch},
 };
 use shoal_proto::types::{Cause, Entry, Key, NodeId, Refusal, ReplicaAnswer, ReplicaOp, Vnode, WriteAnswer};
 use std::sync::Arc;
@@ -99,7 +99,6 @@ impl Resend for Deliveries {
         &self,
         node: &NodeId,
         (key, change): (Key, Change),
-        sent_under: u64,
         outcome: Result<Answer<'_>, ReplicaError>,
     ) -> Option<Resent> {
         match (outcome, &change) {
@@ -116,8 +115,7 @@ impl Resend for Deliveries {
                 let view = self.replicas.local.cluster.view();
                 let (owner, vnode) = (view.record()?.index_of(node)?, view.vnode_of(key.as_bytes())?);
                 let resent = self.send_later(Address { view: &view, vnode, owner, key: &key }, change);
-                // Only answers under one fence count together.
-                (outcome.is_ok() && fence(&view, vnode) == sent_under).then_some(resent)
+                outcome.is_ok().then_some(resent)
             }
         }
     }
@@ -206,16 +204,17 @@ impl Replicas {
 pub(super) fn in_batch<'l, 'a>(
     links: &'l Links,
     owner: u16,
-    key: &[u8],
+    (vnode, key): (Vnode, &[u8]),
     action: Action<'a>,
 ) -> Option<(&'l Link, Action<'a>)> {
     let bytes = match action {
         Action::Write { value: body, .. } | Action::Query { message: body, .. } => body.len(),
         _ => 0,
     };
-    let pair =
+    let set =
         links.to(owner).filter(|it| key.len() + bytes <= limits::BULK_BYTES && !it.has_large_write(key))?;
-    Some((&pair.operations, pair.operations.packed(action)?))
+    let link = set.of(vnode);
+    Some((link, link.packed(action)?))
 }
 
 /// Whether an owner let the request's own deadline pass. That is no failure: the request ends now either way, and must say that it

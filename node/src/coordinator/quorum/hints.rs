@@ -160,7 +160,9 @@ impl Hints {
             let Some((last, _)) = batch.last() else { return };
             after = Some(last.clone());
             let (outcomes, mut settled) = mpsc::channel(limits::HINTS_IN_FLIGHT);
-            for (key, entry) in batch {
+            // A deletion that was just refused is probably being repeated. It must find the value itself, to count it.
+            let is_due = |(key, entry): &(Key, Entry)| !entry.rank().dead || !self.is_new(target, key);
+            for (key, entry) in batch.into_iter().filter(is_due) {
                 self.send(target, key, entry, replicas, cluster, outcomes.clone());
             }
             drop(outcomes);
@@ -171,6 +173,11 @@ impl Hints {
             }
             tries -= u32::from(!answered);
         }
+    }
+
+    fn is_new(&self, target: &NodeId, key: &Key) -> bool {
+        let targets = self.targets.lock();
+        targets.get(target).and_then(|kept| kept.hints.get(key)).is_some_and(|it| it.stored.elapsed() < ROUND)
     }
 
     /// Past the window a hint is not worth its memory.

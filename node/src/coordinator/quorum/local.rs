@@ -292,12 +292,12 @@ impl Coordinator {
         let (links, timeout) = (self.replicas.peers.links_of(view), self.config.live.request_timeout());
         let (action, fence) = (change.action(false), fence(view, vnode));
         for owner in view.co_owners(vnode) {
-            let is_gathered = action.and_then(|it| in_batch(&links, owner, key.as_bytes(), it)).is_some_and(
-                |(link, action)| {
+            let is_gathered = action
+                .and_then(|it| in_batch(&links, owner, (vnode, key.as_bytes()), it))
+                .is_some_and(|(link, action)| {
                     link.gather(&Op { vnode, fence, key: key.as_bytes(), action }, timeout, &self.resend)
                         .is_ok()
-                },
-            );
+                });
             if !is_gathered {
                 drop(self.deliveries.send_later(Address { view, vnode, owner, key }, change.clone()));
             }

@@ -1,6 +1,6 @@
 //! The links to the members of one view, by their place in the owner table. A batch finds them without a lock or a name.
 
-use super::{LinkPair, Peer, Peers};
+use super::{LinkSet, Peer, Peers};
 use arc_swap::Guard;
 use shoal_membership::ClusterView;
 use shoal_proto::types::NodeId;
@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 pub(crate) struct Links {
     view: Arc<ClusterView>,
-    members: Vec<Option<LinkPair>>,
+    members: Vec<Option<Arc<LinkSet>>>,
     /// Whether each member stands in this node's zone.
     near: Vec<bool>,
 }
@@ -16,7 +16,7 @@ pub(crate) struct Links {
 impl Links {
     pub(super) fn new(view: Arc<ClusterView>, peers: &BTreeMap<NodeId, Peer>) -> Arc<Self> {
         let members =
-            view.members().iter().map(|member| Some(peers.get(&member.node_id)?.pair.clone())).collect();
+            view.members().iter().map(|member| Some(peers.get(&member.node_id)?.links.clone())).collect();
         let zones = || view.record().into_iter().flat_map(|record| record.members()).map(|it| &it.zone);
         let own = view.my_index().and_then(|me| zones().nth(me.into()));
         let near = zones().map(|zone| Some(zone) == own).collect();
@@ -34,10 +34,10 @@ impl Links {
         &self.view
     }
 
-    /// The links to the member at `owner`, if a stream to it stands.
+    /// The links to the member at `owner`, if their streams stand.
     #[inline]
-    pub(crate) fn to(&self, owner: u16) -> Option<&LinkPair> {
-        self.members[usize::from(owner)].as_ref().filter(|pair| pair.operations.is_up())
+    pub(crate) fn to(&self, owner: u16) -> Option<&LinkSet> {
+        self.members[usize::from(owner)].as_deref().filter(|links| links.is_up())
     }
 }
 

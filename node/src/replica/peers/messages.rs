@@ -1,10 +1,11 @@
 //! Carries published messages and calls, which gateways receive as well as members.
 
-use super::{LinkKind, LinkPair, Peer, Peers};
+use super::{LinkKind, Peer, Peers};
 use crate::{
     limits,
     replica::{Done, ReplicaRequest},
 };
+use futures::future::join_all;
 use shoal_membership::ClusterView;
 use shoal_peer::{
     Link,
@@ -23,7 +24,7 @@ impl Peers {
         let peers = self.peers.read();
         let doubted = peers.iter().filter(|(node, _)| view.nodes().get(*node).is_none_or(|it| !it.live));
         let shown = doubted
-            .filter(|(_, peer)| peer.pair.operations.age().is_some_and(|age| age < limits::FRESH_STREAM));
+            .filter(|(_, peer)| peer.links.operations[0].age().is_some_and(|age| age < limits::FRESH_STREAM));
         shown.map(|(node, _)| node.clone()).collect()
     }
 
@@ -31,9 +32,8 @@ impl Peers {
     pub(crate) async fn publish(&self, target: &NodeId, batch: MessageBatch) -> bool {
         let (link, deadline) =
             (self.link_for(target, batch.bytes()), Instant::now() + limits::PUBSUB_PATIENCE);
-        if let Some(answered) = self.writes_beside(target, &link) {
-            answered.await;
-        }
+        let earlier = self.peers.read().get(target).map(|peer| peer.links.changes_beside(&link));
+        join_all(earlier.unwrap_or_default()).await;
         await_stream(&link, deadline).await;
         let (tell, told) = oneshot::channel();
         let done = Done::new(move |outcome| drop(tell.send(outcome)));
@@ -64,17 +64,9 @@ impl Peers {
         self.link_for(target, bytes).send_call(call, timeout)
     }
 
-    /// Waits for the writes on the other link to `target`. A message often tells of one, and must not overtake it.
-    fn writes_beside(&self, target: &NodeId, link: &Arc<Link>) -> Option<impl Future<Output = ()> + use<>> {
-        let peers = self.peers.read();
-        let LinkPair { operations, bulk } = &peers.get(target)?.pair;
-        let other = if Arc::ptr_eq(link, bulk) { operations } else { bulk };
-        other.writes().answered(limits::ORDER_PATIENCE)
-    }
-
     fn link_for(&self, target: &NodeId, bytes: usize) -> Arc<Link> {
-        if let Some(Peer { pair, .. }) = self.peers.read().get(target) {
-            return if bytes > limits::BULK_BYTES { pair.bulk.clone() } else { pair.operations.clone() };
+        if let Some(Peer { links, .. }) = self.peers.read().get(target) {
+            return if bytes > limits::BULK_BYTES { links.bulk.clone() } else { links.operations[0].clone() };
         }
         let open = || {
             let closed = self.shutdown.child_token();

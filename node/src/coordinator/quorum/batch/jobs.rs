@@ -14,8 +14,8 @@ use crate::{
     replica::item,
 };
 use shoal_membership::hooks::sometimes;
-use shoal_peer::batch::{Change, Touch, fence};
-use shoal_proto::types::{Consistency, Entry, KeyEvent, Program, Tag, Value};
+use shoal_peer::batch::{Change, Touch};
+use shoal_proto::types::{Consistency, Entry, KeyEvent, Program, Tag, Value, WriteAnswer};
 use std::sync::Arc;
 
 /// What a request does with its key.
@@ -43,8 +43,9 @@ pub(super) struct History {
     /// A deletion that names no level may fall back to ONE, and has.
     may_degrade: bool,
     is_degraded: bool,
-    /// A deletion is under its second tag, and the first has found a value.
+    /// A deletion is under its second tag.
     is_repeated: bool,
+    /// Some attempt at a deletion has found a value. A later one finds only its tombstone there.
     was_live: bool,
     /// The write leaves the expiry as it was, which is no event.
     keeps_expiry: bool,
@@ -173,7 +174,7 @@ impl Driver<'_, '_> {
     fn may_touch(&self) -> bool {
         let (coordinator, links, vnode) = (self.batch.coordinator, self.links(), self.request.vnode);
         let takes = |owner| {
-            links.to(owner).is_some_and(|it| it.operations.takes_touches() && !it.has_large_write(self.key()))
+            links.to(owner).is_some_and(|it| it.of(vnode).takes_touches() && !it.has_large_write(self.key()))
         };
         coordinator.regions().is_none()
             && !coordinator.replicas.local.store.has_flash()
@@ -249,11 +250,7 @@ impl Driver<'_, '_> {
                 self.find_tag();
             }
             // What the owners have told of their tags holds only under the fence under which they did.
-            _ if fence(self.view(), self.request.vnode)
-                != fence(&coordinator.cluster.glance(), self.request.vnode) =>
-            {
-                self.restart_read();
-            }
+            _ if !self.keeps_fence() => self.restart_read(),
             _ => self.write_new(),
         }
     }
@@ -370,13 +367,13 @@ impl Driver<'_, '_> {
             (Job::Set(..) | Job::Delete, Err(_)) if needs_another_tag(&result, level, options) => {
                 return self.find_tag();
             }
-            (Job::Delete, Ok(outcome))
+            (Job::Delete, Ok(_))
                 if !history.is_repeated
                     && !history.is_degraded
                     && is_outranked_by_value(&result, level, options) =>
             {
                 sometimes("deletion repeated above a value");
-                (history.is_repeated, history.was_live) = (true, outcome.was_live);
+                history.is_repeated = true;
                 return self.find_tag();
             }
             // A deletion that only one owner knows of may be outlived by the value, so it is flagged.
@@ -437,6 +434,12 @@ impl Driver<'_, '_> {
 }
 
 impl super::Request {
+    /// Notes the answer of an owner to any of its attempts at a write.
+    #[inline]
+    pub(super) fn note_written(&mut self, answer: &WriteAnswer) {
+        self.history.was_live |= answer.was_live && matches!(self.job, Job::Delete);
+    }
+
     #[inline]
     pub(super) fn read_level(&self) -> Consistency {
         self.history.read_level.unwrap_or(self.level)

@@ -28,7 +28,7 @@ use shoal_membership::{
     ClusterView,
     hooks::{crash_point, sometimes},
 };
-use shoal_peer::Awaited;
+use shoal_peer::{Awaited, batch::fence};
 use shoal_proto::types::{Consistency, Key, Output, UnixMicros, Value, Vnode};
 use std::{future::poll_fn, sync::Arc, task::Poll, time::Duration};
 use tokio::time::{Instant, timeout};
@@ -63,8 +63,8 @@ struct Shared<'a> {
     /// The answers that come in the batches of links.
     awaited: Awaited<Asked>,
     loading: Option<Box<flash::Loading>>,
-    /// Whatever else requests wait for.
-    tasks: Option<FuturesUnordered<BoxFuture<'a, (Asked, Then<'a>)>>>,
+    /// Whatever else requests wait for, each with the number of its request.
+    tasks: Option<FuturesUnordered<BoxFuture<'a, (usize, Then<'a>)>>>,
     waiting: usize,
     /// Requests that have not yet earned their part of the budget for hedging.
     unearned: usize,
@@ -306,19 +306,15 @@ impl<'a> Batch<'a> {
         self.looked_at = 0;
         self.prefetch_for_writes();
         self.count_loaded();
-        for (asked, then) in ended {
-            if let Some(mut driver) = self.driver_of(asked) {
-                then(&mut driver);
-            }
+        for (number, then) in ended {
+            then(&mut self.driver(number));
         }
         while let Some(landed) = self.shared.awaited.try_next() {
             for (asked, place, answer) in landed.answers() {
-                match self.driver_of(asked) {
-                    Some(mut driver) if matches!(driver.request.stage, Stage::Reading(_)) => {
-                        driver.on_read_answer(asked, answer);
-                    }
-                    Some(mut driver) => driver.on_write_answer(asked, answer, || landed.resent(place)),
-                    None => {}
+                let mut driver = self.driver(asked.request.into());
+                match driver.request.stage {
+                    Stage::Reading(_) if driver.awaits(asked) => driver.on_read_answer(asked, answer),
+                    _ => driver.on_write_answer(asked, answer, || landed.resent(place)),
                 }
             }
         }
@@ -355,7 +351,7 @@ impl<'a> Batch<'a> {
     /// The request that still waits for the answer to `asked`.
     #[inline]
     fn driver_of(&mut self, asked: Asked) -> Option<Driver<'_, 'a>> {
-        Some(self.driver(asked.request.into())).filter(|it| it.request.attempt == asked.attempt)
+        Some(self.driver(asked.request.into())).filter(|it| it.awaits(asked))
     }
 }
 
@@ -447,6 +443,12 @@ impl<'a> Driver<'_, 'a> {
         Asked { request: self.number as u16, attempt: self.request.attempt, place: place as u8, with_payload }
     }
 
+    /// Whether `asked` belongs to its current attempt.
+    #[inline]
+    fn awaits(&self, asked: Asked) -> bool {
+        self.request.attempt == asked.attempt
+    }
+
     /// Goes on to `stage`. What it has waited for until now counts no longer.
     #[inline]
     fn enter(&mut self, stage: Stage) -> Stage {
@@ -497,9 +499,23 @@ impl<'a> Driver<'_, 'a> {
         then: impl FnOnce(&mut Driver<'_, 'a>, T) + Send + 'a,
     ) {
         let asked = self.asked(0, false);
+        self.on_any_output(task, move |driver, output| {
+            if driver.awaits(asked) {
+                then(driver, output);
+            }
+        });
+    }
+
+    /// Runs `then` with the output of `task`, in whatever stage the request is.
+    fn on_any_output<T: Send + 'a>(
+        &mut self,
+        task: impl Future<Output = T> + Send + 'a,
+        then: impl FnOnce(&mut Driver<'_, 'a>, T) + Send + 'a,
+    ) {
+        let number = self.number;
         let task = task.map(move |output| {
             let then: Then<'a> = Box::new(move |driver| then(driver, output));
-            (asked, then)
+            (number, then)
         });
         self.batch.tasks.get_or_insert_default().push(task.boxed());
     }
@@ -530,6 +546,12 @@ impl<'a> Driver<'_, 'a> {
     /// Whether more is known of the cluster than when its attempt began. Otherwise another one would be refused again.
     fn is_outdated(&self) -> bool {
         !Arc::ptr_eq(self.view(), &self.batch.coordinator.cluster.glance())
+    }
+
+    /// Whether the fence of its attempt is still the newest.
+    fn keeps_fence(&self) -> bool {
+        let vnode = self.request.vnode;
+        fence(self.view(), vnode) == fence(&self.batch.coordinator.cluster.glance(), vnode)
     }
 
     /// Begins another attempt at a write, or else at its read, because an owner knew better. `situation` names that.

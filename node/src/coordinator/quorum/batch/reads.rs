@@ -123,7 +123,8 @@ impl Driver<'_, '_> {
         let rank = |place: &usize| {
             let owner = owners[*place];
             // A query keeps to the owner that the rounds of this node's edits wait for.
-            let is_leaving = !is_query && links.to(owner).is_some_and(|it| it.operations.is_leaving());
+            let is_leaving =
+                !is_query && links.to(owner).is_some_and(|it| it.of(self.request.vnode).is_leaving());
             (
                 Some(owner) == view.my_index(),
                 !view.member(owner).live,
@@ -206,7 +207,7 @@ impl Driver<'_, '_> {
         };
         let links = self.request.links.as_ref().unwrap_or(&self.batch.links);
         let (vnode, key) = (self.request.vnode, self.request.key.of(&self.batch.bytes));
-        in_batch(links, owner, key, action).is_some_and(|(link, action)| {
+        in_batch(links, owner, (vnode, key), action).is_some_and(|(link, action)| {
             let op = Op { vnode, fence: fence(links.view(), vnode), key, action };
             link.ask(&op, left, &coordinator.resend, (&mut self.batch.awaited, asked)).is_ok()
         })

@@ -143,7 +143,9 @@ impl Driver<'_, '_> {
             // The keyspace event of a value that has expired depends on what it replaces, and a batch over gRPC does not tell.
             let action =
                 action.filter(|it| !matches!(it, Action::Write { expires_at: Some(at), .. } if *at <= now));
-            if let Some((link, action)) = action.and_then(|it| in_batch(links, owner, key.as_bytes(), it)) {
+            if let Some((link, action)) =
+                action.and_then(|it| in_batch(links, owner, (vnode, key.as_bytes()), it))
+            {
                 let op = Op { vnode, fence: fence(view, vnode), key: key.as_bytes(), action };
                 let sent = match is_awaited {
                     true => link.ask(&op, left, &coordinator.resend, (&mut self.batch.awaited, asked)),
@@ -158,20 +160,20 @@ impl Driver<'_, '_> {
             let mut told = coordinator.deliveries.send(to, change.clone(), cause, self.deadline());
             match told.try_recv() {
                 Ok(outcome) => is_stale |= self.hear_write(&mut writing.attempt, place, outcome),
-                Err(_) if is_awaited => self.await_delivery(place, told),
+                Err(_) if is_awaited => self.await_delivery(asked, told),
                 Err(_) => {}
             }
         }
         is_stale
     }
 
-    fn await_delivery(&mut self, place: usize, told: Resent) {
+    fn await_delivery(&mut self, asked: Asked, told: Resent) {
         // A delivery that was dropped has closed its channel.
         let told = async move { told.await.unwrap_or(Err(ReplicaError::Overloaded)) };
-        self.on_output(told, move |driver, outcome| driver.on_write_outcome(place, outcome));
+        self.on_any_output(told, move |driver, outcome| driver.on_write_outcome(asked, outcome));
     }
 
-    /// Acts on the answer that has come in a batch. If it says too little, the link has `resent` the write.
+    /// Acts on the answer that has come in a batch, perhaps to an earlier attempt. If it says too little, the link has `resent` the write.
     #[inline]
     pub(super) fn on_write_answer(
         &mut self,
@@ -179,33 +181,45 @@ impl Driver<'_, '_> {
         answer: Result<Answer<'_>, ReplicaError>,
         resent: impl FnOnce() -> Option<Resent>,
     ) {
-        let (Stage::Writing(writing), place) = (&mut self.request.stage, asked.place.into()) else { return };
+        let is_awaited = self.awaits(asked);
         match answer {
             Ok(Answer::Written(answer)) => {
-                writing.attempt.count(place, answer);
-                self.proceed_write(false);
+                self.request.note_written(&answer);
+                if let (Stage::Writing(writing), true) = (&mut self.request.stage, is_awaited) {
+                    writing.attempt.count(asked.place.into(), answer);
+                    self.proceed_write(false);
+                }
             }
-            Ok(_) => match resent() {
-                Some(told) => self.await_delivery(place, told),
-                None if self.is_outdated() => self.proceed_write(true),
-                None => self.on_write_outcome(place, Err(ReplicaError::Unreachable)),
-            },
-            Err(error) => self.on_write_outcome(place, Err(error)),
+            Ok(_) if !self.request.is_running() => {}
+            Ok(_) => {
+                let is_resent = resent().map(|told| self.await_delivery(asked, told)).is_some();
+                match () {
+                    () if !is_awaited || (is_resent && self.keeps_fence()) => {}
+                    // Only answers under one fence count together.
+                    () if self.is_outdated() => self.proceed_write(true),
+                    () => self.on_write_outcome(asked, Err(ReplicaError::Unreachable)),
+                }
+            }
+            Err(error) => self.on_write_outcome(asked, Err(error)),
         }
     }
 
-    fn on_write_outcome(&mut self, place: usize, outcome: ReplicaResult) {
-        let Some(mut writing) = self.take_writing() else { return };
-        let is_stale = self.hear_write(&mut writing.attempt, place, outcome);
-        self.request.stage = Stage::Writing(writing);
-        self.proceed_write(is_stale);
+    fn on_write_outcome(&mut self, asked: Asked, outcome: ReplicaResult) {
+        if let Some(mut writing) = self.awaits(asked).then(|| self.take_writing()).flatten() {
+            let is_stale = self.hear_write(&mut writing.attempt, asked.place.into(), outcome);
+            self.request.stage = Stage::Writing(writing);
+            self.proceed_write(is_stale);
+        } else if let Ok(ReplicaAnswer::Write(answer)) = outcome {
+            self.request.note_written(&answer);
+        }
     }
 
     /// Counts an outcome. Returns whether the attempt has turned out stale.
     #[inline]
-    fn hear_write(&self, attempt: &mut Write, place: usize, outcome: ReplicaResult) -> bool {
+    fn hear_write(&mut self, attempt: &mut Write, place: usize, outcome: ReplicaResult) -> bool {
         let mut may_start = false;
         match &outcome {
+            Ok(ReplicaAnswer::Write(answer)) => self.request.note_written(answer),
             Ok(ReplicaAnswer::Refused(Refusal::StaleStamp { .. })) if self.is_outdated() => return true,
             Ok(ReplicaAnswer::Refused(Refusal::Sealed { .. })) => {
                 self.batch.coordinator.metrics.sealed_writes.inc(self.write_level());
