@@ -480,9 +480,9 @@ impl Member {
         epoch: UnixMillis,
     ) -> Self {
         let (name, ip) = (config.node_id.clone(), config.listen.grpc.ip());
-        // Most nodes have one to four lanes. The others have enough cores for several links to a peer.
+        // Most nodes have one to four lanes. The others have enough cores for four links to each of ten peers.
         let mut threads = options.stream(&format!("threads of {name}"));
-        start.own_threads = if threads.random_ratio(1, 5) { 39 } else { threads.random_range(0..10) };
+        start.own_threads = if threads.random_ratio(1, 6) { 127 } else { threads.random_range(0..10) };
         if let Some(plan) = options.flash() {
             let device = Arc::new(SimulatedDisk::new(plan.disk, options.stream(&format!("disk of {name}"))));
             start.flash = Some(FlashConfig { device, size: plan.disk.size(), write_rate: None });
