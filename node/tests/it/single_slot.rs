@@ -184,3 +184,18 @@ async fn a_database_outlives_the_death_of_each_node_and_comes_back_from_a_backup
         .await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn plain_commands_may_exceed_one_operation() {
+    let cluster = start(3, &[1]).await;
+    let client = &mut cluster.connect(0).await;
+    let (keys, value) = ("k0 k1 k2 k3 k4", "v".repeat(2 << 20));
+    check(client, "SELECT 1", "OK").await;
+    for (key, len) in keys.split(' ').zip(1..) {
+        check(client, &format!("SET {key} {value}; RPUSH list {value}"), &format!("OK; {len}")).await;
+    }
+    let values = format!("[{}]", [value.as_str(); 5].join(" "));
+    assert!(ask(client, &format!("MGET {keys}")).await == values);
+    assert!(ask(client, "INCR n; LRANGE list 0 -1; INCR n").await == format!("1; {values}; 2"));
+    check(client, &format!("EXISTS {keys} missing; DEL {keys} missing; EXISTS {keys}"), "5; 5; 0").await;
+}

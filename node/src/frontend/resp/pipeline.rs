@@ -5,6 +5,7 @@ pub(super) mod edits;
 pub(super) mod hold;
 mod keys;
 pub(super) mod overlap;
+mod oversized;
 pub(super) mod run;
 mod runs;
 pub(super) mod series;

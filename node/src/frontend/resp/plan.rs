@@ -50,6 +50,8 @@ pub(super) struct Terms {
     pub(super) is_ordered: bool,
     /// The program may compute for milliseconds.
     pub(super) is_slow: bool,
+    /// What an ordinary database would do. It stands in for such an operation whose values or answer turn out too large.
+    pub(super) plain: Option<Box<Plan>>,
     /// The command's name.
     pub(super) name: &'static str,
 }
@@ -117,6 +119,7 @@ impl Plan {
             is_batchable: false,
             is_ordered: false,
             is_slow: false,
+            plain: None,
             name: "",
         };
         Self { commands, tracked: false, terms }

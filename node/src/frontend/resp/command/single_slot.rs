@@ -49,7 +49,12 @@ pub(super) fn lead(
         && key_bytes <= limits::ROUND_KEY_BYTES
         && program.bytes() <= limits::ATOMIC_BYTES - limits::ROUND_KEY_BYTES / 4;
     if fits {
-        *plan = Plan::one(Command::Perform(Arc::new(program), None), Answer::performed);
+        let led = Plan::one(Command::Perform(Arc::new(program), None), Answer::performed);
+        let plain = std::mem::replace(plan, led);
+        // One string always fits an operation.
+        if matches!(plain.commands, Commands::Many(_) | Commands::One(Command::Query(_))) {
+            plan.terms.plain = Some(Box::new(plain));
+        }
     }
     Ok(fits)
 }

@@ -48,7 +48,12 @@ impl Edits {
         let (results, outcomes, took) = dispatcher.perform_each(&self.requests, began).await;
         let (now, mut answers) = (dispatcher.now(), Vec::with_capacity(results.len()));
         for ((request, terms), result) in self.requests.iter().zip(&self.terms).zip(results) {
-            let answer = terms.answer(result.map(Reply::Performed), now);
+            let answer = match result.map(Reply::Performed) {
+                result if terms.is_oversized(&result) => {
+                    Box::pin(terms.answer_in_any_size(dispatcher, result)).await
+                }
+                result => terms.answer(result, now),
+            };
             let key = request.program.keys.first().map(|named| &named.key);
             frontend.log_reply(client, terms.name, key, &answer);
             if took >= limits::SLOW_COMMAND {

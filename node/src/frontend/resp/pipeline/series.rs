@@ -126,7 +126,8 @@ impl Series {
     pub(in crate::frontend::resp) async fn one_by_one(self, backend: &dyn Backend) -> Answer {
         let mut answers = Vec::with_capacity(self.0.len());
         for (command, terms) in self.0 {
-            answers.push(terms.answer(backend.execute(command, terms.options).await, backend.now()));
+            answers
+                .push(terms.answer_in_any_size(backend, backend.execute(command, terms.options).await).await);
         }
         Answer::Each(answers)
     }

@@ -25,12 +25,13 @@ impl Plan {
     }
 
     fn move_keys(&mut self, to: Keyspace, moved: impl Fn(&Key) -> MovedKey) -> Result<(), KeyTooLong> {
-        match &mut self.commands {
+        let plain = self.terms.plain.iter_mut().map(|plain| &mut plain.commands);
+        plain.chain([&mut self.commands]).try_for_each(|commands| match commands {
             Commands::One(command) => relocate(command, to, &moved),
             Commands::Many(commands) => {
                 commands.iter_mut().try_for_each(|command| relocate(command, to, &moved))
             }
-        }
+        })
     }
 }
 

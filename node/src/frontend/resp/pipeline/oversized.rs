@@ -1,0 +1,52 @@
+//! Runs a command of a single-slot database as an ordinary database would, if its values or its answer exceed one atomic operation.
+
+use crate::{
+    coordinator::CoordinatorError,
+    frontend::{
+        Reply,
+        resp::{
+            Backend,
+            plan::{
+                Commands, Plan, Terms,
+                answer::{Answer, Gathering},
+            },
+        },
+    },
+};
+use futures::StreamExt as _;
+use std::sync::Arc;
+
+impl Terms {
+    /// Whether the plain plan has to take over after `result`. The operation has then changed nothing.
+    #[inline]
+    pub(super) fn is_oversized<T>(&self, result: &Result<T, CoordinatorError>) -> bool {
+        self.plain.is_some() && matches!(result, Err(CoordinatorError::TooLarge(_)))
+    }
+
+    /// The answer to the command whose operation has had `result`. Nothing else of its connection may be under way.
+    pub(super) async fn answer_in_any_size(
+        &self,
+        backend: &dyn Backend,
+        result: Result<Reply, CoordinatorError>,
+    ) -> Answer {
+        let Some(plain) = self.plain.as_ref().filter(|_| self.is_oversized(&result)) else {
+            return self.answer(result, backend.now());
+        };
+        let Plan { commands, terms, .. } = Plan::clone(plain);
+        let terms = Self { translate: terms.translate, plain: None, ..self.clone() };
+        match commands {
+            Commands::One(command) => {
+                terms.answer(backend.execute(command, terms.options).await, backend.now())
+            }
+            Commands::Many(commands) => {
+                let mut gathering = Gathering::new(commands.len(), &Arc::default());
+                let each = commands.into_iter().enumerate().map(|(index, it)| (index, it, terms.options));
+                let mut results = backend.execute_each(each.collect());
+                while let Some((index, result)) = results.next().await {
+                    gathering.add(index, terms.answer(result, backend.now()));
+                }
+                gathering.finish().0
+            }
+        }
+    }
+}
