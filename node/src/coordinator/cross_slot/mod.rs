@@ -180,9 +180,18 @@ impl CrossSlot<'_> {
         needs_room: bool,
         deadline: Instant,
     ) -> Result<bool, CoordinatorError> {
-        let program =
-            replace::program(key.clone(), read.value.as_ref().and(read.outcome.revision), item, needs_room);
-        Ok(self.coordinator.perform_by(Arc::new(program), None, deadline).await? == Output::Integer(1))
+        let perform = |program| self.coordinator.perform_by(Arc::new(program), None, deadline);
+        let base = read.outcome.revision.zip(read.value.as_ref());
+        let patch =
+            base.zip(item).and_then(|(base, item)| replace::patch(key.clone(), base, item, needs_room));
+        // The leader of an older release takes only whole values.
+        if let Some(patch) = patch
+            && let Output::Integer(stored) = perform(patch).await?
+        {
+            return Ok(stored == 1);
+        }
+        let whole = replace::program(key.clone(), base.map(|(revision, _)| revision), item, needs_room);
+        Ok(perform(whole).await? == Output::Integer(1))
     }
 
     /// Restores what `step` has replaced. It has a timeout of its own, since the command may have used up its time.

@@ -56,6 +56,12 @@ impl Collection {
         fits.then_some(Self { value_type: self.value_type, key_expiry: self.key_expiry, ..filled })
     }
 
+    /// Whether it is a version of `base` that has kept most of its nodes.
+    #[must_use]
+    pub fn shares_most_with(&self, base: &Self) -> bool {
+        self.value_type == base.value_type && self.gaps_in(base).1 < self.size() / 2
+    }
+
     /// What `base` lacks of this collection, leaf by leaf, and about its bytes. It skips the nodes that both share.
     #[must_use]
     pub fn gaps_in(&self, base: &Self) -> (Vec<Gap>, usize) {
