@@ -82,7 +82,7 @@ pub const ATOMIC_BATCH: usize = 256;
 pub const ATOMIC_KEY_BYTES: usize = 512 * 1024;
 /// About the least that a patch takes. No smaller value is compared with its base.
 pub(crate) const PATCH_BYTES: usize = 64;
-/// Unused: an edit travels as a patch whenever that is shorter.
+/// A string up to this size travels whole, and so does a renamed value. A patch would cost its owners more than it saves.
 pub const UNPATCHED_BYTES: usize = 1024;
 /// Values that a command on several hash slots fetches, together.
 pub const CROSS_SLOT_BYTES: usize = 64 * 1024 * 1024;

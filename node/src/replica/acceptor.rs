@@ -212,9 +212,11 @@ impl LocalReplica {
             return Ok(Vec::new());
         }
         let edits = accept.patches.iter().map(|patch| {
-            let held = self.store.peek(accept.vnode, &patch.key, now);
-            let base =
-                held.filter(|held| held.version() == patch.base || mutant::active("patch_any_base"))?;
+            let is_base = |key, held: &Entry| patch.builds_on(key, held) || mutant::active("patch_any_base");
+            let base_at = |key| self.store.peek(accept.vnode, key, now).filter(|held| is_base(key, held));
+            // The value may have been renamed.
+            let base = base_at(&patch.key)
+                .or_else(|| keys(accept).filter(|it| **it != patch.key).find_map(base_at))?;
             Some((patch.key.clone(), patch.apply(&base, accept.ballot.tag)?))
         });
         edits
@@ -374,6 +376,14 @@ impl LocalReplica {
 /// The keys that a round stores.
 pub(super) fn keys(accept: &Accept) -> impl Iterator<Item = &Key> + Clone {
     accept.entries.iter().map(|(key, _)| key).chain(accept.patches.iter().map(|patch| &patch.key))
+}
+
+/// `edits` with the oversized collections last. A renamed one needs the room of its old key.
+pub(super) fn oversized_last<'a>(
+    edits: impl Iterator<Item = &'a (Key, Entry)> + Clone,
+) -> impl Iterator<Item = &'a (Key, Entry)> {
+    let is_oversized = |(_, entry): &&(Key, Entry)| entry.value().is_some_and(Value::is_oversized);
+    edits.clone().filter(move |edit| !is_oversized(edit)).chain(edits.filter(is_oversized))
 }
 
 /// Why a round stores `entry`: it is one of its edits, or a base.

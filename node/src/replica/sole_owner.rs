@@ -84,10 +84,12 @@ impl LocalReplica {
         // The owner before it may have left a transaction, which only a round finishes.
         promises.transactions.unfinished(vnode).is_none().then(|| promises.promise(vnode, ballot).ok())??;
         drop(promises);
-        if !self.store.takes_edits(vnode, edits.iter()) {
+        if !self.store.takes_edits(vnode, edits.iter())
+            || (edits.len() > 1 && !self.store.can_hold(edits.iter()))
+        {
             return full(false);
         }
-        for (place, (key, entry)) in edits.iter().enumerate() {
+        for (place, (key, entry)) in super::acceptor::oversized_last(edits.iter()).enumerate() {
             match self.store_admitted(view, vnode, key, entry, now) {
                 Ok(()) => {}
                 Err(Refusal::Starting | Refusal::Sealed { .. }) if place == 0 => return None,

@@ -2,6 +2,7 @@
 
 use super::{
     LocalReplica,
+    acceptor::{keys, oversized_last},
     outputs::{bare, is_large_output},
     transactions::Unfinished,
 };
@@ -29,8 +30,8 @@ impl LocalReplica {
         patched: &[(Key, Entry)],
         now: UnixMillis,
     ) -> Result<(), Refusal> {
-        let (mut entries, mut result) = (Vec::new(), Ok(()));
-        for (key, entry) in accept.entries.iter().chain(patched) {
+        let mut result = Ok(());
+        for (key, entry) in oversized_last(accept.entries.iter().chain(patched)) {
             match self.store_admitted(view, accept.vnode, key, entry, now) {
                 Ok(()) => {}
                 // Only a transaction that is being finished gets here.
@@ -39,9 +40,10 @@ impl LocalReplica {
                 }
                 Err(refusal) => result = Err(refusal),
             }
-            // The key shares the memory of its message.
-            entries.extend(Key::new(Bytes::copy_from_slice(key.as_bytes())).map(|key| (key, nothing())));
         }
+        // A key shares the memory of its message.
+        let keys = keys(accept).flat_map(|key| Key::new(Bytes::copy_from_slice(key.as_bytes())));
+        let entries = keys.map(|key| (key, nothing())).collect();
         let kept = Arc::new(Accept { entries, patches: Vec::new(), receipts: Vec::new(), ..*accept });
         let committed = Unfinished { accept: kept, is_committed: true };
         self.lanes().keep_receipts(accept, |promises| promises.transactions.keep(committed));
@@ -50,11 +52,10 @@ impl LocalReplica {
 
     /// Checks for room, unless this owner has staged the transaction.
     pub(super) fn admit_transaction(&self, accept: &Accept, patched: &[(Key, Entry)]) -> Result<(), Refusal> {
-        let mut entries = accept.entries.iter().chain(patched);
+        let entries = accept.entries.iter().chain(patched);
         let is_admitted = self.lanes().promises(accept.vnode).transactions.last(accept.vnode).0
             == accept.ballot.tag
-            || (self.store.takes_edits(accept.vnode, entries.clone())
-                && entries.all(|(key, entry)| self.store.can_hold(key, entry)));
+            || (self.store.takes_edits(accept.vnode, entries.clone()) && self.store.can_hold(entries));
         if is_admitted { Ok(()) } else { Err(Refusal::Full) }
     }
 

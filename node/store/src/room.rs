@@ -16,12 +16,17 @@ impl Store {
         !self.can_fill_up() || self.lock_shard(self.hash(key)).admits_growth(bytes, may_use_reserve)
     }
 
-    /// Whether `entry` is small enough for its shard, or for a loan.
+    /// Whether each of `entries` is small enough for its shard, or for a loan. The loans that they end count as free.
     #[doc(hidden)]
-    pub fn can_hold(&self, key: &Key, entry: &Entry) -> bool {
-        let is_lent = entry.value().and_then(Value::long).and_then(|long| self.can_lend(key, long));
-        is_lent
-            .unwrap_or_else(|| super::weight(key, entry) <= self.lock_shard(self.hash(key)).room_when_empty())
+    pub fn can_hold<'a>(&self, mut entries: impl Iterator<Item = &'a (Key, Entry)> + Clone) -> bool {
+        let all = entries.clone();
+        entries.all(|(key, entry)| {
+            let long = entry.value().and_then(Value::long);
+            let is_lent = long.and_then(|long| self.can_lend(key, long, || self.ended_loans(all.clone())));
+            is_lent.unwrap_or_else(|| {
+                super::weight(key, entry) <= self.lock_shard(self.hash(key)).room_when_empty()
+            })
+        })
     }
 
     /// Whether this owner has room for edits that another one holds already. Nobody can read their keys until a quorum has them.

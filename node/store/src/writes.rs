@@ -1,7 +1,7 @@
 //! Stores or forgets one key.
 
 use crate::{COOLED_AT_ONCE, Holders, Store, body::Body, class, loan::Loan, record, shard::Due};
-use shoal_proto::types::{Cause, Entry, Key, Tag, UnixMillis, Version, Vnode};
+use shoal_proto::types::{Cause, Entry, Key, Tag, UnixMillis, Value, Version, Vnode};
 
 /// The bytes that an entry takes in index and sketch, roughly.
 pub(crate) const ENTRY_OVERHEAD: u64 = 10;
@@ -90,6 +90,9 @@ impl Store {
             outcome
         };
         let refused = put();
+        if entry.value().is_some_and(Value::is_oversized) {
+            self.confirm_loan(key);
+        }
         let PutOutcome::TooLarge { bytes, limit } = refused else { return refused };
         let mut loan = self.loan.lock();
         let number = self.shard_number(place.hash);

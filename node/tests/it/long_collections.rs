@@ -1,6 +1,9 @@
 //! Collections that exceed a message between nodes.
 
-use crate::cluster::{TestCluster, ask, eventually, owners};
+use crate::{
+    cluster::{TestCluster, ask, eventually, owners},
+    databases::check,
+};
 use futures::future::join_all;
 use redis::aio::MultiplexedConnection;
 use shoal_node::{config::NodeConfig, store::EvictionPolicy};
@@ -170,4 +173,55 @@ async fn a_list_outgrows_its_shard_until_memory_is_short_and_can_then_be_drained
         })
         .await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rename_moves_no_elements_and_needs_no_room_for_a_copy() {
+    for (nodes, policy) in
+        [(3, EvictionPolicy::NoEviction), (3, EvictionPolicy::default()), (1, EvictionPolicy::NoEviction)]
+    {
+        let cluster = TestCluster::start_with(nodes, |config| {
+            patient(config);
+            (config.max_memory, config.eviction_policy) = (32 << 20, policy);
+        })
+        .await;
+        let (mut client, all) = (cluster.connect(0).await, Vec::from_iter(0..nodes));
+        for _ in 0..2 {
+            fill(&client, "{q}z").await.unwrap();
+        }
+        equal_copies(&cluster, &all, "{q}z").await;
+        let fetched = || all.iter().map(|node| cluster.metric(*node, TRANSFERRED)).sum::<u64>();
+        let before = fetched();
+        for (commands, replies, key) in [
+            ("RENAME {q}z {q}a", "OK", "{q}a"),
+            (
+                "MULTI; LPOP {q}a 0; LSET {q}a 0 x; RENAME {q}a {q}m; SET {q}a 1; EXEC",
+                "OK; QUEUED; QUEUED; QUEUED; QUEUED; [[] OK OK OK]",
+                "{q}m",
+            ),
+            ("RENAME {q}m {q}a", "OK", "{q}a"),
+        ] {
+            check(&mut client, commands, replies).await;
+            equal_copies(&cluster, &all, key).await;
+        }
+        assert_eq!(fetched(), before);
+        check(&mut client, "LLEN {q}a; LINDEX {q}a 0; EXISTS {q}z {q}m", &format!("{}; x; 0", 2 * ITEMS))
+            .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_member_moves_between_long_sets_of_different_slots() {
+    let cluster = TestCluster::start_with(4, patient).await;
+    let mut client = cluster.connect(0).await;
+    for key in ["todo", "done"] {
+        for part in 0..10 {
+            let members = (0..32).map(|n| format!("{part}:{n}{}", "x".repeat(ITEM_BYTES)));
+            redis::cmd("SADD").arg(key).arg(Vec::from_iter(members)).exec_async(&mut client).await.unwrap();
+        }
+    }
+    check(&mut client, "SADD todo a b; SMOVE todo done a; SMOVE todo done a; SMOVE todo new b", "2; 1; 0; 1")
+        .await;
+    let counts = "CL QUORUM; SCARD todo; SCARD done; SISMEMBER done a; SMEMBERS new";
+    check(&mut client, counts, "OK; 320; 321; 1; [b]").await;
 }

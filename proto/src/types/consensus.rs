@@ -71,12 +71,12 @@ pub struct Accept {
     pub horizon: Option<Tag>,
 }
 
-/// An edit of a collection, for an owner that holds the version that it builds on.
+/// An edit of a value, for an owner that holds the version that it builds on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Patch {
-    /// The collection's key.
+    /// The key that it changes.
     pub key: Key,
-    /// The version that it builds on.
+    /// The version that it builds on. If another key of the round holds that, its hash covers that key's name too.
     pub base: Version,
     /// The edit's tag.
     pub tag: Tag,
@@ -87,23 +87,45 @@ pub struct Patch {
 }
 
 impl Patch {
-    /// The patch from `base` to `edit`, if both are collections of one type.
+    /// The patch from `base` to `edit`, if both are values of one type.
     #[must_use]
     pub fn between(key: &Key, base: &Entry, edit: &Entry) -> Option<Self> {
-        let (old, new) = (base.value()?.collection()?, edit.value()?.collection()?);
+        let (old, new) = (base.value()?, edit.value()?);
         (old.value_type() == new.value_type()).then(|| Self {
             key: key.clone(),
             base: base.version(),
             tag: edit.rank().tag,
             key_expiry: edit.key_expiry(),
-            splices: new.difference_from(old),
+            splices: match old.collection().zip(new.collection()) {
+                Some((old, new)) => new.difference_from(old),
+                None => vec![Splice::between_strings(old.as_bytes(), &new.to_bytes())],
+            },
         })
+    }
+
+    /// The same for a value that was the `base` of another key, its `source`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn after_rename(key: &Key, (source, base): (&Key, &Entry), edit: &Entry) -> Option<Self> {
+        Self::between(key, base, edit).map(|patch| Self { base: held_by(source, patch.base), ..patch })
+    }
+
+    /// Whether it builds on what `key` has `held`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn builds_on(&self, key: &Key, held: &Entry) -> bool {
+        self.base == if *key == self.key { held.version() } else { held_by(key, held.version()) }
     }
 
     /// The edit of the round of `ballot`; `None` if the patch does not fit `base`.
     #[must_use]
     pub fn apply(&self, base: &Entry, ballot: Tag) -> Option<Entry> {
-        let value = base.value()?.collection()?.patched(&self.splices)?.try_into().ok()?;
+        let base = base.value()?;
+        let value = match (base.collection(), &self.splices[..]) {
+            (Some(collection), splices) => collection.patched(splices)?.try_into().ok()?,
+            (None, [splice]) => Value::new(splice.apply_to_string(base.to_bytes())?).ok()?,
+            (None, _) => return None,
+        };
         Some(Entry::edit(self.tag, ballot, Some((value, self.key_expiry))))
     }
 
@@ -113,6 +135,11 @@ impl Patch {
         let splices = self.splices.iter().map(|splice| size_of::<Splice>() + splice.inserted.len());
         self.key.as_bytes().len() + splices.sum::<usize>()
     }
+}
+
+/// `version` as only `key` holds it. The collections that one round has made may have equal versions.
+fn held_by(key: &Key, version: Version) -> Version {
+    Version { value_hash: version.value_hash ^ Value::hash_of(key.as_bytes()), ..version }
 }
 
 /// Says that an operation is part of a round's edits.

@@ -166,6 +166,12 @@ impl Link {
         self.takes_reads() && !self.is_older()
     }
 
+    /// Whether it takes patches of strings and of renames.
+    #[must_use]
+    pub fn takes_all_patches(&self) -> bool {
+        !self.is_older()
+    }
+
     #[inline]
     pub(crate) fn is_older(&self) -> bool {
         self.protocol().is_some_and(|protocol| protocol < PROTOCOL_OF_LEVELS)

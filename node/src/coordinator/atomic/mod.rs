@@ -19,6 +19,7 @@ mod in_place;
 mod leader;
 mod numbering;
 mod offer;
+mod patches;
 mod phase;
 mod proposal;
 mod queue;

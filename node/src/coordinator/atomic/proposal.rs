@@ -2,6 +2,7 @@
 
 use super::{
     evidence::{Base, Evidence, UNKNOWN},
+    patches::Patches,
     room::Room,
     unpublished::Effects,
 };
@@ -95,12 +96,13 @@ struct Draft<'a> {
 /// The operation does not fit into the round.
 struct Misfit;
 
-/// Runs `operations`. `flush_of` tells the last flush that covers a key.
+/// Runs `operations`. `flush_of` tells the last flush that covers a key, and `takes_all_patches` whether every owner does.
 pub(super) fn propose<'a>(
     evidence: &Evidence,
     operations: impl IntoIterator<Item = &'a Operation, IntoIter: Clone>,
     circumstances: Circumstances,
     flush_of: impl Fn(&Key) -> Option<Tag>,
+    takes_all_patches: impl Fn() -> bool,
 ) -> Proposal {
     let operations = operations.into_iter();
     let keys = smallvec![None; evidence.keys.len()];
@@ -126,6 +128,11 @@ pub(super) fn propose<'a>(
     let (mut bases, mut edits, mut patches) = (Vec::new(), Vec::new(), Vec::new());
     // Patches of long collections share the message with what was counted.
     let mut room = limits::ATOMIC_BYTES - draft.bytes;
+    let replaced = evidence.keys.iter().zip(&draft.keys).filter_map(|(key, used)| {
+        let (base, _) = used.as_ref().filter(|(_, cell)| draft.is_transaction && cell.is_rewritten)?;
+        Some((key, base.entry.clone()?))
+    });
+    let mut patcher = Patches::new(replaced, takes_all_patches);
     for (key, used) in evidence.keys.iter().zip(&mut draft.keys) {
         let Some((base, cell)) = used else { continue };
         // The tombstone of an evicted value would delete it in every region.
@@ -135,14 +142,12 @@ pub(super) fn propose<'a>(
         if cell.is_rewritten {
             let tag = base.entry.as_ref().map(|entry| entry.rank().tag);
             let edit = edit(evidence.ballot, tag, cell.item.take(), flush_of(key));
-            if let Some(base) = base.entry.as_ref().filter(|_| edit.value_size() > limits::PATCH_BYTES) {
+            if let Some(patch) = patcher.of(key, base.entry.as_ref(), &edit) {
                 let counted = edit.value().map_or(0, sent_bytes);
-                let most = edit.value_size().min(room + counted);
-                patches.extend(
-                    Patch::between(key, base, &edit)
-                        .filter(|patch| patch.bytes() < most)
-                        .inspect(|patch| room -= patch.bytes().saturating_sub(counted)),
-                );
+                if patch.bytes() < edit.value_size().min(room + counted) {
+                    room -= patch.bytes().saturating_sub(counted);
+                    patches.push(patch);
+                }
             }
             edits.push((key.clone(), base.entry.insert(edit).clone()));
         }

@@ -7,7 +7,7 @@ use crate::{
     replica::LocalReplica,
 };
 use shoal_commands::{Cell, Workspace, program::Call};
-use shoal_proto::types::{Decision, Key, NamedKey, Setback};
+use shoal_proto::types::{Decision, Key, MAX_VALUE_BYTES, NamedKey, Setback};
 use std::{convert::identity, sync::Arc};
 
 /// About what an entry takes beside its key and value.
@@ -79,10 +79,19 @@ impl Room {
             let item = cell.item.as_ref().filter(|item| item.value.is_oversized())?;
             Some((&named.key, item.value.collection()?))
         }));
+        // A renamed collection takes over the room of its old key.
+        let is_loan_ended = |it: &&Growth<'_>| {
+            it.bytes < -(MAX_VALUE_BYTES as i64) && oversized.iter().all(|(long, _)| *long != it.key)
+        };
+        let mut freed: u64 = changes.iter().filter(is_loan_ended).map(|it| it.bytes.unsigned_abs()).sum();
         let mut taken = self.taken;
         for Growth { key, bytes, needs_room } in changes.iter().filter(|change| change.bytes > 0) {
-            taken += bytes.unsigned_abs();
-            let is_admitted = match oversized.iter().find(|(long, _)| long == key) {
+            let long = oversized.iter().find(|(long, _)| long == key);
+            let moved = if long.is_some() { freed.min(bytes.unsigned_abs()) } else { 0 };
+            freed -= moved;
+            taken += bytes.unsigned_abs() - moved;
+            let is_admitted = match long {
+                Some(_) if moved > 0 => self.local.store.admits_growth(key, taken, !needs_room),
                 Some((_, grown)) => self.local.store.admits_growth_to(key, grown, taken, !needs_room),
                 None => self.local.store.admits_growth(key, taken, !needs_room),
             };

@@ -3,14 +3,14 @@
 use super::{Store, detached};
 use crate::limits::{LEADER_LOAN_PERCENT, LOAN_PERCENT, LOAN_STEP_BYTES, SPARED_LOAN_PERCENT};
 use parking_lot::Mutex;
-use shoal_proto::types::{Collection, Key, MAX_VALUE_BYTES, UnixMillis, Vnode};
+use shoal_proto::types::{Collection, Entry, Key, MAX_VALUE_BYTES, UnixMillis, Value, Vnode};
 use std::{
     collections::BTreeMap,
     sync::atomic::{AtomicU64, Ordering::Relaxed},
     time::Duration,
 };
 
-/// A loan stands at least so long: its collection is stored after it is granted.
+/// A loan stands at least so long while its collection is not stored yet.
 const GRACE: Duration = Duration::from_millis(100);
 
 /// The loans by key. They change only under [`Store::loan`], which is taken first.
@@ -68,7 +68,7 @@ impl Store {
         let Some(bytes) = needed(new).filter(|bytes| *bytes > self.loan_of(key)) else { return true };
         self.settle_loans(now);
         let mut loan = self.loan.lock();
-        let is_granted = is_due || self.can_lend(key, new) == Some(true);
+        let is_granted = is_due || self.can_lend(key, new, || 0) == Some(true);
         if is_granted {
             self.loans.each.lock().insert(detached(key), Loan { vnode, bytes, granted: now });
             let single = loan.take();
@@ -88,9 +88,26 @@ impl Store {
         needed(collection).map_or(0, |bytes| bytes.saturating_sub(self.loan_of(key)))
     }
 
-    /// Whether `collection` would get its loan; `None` if it needs none.
-    pub(crate) fn can_lend(&self, key: &Key, collection: &Collection) -> Option<bool> {
-        let more = needed(collection)?.saturating_sub(self.loan_of(key));
+    /// The bytes of the loans whose keys need none once they hold `entries`.
+    pub(crate) fn ended_loans<'a>(&self, entries: impl Iterator<Item = &'a (Key, Entry)>) -> u64 {
+        let ending =
+            entries.filter(|(_, entry)| entry.value().and_then(Value::collection).and_then(needed).is_none());
+        ending.map(|(key, _)| self.loan_of(key)).sum()
+    }
+
+    /// The collection of `key` is stored, so its loan ends as soon as it is not needed.
+    pub(crate) fn confirm_loan(&self, key: &Key) {
+        self.loans.each.lock().get_mut(key).into_iter().for_each(|loan| loan.granted = UnixMillis(0));
+    }
+
+    /// Whether `collection` would get its loan once others have `freed` so many bytes; `None` if it needs none.
+    pub(crate) fn can_lend(
+        &self,
+        key: &Key,
+        collection: &Collection,
+        freed: impl FnOnce() -> u64,
+    ) -> Option<bool> {
+        let more = needed(collection)?.saturating_sub(self.loan_of(key)).saturating_sub(freed());
         Some(more == 0 || self.loans.bytes.load(Relaxed) + more <= self.percent(LOAN_PERCENT))
     }
 

@@ -4,7 +4,7 @@ use super::{Collection, sequence::Sequence};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// Replaces some neighbouring elements of a collection.
+/// Replaces some neighbouring elements of a collection, or bytes of a string.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Splice {
     /// It changes [`Collection::by_score`], not [`Collection::elements`].
@@ -15,6 +15,35 @@ pub struct Splice {
     pub removed: u32,
     /// The elements that come, packed.
     pub inserted: Bytes,
+}
+
+/// Bytes that are compared at once.
+const BLOCK: usize = 256;
+
+impl Splice {
+    /// Replaces what lies between the bytes that both strings begin and end with.
+    pub(crate) fn between_strings(old: &[u8], new: &Bytes) -> Self {
+        let head = alike(old.chunks(BLOCK), new.chunks(BLOCK));
+        let head = head + alike(old[head..].chunks(1), new[head..].chunks(1));
+        let (old, rest) = (&old[head..], &new[head..]);
+        let tail = alike(old.rchunks(BLOCK), rest.rchunks(BLOCK));
+        let tail = tail + alike(old[..old.len() - tail].rchunks(1), rest[..rest.len() - tail].rchunks(1));
+        let inserted = new.slice(head..new.len() - tail);
+        Self { by_score: false, place: head as u32, removed: (old.len() - tail) as u32, inserted }
+    }
+
+    /// `None` if it does not fit `string`.
+    pub(crate) fn apply_to_string(&self, string: Bytes) -> Option<Bytes> {
+        let (head, rest) = string.split_at_checked(self.place as usize)?;
+        let tail = rest.get(self.removed as usize..)?;
+        let is_same = self.removed == 0 && self.inserted.is_empty();
+        Some(if is_same { string } else { [head, &self.inserted, tail].concat().into() })
+    }
+}
+
+/// The bytes of the first pieces that are equal.
+fn alike<'a>(one: impl Iterator<Item = &'a [u8]>, other: impl Iterator<Item = &'a [u8]>) -> usize {
+    one.zip(other).take_while(|(a, b)| a == b).map(|(piece, _)| piece.len()).sum()
 }
 
 impl Collection {

@@ -1,7 +1,7 @@
 //! Collections against a `Vec` and a `BTreeMap`.
 
 use super::*;
-use crate::types::{Entry, Tag, Value};
+use crate::types::{Entry, Key, Patch, Tag, Value};
 use proptest::{collection::vec, option, prelude::*, sample::Index, test_runner::RngSeed};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -146,4 +146,34 @@ fn the_entry_of_a_hash_ends_with_its_last_field() {
         let edit = Entry::edit(Tag::FIRST, Tag::FIRST, Some((value, key.map(UnixMillis))));
         assert_eq!((edit.key_expiry(), edit.rank().expires_at), (key.map(UnixMillis), entry.map(UnixMillis)));
     }
+}
+
+proptest! {
+    #[test]
+    fn the_splice_of_a_string_holds_only_what_has_changed(
+        (head, tail) in (0..1_000_usize, 0..1_000_usize),
+        (removed, inserted) in (vec(0..3_u8, 0..600), vec(0..3_u8, 0..600)),
+    ) {
+        let string = |middle: &[u8]| bytes::Bytes::from([&vec![1; head], middle, &vec![2; tail]].concat());
+        let (old, new) = (string(&removed), string(&inserted));
+        let splice = Splice::between_strings(&old, &new);
+        prop_assert!(splice.inserted.len() <= inserted.len());
+        prop_assert_eq!(splice.apply_to_string(old), Some(new));
+    }
+}
+
+#[test]
+fn the_patch_of_a_rename_builds_only_on_its_old_key() {
+    let [from, to, other] = ["from", "to", "other"].map(|name| Key::new(name).unwrap());
+    let list = |item: &'static [u8]| {
+        let list = Value::try_from(Collection::of(ValueType::List, vec![Element::named(item)])).unwrap();
+        Entry::edit(Tag::FIRST, Tag::FIRST, Some((list, None)))
+    };
+    let (base, alike) = (list(b"one"), list(b"two"));
+    assert_eq!(base.version(), alike.version());
+    let patch = Patch::after_rename(&to, (&from, &base), &base).unwrap();
+    assert!(
+        patch.builds_on(&from, &base) && !patch.builds_on(&to, &alike) && !patch.builds_on(&other, &alike)
+    );
+    assert_eq!(patch.apply(&base, Tag::FIRST), Some(base));
 }
