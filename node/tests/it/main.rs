@@ -56,6 +56,7 @@ mod interrupted_pops;
 mod keyspace;
 mod leases;
 mod levels;
+mod limits;
 mod live_settings;
 mod load;
 mod locks;
