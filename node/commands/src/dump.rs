@@ -15,6 +15,9 @@ use bytes::Bytes;
 use shoal_proto::types::{Collection, Gap, MAX_ELEMENTS, Output, Program, Tag, UnixMillis, Value, ValueType};
 use std::time::Duration;
 
+/// What a change of expiry answers for a field that the hash lacks.
+const NO_FIELD: Output = Output::Integer(-2);
+
 pub(crate) const COMMANDS: &[Command] = &[
     Command::read("DUMP", 2, dump).doc("key", "Serializes a value in Redis's format").flags(KEYSPACE),
     Command::write("RESTORE", -4, Event::generic("restore"), restore)
@@ -187,20 +190,24 @@ fn work(value: &Value) -> usize {
     value.size() + limits::ELEMENT_WORK_BYTES * value.collection().map_or(0, |it| it.elements().len())
 }
 
-/// An edit that arrives late may find its key or a field expired or evicted. It then fails, where by itself it would create
-/// a part of the value without its expiry.
+/// An edit that arrives late may find its key expired or evicted. It then fails, where by itself it would create a part of the value
+/// without its expiry. As on a replica of Redis, no field expires meanwhile: the source deletes it, unless it has renewed it.
 fn replay(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
-    let (key, mut unread, now) = (&arguments[1], arguments.len() - 2, workspace.now());
+    const MISSING: ProgramError = ProgramError::Invalid("the key or a field is missing");
+    let (key, mut unread) = (&arguments[1], arguments.len() - 2);
     for edit in groups(&arguments[2..]) {
         if replayed_key(edit) != Some(key) {
             return Err(ProgramError::Syntax);
         }
-        let is_whole = |item: &&Item| item.value.collection().is_none_or(|hash| hash.expired(now) == 0);
-        workspace
-            .item(key)?
-            .filter(is_whole)
-            .ok_or(ProgramError::Invalid("the key is missing, or a field has expired"))?;
-        call(workspace, edit)?;
+        workspace.item(key)?.ok_or(MISSING)?;
+        if table::find(edit).is_some_and(|row| row.has(HASH)) {
+            let output = workspace.as_of(UnixMillis(0), |workspace| call(workspace, edit))?;
+            if matches!(output, Output::Array(codes) if codes.contains(&NO_FIELD)) {
+                return Err(MISSING);
+            }
+        } else {
+            call(workspace, edit)?;
+        }
         unread -= 1 + edit.len();
     }
     if unread == 0 { Ok(Output::ok()) } else { Err(ProgramError::Syntax) }
@@ -218,8 +225,10 @@ pub fn is_replayable(arguments: &[Bytes]) -> bool {
 pub fn replayed_key(arguments: &[Bytes]) -> Option<&Bytes> {
     let row = table::find(arguments)?;
     let is_replayable = match (row.name, arguments) {
-        // So Redis 8 replicates `HINCRBYFLOAT`. A new expiry of a field may have passed when the edit arrives.
-        ("HSETEX", [_, _, option, ..]) => is(option, "KEEPTTL"),
+        ("HPEXPIREAT" | "HPERSIST", _) => true,
+        ("HSETEX", [_, _, rest @ ..]) => {
+            !rest.iter().take_while(|word| !is(word, "FIELDS")).any(|word| is(word, "EX") || is(word, "PX"))
+        }
         ("LMOVE" | "RPOPLPUSH", [_, from, to, ..]) => from == to,
         _ => row.has(REPLAYABLE),
     };

@@ -153,6 +153,14 @@ impl<'a> Workspace<'a> {
         Ok(self.cells[self.place(name)?].item.as_ref())
     }
 
+    /// Runs `command` as if the time were `then`.
+    pub(crate) fn as_of<T>(&mut self, then: UnixMillis, command: impl FnOnce(&mut Self) -> T) -> T {
+        let now = std::mem::replace(&mut self.now, then);
+        let result = command(self);
+        self.now = now;
+        result
+    }
+
     /// The value of a key, which must be a string.
     pub fn get(&self, name: &[u8]) -> Result<Option<&Item>, ProgramError> {
         match self.item(name)? {

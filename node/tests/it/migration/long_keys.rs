@@ -55,6 +55,24 @@ async fn consumers_of_long_collections_are_followed_without_copies() {
     assert!(next(&target).await == next(source).await);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn fields_that_expire_during_a_replay_stay_until_the_source_ends_them() {
+    let (_cluster, target) = cluster(1).await;
+    run(&target, "HSET h stays 1 renewed 1 ended 1").await;
+    // The source has run these long ago.
+    for edit in [
+        "7 HPEXPIREAT h 1000 FIELDS 2 renewed ended",
+        "8 HSETEX h PXAT 2000 FIELDS 1 new 1",
+        "4 HINCRBY h renewed 1",
+        "5 HPERSIST h FIELDS 1 renewed",
+        "3 HDEL h ended",
+    ] {
+        run(&target, &format!("SHOAL.REPLAY h {edit}")).await;
+    }
+    assert_eq!(ask::<Vec<String>>(&target, "HGETALL h").await, ["stays", "1", "renewed", "2"]);
+    assert!(send::<()>(&target, "SHOAL.REPLAY h 5 HPERSIST h FIELDS 1 ended", b"").await.is_err());
+}
+
 impl Redis {
     /// How often it has run `DUMP`.
     async fn dumps(&self) -> u32 {
