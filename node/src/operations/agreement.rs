@@ -49,12 +49,32 @@ impl Agreement {
                 changed(record.settings()).ok().filter(|settings| settings != record.settings())?;
             Some(record.with_settings(settings))
         };
-        let record = self.edit(change, deadline).await?;
+        let (known, record) = (record, self.edit(change, deadline).await?);
         // Others may have taken the last room meanwhile.
         changed(record.settings()).map_err(invalid)?;
-        let adopted =
-            if mutant::active("flush_unadopted") { 1 } else { self.adopted(&record, deadline).await? };
+        let adopted = if mutant::active("flush_unadopted") {
+            1
+        } else {
+            self.adopted_since(known, &record, deadline).await?
+        };
         Ok((record, adopted))
+    }
+
+    /// [`Self::adopted`] after an edit of the `known` record, which may have had nothing to change.
+    pub(super) async fn adopted_since(
+        &self,
+        known: &RingRecord,
+        record: &Arc<RingRecord>,
+        deadline: Instant,
+    ) -> Result<u32, CoordinatorError> {
+        match self.adopted(record, deadline).await {
+            Err(_) if record.number() == known.number() => {
+                let why =
+                    "nothing was changed: it is so on this node already, but not all members confirm that";
+                Err(CoordinatorError::Unfinished { why: why.into(), maybe: false })
+            }
+            adopted => adopted,
+        }
     }
 
     /// Has every member adopt `record`, or the one that has taken its place. Returns how many have once all that live have,

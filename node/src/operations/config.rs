@@ -61,10 +61,11 @@ impl ConfigEditor {
         {
             self.check_room(record, &next, options).await?;
         }
+        let known = record;
         let record = agreement.edit(|record| change.successor(record).ok().flatten(), deadline).await?;
         // Another change may have taken the last room meanwhile.
         change.successor(&record)?;
-        let adopted = agreement.adopted(&record, deadline).await?;
+        let adopted = agreement.adopted_since(known, &record, deadline).await?;
         Ok((record, adopted))
     }
 

@@ -121,6 +121,8 @@ async fn without_a_majority_nothing_is_flushed_and_the_error_says_so() {
     cluster.stop_node(2).await;
     let error = flush(&mut client).await.unwrap_err().to_string();
     assert!(error.contains("NOQUORUM") && error.contains("1 of 3 members agreed"), "{error}");
+    let error = crate::databases::ask(&mut client, "FUNCTION FLUSH").await;
+    assert!(error.contains("nothing was changed"), "{error}");
     assert_eq!(get(&mut client, Consistency::One, "key").await.as_deref(), Some("key"));
 }
 
