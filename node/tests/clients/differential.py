@@ -2,8 +2,9 @@
 """Sends the same random commands to clusters of Shoal and to Redis 8.8, and prints the shortest sequence on which they differ.
 
 It compares every reply, the keyspace events, and the keys afterwards. The commands come singly, in pipelines, in MULTI and in
-scripts, in RESP2 and RESP3, with values up to 300 kB. They use one connection at the default levels, or all nodes at QUORUM. Of
-five nodes, two are no owners of a key.
+scripts, in RESP2 and RESP3, with elements up to 300 kB. They use one connection at the default levels, or all nodes at QUORUM. Of
+five nodes, two are no owners of a key. A third cluster has a single-slot database. Without --quick, some sequences begin with a
+collection of 20 MB.
 
 It starts its own servers. SHOAL names the program, target/debug/shoal by default. REDIS_SERVER names Redis 8.8; without one,
 micromamba installs it below target. `random_commands.py` has the commands.
@@ -25,6 +26,11 @@ from random_commands import FAMILIES, KEYS, Author, Step
 # Sequences for each cluster and the seed of --quick, and the steps of a sequence.
 QUICK_SEQUENCES, QUICK_SEED, STEPS = 33, 1, 12
 SHRINK_SECONDS = 30
+# One sequence in so many has a huge collection. The number shares no factor with that of the families.
+HUGE_EVERY = 37
+# These answer with a part of what exceeds an atomic operation.
+READS_PARTS, ATOMIC_BYTES = {"XREAD", "XREADGROUP", "XCLAIM", "XAUTOCLAIM"}, 9 << 20
+SINGLE_SLOT = "--single-slot-databases=0"
 # ARGV has each command behind its length.
 SCRIPT = """local replies, at = {}, 1
 while at <= #ARGV do
@@ -56,8 +62,22 @@ class Rounded(Exception):
     """Redis has rounded a sum that Shoal keeps exact, so the keys differ from here on."""
 
 
+class Limited(Exception):
+    """Shoal has refused or cut what exceeds an atomic operation, so the keys may differ from here on."""
+
+
 def is_error(reply):
     return isinstance(reply, str) and reply.startswith("-")
+
+
+def is_limited(reply):
+    return is_error(reply) and "9 MiB" in reply
+
+
+def size(reply):
+    if isinstance(reply, list):
+        return sum(map(size, reply))
+    return len(reply) if isinstance(reply, bytes) else 0
 
 
 def in_order(command, reply):
@@ -153,6 +173,8 @@ class Side:
             _, *queued, replies = node.ask(["MULTI"], *step.commands, ["EXEC"])
             if is_error(replies) and any(map(is_error, queued)):
                 return queued
+        if is_limited(replies):
+            raise Limited
         if not isinstance(replies, list) or len(replies) != len(step.commands) + 1:
             raise Difference(f"{step.form}\n  fails as a whole: {short(replies)}")
         return replies[1:]
@@ -171,6 +193,8 @@ class Side:
 class Comparison:
     def __init__(self, shoal_ports, redis_port):
         self.shoal, self.redis, self.runs = Side(shoal_ports), Side([redis_port]), itertools.count()
+        [[_, *names]] = self.redis.nodes[2][0].ask(["ACL", "CAT", "read"])
+        self.reading = {name.decode() for name in names}
 
     def difference(self, sequence):
         """Runs the sequence on new keys, and describes the first difference."""
@@ -189,6 +213,9 @@ class Comparison:
             return re.sub(r"\{\d+(<.>)?\}\d+", "", str(difference))
         except Rounded:
             pass
+        except Limited:
+            if not sequence.is_huge:
+                return "a limit of 9 MiB, although no value is huge"
         finally:
             for side in self.shoal, self.redis:
                 side.nodes[2][0].ask(["DEL", *keys])
@@ -205,8 +232,13 @@ class Comparison:
 
     def compare(self, sequence, step, keys):
         ours, theirs = (side.run(sequence.protocol, step, keys) for side in (self.shoal, self.redis))
-        for replies in zip(step.commands, ours, theirs):
-            check(*replies)
+        for command, own, other in zip(step.commands, ours, theirs):
+            # Only a read by itself has no such limit.
+            if is_limited(own) and (step.form != "pipeline" or command[0].lower() not in self.reading):
+                raise Limited
+            if command[0] in READS_PARTS and own != other and size(other) > ATOMIC_BYTES and size(own) > 0:
+                raise Limited
+            check(command, own, other)
         if sequence.has_events:
             self.compare_events(step, keys)
 
@@ -256,7 +288,8 @@ def parse_options():
     parser.add_argument("--seed", type=int, help="default: a new one")
     parser.add_argument("--sequences", type=int, help="for each cluster; default: 1000")
     parser.add_argument("--first", type=int, default=0, help="the number of the first sequence")
-    parser.add_argument("--nodes", type=int, action="append", choices=range(3, 10), help="default: 3 and 5")
+    parser.add_argument("--nodes", type=int, action="append", choices=range(3, 10), help="default: 3, 5, and 4 with --single-slot")
+    parser.add_argument("--single-slot", action="store_true", help="the clusters of --nodes have a single-slot database")
     parser.add_argument("--family", action="append", choices=FAMILIES, help="default: all")
     parser.add_argument("--failures", type=int, default=1, help="stop after so many")
     is_quick = parser.parse_args().quick
@@ -268,20 +301,23 @@ def main():
     options = parse_options()
     families, failures = options.family or list(FAMILIES), 0
     print(f"seed {options.seed}", flush=True)
-    for nodes in options.nodes or [3, 5]:
-        with servers.redis() as redis, servers.shoal(nodes) as shoal:
+    clusters = [(nodes, options.single_slot) for nodes in options.nodes or []] or [(3, False), (5, False), (4, True)]
+    for nodes, is_single_slot in clusters:
+        cluster = f"--nodes {nodes}" + " --single-slot" * is_single_slot
+        with servers.redis() as redis, servers.shoal(nodes, *[SINGLE_SLOT] * is_single_slot) as shoal:
             comparison, commands = Comparison(shoal, redis), 0
             for at in range(options.first, options.first + options.sequences):
                 family = families[at % len(families)]
-                sequence = Author(random.Random(f"{options.seed} {nodes} {at}"), family).sequence(nodes, STEPS)
+                is_huge = at % HUGE_EVERY == HUGE_EVERY - 1
+                sequence = Author(random.Random(f"{options.seed} {nodes} {at}"), family, is_single_slot).sequence(nodes, STEPS, is_huge)
                 commands += sum(len(step.commands) for step in sequence.steps)
                 if difference := comparison.difference(sequence):
-                    print(f"To repeat: --seed {options.seed} --nodes {nodes} --family {family} --first {at} --sequences 1")
+                    print(f"To repeat: --seed {options.seed} {cluster} --family {family} --first {at} --sequences 1")
                     describe(*comparison.shrink(sequence, difference))
                     failures += 1
                     if failures == options.failures:
                         sys.exit(1)
-        print(f"{nodes} nodes: compared {options.sequences} sequences of {commands} commands", flush=True)
+        print(f"{cluster}: compared {options.sequences} sequences of {commands} commands", flush=True)
     sys.exit(failures > 0)
 
 

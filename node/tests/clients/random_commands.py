@@ -6,6 +6,8 @@ KEYS = ["<a>", "<b>", "<c>"]
 EXTREMES = [2**63 - 1, -(2**63), "x", "", "01"]
 # The sizes of large values, and how many a sequence has at most.
 SIZES, LARGE_VALUES = [1_500, 5_000, 70_000, 300_000], 4
+# The elements of a huge collection, of which one command takes three at most.
+HUGE_SIZE, HUGE_VALUES = 2_900_000, 7
 WORDS = {
     "key": KEYS,
     "value": ["", "0", "7", "-3", "1.5", "text", "\xff" * 19, "\0" * 17 + "\x10", " 1"],
@@ -187,6 +189,7 @@ class Sequence:
     # It decides the slots, and so which nodes are owners.
     tag: int
     steps: list
+    is_huge: bool
 
 
 def patterns(text):
@@ -196,8 +199,9 @@ def patterns(text):
 class Author:
     """Draws one sequence."""
 
-    def __init__(self, random, family):
-        self.random, self.large_values = random, 0
+    def __init__(self, random, family, is_single_slot):
+        self.random, self.large_values, self.huge_values = random, 0, 0
+        self.is_single_slot = is_single_slot
         self.commands, self.filling, self.element = FAMILIES[family]
 
     def words(self, pattern):
@@ -215,6 +219,9 @@ class Author:
         return words
 
     def large_value(self):
+        if self.huge_values:
+            self.huge_values -= 1
+            return [f"huge{self.huge_values}:".ljust(HUGE_SIZE, "x")]
         if self.large_values == LARGE_VALUES or self.random.random() > 0.15:
             return []
         self.large_values += 1
@@ -226,21 +233,34 @@ class Author:
         [pattern] = self.random.choices([self.filling, long, self.random.choice(OTHER_TYPES)], [8, 1, 1])
         return [self.words(part.replace("key", key)) for part in pattern.split(" & ")]
 
+    def fill_huge(self, key):
+        """Adds 20 MB, if the family's type takes large elements."""
+        self.huge_values, parts = HUGE_VALUES, self.filling.replace(" ,", "").replace("key", key).split(" & ")
+        commands = [self.words(part) for _ in range(HUGE_VALUES) for part in parts]
+        self.huge_values = 0
+        return commands
+
     def command(self, form, has_one_slot):
         while True:
             [text] = self.random.choices([self.commands, ANY_TYPE, None], [14, 3, 3])
             command = self.words(self.random.choice(patterns(text))) if text else self.random.choice(self.fill("key"))
-            spans_slots = command[0] in ONE_SLOT and not has_one_slot
+            if self.is_single_slot:
+                # Each database has its own slot.
+                spans_slots = command[0] == "MOVE" or (command[0] == "COPY" and "DB" in command)
+            else:
+                spans_slots = command[0] in ONE_SLOT and not has_one_slot
             if not spans_slots and not (form == "script" and command[0] in ("EVAL", "MOVE")):
                 return command
 
-    def sequence(self, nodes, length):
+    def sequence(self, nodes, length, is_huge):
         random = self.random
         is_quorum, has_one_slot, home = random.random() < 0.4, random.random() < 0.7, random.randrange(nodes)
         steps = [Step("pipeline", home, [command for key in KEYS[: random.randint(1, 3)] for command in self.fill(key)])]
+        if is_huge:
+            steps.insert(0, Step("pipeline", home, self.fill_huge(KEYS[0])))
         for _ in range(length):
             forms = [("pipeline", 1), ("pipeline", 8), ("MULTI", 4), ("script", 3)]
             [(form, most)] = random.choices(forms, [5, 2, 2, 2 * has_one_slot])
             commands = [self.command(form, has_one_slot) for _ in range(random.randint(1, most))]
             steps.append(Step(form, random.randrange(nodes) if is_quorum else home, commands))
-        return Sequence(random.choice([2, 3]), is_quorum, has_one_slot, random.random() < 0.5, random.randrange(10_000), steps)
+        return Sequence(random.choice([2, 3]), is_quorum, has_one_slot, random.random() < 0.5, random.randrange(10_000), steps, is_huge)

@@ -74,7 +74,7 @@ def succeeds(check, ports):
 
 
 @contextlib.contextmanager
-def shoal(nodes):
+def shoal(nodes, *flags):
     """Yields the RESP ports of a new cluster."""
     program = os.environ.get("SHOAL", str(TARGET / "debug/shoal"))
     if not shutil.which(program):
@@ -85,7 +85,7 @@ def shoal(nodes):
         patient = [f"--request-timeout={PATIENCE}s", "--gossip-phi=100"]
         for node in range(nodes):
             doors = [f"--{door}=127.0.0.1:{port}" for door, port in zip(["resp", "http", "grpc", "gossip"], ports[4 * node :])]
-            yield [program, "serve", f"--seed={seeds}", f"--state-dir={folder}/{node}", *doors, *patient]
+            yield [program, "serve", f"--seed={seeds}", f"--state-dir={folder}/{node}", *doors, *patient, *flags]
 
     def is_ready(ports):
         direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
