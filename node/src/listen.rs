@@ -510,3 +510,16 @@ async fn serve_each<S, F>(
     drop(incoming);
     connections.drain_connections().await;
 }
+
+/// Whether the sockets of clients get io_uring, if it `is_wanted`.
+pub(crate) fn gets_io_uring(is_wanted: bool) -> bool {
+    #[cfg(not(madsim))]
+    let is_allowed = shoal_socket::has_io_uring;
+    #[cfg(madsim)]
+    let is_allowed = || true;
+    let gets_it = is_wanted && is_allowed();
+    if is_wanted && !gets_it {
+        tracing::info!("the system refuses io_uring: sockets use ordinary system calls");
+    }
+    gets_it
+}

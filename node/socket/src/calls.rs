@@ -27,6 +27,15 @@ pub(crate) const SEND_FLAGS: SendFlags = SendFlags::DONTWAIT.union(SendFlags::NO
 #[cfg(not(target_os = "linux"))]
 const SEND_FLAGS: SendFlags = SendFlags::DONTWAIT;
 
+/// Whether the system allows io_uring. Docker and containerd do not by default.
+#[must_use]
+pub fn has_io_uring() -> bool {
+    #[cfg(target_os = "linux")]
+    return Ring::new().is_some();
+    #[cfg(not(target_os = "linux"))]
+    false
+}
+
 impl Caller {
     #[cfg(target_os = "linux")]
     pub(crate) fn new(tries_io_uring: bool) -> Self {

@@ -27,5 +27,6 @@ mod socket;
 mod tests;
 
 pub use batcher::{Batcher, Preview};
+pub use calls::has_io_uring;
 pub use cores::Core;
 pub use socket::Socket;

@@ -28,6 +28,7 @@ pub(super) fn services(
     env: &Env,
     gossip: &Gossip,
     auth: &Arc<Auth>,
+    has_io_uring: bool,
     closing: &CancellationToken,
 ) -> (Services, Arc<NodeFacts>) {
     let Core { identity, live, metrics, cluster, replicas, hints, coordinator, timekeeper, .. } = core;
@@ -89,7 +90,7 @@ pub(super) fn services(
     let (rest, memcached) =
         (rest(FrontendName::Rest, http_connections), rest(FrontendName::Memcached, memcached_connections));
     let memcached = FrontendParts { dispatcher: memcached.dispatcher.without_elements(), ..memcached };
-    let resp = resp.with_config_editor(coordinator.operations().config.clone());
+    let resp = resp.with_config_editor(coordinator.operations().config.clone()).with_io_uring(has_io_uring);
     let resp = Arc::new(resp.with_failover(core.failover.clone()).with_bus(coordinator.bus.clone()));
     let sentinel =
         SentinelFrontend::new(core.failover.clone(), gate(FrontendName::Resp), info.clone(), live.clone());

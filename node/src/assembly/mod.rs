@@ -112,7 +112,9 @@ impl Node {
             Gossip::start(gossip_settings(&config, core.incarnation)?, core.cluster.clone(), &env).await?;
         let resumed_from = core.unspent.take().map(UnspentSnapshot::spend);
         let (auth, closing) = (core.auth.clone(), core.shutdown.child_token());
-        let (services, info) = frontends::services(&core, &config, &env, &gossip, &auth, &closing);
+        let has_io_uring = crate::listen::gets_io_uring(!options.avoids_io_uring);
+        let (services, info) =
+            frontends::services(&core, &config, &env, &gossip, &auth, has_io_uring, &closing);
         cluster_config::follow(&core, &services.resp);
         let mut workers = core.background_work(&options, &config, &env, &gossip);
         if let Some(regions) = &core.regions {
@@ -139,7 +141,7 @@ impl Node {
         let workers = workers.into_iter().map(|worker| core.workers.start(worker, &core.cores)).collect();
         let security = Security { tls: config.tls, metrics: core.metrics.clone() };
         let cores = core.cores.each().to_vec();
-        let frontends = sockets.open(services, &security, cores, !options.avoids_io_uring, &closing);
+        let frontends = sockets.open(services, &security, cores, has_io_uring, &closing);
         let (gossip, leave_on_stop, snapshot) = (Some(gossip), config.leave_on_stop, env.snapshot);
         Ok(RunningNode {
             auth,

@@ -44,6 +44,9 @@ async fn clients_on_all_cores_share_one_store_and_the_links() {
         }))
         .await;
         assert_eq!(clients[0].ask(&[b"INCR", b"count"]).await, format!(":{}", CLIENTS + 1));
+        let has_it = io_uring == "true" && !processes.running[0].stderr().contains("refuses io_uring");
+        let info = ask(&mut connect(listen.resp).await, "INFO server").await;
+        assert!(info.contains(if has_it { "io_uring:yes" } else { "io_uring:no" }), "{info}");
         processes.running[0].signal("TERM");
         assert!(processes.running[0].ended().await.success());
         assert!(!processes.running[0].stderr().contains("in time"), "a core kept the node waiting");

@@ -40,7 +40,9 @@ fn beyond(row: &str, limit: usize) -> Result<Vec<Request>, usize> {
         "Pattern" => vec![request("KEYS", [bytes(limit + 1)])],
         "Keys of an atomic operation" => vec![request(&format!("EVAL return {}", limit + 1), keys("{a}"))],
         "Bytes of an atomic operation" => vec![request("RPUSH new", [bytes(limit / 2), bytes(limit / 2)])],
-        "Work of an atomic operation" => vec![request("BITOP OR {largest}new", vec![b"largest".to_vec(); values])],
+        "Work of an atomic operation" => {
+            vec![request("BITOP OR {largest}new", vec![b"largest".to_vec(); values])]
+        }
         "Keys of a blocking command" => vec![request("BRPOP", keys("{a}").chain([b"1".to_vec()]))],
         "Keys of `WATCH`" => vec![request("WATCH", keys("{a}"))],
         "Keys of a command on several slots" => vec![request("SUNIONSTORE new", keys("k"))],

@@ -101,6 +101,7 @@ pub struct RespFrontend {
     config_editor: Option<ConfigEditor>,
     /// Without it, no client is sent to another node.
     failover: Option<Arc<Failover>>,
+    has_io_uring: bool,
     slow: SlowLog,
     large_requests: CommandLog,
     large_replies: CommandLog,
@@ -173,6 +174,7 @@ impl RespFrontend {
             bus: None,
             config_editor: None,
             failover: None,
+            has_io_uring: false,
             counters,
             live,
             clients: Clients::default(),
@@ -192,6 +194,11 @@ impl RespFrontend {
             unproven_patience: limits::UNPROVEN_PATIENCE,
             wrong_password_pause: limits::WRONG_PASSWORD_PAUSE,
         }
+    }
+
+    /// Has `INFO` tell whether its sockets use io_uring.
+    pub(crate) fn with_io_uring(self, has_io_uring: bool) -> Self {
+        Self { has_io_uring, ..self }
     }
 
     /// The settings it follows.

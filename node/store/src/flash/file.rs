@@ -92,6 +92,10 @@ impl FlashFile {
         }
         #[cfg(target_os = "linux")]
         prepare(&file, size)?;
+        #[cfg(target_os = "linux")]
+        if is_in_memory(&file) {
+            tracing::warn!(directory = %directory.display(), size, "flash_dir is on tmpfs, so flash_size takes memory beside max_memory");
+        }
         // A snapshot relies on the file's name, too.
         File::open(directory)?.sync_all()?;
         let file = Arc::new(file);
@@ -186,6 +190,12 @@ fn prepare(file: &File, size: u64) -> io::Result<()> {
     }
 }
 
+#[cfg(target_os = "linux")]
+fn is_in_memory(file: &File) -> bool {
+    const TMPFS: rustix::fs::FsWord = 0x0102_1994;
+    rustix::fs::fstatfs(file).is_ok_and(|system| system.f_type == TMPFS)
+}
+
 /// Allocates what a file of `size` bytes lacks. XFS wants free space for the whole range of a call, even where the file has its
 /// blocks, so the ranges are short.
 #[cfg(target_os = "linux")]
@@ -201,9 +211,17 @@ fn reserve<E>(
     (0..size).step_by(STEP as usize).try_for_each(|offset| allocate(offset, STEP.min(size - offset)))
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_file_in_memory_is_recognized() {
+        let anonymous = rustix::fs::memfd_create("flash", rustix::fs::MemfdFlags::empty()).unwrap();
+        assert!(is_in_memory(&anonymous.into()));
+        assert!(!is_in_memory(&File::open("/proc/self/status").unwrap()));
+    }
 
     #[test]
     fn a_file_that_fills_its_volume_is_reserved_again_and_grows() {

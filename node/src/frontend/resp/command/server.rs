@@ -119,6 +119,7 @@ fn server_lines(Facts { frontend, mode, stats, status }: &Facts<'_>) -> Lines {
         ("redis_mode", mode.name().into()),
         ("shoal_version", env!("CARGO_PKG_VERSION").into()),
         ("arch_bits", usize::BITS.to_string()),
+        ("io_uring", if frontend.has_io_uring { "yes" } else { "no" }.into()),
         ("node_id", status.me.to_string()),
         ("tcp_port", frontend.port(*mode).to_string()),
         ("server_time_usec", (frontend.backend.now().0 * 1000).to_string()),
