@@ -56,6 +56,7 @@ jobs:
       - uses: actions/checkout@v5
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - run: cargo check --locked --package shoal-node
+      - run: cargo check --locked --package shoal-node --no-default-features
 
   advisories:
     runs-on: ubuntu-24.04
