@@ -313,7 +313,7 @@ impl Sockets {
                     router.clone().serve_with_incoming_shutdown(incoming, shutdown.clone().cancelled_owned());
                 cutoff.drain(shutdown.clone(), async move {
                     if let Err(error) = serving.await {
-                        tracing::error!(%error, "gRPC door failed");
+                        tracing::error!(%error, "gRPC listener failed");
                     }
                     peers.close();
                     peers.wait().await;
@@ -374,7 +374,7 @@ impl Sockets {
             let serving = router.serve_with_shutdown(address, shutdown.clone().cancelled_owned());
             opening.tasks.push(tokio::spawn(async move {
                 if let Err(error) = serving.await {
-                    tracing::error!(%error, "gRPC door failed");
+                    tracing::error!(%error, "gRPC listener failed");
                 }
             }));
         }

@@ -90,7 +90,7 @@ pub enum CoordinatorError {
         maybe: bool,
     },
     /// The owners have agreed on everything up to the write's tag, and take nothing older any more.
-    #[error("the owners have agreed on everything up to the tag of this write and take nothing older")]
+    #[error("write timestamp too old")]
     TooLate {
         /// The write may have taken effect before.
         maybe: bool,

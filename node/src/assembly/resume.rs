@@ -113,7 +113,7 @@ fn take_back(
     match snapshot::load(&**file, checksum, &*env.clock, &store) {
         Ok(resumed) => {
             let Resumed { entries, evicted, .. } = resumed;
-            tracing::info!(entries, stopped_at_ms = resumed.time().at.0, "took back what this node held");
+            tracing::info!(entries, stopped_at_ms = resumed.time().at.0, "snapshot restored");
             if evicted > 0 {
                 tracing::warn!(evicted, "values of the snapshot have no room any more, and are evicted");
             }

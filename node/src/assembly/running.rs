@@ -149,7 +149,7 @@ impl RunningNode {
             return;
         }
         match self.core.coordinator.operations().members.leave(self.leave_on_stop).await {
-            Ok(()) => tracing::info!("this node has left, others hold what it held"),
+            Ok(()) => tracing::info!("this node has left the cluster"),
             Err(error) => tracing::warn!(%error, "this node stops without having left"),
         }
     }
@@ -198,7 +198,7 @@ impl StoppedNode {
     /// Returns whether the next start has all of it.
     pub fn leave_memory(self) -> bool {
         self.try_leave_memory()
-            .inspect_err(|error| tracing::error!(%error, "this node loses what it held"))
+            .inspect_err(|error| tracing::error!(%error, "snapshot not written"))
             .unwrap_or(false)
     }
 
@@ -230,7 +230,7 @@ impl StoppedNode {
             cause: format!("flash cannot be synced: {error}"),
         })?;
         let compressed = local.store.saves_compressed();
-        tracing::info!(values = stats.entries, compressed, "what this node held is kept for its next start");
+        tracing::info!(values = stats.entries, compressed, "snapshot written");
         Ok(true)
     }
 

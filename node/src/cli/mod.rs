@@ -77,15 +77,15 @@ enum Command {
     Set(key_commands::Set),
     /// Delete a key
     Del(key_commands::Del),
-    /// Tell or change how long a value still lives; exit code 1 when there is none
+    /// Show or set the time to live of a key; exit code 1 when there is none
     Ttl(ttl::Ttl),
-    /// Show what every owner of a key holds, and what will mend it if they differ
+    /// Show each owner's copy of a key, and what will repair them if they differ
     Explain(explain::Explain),
     /// Print the keys of a cluster, a line each; exit code 1 when there is none
     Scan(scan::Scan),
-    /// Drop everything in a cluster, or all keys that begin alike
+    /// Delete all keys of a cluster, or those with a prefix
     Flush(flush::Flush),
-    /// Show or change the levels of requests that name none, by how keys begin
+    /// Show or set default consistency levels per key prefix
     Namespace(namespace::NamespaceCommand),
     /// Show or change the default levels of users and databases
     #[command(subcommand)]
@@ -96,7 +96,7 @@ enum Command {
     /// Show or change settings on all nodes at once
     #[command(subcommand)]
     Config(config::ConfigCommand),
-    /// Show or change the limits of memory and requests, by how keys begin
+    /// Show or set limits of memory and requests per key prefix
     #[command(subcommand)]
     Quota(quota::QuotaCommand),
     /// Copy the keys of a running Redis or Valkey, or of an RDB file; exit code 1 when some are left out
@@ -111,11 +111,11 @@ enum Command {
     Recover(recover::Recover),
     /// Make a node a member: it takes over its share of the keys
     Join(members::Join),
-    /// Have the node that is asked hand over its keys and be a member no longer
+    /// Move a node's keys away and remove it
     Leave(members::Leave),
-    /// Have the others take over from a member, whether it lives or not
+    /// Remove a member, dead or alive; the others take over its keys
     Remove(members::Remove),
-    /// Change how many owners keys have
+    /// Set N, the number of owners of each key
     Replicas(members::Replicas),
     /// Show or make a change of several members at once
     Plan(plan::Plan),
@@ -125,7 +125,7 @@ enum Command {
     Status(status::Status),
     /// Ask a node whether it is live, ready or safe to stop; exit code 1 when it is not
     Health(health::Health),
-    /// Show which node owns how much of the keys
+    /// Show each node's share of the keys
     Ring(ring::Ring),
     /// Show the keys with the most requests
     #[command(name = "hotkeys")]

@@ -27,7 +27,7 @@ enum Action {
 
 #[derive(Debug, Args)]
 struct Set {
-    /// How the keys begin; an empty one means every key
+    /// The key prefix; an empty one means every key
     prefix: String,
     #[command(flatten)]
     options: Options,
@@ -61,7 +61,7 @@ struct List {
 
 #[derive(Debug, Args)]
 struct Rm {
-    /// How the keys begin
+    /// The key prefix
     prefix: String,
     #[command(flatten)]
     target: Target,

@@ -10,7 +10,7 @@ use std::{num::NonZeroU64, process::ExitCode};
 pub(crate) enum QuotaCommand {
     /// Replace the limits of the keys with a prefix
     Set {
-        /// How the keys begin, without a star; an empty one means every key
+        /// The key prefix, without a star; an empty one means every key
         prefix: String,
         /// Memory for one copy of their entries, such as 512MiB
         #[arg(long, value_name = "SIZE", value_parser = size, required_unless_present = "requests")]
@@ -28,7 +28,7 @@ pub(crate) enum QuotaCommand {
     },
     /// Remove the limits of a prefix
     Rm {
-        /// How the keys begin
+        /// The key prefix
         prefix: String,
         #[command(flatten)]
         target: Target,

@@ -16,14 +16,21 @@ use tracing::{field::display, info, warn};
 pub(crate) const UNREACHED_GRPC: &str =
     "other machines reach this node's gossip and not its gRPC: it can be a gateway to them and no member";
 
+const EXAMPLE: &str = "\
+Example, on each of three machines, with its own address:
+  shoal serve --seed 10.0.0.1:7382,10.0.0.2:7382,10.0.0.3:7382 \\
+    --resp 10.0.0.1:7379 --grpc 10.0.0.1:7381 --gossip 10.0.0.1:7382 \\
+    --secret-file cluster.secret --password-file clients.password";
+
 /// `shoal serve`.
 #[derive(Debug, Args)]
+#[command(after_help = EXAMPLE)]
 pub(crate) struct Serve {
-    /// Become a member as soon as the node is ready, in the place of a dead member of its zone if there is one
-    #[arg(long)]
+    /// Join the cluster once the node is ready; it replaces a dead member of its zone if there is one
+    #[arg(long, help_heading = "Membership")]
     join: bool,
-    /// Become a member in the place of this one, which then leaves; dead or alive
-    #[arg(long, value_name = "NODE_ID")]
+    /// Join the cluster and replace this member, dead or alive
+    #[arg(long, value_name = "NODE_ID", help_heading = "Membership")]
     replace: Option<NodeId>,
     #[command(flatten)]
     pod: PodOptions,

@@ -22,10 +22,10 @@ const LEAVE_AGAIN: Duration = Duration::from_secs(1);
 #[derive(Debug, Args)]
 pub(crate) struct PodOptions {
     /// Run as this pod of a Kubernetes StatefulSet: be a member until the set is scaled down
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", help_heading = "Kubernetes")]
     pod: Option<String>,
     /// Take the zone from this label of the Kubernetes node that the variable NODE_NAME names
-    #[arg(long, value_name = "LABEL", requires = "pod")]
+    #[arg(long, value_name = "LABEL", requires = "pod", help_heading = "Kubernetes")]
     zone_label: Option<String>,
 }
 

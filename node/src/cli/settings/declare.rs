@@ -16,6 +16,8 @@ pub(crate) struct Setting {
     pub(crate) default: &'static str,
     /// One line for people.
     pub(crate) help: &'static str,
+    /// The group of flags in the help.
+    pub(crate) heading: &'static str,
 }
 
 impl Setting {
@@ -48,34 +50,35 @@ pub(super) struct Derived {
 
 /// Makes `SETTINGS`, `Settings` and `Settings::node_config` of one list. A field of `NodeConfig` that no row fills does not compile.
 macro_rules! settings {
-    ($(
+    ($([$heading:literal] $(
         #[doc = $help:literal]
         $name:ident: $type:ty = $default:literal, $value_name:literal
         $(=> node.$node:ident)? $(=> listen.$listen:ident)? $(=> gossip.$gossip:ident)? $(=> clients.$clients:ident)?;
-    )*) => {
-        /// Every setting, in the order of the help.
-        pub(crate) const SETTINGS: &[Setting] = &[$(Setting {
+    )*)*) => {
+        /// Every setting.
+        pub(crate) const SETTINGS: &[Setting] = &[$($(Setting {
             name: stringify!($name),
             value_name: $value_name,
             default: $default,
             help: $help.trim_ascii_start(),
-        }),*];
+            heading: $heading,
+        },)*)*];
 
         /// The settings in their types.
         #[derive(Debug, Clone, PartialEq, serde::Deserialize)]
         #[serde(deny_unknown_fields)]
         pub(crate) struct Settings {
-            $(pub(super) $name: Text<$type>,)*
+            $($(pub(super) $name: Text<$type>,)*)*
         }
 
         impl Settings {
             pub(super) fn node_config(self, derived: Derived) -> NodeConfig {
                 let Derived { secrets, credentials, tls, node_id, seeds, advertise, told } = derived;
                 NodeConfig {
-                    $($($node: self.$name.0.into(),)?)*
-                    listen: ListenAddresses { $($($listen: self.$name.0,)?)* },
-                    gossip: GossipConfig { $($($gossip: self.$name.0,)?)* },
-                    clients: ClientGrants { $($($clients: self.$name.0.into(),)?)* },
+                    $($($($node: self.$name.0.into(),)?)*)*
+                    listen: ListenAddresses { $($($($listen: self.$name.0,)?)*)* },
+                    gossip: GossipConfig { $($($($gossip: self.$name.0,)?)*)* },
+                    clients: ClientGrants { $($($($clients: self.$name.0.into(),)?)*)* },
                     hint_window: limits::HINT_WINDOW,
                     forget_after: limits::FORGET_AFTER,
                     secrets, credentials, tls, node_id, seeds, advertise, told,

@@ -19,7 +19,7 @@ impl Args for Flags {
             .env("SHOAL_CONFIG")
             .value_name("FILE")
             .value_parser(clap::value_parser!(PathBuf))
-            .help("Read settings from this TOML file; flags and SHOAL_* variables go before it");
+            .help("Read settings from this TOML file; flags and SHOAL_* variables override it");
         command.arg(config).args(SETTINGS.iter().map(flag))
     }
 
@@ -52,6 +52,7 @@ fn flag(setting: &'static Setting) -> Arg {
         default => format!("{} [default: {default}]", setting.help),
     };
     let arg = Arg::new(setting.name).long(setting.flag()).value_name(setting.value_name).help(help);
+    let arg = arg.help_heading(setting.heading);
     if setting.is_switch() {
         arg.num_args(0..=1).require_equals(true).default_missing_value("true")
     } else {

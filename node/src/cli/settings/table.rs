@@ -1,4 +1,4 @@
-//! Every setting, once: its help, name, type and default, what the help calls its value, and the field that it fills.
+//! Every setting, once, under its heading in the help: its help, name, type and default, what the help calls its value, and the field that it fills.
 
 use super::{
     declare::{Derived, Setting, settings},
@@ -23,17 +23,20 @@ pub(crate) fn find(name: &str) -> Option<&'static Setting> {
 }
 
 settings! {
+    ["Membership"]
     /// Name of the cluster; nodes of different names do not talk
     cluster: Name = "shoal", "NAME" => node.cluster;
+
+    ["Security"]
     /// File with the cluster secret (or set SHOAL_SECRET); without one gRPC and gossip stay on loopback
     secret_file: Option<PathBuf> = "", "FILE";
     /// File with the password of clients that name no user (or set SHOAL_PASSWORD)
     password_file: Option<PathBuf> = "", "FILE";
     /// File with named tokens of clients, a line each: name, read or write, secret
     tokens_file: Option<PathBuf> = "", "FILE";
-    /// Listen for clients beyond loopback though they need neither password nor token
+    /// Allow listening beyond loopback without a password or tokens
     insecure_bind: bool = "false", "BOOL";
-    /// PEM file with the node's certificate and those that lead to its CA: the TCP frontends speak TLS alone
+    /// PEM file with the node's certificate chain; all TCP ports then require TLS
     tls_cert_file: Option<PathBuf> = "", "FILE";
     /// PEM file with the private key of the certificate
     tls_key_file: Option<PathBuf> = "", "FILE";
@@ -43,9 +46,11 @@ settings! {
     tls_client_ca_file: Option<PathBuf> = "", "FILE";
     /// Name that the certificates of peers must hold [default: the host that is dialled]
     tls_peer_name: Option<HostName> = "", "NAME";
+
+    ["Membership"]
     /// Gossip addresses of the first members; a node that is not among them is a gateway
     seed: Vec<HostPort> = "", "HOST:PORT,...";
-    /// First members there are, if the name of a seed stands for several [default: what DNS tells for a while]
+    /// Number of founding members, if the name of a seed resolves to several [default: as DNS answers]
     first_members: Option<usize> = "", "N";
     /// Found a cluster of this node alone, instead of naming seeds
     bootstrap: bool = "false", "BOOL";
@@ -55,10 +60,14 @@ settings! {
     zone: Name = "default", "ZONE" => node.zone;
     /// Share of the data relative to other nodes
     capacity: u32 = "100", "SHARE" => node.capacity;
+
+    ["Storage"]
     /// Where the node keeps its identity [default: shoal-state/NODE_ID]
     state_dir: Option<PathBuf> = "", "DIR";
-    /// Where a node that stops leaves its memory for its next start; without one it starts empty
+    /// Where a stopping node writes a snapshot for its next start; without one it starts empty
     snapshot_dir: Option<PathBuf> = "", "DIR";
+
+    ["Network"]
     /// Listen here for RESP (Redis) clients
     resp: SocketAddr = "127.0.0.1:7379", "ADDR" => listen.resp;
     /// Listen here for HTTP: REST, the cluster page, health and metrics
@@ -89,26 +98,32 @@ settings! {
     advertise_grpc: Option<HostPort> = "", "HOST:PORT";
     /// Where peers reach gossip, an IP address [default: the listen address]
     advertise_gossip: Option<SocketAddr> = "", "ADDR";
+
+    ["Replication"]
     /// Owners of each key, when this node founds a cluster
     replicas: usize = "3", "N" => node.replicas;
     /// Vnodes, a power of two, when this node founds a cluster
     vnodes: u16 = "1024", "V" => node.vnodes;
     /// Databases that behave as one Redis server, when this node founds a cluster
     single_slot_databases: Vec<Database> = "", "N,...";
-    /// Level of reads that name none
+    /// Default consistency level of reads
     read_consistency: Consistency = "ONE", "LEVEL" => node.read_consistency;
-    /// Level of writes that name none
+    /// Default consistency level of writes
     write_consistency: Consistency = "ONE", "LEVEL" => node.write_consistency;
-    /// How long a request may take unless it says otherwise
+    /// Default timeout of a request
     request_timeout: Duration = "1s", "TIME" => node.request_timeout;
     /// How long a read waits for the owners it asked before it asks another
     read_patience: Duration = "50ms", "TIME" => node.read_patience;
     /// One read in N that one owner answered is compared with the others afterwards; 0 compares none
     sampled_reads: u32 = "251", "N" => node.sampled_reads;
+
+    ["Hot keys and leases"]
     /// Reads at ONE per second, over the cluster, from which short-lived copies serve a key; 0 is never
     hot_key_rate: u32 = "1000", "N";
     /// How long other nodes and clients may keep the value of a hot key
     hot_copy: Duration = "100ms", "TIME";
+
+    ["Storage"]
     /// Memory for entries, index and tombstones; beyond it entries are evicted. Under a cgroup limit, the default fits that
     max_memory: ByteSize = "1GiB", "SIZE" => node.max_memory;
     /// What is evicted when memory is full: wtinylfu, s3fifo, lru, lfu; the same after volatile-, which spares keys without expiry; volatile-ttl, volatile-random, allkeys-random; or noeviction, which refuses writes
@@ -121,13 +136,17 @@ settings! {
     flash_size: Option<ByteSize> = "", "SIZE";
     /// The most that is written there per second [default: flash_size at once, then 24MiB]
     flash_write_rate: Option<ByteSize> = "", "SIZE";
+
+    ["Hot keys and leases"]
     /// Leases that this node has out at once, which bounds the loads on the source; 0 is no limit
     source_loads: u32 = "0", "N";
+
+    ["Redis clients"]
     /// RESP connections served at once; further ones are told so and closed
     max_clients: usize = "10000", "N" => clients.max_clients;
     /// Close RESP connections without a command for so long; 0s is never
     idle_timeout: Duration = "0s", "TIME" => clients.idle_timeout;
-    /// Ask after RESP clients that are silent for so long; 0s is never
+    /// Send TCP keepalives to RESP clients that are idle for so long; 0s is never
     tcp_keepalive: Duration = "5m", "TIME" => clients.tcp_keepalive;
     /// Close a RESP connection whose client leaves more of its replies unread; 0 is no limit
     output_limit: ByteSize = "128MiB", "SIZE" => clients.output_limit;
@@ -141,12 +160,14 @@ settings! {
     redeliver_pops: bool = "false", "BOOL";
     /// How DUMP writes hashes with expiring fields: for valkey 9, for redis 7.4, or portable, which drops their expiries
     dump_format: Format = "valkey", "FORMAT";
-    /// Let RESP clients keep all others of the node waiting with DEBUG SLEEP, to test how they bear it
+    /// Allow DEBUG SLEEP, which pauses all RESP clients of the node
     debug_sleep: bool = "false", "BOOL" => clients.debug_sleep;
     /// Redirect a few reads of cluster clients when nodes come or go, so that they learn of it
     cluster_redirects: bool = "true", "BOOL";
     /// Tell clients that ask for it of another node's address before this one stops, and of nodes that come or go
     maint_notifications: bool = "true", "BOOL";
+
+    ["Failures and repair"]
     /// While cut off from most members, be not ready and close all RESP connections, not only those from Sentinel
     close_when_cut_off: bool = "false", "BOOL";
     /// When too few owners still hold a vnode: go on with what survives, or stop serving it
@@ -157,8 +178,10 @@ settings! {
     dead_node_grace: Duration = "15m", "TIME" => node.dead_node_grace;
     /// How long a node that is told to stop may take to hand over and leave; with 0s it stays a member
     leave_on_stop: Duration = "0s", "TIME" => node.leave_on_stop;
-    /// Owners agree on what they hold in steps of so much time; the same for all nodes
+    /// Interval of anti-entropy; the same for all nodes
     settle_step: Duration = "10s", "TIME" => node.settle_step;
+
+    ["Regions"]
     /// Name of this cluster among its regions
     region: Option<Name> = "", "NAME";
     /// The other regions, with gRPC addresses of their nodes; repeat a name for more addresses
@@ -171,12 +194,16 @@ settings! {
     region_gap: OnGap = "forget", "forget|keep";
     /// Prefixes of keys whose writes only invalidate them in other regions
     region_invalidate: Prefixes = "", "PREFIX,...";
+
+    ["Gossip"]
     /// Time between rounds of gossip; a death is noticed after about six
     gossip_interval: Duration = "500ms", "TIME" => gossip.interval;
     /// Suspicion at which a silent node counts as dead
     gossip_phi: f64 = "8", "PHI" => gossip.phi;
     /// How long gossip remembers dead nodes
     gossip_grace: Duration = "15m", "TIME" => gossip.grace;
+
+    ["Logging"]
     /// What to log: error, warn, info, debug, trace, or a filter such as warn,shoal_node=debug
     log: LogFilter = "info", "LEVEL";
 }
