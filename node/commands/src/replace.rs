@@ -60,8 +60,9 @@ fn unpack(mut packed: Bytes) -> Option<Vec<Splice>> {
     Some(splices)
 }
 
-/// `SHOAL.REPLACE key revision [type value expiry]`, or with the form and the splices of a patch as type and value. A collection needs room if its type is negative, which older leaders ignore.
-/// A string needs room unless it is empty: no other string moves between slots.
+/// `SHOAL.REPLACE key revision [type value expiry]`, or with the form and the splices of a patch as type and value. A collection
+/// needs room if its type is negative, which older leaders ignore. A string needs room unless it is empty: no other string moves
+/// between slots.
 fn replace(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
     let key = &arguments[1];
     if !workspace.has_revision(key, Tag::from_bits(integer(&arguments[2])?.cast_unsigned()))? {
