@@ -1,6 +1,4 @@
 //! Whole clusters under faults, as every change is checked: three to seven nodes, about a thousand operations each.
-//!
-//! The names of these tests begin with `simulated_`, by which `.ci/run` runs them beside the others.
 #![cfg(not(madsim))]
 
 use shoal_sim::{
@@ -14,7 +12,7 @@ use std::{env, fs};
 /// How many seeds are run unless `SHOAL_SIM_SEEDS` says otherwise.
 const SEEDS: u64 = 32;
 /// Seeds that met the rarer situations when they were last looked for, by `cargo sim run --seeds 1..500`.
-const RARE: &[u64] = &[48, 64, 68, 78];
+const RARE: &[u64] = &[48, 64, 68, 78, FULL_SEEDS.start + 25];
 /// Runs with atomic operations, which are a quarter as long.
 const ATOMIC_SEEDS: u64 = 16;
 /// Runs with hot keys and near caches.
@@ -36,7 +34,7 @@ const FAULTS: usize = 4;
 const SUMMARY: &str = "SHOAL_SIM_SUMMARY";
 
 #[test]
-fn simulated_clusters_keep_their_promises_under_faults() {
+fn clusters_keep_their_promises_under_faults() {
     let simulation = build().unwrap();
     let wanted = env::var(SEEDS_WANTED).ok().map(|wanted| wanted.parse().expect(SEEDS_WANTED));
     let seeds = wanted.unwrap_or(SEEDS);
@@ -87,7 +85,7 @@ fn simulated_clusters_keep_their_promises_under_faults() {
 }
 
 #[test]
-fn simulated_loads_bring_back_no_changed_row_under_faults() {
+fn no_load_brings_back_a_changed_row_under_faults() {
     let script = scripts::find("loads-under-faults").unwrap();
     for trial in try_scripts(&build().unwrap(), &[script], 1..=3, 2, |_| ()) {
         assert!(trial.is_good(), "{trial:?}");
@@ -95,7 +93,7 @@ fn simulated_loads_bring_back_no_changed_row_under_faults() {
 }
 
 #[test]
-fn simulated_regions_keep_their_promises_under_faults() {
+fn regions_keep_their_promises_under_faults() {
     let plan = Plan {
         seeds: REGION_SEEDS.start..=REGION_SEEDS.start + 7,
         profile: Profile::Ci,
@@ -107,7 +105,7 @@ fn simulated_regions_keep_their_promises_under_faults() {
 }
 
 #[test]
-fn simulated_gossip_finds_all_nodes_and_notices_deaths_and_partitions() {
+fn gossip_finds_all_nodes_and_notices_deaths_and_partitions() {
     let simulation = build().unwrap();
     for scenario in ["faults", "loss", "network", "machine"] {
         simulation.gossip(scenario, 7).unwrap();
