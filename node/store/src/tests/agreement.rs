@@ -169,7 +169,16 @@ fn unsettled_deletions_displace_values_and_are_then_refused_until_they_are_settl
     }
     let delete =
         |n: u64, seconds, cause| put(&store, &format!("{n:100}"), Entry::tombstone(tag(seconds)), cause);
-    let taken = (0..100_000).find(|n| matches!(delete(*n, 5, Cause::User), PutOutcome::Full { .. })).unwrap();
+    // A check walks the whole store, so one for each of some thousand tombstones would take minutes.
+    let is_refused = |n: &u64| {
+        if n.is_multiple_of(64) {
+            store.check();
+        }
+        let outcome = store.put(HERE, &key(&format!("{n:100}")), Entry::tombstone(tag(5)), Cause::User, NOW);
+        matches!(outcome, PutOutcome::Full { .. })
+    };
+    let taken = (0..100_000).find(is_refused).unwrap();
+    store.check();
     let stats = store.stats();
     assert_eq!((stats.markers, stats.markers_dropped, stats.ghosts_dropped), (taken, 0, 0));
     assert!(stats.evictions_for.markers > 500 && stats.charged_bytes() <= stats.max_bytes, "{stats:?}");
