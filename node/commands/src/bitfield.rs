@@ -88,35 +88,33 @@ fn parse(mut arguments: &[Bytes]) -> Result<Vec<Step>, ProgramError> {
 }
 
 fn run(workspace: &mut Workspace<'_>, key: &[u8], steps: &[Step]) -> Result<Output, ProgramError> {
-    let written =
-        steps.iter().filter(|step| step.change.is_some()).map(|step| step.field.bits.end.div_ceil(8));
-    let output = |number: Option<i128>| number.map_or(Output::Nil, |number| Output::Integer(number as i64));
-    Ok(Output::Array(match written.max() {
-        Some(len) => {
-            let (grows, mut is_changed) = (workspace.bytes(key)?.len() < len, false);
-            let outputs = workspace.edit(key, len, |bytes| {
-                let apply = |step: &Step| {
-                    let (before, answer) = (step.field.read(bytes), step.apply(bytes));
-                    is_changed |=
-                        step.change.and(answer).is_some() && (grows || step.field.read(bytes) != before);
-                    output(answer)
-                };
-                steps.iter().map(apply).collect()
-            })?;
-            if !is_changed {
-                workspace.report(key, &[]);
-            }
-            outputs
+    let (len, written) = (workspace.string(key)?.size(), steps.iter().filter(|step| step.change.is_some()));
+    let needed = written.map(|step| step.field.bytes().end).max();
+    if let Some(needed) = needed {
+        // As in Redis, the value grows even if every step fails.
+        workspace.write(key, needed, &[])?;
+    }
+    let (mut outputs, mut is_changed) = (Vec::new(), false);
+    for step in steps {
+        let (places, grows) = (step.field.bytes(), needed > Some(len));
+        let before = workspace.string(key)?.read(places.clone());
+        let mut bytes = before.clone();
+        let answer = step.apply(&mut bytes);
+        if bytes != before {
+            workspace.write(key, places.start, &bytes)?;
         }
-        None => {
-            let bytes = workspace.bytes(key)?;
-            steps.iter().map(|step| output(Some(step.field.read(&bytes)))).collect()
-        }
-    }))
+        is_changed |= step.change.and(answer).is_some() && (grows || bytes != before);
+        outputs.push(answer.map_or(Output::Nil, |number| Output::Integer(number as i64)));
+    }
+    if needed.is_some() && !is_changed {
+        workspace.report(key, &[]);
+    }
+    Ok(Output::Array(outputs))
 }
 
 impl Step {
-    /// `INCRBY` answers the new number, the others the old one. `None` if an overflow fails.
+    /// `INCRBY` answers the new number, the others the old one. `None` if an overflow fails. It is given the [bytes](Field::bytes)
+    /// of its field.
     fn apply(&self, bytes: &mut [u8]) -> Option<i128> {
         let Self { field, change, overflow } = self;
         let old = field.read(bytes);
@@ -162,12 +160,22 @@ impl Field {
         (number - start).rem_euclid(end - start) + start
     }
 
+    /// The places of the bytes that it touches.
+    fn bytes(&self) -> Range<usize> {
+        self.bits.start / 8..self.bits.end.div_ceil(8)
+    }
+
+    /// Its bits within those bytes.
+    fn own_bits(&self) -> Range<usize> {
+        self.bits.start % 8..self.bits.start % 8 + self.bits.len()
+    }
+
     fn read(&self, bytes: &[u8]) -> i128 {
-        self.wrap(self.bits.clone().fold(0, |number, at| number << 1 | i128::from(bit(bytes, at))))
+        self.wrap(self.own_bits().fold(0, |number, at| number << 1 | i128::from(bit(bytes, at))))
     }
 
     fn write(&self, bytes: &mut [u8], number: i128) {
-        for (shift, at) in self.bits.clone().rev().enumerate() {
+        for (shift, at) in self.own_bits().rev().enumerate() {
             set_bit(bytes, at, number >> shift & 1 == 1);
         }
     }

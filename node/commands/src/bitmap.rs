@@ -9,8 +9,10 @@ use crate::{
     table::prelude::*,
 };
 use bytes::Bytes;
-use shoal_proto::types::Output;
+use shoal_proto::types::{Output, PAGE_BYTES, Value};
 use std::ops::Range;
+
+const PAGE_BITS: usize = 8 * PAGE_BYTES;
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command::read("BITCOUNT", -2, bitcount)
@@ -53,18 +55,21 @@ pub(crate) fn offset(text: &[u8], width: usize) -> Result<usize, ProgramError> {
 /// `GETBIT key offset`
 fn getbit(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
     let at = offset(&arguments[2], 1)?;
-    Ok(flag(bit(&workspace.bytes(&arguments[1])?, at)))
+    Ok(flag(bit(workspace.string(&arguments[1])?.page(at / PAGE_BITS), at % PAGE_BITS)))
 }
 
 /// `SETBIT key offset bit`
 fn setbit(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
     let at = offset(&arguments[2], 1)?;
     let is_set = binary(&arguments[3], "bit is not an integer or out of range")?;
-    let was_set = getbit(workspace, arguments)?;
-    if was_set != flag(is_set) || workspace.bytes(&arguments[1])?.len() <= at / 8 {
-        workspace.edit(&arguments[1], at / 8 + 1, |bytes| set_bit(bytes, at, is_set))?;
+    let held = workspace.string(&arguments[1])?.page(at / PAGE_BITS).get(at % PAGE_BITS / 8).copied();
+    let mut byte = [held.unwrap_or(0)];
+    let was_set = bit(&byte, at % 8);
+    if was_set != is_set || held.is_none() {
+        set_bit(&mut byte, at % 8, is_set);
+        workspace.write(&arguments[1], at / 8, &byte)?;
     }
-    Ok(was_set)
+    Ok(flag(was_set))
 }
 
 fn binary(text: &[u8], error: &'static str) -> Result<bool, ProgramError> {
@@ -76,11 +81,14 @@ fn bitcount(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output
     if arguments.len() == 3 {
         return Err(ProgramError::Syntax);
     }
-    let (bytes, bits) = span(workspace, &arguments[1], &arguments[2..], range)?;
+    let (value, bits) = span(workspace, &arguments[1], &arguments[2..], range)?;
     workspace.charge(bits.len() / 8)?;
-    let (head, words, tail) = split(&bytes, bits);
-    let ones: i64 = words.iter().map(|word| i64::from(u64::from_ne_bytes(*word).count_ones())).sum();
-    Ok(Output::Integer(ones + head.chain(tail).filter(|at| bit(&bytes, *at)).count() as i64))
+    let counts = pages(&value, bits).map(|(_, page, bits)| {
+        let (head, words, tail) = split(page, bits);
+        let ones: i64 = words.iter().map(|word| i64::from(u64::from_ne_bytes(*word).count_ones())).sum();
+        ones + head.chain(tail).filter(|at| bit(page, *at)).count() as i64
+    });
+    Ok(Output::Integer(counts.sum()))
 }
 
 /// `BITPOS key bit [start [end [BYTE | BIT]]]`
@@ -91,15 +99,19 @@ fn bitpos(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, 
         // Redis reads the unit before the end.
         integer(start).and(unit_bits(unit))?;
     }
-    let (bytes, bits) = span(workspace, &arguments[1], &arguments[3..], clamped)?;
-    workspace.charge(bits.len() / 8)?;
+    let (value, bits) = span(workspace, &arguments[1], &arguments[3..], clamped)?;
+    for (first, page, bits) in pages(&value, bits.clone()) {
+        workspace.charge(bits.len() / 8)?;
+        let (head, words, tail) = split(page, bits);
+        let unwanted = [if wanted { 0 } else { u8::MAX }; 8];
+        let rest = head.end + 64 * words.iter().take_while(|word| **word == unwanted).count()..tail.end;
+        if let Some(at) = head.chain(rest).find(|at| bit(page, *at) == wanted) {
+            return Ok(Output::Integer((first + at) as i64));
+        }
+    }
     // The zeros behind a value count unless the range names its end.
     let is_padded = workspace.get(&arguments[1])?.is_none() || (arguments.len() < 5 && !bits.is_empty());
-    let (head, words, tail) = split(&bytes, bits);
-    let unwanted = [if wanted { 0 } else { u8::MAX }; 8];
-    let skipped = words.iter().take_while(|word| **word == unwanted).count();
-    let rest = head.end + 64 * skipped..tail.end + usize::from(is_padded);
-    Ok(Output::Integer(head.chain(rest).find(|at| bit(&bytes, *at) == wanted).map_or(-1, |at| at as i64)))
+    Ok(Output::Integer(if is_padded && !wanted { bits.end as i64 } else { -1 }))
 }
 
 /// The value of a key, and the bits that `[start [end [BYTE | BIT]]]` names in it.
@@ -108,16 +120,24 @@ fn span(
     key: &[u8],
     arguments: &[Bytes],
     range: fn(usize, i64, i64) -> Range<usize>,
-) -> Result<(Bytes, Range<usize>), ProgramError> {
+) -> Result<(Value, Range<usize>), ProgramError> {
     if arguments.len() > 3 {
         return Err(ProgramError::Syntax);
     }
     let number = |at: usize, default| arguments.get(at).map_or(Ok(default), |text| integer(text));
     let (start, end) = (number(0, 0)?, number(1, -1)?);
     let width = arguments.get(2).map_or(Ok(8), |unit| unit_bits(unit))?;
-    let bytes = workspace.bytes(key)?;
-    let units = range(bytes.len() * 8 / width, start, end);
-    Ok((bytes, units.start * width..units.end * width))
+    let value = workspace.string(key)?;
+    let units = range(value.size() * 8 / width, start, end);
+    Ok((value, units.start * width..units.end * width))
+}
+
+/// The pages that `bits` lie in: the place of each one's first bit, its bytes, and those of `bits` in it.
+fn pages(value: &Value, bits: Range<usize>) -> impl Iterator<Item = (usize, &[u8], Range<usize>)> {
+    (bits.start / PAGE_BITS..bits.end.div_ceil(PAGE_BITS)).map(move |number| {
+        let first = number * PAGE_BITS;
+        (first, value.page(number), bits.start.saturating_sub(first)..PAGE_BITS.min(bits.end - first))
+    })
 }
 
 fn unit_bits(unit: &[u8]) -> Result<usize, ProgramError> {

@@ -56,6 +56,11 @@ pub(crate) const COMMANDS: &[Command] = &[
         .route(Route::Query),
 ];
 
+/// Before an edit of `SHOAL.REPLAY`: its key has no expiry, so it may be missing.
+pub const MAY_CREATE: &str = "CREATE";
+/// Before an edit of `SHOAL.REPLAY`: its output is part of the answer.
+pub const WITH_OUTPUT: &str = "OUTPUT";
+
 /// The command by which backups read. Its coordinator runs it.
 pub const WITH_EXPIRY: &str = "SHOAL.DUMP";
 
@@ -194,23 +199,32 @@ fn work(value: &Value) -> usize {
 /// without its expiry. As on a replica of Redis, no field expires meanwhile: the source deletes it, unless it has renewed it.
 fn replay(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
     const MISSING: ProgramError = ProgramError::Invalid("the key or a field is missing");
-    let (key, mut unread) = (&arguments[1], arguments.len() - 2);
-    for edit in groups(&arguments[2..]) {
+    let (key, mut unread, mut outputs) = (&arguments[1], arguments.len() - 2, Vec::new());
+    for group in groups(&arguments[2..]) {
+        let [may_create, with_output] =
+            [MAY_CREATE, WITH_OUTPUT].map(|option| group.first().is_some_and(|word| is(word, option)));
+        let edit = &group[usize::from(may_create || with_output)..];
         if replayed_key(edit) != Some(key) {
             return Err(ProgramError::Syntax);
         }
-        workspace.item(key)?.ok_or(MISSING)?;
+        if workspace.item(key)?.is_none() && !may_create {
+            return Err(MISSING);
+        }
         if table::find(edit).is_some_and(|row| row.has(HASH)) {
             let output = workspace.as_of(UnixMillis(0), |workspace| call(workspace, edit))?;
             if matches!(output, Output::Array(codes) if codes.contains(&NO_FIELD)) {
                 return Err(MISSING);
             }
         } else {
-            call(workspace, edit)?;
+            outputs.extend(Some(call(workspace, edit)?).filter(|_| with_output));
         }
-        unread -= 1 + edit.len();
+        unread -= 1 + group.len();
     }
-    if unread == 0 { Ok(Output::ok()) } else { Err(ProgramError::Syntax) }
+    match unread {
+        0 if outputs.is_empty() => Ok(Output::ok()),
+        0 => Ok(Output::Array(outputs)),
+        _ => Err(ProgramError::Syntax),
+    }
 }
 
 /// Whether `SHOAL.REPLAY` takes the command: its effect follows from the value of its one key alone, exactly as in Redis.

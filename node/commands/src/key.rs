@@ -52,7 +52,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         .route(Route::Read),
     Command::write("COPY", -3, Event::generic("copy_to"), copy)
         .doc("source destination [DB index] [REPLACE]", "Copies a value with its expiry")
-        .on(TWO)
+        .across(TWO)
         .uses_each(KeyUse::Read, KeyUse::Overwrite)
         .flags(KEYSPACE | DENY_OOM)
         .route(Route::Node(Handler::Copy)),
@@ -115,10 +115,10 @@ pub(crate) const COMMANDS: &[Command] = &[
         .uses(KeyUse::Delete)
         .flags(KEYSPACE | FAST)
         .route(Route::Plain(Plain::Delete)),
-    Command::internal("SHOAL.MOVE", 3, MOVED, move_key).flags(MOVES),
+    Command::internal("SHOAL.MOVE", 3, MOVED, move_key).flags(MOVES | CROSSES_SLOTS),
     Command::node("MOVE", 3, Handler::Move)
         .doc("key db", "Moves a key to another database")
-        .on(FIRST)
+        .across(FIRST)
         .flags(KEYSPACE | WRITE | FAST),
     Command::node("SHOAL.EXPLAIN", 2, Handler::Explain)
         .doc("key", "Shows the copy of a key at every owner, and its hints")

@@ -12,6 +12,8 @@ pub const RATE_UNITS: u64 = 1_000_000_000_000;
 pub const ATOMIC_KEYS: usize = 256;
 /// Keys of one atomic operation, declared or not. Job queues move a thousand jobs in a script, each with several keys.
 pub const ROUND_KEYS: usize = 16_384;
+/// Keys of a single-slot database that a `KEYS` of its own walks in one round, while all other commands wait.
+pub const ROUND_LISTED_KEYS: u64 = 100_000;
 /// Their bytes.
 pub const ROUND_KEY_BYTES: usize = 1024 * 1024;
 /// Bytes of the arguments of an atomic operation, of its output, and of the values of one round.
@@ -22,6 +24,8 @@ pub const PROGRAM_WORK_BYTES: usize = 256 * 1024 * 1024;
 pub const SHARED_ROUND_WORK_BYTES: usize = 256 * 1024;
 /// The work of one element of a collection, beside its bytes.
 pub const ELEMENT_WORK_BYTES: usize = 96;
+/// Expired fields that one edit of their hash removes, beside those that it names.
+pub(crate) const EXPIRED_FIELDS: usize = 512;
 /// The work of finding or changing one record of a stream, such as a pending entry.
 pub(crate) const STREAM_RECORD_WORK_BYTES: usize = 1024;
 /// Bytes of a stream beyond which it takes no entry. The rest of a collection's room is for the consumers that drain it.

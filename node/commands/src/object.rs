@@ -93,7 +93,7 @@ fn describe(
 /// How Redis would keep the value: an integer as a number, a short text beside its key.
 fn encoding(value: &Value) -> &'static str {
     const EMBEDDED_BYTES: usize = 44;
-    let bytes = value.as_bytes();
+    let bytes = value.page(0);
     if let Some(collection) = value.collection() {
         collection_encoding(collection)
     } else if integer(bytes).is_ok() {

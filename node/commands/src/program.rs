@@ -83,6 +83,14 @@ impl Call {
         calls(self.command, self).any(|(command, arguments)| finds_keys(command, arguments))
     }
 
+    /// Whether it is a `KEYS` of too large a database for one round.
+    #[must_use]
+    #[inline]
+    pub fn lists_too_many(&self) -> bool {
+        let search = self.search.as_ref().filter(|_| self.command.is_some_and(|it| it.name == "KEYS"));
+        search.is_some_and(|search| search.slot.size() > Some(limits::ROUND_LISTED_KEYS))
+    }
+
     /// The undeclared keys that its leader has added. They follow a repeat of its first key.
     pub fn found_keys(&self) -> impl Iterator<Item = &Key> {
         let keys = if self.search.is_some() { &self.keys[..] } else { &[] };

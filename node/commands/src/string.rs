@@ -156,7 +156,7 @@ fn bulk(item: Option<&Item>) -> Output {
 }
 
 fn strlen(workspace: &Workspace<'_>, key: &[u8]) -> Result<Output, ProgramError> {
-    Ok(Output::Integer(workspace.bytes(key)?.len() as i64))
+    Ok(Output::Integer(workspace.string(key)?.size() as i64))
 }
 
 /// `MGET key...`
@@ -168,10 +168,10 @@ fn mget(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, Pr
 /// `GETRANGE key start end`. It copies the part, which would otherwise keep the whole value alive.
 fn getrange(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
     let (start, end) = (integer(&arguments[2])?, integer(&arguments[3])?);
-    let value = workspace.bytes(&arguments[1])?;
-    let part = range(value.len(), start, end);
+    let value = workspace.string(&arguments[1])?;
+    let part = range(value.size(), start, end);
     workspace.charge(part.len())?;
-    Ok(Output::Bulk(Bytes::copy_from_slice(&value[part])))
+    Ok(Output::Bulk(value.read(part).into()))
 }
 
 /// `GETEX key [EX s | PX ms | EXAT s | PXAT ms | PERSIST]`
@@ -180,7 +180,8 @@ fn getex(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, P
     let Some(item) = workspace.get(key)?.cloned() else { return Ok(Output::Nil) };
     let expiry = expiry?;
     if expiry.is_timed() || (expiry == Expiry::Never && item.expires_at.is_some()) {
-        store(workspace, key, item.value.to_bytes(), expiry)?;
+        let expires_at = expiry.instant(workspace.now(), item.expires_at);
+        workspace.set(key, Item { expires_at, ..item.clone() })?;
     }
     Ok(bulk(Some(&item)))
 }
@@ -300,7 +301,7 @@ fn delete_if(
 
 /// `APPEND key value`
 fn append(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result<Output, ProgramError> {
-    let end = workspace.bytes(&arguments[1])?.len();
+    let end = workspace.string(&arguments[1])?.size();
     overwrite(workspace, &arguments[1], end, &arguments[2])
 }
 
@@ -318,8 +319,7 @@ fn overwrite(
     offset: usize,
     part: &[u8],
 ) -> Result<Output, ProgramError> {
-    let end = offset.saturating_add(part.len());
-    workspace.edit(key, end, |bytes| bytes[offset..end].copy_from_slice(part))?;
+    workspace.write(key, offset, part)?;
     strlen(workspace, key)
 }
 

@@ -227,3 +227,25 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn commands_on_parts_of_a_long_string_cost_a_few_pages_and_cross_their_borders() {
+    use crate::{Cell, Item, Workspace, program::call};
+    use shoal_proto::types::{PAGE_BYTES, Tag, Value};
+    let plain = Value::new(vec![0; 64 * PAGE_BYTES]).unwrap().overwritten(PAGE_BYTES + 1, &[0x40]).unwrap();
+    let paged = Value::from_pages(plain.to_pages(bytes::Bytes::copy_from_slice), bytes::Bytes::new());
+    for (lines, expected) in [
+        ("APPEND a xy; GETRANGE a -3 -1; STRLEN a", r"1048578 '\x00xy' 1048578"),
+        ("SETRANGE a 16383 xy; GETRANGE a 16382 16385", r"1048576 '\x00xy@'"),
+        ("SETBIT a 131071 1; GETBIT a 131071; BITCOUNT a 16383 16385; BITPOS a 1", "0 1 2 131071"),
+        ("BITFIELD a SET u16 131064 258; BITFIELD_RO a GET u8 131072", "0 2"),
+        ("BITPOS a 1; BITPOS a 0 16385; BITPOS a 1 -9", "131081 131080 -1"),
+    ] {
+        let (keys, item) = (program("a").keys, Some(Item { value: paged.clone(), expires_at: None }));
+        let cell = |_: &_| Cell { item: item.clone(), ..Cell::default() };
+        let mut workspace = Workspace::new(&keys, UnixMillis(1), Tag::FIRST, cell);
+        let run = |line| call(&mut workspace, &program(line).arguments).unwrap();
+        assert_eq!(shown(&Output::Array(lines.split("; ").map(run).collect())), expected, "{lines}");
+        assert!(workspace.work <= 4 * PAGE_BYTES, "{lines}: {}", workspace.work);
+    }
+}

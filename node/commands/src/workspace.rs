@@ -181,6 +181,24 @@ impl<'a> Workspace<'a> {
         Ok(self.get(name)?.map(|item| item.value.to_bytes()).unwrap_or_default())
     }
 
+    /// The string of a key; an empty one if it has no value.
+    pub(crate) fn string(&self, name: &[u8]) -> Result<Value, ProgramError> {
+        Ok(self.get(name)?.map(|item| item.value.clone()).unwrap_or_default())
+    }
+
+    /// Puts `part` at `offset` of a string, behind zeros if that lies past its end. The expiry stays.
+    pub(crate) fn write(&mut self, name: &[u8], offset: usize, part: &[u8]) -> Result<(), ProgramError> {
+        let end = offset.saturating_add(part.len());
+        if end > MAX_VALUE_BYTES {
+            return Err(ValueTooLong { len: end }.into());
+        }
+        let (len, copied) = self.get(name)?.map_or((0, 0), |it| (it.value.size(), it.value.copied_by_edit()));
+        self.charge(copied + end - offset.min(len))?;
+        let (value, expires_at) =
+            self.delete(name)?.map(|item| (item.value, item.expires_at)).unwrap_or_default();
+        self.set(name, Item { value: value.overwritten(offset, part)?, expires_at })
+    }
+
     /// Pads a value with zeros to at least `len` bytes, and lets `change` alter it. The expiry stays. Of several edits in a
     /// row, only the first copies the value.
     pub fn edit<T>(
@@ -215,6 +233,12 @@ impl<'a> Workspace<'a> {
         self.work += bytes;
         self.ends_round |= self.work > self.brief_work;
         if self.ends_round && self.must_be_brief { Err(ProgramError::TooMuchWork) } else { Ok(()) }
+    }
+
+    /// Counts the work of one pass over a collection, in which `done` bytes are counted already. A pass costs at most half of
+    /// what a program may do, so that a search or a removal works on the largest collection.
+    pub(crate) fn charge_pass(&mut self, done: usize, bytes: usize) -> Result<(), ProgramError> {
+        self.charge(bytes.min((limits::PROGRAM_WORK_BYTES / 2).saturating_sub(done)))
     }
 
     /// Stores a value. One that has expired already deletes the key.

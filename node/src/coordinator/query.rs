@@ -138,6 +138,9 @@ impl Coordinator {
     ) -> Result<QueryReply, CoordinatorError> {
         let [named] = &program.keys[..] else {
             let deadline = self.deadline(options);
+            if let Some(output) = self.delegate(&program, options, deadline).await {
+                return Ok(output.into());
+            }
             let reads = CrossSlot { coordinator: self }.get_all(&program, options, deadline).await?;
             let items = reads.into_iter().map(|read| Some(Item { value: read.value?, expires_at: None }));
             return self.inspect_aside(program, items.collect(), false).await.map(Into::into);
@@ -156,14 +159,8 @@ impl Coordinator {
         options: &RequestOptions,
     ) -> Result<(Output, Option<Found>), CoordinatorError> {
         let (key, deadline) = (&program.keys[0].key, self.deadline(options));
-        let level = self.level(Operation::Get, key, options);
         let needs_elements = table::find(&program.arguments).is_none_or(|row| row.route != Route::Read);
-        if needs_elements
-            && (level != Consistency::EachQuorum || self.regions().is_none())
-            && options.session.at_least.is_none()
-            && self.copied_spot(key.as_bytes(), level).is_none()
-            && let Some(output) = self.delegate(&program, key, level, deadline).await
-        {
+        if needs_elements && let Some(output) = self.delegate(&program, options, deadline).await {
             return Ok((output, None));
         }
         let get = Job::Get(if needs_elements { Elements::All } else { Elements::None });
@@ -171,16 +168,28 @@ impl Coordinator {
         Ok((self.inspect_aside(program, vec![item(found.entry())], false).await?, Some(found)))
     }
 
-    /// Has an owner run the query if a read might fetch a large value: the owners differ, or they run the last release, whose
-    /// batches take no queries. `None` leaves it to a read, with half of the time.
+    /// Has an owner run the query if a read might fetch a large value: it has several keys of one slot, the owners differ, or they run
+    /// the last release, whose batches take no queries. `None` leaves it to a read, with half of the time.
     async fn delegate(
         &self,
         program: &Arc<Program>,
-        key: &Key,
-        level: Consistency,
+        options: &RequestOptions,
         deadline: Instant,
     ) -> Option<Output> {
-        let view = self.cluster.view();
+        let (view, key) = (self.cluster.view(), &program.keys.first()?.key);
+        let level = self.level(Operation::Get, key, options);
+        let is_alike = |other: &Key| {
+            view.slot_of(other.as_bytes()) == view.slot_of(key.as_bytes())
+                && self.level(Operation::Get, other, options) == level
+                && self.copied_spot(other.as_bytes(), level).is_none()
+        };
+        if (level == Consistency::EachQuorum && self.regions().is_some())
+            || options.session.at_least.is_some()
+            || program.keys.len() > limits::ATOMIC_KEYS
+            || !program.keys.iter().all(|named| is_alike(&named.key))
+        {
+            return None;
+        }
         let plan = Plan::new(&view, key, level).ok()?;
         let is_owner = view.my_index().is_some_and(|me| plan.owners.contains(&me));
         let deadline = deadline - deadline.saturating_duration_since(Instant::now()) / 2;

@@ -2,6 +2,9 @@
 //!
 //! A ping on the stream of the clients' operations waits for the same threads and wires as they do. While it returns nearly as
 //! soon as it ever has, more pages may be under way; otherwise fewer. At one page, the work rests for half of the time.
+//!
+//! Up to 32 pages of 128 KiB are under way, and a ping follows each MiB. One that takes 4 ms longer than the quickest halves the
+//! pages, and any other adds one.
 
 use super::Peers;
 use crate::limits;

@@ -225,7 +225,14 @@ impl Peers {
 
     /// Drops every stream; each is opened again.
     pub fn break_streams(&self) {
-        self.peers.read().values().flat_map(|peer| peer.links.all()).for_each(|link| link.break_stream());
+        self.break_streams_to(|_| true);
+    }
+
+    /// The same for some peers.
+    pub(crate) fn break_streams_to(&self, is_meant: impl Fn(&NodeId) -> bool) {
+        let peers = self.peers.read();
+        let meant = peers.iter().filter(|(node, _)| is_meant(node));
+        meant.flat_map(|(_, peer)| peer.links.all()).for_each(|link| link.break_stream());
     }
 
     fn fit_to(&self, view: &Arc<ClusterView>) {

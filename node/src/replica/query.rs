@@ -51,15 +51,14 @@ impl LocalReplica {
         self.store.peek(vnode, key, self.now()).map_or(0, |entry| entry.value_size())
     }
 
-    /// Runs `program` on this node's copy of its key, if that has a value, for a request of its own.
+    /// Runs `program` on this node's copies of its keys, if all have values, for a request of its own.
     pub(super) fn query(
         &self,
         stamp: Option<&Fence>,
         program: &Program,
         seed: u64,
     ) -> Result<Decision, Refusal> {
-        let item = self.queried(stamp, program)?;
-        Ok(decision(program::inspect_items(program, [Some(item)], self.now(), seed)))
+        Ok(decision(program::inspect_items(program, self.queried(stamp, program)?, self.now(), seed)))
     }
 
     /// The same on a thread that others wait for. `None` if it is slow.
@@ -69,18 +68,21 @@ impl LocalReplica {
         program: &Program,
         seed: u64,
     ) -> Result<Option<Decision>, Refusal> {
-        let item = self.queried(stamp, program)?;
-        Ok(inspect_one(program, Some(item), self.now(), seed, limits::PEER_QUERY_WORK_BYTES).map(decision))
+        let (items, work) = (self.queried(stamp, program)?, limits::PEER_QUERY_WORK_BYTES);
+        Ok(program::inspect_within(program, items, self.now(), seed, work).map(decision))
     }
 
-    fn queried(&self, stamp: Option<&Fence>, program: &Program) -> Result<Item, Refusal> {
-        let ([named], true) = (&program.keys[..], program::is_query(program)) else {
-            return Err(Refusal::Invalid("a query reads one key".into()));
-        };
-        let (view, vnode) = self.admit(&named.key, stamp)?;
-        let held = self.read_alone(&view, vnode, &named.key, self.now()).flatten();
-        let value = held.and_then(|entry| entry.into_value()).ok_or(Refusal::LacksBase)?;
-        Ok(Item { value, expires_at: None })
+    fn queried(&self, stamp: Option<&Fence>, program: &Program) -> Result<Vec<Option<Item>>, Refusal> {
+        if !program::is_query(program) || !(1..=limits::ATOMIC_KEYS).contains(&program.keys.len()) {
+            return Err(Refusal::Invalid("a query only reads, and has 1 to 256 keys".into()));
+        }
+        let items = program.keys.iter().map(|named| {
+            let (view, vnode) = self.admit(&named.key, stamp)?;
+            let held = self.read_alone(&view, vnode, &named.key, self.now()).flatten();
+            let value = held.and_then(|entry| entry.into_value()).ok_or(Refusal::LacksBase)?;
+            Ok(Some(Item { value, expires_at: None }))
+        });
+        items.collect()
     }
 }
 

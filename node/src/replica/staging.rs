@@ -1,4 +1,12 @@
 //! This node's part in [transactions](super::transactions): it stages and commits them, and hands unfinished ones over.
+//!
+//! An undecided edit of one key may stand in a store: a later round builds on it or outranks it. Edits of several keys would meet
+//! these fates one by one, so they wait beside the store until they are decided.
+//!
+//! **Rejected:** staging every edit. Each would need a further message, every read at QUORUM a look at what is staged, and an
+//! upgrade a switch between two protocols.
+//!
+//! **Cost:** a second round trip for such an operation, and a third with four or more owners.
 
 use super::{
     LocalReplica,

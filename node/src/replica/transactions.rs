@@ -2,6 +2,16 @@
 //!
 //! A *transaction* is a round in which an operation on several keys changes something. Owners *stage* it beside the store, and
 //! *commit* it to the store once it is decided. It is *finished* when a quorum has committed it.
+//!
+//! With two or three owners, only the leader stages. Any other owner completes the quorum, so it commits at once.
+//!
+//! Every promise reports the owner's last round. If the newest is a transaction that may be unfinished, the leader fetches it and
+//! proposes it again, under its own ballot and floor, before any operation runs. If a later round has reached an owner, the
+//! transaction is dropped.
+//!
+//! Rebuilds and snapshots carry an owner's last round. Anti-entropy drops the transactions that it settles, since every owner
+//! then holds what any has committed. A witness with an unfinished transaction refuses guesses. An owner without room refuses a
+//! new transaction, but takes one that is being finished.
 
 use shoal_peer::round::TransactionState;
 use shoal_proto::types::{Accept, Tag, Vnode};

@@ -1,4 +1,12 @@
 //! This node's part in a guess: a round whose leader has run the operations on its own copies, and asks one owner for both phases.
+//!
+//! Plain writes bypass the leader, so its own copy may be old. Another owner compares versions in every round, before anything is
+//! stored.
+//!
+//! **Rejected:** skipping that while a ballot lasts. With one owner down, the leader then cannot tell whether an edit that met a
+//! newer write has taken effect. Giving edits new timestamps, which undoes deletions that they have not seen.
+//!
+//! **Cost:** a wrong guess takes three round trips. Four or more owners always take two.
 
 use super::{Belief, LocalReplica, acceptor::keys};
 use crate::{

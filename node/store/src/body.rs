@@ -8,11 +8,15 @@ use crate::{
 };
 use bytes::Bytes;
 use shoal_pages::{PAGE, Page};
-use shoal_proto::types::{Collection, Value};
+use shoal_proto::types::{self, Collection, PAGE_BYTES, Value};
 use std::{borrow::Cow, cell::OnceCell, collections::BTreeMap, ops::Range, sync::Arc};
 
 /// The bytes that a value takes in the shelf's tree, whose nodes are at least half full.
 const SHELF_ENTRY_BYTES: usize = 2 * size_of::<(Ticket, Value)>() + 16;
+
+/// The bytes that a page takes beside its own: a handle, and the count of its holders.
+const PAGE_OVERHEAD: usize = size_of::<Bytes>() + 32;
+const _: () = assert!(PAGE == PAGE_BYTES, "values and the pool agree on what a page is");
 
 /// The meaning of a record's value bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -71,8 +75,8 @@ impl Form {
 
 pub(super) type Ticket = [u8; 8];
 
-/// The whole pages of a string. They never change, and live until the last reader drops them.
-pub(super) type Pages = Arc<[Page]>;
+/// The whole pages of a string. They never change, and live until the last reader and the last version drop them.
+pub(super) type Pages = Arc<types::Pages>;
 
 /// A value on its way into a record.
 #[derive(Default)]
@@ -87,10 +91,11 @@ pub(super) struct Body<'a> {
 impl<'a> Body<'a> {
     #[inline]
     pub(super) fn of(value: Option<&'a Value>) -> Self {
-        let string = value.map_or(&[][..], Value::as_bytes);
+        let len = value.map_or(0, Value::string_len);
+        let rest = value.map_or(&[][..], |value| value.page(len / PAGE));
         let (form, bytes) = match value.and_then(Value::collection) {
-            None if string.len() < PAGE => (Form::String, string.into()),
-            None => (Form::Paged, string.as_chunks::<PAGE>().1.into()),
+            None if len < PAGE => (Form::String, rest.into()),
+            None => (Form::Paged, rest.into()),
             Some(small) if small.size() <= limits::SMALL_COLLECTION_BYTES => {
                 (Form::Encoded, small.encode().into())
             }
@@ -124,11 +129,11 @@ impl<'a> Body<'a> {
         self.shelved.map_or(0, charge)
     }
 
-    /// The pages of a large string. The first call copies it, so make that call outside the shard's lock.
+    /// The pages of a large string. The first call copies those that are new, so make that call outside the shard's lock.
     #[inline]
     pub(super) fn pages(&self) -> Option<&Pages> {
-        let string = self.shelved.filter(|_| self.form.has_pages())?.as_bytes();
-        Some(self.pages.get_or_init(|| copy_to_pages(string.as_chunks().0)))
+        let string = self.shelved.filter(|_| self.form.has_pages())?;
+        Some(self.pages.get_or_init(|| string.to_pages(copy_to_page)))
     }
 }
 
@@ -170,7 +175,7 @@ impl Shelf {
 
     pub(super) fn weight(&self, ticket: Ticket) -> u64 {
         match self.pages(ticket) {
-            Some(pages) => charge_pages(pages.len()),
+            Some(pages) => charge_pages(pages.whole().len()),
             None => self.collection(ticket).map_or(0, charge),
         }
     }
@@ -198,44 +203,26 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Value> {
     Collection::decode(bytes)?.try_into().ok()
 }
 
-fn copy_to_pages(parts: &[[u8; PAGE]]) -> Pages {
+fn copy_to_page(part: &[u8]) -> Bytes {
     const QUARTER: usize = PAGE / 4;
     const STEP: usize = 256;
-    let mut pages: Vec<_> = parts.iter().map(|_| Page::take()).collect();
-    for (page, part) in pages.iter_mut().zip(parts) {
-        // The page is in no cache. The processor fetches four streams faster than one.
-        for start in (0..QUARTER).step_by(STEP) {
-            for at in (start..PAGE).step_by(QUARTER) {
-                page[at..at + STEP].copy_from_slice(&part[at..at + STEP]);
-            }
+    let mut page = Page::take();
+    // The page is in no cache. The processor fetches four streams faster than one.
+    for start in (0..QUARTER).step_by(STEP) {
+        for at in (start..PAGE).step_by(QUARTER) {
+            page[at..at + STEP].copy_from_slice(&part[at..at + STEP]);
         }
     }
-    pages.into()
-}
-
-/// A handle on each page.
-#[inline]
-pub(super) fn share(pages: Option<&Pages>) -> impl ExactSizeIterator<Item = Bytes> {
-    struct Shared(Pages, usize);
-
-    impl AsRef<[u8]> for Shared {
-        fn as_ref(&self) -> &[u8] {
-            &self.0[self.1]
-        }
-    }
-
-    let share =
-        move |number| pages.map_or_else(Bytes::new, |pages| Bytes::from_owner(Shared(pages.clone(), number)));
-    (0..pages.map_or(0, |pages| pages.len())).map(share)
+    Bytes::from_owner(page)
 }
 
 fn charge(shelved: &Value) -> u64 {
     match shelved.collection() {
         Some(collection) => (collection.memory() + SHELF_ENTRY_BYTES) as u64,
-        None => charge_pages(shelved.as_bytes().len() / PAGE),
+        None => charge_pages(shelved.size() / PAGE),
     }
 }
 
 fn charge_pages(count: usize) -> u64 {
-    (count * (PAGE + size_of::<Page>()) + SHELF_ENTRY_BYTES) as u64
+    (count * (PAGE + PAGE_OVERHEAD) + SHELF_ENTRY_BYTES) as u64
 }

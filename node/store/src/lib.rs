@@ -39,6 +39,9 @@
 //!
 //! A write reads the watermarks under its shard's lock. `seal` and `confirm` raise them and then take every shard's lock once.
 //! When they return, no write is under way that has not seen the new mark.
+//!
+//! A cold string keeps the length and hash of its plain bytes, so owners compare it however each stores it. Compressed, it keeps
+//! its place in the policy's lists. As a stub, it stands in a list in the order of the log.
 
 mod agreement;
 mod arena;

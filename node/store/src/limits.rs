@@ -95,3 +95,5 @@ pub(crate) const FLASH_WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) const FLASH_PACE: Duration = Duration::from_millis(100);
 /// The pause between two log lines about the device.
 pub(crate) const FLASH_LOGGED_AGAIN: Duration = Duration::from_secs(60);
+/// A reader shares a string of so many pages. A shorter one is quicker to copy.
+pub(crate) const SHARED_PAGES: usize = 4;

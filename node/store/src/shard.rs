@@ -133,6 +133,8 @@ pub(super) struct Shard {
     /// Values on flash that were read once.
     read_from_flash: History,
     edited: Edited,
+    /// The bytes of victims that may still [stay](Shard::reprieve).
+    reprieve: u64,
     /// The spared values that were dropped since this was last reported.
     pub(super) lost: Sum,
 }
@@ -174,6 +176,7 @@ impl Shard {
             flash: None,
             read_from_flash: History::default(),
             edited: Edited::default(),
+            reprieve: 0,
             lost: Sum::default(),
         }
     }
@@ -369,6 +372,7 @@ impl Shard {
         }
         self.note_plain(&new, entry.value(), (cause != Cause::Rebuild).then_some(now));
         self.edited.note(place.hash, cause == Cause::User && entry.rank().ballot().is_some());
+        self.earn_reprieve(entry.value());
         let is_overwritten = was_live && kept.is_some() && self.entries.bytes() == bytes;
         if !is_overwritten || self.values().bytes > self.capacity() {
             self.shed(EVICTIONS, if new.fields.kind == Kind::Value { Need::Value } else { Need::Tombstone });
@@ -753,7 +757,7 @@ impl Shard {
                 let Some((at, hash)) = self.victim(for_policy, excess, done == 1) else {
                     break;
                 };
-                if !self.spill(at, hash) {
+                if !self.reprieve(at) && !self.spill(at, hash) {
                     self.evict_for(need, at, hash);
                 }
             }

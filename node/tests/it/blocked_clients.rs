@@ -140,3 +140,21 @@ async fn a_client_whose_wake_up_falls_into_a_pause_is_served_after_it() {
     check(&mut cluster.connect(1).await, "RPUSH q x", "1").await;
     assert_eq!(waiting.await.unwrap(), "[q x]");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_wake_up_tries_only_the_key_that_has_changed() {
+    const SLOTS: u64 = 20;
+    let cluster = start().await;
+    let keys = Vec::from_iter((0..SLOTS).map(|number| format!("q{number}")));
+    let led = || (0..3).map(|node| cluster.metric(node, "shoal_atomic_led_total")).sum::<u64>();
+    let mut other = cluster.connect(1).await;
+    // A check that finds an owner slow wakes all keys.
+    eventually("a wake-up costs few attempts", async || {
+        let blocked = block(&cluster, &format!("BRPOP {} 0", keys.join(" "))).await;
+        let before = led();
+        check(&mut other, "LPUSH q19 job", "1").await;
+        assert_eq!(blocked.await.unwrap(), "[q19 job]");
+        led() - before < SLOTS / 4
+    })
+    .await;
+}

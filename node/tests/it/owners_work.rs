@@ -139,3 +139,17 @@ async fn an_edit_or_a_rename_of_a_long_string_moves_only_the_change() {
     }
     assert_eq!(pipeline(&mut client, &format!("GETRANGE {other} 8 10; STRLEN {other}")).await, ["~y~", &len]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_read_of_several_keys_of_one_slot_runs_at_an_owner() {
+    let (cluster, marks, keys) = start().await;
+    let mut client = Raw::connect(cluster.resp(COORDINATOR)).await;
+    let [large, small] = ["a", "b"].map(|name| format!("{{{}}}{name}", keys[0]));
+    let fill = format!("CL ALL; SADD {large} both {}; SADD {small} both other", value());
+    assert_eq!(pipeline(&mut client, &fill).await, ["OK", "2", "2"]);
+    take(&marks);
+    for level in ["ONE", "QUORUM"] {
+        assert_eq!(pipeline(&mut client, &format!("CL {level} SINTERCARD 2 {large} {small}")).await, ["1"]);
+        assert_eq!(take(&marks), [0; 4], "at {level}");
+    }
+}

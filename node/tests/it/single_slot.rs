@@ -199,3 +199,36 @@ async fn plain_commands_may_exceed_one_operation() {
     assert!(ask(client, "INCR n; LRANGE list 0 -1; INCR n").await == format!("1; {values}; 2"));
     check(client, &format!("EXISTS {keys} missing; DEL {keys} missing; EXISTS {keys}"), "5; 5; 0").await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn keys_move_and_are_copied_between_databases_of_any_kind() {
+    let cluster = start(3, &[1, 2]).await;
+    let client = &mut cluster.connect(0).await;
+    for (lines, expected) in [
+        (
+            "SELECT 1; SET s v EXAT 4000000000; RPUSH l a b; MOVE s 2; MOVE s 2; EXISTS s",
+            "OK; OK; 2; 1; 0; 0",
+        ),
+        ("COPY l l DB 0; COPY l s DB 2; COPY l m DB 2; MOVE l 0; LLEN l", "1; 0; 1; 0; 2"),
+        ("SELECT 2; GET s; EXPIRETIME s; LRANGE m 0 -1; MOVE m 0", "OK; v; 4000000000; [a b]; 1"),
+        ("SELECT 0; CL QUORUM LLEN m; MOVE m 1; COPY l other; CL QUORUM LLEN other", "OK; 2; 1; 1; 2"),
+    ] {
+        check(client, lines, expected).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn keys_of_a_large_database_are_listed_beside_its_rounds() {
+    let cluster = start(1, &[0]).await;
+    let client = &mut cluster.connect(0).await;
+    for part in 0..11 {
+        let pairs = String::from_iter((0..10_000).map(|key| format!(" {part}:{key} v")));
+        check(client, &format!("CL ONE MSET{pairs}"), "OK").await;
+    }
+    check(
+        client,
+        "KEYS 7:999?; KEYS none*",
+        &format!("[{}]; []", Vec::from_iter((9990..10_000).map(|key| format!("7:{key}"))).join(" ")),
+    )
+    .await;
+}

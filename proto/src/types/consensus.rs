@@ -98,7 +98,7 @@ impl Patch {
             key_expiry: edit.key_expiry(),
             splices: match old.collection().zip(new.collection()) {
                 Some((old, new)) => new.difference_from(old),
-                None => vec![Splice::between_strings(old.as_bytes(), &new.to_bytes())],
+                None => Splice::between_strings(old, new),
             },
         })
     }
@@ -121,10 +121,11 @@ impl Patch {
     #[must_use]
     pub fn apply(&self, base: &Entry, ballot: Tag) -> Option<Entry> {
         let base = base.value()?;
-        let value = match (base.collection(), &self.splices[..]) {
-            (Some(collection), splices) => collection.patched(splices)?.try_into().ok()?,
-            (None, [splice]) => Value::new(splice.apply_to_string(base.to_bytes())?).ok()?,
-            (None, _) => return None,
+        let value = match base.collection() {
+            Some(collection) => collection.patched(&self.splices)?.try_into().ok()?,
+            None => {
+                self.splices.iter().try_fold(base.clone(), |string, splice| splice.apply_to_string(string))?
+            }
         };
         Some(Entry::edit(self.tag, ballot, Some((value, self.key_expiry))))
     }

@@ -48,7 +48,7 @@ impl Message {
 /// Messages from one node to another, in the order of their publication.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MessageBatch {
-    /// The sender's generation, and a number that grows with each batch. A batch that another has overtaken is dropped.
+    /// The sender's start, and a number that grows with each batch. A batch that another has overtaken is dropped.
     pub sequence: (u64, u64),
     /// The keyspace events that the sender's settings turn on.
     pub events: EventClasses,

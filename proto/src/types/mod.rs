@@ -12,6 +12,7 @@ mod lease;
 mod levels;
 mod message;
 mod node_id;
+mod paged;
 mod plain_writes;
 mod program;
 mod region;
@@ -41,6 +42,8 @@ pub use lease::{LeaseAnswer, LeaseOp, LeaseToken};
 pub use levels::LevelsOf;
 pub use message::{Message, MessageBatch, MessageKind};
 pub use node_id::{InvalidNodeId, MAX_NODE_ID_BYTES, NodeId};
+#[doc(hidden)]
+pub use paged::{PAGE_BYTES, Pages};
 pub use plain_writes::{InvalidPlainWrites, PlainWrite, PlainWrites, PlainWritesMut};
 pub use program::{Decision, NamedKey, OperationNumber, Output, Program, Setback};
 pub use region::{

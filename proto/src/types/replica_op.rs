@@ -259,6 +259,23 @@ pub enum ReplicaOp {
     Call(Bytes),
 }
 
+impl ReplicaOp {
+    /// The keys of a request of a client. Those of rounds and background work do not count.
+    #[doc(hidden)]
+    pub fn keys(&self) -> impl Iterator<Item = &Key> {
+        let (one, several) = match self {
+            Self::Read { key, .. }
+            | Self::ReadVersion { key }
+            | Self::Inspect { key }
+            | Self::Lease(key, _)
+            | Self::Write { key, .. } => (Some(key), &[][..]),
+            Self::Perform(program, _) | Self::Query(program, _) => (None, &program.keys[..]),
+            _ => (None, &[][..]),
+        };
+        one.into_iter().chain(several.iter().map(|named| &named.key))
+    }
+}
+
 /// What a replica holds under a key.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ReadAnswer {

@@ -1,4 +1,6 @@
-use super::{Collection, MAX_ELEMENTS, collection::HEADER_BYTES};
+mod pages;
+
+use super::{Collection, MAX_ELEMENTS, PAGE_BYTES, collection::HEADER_BYTES, paged::PagedString};
 use bytes::Bytes;
 use std::{cmp::Ordering, fmt, sync::Arc};
 use xxhash_rust::xxh3::xxh3_64;
@@ -18,7 +20,14 @@ pub struct Value(Content);
 #[derive(Clone)]
 enum Content {
     String(Bytes),
+    Shared(Shared),
+}
+
+/// As two variants of [`Content`], they would make every value a word longer.
+#[derive(Clone)]
+enum Shared {
     Collection(Arc<Collection>),
+    Paged(Arc<PagedString>),
 }
 
 /// The type of a value. Nodes exchange and store these numbers.
@@ -102,11 +111,12 @@ impl Value {
     #[must_use]
     #[inline]
     pub fn collection(&self) -> Option<&Collection> {
-        if let Content::Collection(collection) = &self.0 { Some(collection) } else { None }
+        if let Content::Shared(Shared::Collection(collection)) = &self.0 { Some(collection) } else { None }
     }
 
     pub(super) fn collection_mut(&mut self) -> Option<&mut Collection> {
-        if let Content::Collection(collection) = &mut self.0 { Some(Arc::make_mut(collection)) } else { None }
+        let Content::Shared(Shared::Collection(collection)) = &mut self.0 else { return None };
+        Some(Arc::make_mut(collection))
     }
 
     /// The bytes that it takes in a message.
@@ -115,8 +125,9 @@ impl Value {
     pub fn size(&self) -> usize {
         match &self.0 {
             Content::String(bytes) => bytes.len(),
-            Content::Collection(reference) if reference.is_reference() => HEADER_BYTES,
-            Content::Collection(collection) => collection.size(),
+            Content::Shared(Shared::Paged(string)) => string.len(),
+            Content::Shared(Shared::Collection(reference)) if reference.is_reference() => HEADER_BYTES,
+            Content::Shared(Shared::Collection(collection)) => collection.size(),
         }
     }
 
@@ -140,7 +151,10 @@ impl Value {
     #[doc(hidden)]
     #[must_use]
     pub fn shortened(&self) -> Self {
-        self.long().map_or_else(|| self.clone(), |long| Self(Content::Collection(long.reference().into())))
+        self.long().map_or_else(
+            || self.clone(),
+            |long| Self(Content::Shared(Shared::Collection(long.reference().into()))),
+        )
     }
 
     /// Whether it is, or stands for, a collection that exceeds one message. Older releases have none.
@@ -157,17 +171,25 @@ impl Value {
         Self(Content::String(self.to_bytes().slice(range)))
     }
 
-    /// The bytes of a string. A collection has none.
+    /// The bytes of a string. A collection has none. The first call copies a long string that has come from a store.
     #[must_use]
     #[inline]
     pub fn as_bytes(&self) -> &[u8] {
-        if let Content::String(bytes) = &self.0 { bytes } else { &[] }
+        match &self.0 {
+            Content::String(bytes) => bytes,
+            Content::Shared(Shared::Paged(string)) => string.joined(),
+            Content::Shared(Shared::Collection(_)) => &[],
+        }
     }
 
     /// The shared buffer of a string.
     #[must_use]
     pub fn into_bytes(self) -> Bytes {
-        if let Content::String(bytes) = self.0 { bytes } else { Bytes::new() }
+        match self.0 {
+            Content::String(bytes) => bytes,
+            Content::Shared(Shared::Paged(string)) => string.joined().clone(),
+            Content::Shared(Shared::Collection(_)) => Bytes::new(),
+        }
     }
 
     /// A handle on the shared buffer of a string.
@@ -187,7 +209,8 @@ impl Value {
     pub fn detached(&self) -> Self {
         match &self.0 {
             Content::String(bytes) => Self(Content::String(Bytes::copy_from_slice(bytes))),
-            Content::Collection(_) => self.clone(),
+            Content::Shared(Shared::Paged(string)) => Self(Content::String(string.join())),
+            Content::Shared(Shared::Collection(_)) => self.clone(),
         }
     }
 
@@ -197,7 +220,8 @@ impl Value {
     pub fn hash(&self) -> u64 {
         match &self.0 {
             Content::String(bytes) => Self::hash_of(bytes),
-            Content::Collection(collection) => Self::hash_of(&(collection.size() as u64).to_le_bytes()),
+            Content::Shared(Shared::Paged(string)) => string.hash(),
+            Content::Shared(Shared::Collection(it)) => Self::hash_of(&(it.size() as u64).to_le_bytes()),
         }
     }
 
@@ -213,7 +237,8 @@ impl TryFrom<Collection> for Value {
 
     fn try_from(collection: Collection) -> Result<Self, CollectionTooLarge> {
         let fits = collection.size() <= MAX_COLLECTION_BYTES;
-        fits.then(|| Self(Content::Collection(Arc::new(collection)))).ok_or(CollectionTooLarge)
+        fits.then(|| Self(Content::Shared(Shared::Collection(Arc::new(collection)))))
+            .ok_or(CollectionTooLarge)
     }
 }
 
@@ -235,7 +260,10 @@ impl Ord for Value {
             _ => {}
         }
         let encoded = |value: &Self| value.collection().map(Collection::encode);
-        self.as_bytes().cmp(other.as_bytes()).then_with(|| encoded(self).cmp(&encoded(other)))
+        let pages =
+            (0..=self.string_len() / PAGE_BYTES).map(|number| (self.page(number), other.page(number)));
+        let mut orders = pages.filter(|(a, b)| !std::ptr::eq(*a, *b)).map(|(a, b)| a.cmp(b));
+        orders.find(|order| order.is_ne()).unwrap_or_else(|| encoded(self).cmp(&encoded(other)))
     }
 }
 

@@ -4,7 +4,7 @@ use super::{
     Result, at_least, bulk, len, names, number, operand, places,
     pop::End::{self, Back, Front},
 };
-use crate::{ProgramError, Workspace, is, keyword, number::integer, table::prelude::*, words};
+use crate::{ProgramError, Workspace, is, keyword, limits, number::integer, table::prelude::*, words};
 use bytes::Bytes;
 use shoal_proto::types::{Collection, Output, ValueType::List};
 use std::ops::Range;
@@ -131,11 +131,14 @@ fn find(
     const STRIDES: (usize, usize) = (4, 256);
     let (list, mut found) = (workspace.collection(key, List)?, Vec::new());
     let mut unread = from.take(&mut (0..list.elements().len()), depth);
-    let (mut length, longest) = STRIDES;
+    let ((mut length, longest), mut done) = (STRIDES, 0);
     while !unread.is_empty() && found.len() < count {
         let stride = from.take(&mut unread, length);
         length = longest.min(4 * length);
-        let items = workspace.gather(list.elements().range(stride.clone()))?;
+        let items = Vec::from_iter(list.elements().range(stride.clone()));
+        let work = items.iter().map(|item| limits::ELEMENT_WORK_BYTES + item.name.len()).sum();
+        workspace.charge_pass(done, work)?;
+        done += work;
         let equal = stride.zip(items).filter(|(_, other)| other.name == item).map(|(place, _)| place);
         found.extend(from.nearest_first(equal.collect()));
     }

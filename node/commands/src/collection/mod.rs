@@ -37,17 +37,35 @@ impl Workspace<'_> {
             .ok_or(ProgramError::WrongType)
     }
 
-    /// Lets `change` alter the collection under a key, without its expired fields. Stores it if `change` succeeds.
+    /// Lets `change` alter the collection under a key. Stores it if `change` succeeds.
     fn change<T>(
         &mut self,
         key: &[u8],
         value_type: ValueType,
         change: impl FnOnce(&mut Collection) -> Result<T>,
     ) -> Result<T> {
-        let mut collection = self.collection(key, value_type)?;
-        let expired = collection.expired(self.now());
-        self.charge_elements(expired)?;
-        collection.remove_ranks(0..expired);
+        self.change_named(key, value_type, &[], change)
+    }
+
+    /// The same for a change of the elements whose `names` it is given. Of a hash it removes those that have expired first, and some
+    /// further expired fields.
+    fn change_named<T>(
+        &mut self,
+        key: &[u8],
+        value_type: ValueType,
+        names: &[Bytes],
+        change: impl FnOnce(&mut Collection) -> Result<T>,
+    ) -> Result<T> {
+        let (mut collection, now) = (self.collection(key, value_type)?, self.now());
+        let expired = collection.expired(now);
+        let step = expired.min(limits::EXPIRED_FIELDS);
+        self.charge_elements(step)?;
+        collection.remove_ranks(0..step);
+        for name in words(names).filter(|_| expired > step) {
+            if collection.field(name, now).is_none() {
+                collection.remove(name);
+            }
+        }
         let live = collection.clone();
         let result = change(&mut collection)?;
         // Expired fields alone make no version, which would undo the edits of another region.
@@ -67,9 +85,9 @@ impl Workspace<'_> {
         self.keep(key, Collection::of(value_type, elements), None).map(|()| len)
     }
 
-    /// A key ends with the last element of its collection.
+    /// A key ends with the last live element of its collection.
     fn keep(&mut self, key: &[u8], collection: Collection, expires_at: Option<UnixMillis>) -> Result<()> {
-        match collection.elements().is_empty() {
+        match collection.elements().len() == collection.expired(self.now()) {
             true => self.delete(key).map(drop),
             false => self.set(key, Item { value: collection.try_into()?, expires_at }),
         }
@@ -96,7 +114,7 @@ fn len(workspace: &Workspace<'_>, key: &[u8], value_type: ValueType) -> Result {
 
 /// `HDEL`, `SREM` and `ZREM`.
 fn remove(workspace: &mut Workspace<'_>, arguments: &[Bytes], value_type: ValueType) -> Result {
-    workspace.change(&arguments[1], value_type, |held| {
+    workspace.change_named(&arguments[1], value_type, &arguments[2..], |held| {
         Ok(number(words(&arguments[2..]).filter(|name| held.remove(name)).count()))
     })
 }

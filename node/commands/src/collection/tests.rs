@@ -328,3 +328,36 @@ fn a_command_with_a_limit_reads_no_further() {
         assert!(workspace.work < 1_000, "{command}: {}", workspace.work);
     }
 }
+
+#[test]
+fn an_edit_removes_expired_fields_in_steps_and_never_sees_one() {
+    let mut keys = keyspace();
+    let names = Vec::from_iter((0..3_000).map(|number| format!("f{number:04} 7")));
+    keys.run(&program(&format!("HSETEX a PX 5 FIELDS 3000 {}", names.join(" "))));
+    keys.run(&program("HSET a stays 1"));
+    keys.now.0 += 10;
+    let mut run = |line| {
+        let output = shown(&keys.run(&program(line)));
+        (
+            output,
+            keys.items.values().next().map(|(item, _)| item.value.collection().unwrap().elements().len()),
+        )
+    };
+    assert_eq!(run("HINCRBY a f2999 1"), ("1".into(), Some(3_001 - crate::limits::EXPIRED_FIELDS)));
+    for (line, expected) in [("HDEL a f2998 f2999", "1"), ("HSETNX a f2997 1", "1"), ("HLEN a", "2")] {
+        assert_eq!(run(line).0, expected, "{line}");
+    }
+    assert_eq!(run("HDEL a f2997 stays"), ("2".into(), None));
+}
+
+#[test]
+fn a_search_passes_a_list_beyond_the_work_of_one_operation() {
+    let (large, mut list) = (vec![0; MAX_VALUE_BYTES], Collection::new(ValueType::List));
+    let count = crate::limits::PROGRAM_WORK_BYTES / MAX_VALUE_BYTES + 1;
+    list.splice(0..0, std::iter::repeat_n(&large[..], count).chain([&b"last"[..]]));
+    let (item, program) =
+        (Some(Item { value: list.try_into().unwrap(), expires_at: None }), program("LREM a 0 last"));
+    let cell = |_: &_| Cell { item: item.clone(), ..Cell::default() };
+    let mut workspace = Workspace::new(&program.keys, UnixMillis(1), Tag::FIRST, cell);
+    assert_eq!(call(&mut workspace, &program.arguments), Ok(Output::Integer(1)));
+}

@@ -139,11 +139,8 @@ pub fn from_long_payload(payload: &[u8]) -> Result<Decoded, RdbError> {
 }
 
 fn decode_payload(payload: &[u8], input: fn(&mut dyn Read, u16) -> Input<'_>) -> Result<Decoded, RdbError> {
-    let checked =
-        payload.split_last_chunk().filter(|(rest, sum)| CHECKSUM.checksum(rest).to_le_bytes() == **sum);
-    let (mut body, version) =
-        checked.and_then(|(rest, _)| rest.split_last_chunk()).ok_or(RdbError::Checksum)?;
-    let mut input = input(&mut body, u16::from_le_bytes(*version));
+    let (mut body, version) = open_payload(payload)?;
+    let mut input = input(&mut body, version);
     let mut kind = input.byte()?;
     if kind == kind::KEY_METADATA && !input.is_valkey {
         skip::key_metadata(&mut input)?;
@@ -151,6 +148,28 @@ fn decode_payload(payload: &[u8], input: fn(&mut dyn Read, u16) -> Input<'_>) ->
     }
     let decoded = decode::value(&mut input, kind)?;
     if body.is_empty() { Ok(decoded) } else { Err(RdbError::Damaged("end")) }
+}
+
+/// The sources of the libraries in a payload of `FUNCTION DUMP`.
+#[doc(hidden)]
+pub fn libraries_of_payload(payload: &[u8]) -> Result<Vec<Vec<u8>>, RdbError> {
+    let ((mut body, version), mut sources) = (open_payload(payload)?, Vec::new());
+    while !body.is_empty() {
+        let mut input = Input::new(&mut body, version);
+        match input.byte()? {
+            kind::LIBRARY => sources.push(input.string()?),
+            other => return Err(RdbError::Unknown(other)),
+        }
+    }
+    Ok(sources)
+}
+
+/// The body and the version of a payload whose checksum is right.
+fn open_payload(payload: &[u8]) -> Result<(&[u8], u16), RdbError> {
+    let checked =
+        payload.split_last_chunk().filter(|(rest, sum)| CHECKSUM.checksum(rest).to_le_bytes() == **sum);
+    let (body, version) = checked.and_then(|(rest, _)| rest.split_last_chunk()).ok_or(RdbError::Checksum)?;
+    Ok((body, u16::from_le_bytes(*version)))
 }
 
 /// Whether a payload claims to hold a string.

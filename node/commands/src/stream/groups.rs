@@ -189,7 +189,7 @@ fn create_consumer(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result
 fn delete_consumer(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result {
     let (mut stream, group, consumer) = (with_group(workspace, arguments)?, &arguments[3], &arguments[4]);
     let pending = stream.count_pending(group, Some(consumer));
-    workspace.charge_records(pending)?;
+    workspace.charge_pass(0, pending * crate::limits::STREAM_RECORD_WORK_BYTES)?;
     let existed = stream.remove_consumer(group, consumer);
     workspace.keep_stream(&arguments[2], stream, if existed { &["xgroup-delconsumer"] } else { &[] })?;
     Ok(number(pending))

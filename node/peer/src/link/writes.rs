@@ -69,17 +69,7 @@ impl PendingWrites {
     /// Whether `op` concerns a key with a pending write.
     #[must_use]
     pub fn precede(&self, op: &ReplicaOp) -> bool {
-        match op {
-            ReplicaOp::Read { key, .. }
-            | ReplicaOp::ReadVersion { key }
-            | ReplicaOp::Inspect { key }
-            | ReplicaOp::Lease(key, _)
-            | ReplicaOp::Write { key, .. } => self.concern(key.as_bytes()),
-            ReplicaOp::Perform(program, _) | ReplicaOp::Query(program, _) => {
-                program.keys.iter().any(|named| self.concern(named.key.as_bytes()))
-            }
-            _ => false,
-        }
+        op.keys().any(|key| self.concern(key.as_bytes()))
     }
 
     /// Whether `key` has a pending write.

@@ -2,6 +2,8 @@
 //!
 //! A run that lacks keys is void, and leaves its operation to the next round, which has them. To spare that round, the leader
 //! remembers such scripts and rehearses them: it runs the batch on its own copies, and keeps the keys and the results.
+//!
+//! A script runs twice if it is new to the leader, is long, lists keys or follows a `WATCH`, and while keyspace events are on.
 
 use super::{
     leader::Leader,

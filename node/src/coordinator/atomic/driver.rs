@@ -481,7 +481,7 @@ impl Driver {
                 .iter()
                 .flatten()
                 .flat_map(|it| &it.value)
-                .all(|it| it.as_bytes().len() <= limits::BULK_BYTES)
+                .all(|it| it.string_len() <= limits::BULK_BYTES)
         {
             note_versions(&mut prepare, &own);
             // The witness makes the same promise, or none.

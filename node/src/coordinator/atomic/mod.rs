@@ -6,6 +6,42 @@
 //!                      round: Prepare -> evidence -> proposal -> offer: Accept
 //! sole owner:          in_place: read -> run -> store, on the caller's task
 //! ```
+//!
+//! # Special cases
+//!
+//! Both phases carry one fence, and need old and new owners while these change. They wait briefly for a coordinator that owns the
+//! key, so that its clients read their own writes at ONE. An Accept above 64 KiB waits as briefly for every living owner.
+//!
+//! - **Undecided edits:** Only decided edits become hints. Copies from anti-entropy and rebuilds do not count as accepted. A read
+//!   at QUORUM that finds an undecided edit asks the leader. A new edit carries the receipts of an undecided base.
+//! - **Rounds that change nothing:** They skip the Accept, unless the base is this region's edit and undecided or evicted, or has
+//!   expired. With regions, any other expired version only has its tombstone sent to a quorum: an edit would outrank a change of
+//!   expiry elsewhere. A program that cannot write needs no receipt.
+//! - **Missing keys:** Owners evict settled values without a record. So a leader that may have evicted anything, or hears of an
+//!   eviction, asks all living owners before it answers that a key is missing; a plain read or a guess that creates the key does
+//!   not. If one is silent or may still get the evicted value as a hint, a program that may write leaves a tombstone, except with
+//!   regions.
+//! - **Repeats that change nothing:** They leave a receipt, which stops a first attempt that is still on its way. After another
+//!   leader's round or an abandoned guess, a silent owner may hold an edit of it, so the repeat stores its keys anew. With
+//!   regions it does so only over this region's edit, and else answers `maybe`.
+//! - **Guesses:** A repeat is never guessed. A silent witness is joined by the other owner. A witness's receipt does not prove
+//!   that the leader has accepted.
+//! - **Shared rounds:** The guesses that one lane begins in a turn share their state and messages if they have the same owners
+//!   and witnesses. Each vnode keeps its own promises and receipts. Once an owner answers them differently, each goes on alone.
+//! - **Dropped tombstones:** A ballot has a *floor*, the largest `settled` that the leader knows. No edit has a smaller tag, and
+//!   owners refuse a floor under their own. An owner that may have dropped a newer tombstone ignores hints of edits.
+//! - **Lost receipts:** An owner reports its *horizon*, the ballot up to which it may lack receipts. An older operation runs only
+//!   if a quorum without that owner rules it out. A restarted owner takes over its co-owners' promises, which become its horizon.
+//! - **Sole owner:** While its vnode has no round and keeps its owner, it promises and accepts in one step. Only clients' numbers
+//!   get receipts. Repeats and long programs take rounds.
+//! - **Watched keys:** `EXEC` compares revisions. A missing key has changed if its tombstone is newer than the `WATCH`, or if the
+//!   leader has dropped a newer version in the vnode.
+//! - **Patches:** An edit of a collection, or of a string above 1 KiB, travels as a *patch*, its difference from the base, if
+//!   that is shorter. The base of a renamed value is that of its old key, whose name then goes into the base's hash. Protocol 3
+//!   has only patches of a collection on its own key. An owner that holds another version answers `LacksBase` and gets the value.
+//! - **Several slots:** The coordinator sends `SHOAL.HOLD` to the owners of each key that it changes. They delay other edits of
+//!   the key until `SHOAL.UNHOLD`, at most for half of the timeout. A lost hold costs another attempt, since each step is a
+//!   compare-and-set.
 
 mod all_owners;
 mod courier;

@@ -40,21 +40,13 @@ impl<'a, F: Fn() -> bool> Patches<'a, F> {
     /// The other key that `value` has come from. Commands before the rename may have changed a long collection.
     fn source(&self, key: &Key, base: Option<&Entry>, value: &Value) -> Option<&(&'a Key, Entry)> {
         let others = self.replaced.iter().filter(|(other, _)| *other != key && self.renames < RENAMES);
-        others.clone().find(|(_, old)| old.value().is_some_and(|old| is_clone(old, value))).or_else(|| {
+        others.clone().find(|(_, old)| old.value().is_some_and(|old| old.is_clone_of(value))).or_else(|| {
             let new = value.long()?;
             let mut long =
                 others.filter(|(_, old)| old.value().and_then(Value::long).is_some()).take(COMPARED);
             long.find(|(_, old)| shares_most(new, old))
                 .filter(|_| !base.is_some_and(|it| shares_most(new, it)))
         })
-    }
-}
-
-fn is_clone(one: &Value, other: &Value) -> bool {
-    match (one.collection(), other.collection()) {
-        (Some(one), Some(other)) => one.is_clone_of(other),
-        (None, None) => std::ptr::eq(one.as_bytes(), other.as_bytes()),
-        _ => false,
     }
 }
 

@@ -7,7 +7,7 @@ use crate::{
     replica::LocalReplica,
 };
 use shoal_commands::{Cell, Workspace, program::Call};
-use shoal_proto::types::{Decision, Key, MAX_VALUE_BYTES, NamedKey, Setback};
+use shoal_proto::types::{Decision, Key, NamedKey, Setback};
 use std::{convert::identity, sync::Arc};
 
 /// About what an entry takes beside its key and value.
@@ -81,7 +81,9 @@ impl Room {
         }));
         // A renamed collection takes over the room of its old key.
         let is_loan_ended = |it: &&Growth<'_>| {
-            it.bytes < -(MAX_VALUE_BYTES as i64) && oversized.iter().all(|(long, _)| *long != it.key)
+            it.bytes < 0
+                && oversized.iter().all(|(long, _)| *long != it.key)
+                && self.local.store.has_loan(it.key)
         };
         let mut freed: u64 = changes.iter().filter(is_loan_ended).map(|it| it.bytes.unsigned_abs()).sum();
         let mut taken = self.taken;

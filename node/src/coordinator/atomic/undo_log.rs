@@ -3,6 +3,8 @@
 //! While a log is open, the leader notes what each key held before its first round since. The backup scans the database as usual, and
 //! reads the log after each page: what that has for a key takes the place of the scanned value. The log ends early if it may have
 //! missed an edit, outgrows its bound or is not read. It is complete only if a quorum knows of no other leader meanwhile.
+//!
+//! The leader neither guesses nor edits in place while a log is open.
 
 use super::{evidence::Evidence, forward::leaders};
 use crate::{coordinator::Coordinator, limits};

@@ -1,4 +1,12 @@
 //! Takes and releases the hold of one key.
+//!
+//! Compare-and-set alone never succeeds on a busy key. A hold lives only in the owners' memory and ends by itself, so a dead
+//! coordinator leaves nothing to clean up.
+//!
+//! **Rejected:** taking the source first, or parking it under a third key. A coordinator that dies would leave the value under
+//! neither name.
+//!
+//! **Cost:** atomic operations on these keys wait for about four rounds, and for half of the timeout if the coordinator dies.
 
 use super::gate::{self, HOLD, UNHOLD};
 use crate::{

@@ -233,9 +233,7 @@ fn steps<'a>(
 ) -> (Output, Vec<Step<'a>>, Vec<Effect>) {
     // Strings serve as locks and counters, whose users rely on one step. An empty one is only a marker, such as
     // Spring Session renames at a login.
-    if is(&program.arguments[0], "RENAME")
-        && reads[0].value.as_ref().is_some_and(|it| it.collection().is_none() && !it.as_bytes().is_empty())
-    {
+    if is(&program.arguments[0], "RENAME") && reads[0].value.as_ref().is_some_and(|it| it.string_len() > 0) {
         return (Output::Error(CROSS_SLOT.into()), Vec::new(), Vec::new());
     }
     let mut items = reads.iter().map(item);

@@ -3,6 +3,16 @@
 //! All answers come under one fence. At first one owner sends the value, and the others their versions. Where these agree, how far
 //! the owners have come in anti-entropy does not matter: who still holds a version has not forgotten that it was deleted. Where they
 //! differ, the next attempt asks for [more](Mode).
+//!
+//! - **With a session**, it asks further owners while the answer is older than what the session has seen and was not flushed. If
+//!   nothing is held, and that is settled or all owners have answered, the result is a miss flagged `unknown`; otherwise
+//!   `SESSION_UNMET`.
+//! - **Evicted values.** An owner that does not hold the key reports its eviction record. If that is newer than every value
+//!   found, the read is a miss. An owner that evicted the winner counts as holding it, and is not refilled. An evicted change of
+//!   expiry counts as a tombstone once its time has passed.
+//!
+//! If a repair fails, the remaining owners are asked. If too few of all take the winner, the answer comes from those that lack
+//! it, provided they meet every quorum.
 
 use super::{Places, first_places, mutants};
 use crate::mutant;

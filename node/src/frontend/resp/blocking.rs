@@ -127,6 +127,10 @@ impl Blocking {
         // A short timeout must not end while the key has elements for all.
         let deadline = deadline.map(|deadline| deadline.max(Instant::now() + limits::ORDER_PATIENCE));
         for (place, program) in self.each.iter().enumerate() {
+            // Each slot takes a round, so a wake-up costs only those of the keys that have changed.
+            if self.whole.is_none() && self.each.len() > 1 && waiter.has_tried(place) {
+                continue;
+            }
             let may_try = tokio::select! {
                 biased;
                 may_try = waiter.may_try(place) => may_try,

@@ -109,7 +109,7 @@ pub(crate) async fn serve_in(
     match place.ending {
         Ending::OutputLimit | Ending::ClientMemory => {
             let holding = connection.holding();
-            tracing::warn!(%peer, ending, unsent = holding.unsent, bytes = holding.bytes(), "RESP client let go");
+            tracing::warn!(%peer, ending, unsent = holding.unsent, bytes = holding.bytes(), "RESP client disconnected by this node");
         }
         _ => tracing::debug!(%peer, ending, "RESP connection ended"),
     }

@@ -549,20 +549,17 @@ impl<'a> Pipeline<'a> {
     /// Runs commands that must be waited for and gathers their answers; `again` comes instead once there is no room for their values.
     fn run_many(
         &self,
-        mut gathering: Gathering,
+        gathering: Gathering,
         commands: Vec<Waiting>,
         terms: Terms,
-        mut again: Option<Box<Plan>>,
+        again: Option<Box<Plan>>,
     ) -> BoxFuture<'a, Done> {
         let backend = self.backend;
         let waited = commands.first().map(|(_, command, _)| self.wait_for(command, &terms));
         let done = async move {
-            let mut results = backend.execute_each(commands);
-            while let Some((index, result)) = results.next().await {
-                gathering.add(index, terms.answer(result, backend.now()));
-                if let Some(plan) = again.take_if(|_| gathering.is_crowded()) {
-                    return Done::Postponed(plan);
-                }
+            let gathering = gather(backend, gathering, commands, &terms, again.is_some()).await;
+            if let Some(plan) = again.filter(|_| gathering.is_crowded()) {
+                return Done::Postponed(plan);
             }
             let (answer, share) = gathering.finish();
             waited.into_iter().for_each(|waited| waited.end_with(&answer));
@@ -570,6 +567,24 @@ impl<'a> Pipeline<'a> {
         };
         done.boxed()
     }
+}
+
+/// Runs `commands`, and collects their answers. If it `may_stop`, it does so once they take too much room.
+async fn gather(
+    backend: &dyn Backend,
+    mut gathering: Gathering,
+    commands: Vec<Waiting>,
+    terms: &Terms,
+    may_stop: bool,
+) -> Gathering {
+    let mut results = backend.execute_each(commands);
+    while let Some((index, result)) = results.next().await {
+        gathering.add(index, terms.answer(result, backend.now()));
+        if may_stop && gathering.is_crowded() {
+            break;
+        }
+    }
+    gathering
 }
 
 /// Whether `plan` is a plain read or write whose reply can be encoded straight from a batch.

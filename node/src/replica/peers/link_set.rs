@@ -1,6 +1,14 @@
 //! The links to one peer, and which of them carries what.
 //!
 //! All operations on a vnode take the same link, which keeps their order. So do the vnodes of one lane, whose rounds share messages.
+//!
+//! A link keeps the order of the operations on a key. A node opens a further link to a peer only if a core is free for it, and
+//! the peer spreads a large batch over its cores by vnode. A published message waits until the other links have delivered what
+//! came before it.
+//!
+//! **Rejected:** a link per core. It has no such order, and its batches are smaller.
+//!
+//! **Cost:** cores take a lock to add to a batch. With several links under load, a message takes one more round trip.
 
 use crate::{
     limits,
@@ -73,18 +81,11 @@ impl LinkSet {
 }
 
 fn vnode_of(view: &ClusterView, op: &ReplicaOp) -> Option<Vnode> {
-    let key = match op {
-        ReplicaOp::Prepare(prepare) => return Some(prepare.vnode),
-        ReplicaOp::Accept(accept) => return Some(accept.vnode),
-        ReplicaOp::Read { key, .. }
-        | ReplicaOp::ReadVersion { key }
-        | ReplicaOp::Inspect { key }
-        | ReplicaOp::Lease(key, _)
-        | ReplicaOp::Write { key, .. } => key,
-        ReplicaOp::Perform(program, _) | ReplicaOp::Query(program, _) => &program.keys.first()?.key,
-        _ => return None,
-    };
-    view.vnode_of(key.as_bytes())
+    match op {
+        ReplicaOp::Prepare(prepare) => Some(prepare.vnode),
+        ReplicaOp::Accept(accept) => Some(accept.vnode),
+        _ => view.vnode_of(op.keys().next()?.as_bytes()),
+    }
 }
 
 /// Whether no client waits for it, and there may be a lot of it.

@@ -13,6 +13,9 @@
 //! passes a reference on without fetching it.
 //!
 //! `messages` swaps collections and references, and `sources` answers the questions.
+//!
+//! Owners keep replaced versions for a minute, in up to an eighth of the collection's size beside `max_memory`; a sole owner
+//! without regions keeps none. During a transfer above 8 MiB, the receiver refuses edits of the key and does not lead its vnode.
 
 mod messages;
 mod rests;

@@ -4,8 +4,9 @@ use super::{Entries, pieces};
 use crate::{
     arena::Loc,
     body::{self, Form, Pages, Ticket},
-    record,
+    limits, record,
 };
+use bytes::Bytes;
 use shoal_pages::PAGE;
 use shoal_proto::types::{Collection, UnixMillis, Value};
 use std::{borrow::Cow, ops::Range};
@@ -16,9 +17,13 @@ impl Entries {
         pieces::whole(self.head(at)).filter(|_| self.form(at) == Form::String)
     }
 
-    /// The value: a copy, or a handle on a large collection. The entry is no stub.
+    /// The value: a copy, or a handle on a large one. The entry is no stub.
     pub(crate) fn value(&self, at: Loc) -> Value {
         let value = match self.form(at) {
+            Form::Paged if self.pages(at).len() >= limits::SHARED_PAGES => {
+                let rest = self.value_rest(at).collect::<Vec<_>>().concat();
+                self.shelved_pages(at).map(|pages| Value::from_pages(pages.clone(), rest.into()))
+            }
             Form::String | Form::Paged => Value::new(self.stored(at, 0)).ok(),
             Form::Compressed | Form::CompressedPaged => {
                 self.summary(at).and_then(|it| it.expand(self.stored(at, 0)))
@@ -47,7 +52,7 @@ impl Entries {
     #[inline]
     pub(crate) fn stored_len(&self, at: Loc) -> usize {
         let len = record::value_len(self.head(at)) - self.form(at).prefix_len();
-        len + self.pages(at).map_or(0, |pages| pages.len() * PAGE)
+        len + self.pages(at).len() * PAGE
     }
 
     /// The [size](Value::size) of the value as it lies in memory.
@@ -79,13 +84,17 @@ impl Entries {
     /// The value as it lies, in pieces of which some may be empty.
     #[inline]
     pub(crate) fn value_pieces(&self, at: Loc) -> impl Iterator<Item = &[u8]> {
-        let pages = self.pages(at).map_or(&[][..], |pages| pages);
-        pages.iter().map(|page| &page[..]).chain(self.value_rest(at))
+        self.pages(at).iter().map(|page| &page[..]).chain(self.value_rest(at))
     }
 
     /// The whole pages with which a large string begins.
     #[inline]
-    pub(crate) fn pages(&self, at: Loc) -> Option<&Pages> {
+    pub(crate) fn pages(&self, at: Loc) -> &[Bytes] {
+        self.shelved_pages(at).map_or(&[], |pages| pages.whole())
+    }
+
+    #[inline]
+    fn shelved_pages(&self, at: Loc) -> Option<&Pages> {
         if self.form(at).has_pages() { self.shelf.pages(self.ticket(at)?) } else { None }
     }
 

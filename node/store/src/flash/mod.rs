@@ -7,6 +7,15 @@
 //! ```
 //!
 //! The stub in memory decides what a key holds; the log only supplies bytes. So whatever goes wrong with the device is an eviction.
+//!
+//! Quorums, anti-entropy, `SCAN` and expiry need every key and version without I/O. A ring without compaction writes each value
+//! once.
+//!
+//! **Rejected:** foyer, which pads entries to 4 KiB, keeps a second index and does not report what it drops. Rebuilds that walk
+//! the whole log: in a large cluster a new owner needs a small part of each source's log, so a rebuild goes by hash and reads
+//! each page's values together, in the order of the log.
+//!
+//! **Cost:** stubs limit small values, and overwritten ones keep their space until the ring returns.
 
 mod cipher;
 mod file;

@@ -34,6 +34,12 @@ impl Store {
         self.loans.bytes.load(Relaxed) > self.percent(LEADER_LOAN_PERCENT) / 2
     }
 
+    /// Whether the collection of `key` has borrowed room.
+    #[must_use]
+    pub fn has_loan(&self, key: &Key) -> bool {
+        self.loans.bytes.load(Relaxed) > 0 && self.loan_of(key) > 0
+    }
+
     /// Whether the leader of a round may add `bytes` to a collection that then needs a loan. It leaves some room to owners whose
     /// trees are less dense.
     pub fn admits_long_growth(&self, key: &Key, bytes: u64, may_use_reserve: bool) -> bool {

@@ -2,6 +2,9 @@
 //!
 //! A policy keeps the values of one shard in lists, and moves them when they are used. [`steering`] sets the window's
 //! share for all shards together.
+//!
+//! Under W-TinyLFU, a key that returns soon after its rejection is admitted regardless. Memory moves to the part, window or main,
+//! whose victims return, and to that with more hits per byte.
 
 mod choice;
 mod history;

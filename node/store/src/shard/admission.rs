@@ -2,6 +2,10 @@
 //!
 //! A full shard must let clients drain it. So it takes every value that is no larger than the one it replaces, although the
 //! entry may need a longer header or a page of another class. Some other writes may use a reserve beyond the limit.
+//!
+//! A rebuild may use the reserves of all shards together, so the order of keys does not matter. Meanwhile the node counts the
+//! spared values that it has yet to copy, and refuses writes that would take their room. A decided transaction is stored even
+//! beyond the reserves.
 
 use super::*;
 use crate::limits::{FINISHING_BYTES, STORE_RESERVE_PART, STORE_SHARD_BYTES_MAX};

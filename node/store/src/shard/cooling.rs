@@ -85,7 +85,7 @@ impl Shard {
     /// Queues a value that has just been stored plain, if the rules cover it.
     #[inline]
     pub(super) fn note_plain(&mut self, new: &New<'_>, value: Option<&Value>, since: Option<UnixMillis>) {
-        let len = value.map_or(0, |value| value.as_bytes().len());
+        let len = value.map_or(0, Value::string_len);
         if self.cooling.codec(new.key, len) != Codec::Off {
             let (vnode, change_tag) = (new.fields.vnode, new.fields.rank().stamp());
             self.cooling.push(Warm { vnode, hash: new.hash, change_tag, len: len as u32, since });

@@ -1,6 +1,6 @@
 //! Pure: what a reader sees of an entry while it holds the shard's lock.
 
-use crate::{arena::Loc, body, cold::Stub, entries::Entries, record};
+use crate::{arena::Loc, cold::Stub, entries::Entries, record};
 use bytes::Bytes;
 use shoal_pages::PAGE;
 use shoal_proto::types::{Entry, Tag, UnixMillis, Value, Version};
@@ -55,7 +55,7 @@ impl Seen<'_> {
         self.rank().expires_at
     }
 
-    /// Its version. Computing the hash of the value reads all of it.
+    /// Its version. The hash reads all of the value; of a long string, only the first time.
     #[must_use]
     pub fn version(&self) -> Version {
         if let Some(summary) = self.entries.summary(self.at) {
@@ -105,7 +105,7 @@ impl Seen<'_> {
     pub fn string(&self) -> Option<(impl ExactSizeIterator<Item = Bytes>, impl Iterator<Item = &[u8]>)> {
         let is_shown = self.is_string() && (!self.is_compressed() || self.value_len() < PAGE);
         let rest = || self.or_expanded(self.entries.value_rest(self.at));
-        is_shown.then(|| (body::share(self.entries.pages(self.at)), rest()))
+        is_shown.then(|| (self.entries.pages(self.at).iter().cloned(), rest()))
     }
 
     #[inline]

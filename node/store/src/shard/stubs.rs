@@ -14,6 +14,8 @@ use std::ops::Range;
 
 /// The history of reads is sized for so many times the values in memory. It then remembers a quarter as many keys as these.
 const REMEMBERED: u64 = 2;
+/// Reprieves in a row cover at most one part in so many of a shard, which bounds how long they hold its lock.
+const REPRIEVED_PART: u64 = 4;
 
 impl Shard {
     /// `buffer_bytes` are this shard's part of the log's write buffer.
@@ -26,12 +28,7 @@ impl Shard {
     #[inline]
     pub(super) fn spill(&mut self, at: Loc, hash: u64) -> bool {
         let Some(flash) = &self.flash else { return false };
-        let head = self.entries.head(at);
-        if !record::form(head).is_string()
-            || record::key_len(head) >= COLD_KEY_BYTES
-            || self.entries.value_len(at) < FLASH_VALUE_BYTES
-            || !flash.admits(self.entries.stored_len(at), self.policy.uses(hash))
-        {
+        if !self.suits_flash(at) || !flash.admits(self.entries.stored_len(at), self.policy.uses(hash)) {
             return false;
         }
         let (summary, stored) = self.stored_form(at);
@@ -39,6 +36,34 @@ impl Shard {
         sometimes("value moved to flash");
         self.counters.spills += 1;
         self.reform(at, hash, &Body::stub(summary, extent), Some(STUBS))
+    }
+
+    fn suits_flash(&self, at: Loc) -> bool {
+        let head = self.entries.head(at);
+        record::form(head).is_string()
+            && record::key_len(head) < COLD_KEY_BYTES
+            && self.entries.value_len(at) >= FLASH_VALUE_BYTES
+    }
+
+    /// Each byte of a new string that could move to flash lets a byte that cannot stay in memory for one more lap.
+    #[inline]
+    pub(super) fn earn_reprieve(&mut self, value: Option<&Value>) {
+        if self.flash.is_some()
+            && let len @ FLASH_VALUE_BYTES.. = value.map_or(0, Value::string_len)
+        {
+            self.reprieve = (self.reprieve + len as u64).min(self.limits.bytes / REPRIEVED_PART);
+        }
+    }
+
+    /// Keeps a victim that would be lost, so that the policy comes to one that flash takes. Returns whether it stays.
+    #[inline]
+    pub(super) fn reprieve(&mut self, at: Loc) -> bool {
+        let stays = self.reprieve > 0 && self.entries.weight(at) <= self.reprieve && !self.suits_flash(at);
+        if stays {
+            self.reprieve -= self.entries.weight(at);
+            self.entries.move_first(at, self.policy.list_of_edited(self.entries.list(at)));
+        }
+        stays
     }
 
     /// The bytes of a string for the log.
@@ -68,8 +93,8 @@ impl Shard {
         let is_renewed = entry.rank().touched_at.is_some()
             && !self.spared.includes(entry)
             && !flash.overwrites_soon(extent)
-            && value.as_bytes().len() == summary.len as usize
-            && Value::hash_of(value.as_bytes()) == summary.hash;
+            && value.string_len() == summary.len as usize
+            && value.hash() == summary.hash;
         if is_renewed {
             let body = Body::stub(summary, extent);
             // The policy does not know stubs, so this is no use.

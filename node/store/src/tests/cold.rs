@@ -443,3 +443,34 @@ async fn a_file_is_read_whole_when_its_pages_leave_the_cache() {
         }
     }
 }
+
+#[tokio::test]
+async fn small_values_stay_in_memory_while_large_ones_can_move_to_flash() {
+    for policy in [EvictionPolicy::Lru, EvictionPolicy::default()] {
+        let store = on_flash(MemoryPolicy::AllKeys(policy), MIB, &device(16 * MIB));
+        let small = Vec::from_iter((0..500).map(|number| key(&format!("small{number}"))));
+        for key in &small {
+            write(&store, key, value(1, None, noise(1, 300))).await;
+        }
+        fill(&store, 0..1_000).await;
+        let kept = small.iter().filter(|key| store.peek(HERE, key, NOW).is_some()).count();
+        assert_eq!((kept, readable(&store, 0..1_000).await), (500, 1_000), "{policy:?}");
+    }
+}
+
+#[test]
+fn an_edit_of_a_long_string_keeps_the_pages_that_it_has_not_touched() {
+    let (store, name) = (store_with(MemoryPolicy::AllKeys(EvictionPolicy::Lru), 8 * MIB, 0.05), name(0));
+    let held = || store.peek(HERE, &name, NOW).unwrap().into_value().unwrap();
+    let mut bytes = noise(1, 100_000);
+    store.put(HERE, &name, value(1, None, bytes.clone()), Cause::User, NOW);
+    let (old, later) = (held(), value(2, None, Vec::new()).rank().tag);
+    let edit = Entry::live(later, 0, None, old.clone().overwritten(20_000, b"x").unwrap());
+    store.put(HERE, &name, edit, Cause::User, NOW);
+    let shared = (0..7).filter(|number| std::ptr::eq(held().page(*number), old.page(*number)));
+    assert_eq!(Vec::from_iter(shared), [0, 2, 3, 4, 5]);
+    assert!(old.as_bytes() == bytes);
+    bytes[20_000] = b'x';
+    assert!(held().as_bytes() == bytes && held().hash() == Value::hash_of(&bytes));
+    store.check();
+}

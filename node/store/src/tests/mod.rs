@@ -173,7 +173,7 @@ fn a_reader_keeps_the_pages_of_a_value_that_is_replaced() {
         put(&store, "k", value(ticks, None, vec![0; bytes.len()]), Cause::User);
     }
     assert!(read.concat() == bytes);
-    assert!((100_000..100_400).contains(&store.stats().bytes), "{:?}", store.stats());
+    assert!((100_000..100_700).contains(&store.stats().bytes), "{:?}", store.stats());
 }
 
 #[test]

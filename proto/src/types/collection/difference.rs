@@ -1,6 +1,7 @@
 //! The difference between two versions of a collection. It skips the nodes that they share, so it costs as much as the change.
 
 use super::{Collection, sequence::Sequence};
+use crate::types::{PAGE_BYTES, Value};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
@@ -21,23 +22,39 @@ pub struct Splice {
 const BLOCK: usize = 256;
 
 impl Splice {
-    /// Replaces what lies between the bytes that both strings begin and end with.
-    pub(crate) fn between_strings(old: &[u8], new: &Bytes) -> Self {
+    /// The splices that turn one string into another: one for each page that an edit has changed, if they share the others.
+    pub(crate) fn between_strings(old: &Value, new: &Value) -> Vec<Self> {
+        if !new.shares_pages_with(old) || new.size() < old.size() {
+            return Vec::from_iter(Self::between(0, old.as_bytes(), new.as_bytes()));
+        }
+        let pages =
+            (0..new.size().div_ceil(PAGE_BYTES)).map(|it| (it * PAGE_BYTES, old.page(it), new.page(it)));
+        let changed = pages.filter(|(_, old, new)| !std::ptr::eq(*old, *new));
+        changed.filter_map(|(place, old, new)| Self::between(place, old, new)).collect()
+    }
+
+    /// Replaces what lies between the bytes that both parts at `place` begin and end with. `None` if they are equal.
+    fn between(place: usize, old: &[u8], new: &[u8]) -> Option<Self> {
         let head = alike(old.chunks(BLOCK), new.chunks(BLOCK));
         let head = head + alike(old[head..].chunks(1), new[head..].chunks(1));
-        let (old, rest) = (&old[head..], &new[head..]);
-        let tail = alike(old.rchunks(BLOCK), rest.rchunks(BLOCK));
-        let tail = tail + alike(old[..old.len() - tail].rchunks(1), rest[..rest.len() - tail].rchunks(1));
-        let inserted = new.slice(head..new.len() - tail);
-        Self { by_score: false, place: head as u32, removed: (old.len() - tail) as u32, inserted }
+        let (old, new) = (&old[head..], &new[head..]);
+        let tail = alike(old.rchunks(BLOCK), new.rchunks(BLOCK));
+        let tail = tail + alike(old[..old.len() - tail].rchunks(1), new[..new.len() - tail].rchunks(1));
+        let (removed, inserted) =
+            ((old.len() - tail) as u32, Bytes::copy_from_slice(&new[..new.len() - tail]));
+        let changes = removed > 0 || !inserted.is_empty();
+        changes.then_some(Self { by_score: false, place: (place + head) as u32, removed, inserted })
     }
 
     /// `None` if it does not fit `string`.
-    pub(crate) fn apply_to_string(&self, string: Bytes) -> Option<Bytes> {
-        let (head, rest) = string.split_at_checked(self.place as usize)?;
-        let tail = rest.get(self.removed as usize..)?;
-        let is_same = self.removed == 0 && self.inserted.is_empty();
-        Some(if is_same { string } else { [head, &self.inserted, tail].concat().into() })
+    pub(crate) fn apply_to_string(&self, string: Value) -> Option<Value> {
+        let (place, removed) = (self.place as usize, self.removed as usize);
+        let tail = string.size().checked_sub(place + removed)?;
+        if self.inserted.len() == removed || (tail == 0 && self.inserted.len() > removed) {
+            return string.overwritten(place, &self.inserted).ok();
+        }
+        let bytes = string.as_bytes();
+        Value::new([&bytes[..place], &self.inserted, &bytes[place + removed..]].concat()).ok()
     }
 }
 

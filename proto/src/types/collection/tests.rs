@@ -154,11 +154,11 @@ proptest! {
         (head, tail) in (0..1_000_usize, 0..1_000_usize),
         (removed, inserted) in (vec(0..3_u8, 0..600), vec(0..3_u8, 0..600)),
     ) {
-        let string = |middle: &[u8]| bytes::Bytes::from([&vec![1; head], middle, &vec![2; tail]].concat());
+        let string = |middle: &[u8]| crate::types::Value::new([&vec![1; head], middle, &vec![2; tail]].concat()).unwrap();
         let (old, new) = (string(&removed), string(&inserted));
-        let splice = Splice::between_strings(&old, &new);
-        prop_assert!(splice.inserted.len() <= inserted.len());
-        prop_assert_eq!(splice.apply_to_string(old), Some(new));
+        let splices = Splice::between_strings(&old, &new);
+        prop_assert!(splices.iter().map(|it| it.inserted.len()).sum::<usize>() <= inserted.len());
+        prop_assert_eq!(splices.iter().try_fold(old, |string, it| it.apply_to_string(string)), Some(new));
     }
 }
 

@@ -99,7 +99,7 @@ fn expire_each(
 ) -> Result<Vec<i64>> {
     let (now, held) = (workspace.now(), workspace.collection(key, Hash)?);
     workspace.gather(words(fields).filter_map(|name| held.get(name)))?;
-    let answers: Vec<_> = workspace.change(key, Hash, |hash| {
+    let answers: Vec<_> = workspace.change_named(key, Hash, fields, |hash| {
         let expire = |name| match hash.get(name).map(expiry_of).zip(held.get(name)) {
             Some((present, field)) => {
                 refusal(present).unwrap_or_else(|| put(hash, name, field.value, expiry, now))
@@ -171,7 +171,7 @@ fn get_and_expire(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result 
 }
 
 fn get_and_delete(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result {
-    workspace.change(&arguments[1], Hash, |hash| {
+    workspace.change_named(&arguments[1], Hash, &arguments[2..], |hash| {
         let take = |name| {
             let value = hash.get(name).map_or(Output::Nil, |field| super::bulk(field.value));
             hash.remove(name);
@@ -184,7 +184,7 @@ fn get_and_delete(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result 
 fn set(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result {
     let (key, now) = (&arguments[1], workspace.now());
     let (pairs, expiry, must_exist) = arguments::of_set(&arguments[2..], now)?;
-    let answer = workspace.change(key, Hash, |hash| {
+    let answer = workspace.change_named(key, Hash, pairs, |hash| {
         let (pairs, _) = pairs.as_chunks();
         if pairs.iter().any(|[name, _]| must_exist == Some(hash.get(name).is_none())) {
             return Ok(None);

@@ -84,7 +84,7 @@ fn values(fields: &[Element<'_>]) -> Output {
 
 fn set(workspace: &mut Workspace<'_>, arguments: &[Bytes], command: &'static str) -> Result {
     let (fields, []) = arguments[2..].as_chunks() else { return Err(ProgramError::Arity(command)) };
-    let added = workspace.change(&arguments[1], Hash, |hash| {
+    let added = workspace.change_named(&arguments[1], Hash, &arguments[2..], |hash| {
         Ok(fields.iter().filter(|[name, value]| hash.put(Element { name, value, score: None })).count())
     })?;
     workspace.report(&arguments[1], &["hset"]);
@@ -93,7 +93,9 @@ fn set(workspace: &mut Workspace<'_>, arguments: &[Bytes], command: &'static str
 
 fn set_new(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result {
     let field = Element { name: &arguments[2], value: &arguments[3], score: None };
-    workspace.change(&arguments[1], Hash, |hash| Ok(flag(hash.get(field.name).is_none() && hash.put(field))))
+    workspace.change_named(&arguments[1], Hash, &arguments[2..], |hash| {
+        Ok(flag(hash.get(field.name).is_none() && hash.put(field)))
+    })
 }
 
 fn add(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result {
@@ -102,7 +104,8 @@ fn add(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result {
         let count = integer(held).or(Err(ProgramError::Invalid("hash value is not an integer")))?;
         count.checked_add(amount).ok_or(ProgramError::Overflow)
     };
-    let sum = workspace.change(&arguments[1], Hash, |hash| count(hash, &arguments[2], add))?;
+    let sum = workspace
+        .change_named(&arguments[1], Hash, &arguments[2..], |hash| count(hash, &arguments[2], add))?;
     workspace.report(&arguments[1], &["hincrby"]);
     Ok(Output::Integer(sum))
 }
@@ -115,7 +118,8 @@ fn add_float(workspace: &mut Workspace<'_>, arguments: &[Bytes]) -> Result {
         float::double(held).or(Err(ProgramError::Invalid("hash value is not a float")))?;
         float::sum(held, &arguments[3])
     };
-    let sum = workspace.change(&arguments[1], Hash, |hash| count(hash, &arguments[2], add))?;
+    let sum = workspace
+        .change_named(&arguments[1], Hash, &arguments[2..], |hash| count(hash, &arguments[2], add))?;
     workspace.report(&arguments[1], &["hincrbyfloat"]);
     Ok(Output::Bulk(sum.into()))
 }

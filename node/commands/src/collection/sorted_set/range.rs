@@ -137,7 +137,7 @@ fn count(workspace: &mut Workspace<'_>, arguments: &[Bytes], by: By) -> Result {
 
 fn remove(workspace: &mut Workspace<'_>, arguments: &[Bytes], by: By) -> Result {
     let ranks = ranks(workspace, arguments, by)?;
-    workspace.charge_elements(ranks.len())?;
+    workspace.charge_pass(0, ranks.len() * crate::limits::ELEMENT_WORK_BYTES)?;
     workspace.change(&arguments[1], SortedSet, |set| {
         set.remove_ranks(ranks.clone());
         Ok(number(ranks.len()))

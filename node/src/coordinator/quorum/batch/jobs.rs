@@ -1,4 +1,23 @@
 //! The reads and writes that make up each kind of request.
+//!
+//! A deletion that an owner reports as superseded by a plain write is sent once more, under a larger tag, unless the tag is a
+//! client's or the level LINEARIZABLE.
+//!
+//! A change of expiry reads versions first. If they agree, it travels as a touch, without the value. It takes the value along if
+//! an owner is out of reach, the vnode moves, or the node has flash or other regions.
+//!
+//! At LINEARIZABLE the coordinator first asks a quorum which version it holds (`ReadVersion`). Its clock merges the answers, so
+//! the new tag is above every write acknowledged at QUORUM or above before. Both phases use one fence. If it is stale before the
+//! value was sent, the first phase runs again; afterwards the write keeps its tag. A client's own tag is refused
+//! (`TAG_UNUSABLE`).
+//!
+//! A write can lose to one that was acknowledged before it began, if the clock of that coordinator is ahead. Timestamps of
+//! microseconds make this rare. A second tombstone ends it for deletions, at worst for one more miss.
+//!
+//! **Rejected:** repeating every superseded write. A value could return after another client has read and deleted it. Repeating a
+//! deletion that lost to an edit, which could free a lock that was taken meanwhile.
+//!
+//! **Cost:** a `DEL` that races a `SET` of its key may take two round trips.
 
 use super::{Driver, Found, Payload, Stage, Written, writes::Writing};
 use crate::{

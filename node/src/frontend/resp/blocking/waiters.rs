@@ -67,6 +67,8 @@ struct Queue {
     departures: usize,
     /// Of the key's copies at the last check, if that is known.
     checksum: Option<u64>,
+    /// The client that has begun the last attempt, unless the queue was woken since.
+    tried_by: Option<u64>,
 }
 
 #[derive(Default)]
@@ -125,13 +127,18 @@ impl Waiters {
 
     /// The stored key may have elements now. Clients of all databases try, since a swap may be under way.
     pub(in crate::frontend::resp) fn wake(&self, key: &[u8]) {
-        let table = self.table.lock();
-        table.queues.get(Keyspace::name_of(key)).into_iter().flatten().for_each(|(_, queue)| queue.wake());
+        let mut table = self.table.lock();
+        table
+            .queues
+            .get_mut(Keyspace::name_of(key))
+            .into_iter()
+            .flatten()
+            .for_each(|(_, queue)| queue.wake());
     }
 
     /// Has every key tried again, as after a swap of databases.
     pub(in crate::frontend::resp) fn wake_all(&self) {
-        self.table.lock().queues.values().flatten().for_each(|(_, queue)| queue.wake());
+        self.table.lock().queues.values_mut().flatten().for_each(|(_, queue)| queue.wake());
     }
 
     /// The name and the demand of each queue.
@@ -192,7 +199,8 @@ impl Table {
 }
 
 impl Queue {
-    fn wake(&self) {
+    fn wake(&mut self) {
+        self.tried_by = None;
         self.all.values().take(1).for_each(|first| first.notify());
     }
 
@@ -217,6 +225,7 @@ impl Queue {
             }
             _ => {
                 first.woken.notify_one();
+                self.tried_by = None;
                 self.deferred.insert(ticket);
                 None
             }
@@ -283,9 +292,18 @@ impl Waiter<'_> {
         }
     }
 
+    /// Whether nothing has woken the key at `place` since the client has tried it.
+    pub(in crate::frontend::resp) fn has_tried(&self, place: usize) -> bool {
+        self.waiters.table.lock().queue(&self.names[place], self.demand).tried_by == Some(self.ticket)
+    }
+
     /// Begins an attempt at the keys at `places`. The result must be called if that finds no element.
     pub(in crate::frontend::resp) fn begin_attempt(&self, places: Range<usize>) -> impl FnOnce(Found) {
-        let last_ticket = self.waiters.table.lock().last_ticket;
+        let mut table = self.waiters.table.lock();
+        self.names[places.clone()]
+            .iter()
+            .for_each(|name| table.queue(name, self.demand).tried_by = Some(self.ticket));
+        let last_ticket = table.last_ticket;
         move |found| {
             let mut table = self.waiters.table.lock();
             for name in &self.names[places] {

@@ -52,7 +52,7 @@ pub(super) fn lead(
         let led = Plan::one(Command::Perform(Arc::new(program), None), Answer::performed);
         let plain = std::mem::replace(plan, led);
         // One string always fits an operation.
-        if matches!(plain.commands, Commands::Many(_) | Commands::One(Command::Query(_))) {
+        if matches!(plain.commands, Commands::Many(_) | Commands::One(Command::Query(_) | Command::Keys(_))) {
             plan.terms.plain = Some(Box::new(plain));
         }
     }

@@ -13,7 +13,6 @@ use crate::{
         },
     },
 };
-use futures::StreamExt as _;
 use std::sync::Arc;
 
 impl Terms {
@@ -39,13 +38,9 @@ impl Terms {
                 terms.answer(backend.execute(command, terms.options).await, backend.now())
             }
             Commands::Many(commands) => {
-                let mut gathering = Gathering::new(commands.len(), &Arc::default());
+                let gathering = Gathering::new(commands.len(), &Arc::default());
                 let each = commands.into_iter().enumerate().map(|(index, it)| (index, it, terms.options));
-                let mut results = backend.execute_each(each.collect());
-                while let Some((index, result)) = results.next().await {
-                    gathering.add(index, terms.answer(result, backend.now()));
-                }
-                gathering.finish().0
+                super::gather(backend, gathering, each.collect(), &terms, false).await.finish().0
             }
         }
     }

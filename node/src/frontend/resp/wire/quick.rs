@@ -1,4 +1,13 @@
 //! Pure: finds short requests in the buffer they came in, as clients write them. Anything else is left to the parser.
+//!
+//! The table of commands marks reads of one key, plain writes and edits. A connection serves these from its input buffer, without
+//! a plan (`frontend/resp/wire/quick.rs`), and answers without a batch if its own copy is enough (`coordinator/quorum/local.rs`).
+//!
+//! **Rejected:** a plan and a batch for everything. On one node, in pipelines of 16, a plan costs `GET` 1.6 times as much, `SET`
+//! 1.3 times and `HGET` 2.3 times; a batch costs reads 1.5 times and writes 1.7 times. Memcached's `get` costs 1.8 times as much
+//! through its parser. These are medians of five turns, with `WATCH`, `CL EACH_QUORUM` or a second blank to force the long way.
+//!
+//! **Cost:** two ways to the same reply. Property tests compare them.
 
 use super::{
     parser::{Length, length},
