@@ -480,6 +480,12 @@ pub const IMPORT_REPLAYED_WORDS: usize = 16 * 1024;
 /// Bytes of one copy. Redis may take more for a collection than Shoal does. A whole reply has room for this.
 #[doc(hidden)]
 pub const IMPORT_PAYLOAD_BYTES: u64 = MIGRATION_REPLY_BYTES / 8 * 7;
+/// Elements that an import takes from one list at once, for other lists. Together they must fit the answer of one operation.
+#[doc(hidden)]
+pub const IMPORT_MOVES: usize = 64;
+/// Renames of one batch that an import replays. Each waits for all changes before it, so further ones are copied.
+#[doc(hidden)]
+pub const IMPORT_RENAMES: usize = 64;
 /// Copies that the source is asked for at once.
 pub const IMPORT_COPIES: usize = 64;
 /// Keys of which an import remembers that they are ahead of the stream, and as many that Shoal cannot hold.

@@ -7,6 +7,7 @@ use super::{
 };
 use anyhow::Result;
 use bytes::Bytes;
+use shoal_commands::{is, rdb};
 
 /// A change of the libraries.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,11 +20,16 @@ pub(super) enum LibraryChange {
 
 impl LibraryChange {
     /// What `FUNCTION` has done with these arguments, if Shoal can do the same.
-    pub(super) fn of(arguments: &[Bytes]) -> Option<Self> {
+    pub(super) fn of(arguments: &[Bytes]) -> Option<Vec<Self>> {
         match (&arguments.first()?.to_ascii_uppercase()[..], arguments) {
-            (b"LOAD", [_, .., source]) => Some(Self::Load(source.clone())),
-            (b"DELETE", [_, name]) => Some(Self::Delete(name.clone())),
-            (b"FLUSH", _) => Some(Self::Flush),
+            (b"LOAD", [_, .., source]) => Some(vec![Self::Load(source.clone())]),
+            (b"DELETE", [_, name]) => Some(vec![Self::Delete(name.clone())]),
+            (b"FLUSH", _) => Some(vec![Self::Flush]),
+            (b"RESTORE", [_, payload, policy @ ..]) => {
+                let flush = policy.iter().any(|word| is(word, "FLUSH")).then_some(Self::Flush);
+                let sources = rdb::libraries_of_payload(payload).ok()?;
+                Some(flush.into_iter().chain(sources.into_iter().map(|it| Self::Load(it.into()))).collect())
+            }
             _ => None,
         }
     }

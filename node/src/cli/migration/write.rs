@@ -50,9 +50,15 @@ impl Write {
     /// Runs as many of the first `edits` on the key as fit one request, and takes them off.
     pub(super) fn replay(name: Name, edits: &mut &[Vec<Bytes>]) -> Self {
         let mut words = vec![Bytes::from("SHOAL.REPLAY"), name.key.clone()];
+        let mut bytes = 0;
         while words.len() < limits::IMPORT_REPLAYED_WORDS
-            && let Some(edit) = edits.split_off_first()
+            && let Some(edit) = edits.first()
         {
+            bytes += edit.iter().map(Bytes::len).sum::<usize>();
+            if bytes > limits::IMPORT_BATCH_BYTES as usize && words.len() > 2 {
+                break;
+            }
+            edits.split_off_first();
             words.push(edit.len().to_string().into());
             words.extend_from_slice(edit);
         }
@@ -63,16 +69,15 @@ impl Write {
 
     /// Sends the further parts of a long collection. Returns why the cluster has refused one; the key is deleted then.
     async fn complete(&self, cluster: &mut Cluster) -> Result<Option<String>> {
-        let (Name { database, key }, mut length, mut failures) = (&self.name, 1, Failures::default());
+        let (Name { database, key }, mut length, mut results) = (&self.name, 1, Results::default());
         for part in self.long.iter().flat_map(parts::parts).skip(1) {
             let before = length.to_string();
             let request =
                 Request::idempotent(&[parts::NAME.as_bytes(), key, before.as_bytes(), &part.encode()]);
-            let result =
-                cluster.run(*database, &[&request], &mut |_, reply| failures.note(self, reply)).await;
-            if result.is_err() || !failures.refused.is_empty() {
+            let result = cluster.run(*database, &[&request], &mut |_, reply| results.note(self, reply)).await;
+            if result.is_err() || !results.refused.is_empty() {
                 let deleted = cluster.ask(*database, &[b"DEL", key]).await;
-                return result.and(deleted).map(|_| failures.refused.pop().map(|(_, why)| why));
+                return result.and(deleted).map(|_| results.refused.pop().map(|(_, why)| why));
             }
             length += part.elements().len();
         }
@@ -87,13 +92,15 @@ pub(super) struct Writes {
     bytes: usize,
 }
 
-/// The writes that did not succeed.
+/// The writes that did not succeed, and what replays have answered.
 #[derive(Default)]
-pub(super) struct Failures {
+pub(super) struct Results {
     /// The cluster can never take these keys, for this reason.
     pub(super) refused: Vec<(Name, String)>,
     /// The edits of these keys may or may not have taken effect.
     pub(super) doubtful: Vec<Name>,
+    /// The elements that replays were asked for, in their order.
+    pub(super) outputs: Vec<(Name, Bytes)>,
 }
 
 impl Writes {
@@ -111,30 +118,35 @@ impl Writes {
         self.bytes >= limits::IMPORT_SORTED_BYTES
     }
 
-    pub(super) async fn send(mut self, cluster: &mut Cluster) -> Result<Failures> {
+    pub(super) async fn send(mut self, cluster: &mut Cluster) -> Result<Results> {
         // Only runs of one command overlap in a pipeline. Neighbours share messages if they are plain writes, and rounds if they
         // are in one vnode.
         self.list.sort_by_key(|write| (write.name.database, write.command, write.slot));
-        let mut failures = Failures::default();
+        let mut results = Results::default();
         for writes in self.list.chunk_by(|a, b| a.name.database == b.name.database) {
             let requests: Vec<_> = writes.iter().map(|write| &write.request).collect();
-            let mut note = |place: usize, reply| failures.note(&writes[place], reply);
+            let mut note = |place: usize, reply| results.note(&writes[place], reply);
             cluster.run(writes[0].name.database, &requests, &mut note).await?;
         }
         for write in self.list.iter().filter(|write| write.long.is_some()) {
-            if failures.refused.iter().all(|(name, _)| *name != write.name) {
-                failures.refused.extend(write.complete(cluster).await?.map(|why| (write.name.clone(), why)));
+            if results.refused.iter().all(|(name, _)| *name != write.name) {
+                results.refused.extend(write.complete(cluster).await?.map(|why| (write.name.clone(), why)));
             }
         }
-        Ok(failures)
+        Ok(results)
     }
 }
 
-impl Failures {
+impl Results {
     fn note(&mut self, write: &Write, reply: Reply) -> Result<()> {
         match reply {
             Reply::Error(_) if !write.request.is_idempotent => self.doubtful.push(write.name.clone()),
             Reply::Error(why) if why.starts_with("ERR ") => self.refused.push((write.name.clone(), why)),
+            Reply::Array(elements) => {
+                for element in elements {
+                    self.outputs.push((write.name.clone(), element.text()?));
+                }
+            }
             reply => return reply.checked().map(drop).context("the cluster refuses a write"),
         }
         Ok(())

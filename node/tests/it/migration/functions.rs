@@ -29,6 +29,14 @@ async fn an_import_brings_libraries_and_follows_their_changes() {
     for (name, answer) in [("kept", Some(1)), ("replaced", Some(2)), ("deleted", None)] {
         assert_eq!(call(&target, name).await, answer, "{name}");
     }
+    let dump: Vec<u8> = ask(source, "FUNCTION DUMP").await;
+    load(source, "replaced", 3).await;
+    load(source, "later", 1).await;
+    send::<()>(source, "FUNCTION RESTORE ? FLUSH", &dump).await.unwrap();
+    redis.wait("waits").await;
+    for (name, answer) in [("kept", Some(1)), ("replaced", Some(2)), ("later", None)] {
+        assert_eq!(call(&target, name).await, answer, "{name} after a restore");
+    }
     run(source, "FUNCTION FLUSH").await;
     import.signal("INT");
     assert_eq!(import.ended().await.code(), Some(0), "{}", import.stdout());

@@ -17,7 +17,7 @@ async fn consumers_of_long_collections_are_followed_without_copies() {
     let redis = Redis::start("").await;
     let (source, (cluster, target)) = (&redis.client, cluster(1).await);
     send::<()>(source, "EVAL ? 0", FILL).await.unwrap();
-    run(source, "SADD done 0; SET waits 0").await;
+    run(source, "SADD done 0; SET waits 0; RPUSH {jobs}a 1 2").await;
     let mut import = following(&cluster, &redis.url()).await;
 
     run(
@@ -44,11 +44,26 @@ async fn consumers_of_long_collections_are_followed_without_copies() {
     run(source, "LMOVE jobs active LEFT RIGHT; RPOPLPUSH jobs active").await;
     redis.wait("waits").await;
     assert!(redis.dumps().await <= 3, "only the destination is copied");
+    run(source, "LMOVE active jobs RIGHT LEFT; LPUSH inbox 0; RPOPLPUSH inbox jobs").await;
+    redis.wait("waits").await;
+
+    let copies = redis.dumps().await;
+    for _ in 0..5 {
+        run(source, "LPUSH inbox new; RPOPLPUSH inbox jobs; LMOVE jobs active RIGHT LEFT").await;
+        run(
+            source,
+            "LMOVE active jobs LEFT RIGHT; RPOPLPUSH jobs active; RENAME {jobs}a {jobs}b; MOVE {jobs}b 1",
+        )
+        .await;
+        run(source, "SELECT 1; MOVE {jobs}b 0; SELECT 0; RENAMENX {jobs}b {jobs}a").await;
+        redis.wait("waits").await;
+    }
+    assert_eq!(redis.dumps().await, copies, "moves and renames are replayed");
 
     run(source, "RENAME todo renamed").await;
     import.signal("INT");
     assert_eq!(import.ended().await.code(), Some(0), "{}", import.stdout());
-    for key in ["jobs", "active", "events", "todo", "renamed", "done"] {
+    for key in ["jobs", "active", "events", "todo", "renamed", "done", "inbox", "{jobs}a", "{jobs}b"] {
         assert!(describe(&target, key).await == describe(source, key).await, "{key}");
     }
     let next = async |client| ask::<Value>(client, "XREADGROUP GROUP group a COUNT 1 STREAMS events >").await;

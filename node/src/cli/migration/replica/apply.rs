@@ -5,19 +5,21 @@ use super::{
     backlog::Pending,
     change::{Change, Effect},
     lookup::{KeyCopy, Lookup},
+    replay::Replay,
 };
 use crate::cli::{
     migration::{
         Name,
-        cluster::Scan,
-        connection::interrupted,
+        cluster::{Request, Scan},
+        connection::{Reply, command, interrupted},
         functions::LibraryChange,
         load::FAR_DATABASE,
-        write::{Write, Writes},
+        write::{Results, Write, Writes},
     },
     output::printable,
 };
 use anyhow::{Result, bail, ensure};
+use bytes::Bytes;
 use shoal_membership::ring;
 use shoal_node::limits;
 use shoal_proto::types::{DATABASES, Database};
@@ -26,8 +28,19 @@ use std::mem;
 impl Replica<'_> {
     /// Writes what the stream alone tells. Other keys become stale.
     pub(super) async fn apply(&mut self, effects: Vec<(u64, Effect)>) -> Result<()> {
+        let mut renames = 0..limits::IMPORT_RENAMES;
         for (offset, effect) in effects {
             match effect {
+                Effect::Move(moved) => {
+                    if self.admits(&moved.from) {
+                        self.backlog.add_move(offset, moved);
+                    }
+                }
+                Effect::Rename(names, words) => {
+                    if !(renames.next().is_some() && self.rename(offset, &names, &words).await?) {
+                        names.into_iter().for_each(|name| self.note(offset, name, Change::Replaced));
+                    }
+                }
                 Effect::Keys(changes) => {
                     changes.into_iter().for_each(|(name, it)| self.note(offset, name, it))
                 }
@@ -39,10 +52,15 @@ impl Replica<'_> {
                     let what = format!("{} commands", printable(&command[0]).to_uppercase());
                     self.job.progress.report().skip(&what, None);
                 }
-                Effect::Library(LibraryChange::Flush) if self.job.merge => {
-                    self.job.progress.report().skip("FUNCTION FLUSH, because of --merge", None);
+                Effect::Libraries(changes) => {
+                    for change in changes {
+                        if change == LibraryChange::Flush && self.job.merge {
+                            self.job.progress.report().skip("FUNCTION FLUSH, because of --merge", None);
+                        } else {
+                            change.apply(&mut self.cluster, &self.job.progress).await?;
+                        }
+                    }
                 }
-                Effect::Library(change) => drop(change.apply(&mut self.cluster, &self.job.progress).await?),
                 Effect::Flush(database) => self.flush(database, None).await?,
                 Effect::FlushSlot(slot) => self.flush(None, Some(slot)).await?,
                 Effect::SwapDatabases => {
@@ -52,36 +70,86 @@ impl Replica<'_> {
                 }
             }
         }
-        let mut writes = Writes::default();
+        self.write_pending().await
+    }
+
+    async fn write_pending(&mut self) -> Result<()> {
+        let (mut writes, mut replay) = (Writes::default(), Replay::default());
         for (name, pending) in mem::take(&mut self.backlog.pending) {
             match pending {
                 Pending::Put(item) => writes.push(Write::put(name, item.as_ref())),
-                Pending::Edits(edits) => {
-                    let mut edits = &edits[..];
-                    while !edits.is_empty() {
-                        writes.push(Write::replay(name.clone(), &mut edits));
-                    }
-                }
+                Pending::Edits(edits) => replay.add(name, edits),
             }
         }
-        self.write(writes).await
+        loop {
+            for (name, edits) in replay.next_wave() {
+                let mut edits = &edits[..];
+                while !edits.is_empty() {
+                    writes.push(Write::replay(name.clone(), &mut edits));
+                }
+            }
+            if writes.len() == 0 {
+                self.backlog.stale.extend(replay.into_unfinished());
+                return Ok(());
+            }
+            let Results { doubtful, outputs, .. } = self.write(mem::take(&mut writes)).await?;
+            doubtful.iter().for_each(|name| replay.give_up(name));
+            outputs.into_iter().for_each(|(name, element)| replay.popped(&name, element));
+        }
+    }
+
+    /// Has the cluster run a command that renames a key, if it holds both keys as the source did. Returns whether it has.
+    async fn rename(&mut self, offset: u64, names: &[Name; 2], words: &[Bytes]) -> Result<bool> {
+        let may_replay = |replica: &Self| {
+            names.iter().all(|name| {
+                replica.job.source.takes(name.database)
+                    && Database::new(name.database).is_some()
+                    && replica.backlog.is_in_step(offset, name)
+            })
+        };
+        if may_replay(self) {
+            self.write_pending().await?;
+        }
+        let mut is_done = false;
+        if may_replay(self) {
+            let bytes = command(&Vec::from_iter(words.iter().map(|word| &word[..])));
+            let mut note = |_, reply: Reply| {
+                is_done = reply.number().is_ok_and(|it| it == 1) || reply.text().is_ok_and(|it| it == "OK");
+                Ok(())
+            };
+            self.cluster
+                .run(names[0].database, &[&Request { bytes, is_idempotent: false }], &mut note)
+                .await?;
+            self.backlog.renamed_to(&names[1]);
+        }
+        self.job.progress.report().changes += 2 * usize::from(is_done);
+        Ok(is_done)
     }
 
     fn note(&mut self, offset: u64, name: Name, change: Change) {
-        if !self.job.source.takes(name.database) {
-            return;
-        }
-        if Database::new(name.database).is_some() {
-            self.job.progress.report().changes += 1;
+        if self.admits(&name) {
             self.backlog.add(offset, name, change);
-        } else {
-            self.skip(FAR_DATABASE, name);
         }
+    }
+
+    /// Whether the cluster is to get a change of this key. It counts or reports the change.
+    fn admits(&mut self, name: &Name) -> bool {
+        if !self.job.source.takes(name.database) {
+            return false;
+        }
+        let exists = Database::new(name.database).is_some();
+        if exists {
+            self.job.progress.report().changes += 1;
+        } else {
+            self.skip(FAR_DATABASE, name.clone());
+        }
+        exists
     }
 
     /// Keys stay stale until their copies are written, so it may fail anywhere.
     pub(super) async fn copy_stale(&mut self, lookup: &mut Lookup) -> Result<()> {
-        let stale: Vec<_> = self.backlog.stale.iter().cloned().collect();
+        let stale = self.backlog.to_copy();
+        self.backlog.stale.extend(stale.iter().cloned());
         let (mut writes, mut copied) = (Writes::default(), Vec::new());
         for names in
             stale.chunk_by(|a, b| a.database == b.database).flat_map(|it| it.chunks(limits::IMPORT_COPIES))
@@ -92,7 +160,7 @@ impl Replica<'_> {
                 // An older value of a key that has outgrown Shoal must not stay.
                 let item = item.inspect_err(|what| self.skip(what, name.clone())).unwrap_or(None);
                 writes.push(Write::put(name.clone(), item.as_ref()));
-                copied.push((name.clone(), offset));
+                copied.push((name.clone(), offset, item.is_none_or(|it| it.expires_at.is_none())));
                 if writes.is_full() {
                     self.write(mem::take(&mut writes)).await?;
                 }
@@ -100,7 +168,9 @@ impl Replica<'_> {
         }
         self.write(writes).await?;
         self.job.progress.report().copies += copied.len();
-        copied.into_iter().for_each(|(name, offset)| self.backlog.copied(name, offset));
+        copied
+            .into_iter()
+            .for_each(|(name, offset, is_lasting)| self.backlog.copied(name, offset, is_lasting));
         Ok(())
     }
 
@@ -143,11 +213,11 @@ impl Replica<'_> {
         Ok(())
     }
 
-    async fn write(&mut self, writes: Writes) -> Result<()> {
-        let failures = writes.send(&mut self.cluster).await?;
-        self.backlog.stale.extend(failures.doubtful);
-        failures.refused.into_iter().for_each(|(name, why)| self.skip(&why, name));
-        Ok(())
+    async fn write(&mut self, writes: Writes) -> Result<Results> {
+        let results = writes.send(&mut self.cluster).await?;
+        self.backlog.stale.extend(results.doubtful.iter().cloned());
+        results.refused.iter().for_each(|(name, why)| self.skip(why, name.clone()));
+        Ok(results)
     }
 
     fn skip(&mut self, what: &str, name: Name) {

@@ -3,9 +3,13 @@
 //! A change is replayed if that is certain to give the source's value. Otherwise its key is *stale*, and is copied whole. A copy
 //! comes with the source's offset, and holds all changes up to there.
 
-use super::change::Change;
+use super::{
+    change::{Change, Move},
+    queues::Queues,
+};
 use crate::cli::migration::Name;
 use bytes::Bytes;
+use shoal_commands::table::{self, flags::LIST};
 use shoal_node::{limits, program::Item};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,8 +20,25 @@ use std::{
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Pending {
     Put(Option<Item>),
-    /// Commands in their order.
-    Edits(Vec<Vec<Bytes>>),
+    /// In their order.
+    Edits(Vec<Edit>),
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Edit {
+    pub(super) command: Vec<Bytes>,
+    pub(super) step: Step,
+    /// The key cannot have expired, so it is new if it is missing.
+    pub(super) may_create: bool,
+}
+
+/// Which part of the source's command an edit is. Moves have numbers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Step {
+    Whole,
+    Pop(u64),
+    /// Its command still lacks the element.
+    Push(u64),
 }
 
 #[derive(Debug, Default)]
@@ -30,13 +51,59 @@ pub(super) struct Backlog {
     ahead: BTreeMap<Name, u64>,
     /// Up to this offset any key may be ahead: there were too many to remember.
     horizon: u64,
+    queues: Queues,
+    moves: u64,
 }
 
 impl Backlog {
     /// Takes the change of a command that ends at `offset`.
     pub(super) fn add(&mut self, offset: u64, name: Name, change: Change) {
-        if self.ahead.get(&name).is_some_and(|copied| offset <= *copied) {
+        self.add_step(offset, name, change, Step::Whole);
+    }
+
+    /// The same of a move. If the pop cannot be replayed, the push waits in vain, and its list turns stale.
+    pub(super) fn add_move(&mut self, offset: u64, Move { from, to, pop, push }: Move) {
+        self.queues.link(&from, &to);
+        self.moves += 1;
+        for (name, verb, step) in [(from, pop, Step::Pop(self.moves)), (to, push, Step::Push(self.moves))] {
+            let change = Change::Edit(vec![verb.into(), name.key.clone()]);
+            self.add_step(offset, name, change, step);
+        }
+    }
+
+    /// Whether the cluster and the pending changes together have the key as it was just before `offset`.
+    pub(super) fn is_in_step(&self, offset: u64, name: &Name) -> bool {
+        let is_lacking = self.stale.contains(name) || self.unsupported.contains(name);
+        !is_lacking && !self.is_ahead(offset, name) && offset > self.horizon
+    }
+
+    /// The cluster has given the key another one's value.
+    pub(super) fn renamed_to(&mut self, name: &Name) {
+        self.queues.set_lasting(name, false);
+    }
+
+    /// The keys that must be copied.
+    pub(super) fn to_copy(&self) -> Vec<Name> {
+        let mut names = self.stale.clone();
+        self.queues.add_fed(&mut names);
+        names
+            .into_iter()
+            .filter(|name| self.stale.contains(name) || !self.unsupported.contains(name))
+            .collect()
+    }
+
+    fn is_ahead(&self, offset: u64, name: &Name) -> bool {
+        self.ahead.get(name).is_some_and(|copied| offset <= *copied)
+    }
+
+    fn add_step(&mut self, offset: u64, name: Name, change: Change, step: Step) {
+        if self.is_ahead(offset, &name) {
             return;
+        }
+        match &change {
+            Change::Edit(command)
+                if table::find(command).is_some_and(|row| row.has(LIST)) || step != Step::Whole => {}
+            other => self.queues.set_lasting(&name, *other == Change::Put(None)),
         }
         if matches!(change, Change::Put(_) | Change::Replaced) {
             self.unsupported.remove(&name);
@@ -47,15 +114,17 @@ impl Backlog {
         match (change, self.pending.remove(&name).unwrap_or(Pending::Edits(Vec::new()))) {
             (Change::Put(item), _) => drop(self.pending.insert(name, Pending::Put(item))),
             (Change::Edit(command), Pending::Edits(mut edits)) if offset > self.horizon => {
-                edits.push(command);
+                let may_create = self.queues.is_lasting(&name) && !matches!(step, Step::Pop(_));
+                edits.push(Edit { command, step, may_create });
                 self.pending.insert(name, Pending::Edits(edits));
             }
             _ => _ = self.stale.insert(name),
         }
     }
 
-    /// The cluster has the key as it was at `offset`.
-    pub(super) fn copied(&mut self, name: Name, offset: u64) {
+    /// The cluster has the key as it was at `offset`. It `is_lasting` if it has no expiry.
+    pub(super) fn copied(&mut self, name: Name, offset: u64, is_lasting: bool) {
+        self.queues.set_lasting(&name, is_lasting);
         self.stale.remove(&name);
         if self.ahead.len() < limits::IMPORT_TRACKED_KEYS {
             self.ahead.insert(name, offset);
@@ -124,7 +193,7 @@ mod tests {
                 }
                 match backlog.pending.remove(&name) {
                     Some(Pending::Edits(_)) if rng.random_bool(0.1) => _ = backlog.stale.insert(name.clone()),
-                    Some(Pending::Edits(edits)) => held.extend(edits.iter().map(|edit| edit[0][0])),
+                    Some(Pending::Edits(edits)) => held.extend(edits.iter().map(|edit| edit.command[0][0])),
                     Some(Pending::Put(_)) => held.clear(),
                     None => {}
                 }
@@ -134,7 +203,7 @@ mod tests {
                 if backlog.stale.contains(&name) {
                     source = (offset + rng.random_range(0..6)).clamp(source, END);
                     held = value_at(source);
-                    backlog.copied(name.clone(), source as u64);
+                    backlog.copied(name.clone(), source as u64, false);
                 }
                 backlog.advance(offset as u64);
                 assert!(

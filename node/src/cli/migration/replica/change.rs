@@ -2,12 +2,12 @@
 
 use crate::cli::migration::{Name, functions::LibraryChange, parse};
 use bytes::Bytes;
-use shoal_commands::dump::replayed_key;
 use shoal_commands::table::{
     self,
     flags::{KEYSPACE, MOVES, NO_MANDATORY_KEYS, WRITE},
     keys::KeyUse,
 };
+use shoal_commands::{dump::replayed_key, is};
 use shoal_node::{program::Item, rdb};
 use shoal_proto::types::{UnixMillis, Value};
 
@@ -24,9 +24,22 @@ pub(super) enum Change {
     Touched,
 }
 
+/// An element has gone from one list to another. The stream does not tell which.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Move {
+    pub(super) from: Name,
+    pub(super) to: Name,
+    /// The names of the two commands that it amounts to.
+    pub(super) pop: &'static str,
+    pub(super) push: &'static str,
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Effect {
     Keys(Vec<(Name, Change)>),
+    Move(Move),
+    /// This command has given the value of the first key to the second.
+    Rename([Name; 2], Vec<Bytes>),
     /// The source must name the keys of this command in this database.
     Unknown(u64, Vec<Bytes>),
     /// Empties one database, or all.
@@ -34,7 +47,7 @@ pub(super) enum Effect {
     /// Empties one slot in all databases.
     FlushSlot(u16),
     SwapDatabases,
-    Library(LibraryChange),
+    Libraries(Vec<LibraryChange>),
     /// Whole slots come or go.
     Resharded,
     /// The key has come from a node of a Redis Cluster.
@@ -47,9 +60,8 @@ pub(super) fn effect(command: Vec<Bytes>, is_whole: bool, selected: &mut u64) ->
     let database = *selected;
     let name = |key: &Bytes| Name { database, key: key.clone() };
     let replaced = |key: &Bytes| (name(key), Change::Replaced);
-    let replaced_in = |key: &Bytes, number: &[u8]| {
-        (Name { database: parse(number).unwrap_or(database), ..name(key) }, Change::Replaced)
-    };
+    let name_in =
+        |key: &Bytes, number: &[u8]| Name { database: parse(number).unwrap_or(database), ..name(key) };
     let edit = |verb: &'static str, key: &Bytes, rest: &[&Bytes]| {
         let words = [verb.into(), key.clone()].into_iter().chain(rest.iter().copied().cloned());
         (name(key), Change::Edit(words.collect()))
@@ -72,7 +84,7 @@ pub(super) fn effect(command: Vec<Bytes>, is_whole: bool, selected: &mut u64) ->
         (b"SWAPDB", _) => return Effect::SwapDatabases,
         (b"FUNCTION", _) => {
             let change = LibraryChange::of(arguments).filter(|_| is_whole);
-            return change.map_or(Effect::Unknown(database, command), Effect::Library);
+            return change.map_or(Effect::Unknown(database, command), Effect::Libraries);
         }
         (b"CLUSTER", [action, slot, ..]) if action.eq_ignore_ascii_case(b"FLUSHSLOT") => {
             return parse(slot).map_or(Effect::Unknown(database, command), Effect::FlushSlot);
@@ -88,21 +100,25 @@ pub(super) fn effect(command: Vec<Bytes>, is_whole: bool, selected: &mut u64) ->
         (b"MSET" | b"MSETNX", pairs) => {
             pairs.as_chunks().0.iter().map(|[key, value]| set(key, value, &[])).collect()
         }
-        (b"MOVE", [key, to, ..]) => vec![replaced(key), replaced_in(key, to)],
+        (b"MOVE", [key, to]) if is_whole => return Effect::Rename([name(key), name_in(key, to)], command),
+        (b"RENAME" | b"RENAMENX", [from, to]) if is_whole && from != to => {
+            return Effect::Rename([name(from), name(to)], command);
+        }
+        (b"MOVE", [key, to, ..]) => vec![replaced(key), (name_in(key, to), Change::Replaced)],
         (b"COPY", [_, key, options @ ..]) => {
             let to = options.windows(2).rfind(|pair| pair[0].eq_ignore_ascii_case(b"DB"));
-            vec![to.map_or_else(|| replaced(key), |pair| replaced_in(key, &pair[1]))]
+            vec![(to.map_or_else(|| name(key), |pair| name_in(key, &pair[1])), Change::Replaced)]
         }
         (b"SMOVE", [from, to, member]) if is_whole => {
             vec![edit("SREM", from, &[member]), edit("SADD", to, &[member])]
         }
-        // The stream does not tell which element has moved.
         (b"RPOPLPUSH", [from, to]) if from != to => {
-            vec![edit("RPOP", from, &[]), (name(to), Change::Touched)]
+            return Effect::Move(Move { from: name(from), to: name(to), pop: "RPOP", push: "LPUSH" });
         }
-        (b"LMOVE", [from, to, side, _]) if from != to => {
-            let pop = if side.eq_ignore_ascii_case(b"LEFT") { "LPOP" } else { "RPOP" };
-            vec![edit(pop, from, &[]), (name(to), Change::Touched)]
+        (b"LMOVE", [from, to, taken, given]) if from != to => {
+            let pop = if is(taken, "LEFT") { "LPOP" } else { "RPOP" };
+            let push = if is(given, "LEFT") { "LPUSH" } else { "RPUSH" };
+            return Effect::Move(Move { from: name(from), to: name(to), pop, push });
         }
         _ if is_whole && let Some(key) = replayed_key(&command) => vec![(name(key), Change::Edit(command))],
         _ => match replaced_keys(&command) {

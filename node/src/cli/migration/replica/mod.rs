@@ -6,6 +6,8 @@ mod change;
 mod guard;
 mod link;
 mod lookup;
+mod queues;
+mod replay;
 pub(super) mod rights;
 
 use super::{
