@@ -11,12 +11,13 @@ use crate::{
     runtime_config::{MemorySettings, RuntimeConfig},
 };
 use bytes::Bytes;
+use parking_lot::Mutex;
 use shoal_proto::types::{
     COMPRESSION_OF_NAMESPACE, ClusterConfig, LevelsOf, MAX_NAMESPACES, MAX_PREFIX_BYTES, NamespaceLevels,
     Quota, RingRecord,
 };
-use std::sync::Arc;
-use tokio::time::Instant;
+use std::{mem, sync::Arc};
+use tokio::{sync::oneshot, time::Instant};
 
 /// Begins the name of a library among the settings of the ring record.
 pub(crate) const LIBRARY: &str = "library.";
@@ -44,6 +45,16 @@ pub(crate) enum ConfigChange {
 pub(crate) struct ConfigEditor {
     pub(super) agreement: Agreement,
     pub(crate) live: Arc<RuntimeConfig>,
+    pub(super) queue: Arc<Queue>,
+}
+
+type Agreed = Result<Arc<RingRecord>, CoordinatorError>;
+
+/// The changes that wait for this node's next election, one for each request at most. An election for each would take seconds.
+#[derive(Default)]
+pub(super) struct Queue {
+    waiting: Mutex<Vec<(ConfigChange, oneshot::Sender<Agreed>)>>,
+    turn: tokio::sync::Mutex<()>,
 }
 
 impl ConfigEditor {
@@ -62,11 +73,35 @@ impl ConfigEditor {
             self.check_room(record, &next, options).await?;
         }
         let known = record;
-        let record = agreement.edit(|record| change.successor(record).ok().flatten(), deadline).await?;
+        let record = self.agree(change, deadline).await?;
         // Another change may have taken the last room meanwhile.
         change.successor(&record)?;
         let adopted = agreement.adopted_since(known, &record, deadline).await?;
         Ok((record, adopted))
+    }
+
+    /// Proposes `change` together with all that wait, unless an earlier request has taken it along.
+    async fn agree(&self, change: &ConfigChange, deadline: Instant) -> Agreed {
+        loop {
+            let (done, mut agreed) = oneshot::channel();
+            self.queue.waiting.lock().push((change.clone(), done));
+            let _turn = self.queue.turn.lock().await;
+            if agreed.is_empty() {
+                let mut batch = mem::take(&mut *self.queue.waiting.lock());
+                batch.retain(|(_, done)| !done.is_closed());
+                let all = |record: &RingRecord| {
+                    let old = record.settings().config().clone();
+                    let new = batch.iter().fold(old, |old, (it, _)| it.checked(record, &old).unwrap_or(old));
+                    with_config(record, new)
+                };
+                let result = self.agreement.edit(all, deadline).await;
+                batch.into_iter().for_each(|(_, done)| drop(done.send(result.clone())));
+            }
+            // There is no result if the request that took it along was cancelled.
+            if let Ok(result) = agreed.try_recv() {
+                return result;
+            }
+        }
     }
 
     /// Fails if the spared keys of a living member would not fit under the settings of `next`.
@@ -90,15 +125,20 @@ impl ConfigEditor {
 impl ConfigChange {
     /// `None` if `record` has the change already.
     fn successor(&self, record: &RingRecord) -> Result<Option<RingRecord>, CoordinatorError> {
-        let (settings, mut config) = (record.settings(), record.settings().config().clone());
+        Ok(with_config(record, self.checked(record, record.settings().config())?))
+    }
+
+    /// `old` with this change, if that is valid.
+    fn checked(&self, record: &RingRecord, old: &ClusterConfig) -> Result<ClusterConfig, CoordinatorError> {
+        let mut config = old.clone();
         self.apply(&mut config);
         check_bounds(&config).map_err(CoordinatorError::Invalid)?;
         if matches!(self, Self::Setting(_, Some(_))) {
-            let before = Vec::from_iter(default_levels(settings.config()));
+            let before = Vec::from_iter(default_levels(old));
             let mut new = default_levels(&config).filter(|levels| !before.contains(levels));
             new.try_for_each(|levels| within_reach(record.table().replicas(), levels))?;
         }
-        Ok((config != *settings.config()).then(|| record.with_settings(settings.clone().with_config(config))))
+        Ok(config)
     }
 
     fn apply(&self, ClusterConfig { settings, users, quotas, .. }: &mut ClusterConfig) {
@@ -129,6 +169,12 @@ impl ConfigChange {
             }
         }
     }
+}
+
+/// `None` if `record` has it already.
+fn with_config(record: &RingRecord, config: ClusterConfig) -> Option<RingRecord> {
+    let settings = record.settings();
+    (config != *settings.config()).then(|| record.with_settings(settings.clone().with_config(config)))
 }
 
 /// The levels that the cluster sets for all requests that name none, and for those of users and databases.

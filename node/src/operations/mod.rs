@@ -65,7 +65,7 @@ impl Operations {
         Self {
             members: Members::new(cluster.clone(), agreement.clone(), owners_per_key),
             namespaces: Namespaces::new(cluster.clone(), agreement.clone()),
-            config: ConfigEditor { agreement: agreement.clone(), live: live.clone() },
+            config: ConfigEditor { agreement: agreement.clone(), live: live.clone(), queue: Arc::default() },
             keyspaces: Keyspaces::new(cluster.clone(), replicas.clone(), agreement),
             scanner: Scanner::new(cluster.clone(), replicas.clone(), live.clone()),
             explainer: Explainer::new(cluster.clone(), replicas.clone()),

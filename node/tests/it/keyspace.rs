@@ -251,3 +251,20 @@ async fn before_there_is_a_ring_the_cluster_is_told_to_be_none_and_nothing_is_wa
         assert!(error.contains("no ring record yet"), "{words:?}: {error}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn simultaneous_libraries_share_elections() {
+    let cluster = TestCluster::start_with(3, crate::cluster::for_edits).await;
+    let epoch = || cluster.metric(0, "shoal_ring_epoch");
+    let (before, mut clients) = (epoch(), Vec::new());
+    for _ in 0..30 {
+        clients.push(cluster.connect(0).await);
+    }
+    let loads = clients.iter_mut().enumerate().map(async |(n, client)| {
+        let code = format!("#!lua name=l{n}\nredis.register_function('f{n}', function() return {n} end)");
+        redis::cmd("FUNCTION").arg("LOAD").arg(code).exec_async(client).await.unwrap();
+        assert_eq!(redis::cmd("FCALL").arg(format!("f{n}")).arg(0).query_async(client).await, Ok(n));
+    });
+    futures::future::join_all(loads).await;
+    assert!(epoch() - before < 30, "{} elections", epoch() - before);
+}
