@@ -191,7 +191,11 @@ impl Core {
             Worker::new("replication", coordinator.clone().send_gathered_each(shutdown.clone())),
             Worker::new(
                 "pubsub",
-                coordinator.bus.clone().run(move || writer.send_gathered(), shutdown.clone()),
+                coordinator.bus.clone().run(
+                    self.incarnation,
+                    move || writer.send_gathered(),
+                    shutdown.clone(),
+                ),
             ),
             Worker::new("expiry", expire(local.clone(), shutdown.clone())),
             Worker::new("memory-limit", resize(local.clone(), live.clone(), quotas, shutdown.clone())),

@@ -2,6 +2,9 @@
 //!
 //! A peer sends all messages until this node answers an unwanted one with its [`Interest`]. That holds for a short lease. Before
 //! it confirms a subscription beyond its interest, the node tells the peers that hold such a lease.
+//!
+//! The interest has 8,192 bits for the hashes of the channels, all set if there is a pattern. Its lease lasts 5 s. A subscription
+//! waits for those peers at most a quarter of the timeout.
 
 use super::{Bus, Interest};
 use crate::limits::{ORDER_PATIENCE, PUBSUB_INTEREST_LEASE as LEASE};

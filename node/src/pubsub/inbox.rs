@@ -1,7 +1,7 @@
 //! Takes the batches of peers.
 
 use super::{Bus, audiences::is_for_subscribers};
-use crate::{limits, replica::Delivers};
+use crate::{limits, mutant, replica::Delivers};
 use shoal_peer::message::{Reply, Request};
 use shoal_proto::types::{EventClasses, MessageBatch, NodeId};
 use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed};
@@ -38,7 +38,7 @@ impl Delivers for Bus {
     fn receive(&self, peer: &NodeId, batch: &MessageBatch) {
         // The lock keeps the batches of two streams apart.
         let mut inbox = self.inbox.lock();
-        if inbox.admit(peer, batch, Instant::now()) {
+        if inbox.admit(peer, batch, Instant::now()) || mutant::active("deliver_repeated_batch") {
             self.unite_events(&mut inbox);
             let unwanted = batch.messages.iter().filter(|it| self.deliver(it) == 0 && is_for_subscribers(it));
             if unwanted.count() > 0 {

@@ -10,12 +10,17 @@ use tokio_util::sync::CancellationToken;
 
 impl Bus {
     /// Works until `shutdown`. `send_writes` sends the writes that still wait for other owners: a message often tells of one.
-    pub(crate) async fn run(self: Arc<Self>, send_writes: impl Fn(), shutdown: CancellationToken) {
+    pub(crate) async fn run(
+        self: Arc<Self>,
+        incarnation: u64,
+        send_writes: impl Fn(),
+        shutdown: CancellationToken,
+    ) {
         tokio::select! {
             biased;
             () = shutdown.cancelled() => {}
             () = self.advertise_events() => {}
-            () = self.relay(send_writes) => {}
+            () = self.relay(incarnation, send_writes) => {}
         }
     }
 
@@ -33,15 +38,15 @@ impl Bus {
         }
     }
 
-    async fn relay(&self, send_writes: impl Fn()) {
+    async fn relay(&self, incarnation: u64, send_writes: impl Fn()) {
         let (mut in_flight, mut number) = (FuturesUnordered::new(), 0);
         loop {
             let batches = self.outbox.lock().take();
             if !batches.is_empty() {
                 send_writes();
                 number += 1;
-                let (sequence, events) =
-                    ((self.cluster.me().generation, number), self.live.keyspace_events());
+                // A generation would not do: a start from a snapshot keeps it, and peers would drop its batches as repeats.
+                let (sequence, events) = ((incarnation, number), self.live.keyspace_events());
                 for (peer, messages) in batches {
                     in_flight.push(self.send(peer, MessageBatch { sequence, events, messages }));
                 }

@@ -3,7 +3,7 @@
 //! copies for changes.
 
 use super::Bus;
-use crate::limits;
+use crate::{limits, mutant};
 use crossbeam_utils::CachePadded;
 use parking_lot::{Mutex, MutexGuard};
 use shoal_commands::program::Call;
@@ -69,7 +69,9 @@ impl Bus {
             self.deliver(message);
             return;
         };
-        if self.cluster.glance().nodes().contains_key(peer) && self.outbox.lock().push(peer, Some(message)) {
+        let is_known =
+            self.cluster.glance().nodes().contains_key(peer) && !mutant::active("wake_only_own_clients");
+        if is_known && self.outbox.lock().push(peer, Some(message)) {
             self.queued.notify_one();
         }
     }

@@ -213,3 +213,22 @@ async fn blocked_clients_are_served_by_pushes_through_another_node() {
     cluster.stop_node(1).await;
     assert_eq!(second.0.rest().await, "");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn messages_of_a_node_arrive_after_its_start_from_a_snapshot() {
+    let mut cluster = TestCluster::prepare(2, |_| ());
+    cluster.nodes[0].snapshot = Some(Default::default());
+    for node in 0..2 {
+        cluster.start_node(node).await;
+    }
+    let mut subscriber = Client::connect(&cluster, 1).await;
+    subscriber.check("SUBSCRIBE c", "subscribe c 1").await;
+    for message in ["before", "after"] {
+        cluster.wait_known().await;
+        eventually("a stream stands", async || cluster.metric(0, "shoal_peers_up") == 1).await;
+        Client::connect(&cluster, 0).await.check(&format!("PUBLISH c {message}"), "0").await;
+        assert_eq!(subscriber.next().await, format!("message c {message}"));
+        cluster.stop_node(0).await;
+        cluster.start_node(0).await;
+    }
+}
