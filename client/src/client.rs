@@ -106,6 +106,10 @@ impl Client {
         let mut options = *options;
         let fetching = match self.read_copy(&key, &mut options).await {
             Ok(found) => {
+                crate::trace::call(
+                    format_args!("get {}", key.as_bytes().escape_ascii()),
+                    Ok("the client's own copy"),
+                );
                 self.count_hit().await;
                 return Ok(found);
             }
@@ -317,6 +321,7 @@ impl Client {
         let seen = self.session.as_ref().and_then(|session| session.hold(&mut op));
         let mut writing = (!matches!(op, Op::Get(_))).then(|| self.shared.heard.copies.writing(Some(&about)));
         counters.calls.count();
+        let request = crate::trace::request(&op);
         let answer = match way {
             Way::Contact(contact) => contact.call(op, patience, fetch).await,
             Way::Owners { cluster, .. } => {
@@ -333,6 +338,7 @@ impl Client {
         if let (Some(writing), Ok(answer @ (Answer::Set(_) | Answer::Delete(_)))) = (&mut writing, &answer) {
             writing.tag = tags(answer)[0];
         }
+        request.iter().for_each(|request| crate::trace::answer(request, &answer));
         match &answer {
             Ok(answer) => self.session.as_ref().unwrap_or(&self.shared.session).note(&about, answer),
             Err(_) => counters.failures.count(),

@@ -85,6 +85,7 @@ mod tiers;
 mod tls;
 mod token;
 mod topology;
+mod trace;
 
 pub use answers::{Deleted, Found, Stored, Touched};
 pub use atomic::{Admission, Expected, FencingToken, RateLimit, Revision, Versioned};

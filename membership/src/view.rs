@@ -255,6 +255,8 @@ pub struct Cluster {
     single_slots: AtomicU64,
     views: watch::Sender<Arc<ClusterView>>,
     key_rates: KeyRates,
+    /// Nodes whose network counts as broken.
+    unplugged: Mutex<BTreeSet<NodeId>>,
 }
 
 #[derive(Debug)]
@@ -302,7 +304,22 @@ impl Cluster {
             single_slots: AtomicU64::default(),
             views,
             key_rates: KeyRates::default(),
+            unplugged: Mutex::default(),
         }
+    }
+
+    /// Pretends that these nodes have no network to other nodes, for those who try faults on one machine.
+    #[doc(hidden)]
+    pub fn unplug(&self, nodes: BTreeSet<NodeId>) {
+        *self.unplugged.lock() = nodes;
+    }
+
+    /// Whether this node or the other one is [unplugged](Cluster::unplug).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_unplugged(&self, other: Option<&NodeId>) -> bool {
+        let unplugged = self.unplugged.lock();
+        unplugged.iter().any(|node| Some(node) == other || node == self.glance().me())
     }
 
     /// The newest view.

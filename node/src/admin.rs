@@ -222,6 +222,10 @@ pub trait ClusterInfo: Send + Sync + 'static {
     fn tiers(&self) -> BoxFuture<'_, BTreeMap<NodeId, TierStats>> {
         Box::pin(async { BTreeMap::new() })
     }
+    /// How many reads that this node has coordinated have updated an owner before they answered.
+    fn read_repairs(&self) -> u64 {
+        0
+    }
     /// `None` unless the members are changing.
     fn change_progress(&self) -> BoxFuture<'_, Option<ChangeProgress>> {
         Box::pin(async { None })

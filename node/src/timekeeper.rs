@@ -4,6 +4,9 @@
 //! and answer, so half the round trip bounds its error; answers slower than 500 ms do not count. The node approaches the median
 //! of a majority by at most a twentieth of the time that passes. If it is over 500 ms off, as after a sleep, it sets its time
 //! at once.
+//!
+//! A node that starts takes the time of any member that knows it. If none does, the first member in the ring record begins with
+//! the median of the members' wall clocks.
 
 mod readings;
 

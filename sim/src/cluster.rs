@@ -26,7 +26,7 @@ use shoal_node::{
     region::RegionConfig,
     store::{EvictionPolicy, FlashConfig, MemoryPolicy},
 };
-use shoal_proto::types::{NodeId, Phase, Tag, Trust, UnixMillis};
+use shoal_proto::types::{Key, NodeId, Phase, Tag, Trust, UnixMillis};
 use std::{
     collections::BTreeMap,
     future::pending,
@@ -434,6 +434,17 @@ impl Cluster {
             |(key, groups): (KeyId, Vec<Vec<usize>>)| (key, groups.into_iter().next().unwrap_or_default());
         self.newest_view()
             .map_or_else(BTreeMap::new, |view| self.groups(&view).into_iter().map(first).collect())
+    }
+
+    /// Who owns any key, in the same way.
+    pub(crate) fn owners_of(&self, key: &Key) -> Vec<usize> {
+        let Some(view) = self.newest_view() else { return Vec::new() };
+        let owners = view.vnode_of(key.as_bytes()).and_then(|vnode| view.owner_sets(vnode).next());
+        owners
+            .into_iter()
+            .flatten()
+            .filter_map(|owner| self.number_of(&view.member(*owner).node_id))
+            .collect()
     }
 
     /// The number of the newest record that any node knows, and the owners by it, unless it is `known`.

@@ -1,9 +1,9 @@
 //! Pure: the flash and compression of a run, which follow from its seed.
 //!
-//! The seeds of a workload from [`FIRST_SEED`] on have little memory and a log on a simulated disk. They go through all kinds of
+//! Runs with flash have little memory and a log on a simulated disk. Their seeds go through all kinds of
 //! disks, then through the policies, then through compression.
 
-use crate::options::{FIRST_ATOMIC_SEED, REGION_SEEDS};
+use crate::features::Features;
 use std::ops::Range;
 
 /// Counted within the plain, the atomic and the transfer workload. It is a multiple of `KINDS` in the first.
@@ -44,9 +44,7 @@ impl Plan {
     #[must_use]
     pub fn of(seed: u64) -> Option<Self> {
         use Disk::{Faulty, Forgetful, Slow, SmallAndFaulty, Sound};
-        let kind = Some(seed % FIRST_ATOMIC_SEED)
-            .filter(|it| SEEDS.contains(it) && seed < REGION_SEEDS.start)?
-            % KINDS;
+        let kind = Some(Features::of(seed)).filter(|(features, _)| features.flash)?.1 % KINDS;
         Some(Self {
             disk: [Sound, Forgetful, Slow, Faulty, SmallAndFaulty, Faulty][kind as usize % 6],
             policy: ["lru", "wtinylfu", "s3fifo"][kind as usize / 6 % 3],
@@ -72,6 +70,7 @@ impl Disk {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::options::REGION_SEEDS;
 
     #[test]
     fn a_script_gets_the_disk_that_it_asks_for() {

@@ -5,17 +5,42 @@ use crate::{
     evidence::Incident,
     fault::FaultKind,
     history::{Operation, SimTime},
+    timeline::Note,
 };
 use madsim::{net::NetSim, time::TimeHandle};
 use shoal_membership::hooks::witnessed;
 use shoal_proto::types::UnixMillis;
 use std::{
-    fmt::Display,
+    collections::VecDeque,
+    fmt::{self, Display},
     mem,
     sync::{Mutex, MutexGuard, PoisonError},
     time::{Duration, SystemTime},
 };
 use xxhash_rust::xxh3::Xxh3Default;
+
+/// A run keeps its last so many notes.
+const NOTES: usize = 20_000;
+
+/// A fault that goes on.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct OpenIncident {
+    pub(crate) kind: FaultKind,
+    pub(crate) nodes: Vec<usize>,
+    pub(crate) from: SimTime,
+}
+
+impl OpenIncident {
+    fn until(&self, to: SimTime) -> Incident {
+        Incident { kind: self.kind, nodes: self.nodes.clone(), from: self.from, to }
+    }
+}
+
+impl Display for OpenIncident {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "fault: {} of nodes {:?}", self.kind, self.nodes)
+    }
+}
 
 /// The record of one run. The hash over it covers times, how many packets there were up to each entry, and every
 /// message that a node was sent by another.
@@ -31,6 +56,8 @@ struct Entries {
     operations: Vec<Operation>,
     exchanges: Vec<Exchange>,
     incidents: Vec<Incident>,
+    open: Vec<OpenIncident>,
+    notes: VecDeque<Note>,
     trace: Xxh3Default,
 }
 
@@ -77,6 +104,35 @@ impl Journal {
         outline
     }
 
+    /// A fault begins. It counts even if the run ends before it does.
+    pub(crate) fn begin_incident(&self, kind: FaultKind, nodes: Vec<usize>) -> OpenIncident {
+        let incident = OpenIncident { kind, nodes, from: self.now() };
+        self.note(incident.to_string());
+        self.lock().open.push(incident.clone());
+        incident
+    }
+
+    /// Its effects are over at `to`.
+    pub(crate) fn end_incident(&self, incident: &OpenIncident, to: SimTime) {
+        self.lock().open.retain(|other| other != incident);
+        self.incident(incident.until(to));
+    }
+
+    /// Adds a line to the timeline of a test.
+    pub(crate) fn note(&self, text: String) {
+        let (note, mut entries) = (Note { at: self.now(), text }, self.lock());
+        entries.trace.update(note.to_string().as_bytes());
+        if entries.notes.len() == NOTES {
+            entries.notes.pop_front();
+        }
+        entries.notes.push_back(note);
+    }
+
+    /// Takes those lines.
+    pub(crate) fn notes(&self) -> Vec<Note> {
+        mem::take(&mut self.lock().notes).into()
+    }
+
     /// A fault is over.
     pub(crate) fn incident(&self, incident: Incident) {
         self.trace(&format!("{incident:?}"));
@@ -98,7 +154,8 @@ impl Journal {
 
     /// Hands out what was written, and its hash.
     pub(crate) fn close(&self) -> (Vec<Operation>, Vec<Exchange>, Vec<Incident>, String) {
-        let entries = mem::take(&mut *self.lock());
+        let mut entries = mem::take(&mut *self.lock());
+        entries.incidents.extend(entries.open.iter().map(|open| open.until(self.now())));
         let mut trace = entries.trace;
         trace.update(&witnessed().to_le_bytes());
         (entries.operations, entries.exchanges, entries.incidents, format!("{:016x}", trace.digest()))

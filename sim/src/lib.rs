@@ -1,5 +1,7 @@
 //! Seeded fault-injection simulation of whole Shoal clusters.
 //!
+//! To test your own application, begin at [`Simulation`]. The rest of this page is about Shoal's own runs.
+//!
 //! ```text
 //! seed -> options -> cluster + workload + nemesis -> history, snapshots -> invariants -> report
 //! ```
@@ -8,15 +10,16 @@
 //! while faults bite, heals everything, and checks what was promised against what was seen. The same seed gives the
 //! same run, byte for byte.
 //!
-//! - [`options`] draws every parameter from the seed; [`fault`] is the vocabulary of what can go wrong.
-//! - `cluster` and `session` are the joints with the product: real nodes, the real client. With the feature `client` the
+//! - [`features`] are chosen by flags, and [`options`] draws every other parameter from the seed; [`fault`] is the vocabulary of what can go wrong.
+//! - `cluster` and `session` are the joints with the product: real nodes, the real client. The
 //!   latter is there in plain builds, too, for whoever breaks real processes and has the same judges.
 //! - [`calls`] draws what clients ask for; [`atomic`] turns that into counters, locks, compare-and-set and collections.
 //!   [`transfers`] has the calls on several keys.
 //! - [`scenario`] fixes by hand what seeds leave to chance; [`scripts`] do so for deliberate bugs.
-//! - `workload` and `nemesis` drive them; `run` strings the phases together.
+//! - `workload` and `nemesis` drive them through a [`SimCluster`]; `run` strings the phases together.
 //! - [`history`] and [`snapshot`] are the evidence, [`invariants`] judge it, [`report`] and [`timeline`] tell.
 //! - [`regions`] runs several clusters, with steps and promises of its own. [`full`] does so for nodes that are full.
+//! - [`queues`] is an application like any other, with consumer groups, blocked clients and subscribers.
 //! - [`watermark`] and [`handover`] are apart from all that: models of one rule each, in the package `shoal-models`.
 //! - `runner` (plain builds) compiles the simulation and runs one process per seed.
 //!
@@ -79,21 +82,27 @@ pub mod calls;
 pub mod content;
 pub mod evidence;
 pub mod fault;
+pub mod features;
 pub mod flash;
 pub mod full;
 pub mod history;
 pub mod invariants;
 pub mod millis;
 pub mod options;
+pub mod queues;
 pub mod regions;
 pub mod report;
 pub mod scenario;
 pub mod scripts;
+pub mod session;
 pub mod skew;
 pub mod snapshot;
 pub mod timeline;
 pub mod transfers;
 
+mod application;
+
+pub use application::{SimCluster, Simulation};
 pub use shoal_models::{handover, model, watermark};
 
 #[cfg(madsim)]
@@ -108,8 +117,6 @@ mod journal;
 mod nemesis;
 #[cfg(madsim)]
 mod run;
-#[cfg(any(madsim, feature = "client"))]
-pub mod session;
 #[cfg(madsim)]
 mod watch;
 #[cfg(madsim)]
@@ -122,5 +129,5 @@ pub mod runner;
 
 /// Its Rust is tested with this crate.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/TESTING.md")]
-struct Testing;
+#[doc = include_str!("../../docs/SIMULATION.md")]
+struct Manual;

@@ -3,17 +3,17 @@
 mod atomic;
 
 use crate::{
+    SimCluster,
     content::KeyId,
-    evidence::Incident,
     fault::{Fault, FaultKind, Scene, Step},
-    history::{Action, SimTime},
+    history::SimTime,
     options::Options,
-    workload::{self, Callers, World},
+    workload::World,
 };
 use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use shoal_membership::hooks;
 use std::{iter, mem, time::Duration};
-use tokio::{sync::watch, time::sleep};
+use tokio::sync::watch;
 
 /// How long nodes may take to become ready again before no further fault is added.
 const RECOVERY: Duration = Duration::from_secs(30);
@@ -21,8 +21,6 @@ const RECOVERY: Duration = Duration::from_secs(30);
 const RETRY_MAX: Duration = Duration::from_secs(10);
 /// How long the packets take that the simulator chooses to delay.
 const SPIKE_MAX: Duration = Duration::from_secs(5);
-/// Atomic operations per key in a burst. Each one more doubles the orders that their judge tries.
-const ATOMIC_BURST: u16 = 6;
 /// How often a fault is drawn in the hope that it hits an owner.
 const REDRAWS: usize = 8;
 
@@ -32,8 +30,8 @@ pub(crate) struct Nemesis {
     pub(crate) kinds: Vec<FaultKind>,
     /// The run, its victims, and where faults are written down.
     pub(crate) world: World,
-    /// The clients of a script.
-    pub(crate) callers: Callers,
+    /// What takes the steps.
+    pub(crate) cluster: SimCluster,
     /// Turns true when it must stop.
     pub(crate) stop: watch::Receiver<bool>,
 }
@@ -80,11 +78,11 @@ impl Nemesis {
             }
             self.inject(fault, KeyId(0)).await;
         }
-        self.callers.all_answered().await;
+        self.cluster.0.callers.all_answered().await;
     }
 
     async fn inject(&mut self, fault: Fault, key: KeyId) {
-        let from = self.world.journal.now();
+        let incident = self.world.journal.begin_incident(fault.kind, fault.nodes.clone());
         self.world.journal.trace(&format!("{fault:?}"));
         tracing::info!(kind = %fault.kind, nodes = ?fault.nodes, "fault");
         let mut ready = true;
@@ -92,82 +90,35 @@ impl Nemesis {
         for step in fault.steps {
             self.extend_to_leaders(step);
             match step {
-                Step::Wait(duration) => self.wait(duration).await,
-                // Not even to stop is this cut short: the next step may take the memory of another node.
-                Step::AwaitReady(limit) => ready = self.world.cluster.await_ready(limit).await,
+                Step::Wait(_) | Step::AwaitCrash(_) => self.unless_stopped(step).await,
                 Step::Kill(node) | Step::Stop(node) if !ready => spared.push(node),
-                Step::Stop(node) => {
-                    // If it did not get to the end, what it held is lost: no other may lose anything now.
-                    ready = self.world.cluster.stop(node).await;
-                }
                 Step::Start(node) if spared.contains(&node) => {}
-                Step::AwaitCrash(limit) => self.await_crash(limit).await,
-                // Not cut short either: a change that has begun comes to its end, whoever watches.
-                Step::Leave(node) => self.world.cluster.change_members(None, Some(node)).await,
-                Step::BeginJoin(node) => self.world.cluster.begin_join(node, None).await,
-                Step::BeginReplace { node, old } => self.world.cluster.begin_join(node, Some(old)).await,
-                Step::Recover(node) => self.world.cluster.recover(node).await,
-                Step::Join(node) => self.world.cluster.change_members(Some(node), None).await,
-                Step::Replace { node, old } => {
-                    self.world.cluster.change_members(Some(node), Some(old)).await;
-                }
-                Step::Call { client, via, call } => {
-                    self.callers.begin(&self.world, client, via, call).await;
-                    self.callers.answered(client).await;
-                }
-                Step::BeginCall { client, via, call } => {
-                    self.callers.begin(&self.world, client, via, call).await;
-                }
-                Step::AwaitAnswer(client) => self.callers.answered(client).await,
-                Step::Burst(calls) => self.burst(calls, key),
-                Step::Write(via) => workload::press(&self.world, via, key, Action::Write { ttl: None }),
-                Step::WriteBriefly(via, ttl) => {
-                    workload::press(&self.world, via, key, Action::Write { ttl: Some(ttl) });
-                }
-                Step::Persist(via) => {
-                    workload::press(&self.world, via, key, Action::Touch { ttl: None });
-                }
-                Step::Read(via) => workload::press(&self.world, via, key, Action::Read),
-                step => self.world.cluster.apply(step),
+                // Not even to stop are these cut short. If one fails, no other node may lose its memory now.
+                Step::AwaitReady(_) | Step::Stop(_) => ready = self.cluster.0.take_on(key, step).await,
+                // Nor are changes of members: one that has begun comes to its end, whoever watches.
+                step => drop(self.cluster.0.take_on(key, step).await),
             }
         }
         let undone = self.world.journal.now();
+        self.world.journal.note(format!("end of {incident}"));
         if fault.kind.takes_nodes_out() && self.await_ready(RECOVERY).await && fault.kind == FaultKind::Pause
         {
             hooks::sometimes("paused node returned");
         }
-        let to = self.world.journal.now().max(settled(fault.kind, from, undone));
-        self.world.journal.incident(Incident { kind: fault.kind, nodes: fault.nodes, from, to });
+        let to = self.world.journal.now().max(settled(fault.kind, incident.from, undone));
+        self.world.journal.end_incident(&incident, to);
     }
 
     /// Lets time pass, unless it is time to stop.
     async fn wait(&mut self, duration: Duration) {
+        self.unless_stopped(Step::Wait(duration)).await;
+    }
+
+    async fn unless_stopped(&mut self, step: Step) {
         tokio::select! {
             biased;
             _ = self.stop.wait_for(|stop| *stop) => {}
-            () = sleep(duration) => {}
-        }
-    }
-
-    /// Waits until the node that is to die at some point has got there.
-    async fn await_crash(&mut self, limit: Duration) {
-        tokio::select! {
-            biased;
-            _ = self.stop.wait_for(|stop| *stop) => {}
-            node = hooks::crashed() => {
-                hooks::sometimes("crash point reached");
-                tracing::info!(%node, "crash point reached");
-            }
-            () = sleep(limit) => {}
-        }
-    }
-
-    fn burst(&self, calls: u16, first: KeyId) {
-        let (nodes, keys) = (self.world.cluster.size(), self.world.options.keys);
-        let calls = if self.world.hearsay.is_some() { calls.min(keys * ATOMIC_BURST) } else { calls };
-        for call in 0..calls {
-            let action = if call % 2 == 0 { Action::Write { ttl: None } } else { Action::Read };
-            workload::press(&self.world, usize::from(call) % nodes, KeyId((first.0 + call) % keys), action);
+            () = self.cluster.apply(step) => {}
         }
     }
 
@@ -185,7 +136,7 @@ fn gap(rng: &mut StdRng, mean: Duration) -> Duration {
 }
 
 /// When what a fault held back has arrived, or has certainly been tried again.
-fn settled(kind: FaultKind, from: SimTime, undone: SimTime) -> SimTime {
+pub(crate) fn settled(kind: FaultKind, from: SimTime, undone: SimTime) -> SimTime {
     if kind == FaultKind::Spikes {
         return undone.plus(SPIKE_MAX);
     }

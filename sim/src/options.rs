@@ -4,6 +4,7 @@ use crate::{
     atomic::pipeline,
     content::KeyId,
     fault::{FaultKind, Weather, draw_kinds},
+    features::{Features, Workload},
     flash,
     history::Action,
     millis,
@@ -112,7 +113,7 @@ pub struct Mix {
 /// A run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Options {
-    /// What everything is drawn from.
+    /// What everything is drawn from: the [number](crate::features) of the run.
     pub seed: u64,
     /// How.
     pub profile: Profile,
@@ -232,7 +233,7 @@ impl Options {
     #[must_use]
     pub fn draw(seed: u64, profile: Profile) -> Self {
         let mut options = Self::draw_ordinary(seed, profile);
-        if seed >= FIRST_ATOMIC_SEED {
+        if !options.workload().is_plain() {
             options.contend();
         }
         if options.is_hot() {
@@ -321,7 +322,7 @@ impl Options {
     /// Few keys that change often, and faults in close succession.
     fn contend(&mut self) {
         let mut rng = self.stream("atomic");
-        let has_transfers = TRANSFER_SEEDS.contains(&self.seed);
+        let has_transfers = self.workload() == Workload::Transfers;
         if has_transfers && self.nodes >= 5 && rng.random_ratio(1, 3) {
             // With five owners, not only the leader stages a transaction.
             self.replicas = 5;
@@ -373,10 +374,16 @@ impl Options {
         };
     }
 
+    /// What its clients do.
+    #[must_use]
+    pub fn workload(&self) -> Workload {
+        Features::of(self.seed).0.workload
+    }
+
     /// Whether one of the clients sends [pipelines](pipeline).
     #[must_use]
     pub fn has_pipelines(&self) -> bool {
-        (FIRST_ATOMIC_SEED..TRANSFER_SEEDS.start).contains(&self.seed)
+        self.workload() == Workload::Atomic
     }
 
     /// The keys of all clients, and those that only pipelines use.
@@ -387,13 +394,13 @@ impl Options {
 
     /// Whether a run with transfers has a second region, which only reads. Faults strike the first.
     pub(crate) fn has_second_region(&self) -> bool {
-        TRANSFER_SEEDS.contains(&self.seed) && self.stream("second region").random_ratio(1, 8)
+        self.workload() == Workload::Transfers && self.stream("second region").random_ratio(1, 8)
     }
 
-    /// Whether the seed is among [`HOT_SEEDS`].
+    /// Whether its keys are hot.
     #[must_use]
     pub fn is_hot(&self) -> bool {
-        HOT_SEEDS.contains(&self.seed)
+        self.workload() == Workload::Hot
     }
 
     /// So little memory that values are evicted and hints refused.
@@ -402,7 +409,7 @@ impl Options {
         self.memory = rng.random_range(AMPLE_MEMORY / 300..=AMPLE_MEMORY / 100);
         self.keys = rng.random_range(40..=80);
         self.mix.large = rng.random_range(20..=40);
-        if self.seed >= FIRST_ATOMIC_SEED {
+        if !self.workload().is_plain() {
             // A short run has fewer writes to fill the memory.
             (self.memory, self.keys, self.mix.large) = (AMPLE_MEMORY / 300, self.keys / 3, 90);
         }
@@ -420,7 +427,7 @@ impl Options {
         (self.memory, self.keys, self.mix.large) = (FLASH_MEMORY, rng.random_range(15..=30), 80);
         // A read of flash may take half of the default timeout.
         self.request_timeout = self.request_timeout.max(Duration::from_secs(1));
-        if self.seed < FIRST_ATOMIC_SEED {
+        if self.workload().is_plain() {
             (self.nodes, self.operations) = (self.nodes.min(self.replicas + 1), self.operations / 3);
             self.skews = Skew::draw_all(self.nodes, &mut rng);
         }

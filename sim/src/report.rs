@@ -52,6 +52,8 @@ pub struct Report {
 impl Report {
     /// Violations that are told in full.
     const SHOWN: usize = 20;
+    /// The promise that some call meets a fault.
+    pub(crate) const FAULTS_BITE: &str = "faults bite";
 
     /// Puts together a run's outcome; `found` are the violations that `evidence` shows or that ended the run.
     #[must_use]
@@ -63,7 +65,10 @@ impl Report {
             count.bit += u32::from(availability::bites(evidence, incident));
         }
         if !options.faults.is_empty() && faults.values().all(|count| count.bit == 0) {
-            found.push(Violation::new("faults bite", "no operation met any fault: the run proves nothing"));
+            found.push(Violation::new(
+                Self::FAULTS_BITE,
+                "no operation met any fault: the run proves nothing",
+            ));
         }
         found.truncate(Self::SHOWN);
         Self {

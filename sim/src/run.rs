@@ -10,15 +10,19 @@
 //! 5. **Service.** Every level must work through every node, and no task may outlive its clients.
 
 use crate::{
+    SimCluster,
+    application::driver::{Driver, PERFECT},
     atomic::{calls::Hearsay, collection::Collection},
     cluster::{Cluster, set_weather},
+    content::KeyId,
     evidence::Evidence,
-    fault::{FaultKind, Weather},
+    fault::FaultKind,
+    features::Workload,
     history::History,
     invariants::{self, Violation},
     journal::Journal,
     nemesis::Nemesis,
-    options::{Options, TRANSFER_SEEDS},
+    options::Options,
     report::Report,
     scenario::Scenario,
     scripts::{
@@ -28,7 +32,7 @@ use crate::{
     snapshot::Snapshot,
     transfers::{Call, Habits},
     watch::Watch,
-    workload::{self, Callers, World, transfers::Ledger},
+    workload::{self, World, transfers::Ledger},
 };
 use futures::future::join_all;
 use madsim::runtime::Runtime;
@@ -37,18 +41,13 @@ use std::{
     sync::{Arc, atomic::AtomicU32},
     time::Duration,
 };
-use tokio::{
-    sync::watch,
-    time::{sleep, timeout},
-};
+use tokio::time::{sleep, timeout};
 
 /// How long a new cluster may take to agree on its ring.
 const BOOT_LIMIT: Duration = Duration::from_secs(60);
 /// How long nodes take to find hot keys and begin to copy them.
 const HEATING: Duration = Duration::from_secs(8);
-/// How long after the last fault every node must be ready again.
-const HEAL_LIMIT: Duration = Duration::from_secs(60);
-/// How long after that all owners must hold the same.
+/// How long after the heal all owners must hold the same.
 const CONVERGENCE_LIMIT: Duration = Duration::from_secs(60);
 const CONVERGENCE_POLL: Duration = Duration::from_millis(500);
 /// How long after the last call a node may still run tasks that it did not run at first.
@@ -57,8 +56,6 @@ const TASKS_LIMIT: Duration = Duration::from_secs(30);
 const RUN_LIMIT: Duration = Duration::from_secs(600);
 /// No other client has a number near this one.
 const FIRST_AUDITOR: u16 = 60_000;
-/// The network once everything is healed.
-const PERFECT: Weather = Weather { loss_percent: 0, latency_min_ms: 1, latency_max_ms: 3, spikes: false };
 
 /// A run that ended.
 pub struct Outcome {
@@ -115,37 +112,27 @@ pub fn run_loaders(scenario: &Scenario, moves: Vec<leases::Move>, prepare: impl 
 }
 
 pub(crate) fn simulate(seed: u64, prepare: impl FnOnce(), run: impl Future<Output = Outcome>) -> Outcome {
-    let mut runtime = Runtime::with_seed_and_config(seed, madsim::Config::default());
-    runtime.set_time_limit(RUN_LIMIT);
+    let runtime = runtime(seed);
     prepare();
-    hooks::seed(seed);
     let outcome = runtime.block_on(run);
     // The process ends now; tearing down tasks outside of the simulation would only risk a panic.
     std::mem::forget(runtime);
     outcome
 }
 
-async fn run(scenario: Scenario, atomic: Option<Vec<Move>>, loads: Option<Vec<leases::Move>>) -> Outcome {
-    let options = Arc::new(scenario.options.clone());
-    let journal = Arc::new(Journal::new());
-    set_weather(options.weather);
-    let region = |number| {
-        let has_regions = atomic.is_some() && options.has_second_region();
-        has_regions
-            .then(|| Arc::new(Cluster::boot_region(&options, journal.epoch(), &["home", "abroad"], number)))
-    };
-    let (cluster, abroad) =
-        (region(0).unwrap_or_else(|| Arc::new(Cluster::boot(&options, journal.epoch()))), region(1));
-    let (watch, _watching) = Watch::start(cluster.clone(), journal.clone());
-    let is_scripted = atomic.iter().flatten().any(|next| matches!(next, Move::Call(..)));
-    let habits = (atomic.is_some() && TRANSFER_SEEDS.contains(&options.seed)).then(|| Habits::of(&options));
-    let ledger = is_scripted.then(Habits::default).or(habits).map(|habits| Ledger::new(habits, abroad));
-    let mut phases =
-        Phases { scenario, atomic, ledger, options, cluster, journal, watch, violations: Vec::new() };
+/// The simulator of one run.
+pub(crate) fn runtime(seed: u64) -> Runtime {
+    let mut runtime = Runtime::with_seed_and_config(seed, madsim::Config::default());
+    runtime.set_time_limit(RUN_LIMIT);
+    hooks::seed(seed);
+    runtime
+}
 
-    if !phases.cluster.await_ready(BOOT_LIMIT).await {
+async fn run(scenario: Scenario, atomic: Option<Vec<Move>>, loads: Option<Vec<leases::Move>>) -> Outcome {
+    let mut phases = Phases::boot(scenario, atomic);
+    if !phases.await_boot().await {
         phases.object("boot", format!("nodes {:?} never became ready", phases.cluster.unready()));
-        return phases.report(Snapshot::default(), Snapshot::default());
+        return phases.report();
     }
     if phases.options.is_hot() {
         phases.scenario.judges.push(invariants::copies::check);
@@ -163,45 +150,91 @@ async fn run(scenario: Scenario, atomic: Option<Vec<Move>>, loads: Option<Vec<le
         phases.violations.extend(invariants::leases::check(&events));
         phases.check_tasks(tasks).await;
         // The other judges do not know these values.
-        let mut outcome = phases.report(Snapshot::default(), Snapshot::default());
+        let mut outcome = phases.report();
         (outcome.report.checked, outcome.report.operations) =
             (invariants::leases::COUNT, events.len() as u64);
         return outcome;
     }
     phases.under_faults().await;
-    let at_heal = phases.heal().await;
-    let converged = phases.converge(&at_heal).await;
-    phases.check_service().await;
+    phases.judge().await;
     // The links between regions open after the boot.
     if !phases.options.has_second_region() {
         phases.check_tasks(tasks).await;
     }
-    phases.report(at_heal, converged)
+    phases.report()
 }
 
-struct Phases {
+pub(crate) struct Phases {
     scenario: Scenario,
     /// The moves of a run with atomic operations.
     atomic: Option<Vec<Move>>,
     ledger: Option<Arc<Ledger>>,
     options: Arc<Options>,
     cluster: Arc<Cluster>,
-    journal: Arc<Journal>,
+    pub(crate) journal: Arc<Journal>,
     watch: Watch,
+    /// The stores at the heal and once they agreed, if the run has come so far.
+    snapshots: Option<(Snapshot, Snapshot)>,
     violations: Vec<Violation>,
 }
 
 impl Phases {
+    /// Starts the nodes. They still have to find each other.
+    pub(crate) fn boot(scenario: Scenario, atomic: Option<Vec<Move>>) -> Self {
+        let options = Arc::new(scenario.options.clone());
+        let journal = Arc::new(Journal::new());
+        set_weather(options.weather);
+        let region = |number| {
+            let has_regions = atomic.is_some() && options.has_second_region();
+            has_regions.then(|| {
+                Arc::new(Cluster::boot_region(&options, journal.epoch(), &["home", "abroad"], number))
+            })
+        };
+        let (cluster, abroad) =
+            (region(0).unwrap_or_else(|| Arc::new(Cluster::boot(&options, journal.epoch()))), region(1));
+        let watch = Watch::start(cluster.clone(), journal.clone());
+        let is_scripted = atomic.iter().flatten().any(|next| matches!(next, Move::Call(..)));
+        let habits =
+            (atomic.is_some() && options.workload() == Workload::Transfers).then(|| Habits::of(&options));
+        let ledger = is_scripted.then(Habits::default).or(habits).map(|habits| Ledger::new(habits, abroad));
+        Self {
+            scenario,
+            atomic,
+            ledger,
+            options,
+            cluster,
+            journal,
+            watch,
+            snapshots: None,
+            violations: Vec::new(),
+        }
+    }
+
+    pub(crate) async fn await_boot(&self) -> bool {
+        self.cluster.await_ready(BOOT_LIMIT).await
+    }
+
     /// Safety: clients work while faults come and go. Ends when the clients are done and every fault is undone.
     async fn under_faults(&self) {
+        let SimCluster(driver) = self.start_faults();
+        join_all(workload::start(&driver.world)).await;
+        // Where nobody but the script calls, the run lasts as long as the script.
+        let is_script_alone = self.options.clients == 0 && self.scenario.script.is_some();
+        driver.stop.send_replace(!is_script_alone);
+        driver.await_lanes().await;
+    }
+
+    /// Begins the script, or the drawn faults.
+    pub(crate) fn start_faults(&self) -> SimCluster {
         self.journal.trace(&"faults");
-        let (stop_tx, stop) = watch::channel(false);
         let (weather, others): (Vec<FaultKind>, Vec<FaultKind>) =
             self.options.faults.iter().partition(|kind| kind.is_weather());
         let (members, trouble) = others.into_iter().partition(|kind| kind.is_change());
-        let world = self.world();
-        let nemesis =
-            |kinds| Nemesis { kinds, world: world.clone(), callers: Callers::default(), stop: stop.clone() };
+        let cluster = SimCluster(Arc::new(self.driver()));
+        let nemesis = |kinds| {
+            let (world, stop) = (cluster.0.world.clone(), cluster.0.stop.subscribe());
+            Nemesis { kinds, world, cluster: cluster.clone(), stop }
+        };
         let mut lanes = match self.scenario.script.clone() {
             Some(script) => vec![tokio::spawn(nemesis(Vec::new()).follow(script))],
             None => vec![
@@ -216,33 +249,21 @@ impl Phases {
                 lanes.push(tokio::spawn(nemesis(Vec::new()).disturb_rounds()));
             }
         }
-        join_all(workload::start(&world)).await;
-        // Where nobody but the script calls, the run lasts as long as the script.
-        let is_script_alone = self.options.clients == 0 && self.scenario.script.is_some();
-        // Receivers outlive the lanes: they are held by `nemesis`.
-        stop_tx.send_replace(!is_script_alone);
-        join_all(lanes).await;
-        workload::pressed(&world).await;
+        *cluster.0.lanes.lock() = lanes;
+        cluster
     }
 
-    async fn heal(&mut self) -> Snapshot {
+    /// Heals, and collects what the judges need.
+    pub(crate) async fn judge(&mut self) {
         self.journal.trace(&"heal");
         set_weather(PERFECT);
         let at_heal = self.snapshot();
-        // The network is not perfect while the simulator still holds back packets, and the listeners that wait for them.
-        sleep(self.journal.aftermath(FaultKind::Spikes)).await;
-        if !self.cluster.await_ready(HEAL_LIMIT).await {
-            let unready = self.cluster.unready();
-            self.object("recovery", format!("nodes {unready:?} are not ready {HEAL_LIMIT:?} after the heal"));
+        if let Err(why) = self.driver().await_health().await {
+            self.object("recovery", why);
         }
-        if !self.cluster.await_links(HEAL_LIMIT).await {
-            let apart = self.cluster.apart();
-            self.object(
-                "recovery",
-                format!("nodes {apart:?} lack streams to others {HEAL_LIMIT:?} after that"),
-            );
-        }
-        at_heal
+        let converged = self.converge(&at_heal).await;
+        self.snapshots = Some((at_heal, converged));
+        self.check_service().await;
     }
 
     async fn converge(&self, at_heal: &Snapshot) -> Snapshot {
@@ -313,7 +334,21 @@ impl Phases {
         }
     }
 
-    fn report(self, at_heal: Snapshot, converged: Snapshot) -> Outcome {
+    /// The outcome of a test. Shoal's judges have a say if their phases have run, and know only their own keys.
+    pub(crate) fn report_of_test(mut self, failure: Option<Violation>) -> Outcome {
+        let snapshots = self.snapshots.iter_mut().flat_map(|(at_heal, converged)| [at_heal, converged]);
+        let stores = snapshots.flat_map(|snapshot| snapshot.stores.values_mut());
+        stores.for_each(|store| store.retain(|key, _| KeyId::parse(key).is_some()));
+        let is_judged = self.snapshots.is_some();
+        let mut outcome = self.report();
+        // A test may be over before a fault has met a call.
+        outcome.report.violations.retain(|it| is_judged && it.invariant != Report::FAULTS_BITE);
+        outcome.report.violations.extend(failure);
+        outcome
+    }
+
+    fn report(mut self) -> Outcome {
+        let (at_heal, converged) = self.snapshots.take().unwrap_or_default();
         let evicts = self.evicts();
         let simulated_ms = u64::try_from(self.journal.elapsed().as_millis()).unwrap_or(u64::MAX);
         let (epoch, messages) = (self.cluster.epoch(), self.journal.messages());
@@ -350,6 +385,10 @@ impl Phases {
     fn evicts(&self) -> bool {
         self.options.evicts()
             && (self.options.flash().is_none() || hooks::met().get("value evicted") > Some(&0))
+    }
+
+    pub(crate) fn driver(&self) -> Driver {
+        Driver::new(self.world())
     }
 
     fn world(&self) -> World {

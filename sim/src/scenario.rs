@@ -1,6 +1,9 @@
 //! Runs of one's own: what clients call for, what breaks and when, and what must hold in the end.
 //!
-//! `docs/TESTING.md` shows one. A scenario is a value; what it leaves open is drawn from its seed.
+//! `sim/examples/one_writer.rs` shows one. A scenario is a value; what it leaves open is drawn from its seed.
+//!
+//! Each file in `sim/examples/` runs the seeds that it is given: `cargo run -p shoal-sim --example one_writer 7 --timeline
+//! seven.html`. `judges` adds promises, pure functions over the evidence; `one_writer.rs` has one.
 
 use crate::{content::KeyId, fault::Fault, history::Action, invariants::Invariant, options::Options};
 use shoal_proto::types::Consistency;

@@ -4,9 +4,11 @@
 
 use anyhow::{Context, bail};
 use shoal_sim::{
-    ending, full,
-    options::{Cut, FIRST_ATOMIC_SEED, FULL_SEEDS, Options, Profile, REGION_SEEDS},
-    regions, run_atomic, run_loaders, run_scenario,
+    ending,
+    features::{Features, Workload},
+    full,
+    options::{Cut, Options, Profile},
+    queues, regions, run_atomic, run_loaders, run_scenario,
     scenario::Scenario,
     scripts::{self, Script},
 };
@@ -41,12 +43,16 @@ fn run(words: impl Iterator<Item = String>) -> anyhow::Result<ExitCode> {
     if mutant.is_some() && mutant != active {
         return again_with(mutant.as_deref().unwrap_or_default());
     }
-    if script.is_none() && FULL_SEEDS.contains(&seed) {
+    let workload = Features::of(seed).0.workload;
+    if script.is_none() && workload == Workload::Queues {
+        return Ok(queues::run(&cut.of(Options::draw(seed, profile)), page.as_deref(), &replay));
+    }
+    if script.is_none() && matches!(workload, Workload::Full | Workload::Fleet) {
         let mut outcome = full::run(Options::draw(seed, profile), log_to_stderr);
         outcome.report.mutant = active;
         return Ok(ending::tell(&outcome, None, &replay));
     }
-    let drawn = || REGION_SEEDS.contains(&seed).then(|| regions::Plan::draw(seed));
+    let drawn = || (workload == Workload::Regions).then(|| regions::Plan::draw(seed));
     if let Some(plan) = script.map_or_else(drawn, scripts::regions::plan) {
         let options = script.map_or_else(|| Options::draw(seed, profile), |it| it.scenario(seed).options);
         let mut outcome = regions::run(plan, options, log_to_stderr);
@@ -57,8 +63,8 @@ fn run(words: impl Iterator<Item = String>) -> anyhow::Result<ExitCode> {
         Some(script) => script.scenario(seed),
         None => Scenario::drawn(cut.of(Options::draw(seed, profile))),
     };
-    let mut outcome = match script.map_or((seed >= FIRST_ATOMIC_SEED).then(Vec::new), scripts::atomic::moves)
-    {
+    let is_atomic = matches!(workload, Workload::Atomic | Workload::Transfers);
+    let mut outcome = match script.map_or(is_atomic.then(Vec::new), scripts::atomic::moves) {
         Some(moves) => run_atomic(&scenario, moves, log_to_stderr),
         None if let Some(moves) = script.and_then(|it| scripts::leases::moves(it, &scenario.options)) => {
             run_loaders(&scenario, moves, log_to_stderr)

@@ -5,7 +5,6 @@ use crate::{
     evidence::{Change, Health, Peak, Tenure},
     journal::Journal,
 };
-use madsim::task::JoinHandle;
 use std::{
     collections::BTreeMap,
     mem,
@@ -31,17 +30,17 @@ struct Sightings {
 }
 
 impl Watch {
-    /// Looks until the task is dropped.
-    pub(crate) fn start(cluster: Arc<Cluster>, journal: Arc<Journal>) -> (Self, JoinHandle<()>) {
+    /// Looks until the run ends.
+    pub(crate) fn start(cluster: Arc<Cluster>, journal: Arc<Journal>) -> Self {
         let watch = Self::default();
         let watching = watch.clone();
-        let task = madsim::task::spawn(async move {
+        madsim::task::spawn(async move {
             loop {
                 watching.look(&cluster, &journal);
                 sleep(LOOK).await;
             }
         });
-        (watch, task)
+        watch
     }
 
     fn look(&self, cluster: &Cluster, journal: &Journal) {

@@ -94,8 +94,9 @@ pub(crate) async fn pressed(world: &World) {
 
 /// The clients of a script, each on a machine of its own.
 #[derive(Default)]
-pub(crate) struct Callers(BTreeMap<u16, Caller>);
+pub(crate) struct Callers(parking_lot::Mutex<BTreeMap<u16, Caller>>);
 
+#[derive(Clone)]
 struct Caller {
     machine: NodeHandle,
     /// Held while it calls.
@@ -104,12 +105,13 @@ struct Caller {
 
 impl Callers {
     /// Has a client call as soon as its last call is answered.
-    pub(crate) async fn begin(&mut self, world: &World, client: u16, via: usize, call: Call) {
-        let caller = self.0.entry(client).or_insert_with(|| {
+    pub(crate) async fn begin(&self, world: &World, client: u16, via: usize, call: Call) {
+        let new = || {
             let number = FIRST_SCRIPTED + client;
             let client = Client { access: world.options.access, ..Client::new(number, world.clone()) };
             Caller { machine: machine(number), client: Arc::new(client.into()) }
-        });
+        };
+        let caller = self.0.lock().entry(client).or_insert_with(new).clone();
         let mut client = caller.client.clone().lock_owned().await;
         let Call { key, action, level, bytes } = call;
         caller.machine.spawn(async move { client.perform(via, key, action, level, bytes).await });
@@ -117,15 +119,17 @@ impl Callers {
 
     /// Waits for the answer to the last call of a client.
     pub(crate) async fn answered(&self, client: u16) {
-        if let Some(caller) = self.0.get(&client) {
+        let caller = self.0.lock().get(&client).cloned();
+        if let Some(caller) = caller {
             drop(caller.client.lock().await);
         }
     }
 
     /// Waits for the answers to all calls.
     pub(crate) async fn all_answered(&self) {
-        for client in self.0.keys() {
-            self.answered(*client).await;
+        let clients = Vec::from_iter(self.0.lock().keys().copied());
+        for client in clients {
+            self.answered(client).await;
         }
     }
 }

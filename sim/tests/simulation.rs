@@ -2,27 +2,28 @@
 #![cfg(not(madsim))]
 
 use shoal_sim::{
-    flash,
-    options::{FIRST_ATOMIC_SEED, FLEET_SEEDS, FULL_SEEDS, HOT_SEEDS, Profile, REGION_SEEDS, TRANSFER_SEEDS},
-    runner::{Batch, Plan, build, try_scripts},
+    features::Workload::{self, Atomic, Fleet, Full, Hot, Plain, Queues, Regions, Transfers},
+    options::Profile,
+    runner::{Batch, Plan, build, cargo, try_scripts},
     scripts,
 };
-use std::{env, fs};
+use std::{env, fs, ops::Range};
 
 /// How many seeds are run unless `SHOAL_SIM_SEEDS` says otherwise.
 const SEEDS: u64 = 32;
 /// Seeds that met the rarer situations when they were last looked for, by `cargo sim run --seeds 1..500`.
-const RARE: &[u64] = &[48, 64, 68, 78, FULL_SEEDS.start + 25];
+const RARE: &[u64] = &[48, 64, 68, 78, Full.run(25)];
 /// Runs with atomic operations, which are a quarter as long.
 const ATOMIC_SEEDS: u64 = 16;
 /// Runs with hot keys and near caches.
-const HOT_RUNS: usize = 4;
+const HOT_RUNS: u64 = 4;
 /// Runs with flash, one on each kind of disk, in the plain and in the atomic workload.
-const FLASH_RUNS: usize = 5;
+const FLASH_RUNS: u64 = 5;
 /// Runs of full nodes.
-const FULL_RUNS: usize = 24;
+const FULL_RUNS: u64 = 24;
 /// Runs of a fleet, after the large one.
-const FLEET_RUNS: usize = 6;
+const FLEET_RUNS: u64 = 6;
+const QUEUE_RUNS: u64 = 6;
 /// A change to the code changes what seeds meet. What none of them met is looked for in those up to this one, so many at a time.
 const SEEDS_MAX: u64 = 500;
 const MORE: u64 = 4;
@@ -40,24 +41,27 @@ fn clusters_keep_their_promises_under_faults() {
     let seeds = wanted.unwrap_or(SEEDS);
     let plan = Plan { seeds: 1..=seeds, profile: Profile::Ci, mutant: None, jobs: 2 };
     let mut batch = plan.run(&simulation, || {});
-    batch.merge(plan.run_these(FIRST_ATOMIC_SEED..FIRST_ATOMIC_SEED + ATOMIC_SEEDS, &simulation, || {}));
-    batch.merge(plan.run_these(TRANSFER_SEEDS.take(ATOMIC_SEEDS as usize), &simulation, || {}));
-    batch.merge(plan.run_these(HOT_SEEDS.take(HOT_RUNS), &simulation, || {}));
-    batch.merge(plan.run_these(FULL_SEEDS.take(FULL_RUNS), &simulation, || {}));
-    batch.merge(plan.run_these(FLEET_SEEDS.skip(1).take(FLEET_RUNS), &simulation, || {}));
+    for (workload, seeds) in [
+        (Atomic, 0..ATOMIC_SEEDS),
+        (Transfers, 0..ATOMIC_SEEDS),
+        (Hot, 0..HOT_RUNS),
+        (Queues, 1..1 + QUEUE_RUNS),
+        (Full, 0..FULL_RUNS),
+        (Fleet, 1..1 + FLEET_RUNS),
+    ] {
+        batch.merge(plan.run_these(runs(workload, seeds), &simulation, || {}));
+    }
     // Seven apart, they differ in policy and compression too.
     let with_flash =
-        flash::SEEDS.step_by(7).take(FLASH_RUNS).flat_map(|seed| [seed, FIRST_ATOMIC_SEED + seed]);
+        (0..FLASH_RUNS).flat_map(|run| [Plain, Atomic].map(|it| it.with_flash(true).run(7 * run).unwrap()));
     batch.merge(plan.run_these(with_flash, &simulation, || {}));
     if wanted.is_none() {
         batch.merge(plan.run_these(RARE.iter().copied(), &simulation, || {}));
         let mut next = seeds + 1;
         while batch.is_good() && !batch.never_met().is_empty() && next <= SEEDS_MAX {
             let more = (next..next + MORE).filter(|seed| !RARE.contains(seed));
-            let more = more.flat_map(|seed| {
-                [0, FIRST_ATOMIC_SEED, TRANSFER_SEEDS.start, FULL_SEEDS.start, FLEET_SEEDS.start]
-                    .map(|first| first + seed)
-            });
+            let workloads = [Plain, Atomic, Transfers, Queues, Full, Fleet];
+            let more = more.flat_map(|seed| workloads.map(|workload| workload.run(seed)));
             batch.merge(plan.run_these(more, &simulation, || {}));
             next += MORE;
         }
@@ -71,11 +75,11 @@ fn clusters_keep_their_promises_under_faults() {
         assert_eq!(batch.never_met(), [""; 0], "situations that no seed has met");
     }
     assert!(batch.totals().superseded.part > 0, "no writer was told of a larger version");
-    for report in batch.reports.iter().filter(|report| !FULL_SEEDS.contains(&report.options.seed)) {
+    for report in batch.reports.iter().filter(|it| ![Full, Fleet, Queues].contains(&it.options.workload())) {
         let (seed, operations) = (report.options.seed, report.operations);
         assert!((3..=7).contains(&report.options.nodes), "seed {seed}");
         assert!(report.options.faults.len() >= FAULTS, "seed {seed}");
-        let least = if seed < FIRST_ATOMIC_SEED && report.options.flash().is_none() {
+        let least = if [Plain, Hot].contains(&report.options.workload()) && report.options.flash().is_none() {
             OPERATIONS
         } else {
             OPERATIONS / 4
@@ -94,12 +98,7 @@ fn no_load_brings_back_a_changed_row_under_faults() {
 
 #[test]
 fn regions_keep_their_promises_under_faults() {
-    let plan = Plan {
-        seeds: REGION_SEEDS.start..=REGION_SEEDS.start + 7,
-        profile: Profile::Ci,
-        mutant: None,
-        jobs: 2,
-    };
+    let plan = Plan { seeds: Regions.run(0)..=Regions.run(7), profile: Profile::Ci, mutant: None, jobs: 2 };
     let batch = plan.run(&build().unwrap(), || {});
     assert!(batch.is_good(), "{batch}");
 }
@@ -113,6 +112,23 @@ fn gossip_finds_all_nodes_and_notices_deaths_and_partitions() {
     let [once, again, other] = [7, 7, 8].map(|seed| simulation.gossip("faults", seed).unwrap());
     assert_eq!(once, again, "one seed gave two logs");
     assert_ne!(once, other);
+}
+
+/// With the example, whose own `cargo test` runs 200 seeds.
+#[test]
+fn tests_of_other_peoples_code_run_on_a_simulated_cluster() {
+    // A stale price is rare, and its test ends at the first.
+    for (filter, seeds) in [("--skip=prices_at_one", "1..3"), ("prices_at_one", "1..200")] {
+        let (mut cargo, _) = cargo("test").unwrap();
+        let output =
+            cargo.args(["--test", "application", "--", filter]).env("SHOAL_SEEDS", seeds).output().unwrap();
+        let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success() && said.contains("test shop::tests::prices_at"), "{said}");
+    }
+}
+
+fn runs(workload: Workload, seeds: Range<u64>) -> impl Iterator<Item = u64> {
+    seeds.map(move |seed| workload.run(seed))
 }
 
 fn tell(batch: &Batch) {

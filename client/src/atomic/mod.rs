@@ -182,6 +182,10 @@ impl Client {
         let _writing = operation.writes().then(|| self.shared.heard.copies.writing(Some(key.as_bytes())));
         // Too large to lie in the future of every caller.
         let answer = Box::pin(attempts::run(self, key.clone(), operation, self.patience(options))).await;
+        crate::trace::call(
+            format_args!("{} on {}", O::FEATURE, key.as_bytes().escape_ascii()),
+            answer.as_ref().map(|_| "ok"),
+        );
         answer.inspect_err(|_| self.shared.counters.failures.count())
     }
 }

@@ -157,8 +157,9 @@ impl Gossip {
         // Named after the incarnation, so that equal seeds on two nodes, or before and after a restart, do not
         // repeat a nonce.
         let nonces = env.rng(&format!("gossip nonces of {} {incarnation} {advertise}", node.node_id));
-        let socket =
+        let mut socket =
             SealedSocket::new(socket, Sealing::new(&name, secrets), advertise, nonces, counters.clone());
+        socket.cluster = Some(cluster.clone());
         let (interval, lookups) = (timing.interval, Lookups::new(&seeds));
         // Chitchat would wait for names, and look them up once a minute.
         let seeds = seeds.into_iter().filter(|seed| seed.parse::<SocketAddr>().is_ok()).collect();

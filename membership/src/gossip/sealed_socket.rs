@@ -53,6 +53,8 @@ pub(super) struct SealedSocket {
     received: Box<[u8]>,
     refusals: LogGate,
     send_failures: LogGate,
+    /// Tells whether this node is unplugged.
+    pub(super) cluster: Option<Arc<crate::Cluster>>,
 }
 
 impl SealedSocket {
@@ -73,11 +75,15 @@ impl SealedSocket {
             received: vec![0; MAX_DATAGRAM_BYTES + 1].into(),
             refusals: LogGate::new(LOG_INTERVAL),
             send_failures: LogGate::new(LOG_INTERVAL),
+            cluster: None,
         }
     }
 
     /// Seals and sends one message. Like UDP itself it gives no sign when the message is lost.
     pub(super) async fn send(&mut self, to: SocketAddr, payload: &[u8]) {
+        if self.is_unplugged() {
+            return;
+        }
         let datagram = match self.sealing.sealer().seal(&mut self.nonces, self.advertise, payload) {
             Ok(datagram) => datagram,
             Err(error) => {
@@ -113,6 +119,9 @@ impl SealedSocket {
                 }
             };
             failures = 0;
+            if self.is_unplugged() {
+                continue;
+            }
             match self.sealing.sealer().open(&self.received[..len]) {
                 Ok(opened) => {
                     self.counters.count_opened();
@@ -129,6 +138,10 @@ impl SealedSocket {
         if let Some(held_back) = self.refusals.pass(now()) {
             warn!(%sender, %error, held_back, "gossip message not understood");
         }
+    }
+
+    fn is_unplugged(&self) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| cluster.is_unplugged(None))
     }
 
     fn refuse(&mut self, from: SocketAddr, why: OpenError) {

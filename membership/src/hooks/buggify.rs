@@ -1,4 +1,4 @@
-#[cfg(not(shoal_mutants))]
+#[cfg(not(madsim))]
 mod imp {
     /// Whether `node` is to misbehave at this place, this time.
     #[inline]
@@ -16,7 +16,7 @@ mod imp {
     pub async fn crash_point(_point: &'static str, _node: &str) {}
 }
 
-#[cfg(shoal_mutants)]
+#[cfg(madsim)]
 mod imp {
     use parking_lot::Mutex;
     use rand::{RngExt, SeedableRng, rngs::StdRng};

@@ -1,5 +1,5 @@
-//! What the simulation sees of the product and does to it. Compiled in under `--cfg shoal_mutants` alone; in any other
-//! build every hook is empty.
+//! What the simulation sees of the product and does to it. Compiled in under `--cfg madsim` alone; in any other
+//! build every hook is empty. Deliberate bugs also need `--cfg shoal_mutants`.
 //!
 //! - [`sometimes`](fn@sometimes) tells that a situation has come about which runs must meet somewhere.
 //! - [`buggify`](fn@buggify), [`stall`] and [`crash_point`] misbehave as networks and machines do.
@@ -17,7 +17,7 @@ pub use buggify::{buggify, crash_point, stall};
 pub use sometimes::{SITUATIONS, sometimes};
 pub use witness::witness;
 
-#[cfg(shoal_mutants)]
+#[cfg(madsim)]
 pub use {
     buggify::{Quirk, arm, crashed, disarm, seed},
     sometimes::met,

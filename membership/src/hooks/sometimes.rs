@@ -1,5 +1,5 @@
 //! Situations that runs under faults must meet: a rule that never had to hold was not tested. Counted under
-//! `--cfg shoal_mutants` alone.
+//! `--cfg madsim` alone.
 
 /// Everything that can be told to have happened, by name.
 pub const SITUATIONS: &[&str] = &[
@@ -31,6 +31,7 @@ pub const SITUATIONS: &[&str] = &[
     "hint refused",
     "hint replayed",
     "hint stored",
+    "job redelivered",
     "late request dropped",
     "lease of a minority lapsed",
     "member left behind",
@@ -48,6 +49,7 @@ pub const SITUATIONS: &[&str] = &[
     "patch without its base",
     "paused node returned",
     "peer spoke an older protocol",
+    "pending entry claimed",
     "pipeline answered on a lasting connection",
     "quorum unavailable",
     "read confirmed in a batch",
@@ -65,6 +67,7 @@ pub const SITUATIONS: &[&str] = &[
     "silent stream replaced",
     "stale stamp refused",
     "stalled stream given up",
+    "subscriber connected again",
     "superseded",
     "transaction finished by a later round",
     "transfer built on an older version",
@@ -85,14 +88,14 @@ pub const SITUATIONS: &[&str] = &[
 ];
 
 /// Tells that a situation has come about. Nothing at all in production builds.
-#[cfg(not(shoal_mutants))]
+#[cfg(not(madsim))]
 #[inline]
 pub fn sometimes(_situation: &'static str) {}
 
-#[cfg(shoal_mutants)]
+#[cfg(madsim)]
 pub use counted::{met, sometimes};
 
-#[cfg(shoal_mutants)]
+#[cfg(madsim)]
 mod counted {
     use super::SITUATIONS;
     use parking_lot::Mutex;

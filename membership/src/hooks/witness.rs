@@ -1,12 +1,12 @@
 /// Adds a message that a node was sent to the hash of the run.
-#[cfg(not(shoal_mutants))]
+#[cfg(not(madsim))]
 #[inline]
 pub fn witness<M: prost::Message>(_receiver: &str, _message: &M) {}
 
-#[cfg(shoal_mutants)]
+#[cfg(madsim)]
 pub use hashed::{witness, witnessed};
 
-#[cfg(shoal_mutants)]
+#[cfg(madsim)]
 mod hashed {
     use parking_lot::Mutex;
     use xxhash_rust::xxh3::Xxh3Default;

@@ -2,6 +2,11 @@
 //!
 //! No majority agrees on its first record, so it gets a new cluster id. That id tells which cluster it follows, and an old member that
 //! returns adopts the record like any newer one. The epoch leaps, so that no fence of the old cluster is mistaken for one of the new.
+//!
+//! `shoal recover` has all members that answer adopt their newest record, and lists the vnodes that each holds in full. The
+//! record keeps every such copy. Its epoch leaps by at least 1,000. The upper 40 bits of its cluster id are the old ones plus 1,
+//! so old members and clients recognise it, while two recoveries of one cluster stay apart. One source suffices to fill its new
+//! owners.
 
 use super::{change::meets_every_quorum, digest, table};
 use shoal_proto::types::{InvalidRecord, OwnerTable, Phase, RingRecord, Vnode};

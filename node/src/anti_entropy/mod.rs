@@ -8,6 +8,18 @@
 //! what is missing. Any owner may drive a round, and two at once do no harm: an owner takes part under one vector of
 //! generations, and raises its watermarks only. Settling needs every owner. While one is away the others only compare
 //! and mend, until the members agree to go on without what it holds.
+//!
+//! The watermarks have consequences:
+//!
+//! - **Reads.** Two answers do not count together if one owner holds a version that the other has settled and the first has not
+//!   confirmed: the other may have forgotten what became of the key. Both are asked again.
+//! - **Late writes.** A coordinator replaces its own refused tag by a larger one, but never a client's. The answer is
+//!   `TAG_TOO_OLD` if every owner refused the write and none can have met it before; otherwise the write may have taken effect.
+//! - **Changes of expiry.** An owner that has confirmed the value's time and knows nothing of the key takes the value for evicted
+//!   or deleted: it keeps only an eviction record. If it had missed the value, the key has one copy less. An owner that holds
+//!   something older never had the value, and stores it.
+//! - **Expired values.** A tombstone may replace the value it ends at any time, or an owner with a slow clock could return the
+//!   value after a read at QUORUM found it expired.
 
 mod bring;
 pub mod decide;

@@ -114,7 +114,21 @@ impl RunningNode {
     /// Makes a call on each thread that serves connections.
     #[doc(hidden)]
     pub async fn on_each_core(&self, call: fn()) {
-        join_all(self.core.cores.each().iter().map(|core| core.spawn(async move { call() }))).await;
+        join_all(self.spawn_on_each_core(call)).await;
+    }
+
+    /// The same without waiting for it.
+    #[doc(hidden)]
+    pub fn spawn_on_each_core(&self, call: impl Fn() + Clone + Send + 'static) -> Vec<JoinHandle<()>> {
+        let calls = self.core.cores.each().iter().zip(std::iter::repeat(call));
+        calls.map(|(core, call)| core.spawn(async move { call() })).collect()
+    }
+
+    /// Pretends that these nodes have no network to other nodes. Streams to them end, and none opens.
+    #[doc(hidden)]
+    pub fn unplug(&self, nodes: std::collections::BTreeSet<shoal_proto::types::NodeId>) {
+        self.core.cluster.unplug(nodes);
+        self.core.replicas.peers.break_streams_to(|peer| self.core.cluster.is_unplugged(Some(peer)));
     }
 
     /// Drops every stream to a peer; each is opened again.

@@ -6,6 +6,12 @@
 //!
 //! The ring record adds the users of `ACL SETUSER`, whose rules `shoal-commands` reads. A node's own
 //! credentials outrank them, so its files always let an operator in.
+//!
+//! Most programs use the cache or watch it, so `write` and `read` suffice; others get users.
+//!
+//! **Rejected:** a slow password hash. SHA-256 protects long secrets, and is cheap enough for every HTTP request.
+//!
+//! **Cost:** a short password can be guessed from its hash.
 
 mod credentials;
 mod header;

@@ -114,7 +114,7 @@ impl Checked {
             self.node_id,
             self.state_dir.display(),
             self.clients(),
-            if self.has_tls { ", TLS on all TCP doors" } else { "" }
+            if self.has_tls { ", TLS on all TCP ports" } else { "" }
         ))?;
         Ok(())
     }

@@ -1,16 +1,31 @@
+mod control;
 mod line;
+mod machine;
 
 use super::{
-    node_start::Bound,
-    output, run,
+    output,
+    run::{self, Signals},
     settings::{self, Flags, LogFilter, Setup},
 };
+use anyhow::anyhow;
 use clap::Args;
+use control::{Action, Fault, Order};
+use futures::future::{join_all, try_join_all};
+use machine::Machine;
 use rand::{TryRng as _, rngs::SysRng};
 use shoal_membership::{Secrets, config::GossipConfig};
-use shoal_node::{RunningNode, region::RegionConfig};
+use shoal_node::region::RegionConfig;
 use shoal_proto::types::Database;
-use std::{collections::BTreeMap, path::Path, process::ExitCode, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
+    future::pending,
+    num::NonZeroUsize,
+    path::Path,
+    process::ExitCode,
+    thread::available_parallelism,
+    time::Duration,
+};
 use tokio::{
     net::TcpListener,
     time::{Instant, sleep},
@@ -32,7 +47,10 @@ const LINK_POLL: Duration = Duration::from_millis(10);
 
 /// `shoal dev`.
 #[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true, disable_help_subcommand = true)]
 pub(crate) struct Dev {
+    #[command(subcommand)]
+    fault: Option<Fault>,
     /// How many nodes to run; node i listens on the default ports + 100 i
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=32))]
     nodes: u16,
@@ -55,53 +73,108 @@ pub(crate) struct Dev {
 }
 
 impl Dev {
-    pub(crate) async fn run(self) -> anyhow::Result<ExitCode> {
-        let started = Instant::now();
+    pub(crate) async fn run(self, threads: Option<NonZeroUsize>) -> anyhow::Result<ExitCode> {
+        if let Some(fault) = &self.fault {
+            return fault.send().await.map(|()| ExitCode::SUCCESS);
+        }
+        let (started, mut signals) = (Instant::now(), Signals::install()?);
         let set_log_level = run::start_logs(self.log.filter());
         // To try things out, whatever there is will do.
         let _ = run::raise_open_files();
         // Removed when it goes out of scope, after the nodes have stopped.
         let directory = tempfile::tempdir()?;
-        let (lines, region_secret) = (self.open_lines().await?, secret()?);
         let frontends = [&FRONTENDS[..], if self.sentinel { &SENTINEL } else { &[] }].concat();
-        let mut nodes = Vec::new();
+        let mut machines = self.machines(&frontends, directory.path(), threads).await?;
+        try_join_all(machines.iter_mut().map(Machine::start)).await?;
+        let mut orders = control::listen().await?;
+        print_nodes(self.nodes, self.regions, &frontends)?;
+        let mut is_announced = false;
+        let outcome = loop {
+            let announce = async {
+                if !is_announced {
+                    self.announce(&machines, started).await?;
+                    is_announced = true;
+                }
+                anyhow::Ok(pending::<Infallible>().await)
+            };
+            let Order { node, action, done } = tokio::select! {
+                biased;
+                () = signals.received() => break Ok(()),
+                error = run::watch(machines.iter().filter_map(Machine::node).collect(), &set_log_level) => break Err(error),
+                Err(error) = announce => break Err(error),
+                Some(order) = orders.recv() => order,
+            };
+            tokio::select! {
+                biased;
+                () = signals.received() => break Ok(()),
+                result = obey(&mut machines, node, action) => drop(done.send(result)),
+            }
+        };
+        tokio::select! {
+            biased;
+            _ = join_all(machines.iter_mut().map(Machine::stop)) => {}
+            () = signals.received() => {}
+        }
+        outcome.map(|()| ExitCode::SUCCESS)
+    }
+
+    /// The machines of all regions, which share the threads.
+    async fn machines(
+        &self,
+        frontends: &[(&'static str, u16)],
+        directory: &Path,
+        threads: Option<NonZeroUsize>,
+    ) -> anyhow::Result<Vec<Machine>> {
+        let (lines, region_secret) = (self.open_lines().await?, secret()?);
+        let threads = threads.or_else(|| available_parallelism().ok()).map_or(1, NonZeroUsize::get);
+        let own_threads = threads.div_ceil((self.nodes * self.regions).into()) - 1;
+        let mut machines = Vec::new();
         for (region, name) in (0..self.regions).zip(REGIONS) {
             let (secret, mut others) = (secret()?, lines.clone());
             others.remove(name);
             let config = RegionConfig::new(name.into(), others, Secrets::new([&region_secret]));
+            let regions = Some(config).filter(|_| self.regions > 1);
             for index in region * self.nodes..(region + 1) * self.nodes {
-                let mut setup = setup(index, self.nodes, &frontends, directory.path(), &secret)?;
-                setup.options.single_slot_databases.clone_from(&self.single_slot);
-                if self.regions > 1 {
-                    setup.options.regions = Some(config.clone());
-                    setup.node.vnodes = REGION_VNODES;
-                }
-                nodes.push(Bound::new(setup).await?);
+                let (nodes, frontends, directory) = (self.nodes, frontends.to_vec(), directory.to_owned());
+                let (secret, regions, single_slot) =
+                    (secret.clone(), regions.clone(), self.single_slot.clone());
+                machines.push(Machine::new(move || {
+                    let mut setup = setup(index, nodes, &frontends, &directory, &secret)?;
+                    setup.options.single_slot_databases.clone_from(&single_slot);
+                    (setup.options.own_threads, setup.options.regions) = (own_threads, regions.clone());
+                    if regions.is_some() {
+                        setup.node.vnodes = REGION_VNODES;
+                    }
+                    Ok(setup)
+                })?);
             }
         }
-        print_nodes(self.nodes, self.regions, &frontends)?;
-        let announce = async |nodes: &[RunningNode]| {
-            while nodes.iter().flat_map(|node| node.info().regions()).any(|region| region.problem.is_some()) {
-                sleep(LINK_POLL).await;
-            }
-            output::line(format!("ready in {} ms", started.elapsed().as_millis()))?;
-            output::line(
-                "try: redis-cli -p 7379 set greeting hello    (Ctrl-C stops and forgets everything)",
-            )?;
-            if self.regions > 1 {
-                let port = FRONTENDS[0].1 + PORT_STEP * self.nodes;
-                output::line(format!(
-                    "and: redis-cli -p {port} get greeting          (in region {})",
-                    REGIONS[1]
-                ))?;
-            }
-            if cfg!(debug_assertions) {
-                output::line("built without optimizations: to measure, use cargo run --release")?;
-            }
-            Ok(())
-        };
-        run::run(nodes, set_log_level, announce, async |_| {}).await?;
-        Ok(ExitCode::SUCCESS)
+        Ok(machines)
+    }
+
+    /// Waits until the nodes are ready and the regions linked, and says what to try.
+    async fn announce(&self, machines: &[Machine], started: Instant) -> anyhow::Result<()> {
+        let nodes = Vec::from_iter(machines.iter().filter_map(Machine::node).map(|node| node.info()));
+        run::until_ready(&nodes).await;
+        while nodes.iter().flat_map(|node| node.regions()).any(|region| region.problem.is_some()) {
+            sleep(LINK_POLL).await;
+        }
+        output::line(format!("ready in {} ms", started.elapsed().as_millis()))?;
+        output::line("try: redis-cli -p 7379 set greeting hello    (Ctrl-C stops and forgets everything)")?;
+        if self.regions > 1 {
+            let port = FRONTENDS[0].1 + PORT_STEP * self.nodes;
+            output::line(format!(
+                "and: redis-cli -p {port} get greeting          (in region {})",
+                REGIONS[1]
+            ))?;
+        }
+        if self.nodes > 1 {
+            output::line("and: shoal dev isolate 1                     (then watch http://127.0.0.1:7380)")?;
+        }
+        if cfg!(debug_assertions) {
+            output::line("built without optimizations: to measure, use cargo run --release")?;
+        }
+        Ok(())
     }
 
     /// Opens a slow line to the first node of each region. Returns their addresses.
@@ -119,6 +192,24 @@ impl Dev {
         }
         Ok(lines)
     }
+}
+
+/// Gives a node a fault, or ends one. To repeat an order changes nothing.
+async fn obey(machines: &mut [Machine], node: usize, action: Action) -> anyhow::Result<()> {
+    let last = machines.len() - 1;
+    let machine =
+        machines.get_mut(node).ok_or_else(|| anyhow!("there is no node {node}: the last is {last}"))?;
+    match action {
+        Action::Stop => machine.stop().await?,
+        Action::Kill => machine.kill().await,
+        Action::Start => machine.start().await?,
+        Action::Pause => machine.pause().await?,
+        Action::Resume => machine.resume(),
+        Action::Isolate | Action::Heal => machine.is_isolated = action == Action::Isolate,
+    }
+    let isolated = BTreeSet::from_iter(machines.iter().filter(|it| it.is_isolated).map(|it| it.name.clone()));
+    machines.iter().filter_map(Machine::node).for_each(|node| node.unplug(isolated.clone()));
+    Ok(())
 }
 
 /// Over a longer line no handshake would end in time.

@@ -33,7 +33,7 @@ pub(super) fn fit_to_threads(threads: usize, max_memory: u64) {
     }
 }
 
-pub(super) async fn watch(nodes: &[RunningNode]) -> Infallible {
+pub(super) async fn watch(nodes: &[&RunningNode]) -> Infallible {
     // The part of the excess that a compaction cannot reach, as far as is known.
     let mut floor = 0;
     let (mut next_release, mut next_compaction) = (Instant::now(), Instant::now());
@@ -73,7 +73,7 @@ fn tolerated(max_memory: u64) -> u64 {
 }
 
 /// Zero where the system does not tell.
-fn excess(nodes: &[RunningNode]) -> u64 {
+fn excess(nodes: &[&RunningNode]) -> u64 {
     let counted = nodes.iter().map(|node| node.local().store.stats().charged_bytes()).sum();
     resident_bytes().unwrap_or(0).saturating_sub(counted)
 }
@@ -84,7 +84,7 @@ fn use_small_pages() {
     mimalloc::option_set(mimalloc::sys::mi_option_arena_purge_min_size, SLICE_KIB);
 }
 
-async fn release(nodes: &[RunningNode]) {
+async fn release(nodes: &[&RunningNode]) {
     for node in nodes {
         // Only a page's own thread can give it up, and an idle one never does.
         node.on_each_core(|| mimalloc::collect(false)).await;
@@ -92,8 +92,8 @@ async fn release(nodes: &[RunningNode]) {
     in_background(shoal_pages::release_all_unused).await;
 }
 
-async fn compact(nodes: &[RunningNode]) {
-    for local in nodes.iter().map(RunningNode::local) {
+async fn compact(nodes: &[&RunningNode]) {
+    for local in nodes.iter().map(|node| node.local()) {
         in_background(move || local.store.compact(|| local.now())).await;
     }
 }

@@ -65,7 +65,7 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run a whole local cluster in this process, to try things out
+    /// Run a whole local cluster in this process, or give one of its nodes a fault
     Dev(dev::Dev),
     /// Run one node
     Serve(serve::Serve),
@@ -143,8 +143,8 @@ enum Command {
 impl Cli {
     /// The runtime the command runs on.
     pub(crate) fn runtime(&self) -> anyhow::Result<Runtime> {
-        if matches!(self.command, Command::Serve(_)) {
-            // The node starts its other threads.
+        if matches!(self.command, Command::Serve(_) | Command::Dev(_)) {
+            // Nodes start their own threads.
             return Ok(Builder::new_current_thread().enable_all().build()?);
         }
         let mut builder = Builder::new_multi_thread();
@@ -157,7 +157,7 @@ impl Cli {
     /// Runs the command.
     pub(crate) async fn run(self) -> anyhow::Result<ExitCode> {
         match self.command {
-            Command::Dev(command) => command.run().await,
+            Command::Dev(command) => Box::pin(command.run(self.threads)).await,
             Command::Serve(command) => {
                 let threads = self.threads.or_else(|| available_parallelism().ok());
                 command.run(threads.unwrap_or(NonZeroUsize::MIN)).await

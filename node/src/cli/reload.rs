@@ -94,7 +94,7 @@ fn in_words(error: SettingsError) -> String {
 }
 
 /// Takes over what changes, for as long as it is polled.
-pub(crate) async fn follow(mut nodes: Vec<Reload>, asked: &mut Signal) -> Infallible {
+pub(crate) async fn follow(Reload { mut sources, mut expiry }: Reload, asked: &mut Signal) -> Infallible {
     let mut polls = interval(POLL);
     polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -104,15 +104,13 @@ pub(crate) async fn follow(mut nodes: Vec<Reload>, asked: &mut Signal) -> Infall
             _ = polls.tick() => false,
         };
         if is_asked {
-            info!("asked to read files again");
+            info!("reloading files");
         }
-        for Reload { sources, expiry } in &mut nodes {
-            for source in sources {
-                source.poll(is_asked);
-            }
-            if let Some(expiry) = expiry {
-                expiry.tell(Duration::from_millis(SystemClock::default().wall().0));
-            }
+        for source in &mut sources {
+            source.poll(is_asked);
+        }
+        if let Some(expiry) = &mut expiry {
+            expiry.tell(Duration::from_millis(SystemClock::default().wall().0));
         }
     }
 }

@@ -2,8 +2,7 @@ use super::{heap, node_start::Bound, reload, snapshot_space};
 use anyhow::{Context as _, anyhow};
 use futures::{
     StreamExt as _,
-    future::{self, join_all, try_join_all},
-    stream::select_all,
+    stream::{FuturesUnordered, select_all},
 };
 use shoal_node::{RunningNode, admin::ClusterInfo, config::NodeConfig, limits};
 use std::{
@@ -22,7 +21,7 @@ use tokio_stream::wrappers::WatchStream;
 use tracing::{info, warn};
 use tracing_subscriber::EnvFilter;
 
-/// How long nodes may take to stop before they are dropped: longer than all steps of a stop together.
+/// How long a node may take to stop before it is dropped: longer than all steps of a stop together.
 const SHUTDOWN_PATIENCE: Duration = Duration::from_secs(30);
 /// How often it is asked whether the nodes are ready.
 const READY_POLL: Duration = Duration::from_millis(10);
@@ -39,7 +38,7 @@ pub(crate) fn allow_open_files(node: &NodeConfig) {
         Ok(allowed) if allowed < wanted => warn!(
             allowed,
             wanted,
-            "the system allows fewer open files than clients of all doors may need: raise it (ulimit -n), or lower max_clients"
+            "the system allows fewer open files than clients may need: raise it (ulimit -n), or lower max_clients"
         ),
         Ok(_) => {}
         Err(error) => warn!(%error, "cannot raise the limit on open files"),
@@ -75,51 +74,53 @@ pub(crate) fn start_logs(filter: EnvFilter) -> SetLogLevel {
     })
 }
 
-/// Runs nodes until a signal asks to stop or one of them cannot go on; calls `on_ready` once all are ready. Another signal
-/// makes them read their files again. After a signal to stop, the nodes serve until `before_stop` returns.
+/// Runs a node until a signal asks to stop or it cannot go on; calls `on_ready` once it is ready. Another signal makes it read its
+/// files again. After a signal to stop, the node serves until `before_stop` returns.
 ///
 /// # Errors
-/// When a node cannot start, cannot go on or loses its snapshot, and what `on_ready` returns.
+/// When the node cannot start, cannot go on or loses its snapshot.
 pub(crate) async fn run(
-    nodes: Vec<Bound>,
+    node: Bound,
     set_log_level: SetLogLevel,
-    on_ready: impl AsyncFnOnce(&[RunningNode]) -> anyhow::Result<()>,
-    before_stop: impl AsyncFnOnce(&[RunningNode]),
+    on_ready: impl AsyncFnOnce(&RunningNode),
+    before_stop: impl AsyncFnOnce(&RunningNode),
 ) -> anyhow::Result<()> {
     let mut signals = Signals::install()?;
     let mut hangup = signal(SignalKind::hangup())?;
-    let snapshot_dirs: Vec<_> = nodes.iter().map(Bound::snapshot_dir).collect();
-    let nodes = tokio::select! {
+    let snapshot_dir = node.snapshot_dir();
+    let (node, files) = tokio::select! {
         biased;
         () = signals.received() => return Ok(()),
-        nodes = try_join_all(nodes.into_iter().map(Bound::start)) => nodes?,
+        node = node.start() => node?,
     };
-    let (nodes, reloads): (Vec<_>, Vec<_>) = nodes.into_iter().unzip();
+    let serve = async {
+        until_ready(&[node.info()]).await;
+        on_ready(&node).await;
+        pending::<Infallible>().await
+    };
     let outcome = tokio::select! {
         biased;
         () = signals.received() => Ok(()),
-        error = first_fatal(&nodes) => Err(error),
-        never = reload::follow(reloads, &mut hangup) => match never {},
-        Err(error) = serve(&nodes, on_ready) => Err(error),
-        never = snapshot_space::watch(&nodes, &snapshot_dirs) => match never {},
-        never = heap::watch(&nodes) => match never {},
-        never = follow_log_levels(&nodes, set_log_level) => match never {},
+        error = watch(vec![&node], &set_log_level) => Err(error),
+        never = reload::follow(files, &mut hangup) => match never {},
+        never = serve => match never {},
+        never = snapshot_space::watch(&node, snapshot_dir.as_deref()) => match never {},
     };
     info!("stopping");
     let stopped = async {
         if outcome.is_ok() {
-            before_stop(&nodes).await;
+            before_stop(&node).await;
         }
-        stop(nodes).await
+        stop(node).await
     };
     let stopped = tokio::select! {
         biased;
         stopped = stopped => stopped,
         () = signals.received() => {
             warn!("stopping at once");
-            match snapshot_dirs.iter().any(Option::is_some) {
-                true => Err(anyhow!("a second signal has ended the node before its snapshot was written")),
-                false => Ok(()),
+            match snapshot_dir {
+                Some(_) => Err(anyhow!("a second signal has ended the node before its snapshot was written")),
+                None => Ok(()),
             }
         }
     };
@@ -129,31 +130,30 @@ pub(crate) async fn run(
     outcome.and(stopped)
 }
 
-async fn stop(nodes: Vec<RunningNode>) -> anyhow::Result<()> {
-    join_all(nodes.iter().map(RunningNode::leave)).await;
-    let stopped = time::timeout(SHUTDOWN_PATIENCE, join_all(nodes.into_iter().map(RunningNode::shutdown)));
-    let stopped = stopped.await.context("the node did not stop in time, and leaves no snapshot")?;
-    let writes = stopped.into_iter().map(|node| tokio::task::spawn_blocking(|| node.try_leave_memory()));
-    for written in join_all(writes).await {
-        written.context("the snapshot was not written")??;
-    }
+/// Stops a node in order, and writes its snapshot.
+pub(super) async fn stop(node: RunningNode) -> anyhow::Result<()> {
+    node.leave().await;
+    let stopped = time::timeout(SHUTDOWN_PATIENCE, node.shutdown()).await;
+    let stopped = stopped.context("the node did not stop in time, and leaves no snapshot")?;
+    let written = tokio::task::spawn_blocking(|| stopped.try_leave_memory()).await;
+    written.context("the snapshot was not written")??;
     Ok(())
 }
 
-/// Returns only when `on_ready` fails.
-async fn serve(
-    nodes: &[RunningNode],
-    on_ready: impl AsyncFnOnce(&[RunningNode]) -> anyhow::Result<()>,
-) -> anyhow::Result<Infallible> {
-    let infos: Vec<_> = nodes.iter().map(RunningNode::info).collect();
-    until_ready(&infos).await;
-    on_ready(nodes).await?;
-    pending().await
+/// Looks after the memory and the log of the process until one of its nodes cannot go on.
+pub(super) async fn watch(nodes: Vec<&RunningNode>, set_log_level: &SetLogLevel) -> anyhow::Error {
+    let mut failures = FuturesUnordered::from_iter(nodes.iter().map(|node| node.wait_fatal()));
+    tokio::select! {
+        biased;
+        Some(error) = failures.next() => error.into(),
+        never = heap::watch(&nodes) => match never {},
+        never = follow_log_levels(&nodes, set_log_level) => match never {},
+    }
 }
 
 /// Lets the log of the process follow what its nodes are told, whichever was told last.
-async fn follow_log_levels(nodes: &[RunningNode], set: SetLogLevel) -> Infallible {
-    let lives: Vec<_> = nodes.iter().map(RunningNode::live).collect();
+async fn follow_log_levels(nodes: &[&RunningNode], set: &SetLogLevel) -> Infallible {
+    let lives: Vec<_> = nodes.iter().map(|node| node.live()).collect();
     let mut changes =
         select_all(lives.iter().map(|live| WatchStream::new(live.changes()).map(move |()| live)));
     let mut levels = BTreeMap::new();
@@ -166,15 +166,11 @@ async fn follow_log_levels(nodes: &[RunningNode], set: SetLogLevel) -> Infallibl
     pending().await
 }
 
-async fn until_ready(nodes: &[Arc<dyn ClusterInfo>]) {
+pub(super) async fn until_ready(nodes: &[Arc<dyn ClusterInfo>]) {
     let mut polls = time::interval(READY_POLL);
     while !nodes.iter().all(|node| node.is_ready()) {
         polls.tick().await;
     }
-}
-
-async fn first_fatal(nodes: &[RunningNode]) -> anyhow::Error {
-    future::select_all(nodes.iter().map(|node| Box::pin(node.wait_fatal()))).await.0.into()
 }
 
 /// The signals that ask a process to stop.

@@ -6,7 +6,6 @@ use super::{
     settings::{self, Flags, Layers, Setup},
 };
 use clap::Args;
-use futures::future::join_all;
 use shoal_node::RunningNode;
 use shoal_proto::types::NodeId;
 use std::{num::NonZeroUsize, process::ExitCode};
@@ -67,7 +66,7 @@ impl Serve {
             info!(sentinel, standalone = %standalone.listen, "further ports for Redis clients");
         }
         if setup.is_open_to_strangers() {
-            warn!("clients are asked for nothing, and other machines can reach this node");
+            warn!("clients need no password, and other machines can reach this node");
         }
         if let Some(file) = setup.empty_tokens_file() {
             warn!(file = %file.display(), "the tokens file has no tokens");
@@ -80,22 +79,21 @@ impl Serve {
         }
         let first_members = setup.node.seeds.len();
         let node = Bound::new(setup).await?;
-        let announce = async |nodes: &[RunningNode]| {
+        let announce = async |node: &RunningNode| {
             info!("ready");
-            if let (Some(pod), [node]) = (&pod, nodes) {
+            if let Some(pod) = &pod {
                 pod.before_join(node, first_members).await;
                 stay_member(node, self.replace.as_ref()).await;
             } else if self.join || self.replace.is_some() {
-                join_all(nodes.iter().map(|node| join(node, self.replace.as_ref()))).await;
+                join(node, self.replace.as_ref()).await;
             }
-            Ok(())
         };
-        let before_stop = async |nodes: &[RunningNode]| {
-            if let (Some(pod), [node]) = (&pod, nodes) {
+        let before_stop = async |node: &RunningNode| {
+            if let Some(pod) = &pod {
                 pod.before_stop(node).await;
             }
         };
-        Box::pin(run::run(vec![node], set_log_level, announce, before_stop)).await?;
+        Box::pin(run::run(node, set_log_level, announce, before_stop)).await?;
         Ok(ExitCode::SUCCESS)
     }
 }

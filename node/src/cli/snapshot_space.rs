@@ -1,12 +1,7 @@
 //! Warns of a volume that is too small for a snapshot, while there is time to enlarge it.
 
 use shoal_node::RunningNode;
-use std::{
-    convert::Infallible,
-    fs, io,
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{convert::Infallible, fs, io, path::Path, time::Duration};
 use tracing::warn;
 
 /// The limit, the entries and the other files of the volume all change.
@@ -14,22 +9,20 @@ const CHECK_EVERY: Duration = Duration::from_secs(10);
 /// What an entry may take in a snapshot beyond its bytes in memory.
 const ENTRY_BYTES: u64 = 16;
 
-/// Warns each time that the directory of one of `nodes` becomes too small.
-pub(super) async fn watch(nodes: &[RunningNode], directories: &[Option<PathBuf>]) -> Infallible {
-    let mut were_short = vec![false; nodes.len()];
+/// Warns each time that the directory becomes too small.
+pub(super) async fn watch(node: &RunningNode, directory: Option<&Path>) -> Infallible {
+    let Some(directory) = directory else { return std::future::pending().await };
+    let mut was_short = false;
     loop {
-        for ((node, directory), was_short) in nodes.iter().zip(directories).zip(&mut were_short) {
-            let Some(directory) = directory else { continue };
-            let (stats, path) = (node.local().store.stats(), directory.clone());
-            let needed = stats.max_bytes.max(stats.charged_bytes() + stats.entries * ENTRY_BYTES);
-            // A volume on the network may hang.
-            let free = tokio::task::spawn_blocking(move || free_bytes(&path)).await;
-            let free = free.ok().and_then(Result::ok).unwrap_or(0);
-            if free < needed && !*was_short {
-                warn!(free, needed, directory = %directory.display(), "snapshot_dir has too little space for the snapshot of a full node");
-            }
-            *was_short = free < needed;
+        let (stats, path) = (node.local().store.stats(), directory.to_owned());
+        let needed = stats.max_bytes.max(stats.charged_bytes() + stats.entries * ENTRY_BYTES);
+        // A volume on the network may hang.
+        let free = tokio::task::spawn_blocking(move || free_bytes(&path)).await;
+        let free = free.ok().and_then(Result::ok).unwrap_or(0);
+        if free < needed && !was_short {
+            warn!(free, needed, directory = %directory.display(), "snapshot_dir has too little space for the snapshot of a full node");
         }
+        was_short = free < needed;
         tokio::time::sleep(CHECK_EVERY).await;
     }
 }

@@ -229,6 +229,10 @@ impl ClusterInfo for NodeFacts {
         }
     }
 
+    fn read_repairs(&self) -> u64 {
+        self.parts.metrics.read_repairs.total()
+    }
+
     fn keyspace_sizes(&self) -> [KeyspaceSize; DATABASES] {
         self.parts.local.store.keyspace_sizes()
     }

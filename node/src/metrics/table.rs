@@ -80,6 +80,11 @@ impl<L: Label> Counters<L> {
     pub fn inc(&self, label: L) {
         self.table.at(label.index()).inc();
     }
+
+    /// The sum over all labels.
+    pub(crate) fn total(&self) -> u64 {
+        self.table.iter().map(|(_, counter)| counter.get()).sum()
+    }
 }
 
 /// A histogram per label. Clones record together.

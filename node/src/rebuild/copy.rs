@@ -2,6 +2,10 @@
 //!
 //! An empty owner takes all entries of its first source. An owner that has a copy, that one or its own, has a source list its versions,
 //! and fetches those that it lacks. The list begins above `confirmed` unless the copy has gaps.
+//!
+//! Sources take turns at being the first. The first is *whole* if it has never evicted, lacked room or lost memory, and has no
+//! regions. Then a list also has the tombstones of values that have expired since. If it has gaps, or speaks protocol 3, a list
+//! has everything. A node inherits the gaps unless it has compared all co-owners.
 
 use super::{
     Rebuild, change_of,

@@ -1,6 +1,9 @@
 //! Fills the memory of a restarted node from its co-owners, and that of a new owner from those before it. `decide`
 //! decides, this drives, `copy` copies a vnode, and `source` asks for that. `catch_up` serves owners that stay while others change,
 //! and `returned` those that were away. `awaited` keeps room, `stalled` waits for it, and `journal` logs.
+//!
+//! Before the node accepts a write, it takes over the co-owners' `sealed` and `settled`. It takes over `confirmed` only from
+//! co-owners that it copies: an owner that was not asked may settle, under the old generation, what all had confirmed.
 
 mod awaited;
 mod catch_up;

@@ -2,6 +2,8 @@
 //!
 //! No quorum depends on it: the node votes meanwhile. But it is not ready, and reads ask it last, so that those at ONE are not stale.
 //! What it cannot get is left to anti-entropy.
+//!
+//! It takes no part in anti-entropy meanwhile, and gives up after 5 s without progress.
 
 use super::{Base, Job, Rebuild, Source, co_owners, decide};
 use crate::{

@@ -1,4 +1,16 @@
 //! One attempt to have a record chosen: asks the voters, and counts what they say.
+//!
+//! The nodes behind the seeds, the *first members*, elect the first record by single-decree Paxos: `RingPrepare`, `RingAccept`,
+//! then `RingLearn` announces the result. A voter writes its vote to disk before it answers, and refuses a proposer with another
+//! list of voters. A node listens for 0.3 s before it proposes the first record, and members greet a silent seed every 0.1 s. An
+//! election may take twice as long as the last one, from 1 to 8 s.
+//!
+//! Any node may propose the successor of its record. The voters are the members that reads ask by the record before. A voter
+//! votes only on the epoch after its own. A proposer that loses adopts the chosen record and checks whether its change is still
+//! needed.
+//!
+//! A node acts on a newer record at once, and acknowledges `RingLearn` when the record is on disk. Gossip carries only its epoch,
+//! phase and digest.
 
 use super::RingLedger;
 use crate::{

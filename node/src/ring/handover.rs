@@ -1,5 +1,16 @@
 //! Drives a change of the members from step to step. Every member does, the first that lives before the others: a step is an
 //! edit of the very record for which it was found to be due, so that two who take it do no harm.
+//!
+//! A new owner takes over data like a restarted one, but asks all N old owners that have adopted phase 1, because it was none of
+//! them. If it is silent for `rebuild_patience` in phase 1, the next record restores the old owners of its vnodes; if it has no
+//! room for spared keys, those of all vnodes. A node forgets vnodes that it no longer owns.
+//!
+//! While vnodes move, writes need old and new owners, so no read misses them. Every step has its own epoch, and a majority agrees
+//! on it. Any member can take the next step.
+//!
+//! **Rejected:** one epoch with several phases. One member could complete a change while another cancels it.
+//!
+//! **Cost:** a change takes three elections, and the next one waits for its end. `ALL` needs the new owner too.
 
 use super::{
     RingEditor,

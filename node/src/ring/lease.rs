@@ -2,6 +2,20 @@
 //!
 //! A node coordinates quorums only under a lease from half of the voters. To cut it off takes a majority of them, whose leases have
 //! ended and who renew none until the election is over.
+//!
+//! Where a minority can own a quorum, a node coordinates above ONE only under a lease. It lasts for half of `dead_node_grace`
+//! after half of the voters have renewed it, and for 5 s after a start. A voter renews none for a member that it cannot reach, or
+//! has voted to remove. Before a cut-off, a majority confirms that its renewals have ended, and renews none for the 8 s that the
+//! election may take. If a later election completes that record, a lease may outlast it. Sole owners are never cut off
+//! unattended.
+//!
+//! A node that may have been cut off refuses requests above ONE, and still answers its peers. So reads at ONE and backups keep
+//! working after a lost majority.
+//!
+//! **Rejected:** owners that stop voting. An owner cannot tell a read's level.
+//!
+//! **Cost:** a node that reaches both sides, and loses the majority just before the cut-off, can use the minority's quorum until
+//! its lease ends.
 
 use super::{RingLedger, ask_voters};
 use crate::{mutant, replica::Replicas};

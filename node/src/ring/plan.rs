@@ -1,4 +1,6 @@
 //! Pure: the planner. It turns any wishes for members and copies into one change, or names the obstacle.
+//!
+//! Commands pass their wishes. Nodes that act by themselves gossip theirs, and propose those of all.
 
 use super::room::{NoRoom, check_room};
 use crate::replica::Room;

@@ -1,6 +1,8 @@
 //! Pure: whether the members have room for the spared keys that a change gives them.
 //!
 //! This is an estimate, and clients go on writing. A new owner that runs out of room all the same has the change undone.
+//!
+//! Before a change, its proposer asks the members for their limits and the spared bytes of each vnode.
 
 use super::stayers;
 use crate::{limits, replica::Room};

@@ -2,6 +2,11 @@
 //!
 //! A write that a quorum of the old owners holds must be on a quorum of the new ones, or the next change or restart could lose it.
 //! With as many owners or more, the joiners make up for all that go. With fewer, the owners that stay catch up, too.
+//!
+//! A write may be missing on N − W old owners. So it is certain to be on all new owners that have taken over or caught up, and on
+//! all but N − W of those that only stay. Together these must make a quorum of the new owners. The joiners suffice unless N
+//! falls. Then the owners that stay *catch up*: they copy versions, promises and the last transaction like new owners, but keep
+//! voting and count as one of their own sources. Phase 1 waits for all that live.
 
 use crate::mutant;
 use shoal_proto::types::{Consistency, OwnerTable, Phase, RingRecord, Vnode};

@@ -7,6 +7,15 @@
 //! and removes the checksum before it serves: see `assembly/resume.rs`.
 //!
 //! The pages of different vnodes lie in any order. A vnode's first page has its watermarks, and chunks directly follow their page.
+//!
+//! A generation numbers the lives of a node's memory, not its starts. A node that resumes from its snapshot was merely asleep for
+//! the others, so a whole cluster can restart without loss.
+//!
+//! **Rejected:** snapshots as a last resort after a loss, which need rules for which old copy to believe. Accepting parts of a
+//! damaged snapshot, which needs a generation per vnode.
+//!
+//! **Cost:** a crash leaves no snapshot. The node serves nothing while it writes or reads the file, and forgets how often values
+//! were used.
 
 mod compressed;
 mod flash;

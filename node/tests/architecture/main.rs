@@ -112,7 +112,7 @@ const NODE: &Edges = &[
     ("shoal_node::operations", &["auth", "limits", "mutant", "replica", "request", "ring", "runtime_config"]),
     ("shoal_node::program", &[]),
     ("shoal_node::rdb", &[]),
-    ("shoal_node::pubsub", &["limits", "metrics", "replica", "runtime_config"]),
+    ("shoal_node::pubsub", &["limits", "metrics", "mutant", "replica", "runtime_config"]),
     ("shoal_node::quota", &["limits", "metrics"]),
     ("shoal_node::rebuild", &["config", "limits", "metrics", "mutant", "replica", "ring"]),
     (
@@ -162,7 +162,7 @@ const IMPURE: &[&str] = &[
 
 /// Things with few keepers, and who those are.
 const KEPT: &Edges = &[
-    ("axum", &["shoal_node::frontend::http"]),
+    ("axum", &["shoal::cli::dev::control", "shoal_node::frontend::http"]),
     ("chacha20poly1305", &["shoal_membership::gossip::seal"]),
     ("chitchat", &["shoal_membership::gossip::chitchat"]),
     ("clap", &["shoal", "shoal_benches", "shoal_sim::run_commands"]),
@@ -203,6 +203,7 @@ const KEPT: &Edges = &[
             "shoal::cli",
             "shoal_membership::env::snapshot_file",
             "shoal_membership::env::state_file",
+            "shoal_sim::application::processes",
             "shoal_sim::ending",
             "shoal_node::metrics::process",
             "shoal_pages::page_cache",
@@ -217,6 +218,7 @@ const KEPT: &Edges = &[
             "shoal::cli",
             "shoal_node::snapshot::threads",
             "shoal_peer::handover",
+            "shoal_sim::application::processes",
             "shoal_sim::runner",
             "shoal_socket::cores",
             "shoal_store::flash::readers",

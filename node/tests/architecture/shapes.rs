@@ -7,6 +7,7 @@ const SIMULATED: &[&str] = &[
     "membership/src/env/mod.rs",
     "membership/src/gossip/runtime.rs",
     "membership/src/gossip/tests/",
+    "membership/src/hooks/",
     "node/src/cores.rs",
     "node/src/frontend/mod.rs",
     "node/src/fuzzing.rs",
@@ -14,14 +15,15 @@ const SIMULATED: &[&str] = &[
     "node/src/listen.rs",
     "node/commands/src/lib.rs",
     "node/commands/src/table/mod.rs",
+    "node/peer/src/link/echo.rs",
     "node/store/src/flash/file.rs",
     "node/store/src/limits.rs",
     "node/tests/",
     "proto/src/lib.rs",
     "sim/",
 ];
-/// Where the simulation reaches into the product.
-const HOOKS: &[&str] = &["membership/src/hooks/", "node/peer/src/link/echo.rs"];
+/// Where deliberate bugs are switched on.
+const HOOKS: &[&str] = &["membership/src/hooks/mutant.rs"];
 
 /// What is wrong with a source.
 pub(crate) fn faults(file: &str, text: &str) -> Vec<String> {
@@ -39,7 +41,7 @@ pub(crate) fn faults(file: &str, text: &str) -> Vec<String> {
                 for name in condition {
                     if *name == "madsim" && !starts(file, SIMULATED) {
                         fault(
-                            "only sockets, threads, limits and gossip's runtime may tell a simulated build from a real one",
+                            "only hooks, sockets, threads, limits and gossip's runtime may tell a simulated build from a real one",
                         );
                     }
                     if *name == "shoal_mutants" && !starts(file, HOOKS) {

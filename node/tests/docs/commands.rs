@@ -73,8 +73,11 @@ impl Typed {
         let words: Vec<&str> = self.text.split_whitespace().collect();
         let shoal = |word: &&str| *word == "shoal" || word.ends_with("/shoal");
         words.iter().enumerate().filter(|(_, word)| shoal(word)).any(|(i, _)| {
-            let argument = words[i + 1..].iter().find(|word| **word != "--");
-            argument.is_some_and(|word| ["dev", "serve"].contains(word))
+            let mut arguments = words[i + 1..].iter().filter(|word| **word != "--");
+            // A word behind `dev` is a fault for nodes that run.
+            let is_fault = |word: &&str| word.starts_with(char::is_alphabetic);
+            arguments.next().is_some_and(|word| ["dev", "serve"].contains(word))
+                && !arguments.next().is_some_and(is_fault)
         })
     }
 

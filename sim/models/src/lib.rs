@@ -9,6 +9,8 @@
 //! ```text
 //! SHOAL_MODEL_STATES=8000000 SHOAL_MODEL_WALKS=1000000 cargo test --release -p shoal-models watermark -- --nocapture
 //! ```
+//!
+//! They try every state nearest first, and print the shortest way to a broken promise.
 
 #[cfg(test)]
 mod absence;

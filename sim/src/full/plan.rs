@@ -2,11 +2,7 @@
 
 mod fleet;
 
-use crate::{
-    options::{FLEET_SEEDS, Options},
-    scripts::calm,
-    skew::Skew,
-};
+use crate::{features::Workload, options::Options, scripts::calm, skew::Skew};
 use rand::{
     RngExt as _,
     rngs::StdRng,
@@ -104,7 +100,7 @@ pub(super) struct Plan {
 
 impl Plan {
     pub(super) fn draw(drawn: Options) -> Self {
-        if FLEET_SEEDS.contains(&drawn.seed) {
+        if drawn.workload() == Workload::Fleet {
             return Self::draw_fleet(drawn);
         }
         let rng = &mut drawn.stream("full");

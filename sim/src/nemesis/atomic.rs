@@ -74,7 +74,7 @@ impl Nemesis {
                 Move::Wait(millis) => sleep(Duration::from_millis(millis)).await,
                 Move::Lose(owner, place) => self.set(owners[owner], place, Some(hooks::Quirk::Percent(100))),
                 Move::Behave(owner, place) => self.set(owners[owner], place, None),
-                Move::Apply(step) => cluster.apply(step(&owners)),
+                Move::Apply(step) => self.cluster.apply(step(&owners)).await,
                 Move::AwaitReady => _ = cluster.await_ready(RECOVERY).await,
             }
         }

@@ -9,14 +9,11 @@ use crate::{
     fault::{self, How, Quirk::SlowOwner},
     journal::Journal,
     options::Options,
-    run::Outcome,
+    run::{Outcome, simulate},
     scripts::calm,
     skew::Skew,
 };
-use madsim::{
-    net::NetSim,
-    runtime::{Handle, Runtime},
-};
+use madsim::{net::NetSim, runtime::Handle};
 use shoal_membership::hooks::{self, Quirk};
 use shoal_node::{
     RunningNode,
@@ -53,21 +50,15 @@ struct World {
 /// Makes the run of `plan` with the seed of `drawn`. See [`run_scenario`](crate::run_scenario) for `prepare`.
 #[must_use]
 pub fn run(plan: Plan, drawn: Options, prepare: impl FnOnce()) -> Outcome {
-    let mut runtime = Runtime::with_seed_and_config(drawn.seed, madsim::Config::default());
-    runtime.set_time_limit(10 * LIMIT);
-    prepare();
-    hooks::seed(drawn.seed);
     let (settle_step, gossip_interval) = (Duration::from_secs(1), Duration::from_secs(1));
     let old_nodes = drawn.old_nodes.clone();
     let options =
         Options { nodes: plan.nodes, old_nodes, vnodes: 4, settle_step, gossip_interval, ..calm(drawn) };
-    let outcome = runtime.block_on(async {
+    simulate(options.seed, prepare, async {
         let mut world = World::boot(plan, &options);
         world.play().await;
         world.report(options)
-    });
-    std::mem::forget(runtime);
-    outcome
+    })
 }
 
 impl World {

@@ -1,10 +1,8 @@
 use clap::{Args, Parser, Subcommand};
 use shoal_sim::{
     fault::FaultKind,
-    flash,
-    options::{
-        Cut, FIRST_ATOMIC_SEED, FLEET_SEEDS, FULL_SEEDS, HOT_SEEDS, Profile, REGION_SEEDS, TRANSFER_SEEDS,
-    },
+    features::{Features, Workload},
+    options::{Cut, Profile},
     runner::{Plan, Seed, mutant_names},
     scripts,
 };
@@ -23,7 +21,7 @@ pub(super) enum Subcommands {
     Build,
     /// Run many seeds and check what they promise.
     Run {
-        /// Seeds, both ends included. `atomic:1..40`, `transfers:1..40`, `hot:1..40`, `flash:1..40`, `full:1..40`, `fleet:1..40` and `regions:1..40` count within a workload.
+        /// Seeds, both ends included.
         #[arg(long, default_value = "1..40", value_parser = parse_seeds)]
         seeds: RangeInclusive<u64>,
         #[command(flatten)]
@@ -38,7 +36,7 @@ pub(super) enum Subcommands {
         #[arg(long)]
         minutes: u64,
         /// The first seed; the others follow it.
-        #[arg(long, default_value_t = 1_000_000)]
+        #[arg(long, default_value_t = 100_000)]
         first: u64,
         #[command(flatten)]
         manner: Manner,
@@ -85,9 +83,34 @@ pub(super) enum Subcommands {
     },
 }
 
+/// What runs have, whatever their seeds.
+#[derive(Args)]
+struct FeatureFlags {
+    /// What clients do: plain, hot, atomic, transfers, queues, regions, full or fleet.
+    #[arg(long, default_value_t)]
+    workload: Workload,
+    /// Give nodes little memory, and disks that fail; with plain, atomic or transfers.
+    #[arg(long)]
+    flash: bool,
+}
+
+impl FeatureFlags {
+    /// The number of the run. Without flags, a seed may be such a number already.
+    fn run(&self, seed: u64) -> anyhow::Result<u64> {
+        let features = self.workload.with_flash(self.flash);
+        if features == Features::default() {
+            Ok(seed)
+        } else {
+            features.run(seed).map_err(anyhow::Error::msg)
+        }
+    }
+}
+
 /// How runs are made.
 #[derive(Args)]
 pub(super) struct Manner {
+    #[command(flatten)]
+    features: FeatureFlags,
     /// Processes at a time.
     #[arg(long, default_value_t = 2)]
     jobs: usize,
@@ -100,8 +123,9 @@ pub(super) struct Manner {
 }
 
 impl Manner {
-    pub(super) fn plan(&self, seeds: RangeInclusive<u64>) -> Plan {
-        Plan { seeds, profile: self.profile, mutant: self.mutant.clone(), jobs: self.jobs }
+    pub(super) fn plan(&self, seeds: RangeInclusive<u64>) -> anyhow::Result<Plan> {
+        let seeds = self.features.run(*seeds.start())?..=self.features.run(*seeds.end())?;
+        Ok(Plan { seeds, profile: self.profile, mutant: self.mutant.clone(), jobs: self.jobs })
     }
 }
 
@@ -110,6 +134,8 @@ impl Manner {
 pub(super) struct Which {
     /// The seed.
     seed: u64,
+    #[command(flatten)]
+    features: FeatureFlags,
     /// Switch on a deliberate bug.
     #[arg(long, value_parser = mutant_names())]
     mutant: Option<String>,
@@ -131,10 +157,15 @@ pub(super) struct Which {
 }
 
 impl Which {
-    pub(super) fn seed(self) -> Seed {
-        let Self { seed, mutant, profile, operations, clients, keys, faults } = self;
+    pub(super) fn seed(self) -> anyhow::Result<Seed> {
+        let Self { seed, features, mutant, profile, operations, clients, keys, faults } = self;
         let faults = faults.map(|Faults(kinds)| kinds.into_iter().collect());
-        Seed { seed, profile, mutant, cut: Cut { operations, clients, faults, keys } }
+        Ok(Seed {
+            seed: features.run(seed)?,
+            profile,
+            mutant,
+            cut: Cut { operations, clients, faults, keys },
+        })
     }
 }
 
@@ -150,25 +181,16 @@ fn script_names() -> Vec<&'static str> {
     scripts::all().map(|script| script.name).collect()
 }
 
+/// A workload and a colon may stand before them, in the place of a flag.
 fn parse_seeds(text: &str) -> Result<RangeInclusive<u64>, String> {
-    let (workload, text) = match text.split_once(':') {
-        None => (0..=u64::MAX, text),
-        Some(("hot", text)) => (HOT_SEEDS.start..=HOT_SEEDS.end - 1, text),
-        Some(("flash", text)) => (flash::SEEDS.start..=flash::SEEDS.end - 1, text),
-        Some(("atomic", text)) => (FIRST_ATOMIC_SEED..=TRANSFER_SEEDS.start - 1, text),
-        Some(("transfers", text)) => (TRANSFER_SEEDS.start..=TRANSFER_SEEDS.end - 1, text),
-        Some(("regions", text)) => (REGION_SEEDS.start..=REGION_SEEDS.end - 1, text),
-        Some(("full", text)) => (FULL_SEEDS.start..=FLEET_SEEDS.start - 1, text),
-        Some(("fleet", text)) => (FLEET_SEEDS.start..=FLEET_SEEDS.end - 1, text),
-        Some((name, _)) => {
-            return Err(format!(
-                "unknown workload '{name}': expected atomic, transfers, hot, flash, full, fleet or regions"
-            ));
-        }
+    let (flags, text) = match text.split_once(':') {
+        None => (FeatureFlags { workload: Workload::Plain, flash: false }, text),
+        Some(("flash", text)) => (FeatureFlags { workload: Workload::Plain, flash: true }, text),
+        Some((name, text)) => (FeatureFlags { workload: name.parse()?, flash: false }, text),
     };
-    let parse = |number: &str| {
-        let seed = number.parse().ok().and_then(|number| workload.start().checked_add(number));
-        seed.filter(|seed| workload.contains(seed)).ok_or_else(|| format!("'{number}' is not a seed"))
+    let parse = |seed: &str| {
+        let seed = seed.parse().map_err(|_| format!("'{seed}' is not a seed"))?;
+        flags.run(seed).map_err(|error| error.to_string())
     };
     let (first, last) = text.split_once("..").unwrap_or((text, text));
     let seeds = parse(first)?..=parse(last)?;
@@ -196,11 +218,15 @@ mod tests {
         const PREFIX: &str = "cargo sim ";
         let faults = Some([FaultKind::Restart, FaultKind::LateAcrossRestart].into());
         let cut = Cut { operations: Some(9), clients: Some(2), faults, keys: Some(1) };
-        let printed =
-            Seed { seed: 17, profile: Profile::Ci, mutant: Some(mutant_names()[0].to_owned()), cut }
-                .replay_command();
+        let printed = Seed {
+            seed: Workload::Atomic.run(17),
+            profile: Profile::Ci,
+            mutant: Some(mutant_names()[0].to_owned()),
+            cut,
+        }
+        .replay_command();
         assert!(printed.starts_with(PREFIX), "{printed}");
-        let lines = include_str!("../../../docs/TESTING.md").lines().chain([printed.as_str()]);
+        let lines = include_str!("../../../docs/SIMULATION.md").lines().chain([printed.as_str()]);
         let lines = lines.filter(|line| !line.contains('`'));
         let commands: Vec<&str> = lines.filter_map(|line| Some(line.split_once(PREFIX)?.1)).collect();
         assert!(commands.len() > 3, "{commands:?}");

@@ -19,15 +19,15 @@ pub(crate) fn main() -> anyhow::Result<ExitCode> {
     let good = match command {
         Subcommands::Build => true,
         Subcommands::Run { seeds, manner, json } => {
-            let batch = run(&simulation, &manner.plan(seeds));
+            let batch = run(&simulation, &manner.plan(seeds)?);
             show(&batch, json)?
         }
         Subcommands::Soak { minutes, first, manner, json } => {
-            let batch = soak(&simulation, Duration::from_secs(60 * minutes), first, &manner);
+            let batch = soak(&simulation, Duration::from_secs(60 * minutes), first, &manner)?;
             show(&batch, json)?
         }
-        Subcommands::Replay { which, timeline } => single::replay(&simulation, &which.seed(), timeline)?,
-        Subcommands::Shrink { which } => single::shrunk(&simulation, &which.seed())?,
+        Subcommands::Replay { which, timeline } => single::replay(&simulation, &which.seed()?, timeline)?,
+        Subcommands::Shrink { which } => single::shrunk(&simulation, &which.seed()?)?,
         Subcommands::Scripts { seeds, jobs, only } => mutants::try_scripts(&simulation, jobs, seeds, &only),
         Subcommands::Mutants { jobs, profile, only } => mutants::catch_all(&simulation, jobs, profile, &only),
     };
@@ -42,11 +42,11 @@ fn run(simulation: &Simulation, plan: &Plan) -> Batch {
 }
 
 /// Runs new seeds until the time is up.
-fn soak(simulation: &Simulation, lasts: Duration, first: u64, manner: &Manner) -> Batch {
+fn soak(simulation: &Simulation, lasts: Duration, first: u64, manner: &Manner) -> anyhow::Result<Batch> {
     let (mut next, mut all) = (first, Batch::default());
     let bar = bar(lasts.as_secs() as usize, "seconds");
     while bar.elapsed() < lasts {
-        let plan = manner.plan(next..=next + SOAK_CHUNK - 1);
+        let plan = manner.plan(next..=next + SOAK_CHUNK - 1)?;
         let batch = plan.run(simulation, || bar.set_position(bar.elapsed().as_secs()));
         for failure in &batch.failures {
             bar.println(failure.to_string());
@@ -55,7 +55,7 @@ fn soak(simulation: &Simulation, lasts: Duration, first: u64, manner: &Manner) -
         next += SOAK_CHUNK;
     }
     bar.finish_and_clear();
-    all
+    Ok(all)
 }
 
 fn show(batch: &Batch, json: bool) -> anyhow::Result<bool> {

@@ -40,7 +40,8 @@ pub(super) fn catch_all(simulation: &Simulation, jobs: usize, profile: Profile, 
 /// What the run is called that was made of a mutant with this seed.
 fn run(mutant: &Mutant, seed: u64) -> String {
     let script = mutant.script().filter(|_| seed == mutant.seed);
-    script.map_or_else(|| format!("seed {seed}"), |script| script.name.to_owned())
+    script
+        .map_or_else(|| format!("seed {}", shoal_sim::features::label(seed)), |script| script.name.to_owned())
 }
 
 /// Returns whether each script broke a promise with each bug that it is to catch, and none without.

@@ -29,6 +29,20 @@ pub fn build() -> anyhow::Result<Simulation> {
 
 /// Compiles a program of this package for the simulator: a binary or an example. Returns where it is.
 pub(super) fn build_program(what: &[&str]) -> anyhow::Result<PathBuf> {
+    let (mut command, target) = cargo("build")?;
+    let status = command.args(what).status().with_context(|| format!("cannot run {command:?}"))?;
+    ensure!(status.success(), "building the simulation failed ({status})");
+    let (kind, name) = (what.first().copied(), what.last().copied().unwrap_or_default());
+    let folder = if kind == Some("--example") { target.join("sim/examples") } else { target.join("sim") };
+    Ok(folder.join(format!("{name}{}", env::consts::EXE_SUFFIX)))
+}
+
+/// A command of cargo on this package, for the simulator, and its target folder.
+///
+/// # Errors
+/// When the package is in no workspace.
+#[doc(hidden)]
+pub fn cargo(action: &str) -> anyhow::Result<(Command, PathBuf)> {
     let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("the workspace's folder")?;
     let target = target_folder(workspace).join("sim");
     let cargo = env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
@@ -43,18 +57,13 @@ pub(super) fn build_program(what: &[&str]) -> anyhow::Result<PathBuf> {
         flags = format!("{flags} {LINT_FLAGS}");
     }
     command.current_dir(workspace).env("RUSTFLAGS", flags).env("CARGO_TARGET_DIR", &target).args([
-        "build",
+        action,
         "--profile",
         "sim",
         "-p",
         "shoal-sim",
     ]);
-    command.args(what);
-    let status = command.status().with_context(|| format!("cannot run {command:?}"))?;
-    ensure!(status.success(), "building the simulation failed ({status})");
-    let (kind, name) = (what.first().copied(), what.last().copied().unwrap_or_default());
-    let folder = if kind == Some("--example") { target.join("sim/examples") } else { target.join("sim") };
-    Ok(folder.join(format!("{name}{}", env::consts::EXE_SUFFIX)))
+    Ok((command, target))
 }
 
 fn target_folder(workspace: &Path) -> PathBuf {

@@ -10,7 +10,7 @@ mod summary;
 mod totals;
 
 pub use batch::{Batch, Mismatch, Plan};
-pub use build::{Simulation, build};
+pub use build::{Simulation, build, cargo};
 pub use mutants::{Catch, MUTANTS, Mutant, Trial, catch_all, mutant_names, try_scripts};
 pub use process::{Failure, Seed};
 pub use scenario::scenario_main;

@@ -2,7 +2,8 @@
 
 use super::{Seed, Simulation, batch::in_parallel, process::broken_promise};
 use crate::{
-    options::{Cut, FLEET_SEEDS, FULL_SEEDS, Profile},
+    features::{Features, Workload},
+    options::{Cut, Profile},
     scripts::{self, Script},
 };
 use std::{
@@ -32,7 +33,7 @@ impl Mutant {
 }
 
 /// All of them, by the rule that each breaks.
-pub const MUTANTS: [Mutant; 129] = [
+pub const MUTANTS: [Mutant; 131] = [
     // A quorum is more than half of the owners, asked under the same generations.
     mutant("write_to_one"),
     mutant("read_from_one"),
@@ -155,6 +156,9 @@ pub const MUTANTS: [Mutant; 129] = [
     mutant("pop_without_keeper"),
     mutant("keep_doubtful_pop"),
     mutant("undo_delivered_pop"),
+    // A message arrives at most once, and a push wakes the clients of every node.
+    Mutant { name: "deliver_repeated_batch", seed: Workload::Queues.run(1) },
+    Mutant { name: "wake_only_own_clients", seed: Workload::Queues.run(1) },
     // No region goes back behind what it has shown.
     mutant("late_copy_revives"),
     mutant("unguarded_comparison"),
@@ -207,14 +211,14 @@ const fn mutant(name: &'static str) -> Mutant {
     Mutant { name, seed: 1 }
 }
 
-/// A mutant that drawn runs of [full nodes](crate::full) catch, most likely that of `full:seed`.
+/// A mutant that drawn runs of [full nodes](crate::full) catch, most likely that of `seed`.
 const fn on_full_nodes(name: &'static str, seed: u64) -> Mutant {
-    Mutant { name, seed: FULL_SEEDS.start + seed }
+    Mutant { name, seed: Workload::Full.run(seed) }
 }
 
-/// The same for `fleet:seed`.
+/// The same for a fleet.
 const fn in_a_fleet(name: &'static str, seed: u64) -> Mutant {
-    Mutant { name, seed: FLEET_SEEDS.start + seed }
+    Mutant { name, seed: Workload::Fleet.run(seed) }
 }
 
 /// What all of them are called.
@@ -263,10 +267,7 @@ pub fn catch_all(
         caught
     };
     let search = |mutant: &Mutant| {
-        let base = [FLEET_SEEDS, FULL_SEEDS]
-            .into_iter()
-            .find(|it| it.contains(&mutant.seed))
-            .map_or(0, |it| it.start);
+        let base = Features::of(mutant.seed).0.workload.run(0);
         let seeds: Vec<u64> = (base + 1..=base + SEEDS).filter(|seed| *seed != mutant.seed).collect();
         let mut chunks = seeds.chunks(jobs.max(1));
         chunks.find_map(|chunk| {
@@ -351,9 +352,11 @@ mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
 
     #[test]
-    fn every_mutant_has_one_script_or_a_seed_of_full_nodes() {
+    fn every_mutant_has_one_script_or_a_seed_of_a_workload() {
         let mut caught: Vec<&str> = scripts::all().flat_map(|script| script.catches).copied().collect();
-        caught.extend(MUTANTS.iter().filter(|it| FULL_SEEDS.contains(&it.seed)).map(|it| it.name));
+        caught.extend(
+            MUTANTS.iter().filter(|it| !Features::of(it.seed).0.workload.is_plain()).map(|it| it.name),
+        );
         let mut names = mutant_names();
         caught.sort_unstable();
         names.sort_unstable();

@@ -1,5 +1,6 @@
 use super::Simulation;
 use crate::{
+    features::label,
     options::{Cut, Options, Profile},
     report::Report,
     scripts::Script,
@@ -49,7 +50,7 @@ impl Seed {
         // No fault at all is the empty word, which a shell sees only in quotes.
         let word = |word: &String| if word.is_empty() { " ''".to_owned() } else { format!(" {word}") };
         let cut: String = self.cut.flags().iter().map(word).collect();
-        format!("cargo sim replay {} --profile {}{mutant}{cut}", self.seed, self.profile)
+        format!("cargo sim replay {} --profile {}{mutant}{cut}", label(self.seed), self.profile)
     }
 
     /// The command of the simulation itself.
@@ -140,7 +141,7 @@ impl fmt::Display for Failure {
         let Self { seed, what } = self;
         let options = seed.cut.of(Options::draw(seed.seed, seed.profile));
         let options = serde_json::to_string(&options).unwrap_or_default();
-        writeln!(f, "seed {} failed: {what}", seed.seed)?;
+        writeln!(f, "seed {} failed: {what}", label(seed.seed))?;
         writeln!(f, "  options: {options}")?;
         let replay = seed.replay_command();
         writeln!(f, "  replay:  {replay}")?;

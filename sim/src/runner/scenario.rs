@@ -36,6 +36,9 @@ fn run_all() -> anyhow::Result<bool> {
     }
     let this = env::current_exe()?;
     let name = this.file_stem().and_then(|stem| stem.to_str()).context("this program has no name")?;
+    let is_own =
+        std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("examples/{name}.rs")).exists();
+    anyhow::ensure!(is_own, crate::application::NEEDS_SIMULATOR);
     let program = build_program(&["--example", name])?;
     let mut good = true;
     for seed in seeds {

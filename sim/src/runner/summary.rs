@@ -1,7 +1,7 @@
 //! A batch as people read it.
 
 use super::Batch;
-use crate::{invariants::availability::Share, report::FaultCount};
+use crate::{features::label, invariants::availability::Share, report::FaultCount};
 use comfy_table::{Table, presets::UTF8_BORDERS_ONLY};
 use std::fmt;
 
@@ -26,7 +26,7 @@ impl fmt::Display for Batch {
         for (situation, count) in &totals.situations {
             row(&format!("sometimes: {situation}"), count.to_string());
         }
-        let covering: Vec<String> = self.covering_seeds().iter().map(u64::to_string).collect();
+        let covering: Vec<String> = self.covering_seeds().into_iter().map(label).collect();
         row("seeds that meet as much", covering.join(", "));
         row("promises checked", format!("{}, {} broken", totals.checked, totals.violations));
         row("simulated", format!("{} s", totals.simulated_ms / 1_000));
@@ -41,7 +41,7 @@ impl fmt::Display for Batch {
             );
         }
         let slowest: Vec<String> =
-            totals.slowest.iter().map(|(seed, cpu_ms)| format!("{seed} ({cpu_ms} ms)")).collect();
+            totals.slowest.iter().map(|(seed, cpu_ms)| format!("{} ({cpu_ms} ms)", label(*seed))).collect();
         row("slowest seeds", slowest.join(", "));
         row("repeated", format!("{}, {} differed", totals.repeated, totals.differed));
         row("failed", totals.failed.to_string());
@@ -51,7 +51,11 @@ impl fmt::Display for Batch {
         }
         for mismatch in &self.mismatches {
             let [first, second] = &mismatch.hashes;
-            writeln!(f, "seed {} differed between two processes: {first}, {second}", mismatch.seed.seed)?;
+            writeln!(
+                f,
+                "seed {} differed between two processes: {first}, {second}",
+                label(mismatch.seed.seed)
+            )?;
             writeln!(f, "  replay:  {}\n", mismatch.seed.replay_command())?;
         }
         write!(f, "{table}")

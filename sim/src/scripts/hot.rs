@@ -1,10 +1,7 @@
 //! Scripts that provoke the deliberate bugs of copies. The key is hot, and node 3 does not own it once it has left.
 
 use super::{REBUILD, Script, at, begin, calm, each_call, ms, prompt, read, slow, with_a_gateway, write};
-use crate::{
-    fault::Step,
-    options::{HOT_SEEDS, Options},
-};
+use crate::{fault::Step, features::Workload, options::Options};
 use shoal_proto::types::Consistency;
 use std::time::Duration;
 
@@ -76,7 +73,7 @@ pub(super) const SCRIPTS: &[Script] = &[
 ];
 
 fn hot(options: Options) -> Options {
-    let seed = HOT_SEEDS.start + options.seed % (HOT_SEEDS.end - HOT_SEEDS.start);
+    let seed = Workload::Hot.run(options.seed % 1_000_000);
     Options { seed, read_patience: Duration::from_millis(200), ..options }
 }
 

@@ -1,6 +1,6 @@
 //! The picture: time runs to the right, one lane per fault under way, per node and per client.
 
-use super::{Suspects, escaped};
+use super::{Note, Suspects, escaped};
 use crate::{
     evidence::{Evidence, Health, Incident},
     history::{Action, FIRST_PRESSING, Operation, SimTime},
@@ -23,13 +23,25 @@ const LANES_MOST: usize = 6;
 /// Seconds between two marks on the axis.
 const MARKS: u64 = 5;
 
-pub(super) fn write(to: &mut String, evidence: &Evidence, suspects: &Suspects<'_>) -> fmt::Result {
+pub(super) fn write(
+    to: &mut String,
+    evidence: &Evidence,
+    notes: &[Note],
+    suspects: &Suspects<'_>,
+) -> fmt::Result {
     let operations = &evidence.history.operations;
-    let end = operations.iter().map(|operation| operation.end).max().unwrap_or_default();
+    let end = operations
+        .iter()
+        .map(|operation| operation.end)
+        .chain(notes.last().map(|it| it.at))
+        .chain(suspects.moment().map(SimTime))
+        .max()
+        .unwrap_or_default();
     let end = end.max(evidence.converged.at).min(SimTime(600_000_000));
     let mut chart = Chart { lanes: String::new(), names: String::new(), y: 24.0, end };
     chart.faults(&evidence.incidents)?;
     chart.nodes(evidence)?;
+    chart.notes(notes)?;
     chart.clients(operations, suspects)?;
     let (width, height) = (x(end) + 40.0, chart.y + 6.0);
     writeln!(to, "<div class=\"chart\"><svg width=\"{width:.0}\" height=\"{height:.0}\">")?;
@@ -93,6 +105,17 @@ impl Chart {
             self.y += LANE + 2.0;
         }
         self.y += GAP;
+        Ok(())
+    }
+
+    fn notes(&mut self, notes: &[Note]) -> fmt::Result {
+        for note in notes {
+            self.bar("op read", note.at, note.at, self.y, None, &note.to_string())?;
+        }
+        if !notes.is_empty() {
+            self.name("test", self.y)?;
+            self.y += LANE + 2.0;
+        }
         Ok(())
     }
 

@@ -4,24 +4,54 @@
 
 mod chart;
 
-use crate::{evidence::Evidence, history::Operation, invariants::Violation, report::Report};
+use crate::{
+    evidence::Evidence,
+    features::label,
+    history::{Operation, SimTime},
+    invariants::Violation,
+    report::Report,
+};
 use std::fmt::{self, Write};
 
 /// Violations that are told beside the first; they are most often of the same cause.
 const SHOWN: usize = 5;
 
+/// Something that a test has done or logged, or that a fault has done meanwhile.
+#[derive(Debug, Clone)]
+pub(crate) struct Note {
+    pub(crate) at: SimTime,
+    pub(crate) text: String,
+}
+
+impl fmt::Display for Note {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.at, self.text)
+    }
+}
+
 /// The page of a run. `replay` is the command that repeats it.
 #[must_use]
 pub fn page(report: &Report, evidence: &Evidence, replay: &str) -> String {
+    page_with_notes(report, evidence, &[], replay)
+}
+
+/// The same of a test.
+pub(crate) fn page_with_notes(report: &Report, evidence: &Evidence, notes: &[Note], replay: &str) -> String {
     let mut page = String::new();
     // Writing to a string cannot fail.
-    _ = write_page(&mut page, report, evidence, replay);
+    _ = write_page(&mut page, report, evidence, notes, replay);
     page
 }
 
-fn write_page(to: &mut String, report: &Report, evidence: &Evidence, replay: &str) -> fmt::Result {
+fn write_page(
+    to: &mut String,
+    report: &Report,
+    evidence: &Evidence,
+    notes: &[Note],
+    replay: &str,
+) -> fmt::Result {
     let options = &report.options;
-    let seed = options.seed;
+    let seed = label(options.seed);
     write!(
         to,
         "<!doctype html>\n<html lang=\"en\"><head><meta charset=\"utf-8\"><title>Seed {seed}</title>\n<style>\n{}</style></head><body>\n",
@@ -29,6 +59,7 @@ fn write_page(to: &mut String, report: &Report, evidence: &Evidence, replay: &st
     )?;
     let verdict = match report.violations.len() {
         0 => "every promise was kept".to_owned(),
+        1 => "1 broken promise".to_owned(),
         count => format!("{count} broken promises"),
     };
     writeln!(to, "<h1>Seed {seed}: {verdict}</h1>")?;
@@ -48,7 +79,11 @@ fn write_page(to: &mut String, report: &Report, evidence: &Evidence, replay: &st
         write_violation(to, violation, true)?;
     }
     to.push_str(LEGEND);
-    chart::write(to, evidence, &suspects)?;
+    chart::write(to, evidence, notes, &suspects)?;
+    if !notes.is_empty() {
+        let lines = Vec::from_iter(notes.iter().map(ToString::to_string)).join("\n");
+        writeln!(to, "<h2>The test's calls and log</h2>\n<pre>{}</pre>", escaped(&lines))?;
+    }
     let others: Vec<&Violation> =
         report.violations.iter().filter(|violation| suspects.0 != Some(violation)).collect();
     if !others.is_empty() {
@@ -79,7 +114,7 @@ fn write_violation(to: &mut String, violation: &Violation, open: bool) -> fmt::R
     writeln!(to, "<pre>{}</pre>", escaped(&violation.what))?;
     if !violation.timeline.is_empty() {
         let open = if open { " open" } else { "" };
-        writeln!(to, "<details{open}><summary>The operations on the key until then</summary><pre>")?;
+        writeln!(to, "<details{open}><summary>What happened until then</summary><pre>")?;
         for line in &violation.timeline {
             let (line, is_named) = (escaped(line), violation.what.contains(line.as_str()));
             if is_named { writeln!(to, "<mark>{line}</mark>")? } else { writeln!(to, "{line}")? }

@@ -1,4 +1,12 @@
 //! A Redis client. It sends arrays over lasting connections, as real ones do, and repeats nothing.
+//!
+//! It has a connection for each node and level or database, and reopens it after a timeout or a break. In a run with atomic
+//! operations one client sends pipelines of 2 to 10 commands: `GET`, `SET`, `DEL`, `EXISTS` and `EXPIRE` on keys of its own, and
+//! reads and edits of the others' keys. Each command is a call of the history.
+//!
+//! - **at QUORUM:** The history is linearizable, and the commands on a key take effect in their order.
+//! - **at the default level:** Edits are linearizable. A read finds only what an earlier command has stored under its key, and
+//!   the owners converge.
 
 use futures::FutureExt as _;
 use parking_lot::Mutex;
@@ -119,6 +127,20 @@ impl Connections {
         let unread = unread.unwrap_or_default();
         assert!(unread.is_empty(), "a node has sent more replies than commands: {}", unread.escape_ascii());
         None
+    }
+}
+
+/// A connection that has subscribed to a channel.
+pub(crate) struct Subscription(Connection);
+
+impl Subscription {
+    pub(crate) async fn open(address: SocketAddr, channel: &str) -> io::Result<Self> {
+        open(&Endpoint::with(address, format!("SUBSCRIBE {channel}"))).await.map(Self)
+    }
+
+    /// The next message, as its kind, its channel and its text.
+    pub(crate) async fn next(&mut self) -> io::Result<Output> {
+        read(&mut self.0).await
     }
 }
 

@@ -9,6 +9,12 @@
 //! ```
 //!
 //! An owner answers `Apart` to a kind that it does not know. So a later protocol can add kinds.
+//!
+//! A batch has one deadline. Writes acknowledged at ONE gather for up to 1 ms, and so do the edits of a single-slot database for
+//! an owner that their round does not need. A write tells whether its level is above ONE. Each operation carries a hash of its
+//! fence; if that differs, the answer is `Apart`. So it is for a touch whose value the owner lacks.
+//!
+//! Protocol 3 has no query, delete or touch, so these travel apart. Where a proxy refuses frames, reads travel one by one.
 
 mod answer;
 mod change;

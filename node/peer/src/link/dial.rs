@@ -159,7 +159,9 @@ impl Dialler {
 
 impl Caller {
     async fn connect(&self) -> Result<(String, Box<dyn Socket>), LinkError> {
-        if buggify("takes no connections", self.target.as_str()) {
+        if self.cluster.is_unplugged(Some(&self.target))
+            || buggify("takes no connections", self.target.as_str())
+        {
             return Err(LinkError::ConnectTimeout);
         }
         let view = self.cluster.view();

@@ -1,7 +1,7 @@
 //! Requests and batches that reach a peer more than once, as happens where a network repeats what it carried: the simulation's
 //! doing. In any other build there is nothing to it.
 
-#[cfg(not(shoal_mutants))]
+#[cfg(not(madsim))]
 mod imp {
     use crate::stream::{BatchHead, Writer};
     use shoal_proto::wire::replica::v1::{LinkRequest, Request};
@@ -23,7 +23,7 @@ mod imp {
     }
 }
 
-#[cfg(shoal_mutants)]
+#[cfg(madsim)]
 mod imp {
     use crate::stream::{BatchHead, Writer};
     use shoal_membership::hooks::buggify;

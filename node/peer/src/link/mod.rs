@@ -19,6 +19,8 @@
 //! If a peer owes answers for 0.5 s, the node sends further requests over a new stream, once the writes on the old one are answered
 //! or have timed out. After 1 s it asks this peer last, and after 3 s it closes the old stream.
 //! Requests on a closed stream fail, but may have been done.
+//!
+//! A large write holds its place for 3 s beyond its timeout. Published messages wait for the writes on the other stream.
 
 mod calls;
 mod carry;

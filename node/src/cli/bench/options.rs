@@ -189,7 +189,7 @@ impl Bench {
         );
         ensure!(
             self.door == Protocol::Grpc || self.client_cache == ClientCache::Off,
-            "--client-cache needs --door grpc"
+            "--client-cache needs --protocol grpc"
         );
         let workload = self.workload()?;
         let nodes = match self.node.as_slice() {

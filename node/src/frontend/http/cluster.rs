@@ -53,6 +53,7 @@ async fn cluster(State(info): State<Arc<dyn ClusterInfo>>) -> ([(HeaderName, Hea
     });
     let document = Document {
         keys_without_quorum_ratio: info.keys_without_quorum(),
+        read_repairs: info.read_repairs(),
         members_slow: info.slow_members().iter().map(ToString::to_string).collect(),
         change: info.change_progress().await.map(|it| Change {
             vnodes: it.vnodes,
@@ -89,6 +90,8 @@ struct Document {
     members_slow: Vec<String>,
     /// The share of the keys, from 0 to 1, of which no majority of the owners is up and ready.
     keys_without_quorum_ratio: f64,
+    /// Reads through the answering node that have updated an owner before they answered.
+    read_repairs: u64,
     /// Absent unless the members are changing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     change: Option<Change>,
@@ -263,6 +266,7 @@ impl Document {
             members_down: down.map(|node| node.info.node_id.to_string()).collect(),
             members_slow: Vec::new(),
             keys_without_quorum_ratio: 0.0,
+            read_repairs: 0,
             change: None,
             regions: Vec::new(),
             single_slot_databases: Vec::new(),

@@ -24,7 +24,7 @@ impl Later {
             }
             let flush = Command::FlushKeyspace { keyspace: Keyspace::FIRST, swept: false };
             if let Err(error) = dispatcher.execute(flush, &RequestOptions::default()).await {
-                tracing::warn!(%error, "a flush that a memcached client had put off has failed");
+                tracing::warn!(%error, "a delayed memcached flush has failed");
             }
         });
     }

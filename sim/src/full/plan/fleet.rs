@@ -1,11 +1,7 @@
 //! Pure: runs in which machines come and go, many at once, and nobody types a command.
 
 use super::{Plan, SETTLED_MS, Step, Work, pick};
-use crate::{
-    options::{FLEET_SEEDS, Options},
-    scripts::calm,
-    skew::Skew,
-};
+use crate::{features::Workload, options::Options, scripts::calm, skew::Skew};
 use rand::{RngExt as _, rngs::StdRng, seq::SliceRandom as _};
 use shoal_node::store::MemoryPolicy;
 use std::{collections::BTreeSet, time::Duration};
@@ -27,7 +23,7 @@ struct Fleet {
 impl Plan {
     /// The first seed grows a cluster from 10 nodes to 100, and has it lose a zone.
     pub(super) fn draw_fleet(drawn: Options) -> Self {
-        let (rng, is_large) = (&mut drawn.stream("fleet"), drawn.seed == FLEET_SEEDS.start);
+        let (rng, is_large) = (&mut drawn.stream("fleet"), drawn.seed == Workload::Fleet.run(0));
         let founders = if is_large { 10 } else { pick(rng, &[3, 3, 4, 5, 5, 6]) };
         let nodes = if is_large { 100 } else { founders + SPARES };
         let options = Options {

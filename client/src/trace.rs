@@ -1,0 +1,62 @@
+//! Logs each call with its result, at the level `trace` of the target `shoal_client::calls`. Values are left out.
+
+use crate::{ClientError, call::Answer};
+use shoal_proto::{
+    types::Tag,
+    wire::kv::v1::{self as kv, operation::Op},
+};
+use std::fmt::Display;
+
+const TARGET: &str = "shoal_client::calls";
+
+/// What a call asks for, if calls are logged.
+#[inline]
+pub(crate) fn request(op: &Op) -> Option<Box<str>> {
+    tracing::enabled!(target: TARGET, tracing::Level::TRACE).then(|| {
+        let (verb, key, level) = match op {
+            Op::Get(it) => ("get", &it.key, it.consistency()),
+            Op::Set(it) => ("set", &it.key, it.consistency()),
+            Op::Delete(it) => ("delete", &it.key, it.consistency()),
+            Op::Expire(it) => ("expire", &it.key, it.consistency()),
+        };
+        format!("{verb} {}{}", key.escape_ascii(), at(level)).into()
+    })
+}
+
+/// Logs a call of [`request`].
+#[cold]
+pub(crate) fn answer(request: &str, answer: &Result<Answer, ClientError>) {
+    let result = answer.as_ref().map(|answer| {
+        let outcome = crate::call::outcome(answer).unwrap_or_default();
+        let found = match answer {
+            Answer::Get(found) if found.value.is_some() => "hit",
+            Answer::Get(_) => "miss",
+            _ => "ok",
+        };
+        let tag = Tag::from_bits(outcome.tag).map(|tag| format!(", version {tag:?}"));
+        let flags = [
+            (outcome.hinted, ", hinted"),
+            (outcome.repaired, ", repaired"),
+            (outcome.superseded_by > 0, ", superseded"),
+        ];
+        let flags: String = flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)).collect();
+        format!("{found}{}{flags}", tag.unwrap_or_default())
+    });
+    call(request, result);
+}
+
+/// Logs any call.
+pub(crate) fn call(request: impl Display, result: Result<impl Display, &ClientError>) {
+    match result {
+        Ok(answer) => tracing::trace!(target: TARGET, "{request}: {answer}"),
+        Err(error) => tracing::trace!(target: TARGET, "{request}: {error}"),
+    }
+}
+
+fn at(level: kv::Consistency) -> String {
+    kv::Consistency::level(level.into())
+        .ok()
+        .flatten()
+        .map(|level| format!(" at {level}"))
+        .unwrap_or_default()
+}

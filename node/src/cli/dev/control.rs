@@ -1,0 +1,131 @@
+//! Orders faults for the nodes of `shoal dev`: by `POST /nodes/NODE/ACTION` from any language, or by the command.
+
+use crate::cli::{http_client::Http, output};
+use anyhow::{Context as _, ensure};
+use axum::{
+    Router,
+    extract::{Path, State},
+    http::{HeaderMap, Request, StatusCode, header},
+    routing::post,
+};
+use clap::{Args, Subcommand};
+use http_body_util::{BodyExt as _, Full, Limited};
+use shoal_node::limits;
+use tokio::{
+    net::TcpListener,
+    sync::{mpsc, oneshot},
+};
+
+const ADDRESS: &str = "127.0.0.1:7378";
+/// Orders that wait for their turn.
+const WAITING: usize = 64;
+
+#[derive(Debug, Subcommand)]
+pub(super) enum Fault {
+    /// Stop a node in order; it hands over its hints, and loses its keys
+    Stop(Target),
+    /// End a node at once; it loses its keys and its hints
+    Kill(Target),
+    /// Start a node again; it copies its keys from the others
+    Start(Target),
+    /// Freeze a node; its connections stay open, and get no answer
+    Pause(Target),
+    /// Let a paused node run on
+    Resume(Target),
+    /// Cut a node off from the other nodes of its cluster; clients still reach it
+    Isolate(Target),
+    /// Connect an isolated node again
+    Heal(Target),
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Target {
+    /// The node's number, from 0
+    node: usize,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Action {
+    Stop,
+    Kill,
+    Start,
+    Pause,
+    Resume,
+    Isolate,
+    Heal,
+}
+
+const ACTIONS: [(&str, Action); 7] = [
+    ("stop", Action::Stop),
+    ("kill", Action::Kill),
+    ("start", Action::Start),
+    ("pause", Action::Pause),
+    ("resume", Action::Resume),
+    ("isolate", Action::Isolate),
+    ("heal", Action::Heal),
+];
+
+pub(super) struct Order {
+    pub(super) node: usize,
+    pub(super) action: Action,
+    pub(super) done: oneshot::Sender<anyhow::Result<()>>,
+}
+
+impl Fault {
+    /// Returns once the cluster on this machine has carried it out.
+    pub(super) async fn send(&self) -> anyhow::Result<()> {
+        let (action, Target { node }) = match self {
+            Self::Stop(target) => ("stop", target),
+            Self::Kill(target) => ("kill", target),
+            Self::Start(target) => ("start", target),
+            Self::Pause(target) => ("pause", target),
+            Self::Resume(target) => ("resume", target),
+            Self::Isolate(target) => ("isolate", target),
+            Self::Heal(target) => ("heal", target),
+        };
+        let request =
+            Request::post(format!("http://{ADDRESS}/nodes/{node}/{action}")).body(Full::default())?;
+        let answer = Http::new(None)?.request(request).await;
+        let (head, body) =
+            answer.with_context(|| format!("no `shoal dev` answers at {ADDRESS}"))?.into_parts();
+        let body = Limited::new(body, limits::HTTP_FETCH_BYTES).collect().await;
+        let text = body.map_err(anyhow::Error::from_boxed)?.to_bytes();
+        ensure!(head.status.is_success(), "{}", output::printable(text.trim_ascii_end()));
+        Ok(())
+    }
+}
+
+/// Takes orders until the process ends.
+pub(super) async fn listen() -> anyhow::Result<mpsc::Receiver<Order>> {
+    let listener =
+        TcpListener::bind(ADDRESS).await.with_context(|| format!("cannot listen for faults on {ADDRESS}"))?;
+    let (orders, received) = mpsc::channel(WAITING);
+    let router = Router::new().route("/nodes/{node}/{action}", post(order)).with_state(orders);
+    tokio::spawn(axum::serve(listener, router).into_future());
+    Ok(received)
+}
+
+async fn order(
+    State(orders): State<mpsc::Sender<Order>>,
+    Path((node, action)): Path<(usize, String)>,
+    headers: HeaderMap,
+) -> (StatusCode, String) {
+    // Any web page could otherwise have a browser send an order.
+    if headers.contains_key(header::ORIGIN) {
+        return (StatusCode::FORBIDDEN, "web pages cannot order faults\n".into());
+    }
+    let Some((_, action)) = ACTIONS.into_iter().find(|(name, _)| *name == action) else {
+        return (
+            StatusCode::NOT_FOUND,
+            format!("the actions are {}\n", ACTIONS.map(|(name, _)| name).join(", ")),
+        );
+    };
+    let (done, result) = oneshot::channel();
+    // An order that finds no room is dropped, and so is its answer.
+    drop(orders.try_send(Order { node, action, done }));
+    match result.await {
+        Ok(Ok(())) => (StatusCode::OK, String::new()),
+        Ok(Err(error)) => (StatusCode::CONFLICT, output::one_line(&error) + "\n"),
+        Err(_) => (StatusCode::SERVICE_UNAVAILABLE, "too many orders wait, or the cluster stops\n".into()),
+    }
+}

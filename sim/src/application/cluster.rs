@@ -1,0 +1,117 @@
+//! What a test can do with its cluster.
+
+use super::driver::Driver;
+use crate::fault::{FaultKind, Step, Weather};
+use shoal_client::{Client, ClientConfig, Key, Routing};
+use std::{ops::RangeInclusive, sync::Arc, time::Duration};
+
+/// The cluster of one seed. Clones are the same cluster. A method panics if it is given a node that does not exist.
+///
+/// Clients run on a machine of their own, which reaches both sides of a partition.
+#[derive(Clone)]
+pub struct SimCluster(pub(crate) Arc<Driver>);
+
+impl SimCluster {
+    /// The seed of this run, for the test's own random numbers.
+    #[must_use]
+    pub fn seed(&self) -> u64 {
+        self.0.seed()
+    }
+
+    /// A new client, which sends each call to an owner. It waits until a node answers.
+    pub async fn client(&self) -> Client {
+        self.client_with(ClientConfig::default()).await
+    }
+
+    /// The same with a configuration of your own.
+    pub async fn client_with(&self, config: ClientConfig) -> Client {
+        self.0.connect(None, config).await
+    }
+
+    /// A new client that sends every call to this node, as a Redis client would.
+    pub async fn client_of(&self, node: usize) -> Client {
+        self.0
+            .connect(Some(node), ClientConfig { routing: Routing::Contact, ..ClientConfig::default() })
+            .await
+    }
+
+    /// The nodes that keep a key. The first that lives leads its atomic operations.
+    #[must_use]
+    pub fn owners(&self, key: &Key) -> Vec<usize> {
+        self.0.owners(key)
+    }
+
+    /// Lets simulated time pass.
+    pub async fn sleep(&self, time: Duration) {
+        self.0.take(Step::Wait(time)).await;
+    }
+
+    /// Ends a node at once. It loses its keys and its hints.
+    pub async fn kill(&self, node: usize) {
+        self.0.begin(FaultKind::Restart, &[node], vec![Step::Kill(node)], vec![Step::Start(node)]).await;
+    }
+
+    /// Stops a node in order. It leaves a snapshot.
+    pub async fn stop(&self, node: usize) {
+        self.0.begin(FaultKind::Restart, &[node], vec![Step::Stop(node)], vec![Step::Start(node)]).await;
+    }
+
+    /// Starts a node that was killed or stopped. It is not ready at once.
+    pub async fn start(&self, node: usize) {
+        self.0.end(FaultKind::Restart, Some(node)).await;
+    }
+
+    /// Freezes a node. Its connections stay open, and get no answer.
+    pub async fn pause(&self, node: usize) {
+        self.0.begin(FaultKind::Pause, &[node], vec![Step::Pause(node)], vec![Step::Resume(node)]).await;
+    }
+
+    /// Lets a paused node run on.
+    pub async fn resume(&self, node: usize) {
+        self.0.end(FaultKind::Pause, Some(node)).await;
+    }
+
+    /// Cuts these nodes off from all others.
+    pub async fn partition(&self, nodes: &[usize]) {
+        let others = (0..self.0.size()).filter(|other| !nodes.contains(other));
+        let links =
+            others.flat_map(|other| nodes.iter().flat_map(move |node| [(*node, other), (other, *node)]));
+        let (cuts, mends) = links.map(|(from, to)| (Step::Cut { from, to }, Step::Mend { from, to })).unzip();
+        self.0.begin(FaultKind::Halves, nodes, cuts, mends).await;
+    }
+
+    /// Has every packet take so many milliseconds, also those of clients.
+    pub async fn delay(&self, millis: RangeInclusive<u64>) {
+        let calm = self.0.calm();
+        let slow = Weather { latency_min_ms: *millis.start(), latency_max_ms: *millis.end(), ..calm };
+        let nodes = Vec::from_iter(0..self.0.size());
+        self.0.begin(FaultKind::Latency, &nodes, vec![Step::Weather(slow)], vec![Step::Weather(calm)]).await;
+    }
+
+    /// Ends those partitions and delays.
+    pub async fn heal(&self) {
+        self.0.end(FaultKind::Halves, None).await;
+        self.0.end(FaultKind::Latency, None).await;
+    }
+
+    /// Sets a node's wall clock so many milliseconds ahead; a negative number sets it back.
+    pub async fn skew(&self, node: usize, ahead_ms: i64) {
+        let [set, undo] = [ahead_ms, 0].map(|ahead_ms| vec![Step::SetWall { node, ahead_ms }]);
+        self.0.begin(FaultKind::ClockSet, &[node], set, undo).await;
+    }
+
+    /// Ends all those faults and the drawn ones, and waits until every node is ready.
+    ///
+    /// # Panics
+    /// When they are not within a minute.
+    pub async fn recover(&self) {
+        if let Err(why) = self.0.recover().await {
+            panic!("{why}");
+        }
+    }
+
+    /// Takes any step of which Shoal's own scripts and faults are made, such as a one-way cut or a change of members. Nothing undoes it.
+    pub async fn apply(&self, step: Step) {
+        self.0.take(step).await;
+    }
+}

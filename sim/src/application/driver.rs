@@ -1,0 +1,205 @@
+//! Takes the steps of every run on its cluster, whether a test, a script or a drawn fault asks for them.
+
+use crate::{
+    cluster::set_weather,
+    content::KeyId,
+    fault::{FaultKind, Step, Weather},
+    history::Action,
+    journal::OpenIncident,
+    nemesis::settled,
+    workload::{self, Callers, World},
+};
+use futures::future::join_all;
+use madsim::task::JoinHandle;
+use parking_lot::Mutex;
+use rand::{RngExt as _, rngs::StdRng, seq::SliceRandom as _};
+use shoal_client::{Client, ClientConfig, Key};
+use shoal_membership::hooks;
+use std::{mem, time::Duration};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, timeout},
+};
+
+/// How long after the last fault every node must be ready again, and how long a client tries to connect.
+const LIMIT: Duration = Duration::from_secs(60);
+const CONNECT_PAUSE: Duration = Duration::from_millis(100);
+/// Atomic operations per key in a burst. Each one more doubles the orders that their judge tries.
+const ATOMIC_BURST: u16 = 6;
+/// The network once everything is healed.
+pub(crate) const PERFECT: Weather =
+    Weather { loss_percent: 0, latency_min_ms: 1, latency_max_ms: 3, spikes: false };
+
+/// No lock is held across an await.
+pub(crate) struct Driver {
+    pub(crate) world: World,
+    /// The clients of a script.
+    pub(crate) callers: Callers,
+    /// The tasks that inject faults, and what tells them to stop.
+    pub(crate) lanes: Mutex<Vec<JoinHandle<()>>>,
+    pub(crate) stop: watch::Sender<bool>,
+    /// The faults that a test has begun, each with the steps that undo it.
+    by_hand: Mutex<Vec<(OpenIncident, Vec<Step>)>>,
+    clients: Mutex<StdRng>,
+}
+
+impl Driver {
+    pub(crate) fn new(world: World) -> Self {
+        let (clients, stop) = (world.options.stream("application").into(), watch::Sender::new(false));
+        Self {
+            world,
+            callers: Callers::default(),
+            lanes: Mutex::default(),
+            stop,
+            by_hand: Mutex::default(),
+            clients,
+        }
+    }
+
+    pub(super) fn seed(&self) -> u64 {
+        self.world.options.seed
+    }
+
+    pub(super) fn size(&self) -> usize {
+        self.world.cluster.size()
+    }
+
+    pub(super) fn calm(&self) -> Weather {
+        self.world.options.weather
+    }
+
+    pub(super) fn owners(&self, key: &Key) -> Vec<usize> {
+        self.world.cluster.owners_of(key)
+    }
+
+    /// Connects to one node, or to any.
+    pub(super) async fn connect(&self, node: Option<usize>, config: ClientConfig) -> Client {
+        let nodes = self.checked(node.as_slice());
+        let mut nodes = if nodes.is_empty() { Vec::from_iter(0..self.size()) } else { nodes };
+        nodes.shuffle(&mut *self.clients.lock());
+        let addresses = Vec::from_iter(nodes.into_iter().map(|node| self.world.cluster.client_address(node)));
+        let seed = config.seed.unwrap_or_else(|| self.clients.lock().random());
+        let (config, began) = (ClientConfig { seed: Some(seed), ..config }, Instant::now());
+        loop {
+            match Client::connect(&addresses, config.clone()).await {
+                Ok(client) => return client,
+                Err(error) if began.elapsed() > LIMIT => {
+                    panic!("no client connects within {LIMIT:?}: {error}")
+                }
+                Err(_) => sleep(CONNECT_PAUSE).await,
+            }
+        }
+    }
+
+    pub(super) async fn take(&self, step: Step) {
+        self.take_on(KeyId(0), step).await;
+    }
+
+    /// Takes a step of a fault that is about `key`. Returns false if the nodes are not ready after it, or one has lost its snapshot.
+    pub(crate) async fn take_on(&self, key: KeyId, step: Step) -> bool {
+        let (world, cluster) = (&self.world, &self.world.cluster);
+        match step {
+            Step::Wait(time) => sleep(time).await,
+            Step::AwaitReady(limit) => return cluster.await_ready(limit).await,
+            Step::Stop(node) => return cluster.stop(node).await,
+            Step::AwaitCrash(limit) => {
+                if let Ok(node) = timeout(limit, hooks::crashed()).await {
+                    hooks::sometimes("crash point reached");
+                    tracing::info!(%node, "crash point reached");
+                }
+            }
+            Step::Leave(node) => cluster.change_members(None, Some(node)).await,
+            Step::BeginJoin(node) => cluster.begin_join(node, None).await,
+            Step::BeginReplace { node, old } => cluster.begin_join(node, Some(old)).await,
+            Step::Recover(node) => cluster.recover(node).await,
+            Step::Join(node) => cluster.change_members(Some(node), None).await,
+            Step::Replace { node, old } => cluster.change_members(Some(node), Some(old)).await,
+            Step::Call { client, via, call } => {
+                self.callers.begin(world, client, via, call).await;
+                self.callers.answered(client).await;
+            }
+            Step::BeginCall { client, via, call } => self.callers.begin(world, client, via, call).await,
+            Step::AwaitAnswer(client) => self.callers.answered(client).await,
+            Step::Burst(calls) => self.burst(calls, key),
+            Step::Write(via) => workload::press(world, via, key, Action::Write { ttl: None }),
+            Step::WriteBriefly(via, ttl) => {
+                workload::press(world, via, key, Action::Write { ttl: Some(ttl) })
+            }
+            Step::Persist(via) => workload::press(world, via, key, Action::Touch { ttl: None }),
+            Step::Read(via) => workload::press(world, via, key, Action::Read),
+            step => cluster.apply(step),
+        }
+        true
+    }
+
+    /// Begins a fault that lasts until the test ends it.
+    pub(super) async fn begin(&self, kind: FaultKind, nodes: &[usize], steps: Vec<Step>, undo: Vec<Step>) {
+        let incident = self.world.journal.begin_incident(kind, self.checked(nodes));
+        self.by_hand.lock().push((incident, undo));
+        for step in steps {
+            self.take(step).await;
+        }
+    }
+
+    /// Ends those of a kind, on one node or on all.
+    pub(super) async fn end(&self, kind: FaultKind, node: Option<usize>) {
+        self.checked(node.as_slice());
+        self.undo(|it| it.kind == kind && node.is_none_or(|node| it.nodes == [node])).await;
+    }
+
+    /// Ends every fault, and waits until the nodes are ready and linked.
+    pub(crate) async fn recover(&self) -> Result<(), String> {
+        self.stop.send_replace(true);
+        self.undo(|_| true).await;
+        self.await_lanes().await;
+        set_weather(PERFECT);
+        self.await_health().await
+    }
+
+    /// Waits until all faults that are drawn or scripted have ended, with their calls.
+    pub(crate) async fn await_lanes(&self) {
+        let lanes = mem::take(&mut *self.lanes.lock());
+        join_all(lanes).await;
+        workload::pressed(&self.world).await;
+    }
+
+    pub(crate) async fn await_health(&self) -> Result<(), String> {
+        let cluster = &self.world.cluster;
+        // The network is not perfect while the simulator still holds back packets, and the listeners that wait for them.
+        sleep(self.world.journal.aftermath(FaultKind::Spikes)).await;
+        if !cluster.await_ready(LIMIT).await {
+            return Err(format!("nodes {:?} are not ready {LIMIT:?} after the heal", cluster.unready()));
+        }
+        if !cluster.await_links(LIMIT).await {
+            return Err(format!("nodes {:?} lack streams to others {LIMIT:?} after that", cluster.apart()));
+        }
+        Ok(())
+    }
+
+    async fn undo(&self, is_meant: impl Fn(&OpenIncident) -> bool) {
+        let ended = Vec::from_iter(self.by_hand.lock().extract_if(.., |(incident, _)| is_meant(incident)));
+        for (incident, steps) in ended {
+            for step in steps {
+                self.take(step).await;
+            }
+            let journal = &self.world.journal;
+            journal.note(format!("end of {incident}"));
+            journal.end_incident(&incident, settled(incident.kind, incident.from, journal.now()));
+        }
+    }
+
+    fn burst(&self, calls: u16, first: KeyId) {
+        let (nodes, keys) = (self.size(), self.world.options.keys);
+        let calls = if self.world.hearsay.is_some() { calls.min(keys * ATOMIC_BURST) } else { calls };
+        for call in 0..calls {
+            let action = if call % 2 == 0 { Action::Write { ttl: None } } else { Action::Read };
+            workload::press(&self.world, usize::from(call) % nodes, KeyId((first.0 + call) % keys), action);
+        }
+    }
+
+    fn checked(&self, nodes: &[usize]) -> Vec<usize> {
+        let last = self.size() - 1;
+        nodes.iter().for_each(|node| assert!(*node <= last, "there is no node {node}: the last is {last}"));
+        nodes.to_vec()
+    }
+}

@@ -1,0 +1,132 @@
+//! Runs a user's own code against a simulated cluster.
+//!
+//! [`Simulation`] says what to run, `processes` gives each seed a process, and `seed` makes one run there. The code gets a
+//! [`SimCluster`], whose `driver` also takes the steps of Shoal's own scripts and drawn faults. `log` collects the timeline.
+
+mod cluster;
+#[cfg(madsim)]
+pub(crate) mod driver;
+#[cfg(not(madsim))]
+#[path = "no_driver.rs"]
+mod driver;
+#[cfg(madsim)]
+mod log;
+#[cfg(madsim)]
+mod processes;
+#[cfg(madsim)]
+pub(crate) mod seed;
+
+pub use cluster::SimCluster;
+
+use crate::fault::FaultKind;
+use std::{collections::BTreeSet, error::Error, ops::RangeInclusive, time::Duration};
+
+/// What a build without the simulator says.
+#[cfg(not(madsim))]
+pub(crate) const NEEDS_SIMULATOR: &str = r#"this build has no simulator. Put these lines into .cargo/config.toml:
+
+    [build]
+    rustflags = ["--cfg", "madsim"]
+
+If the variable RUSTFLAGS is set, cargo ignores them. Then add `--cfg madsim` to it."#;
+
+/// The most nodes that the simulated network has addresses for.
+const MOST_NODES: usize = 250;
+
+/// A test of your own code on real nodes, in simulated time. It needs a build with `--cfg madsim`.
+///
+/// ```no_run
+/// use shoal_client::{CallOptions, Consistency, Key, Value};
+///
+/// shoal_sim::Simulation::with_nodes(3).run(async |cluster| {
+///     let (client, options) = (cluster.client().await.with_consistency(Consistency::Quorum), CallOptions::default());
+///     client.set(Key::new("greeting")?, Value::new("hello")?, None, &options).await?;
+///     cluster.kill(0).await;
+///     assert!(client.get(Key::new("greeting")?, &options).await?.value.is_some());
+///     Ok(())
+/// });
+/// ```
+#[derive(Debug, Clone)]
+#[must_use = "nothing happens before `run`"]
+pub struct Simulation {
+    nodes: usize,
+    replicas: usize,
+    seeds: RangeInclusive<u64>,
+    faults: BTreeSet<FaultKind>,
+    is_judged: bool,
+    time_limit: Duration,
+}
+
+impl Simulation {
+    /// A cluster of so many nodes, numbered from 0, with the default settings. It runs the seeds 1 to 10, without faults.
+    pub fn with_nodes(nodes: usize) -> Self {
+        let (faults, time_limit) = (BTreeSet::new(), Duration::from_secs(600));
+        Self { nodes, replicas: nodes.min(3), seeds: 1..=10, faults, is_judged: false, time_limit }
+    }
+
+    /// With so many owners of each key.
+    pub fn replicas(self, replicas: usize) -> Self {
+        Self { replicas, ..self }
+    }
+
+    /// With these seeds, unless the variable `SHOAL_SEEDS` names others, such as `17` or `1..500`.
+    pub fn seeds(self, seeds: RangeInclusive<u64>) -> Self {
+        Self { seeds, ..self }
+    }
+
+    /// Has the seed draw faults of these kinds while the test runs. [`FaultKind::ALL`] has every kind. They need three nodes, and only
+    /// one node at a time loses its memory.
+    pub fn faults(self, kinds: impl IntoIterator<Item = FaultKind>) -> Self {
+        Self { faults: kinds.into_iter().collect(), ..self }
+    }
+
+    /// Adds Shoal's own [judges](crate::invariants). Their clients call on the keys `key-0` to `key-3` beside the test, and flush the
+    /// cluster after it. They need three nodes, and object if faults by hand take a majority away for long, or its memory.
+    pub fn judged(self) -> Self {
+        Self { is_judged: true, ..self }
+    }
+
+    /// Fails a seed after so much simulated time, instead of ten minutes.
+    pub fn time_limit(self, time_limit: Duration) -> Self {
+        Self { time_limit, ..self }
+    }
+
+    /// Runs `test` once for each seed, as soon as its cluster is ready. Call it on the thread of a `#[test]`, or of `main`.
+    ///
+    /// Each seed gets a process of its own, which runs this program again up to here. So seeds share nothing, and `test` cannot
+    /// change a variable outside it.
+    ///
+    /// # Panics
+    /// At the first seed in which `test` panics or returns an error, or a judge objects. The message has the command that repeats
+    /// the seed, and the file of its timeline.
+    #[track_caller]
+    pub fn run(self, test: impl AsyncFnOnce(SimCluster) -> Result<(), Box<dyn Error>> + Send + 'static) {
+        let Self { nodes, replicas, .. } = self;
+        assert!((1..=MOST_NODES).contains(&nodes), "a cluster has 1 to {MOST_NODES} nodes, not {nodes}");
+        assert!((1..=nodes.min(9)).contains(&replicas), "{nodes} nodes cannot keep {replicas} copies");
+        assert!(
+            nodes >= 3 || (self.faults.is_empty() && !self.is_judged),
+            "drawn faults and judges need three nodes"
+        );
+        assert!(
+            !self.seeds.is_empty() && !self.time_limit.is_zero(),
+            "a simulation needs a seed and some time"
+        );
+        #[cfg(madsim)]
+        processes::run(&self, test);
+        #[cfg(not(madsim))]
+        {
+            drop(test);
+            panic!("{NEEDS_SIMULATOR}");
+        }
+    }
+}
+
+#[cfg(all(test, not(madsim)))]
+mod tests {
+    #[test]
+    #[should_panic(expected = r#"rustflags = ["--cfg", "madsim"]"#)]
+    fn a_build_without_the_simulator_says_what_to_do() {
+        super::Simulation::with_nodes(3).run(async |_| Ok(()));
+    }
+}

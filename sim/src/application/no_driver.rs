@@ -1,0 +1,38 @@
+//! Stands in for the driver in a build without the simulator. Tests compile there, and no cluster ever exists.
+
+use crate::fault::{FaultKind, Step, Weather};
+use shoal_client::{Client, ClientConfig, Key};
+
+pub(crate) enum Driver {}
+
+impl Driver {
+    pub(super) fn seed(&self) -> u64 {
+        match *self {}
+    }
+
+    pub(super) fn size(&self) -> usize {
+        match *self {}
+    }
+
+    pub(super) fn calm(&self) -> Weather {
+        match *self {}
+    }
+
+    pub(super) fn owners(&self, _: &Key) -> Vec<usize> {
+        match *self {}
+    }
+
+    pub(super) async fn connect(&self, _: Option<usize>, _: ClientConfig) -> Client {
+        match *self {}
+    }
+
+    pub(super) async fn take(&self, _: Step) {}
+
+    pub(super) async fn begin(&self, _: FaultKind, _: &[usize], _: Vec<Step>, _: Vec<Step>) {}
+
+    pub(super) async fn end(&self, _: FaultKind, _: Option<usize>) {}
+
+    pub(super) async fn recover(&self) -> Result<(), String> {
+        match *self {}
+    }
+}

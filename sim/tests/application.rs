@@ -1,0 +1,127 @@
+//! Tests of other people's code, as they write them. `simulation.rs` builds these for the simulator, and runs them.
+#![cfg(madsim)]
+
+#[expect(unreachable_pub, reason = "it is the root of a crate")]
+#[path = "../examples/shop/src/lib.rs"]
+mod shop;
+
+use shoal_client::{CallOptions, Consistency, Key, Value};
+use shoal_sim::{Simulation, fault::FaultKind};
+use std::{collections::HashSet, env, fs, process::Command, time::Duration};
+
+#[test]
+fn writes_at_quorum_outlive_a_node() {
+    Simulation::with_nodes(3).run(async |cluster| {
+        let (client, options) =
+            (cluster.client().await.with_consistency(Consistency::Quorum), CallOptions::default());
+        for number in 0..50 {
+            client.set(Key::new(format!("order:{number}"))?, Value::new("paid")?, None, &options).await?;
+        }
+        cluster.kill(0).await;
+        for number in 0..50 {
+            assert!(client.get(Key::new(format!("order:{number}"))?, &options).await?.value.is_some());
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn faults_by_hand_take_effect_and_end() {
+    Simulation::with_nodes(4).run(async |cluster| {
+        let (key, options) = (Key::new("k")?, CallOptions::default());
+        let [one, other, third] = cluster.owners(&key)[..] else { panic!("a key has three owners") };
+        let (near, far) = (cluster.client_of(one).await, cluster.client_of(other).await);
+        let write = async |level, value: &'static str| {
+            near.with_consistency(level)
+                .set(key.clone(), Value::new(value).unwrap(), None, &options)
+                .await
+                .is_ok()
+        };
+        assert!(write(Consistency::All, "old").await);
+        cluster.partition(&[other]).await;
+        assert!(write(Consistency::Quorum, "new").await && !write(Consistency::All, "new").await);
+        assert_eq!(far.get(key.clone(), &options).await?.value, Some(Value::new("old")?));
+        cluster.pause(third).await;
+        assert!(!write(Consistency::Quorum, "new").await);
+        cluster.resume(third).await;
+        cluster.skew(one, -60_000).await;
+        cluster.stop(third).await;
+        cluster.start(third).await;
+        cluster.recover().await;
+        cluster.sleep(Duration::from_secs(30)).await;
+        assert_eq!(far.get(key.clone(), &options).await?.value, Some(Value::new("new")?));
+        cluster.delay(900..=950).await;
+        assert!(!write(Consistency::One, "late").await);
+        Ok(())
+    });
+}
+
+#[test]
+fn the_judges_pass_drawn_faults() {
+    Simulation::with_nodes(4).faults(FaultKind::ALL).judged().run(async |cluster| {
+        cluster.client().await.increment(Key::new("visits")?, 1, None, &CallOptions::default()).await.ok();
+        cluster.sleep(Duration::from_secs(10)).await;
+        Ok(())
+    });
+}
+
+#[test]
+#[should_panic(expected = "availability")]
+fn the_judges_object_to_a_cluster_without_a_majority() {
+    Simulation::with_nodes(3).judged().run(async |cluster| {
+        cluster.kill(0).await;
+        cluster.kill(1).await;
+        cluster.sleep(Duration::from_secs(30)).await;
+        Ok(())
+    });
+}
+
+#[test]
+#[should_panic(expected = "the second has run")]
+fn a_test_may_have_several_simulations() {
+    Simulation::with_nodes(1).run(async |_| Ok(()));
+    Simulation::with_nodes(1).run(async |_| Err("the second has run".into()));
+}
+
+#[test]
+#[should_panic(expected = "time limit exceeded")]
+fn a_test_that_hangs_fails() {
+    Simulation::with_nodes(1).time_limit(Duration::from_secs(20)).run(async |_| std::future::pending().await);
+}
+
+/// The next test runs it, too.
+#[test]
+#[should_panic(expected = "<b>wrong")]
+fn failing() {
+    Simulation::with_nodes(3).faults(FaultKind::ALL).run(async |cluster| {
+        let client = cluster.client().await;
+        for number in (0..30).collect::<HashSet<u32>>() {
+            client.get(Key::new(number.to_string())?, &CallOptions::default()).await.ok();
+            cluster.sleep(Duration::from_millis(200)).await;
+        }
+        tracing::info!(answer = 42, "the end");
+        panic!("<b>wrong");
+    });
+}
+
+#[test]
+fn a_failure_tells_how_to_repeat_it_byte_for_byte_and_leaves_a_timeline() {
+    let fail = |seed| {
+        let mut command = Command::new(env::current_exe().unwrap());
+        let output =
+            command.args(["--exact", "failing", "--nocapture"]).env("SHOAL_SEEDS", seed).output().unwrap();
+        let said = String::from_utf8(output.stderr).unwrap();
+        said[said.find(&format!("seed {seed} failed")).expect(&said)..].to_owned()
+    };
+    let said = fail("917");
+    let fact =
+        |said: &str, name| said.lines().find_map(|line| line.strip_prefix(name)).unwrap().trim().to_owned();
+    assert!(fact(&said, "replay:").starts_with("SHOAL_SEEDS=917 cargo test -p shoal-sim -- --exact failing"));
+    let page = fs::read_to_string(fact(&said, "timeline:")).unwrap();
+    for part in ["&lt;b&gt;wrong", "the end answer=42", "get 29: ", "class=\"fault\"", "application.rs"] {
+        assert!(page.contains(part), "{part}");
+    }
+    assert_eq!(said, fail("917"));
+    assert_eq!(page, fs::read_to_string(fact(&said, "timeline:")).unwrap());
+    assert_ne!(fact(&said, "trace:"), fact(&fail("918"), "trace:"));
+}
