@@ -190,7 +190,7 @@ http() {
     if [[ -z ${BARE:-} ]]; then BARE=$(benchmark bare); fi
     pin
     shoal 1
-    "${server[@]}" "$BARE" --resp "127.0.0.1:$REDIS" --grpc "127.0.0.1:$((REDIS + 1))" --http "127.0.0.1:$((REDIS + 2))" &
+    "${server[@]}" "$BARE" --http "127.0.0.1:$((REDIS + 2))" &
     started+=($!)
     curl -sf --retry 10 --retry-all-errors -o "$WORK/ready" "http://127.0.0.1:$((REDIS + 2))/cache/key"
     sides 1 $((REDIS + 2))
