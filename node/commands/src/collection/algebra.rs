@@ -8,8 +8,11 @@ use shoal_proto::types::{
     Collection, Element, Output,
     ValueType::{self, Set, SortedSet},
 };
-use std::collections::BTreeMap;
 
+/// One search in a set costs as much as walking past so many of its members.
+const SEARCH_COST: usize = 16;
+/// A set of more members is in the [order](Collection::order) of large ones. A result of up to so many is sorted by name.
+const SMALL: usize = 1_024;
 const KEYS: &str = "key [key ...]";
 const STORED: &str = "destination key [key ...]";
 const LIMITED: &str = "numkeys key [key ...] [LIMIT limit]";
@@ -134,23 +137,43 @@ impl Operands {
         let score = |member: Element<'_>, weight: f64| {
             or_zero(member.score.filter(|_| !counts).unwrap_or(1.0) * weight)
         };
-        let (mut result, aggregate) = (BTreeMap::<&[u8], f64>::new(), self.aggregate);
+        let (mut result, aggregate) = (Vec::new(), self.aggregate);
         let (united, filters) =
             self.weighted.split_at(if operator == Union { self.weighted.len() } else { 1 });
         for (set, weight) in united {
-            for member in workspace.gather(set.elements().iter())? {
-                let own = score(member, *weight);
-                result.entry(member.name).and_modify(|all| *all = aggregate(*all, own)).or_insert(own);
-            }
+            let members = workspace.gather(set.elements().iter())?;
+            result.extend(
+                members.into_iter().map(|member| (Collection::order(member.name), score(member, *weight))),
+            );
         }
+        // Large sets are in this order already, so this only merges them.
+        result.sort_by_key(|(place, _)| *place);
+        result.dedup_by(|(place, own), (first, all)| {
+            if place == first {
+                *all = aggregate(*all, *own);
+            }
+            place == first
+        });
         for (set, weight) in filters {
             workspace.charge_elements(result.len())?;
-            result.retain(|name, all| {
-                let found = set.get(name).inspect(|member| *all = aggregate(*all, score(*member, *weight)));
+            let walks = (SMALL..SEARCH_COST * result.len()).contains(&set.elements().len());
+            let mut rest =
+                set.elements().iter().map(|member| (Collection::order(member.name), member)).peekable();
+            result.retain_mut(|(place, all)| {
+                let found = if walks {
+                    while rest.next_if(|(at, _)| at < place).is_some() {}
+                    rest.next_if(|(at, _)| at == place).map(|(_, member)| member)
+                } else {
+                    set.get(place.1)
+                };
+                let found = found.inspect(|member| *all = aggregate(*all, score(*member, *weight)));
                 found.is_some() == (operator == Intersection)
             });
         }
-        Ok(result.into_iter().map(|(name, score)| Element::scored(name, score)).collect())
+        if result.len() <= SMALL {
+            result.sort_unstable_by_key(|((_, name), _)| *name);
+        }
+        Ok(result.into_iter().map(|((_, name), score)| Element::scored(name, score)).collect())
     }
 }
 

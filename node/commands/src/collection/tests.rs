@@ -361,3 +361,20 @@ fn a_search_passes_a_list_beyond_the_work_of_one_operation() {
     let mut workspace = Workspace::new(&program.keys, UnixMillis(1), Tag::FIRST, cell);
     assert_eq!(call(&mut workspace, &program.arguments), Ok(Output::Integer(1)));
 }
+
+#[test]
+fn large_sets_combine_as_small_ones_do() {
+    let mut keys = keyspace();
+    for (key, step, count) in [("a", 2, 3_000), ("b", 3, 2_000), ("c", 600, 10)] {
+        let members = String::from_iter((0..count).map(|it| format!(" {step} m{}", it * step)));
+        keys.run(&program(&format!("ZADD {key}{members}")));
+    }
+    for (line, count, sixes) in [
+        ("ZUNIONSTORE c 3 a b c", 4_000, 990),
+        ("ZINTERSTORE c 2 a b", 1_000, 1_000),
+        ("ZDIFFSTORE c 2 a b", 2_000, 0),
+    ] {
+        assert_eq!(keys.run(&program(line)), Output::Integer(count), "{line}");
+        assert_eq!(keys.run(&program("ZCOUNT c 5 5")), Output::Integer(sixes), "{line}");
+    }
+}

@@ -76,6 +76,13 @@ impl Collection {
         collection
     }
 
+    /// What the elements of a hash, set or sorted set ascend by, unless they are few.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn order(name: &[u8]) -> (u64, &[u8]) {
+        order(name)
+    }
+
     /// Its type.
     #[must_use]
     pub fn value_type(&self) -> ValueType {
