@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # A program elsewhere that depends on the client and the node by a repository's address: checks that cargo finds them with all
-# they need. With `--build` also installs the command by that address, builds the program, and lets it talk to a node. That takes
-# three minutes, as some dependencies are built with other features than for the tests.
+# they need. With `--build` also installs the command by that address, builds the program, and lets it talk to a node. It runs the
+# tests of the shop in the same way. That takes ten minutes, as dependencies are built with other features than for the tests.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
@@ -32,7 +32,15 @@ cp -r .ci/elsewhere/src Cargo.lock "$FOLDER"
 
 (cd "$FOLDER" && cargo metadata --format-version 1 >metadata.json)
 grep -q '"name":"shoal-client"' "$FOLDER/metadata.json"
+# The example of docs/SIMULATION.md, as that page has it copied.
+cp -r sim/examples/shop "$FOLDER"
+sed -i "s|{ path = \"[^\"]*\" }|{ git = \"$ADDRESS\" }|" "$FOLDER/shop/Cargo.toml"
+cp Cargo.lock "$FOLDER/shop"
+(cd "$FOLDER/shop" && cargo metadata --format-version 1 >metadata.json)
+grep -q '"name":"shoal-sim"' "$FOLDER/shop/metadata.json"
 if [[ ${1:-} != --build ]]; then exit; fi
+
+(cd "$FOLDER/shop" && CARGO_TARGET_DIR=target cargo test)
 
 cargo install --locked --debug --git "$ADDRESS" --root "$FOLDER" shoal-node
 (cd "$FOLDER" && cargo build)

@@ -157,7 +157,7 @@ pub const MUTANTS: [Mutant; 131] = [
     mutant("keep_doubtful_pop"),
     mutant("undo_delivered_pop"),
     // A message arrives at most once, and a push wakes the clients of every node.
-    Mutant { name: "deliver_repeated_batch", seed: Workload::Queues.run(1) },
+    Mutant { name: "deliver_repeated_batch", seed: Workload::Queues.run(4) },
     Mutant { name: "wake_only_own_clients", seed: Workload::Queues.run(1) },
     // No region goes back behind what it has shown.
     mutant("late_copy_revives"),
