@@ -86,7 +86,7 @@ impl Dev {
         let frontends = [&FRONTENDS[..], if self.sentinel { &SENTINEL } else { &[] }].concat();
         let mut machines = self.machines(&frontends, directory.path(), threads).await?;
         try_join_all(machines.iter_mut().map(Machine::start)).await?;
-        let mut orders = control::listen().await?;
+        let mut orders = control::listen().await;
         print_nodes(self.nodes, self.regions, &frontends)?;
         let mut is_announced = false;
         let outcome = loop {

@@ -95,14 +95,15 @@ impl Fault {
     }
 }
 
-/// Takes orders until the process ends.
-pub(super) async fn listen() -> anyhow::Result<mpsc::Receiver<Order>> {
-    let listener =
-        TcpListener::bind(ADDRESS).await.with_context(|| format!("cannot listen for faults on {ADDRESS}"))?;
+/// Takes orders until the process ends. If another program has the port, the cluster runs without faults.
+pub(super) async fn listen() -> mpsc::Receiver<Order> {
     let (orders, received) = mpsc::channel(WAITING);
     let router = Router::new().route("/nodes/{node}/{action}", post(order)).with_state(orders);
-    tokio::spawn(axum::serve(listener, router).into_future());
-    Ok(received)
+    match TcpListener::bind(ADDRESS).await {
+        Ok(listener) => drop(tokio::spawn(axum::serve(listener, router).into_future())),
+        Err(error) => tracing::warn!(address = ADDRESS, %error, "cannot listen for faults"),
+    }
+    received
 }
 
 async fn order(
