@@ -20,8 +20,7 @@ from contextlib import ExitStack
 from statistics import median
 from typing import Any, NamedTuple
 
-from flash import Machine
-from scripts import Refusal, Reply, Server, Word, encode
+from harness import Connection, Machine, Refusal, Reply, Word, encode
 
 PIPELINE, FILL_PIPELINE, CONNECTIONS = 16, 256, 32
 # A command is listed if it costs more than so many times its class.
@@ -183,11 +182,11 @@ def first_item(reply: Reply) -> bytes | int | None:
 
 
 class Walk:
-    def __init__(self, nodes: Sequence[Server], port: int, keys: int) -> None:
+    def __init__(self, nodes: Sequence[Connection], port: int, keys: int) -> None:
         self.nodes, self.keys = nodes, keys
-        self.clients = [Server(nodes[0].process, port) for _ in range(CONNECTIONS)]
+        self.clients = [Connection(nodes[0].process, port) for _ in range(CONNECTIONS)]
         # At ALL, so that the node which is asked has every fixture.
-        self.filler = Server(nodes[0].process, port)
+        self.filler = Connection(nodes[0].process, port)
         self.filler.ask("CL", "ALL")
         for script in READ_SCRIPT, EDIT_SCRIPT:
             self.filler.ask("SCRIPT", "LOAD", script)
@@ -230,7 +229,7 @@ def pipelines(requests: Sequence[bytes], length: int) -> list[bytes]:
     return [b"".join(requests[start : start + length]) for start in range(0, len(requests), length)]
 
 
-def exchange(clients: Sequence[Server], sent: Sequence[bytes], length: int) -> list[Reply]:
+def exchange(clients: Sequence[Connection], sent: Sequence[bytes], length: int) -> list[Reply]:
     """Sends pipelines of `length` commands, one on each connection at a time. An error raises `Refusal`."""
     replies: list[Reply] = []
     for start in range(0, len(sent), len(clients)):
@@ -263,7 +262,7 @@ def main() -> None:
     with ExitStack() as stack:
         machine = Machine(stack)
         started = [machine.alone(0, 0)] if arguments.nodes == 1 else machine.three(0)
-        nodes = [Server(node.process, node.port) for node in started]
+        nodes = [Connection(node.process, node.port) for node in started]
         samples = samples_of(set(commands_on_keys(nodes[0].ask("COMMAND"))))
         if unknown := set(arguments.commands) - samples.keys():
             sys.exit("; ".join(f"{name} has no sample: {LEFT_OUT.get(name, 'it is no command on keys')}" for name in sorted(unknown)))

@@ -15,8 +15,7 @@ import os
 import subprocess
 from contextlib import ExitStack
 
-from flash import TURNS, Machine, Server, spread
-from scripts import thread_times
+from harness import TURNS, Machine, Server, spread, thread_times
 
 THREADS = int(os.environ.get("THREADS", "8"))
 KEYS, REQUESTS, CONNECTIONS = 100_000, 100_000, 32

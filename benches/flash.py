@@ -25,25 +25,27 @@ import random
 import socket
 import subprocess
 import sys
-import tempfile
 import threading
 import time
-import urllib.request
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 from statistics import median
 
-SHOAL = os.environ.get("SHOAL", "target/dist/shoal")
-TRAFFIC = os.environ.get("TRAFFIC", "target/dist/shoal-traffic")
-MEMCACHED = os.environ.get("MEMCACHED", "memcached")
-TURNS = int(os.environ.get("TURNS", "7"))
-MIB, MEMORY_MIB, VALUE_BYTES = 1 << 20, 256, 4096
+from harness import (
+    FILL_RATE,
+    MEMORY_MIB,
+    MIB,
+    TURNS,
+    VALUE_BYTES,
+    Machine,
+    Server,
+    spread,
+)
+
 # Values that fill the memory once, and so few that they stay there.
 FULL, HOT = MEMORY_MIB * MIB // VALUE_BYTES, 5_000
-# No request waits for flash, so a fill must not outrun the device.
-FILL_RATE = int(os.environ.get("FILL_RATE", "15000"))
 
 Command = Sequence[bytes]
 
@@ -68,103 +70,6 @@ class Client:
         if line[:1] != b"+":
             sys.exit(f"the node said {line!r}")
         return line[1:-2]
-
-
-class Server:
-    def __init__(self, stack: ExitStack, port: int, command: list[str], log: Path | None) -> None:
-        self.port, self.command, self.log = port, command, log
-        self.start()
-        stack.callback(lambda: self.stop(kill=True))
-
-    def start(self) -> None:
-        self.process = subprocess.Popen(self.command, env={**os.environ, "SHOAL_SECRET": "a secret of this benchmark"})
-
-    def stop(self, kill: bool = False) -> None:
-        (self.process.kill if kill else self.process.terminate)()
-        self.process.wait()
-
-    def get(self, path: str) -> str:
-        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        with opener.open(f"http://127.0.0.1:{self.port + 1}{path}") as answer:
-            return str(answer.read().decode())
-
-    def ready(self) -> "Server":
-        while self.process.poll() is None:
-            try:
-                self.get("/health/ready")
-                return self
-            except OSError:
-                time.sleep(0.1)
-        sys.exit(f"the node on port {self.port} has ended")
-
-    def metric(self, name: str) -> float:
-        lines = (line.rsplit(" ", 1) for line in self.get("/metrics").splitlines())
-        return next(float(number) for series, number in lines if series.removeprefix("shoal_") == name)
-
-    def resident_mib(self) -> int:
-        return int(Path(f"/proc/{self.process.pid}/status").read_text().split("VmHWM:")[1].split()[0]) >> 10
-
-    def traffic(self, keys: int, *options: object) -> list[str]:
-        """The generator's command. It fails at a miss."""
-        mix = ["--memcached"] if self.command[0] == MEMCACHED else []
-        mix += ["--misses=0", "--writes=0", f"--value-size={VALUE_BYTES}", f"--keys={keys}"]
-        return [TRAFFIC, f"--ports={self.port}", f"--pids={self.process.pid}", *mix, *map(str, options)]
-
-    def turn(self, keys: int, *options: object) -> list[float]:
-        return [float(field) for field in subprocess.check_output(self.traffic(keys, *options)).split()]
-
-    def fill(self, keys: int, *options: object, rate: int = FILL_RATE) -> None:
-        self.turn(keys, "--fill", f"--rate={rate}", "--connections=1", "--pipeline=16", *options)
-        if self.log and self.command[0] == SHOAL and (refused := self.metric("flash_refused_total")):
-            sys.exit(f"the disk fell behind the fill, and {refused:.0f} values were evicted: lower FILL_RATE")
-
-    def forget_pages(self) -> None:
-        """Drops the log from the page cache, so that reads reach the device."""
-        if self.log:
-            with self.log.open("rb") as file:
-                os.fsync(file)
-                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-
-    def remember_pages(self) -> None:
-        """Reads the log into the page cache, which a host may have trimmed."""
-        if self.log:
-            with self.log.open("rb", buffering=0) as file:
-                block = bytearray(MIB)
-                while file.readinto(block):
-                    pass
-
-
-class Machine:
-    """Starts servers, and ends them."""
-
-    def __init__(self, stack: ExitStack) -> None:
-        self.stack, self.directory = stack, Path(stack.enter_context(tempfile.TemporaryDirectory()))
-
-    def node(self, number: int, flash_mib: int, *flags: str, memory_mib: int = MEMORY_MIB, threads: int = 1) -> Server:
-        port, home = 17379 + 10 * number, self.directory / str(number)
-        # Fails if the port is taken: whoever listens there must not get the load.
-        socket.create_server(("127.0.0.1", port)).close()
-        command = [SHOAL, "serve", f"--threads={threads}", "--log=warn", f"--state-dir={home}", f"--max-memory={memory_mib}MiB"]
-        command += [f"--{name}=127.0.0.1:{port + n}" for n, name in enumerate(["resp", "http", "grpc", "gossip"])]
-        command += [f"--flash-dir={home}", f"--flash-size={flash_mib}MiB"] if flash_mib else []
-        return Server(self.stack, port, [*command, *flags], home / "node.flash" if flash_mib else None)
-
-    def alone(self, number: int, flash_mib: int, *flags: str, memory_mib: int = MEMORY_MIB) -> Server:
-        return self.node(number, flash_mib, "--bootstrap", "--replicas=1", *flags, memory_mib=memory_mib).ready()
-
-    def three(self, flash_mib: int, first: int = 0, threads: int = 1) -> list[Server]:
-        numbers = range(first, first + 3)
-        seeds = "--seed=" + ",".join(f"127.0.0.1:{17382 + 10 * n}" for n in numbers)
-        nodes = [self.node(n, flash_mib, seeds, f"--snapshot-dir={self.directory / str(n)}", threads=threads) for n in numbers]
-        return [node.ready() for node in nodes]
-
-    def memcached(self, flash_mib: int) -> Server:
-        log = self.directory / "extstore"
-        options = f"ext_path={log}:{flash_mib}m,ext_threads=4,ext_max_sleep=5000,slab_automove_freeratio=0.1"
-        command = [MEMCACHED, "-l", "127.0.0.1", "-p", "17479", "-t", "1", "-m", str(MEMORY_MIB), "-o", options]
-        server = Server(self.stack, 17479, command + (["-u", "root"] if os.getuid() == 0 else []), log)
-        time.sleep(2)
-        return server
 
 
 def key(number: int) -> bytes:
@@ -198,11 +103,6 @@ def top_up(peer: Server, keys: int) -> None:
                 for number in [n for n in some if replies.readline() == b"EN\r\n"]:
                     connection.sendall(b"ms %s %d\r\n%s\r\n" % (key(number), VALUE_BYTES, value(number)))
                     written += len(replies.readline())
-
-
-def spread(numbers: Iterable[float]) -> str:
-    ordered = sorted(numbers)
-    return f"{median(ordered):.2f} ({ordered[0]:.2f} to {ordered[-1]:.2f})"
 
 
 def in_turns(what: str, ours: Callable[[], float], theirs: Callable[[], float], turns: int = TURNS) -> None:

@@ -19,8 +19,7 @@ from statistics import median
 from typing import Any
 
 from commands import VALUE, Sample, commands_on_keys, lines, samples_of
-from flash import Machine
-from scripts import Refusal, Server, Word, free_port, started
+from harness import Connection, Machine, Refusal, Word, free_port, seeds, started
 
 NODES, SIZES, TURNS, BOUND = 5, (10_000, 100_000), 3, 3
 # Elements in one command that fills a key, and the bytes of a string that stand for one element.
@@ -56,7 +55,7 @@ def can_grow(sample: Sample) -> bool:
 class Side:
     """Servers, the connection that is measured, and one that prepares its keys."""
 
-    def __init__(self, servers: Sequence[Server], client: Server, filler: Server, templates: set[str]) -> None:
+    def __init__(self, servers: Sequence[Connection], client: Connection, filler: Connection, templates: set[str]) -> None:
         self.servers, self.client, self.filler, self.templates = servers, client, filler, templates
 
     def words(self, line: str, prefix: str) -> list[Word]:
@@ -94,10 +93,9 @@ class Side:
 
 def shoal_sides(machine: Machine) -> list[Side]:
     """Through the leader, and through a node that is no owner."""
-    seeds = "--seed=" + ",".join(f"127.0.0.1:{17382 + 10 * number}" for number in range(NODES))
-    running = [machine.node(number, 0, seeds, "--request-timeout=20s", memory_mib=2048) for number in range(NODES)]
-    nodes = {node.ready().port: Server(node.process, node.port) for node in running}
-    filler = Server(running[0].process, running[0].port)
+    running = [machine.node(number, 0, seeds(range(NODES)), "--request-timeout=20s", memory_mib=2048) for number in range(NODES)]
+    nodes = {node.ready().port: Connection(node.process, node.port) for node in running}
+    filler = Connection(running[0].process, running[0].port)
     filler.ask("CL", "ALL")
     slot: Any = filler.ask("CLUSTER", "KEYSLOT", TAG)
     ranges: Any = filler.ask("CLUSTER", "SLOTS")

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Takes the pictures of the cluster page, light and dark: six real nodes in three zones under load, one of them killed
-# while the page watches. Needs cargo, perl, Redis' tools and Chromium; the last two are installed where apt-get is.
+# while the page watches. Needs cargo, Python, Redis' tools and Chromium; the last two are installed where apt-get is.
 set -euo pipefail
 cd "$(dirname "$(realpath "${BASH_SOURCE[0]}")")/.."
 
@@ -31,7 +31,8 @@ readonly HOT=(session:eu-west:4711 4 cart/1093/items 2 größe 1 'price:{eur}:88
 make_load() {
     local i nodes
     IFS=, read -ra nodes <<<"$(addresses 0)"
-    perl -e 'srand 7; print pack("V", int(60000 * rand() ** 3)) for 1..400000' >"$WORK/trace"
+    python3 -c 'import array, random, sys; random.seed(7)
+array.array("I", (int(60000 * random.random() ** 3) for _ in range(400000))).tofile(sys.stdout.buffer)' >"$WORK/trace"
     # The last node is the one to die, and its clients with it.
     again replay "$(IFS=,; echo "${nodes[*]:0:NODES-1}")" 8 &
     started+=($!)

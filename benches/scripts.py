@@ -10,23 +10,21 @@ For a build without optimization, set REQUEST_TIMEOUT=100s and RUNS=1: that chec
 
 import os
 import re
-import socket
-import subprocess
 import sys
 import tempfile
-import time
 import uuid
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
+
+from harness import Connection, Refusal, Reply, Word, free_port, started
 
 SHOAL = os.environ.get("SHOAL", "target/release/shoal")
 RUNS = int(os.environ.get("RUNS", "3"))
 KEY = "{scripts}key"
 
-Word = str | int | bytes
-Reply = int | bytes | None | list["Reply"]
+
 
 
 class Workload(NamedTuple):
@@ -135,104 +133,32 @@ WORKLOADS = [
 ]  # fmt: skip
 
 
-class Refusal(Exception):
-    pass
+def fill(server: Connection, data: str, size: int) -> None:
+    server.ask("DEL", KEY)
+    if data == "text":
+        server.ask("SET", KEY, (b"the quick fox 1234 jumps " * 50_000)[: 1 << 20])
+    elif data:
+        ids = [(i, str(uuid.uuid5(uuid.NAMESPACE_OID, str(i)))) for i in range(size)]
+        commands: dict[str, tuple[str, list[Word]]] = {
+            "list": ("RPUSH", [name for _, name in ids]),
+            "hash": ("HSET", [word for i, name in ids for word in (name, i)]),
+            "sorted set": ("ZADD", [word for i, name in ids for word in (i, name)]),
+        }
+        command, words = commands[data]
+        for start in range(0, len(words), 10_000):
+            server.ask(command, KEY, *words[start : start + 10_000])
 
 
-def encode(words: Sequence[Word]) -> bytes:
-    parts = [word if isinstance(word, bytes) else str(word).encode() for word in words]
-    return b"*%d\r\n" % len(parts) + b"".join(b"$%d\r\n%s\r\n" % (len(it), it) for it in parts)
-
-
-def thread_times(pid: int) -> dict[str, int]:
-    """The nanoseconds of processor time of each thread."""
-    times = {}
-    for thread in Path(f"/proc/{pid}/task").iterdir():
-        # A thread may end meanwhile.
-        with suppress(FileNotFoundError, ProcessLookupError):
-            times[thread.name] = int((thread / "schedstat").read_text().split()[0])
-    return times
-
-
-class Server:
-    def __init__(self, process: subprocess.Popen[bytes], port: int) -> None:
-        self.process = process
-        self.stream = socket.create_connection(("127.0.0.1", port)).makefile("rwb")
-
-    def ask(self, *words: Word) -> Reply:
-        self.stream.write(encode(words))
-        self.stream.flush()
-        return self.reply()
-
-    def reply(self) -> Reply:
-        line = self.stream.readline().rstrip()
-        match line[:1], line[1:]:
-            case b"$", length:
-                return None if length == b"-1" else self.stream.read(int(length) + 2)[:-2]
-            case b"*", count:
-                return [self.reply() for _ in range(int(count))]
-            case b":", number:
-                return int(number)
-            case b"+", status:
-                return status
-        raise Refusal(line.decode())
-
-    def milliseconds(self) -> float:
-        """The processor time of all its threads."""
-        return sum(thread_times(self.process.pid).values()) / 1e6
-
-    def fill(self, data: str, size: int) -> None:
-        self.ask("DEL", KEY)
-        if data == "text":
-            self.ask("SET", KEY, (b"the quick fox 1234 jumps " * 50_000)[: 1 << 20])
-        elif data:
-            ids = [(i, str(uuid.uuid5(uuid.NAMESPACE_OID, str(i)))) for i in range(size)]
-            commands: dict[str, tuple[str, list[Word]]] = {
-                "list": ("RPUSH", [name for _, name in ids]),
-                "hash": ("HSET", [word for i, name in ids for word in (name, i)]),
-                "sorted set": ("ZADD", [word for i, name in ids for word in (i, name)]),
-            }
-            command, words = commands[data]
-            for start in range(0, len(words), 10_000):
-                self.ask(command, KEY, *words[start : start + 10_000])
-
-    def run(self, workload: Workload) -> tuple[float, Reply]:
-        """The milliseconds and the answer."""
-        self.fill(workload.data, workload.size)
-        before = self.milliseconds()
-        answer = self.ask("EVAL", f"local k, n = KEYS[1], {workload.size} {workload.source}", 1, KEY)
-        return self.milliseconds() - before, answer
-
-
-def free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
+def run(server: Connection, workload: Workload) -> tuple[float, Reply]:
+    """The milliseconds and the answer."""
+    fill(server, workload.data, workload.size)
+    before = server.milliseconds()
+    answer = server.ask("EVAL", f"local k, n = KEYS[1], {workload.size} {workload.source}", 1, KEY)
+    return server.milliseconds() - before, answer
 
 
 @contextmanager
-def started(port: int, log: Path, *command: str) -> Iterator[Server]:
-    with log.open("ab") as output, subprocess.Popen(command, stdout=output, stderr=output) as process:
-        try:
-            yield connected(process, port)
-        finally:
-            process.kill()
-
-
-def connected(process: subprocess.Popen[bytes], port: int) -> Server:
-    deadline = time.monotonic() + 60
-    while process.poll() is None and time.monotonic() < deadline:
-        try:
-            server = Server(process, port)
-            server.ask("DEL", KEY)
-            return server
-        except (OSError, Refusal):
-            time.sleep(0.1)
-    sys.exit(f"{process.args!r} does not start")
-
-
-@contextmanager
-def servers(log: Path) -> Iterator[tuple[Server, Server]]:
+def servers(log: Path) -> Iterator[tuple[Connection, Connection]]:
     redis_port, ports = free_port(), {name: free_port() for name in ("resp", "http", "grpc", "gossip")}
     flags = [f"--{name}=127.0.0.1:{port}" for name, port in ports.items()]
     flags += ["--bootstrap", f"--state-dir={log.parent / 'state'}", "--log=warn,shoal_node::program=debug"]
@@ -246,9 +172,9 @@ def servers(log: Path) -> Iterator[tuple[Server, Server]]:
         yield redis, node
 
 
-def compare(workload: Workload, redis: Server, node: Server, log: Path) -> bool:
-    def quickest(server: Server) -> tuple[float, Reply]:
-        return min((server.run(workload) for _ in range(RUNS)), key=lambda run: run[0])
+def compare(workload: Workload, redis: Connection, node: Connection, log: Path) -> bool:
+    def quickest(server: Connection) -> tuple[float, Reply]:
+        return min((run(server, workload) for _ in range(RUNS)), key=lambda result: result[0])
 
     redis_milliseconds, expected = quickest(redis)
     print(f"{workload.name:24}{workload.size:>12,}{redis_milliseconds:>10.0f}", end="")

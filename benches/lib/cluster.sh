@@ -35,8 +35,7 @@ build() {
 # The program of a benchmark.
 benchmark() {
     cargo bench --locked -p shoal-benches --bench "$1" --no-run --message-format json 2>/dev/null |
-        NAME=$1 perl -MJSON::PP -ne 'my $m = decode_json($_);
-            print $m->{executable} if ($m->{target}{name} // "") eq $ENV{NAME} && $m->{executable}'
+        sed -n 's/.*"executable":"\([^"]*\/deps\/'"$1"'-[^"]*\)".*/\1/p'
 }
 
 port() {

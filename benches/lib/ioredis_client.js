@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-// An open loop of ioredis in cluster mode, for benches/failover.sh. It reports its start on standard error. In the end it prints JSON:
+// An open loop of ioredis in cluster mode, for benches/failover.py. It reports its start on standard error. In the end it prints JSON:
 // counts, and the longest wait for each tenth of a second in which requests were due. IOREDIS may hold the cluster's options as JSON.
 'use strict';
 
