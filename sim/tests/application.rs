@@ -108,8 +108,9 @@ fn failing() {
 fn a_failure_tells_how_to_repeat_it_byte_for_byte_and_leaves_a_timeline() {
     let fail = |seed| {
         let mut command = Command::new(env::current_exe().unwrap());
-        let output =
-            command.args(["--exact", "failing", "--nocapture"]).env("SHOAL_SEEDS", seed).output().unwrap();
+        // A backtrace names its thread, whose id differs.
+        command.args(["--exact", "failing", "--nocapture"]).env("RUST_BACKTRACE", "0");
+        let output = command.env("SHOAL_SEEDS", seed).output().unwrap();
         let said = String::from_utf8(output.stderr).unwrap();
         said[said.find(&format!("seed {seed} failed")).expect(&said)..].to_owned()
     };

@@ -757,7 +757,9 @@ impl Shard {
                 let Some((at, hash)) = self.victim(for_policy, excess, done == 1) else {
                     break;
                 };
-                if !self.reprieve(at) && !self.spill(at, hash) {
+                // After one lap, the policy has no other victim to offer.
+                let stays = done as u64 <= self.entries.in_memory().count && self.reprieve(at);
+                if !stays && !self.spill(at, hash) {
                     self.evict_for(need, at, hash);
                 }
             }
