@@ -50,7 +50,7 @@ const WORKLOADS: [(Workload, &str, Range<u64>); 8] = [
 pub struct Features {
     /// What its clients do.
     pub workload: Workload,
-    /// Its nodes have little memory, and [flash](crate::flash).
+    /// Its nodes have little memory, and [flash].
     pub flash: bool,
 }
 
