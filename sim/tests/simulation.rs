@@ -12,7 +12,7 @@ use std::{env, fs, ops::Range};
 /// How many seeds are run unless `SHOAL_SIM_SEEDS` says otherwise.
 const SEEDS: u64 = 32;
 /// Seeds that met the rarer situations when they were last looked for, by `cargo sim run --seeds 1..500`.
-const RARE: &[u64] = &[48, 64, 68, 78, Full.run(25)];
+const RARE: &[u64] = &[48, 64, 68, 78, Full.run(25), Queues.run(35)];
 /// Runs with atomic operations, which are a quarter as long.
 const ATOMIC_SEEDS: u64 = 16;
 /// Runs with hot keys and near caches.
