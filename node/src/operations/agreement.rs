@@ -1,5 +1,6 @@
 //! Has the members agree on a changed ring record and adopt it.
 
+use super::waiting::WaitingChanges;
 use crate::{
     limits, mutant,
     replica::Replicas,
@@ -22,6 +23,7 @@ pub(super) struct Agreement {
     pub(super) cluster: Arc<Cluster>,
     pub(super) replicas: Replicas,
     pub(super) ring: Arc<RingEditor>,
+    pub(super) waiting: Arc<WaitingChanges>,
 }
 
 impl Agreement {
@@ -38,42 +40,69 @@ impl Agreement {
     /// record, and how many have.
     pub(super) async fn change_settings(
         &self,
-        record: &RingRecord,
-        changed: impl Fn(&Settings) -> Result<Settings, InvalidNamespace>,
+        known: &RingRecord,
+        changed: impl Fn(&Settings) -> Result<Settings, CoordinatorError>,
         deadline: Instant,
     ) -> Result<(Arc<RingRecord>, u32), CoordinatorError> {
-        let invalid = |error: InvalidNamespace| CoordinatorError::Invalid(error.to_string());
-        changed(record.settings()).map_err(invalid)?;
+        let record = self.agree(known, changed, deadline).await?;
+        if mutant::active("flush_unadopted") {
+            return Ok((record, 1));
+        }
+        self.spread(known, record, deadline).await
+    }
+
+    /// [`Self::change_settings`] for a change that an earlier request may take into its election.
+    pub(super) async fn share_election(
+        &self,
+        known: &RingRecord,
+        changed: impl Fn(&Settings) -> Result<Settings, CoordinatorError> + Send + Sync + 'static,
+        deadline: Instant,
+    ) -> Result<(Arc<RingRecord>, u32), CoordinatorError> {
+        let change = self.waiting.add(changed);
+        let record = match self.agree(known, &change.apply, deadline).await {
+            Err(CoordinatorError::Unfinished { maybe: false, .. }) if change.was_proposed() => {
+                Err(unfinished("not agreed in time: the change was proposed together with another".into()))
+            }
+            agreed => agreed,
+        };
+        // Later elections must not repeat it.
+        drop(change);
+        self.spread(known, record?, deadline).await
+    }
+
+    /// Has the members agree on the `changed` settings, and on the changes that wait.
+    async fn agree(
+        &self,
+        known: &RingRecord,
+        changed: impl Fn(&Settings) -> Result<Settings, CoordinatorError>,
+        deadline: Instant,
+    ) -> Result<Arc<RingRecord>, CoordinatorError> {
+        changed(known.settings())?;
         let change = |record: &RingRecord| {
-            let settings =
-                changed(record.settings()).ok().filter(|settings| settings != record.settings())?;
-            Some(record.with_settings(settings))
+            let alone = changed(record.settings()).ok().filter(|settings| settings != record.settings())?;
+            // This change comes last as well, so that the election settles it.
+            Some(record.with_settings(changed(&self.waiting.apply(alone.clone())).unwrap_or(alone)))
         };
-        let (known, record) = (record, self.edit(change, deadline).await?);
+        let record = self.edit(change, deadline).await?;
         // Others may have taken the last room meanwhile.
-        changed(record.settings()).map_err(invalid)?;
-        let adopted = if mutant::active("flush_unadopted") {
-            1
-        } else {
-            self.adopted_since(known, &record, deadline).await?
-        };
-        Ok((record, adopted))
+        changed(record.settings())?;
+        Ok(record)
     }
 
     /// [`Self::adopted`] after an edit of the `known` record, which may have had nothing to change.
-    pub(super) async fn adopted_since(
+    async fn spread(
         &self,
         known: &RingRecord,
-        record: &Arc<RingRecord>,
+        record: Arc<RingRecord>,
         deadline: Instant,
-    ) -> Result<u32, CoordinatorError> {
-        match self.adopted(record, deadline).await {
+    ) -> Result<(Arc<RingRecord>, u32), CoordinatorError> {
+        match self.adopted(&record, deadline).await {
             Err(_) if record.number() == known.number() => {
                 let why =
                     "nothing was changed: it is so on this node already, but not all members confirm that";
                 Err(CoordinatorError::Unfinished { why: why.into(), maybe: false })
             }
-            adopted => adopted,
+            adopted => Ok((record, adopted?)),
         }
     }
 
@@ -118,6 +147,10 @@ pub(super) fn meets_every_quorum(record: &RingRecord, members: &BTreeSet<u16>) -
 /// How long the members may take to agree on a change and to adopt it.
 pub(super) fn patience(options: &RequestOptions) -> Duration {
     options.timeout.unwrap_or(limits::FLUSH_PATIENCE).min(limits::REQUEST_TIMEOUT)
+}
+
+pub(super) fn invalid(error: InvalidNamespace) -> CoordinatorError {
+    CoordinatorError::Invalid(error.to_string())
 }
 
 fn not_agreed(error: EditError) -> CoordinatorError {

@@ -11,13 +11,12 @@ use crate::{
     runtime_config::{MemorySettings, RuntimeConfig},
 };
 use bytes::Bytes;
-use parking_lot::Mutex;
 use shoal_proto::types::{
     COMPRESSION_OF_NAMESPACE, ClusterConfig, LevelsOf, MAX_NAMESPACES, MAX_PREFIX_BYTES, NamespaceLevels,
-    Quota, RingRecord,
+    Quota, RingRecord, Settings,
 };
-use std::{mem, sync::Arc};
-use tokio::{sync::oneshot, time::Instant};
+use std::sync::Arc;
+use tokio::time::Instant;
 
 /// Begins the name of a library among the settings of the ring record.
 pub(crate) const LIBRARY: &str = "library.";
@@ -45,16 +44,6 @@ pub(crate) enum ConfigChange {
 pub(crate) struct ConfigEditor {
     pub(super) agreement: Agreement,
     pub(crate) live: Arc<RuntimeConfig>,
-    pub(super) queue: Arc<Queue>,
-}
-
-type Agreed = Result<Arc<RingRecord>, CoordinatorError>;
-
-/// The changes that wait for this node's next election, one for each request at most. An election for each would take seconds.
-#[derive(Default)]
-pub(super) struct Queue {
-    waiting: Mutex<Vec<(ConfigChange, oneshot::Sender<Agreed>)>>,
-    turn: tokio::sync::Mutex<()>,
 }
 
 impl ConfigEditor {
@@ -64,57 +53,30 @@ impl ConfigEditor {
         change: &ConfigChange,
         options: &RequestOptions,
     ) -> Result<(Arc<RingRecord>, u32), CoordinatorError> {
-        let (agreement, deadline) = (&self.agreement, Instant::now() + patience(options));
-        let view = agreement.cluster.view();
+        let (deadline, view) = (Instant::now() + patience(options), self.agreement.cluster.view());
         let record = view.record().ok_or(CoordinatorError::NotReady)?;
-        if let Some(next) = change.successor(record)?
-            && matches!(change, ConfigChange::Setting(name, _) if MemorySettings::include(name))
-        {
-            self.check_room(record, &next, options).await?;
+        let is_of_memory = matches!(change, ConfigChange::Setting(name, _) if MemorySettings::include(name));
+        let (change, replicas) = (change.clone(), record.table().replicas());
+        let changed = move |settings: &Settings| change.checked(settings, replicas);
+        if is_of_memory {
+            self.check_room(record.settings(), &changed(record.settings())?, options).await?;
         }
-        let known = record;
-        let record = self.agree(change, deadline).await?;
-        // Another change may have taken the last room meanwhile.
-        change.successor(&record)?;
-        let adopted = agreement.adopted_since(known, &record, deadline).await?;
-        Ok((record, adopted))
+        self.agreement.share_election(record, changed, deadline).await
     }
 
-    /// Proposes `change` together with all that wait, unless an earlier request has taken it along.
-    async fn agree(&self, change: &ConfigChange, deadline: Instant) -> Agreed {
-        loop {
-            let (done, mut agreed) = oneshot::channel();
-            self.queue.waiting.lock().push((change.clone(), done));
-            let _turn = self.queue.turn.lock().await;
-            if agreed.is_empty() {
-                let mut batch = mem::take(&mut *self.queue.waiting.lock());
-                batch.retain(|(_, done)| !done.is_closed());
-                let all = |record: &RingRecord| {
-                    let old = record.settings().config().clone();
-                    let new = batch.iter().fold(old, |old, (it, _)| it.checked(record, &old).unwrap_or(old));
-                    with_config(record, new)
-                };
-                let result = self.agreement.edit(all, deadline).await;
-                batch.into_iter().for_each(|(_, done)| drop(done.send(result.clone())));
-            }
-            // There is no result if the request that took it along was cancelled.
-            if let Ok(result) = agreed.try_recv() {
-                return result;
-            }
-        }
-    }
-
-    /// Fails if the spared keys of a living member would not fit under the settings of `next`.
+    /// Fails if the spared keys of a living member would not fit under the `next` settings.
     async fn check_room(
         &self,
-        record: &RingRecord,
-        next: &RingRecord,
+        settings: &Settings,
+        next: &Settings,
         options: &RequestOptions,
     ) -> Result<(), CoordinatorError> {
+        if settings == next {
+            return Ok(());
+        }
         for (node, room) in self.agreement.replicas.rooms([], patience(options) / 4).await {
             let Some(room) = room else { continue };
-            let [now, then] =
-                [record, next].map(|record| room.own.under(&record.settings().config().settings));
+            let [now, then] = [settings, next].map(|it| room.own.under(&it.config().settings));
             let refused = |why| CoordinatorError::Invalid(format!("nothing was changed: {node} {why}"));
             now.check(then, &room.footprint).map_err(refused)?;
         }
@@ -123,22 +85,17 @@ impl ConfigEditor {
 }
 
 impl ConfigChange {
-    /// `None` if `record` has the change already.
-    fn successor(&self, record: &RingRecord) -> Result<Option<RingRecord>, CoordinatorError> {
-        Ok(with_config(record, self.checked(record, record.settings().config())?))
-    }
-
-    /// `old` with this change, if that is valid.
-    fn checked(&self, record: &RingRecord, old: &ClusterConfig) -> Result<ClusterConfig, CoordinatorError> {
-        let mut config = old.clone();
+    /// `settings` with this change, if that is valid where keys have so many `replicas`.
+    fn checked(&self, settings: &Settings, replicas: usize) -> Result<Settings, CoordinatorError> {
+        let (old, mut config) = (settings.config(), settings.config().clone());
         self.apply(&mut config);
         check_bounds(&config).map_err(CoordinatorError::Invalid)?;
         if matches!(self, Self::Setting(_, Some(_))) {
             let before = Vec::from_iter(default_levels(old));
             let mut new = default_levels(&config).filter(|levels| !before.contains(levels));
-            new.try_for_each(|levels| within_reach(record.table().replicas(), levels))?;
+            new.try_for_each(|levels| within_reach(replicas, levels))?;
         }
-        Ok(config)
+        Ok(settings.clone().with_config(config))
     }
 
     fn apply(&self, ClusterConfig { settings, users, quotas, .. }: &mut ClusterConfig) {
@@ -169,12 +126,6 @@ impl ConfigChange {
             }
         }
     }
-}
-
-/// `None` if `record` has it already.
-fn with_config(record: &RingRecord, config: ClusterConfig) -> Option<RingRecord> {
-    let settings = record.settings();
-    (config != *settings.config()).then(|| record.with_settings(settings.clone().with_config(config)))
 }
 
 /// The levels that the cluster sets for all requests that name none, and for those of users and databases.

@@ -17,8 +17,11 @@
 //!
 //! The record notes the flush of a database as that of its key prefix. The empty prefix stands for database 0 alone. Each flush
 //! gets a tag above all earlier ones, because owners sweep when the largest tag grows.
+//!
+//! Owners with the same record still agree. A node that adopts the record moves its clock past the flush, so later writes are
+//! kept. Of the flush tags that cover a key, the largest counts.
 
-use super::agreement::{Agreement, meets_every_quorum, patience, unfinished};
+use super::agreement::{Agreement, invalid, meets_every_quorum, patience, unfinished};
 use crate::{
     limits, mutant,
     replica::Replicas,
@@ -92,9 +95,9 @@ impl Keyspaces {
         let ticks = ticks.max(now.filter(|_| self.replicas.local.time.is_trusted()).unwrap_or(0));
         let tag = above(ticks)?;
         let is_above_all = meets_every_quorum(record, &heard);
-        let flushed = |settings: &Settings| match flush(settings, tag)? {
+        let flushed = |settings: &Settings| match flush(settings, tag).map_err(invalid)? {
             same if same == *settings => Ok(same),
-            _ => flush(settings, past_last_flush(settings, tag)),
+            _ => flush(settings, past_last_flush(settings, tag)).map_err(invalid),
         };
         let (record, adopted) = self.agreement.change_settings(record, flushed, deadline).await?;
         if !is_above_all {

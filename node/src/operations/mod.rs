@@ -17,6 +17,7 @@ mod recovery;
 mod scan;
 mod single_slot;
 mod slots;
+mod waiting;
 
 pub(crate) use config::{ConfigChange, ConfigEditor, LIBRARY};
 pub use explain::Explainer;
@@ -61,11 +62,12 @@ impl Operations {
         live: &Arc<RuntimeConfig>,
         owners_per_key: usize,
     ) -> Self {
-        let agreement = Agreement { cluster: cluster.clone(), replicas: replicas.clone(), ring };
+        let agreement =
+            Agreement { cluster: cluster.clone(), replicas: replicas.clone(), ring, waiting: Arc::default() };
         Self {
             members: Members::new(cluster.clone(), agreement.clone(), owners_per_key),
             namespaces: Namespaces::new(cluster.clone(), agreement.clone()),
-            config: ConfigEditor { agreement: agreement.clone(), live: live.clone(), queue: Arc::default() },
+            config: ConfigEditor { agreement: agreement.clone(), live: live.clone() },
             keyspaces: Keyspaces::new(cluster.clone(), replicas.clone(), agreement),
             scanner: Scanner::new(cluster.clone(), replicas.clone(), live.clone()),
             explainer: Explainer::new(cluster.clone(), replicas.clone()),

@@ -1,6 +1,6 @@
 //! Changes which levels requests are served at that name none, for keys that begin alike.
 
-use super::agreement::{Agreement, patience};
+use super::agreement::{Agreement, invalid, patience};
 use crate::request::{CoordinatorError, RequestOptions};
 use bytes::Bytes;
 use shoal_membership::Cluster;
@@ -46,8 +46,9 @@ impl Namespaces {
         let view = self.cluster.view();
         let record = view.record().ok_or(CoordinatorError::NotReady)?;
         within_reach(record.table().replicas(), levels)?;
-        let changed = |settings: &Settings| settings.with_levels(prefix, levels);
-        let (record, adopted) = self.agreement.change_settings(record, changed, deadline).await?;
+        let prefix = prefix.clone();
+        let changed = move |settings: &Settings| settings.with_levels(&prefix, levels).map_err(invalid);
+        let (record, adopted) = self.agreement.share_election(record, changed, deadline).await?;
         Ok(NamespaceReply { epoch: record.epoch(), adopted, members: record.members().len() as u32 })
     }
 }
