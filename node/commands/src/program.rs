@@ -83,11 +83,11 @@ impl Call {
         calls(self.command, self).any(|(command, arguments)| finds_keys(command, arguments))
     }
 
-    /// Whether it is a `KEYS` of too large a database for one round.
+    /// Whether it would hold up a round for too long, and has another way to run.
     #[must_use]
     #[inline]
-    pub fn lists_too_many(&self) -> bool {
-        let search = self.search.as_ref().filter(|_| self.command.is_some_and(|it| it.name == "KEYS"));
+    pub fn outgrows_round(&self) -> bool {
+        let search = self.search.as_ref().filter(|_| self.command.is_some_and(|it| it.has(WALKS)));
         search.is_some_and(|search| search.slot.size() > Some(limits::ROUND_LISTED_KEYS))
     }
 

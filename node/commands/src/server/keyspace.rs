@@ -19,7 +19,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command::node("KEYS", 2, Handler::Keys)
         .doc("pattern", "Returns all keys of the cluster that match, up to 250,000")
         .code(listing::keys)
-        .flags(KEYSPACE | DANGEROUS | READ_ONLY | COMPUTES | LISTS),
+        .flags(KEYSPACE | DANGEROUS | READ_ONLY | COMPUTES | LISTS | WALKS),
     Command::node("RANDOMKEY", 1, Handler::RandomKey)
         .doc("", "Returns a random key of the cluster")
         .flags(KEYSPACE | READ_ONLY),

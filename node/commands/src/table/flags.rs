@@ -122,6 +122,8 @@ flags! {
     PATTERNS,
     /// Answers with the field of a hash that follows its key, if there is one. An owner finds that without decoding the hash.
     FIELD,
+    /// Its code walks over all keys of a single-slot database, which its route can do beside the rounds.
+    WALKS,
 }
 
 /// Redis serves it while loading, and on a stale replica.

@@ -202,7 +202,7 @@ impl Draft<'_> {
         let Circumstances { must_be_brief, ref time_limit, .. } = self.circumstances;
         let must_be_brief = must_be_brief && program.is_slow();
         self.is_closed |= must_be_brief && time_limit.as_ref().is_some_and(|limit| limit.is_over());
-        if self.is_closed || program.lists_too_many() {
+        if self.is_closed || program.outgrows_round() {
             return Err(Misfit);
         }
         let fate = self.evidence.fate(program, *number);
