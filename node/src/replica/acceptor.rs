@@ -212,7 +212,11 @@ impl LocalReplica {
             return Ok(Vec::new());
         }
         let edits = accept.patches.iter().map(|patch| {
-            let is_base = |key, held: &Entry| patch.builds_on(key, held) || mutant::active("patch_any_base");
+            // Among several keys, only the hash tells whose base it is.
+            let told = keys(accept).all(|it| *it == patch.key).then_some(patch.base);
+            let is_base = |key, held: &Entry| {
+                patch.builds_on(key, version_of(held, told)) || mutant::active("patch_any_base")
+            };
             let base_at = |key| self.store.peek(accept.vnode, key, now).filter(|held| is_base(key, held));
             // The value may have been renamed.
             let base = base_at(&patch.key)
@@ -280,7 +284,7 @@ impl LocalReplica {
             };
             let (version, value, is_evicted) = match self.get(view, prepare.vnode, key, now) {
                 Ok(Found::Held(entry)) => {
-                    let version = entry.version();
+                    let version = version_of(&entry, *known);
                     let bytes = |value: &Value| if value.long().is_some() { 0 } else { value.size() };
                     (version, entry.into_value().filter(|value| takes(version, bytes(value))), false)
                 }
@@ -389,4 +393,28 @@ pub(super) fn oversized_last<'a>(
 /// Why a round stores `entry`: it is one of its edits, or a base.
 fn cause(entry: &Entry) -> Cause {
     if entry.rank().local_ballot().is_some() { Cause::User } else { Cause::Repair }
+}
+
+/// The version of `held`. A ballot has one edit of a key, so only the leader that has `told` of it reads a long string for its hash.
+fn version_of(held: &Entry, told: Option<Version>) -> Version {
+    let is_held =
+        |told: &Version| told.local_ballot().is_some() && held.rank() == Version { value_hash: 0, ..*told };
+    told.filter(is_held).unwrap_or_else(|| held.version())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_hash_of_the_same_edit_is_taken_on_trust() {
+        let (tag, value) =
+            (|number: u64| Tag::from_bits(number << 12 | 1).unwrap(), Value::new("v").unwrap());
+        let edit = |ballot| Entry::edit(tag(1), tag(ballot), Some((value.clone(), None)));
+        let told = |entry: &Entry| Version { value_hash: 7, ..entry.version() };
+        assert_eq!(version_of(&edit(2), Some(told(&edit(2)))), told(&edit(2)));
+        assert_eq!(version_of(&edit(2), Some(told(&edit(3)))), edit(2).version());
+        let plain = Entry::live(tag(1), 0, None, value.clone());
+        assert_eq!(version_of(&plain, Some(told(&plain))), plain.version());
+    }
 }

@@ -113,8 +113,8 @@ impl Patch {
     /// Whether it builds on what `key` has `held`.
     #[doc(hidden)]
     #[must_use]
-    pub fn builds_on(&self, key: &Key, held: &Entry) -> bool {
-        self.base == if *key == self.key { held.version() } else { held_by(key, held.version()) }
+    pub fn builds_on(&self, key: &Key, held: Version) -> bool {
+        self.base == if *key == self.key { held } else { held_by(key, held) }
     }
 
     /// The edit of the round of `ballot`; `None` if the patch does not fit `base`.

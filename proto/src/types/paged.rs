@@ -163,7 +163,7 @@ mod tests {
             prop_assert_eq!(old.value().cmp(&Some(&paged)), old_plain.value().cmp(&Some(&plain)));
             let patch = Patch::between(&Key::new("k").unwrap(), &old, &entry(&paged)).unwrap();
             for base in [&old, &old_plain] {
-                prop_assert!(patch.builds_on(&patch.key, base));
+                prop_assert!(patch.builds_on(&patch.key, base.version()));
                 prop_assert!(patch.apply(base, Tag::FIRST).unwrap().value().unwrap().as_bytes() == plain.as_bytes());
             }
         }

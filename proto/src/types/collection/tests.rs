@@ -173,7 +173,9 @@ fn the_patch_of_a_rename_builds_only_on_its_old_key() {
     assert_eq!(base.version(), alike.version());
     let patch = Patch::after_rename(&to, (&from, &base), &base).unwrap();
     assert!(
-        patch.builds_on(&from, &base) && !patch.builds_on(&to, &alike) && !patch.builds_on(&other, &alike)
+        patch.builds_on(&from, base.version())
+            && !patch.builds_on(&to, alike.version())
+            && !patch.builds_on(&other, alike.version())
     );
     assert_eq!(patch.apply(&base, Tag::FIRST), Some(base));
 }
