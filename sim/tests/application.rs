@@ -48,8 +48,11 @@ fn faults_by_hand_take_effect_and_end() {
         cluster.stop(third).await;
         cluster.start(third).await;
         cluster.recover().await;
-        cluster.sleep(Duration::from_secs(30)).await;
-        assert_eq!(far.get(key.clone(), &options).await?.value, Some(Value::new("new")?));
+        let mut tries = 0..300;
+        while far.get(key.clone(), &options).await.ok().and_then(|it| it.value) != Some(Value::new("new")?) {
+            assert!(tries.next().is_some(), "the write does not arrive");
+            cluster.sleep(Duration::from_millis(100)).await;
+        }
         cluster.delay(900..=950).await;
         assert!(!write(Consistency::One, "late").await);
         Ok(())

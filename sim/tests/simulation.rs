@@ -13,6 +13,8 @@ use std::{env, fs, ops::Range};
 const SEEDS: u64 = 32;
 /// Seeds that met the rarer situations when they were last looked for, by `cargo sim run --seeds 1..500`.
 const RARE: &[u64] = &[48, 64, 68, 78, Full.run(25), Queues.run(35)];
+/// Seeds in which messages waited for a link that had closed, or behind a batch that a silent stream had swallowed.
+const HELD_UP: [u64; 3] = [Queues.run(9), Queues.run(10), Queues.run(13)];
 /// Runs with atomic operations, which are a quarter as long.
 const ATOMIC_SEEDS: u64 = 16;
 /// Runs with hot keys and near caches.
@@ -56,7 +58,7 @@ fn clusters_keep_their_promises_under_faults() {
         (0..FLASH_RUNS).flat_map(|run| [Plain, Atomic].map(|it| it.with_flash(true).run(7 * run).unwrap()));
     batch.merge(plan.run_these(with_flash, &simulation, || {}));
     if wanted.is_none() {
-        batch.merge(plan.run_these(RARE.iter().copied(), &simulation, || {}));
+        batch.merge(plan.run_these(RARE.iter().copied().chain(HELD_UP), &simulation, || {}));
         let mut next = seeds + 1;
         while batch.is_good() && !batch.never_met().is_empty() && next <= SEEDS_MAX {
             let more = (next..next + MORE).filter(|seed| !RARE.contains(seed));

@@ -113,8 +113,6 @@ impl Run {
         sleep(AFTERMATH).await;
         self.audit_stream().await?;
         self.audit_jobs(redelivers).await?;
-        // A batch of messages that a fault has swallowed holds up the next for so long.
-        sleep(shoal_node::limits::PUBSUB_PATIENCE).await;
         self.check_promptness().await
     }
 

@@ -17,6 +17,8 @@ use tokio::{sync::oneshot, time::Instant};
 
 /// How often a batch looks whether its stream stands.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
+/// How long a batch waits for its answer on a stream that another has replaced.
+const GRACE: Duration = Duration::from_millis(500);
 
 impl Peers {
     /// The members that `view` does not yet believe alive, but a new stream shows to be.
@@ -30,20 +32,24 @@ impl Peers {
 
     /// Sends `batch` once, as soon as a stream stands. Returns false if subscribers on `target` may have missed it.
     pub(crate) async fn publish(&self, target: &NodeId, batch: MessageBatch) -> bool {
-        let (link, deadline) =
-            (self.link_for(target, batch.bytes()), Instant::now() + limits::PUBSUB_PATIENCE);
+        let deadline = Instant::now() + limits::PUBSUB_PATIENCE;
+        let link = self.standing_link(target, batch.bytes(), deadline).await;
         let earlier = self.peers.read().get(target).map(|peer| peer.links.changes_beside(&link));
         join_all(earlier.unwrap_or_default()).await;
-        await_stream(&link, deadline).await;
-        let (tell, told) = oneshot::channel();
+        let (is_small, (tell, told)) = (batch.bytes() <= limits::BULK_BYTES, oneshot::channel());
         let done = Done::new(move |outcome| drop(tell.send(outcome)));
         link.submit(ReplicaRequest { stamp: None, op: ReplicaOp::Publish(batch), deadline, done });
-        matches!(told.await, Ok(Ok(ReplicaAnswer::Accepted)))
+        tokio::select! {
+            biased;
+            outcome = told => matches!(outcome, Ok(Ok(ReplicaAnswer::Accepted))),
+            // A large batch may still be on its way.
+            () = await_replacement(&link), if is_small => false,
+        }
     }
 
     /// Waits until the bulk stream to `target` stands, at most for `timeout`.
     pub(crate) async fn await_bulk_stream(&self, target: &NodeId, timeout: Duration) {
-        await_stream(&self.link_for(target, usize::MAX), Instant::now() + timeout).await;
+        self.standing_link(target, usize::MAX, Instant::now() + timeout).await;
     }
 
     /// Makes a call to a member or a gateway. See [`Link::send_call`].
@@ -64,6 +70,19 @@ impl Peers {
         self.link_for(target, bytes).send_call(call, timeout)
     }
 
+    /// The link for so many `bytes`, once its stream stands or at the `deadline`.
+    async fn standing_link(&self, target: &NodeId, bytes: usize, deadline: Instant) -> Arc<Link> {
+        loop {
+            // A node that joins or leaves meanwhile gets other links.
+            let link = self.link_for(target, bytes);
+            if link.is_up() || Instant::now() >= deadline {
+                return link;
+            }
+            link.call();
+            tokio::time::sleep(LOOK_AGAIN).await;
+        }
+    }
+
     fn link_for(&self, target: &NodeId, bytes: usize) -> Arc<Link> {
         if let Some(Peer { links, .. }) = self.peers.read().get(target) {
             return if bytes > limits::BULK_BYTES { links.bulk.clone() } else { links.operations[0].clone() };
@@ -76,9 +95,12 @@ impl Peers {
     }
 }
 
-async fn await_stream(link: &Link, deadline: Instant) {
-    while !link.is_up() && Instant::now() < deadline {
+/// Ends once a later stream has stood for a while. The peer can be reached then, so the present stream has lost what it still owes.
+async fn await_replacement(link: &Link) {
+    let began = Instant::now();
+    while !link.age().is_some_and(|age| (GRACE..began.elapsed()).contains(&age)) {
+        tokio::time::sleep(GRACE).await;
+        // Only a silent stream is replaced.
         link.call();
-        tokio::time::sleep(LOOK_AGAIN).await;
     }
 }
