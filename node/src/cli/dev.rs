@@ -9,7 +9,7 @@ use super::{
 };
 use anyhow::anyhow;
 use clap::Args;
-use control::{Action, Fault, Order};
+use control::{Action, Order};
 use futures::future::{join_all, try_join_all};
 use machine::Machine;
 use rand::{TryRng as _, rngs::SysRng};
@@ -47,10 +47,12 @@ const LINK_POLL: Duration = Duration::from_millis(10);
 
 /// `shoal dev`.
 #[derive(Debug, Args)]
-#[command(args_conflicts_with_subcommands = true, disable_help_subcommand = true)]
 pub(crate) struct Dev {
-    #[command(subcommand)]
-    fault: Option<Fault>,
+    /// Starts no cluster, but orders a fault in the one that runs
+    #[arg(requires = "node", conflicts_with_all = ["nodes", "regions", "distance", "single_slot", "sentinel", "log"])]
+    action: Option<Action>,
+    /// The number of the node that gets the fault, from 0
+    node: Option<usize>,
     /// How many nodes to run; node i listens on the default ports + 100 i
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=32))]
     nodes: u16,
@@ -74,8 +76,8 @@ pub(crate) struct Dev {
 
 impl Dev {
     pub(crate) async fn run(self, threads: Option<NonZeroUsize>) -> anyhow::Result<ExitCode> {
-        if let Some(fault) = &self.fault {
-            return fault.send().await.map(|()| ExitCode::SUCCESS);
+        if let Some((action, node)) = self.action.zip(self.node) {
+            return action.send(node).await.map(|()| ExitCode::SUCCESS);
         }
         let (started, mut signals) = (Instant::now(), Signals::install()?);
         let set_log_level = run::start_logs(self.log.filter());

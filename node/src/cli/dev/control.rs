@@ -8,7 +8,7 @@ use axum::{
     http::{HeaderMap, Request, StatusCode, header},
     routing::post,
 };
-use clap::{Args, Subcommand};
+use clap::ValueEnum;
 use http_body_util::{BodyExt as _, Full, Limited};
 use shoal_node::limits;
 use tokio::{
@@ -20,50 +20,23 @@ const ADDRESS: &str = "127.0.0.1:7378";
 /// Orders that wait for their turn.
 const WAITING: usize = 64;
 
-#[derive(Debug, Subcommand)]
-pub(super) enum Fault {
-    /// Stop a node in order; it hands over its hints, and loses its keys
-    Stop(Target),
-    /// End a node at once; it loses its keys and its hints
-    Kill(Target),
-    /// Start a node again; it copies its keys from the others
-    Start(Target),
-    /// Freeze a node; its connections stay open, and get no answer
-    Pause(Target),
-    /// Let a paused node run on
-    Resume(Target),
-    /// Cut a node off from the other nodes of its cluster; clients still reach it
-    Isolate(Target),
-    /// Connect an isolated node again
-    Heal(Target),
-}
-
-#[derive(Debug, Args)]
-pub(super) struct Target {
-    /// The node's number, from 0
-    node: usize,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Action {
+    /// Stop a node in order; it hands over its hints, and loses its keys
     Stop,
+    /// End a node at once; it loses its keys and its hints
     Kill,
+    /// Start a node again; it copies its keys from the others
     Start,
+    /// Freeze a node; its connections stay open, and get no answer
     Pause,
+    /// Let a paused node run on
     Resume,
+    /// Cut a node off from the other nodes of its cluster; clients still reach it
     Isolate,
+    /// Connect an isolated node again
     Heal,
 }
-
-const ACTIONS: [(&str, Action); 7] = [
-    ("stop", Action::Stop),
-    ("kill", Action::Kill),
-    ("start", Action::Start),
-    ("pause", Action::Pause),
-    ("resume", Action::Resume),
-    ("isolate", Action::Isolate),
-    ("heal", Action::Heal),
-];
 
 pub(super) struct Order {
     pub(super) node: usize,
@@ -71,18 +44,14 @@ pub(super) struct Order {
     pub(super) done: oneshot::Sender<anyhow::Result<()>>,
 }
 
-impl Fault {
+impl Action {
+    fn name(self) -> String {
+        self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+    }
+
     /// Returns once the cluster on this machine has carried it out.
-    pub(super) async fn send(&self) -> anyhow::Result<()> {
-        let (action, Target { node }) = match self {
-            Self::Stop(target) => ("stop", target),
-            Self::Kill(target) => ("kill", target),
-            Self::Start(target) => ("start", target),
-            Self::Pause(target) => ("pause", target),
-            Self::Resume(target) => ("resume", target),
-            Self::Isolate(target) => ("isolate", target),
-            Self::Heal(target) => ("heal", target),
-        };
+    pub(super) async fn send(self, node: usize) -> anyhow::Result<()> {
+        let action = self.name();
         let request =
             Request::post(format!("http://{ADDRESS}/nodes/{node}/{action}")).body(Full::default())?;
         let answer = Http::new(None)?.request(request).await;
@@ -115,11 +84,9 @@ async fn order(
     if headers.contains_key(header::ORIGIN) {
         return (StatusCode::FORBIDDEN, "web pages cannot order faults\n".into());
     }
-    let Some((_, action)) = ACTIONS.into_iter().find(|(name, _)| *name == action) else {
-        return (
-            StatusCode::NOT_FOUND,
-            format!("the actions are {}\n", ACTIONS.map(|(name, _)| name).join(", ")),
-        );
+    let Ok(action) = Action::from_str(&action, false) else {
+        let names = Vec::from_iter(Action::value_variants().iter().map(|it| it.name()));
+        return (StatusCode::NOT_FOUND, format!("the actions are {}\n", names.join(", ")));
     };
     let (done, result) = oneshot::channel();
     // An order that finds no room is dropped, and so is its answer.
