@@ -33,17 +33,13 @@ from functools import partial
 from pathlib import Path
 from statistics import median
 
-from harness import (
-    FILL_RATE,
-    MEMORY_MIB,
-    MIB,
-    TURNS,
-    VALUE_BYTES,
-    Machine,
-    Server,
-    spread,
-)
+from harness import MEMORY_MIB, SHOAL, TURNS, Machine, Server, spread, wait_for
 
+TRAFFIC = os.environ.get("TRAFFIC", "target/dist/shoal-traffic")
+MEMCACHED = os.environ.get("MEMCACHED", "memcached")
+MIB, VALUE_BYTES = 1 << 20, 4096
+# No request waits for flash, so a fill must not outrun the device.
+FILL_RATE = int(os.environ.get("FILL_RATE", "15000"))
 # Values that fill the memory once, and so few that they stay there.
 FULL, HOT = MEMORY_MIB * MIB // VALUE_BYTES, 5_000
 
@@ -70,6 +66,49 @@ class Client:
         if line[:1] != b"+":
             sys.exit(f"the node said {line!r}")
         return line[1:-2]
+
+
+def memcached(machine: Machine, flash_mib: int) -> Server:
+    log = machine.directory / "extstore"
+    options = f"ext_path={log}:{flash_mib}m,ext_threads=4,ext_max_sleep=5000,slab_automove_freeratio=0.1"
+    command = [MEMCACHED, "-l", "127.0.0.1", "-p", "17479", "-t", "1", "-m", str(MEMORY_MIB), "-o", options]
+    server = Server(machine.stack, 17479, command + (["-u", "root"] if os.getuid() == 0 else []), log)
+    wait_for("memcached listens", lambda: socket.create_connection(("127.0.0.1", server.port)))
+    return server
+
+
+def traffic(server: Server, keys: int, *options: object) -> list[str]:
+    """The generator's command. It fails at a miss."""
+    mix = ["--memcached"] if server.command[0] == MEMCACHED else []
+    mix += ["--misses=0", "--writes=0", f"--value-size={VALUE_BYTES}", f"--keys={keys}"]
+    return [TRAFFIC, f"--ports={server.port}", f"--pids={server.process.pid}", *mix, *map(str, options)]
+
+
+def turn(server: Server, keys: int, *options: object) -> list[float]:
+    return [float(field) for field in subprocess.check_output(traffic(server, keys, *options)).split()]
+
+
+def fill(server: Server, keys: int, *options: object, rate: int = FILL_RATE) -> None:
+    turn(server, keys, "--fill", f"--rate={rate}", "--connections=1", "--pipeline=16", *options)
+    if server.log and server.command[0] == SHOAL and (refused := server.metric("flash_refused_total")):
+        sys.exit(f"the disk fell behind the fill, and {refused:.0f} values were evicted: lower FILL_RATE")
+
+
+def forget_pages(server: Server) -> None:
+    """Drops the log from the page cache, so that reads reach the device."""
+    if server.log:
+        with server.log.open("rb") as file:
+            os.fsync(file)
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+
+def remember_pages(server: Server) -> None:
+    """Reads the log into the page cache, which a host may have trimmed."""
+    if server.log:
+        with server.log.open("rb", buffering=0) as file:
+            block = bytearray(MIB)
+            while file.readinto(block):
+                pass
 
 
 def key(number: int) -> bytes:
@@ -113,27 +152,27 @@ def in_turns(what: str, ours: Callable[[], float], theirs: Callable[[], float], 
 
 def capacity(machine: Machine) -> None:
     plain, node = machine.alone(0, 0), machine.alone(1, 24 * MEMORY_MIB)
-    plain.fill(2 * FULL)
-    node.fill(20 * FULL)
+    fill(plain, 2 * FULL)
+    fill(node, 20 * FULL)
     check(Client(node.port), range(20 * FULL))
     print(f"20 times the memory is readable. Peak resident: {node.resident_mib()} MiB, without flash {plain.resident_mib()}")
 
 
 def hits(machine: Machine) -> None:
     # A skewed load moves values back and forth, and a log that is reused would evict.
-    node, plain, peer = machine.alone(0, 16 * MEMORY_MIB), machine.alone(1, 0), machine.memcached(16 * MEMORY_MIB)
+    node, plain, peer = machine.alone(0, 16 * MEMORY_MIB), machine.alone(1, 0), memcached(machine, 16 * MEMORY_MIB)
     for server, keys in [(node, 10 * FULL), (peer, 10 * FULL), (plain, 2 * FULL)]:
-        server.fill(keys)
+        fill(server, keys)
     top_up(peer, 10 * FULL)
     for server in [node, plain]:
-        server.fill(HOT)
-        server.turn(HOT)
+        fill(server, HOT)
+        turn(server, HOT)
 
     def cost(server: Server, keys: int, options: list[str], prepare: Callable[[Server], None] | None = None) -> Callable[[], float]:
         def measure() -> float:
             if prepare:
                 prepare(server)
-            return server.turn(keys, *options)[0]
+            return turn(server, keys, *options)[0]
 
         return measure
 
@@ -142,7 +181,7 @@ def hits(machine: Machine) -> None:
         # A difference of a few percent shows only in many short turns.
         short = [*options, "--milliseconds=150"]
         in_turns(f"memory, {load}", cost(node, HOT, short), cost(plain, HOT, short), 12 * TURNS)
-    for source, prepare in [("page cache", Server.remember_pages), ("device", Server.forget_pages)]:
+    for source, prepare in [("page cache", remember_pages), ("device", forget_pages)]:
         for load, options in loads:
             ours, theirs = (cost(server, 10 * FULL, options, prepare) for server in [node, peer])
             in_turns(f"flash, {source}, {load}", ours, theirs)
@@ -150,14 +189,14 @@ def hits(machine: Machine) -> None:
 
 def latency(machine: Machine) -> None:
     node = machine.alone(0, 16 * MEMORY_MIB)
-    node.fill(10 * FULL)
+    fill(node, 10 * FULL)
 
     def p99(*others: str) -> float:
-        node.forget_pages()
-        node.turn(HOT, "--milliseconds=200")
-        with subprocess.Popen(node.traffic(10 * FULL, "--milliseconds=1500", *others), stdout=subprocess.DEVNULL) as load:
+        forget_pages(node)
+        turn(node, HOT, "--milliseconds=200")
+        with subprocess.Popen(traffic(node, 10 * FULL, "--milliseconds=1500", *others), stdout=subprocess.DEVNULL) as load:
             time.sleep(0.2)
-            measured = subprocess.check_output([*node.traffic(HOT, "--rate=5000", "--from-send")])
+            measured = subprocess.check_output([*traffic(node, HOT, "--rate=5000", "--from-send")])
         if load.returncode:
             sys.exit(1)
         return float(measured.split()[5])
@@ -223,7 +262,7 @@ def under_load(node: Server, keys: int) -> Iterator[None]:
 
 def refill(machine: Machine) -> None:
     keys, nodes = 4 * FULL, machine.three(2_048)
-    nodes[0].fill(keys, "--level=ALL", rate=FILL_RATE // 2)
+    fill(nodes[0], keys, "--level=ALL", rate=FILL_RATE // 2)
 
     def cost(prepare: Callable[[Server], None]) -> float:
         nodes[2].stop(kill=True)
@@ -235,7 +274,7 @@ def refill(machine: Machine) -> None:
             sys.exit("the refill has lost values")
         return (time.monotonic() - began) / keys * 1e6
 
-    in_turns("refill", partial(cost, Server.forget_pages), partial(cost, Server.remember_pages))
+    in_turns("refill", partial(cost, forget_pages), partial(cost, remember_pages))
 
 
 def cluster(machine: Machine) -> None:
@@ -246,7 +285,7 @@ def cluster(machine: Machine) -> None:
         print(f"{what} after {time.monotonic() - began:.0f} s: {', '.join(held)} of {keys} values", flush=True)
 
     began = time.monotonic()
-    nodes[0].fill(keys, "--level=ALL", rate=FILL_RATE // 2)
+    fill(nodes[0], keys, "--level=ALL", rate=FILL_RATE // 2)
     report("filled", began)
     with under_load(nodes[0], keys):
         nodes[2].stop(kill=True)

@@ -1,6 +1,6 @@
 """What the benchmarks share: servers that they start and end on loopback, a RESP client, and the `shoal` command.
 
-SHOAL, TRAFFIC and MEMCACHED name the commands, and TURNS the turns of each side. It needs Linux.
+SHOAL names the command, and TURNS the turns of each side. It needs Linux.
 """
 
 import json
@@ -18,12 +18,8 @@ from statistics import median
 from typing import Any
 
 SHOAL = os.environ.get("SHOAL", "target/dist/shoal")
-TRAFFIC = os.environ.get("TRAFFIC", "target/dist/shoal-traffic")
-MEMCACHED = os.environ.get("MEMCACHED", "memcached")
 TURNS = int(os.environ.get("TURNS", "7"))
-MIB, MEMORY_MIB, VALUE_BYTES = 1 << 20, 256, 4096
-# No request waits for flash, so a fill must not outrun the device.
-FILL_RATE = int(os.environ.get("FILL_RATE", "15000"))
+MEMORY_MIB = 256
 # Those of a node, in the order of their numbers.
 PORTS = ["resp", "http", "grpc", "gossip"]
 
@@ -68,35 +64,6 @@ class Server:
     def resident_mib(self, field: str = "VmHWM") -> int:
         return int(Path(f"/proc/{self.process.pid}/status").read_text().split(f"{field}:")[1].split()[0]) >> 10
 
-    def traffic(self, keys: int, *options: object) -> list[str]:
-        """The generator's command. It fails at a miss."""
-        mix = ["--memcached"] if self.command[0] == MEMCACHED else []
-        mix += ["--misses=0", "--writes=0", f"--value-size={VALUE_BYTES}", f"--keys={keys}"]
-        return [TRAFFIC, f"--ports={self.port}", f"--pids={self.process.pid}", *mix, *map(str, options)]
-
-    def turn(self, keys: int, *options: object) -> list[float]:
-        return [float(field) for field in subprocess.check_output(self.traffic(keys, *options)).split()]
-
-    def fill(self, keys: int, *options: object, rate: int = FILL_RATE) -> None:
-        self.turn(keys, "--fill", f"--rate={rate}", "--connections=1", "--pipeline=16", *options)
-        if self.log and self.command[0] == SHOAL and (refused := self.metric("flash_refused_total")):
-            sys.exit(f"the disk fell behind the fill, and {refused:.0f} values were evicted: lower FILL_RATE")
-
-    def forget_pages(self) -> None:
-        """Drops the log from the page cache, so that reads reach the device."""
-        if self.log:
-            with self.log.open("rb") as file:
-                os.fsync(file)
-                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-
-    def remember_pages(self) -> None:
-        """Reads the log into the page cache, which a host may have trimmed."""
-        if self.log:
-            with self.log.open("rb", buffering=0) as file:
-                block = bytearray(MIB)
-                while file.readinto(block):
-                    pass
-
 
 class Machine:
     """Starts servers, and ends them."""
@@ -120,14 +87,6 @@ class Machine:
         numbers = range(first, first + 3)
         nodes = [self.node(n, flash_mib, seeds(numbers), f"--snapshot-dir={self.directory / str(n)}", threads=threads) for n in numbers]
         return [node.ready() for node in nodes]
-
-    def memcached(self, flash_mib: int) -> Server:
-        log = self.directory / "extstore"
-        options = f"ext_path={log}:{flash_mib}m,ext_threads=4,ext_max_sleep=5000,slab_automove_freeratio=0.1"
-        command = [MEMCACHED, "-l", "127.0.0.1", "-p", "17479", "-t", "1", "-m", str(MEMORY_MIB), "-o", options]
-        server = Server(self.stack, 17479, command + (["-u", "root"] if os.getuid() == 0 else []), log)
-        time.sleep(2)
-        return server
 
 
 class Refusal(Exception):
