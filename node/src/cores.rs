@@ -1,4 +1,8 @@
 //! The threads of a node. Connections, lanes, links and background work each stay on one.
+//!
+//! The vnodes are divided into *lanes*, three for eight cores, each with its own driver of rounds, locks and promises. Other
+//! cores wake a lane or a link once per turn (`node/peer/src/handover.rs`). Lanes are private to a node, so peers may have other
+//! numbers of threads. A peer's large batches spread over up to four cores.
 
 use crate::limits;
 use shoal_peer::in_batches;

@@ -111,6 +111,29 @@ pub use runtime_config as live;
 #[doc = include_str!("../../docs/CLIENTS.md")]
 struct Clients;
 
+/// Code that follows the changelog compiles with both builds of 0.1.0 and with later versions.
+///
+/// ```rust
+/// use shoal_node::{coordinator::Outcome, frontend::{Command, Reply}};
+/// use shoal_proto::{types::Key, wire::admin::v1::StatusResponse};
+///
+/// fn is_complete(outcome: Outcome) -> bool {
+///     let Outcome { asked, answered, .. } = outcome;
+///     asked == answered
+/// }
+///
+/// fn plainly_written(command: &Command) -> Option<&Key> {
+///     match command {
+///         Command::Set(key, ..) | Command::Delete(key) => Some(key),
+///         _ => None,
+///     }
+/// }
+///
+/// fn is_hit(reply: &Reply) -> bool {
+///     matches!(reply, Reply::Value(found) if found.value.is_some())
+/// }
+///
+/// let mock = StatusResponse { epoch: 7, ..Default::default() };
+/// ```
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/CHANGELOG.md")]
 struct Changelog;

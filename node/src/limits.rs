@@ -1,4 +1,28 @@
 //! The bounds of a node. An inner crate keeps its own, and this module re-exports the public ones.
+//!
+//! Beside `max_memory`, a process needs:
+//!
+//! - 45 MiB, and 8 KiB per connection
+//! - 0.2 MiB per idle thread, and some 2 MiB per busy one. With up to three threads, and eight more per GiB of `max_memory`, the
+//!   heap has huge pages and a thread takes up to 8 MiB.
+//! - up to an eighth of `max_memory` for freed memory, before it goes back to the system
+//! - up to a quarter of the bytes of collections beyond 4 KiB, because the allocator rounds sizes up
+//! - up to a tenth of `max_memory` for hints
+//! - under `noeviction` and `volatile-*`, up to a quarter of `max_memory` and 24 bytes per key while a full node drains
+//! - with atomic operations, 25 MiB for their receipts, and up to 64 MiB for large answers such as popped elements
+//! - up to `client_memory` (256 MiB) for RESP requests and replies
+//! - up to 256 MiB each for HTTP bodies and for large memcached requests
+//!
+//! An overloaded node:
+//!
+//! - accepts one new connection per port every 10 ms, so connected clients come first. Up to 1,024 (or `net.core.somaxconn`) more
+//!   wait in the system's backlog; others retry after a second or more.
+//! - drops work whose caller no longer waits. Over gRPC that is the case once three quarters of the caller's time have passed.
+//! - refuses what does not fit a queue with `OVERLOADED`, or keeps it as a hint. The Rust client waits for room for half of the
+//!   call's time.
+//! - receives at most a tenth more load from retries of the Rust client and extra requests between nodes.
+//! - closes new connections at once when it has no free file descriptors, and reserves 64 for HTTP so that `/health/live`
+//!   answers. It raises its own limit as far as the system allows, and warns if that is too low.
 
 pub use shoal_commands::limits::{
     ACL_WORD_BYTES, ATOMIC_BYTES, ATOMIC_KEYS, ELEMENT_WORK_BYTES, FLOAT_BYTES, LOCK_MS, PROGRAM_WORK_BYTES,

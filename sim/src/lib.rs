@@ -76,6 +76,9 @@
 //!   and a script in `sim/src/scripts.rs` that breaks a promise with the bug, whatever the seed, and none without.
 //! - **A regression**: a property test if possible. Otherwise pin the seed in `sim/tests/simulation.rs` with the reason, while
 //!   it still meets the situation.
+//!
+//! `cargo test` runs a set of seeds that must meet every rare situation of `hooks::SITUATIONS`, and `SHOAL_SIM_SEEDS=500` makes
+//! that set larger. `CARGO_PROFILE_SIM_OPT_LEVEL=2` speeds up long runs.
 
 pub mod atomic;
 pub mod calls;

@@ -1,4 +1,8 @@
 //! Read-through: a value that is missing is loaded once, however many ask for it.
+//!
+//! A loaded value gets a timestamp from before the load, so that later changes win. Without a lease, `get_or_load` makes it, and
+//! owners may refuse it after `request_timeout` plus a second. It lies half a second before the load, because clients' clocks
+//! differ.
 
 mod fill;
 mod flights;

@@ -7,6 +7,8 @@
 //!
 //! Gossip spreads facts and suspicion and decides nothing: a node that counts as dead is asked last, and stays an
 //! owner. Nothing is answered, and chitchat sees nothing, before its seal has been opened.
+//!
+//! A member counts as slow while half of the other living ones say so.
 
 mod address_book;
 mod chitchat;

@@ -13,6 +13,9 @@
 //!   the last release.
 //! - A stream carries frames. Through a proxy that refuses them, it carries gRPC messages.
 //! - Both sides prove themselves in a [`handshake`] first.
+//!
+//! From 13 threads on, a node may divide its vnodes among up to four streams for operations. A batch never waits to fill, except
+//! that writes acknowledged at ONE gather for up to 1 ms. A call needs no fence.
 
 pub mod batch;
 mod compat;

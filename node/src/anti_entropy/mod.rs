@@ -20,6 +20,16 @@
 //!   something older never had the value, and stores it.
 //! - **Expired values.** A tombstone may replace the value it ends at any time, or an owner with a slow clock could return the
 //!   value after a read at QUORUM found it expired.
+//!
+//! A round needs owners with the same fence, rebuilt, without flushed versions, and with the cluster's time. Others take over
+//! from the first living owner when the vnode falls behind. The bound is the end of the last `settle_step` that is older than the
+//! request timeout plus 1.5 s, when no request below it is under way.
+//!
+//! - **Compare.** An owner whose `settled` is behind is told, and the vnode waits for the next round.
+//! - **Mend.** Owners list hashes and versions (`List`). The driver fetches what an owner lacks (`Fetch`) and writes it there
+//!   unchanged. If all that knew a version have evicted it, or the owner has no room, it sends the eviction record (`Ghosts`). A
+//!   spared key without room ends the round instead, unless a quorum holds it and no owner is away.
+//! - **Settle.** An owner that has adopted a newer generation since it confirmed does not settle.
 
 mod bring;
 pub mod decide;

@@ -1,5 +1,8 @@
 //! Lets requests outlast a hiccup: a pause of this node, or a short loss of the quorum of a single-slot database. Client libraries
 //! take a late answer well, and an error that they do not know badly.
+//!
+//! A node's own pause does not count against its requests: they get `request_timeout` again when it resumes. A
+//! request in a single-slot database tries for 3 s to find a quorum. Neither holds where the client has set a deadline.
 
 use super::Coordinator;
 use crate::limits;

@@ -10,6 +10,11 @@
 //! - `levels` chooses the level of a request that names none, and `hiccups` says when one tries again beyond its timeout.
 //! - `hot` finds hot keys, and answers their reads from short-lived copies.
 //! - `released` keeps what only the programs of earlier releases call.
+//!
+//! An atomic operation, a deletion, a `PUBLISH` and a small `SET` after one above 64 KiB wait until all living owners have the
+//! earlier `SET`s of their connection. A deletion that finds no value asks all living owners. So does a change of expiry or `SET
+//! KEEPTTL`, unless writes of the key take a quorum. A silent owner ends these waits after a quarter of `request_timeout`, at
+//! most 1 s. A deletion, and a change of expiry that has found a value, wait 50 ms.
 
 mod activity;
 mod api;

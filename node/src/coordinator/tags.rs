@@ -1,4 +1,8 @@
 //! Tags of new versions: made by this node's clock, or by a client.
+//!
+//! Clients make tags from the time that nodes send them (`clock_ms`). The coordinator refuses a tag more than 500 ms ahead of the
+//! cluster's time, unless it has seen a larger one. No other node refuses it later, since an accepted write must replicate.
+//! Clients also send the absolute expiry, so that a retry elsewhere is the same version.
 
 use super::{Coordinator, CoordinatorError, Expiry, RequestOptions, quorum::WriteOutcome};
 use shoal_membership::{ClusterView, cluster_time};

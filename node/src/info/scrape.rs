@@ -77,7 +77,10 @@ fn connections(parts: &Parts, stats: &NodeStats) -> Vec<Family> {
             Connections::refused,
         ),
         frontends.iter().fold(
-            Family::counter("connections_ended", "Connections that ended, by reason"),
+            Family::counter(
+                "connections_ended",
+                "Ended connections; left: by the client; unproven: no valid password",
+            ),
             |family, (frontend, connections)| {
                 Ending::ALL.into_iter().fold(family, |family, ending| {
                     let labels = vec![("door", (*frontend).to_owned()), ("reason", ending.name().to_owned())];

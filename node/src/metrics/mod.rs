@@ -67,7 +67,7 @@ macro_rules! metrics {
 }
 
 metrics! {
-    /// Clients and requests refused for what they have not proven or may not do.
+    /// Refused clients and requests: the password is missing, wrong, revoked or late, or the request is forbidden to its user.
     auth_refused: Counters<(FrontendName, Refused)> = "auth_refused";
     /// When the newest backup of a schedule that asks this node began, in Unix time; 0 without one.
     backup_taken_at: Gauge = "backup_taken_at" in Seconds;
@@ -113,7 +113,7 @@ metrics! {
     rebuild_vnodes: Counter = "rebuild_vnodes";
     /// TLS handshakes that led to a connection.
     handshakes: Counters<SecuredFrontend> = "tls_handshakes";
-    /// TLS handshakes that led to none, whose clients were let go.
+    /// Failed TLS handshakes; `refused_by_client`: it does not trust the node; `crowded`: too many others arrived meanwhile.
     handshakes_failed: Counters<(SecuredFrontend, HandshakeFailure)> = "tls_handshakes_failed";
     /// Requests that had to wait until the node knew the cluster's time.
     clock_waits: Counter = "clock_waits";

@@ -2,6 +2,10 @@
 //!
 //! The node that receives a request decides alone. It goes by the usage that all nodes `report` twice a second, so a burst may
 //! exceed a quota for that long. The leader that runs a script counts its undeclared keys, and decides whether its changes fit.
+//!
+//! Beyond a memory quota, pops, trims and changes of expiry work, and so do moves unless they bring data into the prefix. A
+//! script that calls a growing command is refused and changes nothing. As in Redis, it may do so after another write, or with the
+//! flag `allow-oom`: each node lets such scripts add 256 KiB until the usage falls.
 
 mod rate;
 mod report;

@@ -4,6 +4,15 @@
 //!
 //! Before the node accepts a write, it takes over the co-owners' `sealed` and `settled`. It takes over `confirmed` only from
 //! co-owners that it copies: an owner that was not asked may settle, under the old generation, what all had confirmed.
+//!
+//! It must copy N − W + 1 co-owners. These include another owner of each write quorum that it was part of. If all
+//! co-owners are empty too, they found the vnode anew. If too few are Ready, the node waits. A vnode stays Rebuilding while one
+//! of its spared values has no room. Any other value without room counts as evicted.
+//!
+//! Each entry travels once: one source sends all, and the others list their versions (`rebuild/copy.rs`). A rebuild slows down
+//! when it delays clients (`replica/pace.rs`).
+//!
+//! Under `wtinylfu` and `lfu`, a restarted node copies the most used tenth of its entries first, and inherits their use counts.
 
 mod awaited;
 mod catch_up;

@@ -1,4 +1,4 @@
-//! Replicates between regions, each a cluster of its own. `docs/REGIONS.md` has the rules.
+//! Replicates between regions, each a cluster of its own.
 //!
 //! ```text
 //! coordinator -> copies  -> link ══> server -> owners     each write once; nobody waits
@@ -7,6 +7,22 @@
 //!
 //! `dial` keeps the links up, `heartbeat` carries flushes and clocks, and `difference` decides for `compare`.
 //! `transfer` fetches the collections that exceed a message.
+//!
+//! A coordinator sends each acknowledged write once to a node of every other region, which passes it to the owners. These refuse
+//! copies older than their watermark `sealed`; the next comparison brings those.
+//!
+//! When both regions have settled further, a vnode's first owner compares checksums with the other region. If they differ, it
+//! lists both sides, fetches what is missing, and stores it on every owner. Then it raises watermarks:
+//!
+//! - At or under `received`, all owners have that region's changes. It bounds the floor of edits.
+//! - At or under `released`, all regions have received all changes. Only then do tombstones and eviction records go.
+//!
+//! A late version must not undo a deletion. Above `released`, owners still hold every tombstone, so they can compare. An owner
+//! that holds no value and has dropped a tombstone newer than the arriving version ignores that version, unless the sending
+//! region had already received the deletions of that time: then the version has survived them.
+//!
+//! A leader sometimes stores an unchanged value again, after a fault or at its expiry. With regions it does so only if its own
+//! region made the key's last edit, because the new version could undo another region's change.
 
 mod compare;
 mod config;

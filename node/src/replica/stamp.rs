@@ -1,4 +1,14 @@
 //! Pure: may a request planned under this stamp be served here?
+//!
+//! - **same record and generations:** the replica serves
+//! - **a larger generation:** it adopts that, then serves. If it is the replica's own, it refuses: an older start must not answer
+//!   for a newer one
+//! - **a smaller generation:** `StaleStamp` with the generations
+//! - **older record:** `StaleStamp` with the record
+//! - **newer record, or none here:** `Behind`; the coordinator sends the record
+//!
+//! After `StaleStamp` the coordinator discards earlier answers. A replica checks the fence again after it has stored a write: a
+//! rebuild that began in between may have missed the key, so the acknowledgement must not count.
 
 use shoal_membership::{ClusterView, hooks::sometimes};
 use shoal_proto::types::{Fence, NodeId, Refusal, Vnode};

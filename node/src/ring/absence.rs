@@ -9,6 +9,15 @@
 //! - **have confirmed no round without it:** stays, as after a pause: they still have every tombstone that it lacks
 //! - **have confirmed one:** is dropped and rebuilt, from one co-owner if no more are ready
 //! - **have all lost their memory:** stays as the last copy; `shoal_rebuild_lost_vnodes_total` counts it
+//!
+//! A node writes its generation to its state file at each start, before it contacts others. The number has 20 random bits, drawn
+//! with the file, so a node that lost its file does not reuse a generation. Others refuse it until its number is larger than the old
+//! ones.
+//!
+//! After an hour, or when tombstones and eviction records fill half of their room, a member that is dead or
+//! takes no connections is *left behind*: a record raises its generation floor, and anti-entropy goes on without it. The others
+//! must hold all keys between them. A restart ends an absence. Members are left behind one at a time, each after the others have
+//! rebuilt.
 
 use super::{Planner, RingEditor, healer::Healer, lease, turn};
 use crate::{

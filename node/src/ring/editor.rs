@@ -1,4 +1,6 @@
 //! Changes the agreed record: proposes the next epoch until that, or one that makes the change needless, is chosen.
+//!
+//! A slow state directory delays only these changes, such as flushes and changes of members or settings.
 
 use super::{
     RingLedger,

@@ -5,6 +5,14 @@
 //!
 //! A first member that is out of sight gets a *seat*: a member with generation floor 0. When it arrives under another id, it
 //! proposes a record that gives it the seat, once gossip has shown no other node of that name for 2 s.
+//!
+//! All nodes get the same list of seeds, and a majority of it elects the first record. So there is one founding, whatever the
+//! network does.
+//!
+//! **Rejected:** an appointed founder, which must be up. Founding with the nodes in sight, which makes ownership a matter of
+//! timing and can give two clusters.
+//!
+//! **Cost:** a minority cannot found a cluster.
 
 use shoal_membership::{ClusterView, NodeInfo, gossip::Seeds};
 use shoal_proto::types::{InvalidNodeId, Member, NodeId, NodeState, RingRecord};

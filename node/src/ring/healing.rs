@@ -1,4 +1,13 @@
 //! Pure: what the cluster wishes by itself. Automation needs a majority, and never lowers the copies.
+//!
+//! Each voter judges how long it has not reached a member, and a verdict needs a majority of them. If some
+//! vnode has lost a quorum, no change can end. Once all members that are down have outlasted `dead_node_grace` (10 s at least),
+//! one record *cuts them off*: it fills only their places, and the new owners rebuild from what is left.
+//!
+//! - A member that is down gains no vnodes. Shares are evened out once all members have been ready for 10 s.
+//! - A change is refused, with the missing bytes, if a node would have no room for the keys that its policy spares.
+//! - If a new owner is gone for `rebuild_patience`, its vnodes stay where they were. If one runs out of room all the same, the
+//!   change is undone, and that node gets no further vnodes for 30 s, unless its limit rises.
 
 use super::plan::Wishes;
 use crate::mutant;

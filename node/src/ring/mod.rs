@@ -4,6 +4,8 @@
 //! `plan` turns wishes into one change of members, and `room` says whether that fits. `healing` adds what the cluster wishes by itself,
 //! and `planner` collects the inputs of both. `handover` takes a change to its end, by the rule in `stayers`. `absence` judges members
 //! that are away, `healer` replaces them, and `lease` stops a minority that may have been cut off.
+//!
+//! A node adopts a record with a larger (epoch, phase). It never adopts one of another cluster id, except after a recovery.
 
 mod absence;
 mod agent;

@@ -16,6 +16,10 @@
 //!
 //! **Cost:** a crash leaves no snapshot. The node serves nothing while it writes or reads the file, and forgets how often values
 //! were used.
+//!
+//! A second signal during the stop loses the snapshot. If only flash cannot be synced, the snapshot is valid, and unreadable
+//! values are evicted. A start refuses a snapshot whose spared keys exceed `max_memory` by more than a quarter. A damaged
+//! snapshot stays until the next stop replaces it, and is never used.
 
 mod compressed;
 mod flash;

@@ -7,6 +7,8 @@
 //!
 //! A frontend with TLS speaks nothing else, and each peer is dialled as any client is: its certificate must be signed by the
 //! node's CA and hold the name or address that was dialled.
+//!
+//! Each port runs up to 512 handshakes of up to 5 s; one more ends the oldest.
 
 mod connect;
 mod error;

@@ -1,4 +1,8 @@
 //! Compresses strings as they turn cold. `shard/cooling.rs` chooses them.
+//!
+//! A string from 1 KiB stays plain while it is new: until a sixteenth of the memory has been written after it, or nobody has read
+//! it for 10 s. Then it is compressed, if that saves an eighth. A second read soon after the first makes it plain again. A new
+//! codec also reaches the plain values that are held.
 
 use crate::{Store, body::Body, cold::Summary, shard::Due};
 use bytes::Bytes;

@@ -42,6 +42,19 @@
 //!
 //! A cold string keeps the length and hash of its plain bytes, so owners compare it however each stores it. Compressed, it keeps
 //! its place in the policy's lists. As a stub, it stands in a list in the order of the log.
+//!
+//! A shard has 16 to 48 MiB. Its index has a row of 5-byte cells per vnode, in the order of hash: 16 bits of it, and 24 bits of
+//! location. So a scan sees each entry that stays exactly once. The arena has pages of 16 KiB, with slots of 61 sizes from 24
+//! bytes to 4 KiB, and each size has one hole at most. The policy's sketch takes 2.9 to 13 bytes per key. The wheel has 6 levels
+//! of 256 buckets, 1 ms the finest.
+//!
+//! An entry is a header of 22 bytes (16 for most small strings), the key and the value. An expiry adds 12 bytes, a changed
+//! expiry 10. The shelf holds the pages of strings from 16 KiB on, and collections beyond 4 KiB as B-trees. Versions share their pages
+//! and nodes, so an edit copies only what it changes.
+//!
+//! Index, arena and sketch grow in small parts. A write evicts at most 128 values at once, as long as all shards together stay
+//! within 3 % above the limit; later writes evict the rest. Where the system's pages have 64 KiB, four neighbouring pages go back
+//! together. Huge pages back all but the first 4 MiB, where Linux allows them.
 
 mod agreement;
 mod arena;

@@ -1,6 +1,9 @@
 //! Pure: when keys were last read. An entry has no room for that, so keys share the cells of a table.
 //!
 //! A cell holds the last read of any of its keys. So a key may seem to be read later than it was, but never earlier.
+//!
+//! An owner forgets its reads when it restarts. Once clients ask for `OBJECT IDLETIME`, a node takes up to 1/64 of its memory for
+//! more cells, and later answers improve.
 
 use crate::limits;
 use prefetch_index::prefetch_index;

@@ -1,3 +1,28 @@
+//! Tags, and the order of the versions of a key.
+//!
+//! The upper 52 bits are a reading of a hybrid clock: the cluster's time, with its microseconds in the counter, or one more than
+//! the largest reading made or seen if that is ahead. Writers 1 to 2047 are members; the upper half are hashes of clients. A
+//! member gives one tag to the plain writes of several keys, for up to 16 microseconds. So most writes only read the clock, and
+//! it keeps time at 20 million writes/s.
+//!
+//! Versions compare by these fields, in this order:
+//!
+//! - `tag`.
+//! - `touch`: how often the expiry was changed. After 65,534 changes the next one takes the next tag. 65,535 marks an edit; edits
+//!   compare by `touched_at` next.
+//! - `expires_at`, in Unix milliseconds. No expiry orders first.
+//! - `touched_at`: the tag of the last change of expiry, or the ballot of an edit.
+//! - `dead`: a tombstone. That of an expired value ranks just above the value.
+//! - The value's xxh3 hash, then its bytes.
+//!
+//! Owners turn expired values into tombstones by themselves. An owner that missed a `PERSIST` does so too early. Its tombstone
+//! must lose to the persisted value.
+//!
+//! **Rejected:** ranking tombstones above all versions with the same timestamp. That undid acknowledged changes of expiry.
+//!
+//! **Cost:** a change of expiry that is under way while the value expires can bring back a value that a reader has already
+//! missed.
+
 use super::{UnixMillis, Value};
 use std::{cmp::Ordering, fmt, sync::OnceLock};
 

@@ -1,4 +1,6 @@
 //! Users as `ACL SETUSER` defines them: a [`User`] has passwords and [`Permissions`], which [`Rule`]s change.
+//!
+//! Rules may name the commands of Redis 8.8 and Valkey 9.1 that Shoal lacks. A rule on `@array` is accepted and not stored.
 
 mod digest;
 mod permissions;

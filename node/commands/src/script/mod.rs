@@ -4,6 +4,13 @@
 //! source -> header -> interpreter (sandbox.lua, library, meter) -> convert -> output
 //!                          `-> redis.call -> bridge -> the table of commands
 //! ```
+//!
+//! The limits admit what Redis runs in 50 ms; `benches/scripts.py` tries 48 such scripts. A script that needs more than a fifth
+//! of its time is stopped and runs once more with all of it, and so does its whole transaction. That second run may fail while
+//! other clients edit keys of its vnode. A script delays only atomic operations on its vnode, and a node runs four at once.
+//!
+//! The scripts of an atomic transaction share their steps. A command also takes a step per 64 bytes that it copies or scans. Time
+//! is checked every 100 instructions, which take long if they compare megabytes.
 
 mod bridge;
 mod convert;

@@ -1,4 +1,7 @@
 //! Pure: what a terminating pod does. SIGTERM is the same for a restart and for scaling down; the StatefulSet tells them apart.
+//!
+//! It leaves only if it is surplus and enough pods remain for all owners. If it is killed first or cannot reach the API, it stays
+//! a member.
 
 use serde_json::Value;
 use std::time::Duration;

@@ -1,4 +1,9 @@
 //! The Redis or Valkey from which keys come: its URL and its shards.
+//!
+//! `--source-ca` also admits these certificates:
+//!
+//! - **self-signed, marked as a CA, or of X.509 version 1,** if the file holds it or its direct issuer
+//! - **without subjectAltName,** if its common name is the host or `--source-name`, or the file holds it
 
 use super::connection::{Access, Connection, Reply};
 use crate::cli::{output::printable, settings::HostPort, tls_options::TlsOptions};

@@ -1,4 +1,7 @@
 //! The memory limit of the process's control group, and the `max_memory` that fits it.
+//!
+//! The lowest `memory.max` or `memory.high` of the cgroup and its parents counts. The default of `max_memory` is at least a
+//! quarter of it.
 
 use shoal_node::limits::MIN_MEMORY_BYTES;
 use std::{fs, path::Path};

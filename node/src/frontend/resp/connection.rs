@@ -1,4 +1,7 @@
 //! One client: bytes from the socket to the pipeline and back.
+//!
+//! While 256 KiB of replies wait, the node reads up to 32 MiB of further requests without running them. Then it runs them, until
+//! `output_limit` or half of `client_memory` is unread, or half of that for values below 64 KiB.
 
 mod in_place;
 mod news;

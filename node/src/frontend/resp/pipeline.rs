@@ -1,4 +1,8 @@
 //! Commands of one connection under way at the same time.
+//!
+//! - Up to 48 consecutive edits of one slot, such as `INCR`, `HSET` or `LPUSH`, and `EXPIRE`s of their keys, travel together as
+//!   one atomic operation.
+//! - The replies to a pipeline leave together, unless one takes over 5 ms or the client sends more meanwhile.
 
 pub(super) mod budget;
 pub(super) mod edits;

@@ -8,6 +8,10 @@
 //! what it asks a node for: keys from everywhere but from the parts of some other nodes.
 //!
 //! Some libraries do not even ask when a node has died. node-redis gets the push `SMIGRATED`; `router` sees to go-redis and redis-rs.
+//!
+//! redis-py and ioredis show that they route by slot only on three nodes or more. No client is redirected after `READONLY` or
+//! `CLIENT TRACKING`. go-redis, and redis-rs after a `PING`, get one `MOVED` on a connection that has read enough keys with `GET`
+//! (13 on three nodes), all of this node. GLIDE is told only the first owner of each range.
 
 mod router;
 

@@ -16,6 +16,9 @@
 //! each page's values together, in the order of the log.
 //!
 //! **Cost:** stubs limit small values, and overwritten ones keep their space until the ring returns.
+//!
+//! A read that fails, finds damage or waits 500 ms in which the device finishes no other evicts its value. Reads that queue for a
+//! sound device evict nothing. A failed write evicts the values in the buffer, and the log takes none for a second.
 
 mod cipher;
 mod file;

@@ -1,3 +1,8 @@
+//! Spares the keys without an expiry.
+//!
+//! Keys without an expiry stand in a list of their own, and the policy manages the memory that they leave. A key changes lists
+//! when it gains or loses its expiry. `PERSIST` does not bring back the copy of an owner that has already evicted the key.
+
 use super::{Entries, Loc, Policy, SPARED, Sample, Uses, sketch::Sketch};
 
 /// Hides the spared values from a policy, which manages the memory that they leave.

@@ -6,6 +6,14 @@
 //! A rebuild may use the reserves of all shards together, so the order of keys does not matter. Meanwhile the node counts the
 //! spared values that it has yet to copy, and refuses writes that would take their room. A decided transaction is stored even
 //! beyond the reserves.
+//!
+//! A full shard takes spared keys from anti-entropy until half of its reserve is used, and edits that their leader has admitted
+//! until all is used. Edits that too few owners hold, when a read needs them, may go 1 MiB beyond that. The node's own snapshot
+//! is always taken, unless the limit or the policy has changed. The write that reaches a bound may exceed it by its own size.
+//!
+//! A full owner answers `Full` and stores nothing. No hint is kept for it, as that would take memory elsewhere. The write fails
+//! with `OUT_OF_MEMORY` if its level needs that owner. Otherwise read repair brings the value, unless anti-entropy has counted it
+//! as evicted there.
 
 use super::*;
 use crate::limits::{FINISHING_BYTES, STORE_RESERVE_PART, STORE_SHARD_BYTES_MAX};

@@ -2,6 +2,9 @@
 //!
 //! A growing collection is what a policy likes least: large and new. But its next edit would begin an empty one, and a part of
 //! it would pass for the whole.
+//!
+//! So under every policy, the last eight keys that atomic operations have changed in a shard go last, for the next 64 writes that
+//! evict.
 
 use super::*;
 

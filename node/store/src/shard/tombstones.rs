@@ -5,6 +5,16 @@
 //! settled. Beyond their room, guarded ones displace values. Then the shard refuses writes that would add more.
 //!
 //! All others stay only while there is room. So a cache that is written at ONE keeps its memory for values.
+//!
+//! A full cache evicts most new values within seconds. To remember each would take 37 bytes for some 20 s: 74 MB at 100,000
+//! writes a second. `ONE` promises no freshness, so one bit of each entry tells whether a quorum relies on it.
+//!
+//! **Rejected:** guarding every write, which lowers the hit ratio of a busy cache and stops it while a member is down.
+//!
+//! **Cost:** writes above `ONE` can displace values, and be refused under every policy.
+//!
+//! Unguarded ones come from plain writes at `ONE` and from sole owners. The oldest goes first, and `markers_dropped` and
+//! `ghosts_dropped` count them.
 
 use super::*;
 use crate::limits::{GUARDED_PERCENT_FOR_DELETIONS, GUARDED_PERCENT_FOR_VALUES, HURRY_AT_PRESSURE};

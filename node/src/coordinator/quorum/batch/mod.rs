@@ -5,6 +5,10 @@
 //!
 //! `jobs` says which reads and writes make up a request. `reads` and `writes` drive their state machines, `flash` loads this node's
 //! copies, `order` keeps the reads of one key in order, and `replies` hands out the results.
+//!
+//! What does not fit a message of the batch, such as a value above 64 KiB, travels as a request of its own, and counts in the
+//! same way. A query that scans more than 1 MiB runs on a further thread, and a long reply is encoded in slices. A value on flash
+//! is loaded while its request waits (`quorum/batch/flash.rs`, `replica/postponed.rs`).
 
 mod flash;
 mod jobs;

@@ -1,6 +1,9 @@
 //! The cache over REST.
 //!
 //! A request that has begun runs to its end even if its client hangs up, so that owners it could not reach get hints.
+//!
+//! Only a value with an expiry that was read at ONE has a `max-age`. Other values are `no-cache`, all else is `no-store`, and
+//! shared caches may keep nothing (`private`). A write of many keys makes a client's cache forget none.
 
 mod accept;
 mod answer;

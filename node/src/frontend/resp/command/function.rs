@@ -1,4 +1,6 @@
 //! `FCALL` and `FUNCTION`.
+//!
+//! A node accepts once more what another has changed, because cluster clients send it to all.
 
 use super::{Context, error::CommandError, is, script};
 use crate::{

@@ -1,4 +1,7 @@
 //! Pure: the pushes for clients that have sent `CLIENT MAINT_NOTIFICATIONS ON`.
+//!
+//! A node pushes nothing if no other node has an address of the kind that the client has asked for, or if the library would lose
+//! something by moving: the connection's level, or for node-redis subscriptions and a `SELECT` after the handshake.
 
 use crate::{
     failover::{Roster, Target},

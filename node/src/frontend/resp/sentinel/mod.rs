@@ -5,6 +5,10 @@
 //!
 //! - `masters` chooses the node for a client, and words the events.
 //! - `commands` answers requests.
+//!
+//! `SENTINEL` has `GET-MASTER-ADDR-BY-NAME`, `MASTER`, `MASTERS`, `SENTINELS`, `CKQUORUM` and `MYID`, and `REPLICAS` is empty.
+//! `MASTERS` lists `db0` to `db15` and `sentinel_names`. The master of an ordinary database is chosen by the client's host, or
+//! for ioredis by its connection. A returned node is announced when it is ready.
 
 mod commands;
 mod masters;

@@ -1,4 +1,7 @@
 //! Measures commands for monitoring tools.
+//!
+//! A node begins at the first `INFO commandstats` or `all`, `LATENCY HISTOGRAM`, `COMMANDLOG` or `CONFIG RESETSTAT`. Durations
+//! include waiting for other nodes and for commands that arrived together.
 
 pub(super) mod command_log;
 pub(super) mod command_stats;
