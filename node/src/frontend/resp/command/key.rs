@@ -63,7 +63,10 @@ pub(super) fn expire(
     let expiry = timing.future(request.argument(2), now, name)?;
     let key = Key::new(request.shared(1))?;
     let command = match (expiry, condition) {
-        (expiry, Some(condition)) => Command::ExpireIf(key, expiry.unwrap_or(Expiry::At(now)), condition),
+        // Not `now`: the leader's clock may be behind this node's.
+        (expiry, Some(condition)) => {
+            Command::ExpireIf(key, expiry.unwrap_or(Expiry::At(UnixMillis(1))), condition)
+        }
         (Some(expiry), None) => Command::Expire(key, expiry),
         (None, None) => Command::Delete(key),
     };

@@ -260,8 +260,8 @@ fn an_expiry_can_depend_on_the_one_it_replaces() {
         ("EXPIRE k 5 LT XX", Some(true), Some(false), after),
         ("PEXPIRE k 5000 GT GT", None, Some(true), after),
         ("PERSIST k", Some(true), None, Expiry::Never),
-        ("EXPIRE k -1 LT", None, Some(false), Expiry::At(NOW)),
-        ("PEXPIREAT k 1 LT", None, Some(false), Expiry::At(NOW)),
+        ("EXPIRE k -1 LT", None, Some(false), Expiry::At(UnixMillis(1))),
+        ("PEXPIREAT k 1 LT", None, Some(false), Expiry::At(UnixMillis(1))),
         ("EXPIREAT k 1700000001 LT", None, Some(false), Expiry::At(UnixMillis(1_700_000_001_000))),
     ] {
         let condition = crate::coordinator::ExpiryCondition { exists, later };
