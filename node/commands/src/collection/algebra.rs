@@ -254,11 +254,13 @@ fn count(
     types: &[ValueType],
 ) -> Result {
     let limit = match options {
-        [] => 0,
-        [option, limit] if is(option, "LIMIT") => at_least(0, limit, "LIMIT can't be negative")?,
-        _ => return Err(ProgramError::Syntax),
+        [] => Ok(0),
+        [option, limit] if is(option, "LIMIT") => at_least(0, limit, "LIMIT can't be negative"),
+        _ => Err(ProgramError::Syntax),
     };
-    let mut sets = Operands::new(workspace, keys, types)?.weighted;
+    // As in Redis, `SINTERCARD` checks its options first, and `ZINTERCARD` its keys.
+    let limit = if types == [Set] { Ok(limit?) } else { limit };
+    let (mut sets, limit) = (Operands::new(workspace, keys, types)?.weighted, limit?);
     sets.sort_by_key(|(set, _)| set.elements().len());
     let mut count = 0;
     for member in sets[0].0.elements().iter() {

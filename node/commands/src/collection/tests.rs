@@ -330,6 +330,18 @@ fn a_command_with_a_limit_reads_no_further() {
 }
 
 #[test]
+fn intersections_check_types_and_limits_in_the_order_of_redis() {
+    let mut keys = keyspace();
+    keys.run(&program("HSET a field 1"));
+    for (command, error) in
+        [("SINTERCARD 2 a b LIMIT -1", "negative"), ("ZINTERCARD 2 a b LIMIT -1", "WRONGTYPE")]
+    {
+        let answer = shown(&keys.run(&program(command)));
+        assert!(answer.contains(error), "{command}: {answer}");
+    }
+}
+
+#[test]
 fn an_edit_removes_expired_fields_in_steps_and_never_sees_one() {
     let mut keys = keyspace();
     let names = Vec::from_iter((0..3_000).map(|number| format!("f{number:04} 7")));
