@@ -17,7 +17,8 @@ use tokio::{sync::oneshot, time::Instant};
 
 /// How often a batch looks whether its stream stands.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
-/// How long a batch waits for its answer on a stream that another has replaced.
+/// How long a batch waits for its answer on a stream that another has replaced, and how often it looks. A link takes as long to
+/// count a stream as silent, so an earlier look would find nothing. An answer ends the wait at once.
 const GRACE: Duration = Duration::from_millis(500);
 
 impl Peers {
