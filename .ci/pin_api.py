@@ -14,7 +14,7 @@ from typing import Any
 
 Json = Any
 
-CRATES = ["proto", "membership", "client", "node"]
+CRATES = ["proto", "membership", "client", "node", "models", "sim"]
 INNER_CRATES = re.compile(r"node/\w+/src/")
 # docs/CHANGELOG.md lets these gain variants and fields. Every other enum and struct is pinned whole.
 GROWING_ENUMS = re.compile(r"shoal_(node|proto)::")
@@ -31,6 +31,7 @@ FOREIGN = [
     (r"rand_core::(?:.*::)?(\w+)", r"rand::\1"),
     (r"serde_core::(\w+)::(?:.*::)?(\w+)", r"serde::\1::\2"),
     (r"tokio::sync::(watch|mpsc|oneshot|broadcast)::(?:.*::)?(\w+)", r"tokio::sync::\1::\2"),
+    (r"tokio::runtime::task::(?:.*::)?(\w+)", r"tokio::task::\1"),
     (r"(tokio|tokio_util)::(\w+)::(?:.*::)?(\w+)", r"\1::\2::\3"),
     (r"(prometheus_client|prost::encoding|tonic::service::interceptor)::.*", r"\g<0>"),
     (r"(rand::rngs|tonic::transport::server)::(?:.*::)?(\w+)", r"\1::\2"),
@@ -340,7 +341,11 @@ def pin(types: Types, path: str, number: int) -> list[str]:
             return [f"fn {item['name']}() {{ let _: {types.type(it['type'])} = {path}; }}"]
         case "type_alias", it:
             generics, arguments = types.generics(it["generics"])[0], listed(parameters(it["generics"]), "<", ">")
-            return [f"fn _same{generics}(it: &{path}{arguments}) {{ let _: &{types.type(it['type'])} = it; }}"]
+            type_ = types.type(it["type"])
+            # An alias may leave out the bounds that its associated types need.
+            bounds = sorted({f"{name}: {trait}" for name, trait in re.findall(r"<(\w+) as («.*?»)>", type_)})
+            where = listed(bounds, " where ")
+            return [f"fn _same{generics}(it: &{path}{arguments}){where} {{ let _: &{type_} = it; }}"]
     return []
 
 

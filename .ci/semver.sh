@@ -7,8 +7,8 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-readonly RELEASED=25a8092
-readonly CRATES=(proto membership client node)
+readonly RELEASED=0ac8feb
+readonly CRATES=(proto membership client node models sim)
 # docs/CHANGELOG.md announces that enums, results and generated messages of these crates gain variants and fields.
 readonly GROWING_CRATES='proto|node'
 readonly GROWTH='enum_variant_added|enum_struct_variant_field_added|constructible_struct_adds_field'

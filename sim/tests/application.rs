@@ -129,3 +129,28 @@ fn a_failure_tells_how_to_repeat_it_byte_for_byte_and_leaves_a_timeline() {
     assert_eq!(page, fs::read_to_string(fact(&said, "timeline:")).unwrap());
     assert_ne!(fact(&said, "trace:"), fact(&fail("918"), "trace:"));
 }
+
+/// What only a build for the simulator has of the last release's API. `node/tests/released/api/` pins the rest.
+const _: () = {
+    use shoal_sim::{
+        Outcome, ending,
+        evidence::Evidence,
+        full,
+        options::Options,
+        queues, regions,
+        report::Report,
+        scenario::{self, Scenario},
+        scripts::{atomic, leases},
+    };
+    use std::{path::Path, process::ExitCode};
+
+    let _: fn(&Scenario, fn()) -> Outcome = shoal_sim::run_scenario;
+    let _: fn(&Scenario, Vec<atomic::Move>, fn()) -> Outcome = shoal_sim::run_atomic;
+    let _: fn(&Scenario, Vec<leases::Move>, fn()) -> Outcome = shoal_sim::run_loaders;
+    let _: fn(Options, fn()) -> Outcome = full::run;
+    let _: fn(regions::Plan, Options, fn()) -> Outcome = regions::run;
+    let _: fn(&Options, Option<&Path>, &str) -> ExitCode = queues::run;
+    let _: fn(&Outcome, Option<&Path>, &str) -> ExitCode = ending::tell;
+    let _: fn(fn(u64) -> Scenario) -> ExitCode = scenario::main;
+    let _: fn(Report, Evidence) -> Outcome = |report, evidence| Outcome { report, evidence };
+};

@@ -11,8 +11,10 @@ mod api {
 
     mod client;
     mod membership;
+    mod models;
     mod node;
     mod proto;
+    mod sim;
 
     /// A value of whatever type the compiler expects.
     fn inferred<T>() -> T {
