@@ -37,6 +37,7 @@ pub const SITUATIONS: &[&str] = &[
     "member left behind",
     "memory begun anew after too long an absence",
     "memory taken back",
+    "miss confirmed by new owners",
     "newer generation adopted from a refusal",
     "newer record adopted from a refusal",
     "older copy mended in the background",

@@ -100,6 +100,10 @@ pub(super) enum Step {
     Decide {
         accepted: Places,
     },
+    /// These owners have `answered`, and hold nothing. That is the result once a quorum of the vnode's other set accepts the fence.
+    ConfirmMiss {
+        answered: Places,
+    },
     /// Only so many owners have answered, or still could.
     Unavailable(u8),
     TimedOut,
@@ -412,9 +416,15 @@ impl Read {
             () if self.lacks_payload() => return Step::ValueMissing,
             // An older version is not shown to the session, nor called gone: the newer one may yet come, with a hint.
             () if self.voters() < owners || self.newest.is_some() => return Step::SessionUnmet,
-            () => return Step::Done,
+            () => {}
         }
-        let Some(found) = self.found() else { return Step::Done };
+        let Some(found) = self.found() else {
+            return if is_moving && is_binding {
+                Step::ConfirmMiss { answered: self.answered }
+            } else {
+                Step::Done
+            };
+        };
         let winner = found.as_of(now);
         // An owner whose slower clock still shows the value does not hold its tombstone: it might show the value to others.
         let holders = if winner == found { self.holders } else { 0 };

@@ -4,7 +4,7 @@
 //! that the link to each needed owner sends at the end of the turn. The caller then waits once, under one timer.
 //!
 //! `jobs` says which reads and writes make up a request. `reads` and `writes` drive their state machines, `flash` loads this node's
-//! copies, `order` keeps the reads of one key in order, and `replies` hands out the results.
+//! copies, `misses` confirms a miss while owners change, `order` keeps the reads of one key in order, and `replies` hands out the results.
 //!
 //! What does not fit a message of the batch, such as a value above 64 KiB, travels as a request of its own, and counts in the
 //! same way. A query that scans more than 1 MiB runs on a further thread, and a long reply is encoded in slices. A value on flash
@@ -12,6 +12,7 @@
 
 mod flash;
 mod jobs;
+mod misses;
 mod order;
 mod reads;
 mod replies;

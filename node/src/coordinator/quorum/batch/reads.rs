@@ -91,6 +91,7 @@ impl Driver<'_, '_> {
             }
             Step::Repair { holders, lagging } => return self.repair(holders, lagging),
             Step::Decide { accepted } => return self.decide(accepted),
+            Step::ConfirmMiss { answered } => return self.confirm_miss(answered),
             Step::Unavailable(available) => {
                 if read.asked() == 0 {
                     sometimes("quorum unavailable");
@@ -108,7 +109,7 @@ impl Driver<'_, '_> {
         self.fail_read(error);
     }
 
-    fn fail_read(&mut self, error: CoordinatorError) {
+    pub(super) fn fail_read(&mut self, error: CoordinatorError) {
         let Some(pause) = self.backoff(&error) else { return self.fail(self.read_level(), error) };
         self.enter(Stage::Paused(None));
         self.wake_after(pause);
@@ -358,7 +359,7 @@ impl Driver<'_, '_> {
     }
 
     #[inline]
-    fn conclude_read(&mut self) {
+    pub(super) fn conclude_read(&mut self) {
         let Stage::Reading(read) = &self.request.stage else { return };
         if read.mode == Mode::Brief && read.terms.required > 1 && read.found().is_some() {
             sometimes("read confirmed in a batch");
@@ -370,7 +371,7 @@ impl Driver<'_, '_> {
 
     /// The result of its read. A string or an output stays its payload.
     #[inline]
-    fn found(&mut self) -> Found {
+    pub(super) fn found(&mut self) -> Found {
         let Stage::Reading(read) = &self.request.stage else { return Found::default() };
         let version = read.found().map(|it| it.as_of(mutant::judged_at(self.batch.now.millis())));
         let mut found = Found {
@@ -475,7 +476,7 @@ impl Driver<'_, '_> {
 
     /// Goes on with what this region's owners have `found`.
     #[inline]
-    fn after_owners(&mut self, found: Found) {
+    pub(super) fn after_owners(&mut self, found: Found) {
         if !self.reads_regions() {
             return self.after_read(found);
         }
