@@ -17,7 +17,7 @@ use std::{
         atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
-use tokio::sync::watch;
+use tokio::{sync::watch, time::Instant};
 
 /// A snapshot of the cluster as one node sees it. Never mutated after publication.
 #[derive(Debug, Clone)]
@@ -33,7 +33,7 @@ pub struct ClusterView {
     my_index: Option<u16>,
     nodes: BTreeMap<NodeId, NodeInfo>,
     wishes: BTreeMap<NodeId, Wish>,
-    is_isolated: bool,
+    lease_end: Option<Instant>,
 }
 
 /// A member of the ring with what this node knows of it.
@@ -110,12 +110,13 @@ impl ClusterView {
         &self.wishes
     }
 
-    /// Whether this node has reached too few members for so long that they may have cut it off.
+    /// Whether this node has reached too few members for so long that they may have cut it off. It reads the clock, because
+    /// after a pause requests may run before the task that renews the lease.
     #[doc(hidden)]
     #[must_use]
     #[inline]
     pub fn is_isolated(&self) -> bool {
-        self.is_isolated
+        self.lease_end.is_some_and(|end| Instant::now() >= end)
     }
 
     /// The vnode of a key; `None` before there is a ring.
@@ -275,7 +276,7 @@ struct Facts {
     /// It is to own some that it does not own yet.
     awaits_seat: bool,
     wishes: BTreeMap<NodeId, Wish>,
-    is_isolated: bool,
+    lease_end: Option<Instant>,
 }
 
 impl Cluster {
@@ -293,7 +294,7 @@ impl Cluster {
             rebuilt: false,
             awaits_seat: false,
             wishes: BTreeMap::new(),
-            is_isolated: false,
+            lease_end: None,
         };
         let view = Arc::new(facts.view());
         let (views, _) = watch::channel(view.clone());
@@ -494,10 +495,19 @@ impl Cluster {
         });
     }
 
-    /// See [`ClusterView::is_isolated`]. Returns whether that is news.
+    /// Has this node count as [isolated](ClusterView::is_isolated) from `end` on; `None` if it needs no lease.
     #[doc(hidden)]
+    pub fn set_lease(&self, end: Option<Instant>) {
+        self.change(|facts| std::mem::replace(&mut facts.lease_end, end) != end);
+    }
+
+    /// Ends the lease now, or does without one. Returns whether that is news.
+    #[doc(hidden)]
+    #[deprecated(note = "use `set_lease`")]
     pub fn set_isolated(&self, is_isolated: bool) -> bool {
-        self.change(|facts| std::mem::replace(&mut facts.is_isolated, is_isolated) != is_isolated)
+        let is_news = self.view().is_isolated() != is_isolated;
+        self.set_lease(is_isolated.then(Instant::now));
+        is_news
     }
 
     fn change(&self, apply: impl FnOnce(&mut Facts) -> bool) -> bool {
@@ -568,7 +578,7 @@ impl Facts {
             my_index: self.record.as_ref().and_then(|record| record.index_of(&self.me.node_id)),
             nodes: self.nodes.clone(),
             wishes: self.wishes.clone(),
-            is_isolated: self.is_isolated,
+            lease_end: self.lease_end,
         }
     }
 }

@@ -97,24 +97,26 @@ type Slot = Arc<Mutex<Option<Arc<RunningNode>>>>;
 impl Cluster {
     /// Starts all nodes. They still have to find each other.
     pub(crate) fn boot(options: &Options, epoch: UnixMillis) -> Self {
-        Self::boot_with(options, epoch, &StartOptions::default(), options.nodes, |_| Duration::ZERO)
+        Self::boot_with(options, epoch, &StartOptions::default(), options.nodes, |_| (Duration::ZERO, false))
     }
 
-    /// The same with further settings.
+    /// Starts all nodes with further settings. `healing` gives the `dead_node_grace` and the `accept_loss` of each.
     pub(crate) fn boot_with(
         options: &Options,
         epoch: UnixMillis,
         start: &StartOptions,
         founders: usize,
-        dead_node_grace: impl Fn(usize) -> Duration,
+        healing: impl Fn(usize) -> (Duration, bool),
     ) -> Self {
         let seeds = || (0..founders).map(|seed| address(seed, GOSSIP_PORT).to_string()).collect();
         let config = |node| NodeConfig {
-            dead_node_grace: dead_node_grace(node),
+            dead_node_grace: healing(node).0,
             seeds: seeds(),
             ..node_config(node, options)
         };
-        let member = |node| Member::create(node, config(node), start.clone(), options, epoch);
+        let member = |node| {
+            Member::create(node, config(node), start.clone().accept_loss(healing(node).1), options, epoch)
+        };
         let members = (0..options.nodes).map(member).collect();
         let epoch = UnixMillis(epoch.0.saturating_add_signed(Skew::cluster_offset_ms(&options.skews)));
         Self { members, keys: options.all_keys(), epoch, newest_record: AtomicU64::new(0) }

@@ -158,8 +158,11 @@ impl Core {
                 .sharing(self.regions.as_ref().map(|regions| regions.founding_settings()));
         let patience =
             AbsencePatience { forget_after: config.forget_after, remove_after: config.dead_node_grace };
-        let absences = Absences::new(editor.clone(), cluster.clone(), local.clone(), patience)
-            .healing(config.on_loss, config.replicas);
+        let absences = Absences::new(editor.clone(), cluster.clone(), local.clone(), patience).healing(
+            config.on_loss,
+            options.accept_loss,
+            config.replicas,
+        );
         let handovers =
             Handovers::new(editor.clone(), cluster.clone(), replicas.clone(), config.rebuild_patience);
         let rebuild_config = RebuildConfig { patience: config.rebuild_patience, on_loss: config.on_loss };

@@ -48,6 +48,8 @@ pub struct StartOptions {
     pub own_threads: usize,
     /// How Redis clients leave this node when it fails or stops. [`Node::start_with`] binds its ports.
     pub failover: FailoverConfig,
+    /// After [`NodeConfig::dead_node_grace`], silent members are removed even if only they hold acknowledged writes.
+    pub accept_loss: bool,
     /// The log for the strings that memory evicts.
     #[doc(hidden)]
     pub flash: Option<FlashConfig>,
@@ -76,6 +78,12 @@ impl StartOptions {
     #[must_use]
     pub fn memory_policy(self, policy: MemoryPolicy) -> Self {
         Self { memory_policy: Some(policy), ..self }
+    }
+
+    /// Removing silent members even if only they hold acknowledged writes, or not, which is the default.
+    #[must_use]
+    pub fn accept_loss(self, accept_loss: bool) -> Self {
+        Self { accept_loss, ..self }
     }
 
     /// With io_uring where the system allows it, which is the default, or without.

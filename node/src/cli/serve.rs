@@ -25,10 +25,10 @@ Example, on each of three machines, with its own address:
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLE)]
 pub(crate) struct Serve {
-    /// Join the cluster once the node is ready; it replaces a dead member of its zone if there is one
+    /// Join the cluster, and again if it removes this node while it is away; a dead member of its zone is replaced
     #[arg(long, help_heading = "Membership")]
     join: bool,
-    /// Join the cluster and replace this member, dead or alive
+    /// As --join, and replace this member, dead or alive, unless the node is a member already
     #[arg(long, value_name = "NODE_ID", help_heading = "Membership")]
     replace: Option<NodeId>,
     #[command(flatten)]
@@ -83,9 +83,9 @@ impl Serve {
             info!("ready");
             if let Some(pod) = &pod {
                 pod.before_join(node, first_members).await;
-                stay_member(node, self.replace.as_ref()).await;
-            } else if self.join || self.replace.is_some() {
-                join(node, self.replace.as_ref()).await;
+            }
+            if pod.is_some() || self.join || self.replace.is_some() {
+                stay_member(node, self.replace.as_ref(), pod.is_some()).await;
             }
         };
         let before_stop = async |node: &RunningNode| {
@@ -98,15 +98,11 @@ impl Serve {
     }
 }
 
-/// Joins, and joins again if the others remove this node after a long partition.
-async fn stay_member(node: &RunningNode, replaces: Option<&NodeId>) {
-    let mut views = node.local().cluster.subscribe();
+/// Keeps the node a member. After an order to leave, a pod joins again, and any other node waits for an order to join.
+async fn stay_member(node: &RunningNode, mut replaces: Option<&NodeId>, is_pod: bool) {
+    let (coordinator, mut views) = (node.coordinator(), node.local().cluster.subscribe());
     loop {
-        join(node, replaces).await;
-        let _ = views.wait_for(|view| view.my_index().is_none()).await;
+        coordinator.operations().members.stay(replaces.take()).await;
+        let _ = views.wait_for(|view| is_pod || view.my_index().is_some()).await;
     }
-}
-
-async fn join(node: &RunningNode, replaces: Option<&NodeId>) {
-    node.coordinator().operations().members.join(replaces).await;
 }

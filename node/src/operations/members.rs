@@ -9,12 +9,17 @@ use super::{
 };
 use crate::{
     request::{CoordinatorError, RequestOptions},
-    ring::{self, Obstacle, Planner, Wishes},
+    ring::{self, Obstacle, OutOfReach, Planner, Wishes},
 };
+use futures::future::{join, join_all};
 use shoal_membership::{Cluster, ClusterView, hooks::sometimes, ring::change::ChangeError};
+use shoal_peer::message::Decommission;
 use shoal_proto::types::{Member, NodeId, RingRecord};
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout};
+
+/// How long a node that is removed has to hear that this was meant.
+const DECOMMISSION: Duration = Duration::from_secs(1);
 
 /// A change of the members that has begun, or was not needed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,11 +52,19 @@ pub struct Members {
     cluster: Arc<Cluster>,
     agreement: Agreement,
     planner: Planner,
+    /// The record in this node's state file has given it vnodes.
+    began_as_owner: bool,
 }
 
 impl Members {
     pub(super) fn new(cluster: Arc<Cluster>, agreement: Agreement, copies: usize) -> Self {
-        Self { cluster, planner: Planner { replicas: agreement.replicas.clone(), copies }, agreement }
+        let began_as_owner = !cluster.view().my_vnodes().is_empty();
+        Self {
+            cluster,
+            planner: Planner { replicas: agreement.replicas.clone(), copies },
+            agreement,
+            began_as_owner,
+        }
     }
 
     /// Has a node that gossip tells of become a member. It takes over its share of the keys from the others, and answers for
@@ -59,7 +72,7 @@ impl Members {
     /// member whose zone or capacity has changed gets the share that it is entitled to now.
     ///
     /// # Errors
-    /// When the node is unknown or gone, when it cannot take over everything from those that live, and when no majority of the
+    /// When the node is unknown or gone, when it would replace no member, when it cannot take over everything from those that live, and when no majority of the
     /// members agrees by the deadline.
     pub async fn add(
         &self,
@@ -68,6 +81,12 @@ impl Members {
         options: &RequestOptions,
     ) -> Result<MembersReply, CoordinatorError> {
         let joining = [(node.clone(), self.sighted(node, options).await?)].into();
+        let view = self.cluster.view();
+        let is_stranger = |node: &NodeId| view.record().is_some_and(|it| it.index_of(node).is_none());
+        // Once the node is a member, the command may be a repeat.
+        if let Some(stranger) = replaces.filter(|it| is_stranger(it) && is_stranger(node)) {
+            return Err(CoordinatorError::Invalid(ChangeError::Unknown(stranger.clone()).to_string()));
+        }
         self.change(
             &Wishes { joining, leaving: replaces.into_iter().cloned().collect(), ..Wishes::default() },
             options,
@@ -126,19 +145,25 @@ impl Members {
         let situation = self.planner.situation(&wishes).await;
         let record = self.cluster.view().record().cloned().ok_or(CoordinatorError::NotReady)?;
         let (next, obstacle) = match ring::aim(&record, &wishes, &situation) {
+            Ok(None) if *request == Request::default() => {
+                let living = situation.living.iter().filter_map(|node| record.index_of(node)).collect();
+                (None, OutOfReach::of(&record, &living).map(Obstacle::OutOfReach))
+            }
             Ok(next) => (next.clone(), next.and_then(|next| ring::check(&record, &next, &situation).err())),
             Err(obstacle) => (None, Some(obstacle)),
         };
         Ok(Preview { record, next, obstacle: obstacle.as_ref().map(Obstacle::to_string) })
     }
 
-    /// An empty request stands for what the cluster would do by itself.
+    /// An empty request stands for what the cluster would do by itself, and for the zones and capacities that members have now.
     async fn wishes(&self, request: &Request, options: &RequestOptions) -> Result<Wishes, CoordinatorError> {
         let view = self.cluster.view();
         let record = view.record().ok_or(CoordinatorError::NotReady)?;
         let Request { join, leave, replicas, accepts_loss } = request.clone();
         if join.is_empty() && leave.is_empty() && replicas.is_none() {
-            let wishes = self.planner.wishes(None).await;
+            let mut wishes = self.planner.wishes(None).await;
+            let reshaped = ring::reshaped(&view).filter(|it| !wishes.leaving.contains(&it.node_id));
+            wishes.joining.extend(Vec::from_iter(reshaped.map(|it| (it.node_id.clone(), it))));
             return Ok(Wishes { rebalances: view.members().iter().all(|member| member.live), ..wishes });
         }
         if let Some(stranger) = leave.iter().find(|node| record.index_of(node).is_none()) {
@@ -173,6 +198,15 @@ impl Members {
         info.map(ring::member).ok_or_else(|| CoordinatorError::Invalid(format!("no node {node} is in sight")))
     }
 
+    /// Tells the living nodes that leave by `wishes` that this is meant.
+    async fn decommission(&self, wishes: &Wishes, epoch: u64) {
+        let view = self.cluster.view();
+        let leavers = wishes.leaving.difference(&wishes.absent);
+        let living = leavers.filter(|node| view.nodes().get(node).is_some_and(|it| it.live));
+        let tell = |node| self.planner.replicas.ask(node, Decommission { epoch }, DECOMMISSION);
+        join_all(Vec::from_iter(living.map(tell))).await;
+    }
+
     /// Has the members agree on the change that fulfils `wishes`, after the one that is under way, and adopt the record that
     /// begins it.
     async fn change(
@@ -192,7 +226,8 @@ impl Members {
             let (wait, error) = match plan(&record) {
                 Ok(_) => {
                     sometimes("change of members begun");
-                    self.agreement.adopted(&record, began + limit).await?;
+                    let adopted = self.agreement.adopted(&record, began + limit);
+                    join(adopted, self.decommission(wishes, record.epoch())).await.0?;
                     return Ok(MembersReply {
                         epoch: record.epoch(),
                         members: record.members().len() as u32,

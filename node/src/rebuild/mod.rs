@@ -266,7 +266,8 @@ impl Rebuild {
                     sometimes("rebuild finished");
                     advanced |= self.finish(vnode, &co_owners);
                 }
-                Decision::Lost if self.config.on_loss == OnLoss::Reset => {
+                // The loss of an orphaned vnode was accepted with the cut-off.
+                Decision::Lost if self.config.on_loss == OnLoss::Reset || is_hopeless => {
                     self.metrics.rebuild_lost_vnodes.inc();
                     self.journal.incomplete += 1;
                     // Anti-entropy will have it confirm what the missing owners have settled.

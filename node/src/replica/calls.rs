@@ -29,6 +29,10 @@ impl LocalReplica {
                 let absentees = &mut self.vnodes.standing.lock().absentees;
                 Reply::RevokeLeases(absentees.revoke(members, *window, Instant::now()))
             }
+            Request::Decommission(call) => {
+                self.vnodes.standing.lock().decommissioned.send_replace(call.epoch);
+                Reply::Decommission(())
+            }
             Request::GetChunk(call) => Reply::GetChunk(self.chunk(&call.wanted)),
             Request::GetChecksums(call) => Reply::GetChecksums(self.checksums(&call.keys)),
             Request::GetLastUses(call) => Reply::GetLastUses(self.last_uses(&call.keys)),

@@ -9,7 +9,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
-use tokio::time::Instant;
+use tokio::{sync::watch, time::Instant};
 
 /// For so long a node that has run out of room gets no further vnodes, unless its limit rises. Otherwise automatic changes
 /// would copy and fail without a pause.
@@ -43,6 +43,8 @@ pub(crate) struct Standing {
     pub(crate) absentees: Absentees<tokio::time::Instant>,
     /// The last change of members, and when this node learnt of it.
     pub(crate) change: Option<(u64, Instant)>,
+    /// The last epoch in which this node was told to leave.
+    pub(crate) decommissioned: watch::Sender<u64>,
 }
 
 #[derive(Debug, Clone, Copy)]

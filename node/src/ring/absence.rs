@@ -22,7 +22,7 @@
 use super::{Planner, RingEditor, healer::Healer, lease, turn};
 use crate::{
     config::OnLoss,
-    limits,
+    limits, mutant,
     replica::{LocalReplica, Replicas},
 };
 use shoal_membership::{
@@ -42,8 +42,8 @@ const AGREEMENT: Duration = Duration::from_secs(5);
 const GOSSIP_LAG: Duration = Duration::from_secs(5);
 /// After so long a newcomer may take the place of an absent member.
 const VACANT: Duration = Duration::from_secs(5);
-/// Nobody is cut off sooner, however short the grace: a [lease](super::lease) of half of it must outlast a hiccup.
-const CUT_OFF_EARLIEST: Duration = Duration::from_secs(10);
+/// Nobody is cut off sooner, however short the grace, so that the shortest [lease](super::lease) has ended.
+const CUT_OFF_EARLIEST: Duration = lease::SHORT.saturating_mul(2);
 
 /// The members that are away.
 type Away = BTreeMap<NodeId, Absence>;
@@ -81,6 +81,7 @@ pub struct Absences {
     cluster: Arc<Cluster>,
     patience: AbsencePatience,
     on_loss: OnLoss,
+    accepts_loss: bool,
     planner: Planner,
 }
 
@@ -95,18 +96,20 @@ impl Absences {
     ) -> Self {
         let planner =
             Planner { replicas: Replicas { local, peers: editor.electorate.peers.clone() }, copies: 1 };
-        Self { editor, cluster, patience, on_loss: OnLoss::Stop, planner }
+        Self { editor, cluster, patience, on_loss: OnLoss::Stop, accepts_loss: false, planner }
     }
 
-    /// The same with a node's `on_loss`, and the copies that it is configured for.
-    pub(crate) fn healing(self, on_loss: OnLoss, copies: usize) -> Self {
-        Self { on_loss, planner: Planner { copies, ..self.planner }, ..self }
+    /// Sets a node's `on_loss` and `accept_loss`, and the copies that it is configured for.
+    pub(crate) fn healing(self, on_loss: OnLoss, accepts_loss: bool, copies: usize) -> Self {
+        let accepts_loss = accepts_loss || mutant::active("cut_off_unasked");
+        Self { on_loss, accepts_loss, planner: Planner { copies, ..self.planner }, ..self }
     }
 
     /// Looks after the members until shutdown.
     pub async fn run(self, shutdown: CancellationToken) {
         let lease = async {
             match self.cut_off_after() {
+                Some(_) if self.accepts_loss => lease::keep(&self.planner.replicas, lease::SHORT).await,
                 Some(absence) => lease::keep(&self.planner.replicas, absence / 2).await,
                 None => std::future::pending().await,
             }
@@ -114,7 +117,7 @@ impl Absences {
         let healer = async {
             match self.patience.remove_after.is_zero() {
                 true => std::future::pending().await,
-                false => Healer::new(&self.editor, &self.planner).run().await,
+                false => Healer::new(&self.editor, &self.planner, self.accepts_loss).run().await,
             }
         };
         tokio::select! {
@@ -145,7 +148,7 @@ impl Absences {
     fn verdict(&self, absence: &Absence, now: Instant) -> Option<Absent> {
         let grace = Some(self.patience.remove_after).filter(|grace| !grace.is_zero())?;
         let stages = [
-            (self.cut_off_after(), Absent::Expendable),
+            (self.cut_off_after().filter(|_| self.accepts_loss), Absent::Expendable),
             (Some(grace), Absent::Removable),
             (Some(VACANT), Absent::Replaceable),
         ];
@@ -153,7 +156,7 @@ impl Absences {
         stages.into_iter().find(|(time, _)| time.is_some_and(has_lasted)).map(|(_, verdict)| verdict)
     }
 
-    /// The absence after which a member may be cut off.
+    /// The absence after which a member may be cut off: with `accept_loss`, or else by an operator who follows the log.
     fn cut_off_after(&self) -> Option<Duration> {
         let grace = self.patience.remove_after;
         (self.on_loss == OnLoss::Reset && !grace.is_zero()).then_some(grace.max(CUT_OFF_EARLIEST))

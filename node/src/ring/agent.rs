@@ -2,12 +2,15 @@
 //! that is kept for a first member that comes late. What it waits for meanwhile the ledger tells whoever asks.
 
 use super::{
-    RingEditor, RingLedger,
+    OutOfReach, RingEditor, RingLedger,
     election::{Elected, Electorate, Motion},
-    founding::{Founders, Lull, Wait},
-    member,
+    founding::{Founders, Lull, Wait, has_unfit_seat},
+    member, reshaped,
 };
-use crate::replica::{Done, Peers, ReplicaRequest};
+use crate::{
+    mutant,
+    replica::{Done, Peers, ReplicaRequest},
+};
 use rand::{Rng, SeedableRng as _, rngs::StdRng, seq::IndexedRandom};
 use shoal_membership::{
     Cluster, ClusterView, NodeInfo,
@@ -19,10 +22,7 @@ use shoal_proto::types::{
     RingRecord, Settings, WriterId,
 };
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
-use tokio::{
-    sync::{mpsc, watch},
-    time::Instant,
-};
+use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 /// How often the agent looks around when nothing changes.
@@ -84,6 +84,8 @@ pub struct RingAgent {
     was_member: bool,
     /// The adopted record's hash.
     digest: Option<(Arc<RingRecord>, u64)>,
+    /// The last view, and what it shows to be wrong with the members.
+    trouble: Option<(Arc<ClusterView>, Option<String>)>,
     /// Since when there has been something to tell.
     noticed: Option<Instant>,
 }
@@ -118,6 +120,7 @@ impl RingAgent {
             seat: None,
             was_member: false,
             digest: None,
+            trouble: None,
             noticed: None,
         }
     }
@@ -162,7 +165,7 @@ impl RingAgent {
         }
     }
 
-    async fn look_around(&mut self, view: &ClusterView) {
+    async fn look_around(&mut self, view: &Arc<ClusterView>) {
         self.was_member |= view.my_index().is_some();
         let founders = self.founders(view);
         if let Some(ahead) = nodes_ahead(view).choose(&mut self.rng).cloned() {
@@ -196,12 +199,10 @@ impl RingAgent {
     }
 
     async fn fetch(&mut self, from: NodeId, founders: &Founders, view: &ClusterView) {
-        let (votes, mut answers) = mpsc::channel(1);
-        self.electorate.ask(&from, ReplicaOp::RingFetch, Instant::now() + ATTEMPT, votes);
-        let answer = answers.recv().await;
+        let answer = self.electorate.peers.fetch_record(&from, Instant::now() + ATTEMPT).await;
         let is_silent = answer.is_none();
         let has_learnt = match answer {
-            Some((_, ReplicaAnswer::RingState(Some(record)))) => {
+            Some(ReplicaAnswer::RingState(Some(record))) => {
                 if view.record().is_none() && founders.seat(&record, view).is_some() {
                     self.electorate.cluster.await_seat(true);
                 }
@@ -209,12 +210,11 @@ impl RingAgent {
             }
             _ => false,
         };
-        if is_silent && view.record().is_some() && view.nodes().get(&from).is_some_and(|node| node.live) {
-            self.tell(Some(
-                "cannot fetch the newer ring record of other nodes: if `shoal status --json` shows another cluster_id there, \
-                 stop this node and remove its state directory"
-                    .into(),
-            ));
+        if let Some(node) = view.nodes().get(&from).filter(|node| node.live && is_silent) {
+            self.tell(Some(format!(
+                "cannot fetch the newer ring record: {from} does not answer at {}, or is of another cluster_id",
+                node.addresses.grpc
+            )));
         }
         if !has_learnt {
             // The peer is not reachable yet, or of no use; do not spin on the same news.
@@ -223,11 +223,20 @@ impl RingAgent {
     }
 
     /// A first member that comes late may have been expected under another name. It takes that one's place.
-    async fn take_seat(&mut self, view: &ClusterView, record: &Arc<RingRecord>, founders: &Founders) {
+    async fn take_seat(&mut self, view: &Arc<ClusterView>, record: &Arc<RingRecord>, founders: &Founders) {
         let seat = founders.seat(record, view).filter(|_| !self.was_member);
         self.electorate.cluster.await_seat(seat.is_some());
+        let newcomer = member(self.electorate.cluster.me());
         let Some(seat) = seat else {
             self.seat = None;
+            if has_unfit_seat(record, &newcomer) && !mutant::active("late_founder_keeps_no_zone") {
+                let fit = |record: &RingRecord| {
+                    let seated = change::seat(record, &newcomer.node_id, newcomer.clone()).ok();
+                    seated.filter(|_| has_unfit_seat(record, &newcomer))
+                };
+                // If it fails, the notice tells that record and node differ, and the next look tries again.
+                let _ = self.editor.edit(fit, Instant::now() + AGREEMENT).await;
+            }
             let notice = self.notice(view, record, founders);
             return self.tell(notice);
         };
@@ -236,11 +245,12 @@ impl RingAgent {
         }
         self.ledger()
             .note(Some(format!("takes the place of {seat}, the first member that it was expected as")));
-        let newcomer = member(self.electorate.cluster.me());
         let sit = |record: &RingRecord| {
             founders.seat(record, view).and_then(|seat| change::seat(record, &seat, newcomer.clone()).ok())
         };
         match self.editor.edit(sit, Instant::now() + AGREEMENT).await {
+            // A change of members is under way.
+            Ok(record) if record.index_of(view.me()).is_none() => {}
             Ok(_) => {
                 tracing::info!(%seat, "took the place of a first member that was expected under another name");
             }
@@ -248,10 +258,10 @@ impl RingAgent {
         }
     }
 
-    /// What is wrong with the cluster that this node is in, as far as its founding goes.
+    /// What is wrong with the cluster that this node is in.
     fn notice(
         &mut self,
-        view: &ClusterView,
+        view: &Arc<ClusterView>,
         record: &Arc<RingRecord>,
         founders: &Founders,
     ) -> Option<String> {
@@ -269,6 +279,12 @@ impl RingAgent {
                  state directories and start them again",
                 node.node_id
             ));
+        }
+        if self.trouble.as_ref().is_none_or(|(known, _)| !Arc::ptr_eq(known, view)) {
+            self.trouble = Some((view.clone(), trouble(view, record)));
+        }
+        if let Some((_, Some(trouble))) = &self.trouble {
+            return Some(trouble.clone());
         }
         let is_missing = view.my_index().is_none() && !self.was_member;
         let is_missing = is_missing && founders.include(&self.electorate.cluster.me());
@@ -311,13 +327,23 @@ impl RingAgent {
                 None
             }
             Elected::Undecided { refusal, .. } => {
-                if let Some(why) = refusal {
+                if let Some(why) = refusal.or_else(|| self.unreached(view, sighted)) {
                     self.tell(Some(format!("cannot found a cluster: {why}")));
                     tokio::time::sleep(ATTEMPT).await;
                 }
                 None
             }
         }
+    }
+
+    /// Names the first members that gossip, but take no connection from this node.
+    fn unreached(&self, view: &ClusterView, sighted: &BTreeMap<String, NodeInfo>) -> Option<String> {
+        let others = sighted.values().filter(|node| node.live && node.node_id != *view.me());
+        let unreached = others.filter(|node| !self.electorate.peers.is_up(&node.node_id));
+        let unreached =
+            Vec::from_iter(unreached.map(|node| format!("{} at {}", node.node_id, node.addresses.grpc)));
+        (!unreached.is_empty())
+            .then(|| format!("it cannot connect to the gRPC port of {}", unreached.join(", ")))
     }
 
     fn announce(&mut self, sighted: &BTreeMap<String, NodeInfo>, record: RingRecord) {
@@ -382,12 +408,36 @@ impl RingAgent {
     }
 }
 
-/// The nodes whose gossip tells of a newer record than ours; any of them may turn out unreachable.
+/// The nodes whose gossip tells of a newer record than ours; any of them may turn out unreachable. Living members come before
+/// all others, to whom no link stands.
 fn nodes_ahead(view: &ClusterView) -> Vec<NodeId> {
     let mine = view.record().map(|record| record.number());
     let others = view.nodes().values().filter(|node| node.node_id != *view.me());
     let ahead = others.filter(|node| node.ring.map(|ring| (ring.epoch, ring.phase)) > mine);
-    ahead.map(|node| node.node_id.clone()).collect()
+    let is_member = |node: &NodeId| view.members().iter().any(|it| it.live && it.node_id == *node);
+    let (members, others): (Vec<_>, Vec<_>) = ahead.map(|node| node.node_id.clone()).partition(is_member);
+    if members.is_empty() { others } else { members }
+}
+
+/// Pure: what an operator has to know of the members, and the command that mends it.
+fn trouble(view: &ClusterView, record: &RingRecord) -> Option<String> {
+    // A node without a majority may be the one that is cut off.
+    if let Some(wait) = OutOfReach::of(record, &view.living()).filter(|it| it.has_majority) {
+        return Some(format!("finds that {wait}"));
+    }
+    let differs = reshaped(view).find_map(|now| {
+        let known = &record.members()[usize::from(record.index_of(&now.node_id)?)];
+        Some(format!(
+            "{} has zone {} and capacity {}, but the ring record has zone {} and capacity {}",
+            now.node_id, now.zone, now.capacity, known.zone, known.capacity
+        ))
+    });
+    let is_at_rest = record.handover().is_none() && view.members().iter().all(|member| member.live);
+    let crowded = || {
+        (is_at_rest && table::crowds_a_zone(record.members(), record.table()))
+            .then(|| "some keys have too many owners in one zone".to_owned())
+    };
+    differs.or_else(crowded).map(|what| format!("finds that {what}: `shoal plan --apply` moves the keys"))
 }
 
 #[cfg(test)]

@@ -127,7 +127,7 @@ impl Electorate {
     }
 
     /// Asks a node, possibly this one; a failure to answer is silent.
-    pub(super) fn ask(
+    fn ask(
         &self,
         node: &NodeId,
         op: ReplicaOp,

@@ -4,7 +4,8 @@
 //! name stands for all its addresses, and so do several names if `first_members` is larger than their number.
 //!
 //! A first member that is out of sight gets a *seat*: a member with generation floor 0. When it arrives under another id, it
-//! proposes a record that gives it the seat, once gossip has shown no other node of that name for 2 s.
+//! proposes a record that gives it the seat, once gossip has shown no other node of that name for 2 s. It does so under the expected id, too,
+//! if it has another zone or capacity than the seat. The healer then moves the vnodes that are in the wrong place.
 //!
 //! All nodes get the same list of seeds, and a majority of it elects the first record. So there is one founding, whatever the
 //! network does.
@@ -14,7 +15,7 @@
 //!
 //! **Cost:** a minority cannot found a cluster.
 
-use shoal_membership::{ClusterView, NodeInfo, gossip::Seeds};
+use shoal_membership::{ClusterView, NodeInfo, gossip::Seeds, ring::change};
 use shoal_proto::types::{InvalidNodeId, Member, NodeId, NodeState, RingRecord};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -244,6 +245,12 @@ impl Founders {
 fn is_behind(name: &str, addresses: &BTreeSet<SocketAddr>, node: &NodeInfo) -> bool {
     let gossip = &node.addresses.gossip;
     gossip == name || gossip.parse().is_ok_and(|address| addresses.contains(&address))
+}
+
+/// Whether `me` is a late first member under the expected id, whose zone and capacity the record still has to learn.
+pub(super) fn has_unfit_seat(record: &RingRecord, me: &Member) -> bool {
+    let is_seat = |it: &Member| it.node_id == me.node_id && it.generation_floor < FIRST_GENERATION;
+    record.members().iter().any(is_seat) && !change::fits(record, me)
 }
 
 fn has_never_started(member: &Member, view: &ClusterView) -> bool {

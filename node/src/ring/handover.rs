@@ -15,11 +15,12 @@
 //! | Phase | Reads ask | Writes need their level among | Ends when |
 //! |---|---|---|---|
 //! | 1 | old owners | old and new | every acknowledged write is on a quorum of each vnode's new owners |
-//! | 2 | new owners | new and old | N − R + 1 old owners of every moved vnode have adopted this record |
+//! | 2 | new owners | new and old | N − R + 1 old or new owners of every moved vnode have adopted this record |
 //! | 3 | new owners | new | |
 //!
-//! After phase 2 no read quorum of old owners is left that would answer by an older record. In phases 1 and 2 a read at QUORUM
-//! returns a version only when a quorum of both old and new owners holds it, and writes it to owners that lack it first.
+//! In phases 1 and 2 a read at QUORUM returns a version only when a quorum of both old and new owners holds it, and writes it to
+//! owners that lack it first. In phase 1 a miss needs both quorums, too. So after phase 2 nobody can read by an older record, even if
+//! the old owners have died or are partitioned.
 //! Anti-entropy leaves out vnodes that move.
 
 use super::{

@@ -1,6 +1,6 @@
 //! Begins the changes that nobody asks for: others take the place of dead members, and once all are back, shares are evened out.
 
-use super::{Obstacle, Planner, RingEditor, Wishes, healing, lease, plan, turn};
+use super::{Obstacle, OutOfReach, Planner, RingEditor, Wishes, healing, lease, plan, turn};
 use crate::limits;
 use shoal_membership::{
     ClusterView, LogGate,
@@ -23,12 +23,14 @@ const CALM: Duration = Duration::from_secs(10);
 pub(super) struct Healer<'a> {
     editor: &'a RingEditor,
     planner: &'a Planner,
+    /// It may cut off members that hold the only copies of acknowledged writes.
+    accepts_loss: bool,
     complaints: LogGate,
 }
 
 impl<'a> Healer<'a> {
-    pub(super) fn new(editor: &'a RingEditor, planner: &'a Planner) -> Self {
-        Self { editor, planner, complaints: LogGate::new(limits::LOGGED_AGAIN) }
+    pub(super) fn new(editor: &'a RingEditor, planner: &'a Planner, accepts_loss: bool) -> Self {
+        Self { editor, planner, accepts_loss, complaints: LogGate::new(limits::LOGGED_AGAIN) }
     }
 
     pub(super) async fn run(mut self) -> Infallible {
@@ -66,7 +68,8 @@ impl<'a> Healer<'a> {
         let (replicas, deadline) = (&self.planner.replicas, Instant::now() + AGREEMENT);
         let view = replicas.local.cluster.view();
         let Some(before) = view.record() else { return };
-        let cut_off = healing::to_cut_off(before, &self.planner.living(&view), &wishes);
+        let cut_off =
+            healing::to_cut_off(before, &self.planner.living(&view), &wishes).filter(|_| self.accepts_loss);
         wishes.accepts_loss = cut_off.is_some();
         let situation = self.planner.situation(&wishes).await;
         // A member without a lease serves only ONE, so it keeps its lease unless there is a plan.
@@ -83,12 +86,15 @@ impl<'a> Healer<'a> {
             Ok(Some(_)) if wishes.rebalances && situation.rooms.values().any(Option::is_none) => return,
             Ok(Some(next)) => next,
             Ok(None) | Err(Obstacle::Change(ChangeError::UnderWay)) => return,
+            Err(Obstacle::OutOfReach(wait)) => return self.ask_operator(&wait),
             Err(obstacle) => return self.complain(&obstacle),
         };
         let step = |record: &RingRecord| (record.number() == before.number()).then(|| next.clone());
         match self.editor.edit(step, deadline).await {
             Ok(chosen) if *chosen != next => {}
-            Ok(_) if wishes.rebalances => tracing::info!("the shares of the members are uneven: vnodes move"),
+            Ok(_) if wishes.rebalances => {
+                tracing::info!("the shares of the members or their zones are uneven: vnodes move")
+            }
             Ok(_) if next.handover().is_some() => {
                 tracing::warn!(nodes, "members were dead for too long: others take their place")
             }
@@ -100,6 +106,12 @@ impl<'a> Healer<'a> {
                 );
             }
             Err(error) => self.complain(&error),
+        }
+    }
+
+    fn ask_operator(&mut self, wait: &OutOfReach) {
+        if self.complaints.pass(Instant::now()).is_some() {
+            tracing::error!("members are down for too long, and cannot be removed: {wait}");
         }
     }
 

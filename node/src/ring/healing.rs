@@ -1,8 +1,9 @@
 //! Pure: what the cluster wishes by itself. Automation needs a majority, and never lowers the copies.
 //!
 //! Each voter judges how long it has not reached a member, and a verdict needs a majority of them. If some
-//! vnode has lost a quorum, no change can end. Once all members that are down have outlasted `dead_node_grace` (10 s at least),
-//! one record *cuts them off*: it fills only their places, and the new owners rebuild from what is left.
+//! vnode has lost a quorum, no change can end, and the cluster waits. With `accept_loss` it waits only until all members that are down
+//! have outlasted `dead_node_grace` (10 s at least). Then one record *cuts them off*: it fills only their places, and the new owners
+//! rebuild from what is left.
 //!
 //! - A member that is down gains no vnodes. Shares are evened out once all members have been ready for 10 s.
 //! - A change is refused, with the missing bytes, if a node would have no room for the keys that its policy spares.
@@ -67,6 +68,7 @@ pub(super) fn gather(
     wishes.accepts_fewer_copies = copies < record.table().replicas();
     let more = Vec::from_iter(more.take(spare.saturating_sub(copies)));
     wishes.leaving.extend(more);
+    wishes.absent = wishes.leaving.iter().filter(|node| absent.contains_key(node)).cloned().collect();
     wishes
 }
 
@@ -131,6 +133,7 @@ mod tests {
     fn keys_keep_their_copies_and_the_dead_go_first() {
         let leaving = [0, 1, 2].map(|node| (node, Wish::Leave));
         assert_eq!(gathered(5, &leaving, &[(4, Removable)]).leaving, names([0, 4]));
+        assert_eq!(gathered(5, &leaving, &[(4, Removable)]).absent, names([4]));
         assert_eq!(gathered(3, &[], &[(2, Expendable)]).leaving, names([]));
     }
 

@@ -4,7 +4,8 @@
 //! ended and who renew none until the election is over.
 //!
 //! Where a minority can own a quorum, a node coordinates above ONE only under a lease. It lasts for half of `dead_node_grace`
-//! after half of the voters have renewed it, and for 5 s after a start. A voter renews none for a member that it cannot reach, or
+//! after half of the voters have renewed it, so it has ended when the cluster asks an operator for a cut-off. With `accept_loss`, and
+//! after a start, it lasts for 5 s, since what a minority acknowledges may be lost then. A voter renews none for a member that it cannot reach, or
 //! has voted to remove. Before a cut-off, a majority confirms that its renewals have ended, and renews none for the 8 s that the
 //! election may take. If a later election completes that record, a lease may outlast it. Sole owners are never cut off
 //! unattended.
@@ -19,7 +20,7 @@
 
 use super::{RingLedger, ask_voters};
 use crate::{mutant, replica::Replicas};
-use shoal_membership::{ClusterView, hooks::sometimes};
+use shoal_membership::hooks::sometimes;
 use shoal_peer::message::{PeerError, RenewLease, RevokeLeases};
 use shoal_proto::types::{NodeId, RingRecord};
 use std::{convert::Infallible, time::Duration};
@@ -28,25 +29,32 @@ use tokio::time::{Instant, sleep};
 /// How long voters have to answer, and the pause before they are asked again.
 const TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_millis(250);
-/// A node that starts has this long to reach the others.
-const FIRST: Duration = Duration::from_secs(5);
+/// It outlasts a hiccup, and lets a node that starts reach the others.
+pub(super) const SHORT: Duration = Duration::from_secs(5);
 
-/// Renews the lease for ever, and publishes when it has lapsed.
+/// Renews the lease for ever, and publishes its end.
 pub(super) async fn keep(replicas: &Replicas, length: Duration) -> Infallible {
     let length = length.min(Duration::from_millis(u32::MAX.into()));
-    let (cluster, mut end) = (&replicas.local.cluster, Instant::now() + FIRST.min(length));
+    let (cluster, mut end, mut had_lapsed) = (&replicas.local.cluster, Instant::now() + SHORT, false);
     loop {
-        // Also before asking: this node may have been paused.
-        publish(replicas, end);
-        let asked = Instant::now();
-        let is_renewed = renew(replicas, &cluster.view(), length).await;
+        let (view, asked) = (cluster.view(), Instant::now());
+        let record = view.record().filter(|record| is_needed(record));
+        let publish = |end| cluster.set_lease(record.map(|_| end));
+        publish(end);
+        let is_renewed = match record {
+            Some(record) => renew(replicas, record, length).await,
+            None => true,
+        };
         if is_renewed {
             end = asked + length;
+            publish(end);
         }
-        publish(replicas, end);
+        let has_lapsed = cluster.view().is_isolated();
+        if std::mem::replace(&mut had_lapsed, has_lapsed) != has_lapsed {
+            log(has_lapsed);
+        }
         // An isolated node or a new one has to notice a change soon.
-        let has_voters = cluster.view().record().is_some();
-        sleep(if is_renewed && has_voters { length / 4 } else { RETRY }).await;
+        sleep(if is_renewed && view.record().is_some() { length / 4 } else { RETRY }).await;
     }
 }
 
@@ -63,28 +71,27 @@ pub(super) async fn revoke(
     2 * agreeing > replies.len() && !replies.contains(&Err(PeerError::UnknownCall))
 }
 
-fn publish(replicas: &Replicas, end: Instant) {
-    let has_lapsed = Instant::now() >= end && !mutant::active("minority_outlives_its_lease");
-    match (replicas.local.cluster.set_isolated(has_lapsed), has_lapsed) {
-        (true, true) => {
-            sometimes("lease of a minority lapsed");
-            tracing::warn!(
-                "this node is in touch with fewer than half of the members, who may cut it off: it serves only ONE"
-            );
-        }
-        (true, false) => tracing::info!("this node is in touch with half of the members again"),
-        (false, _) => {}
+fn log(has_lapsed: bool) {
+    if has_lapsed {
+        sometimes("lease of a minority lapsed");
+        tracing::warn!(
+            "this node is in touch with fewer than half of the members, who may cut it off: it serves only ONE"
+        );
+    } else {
+        tracing::info!("this node is in touch with half of the members again");
     }
 }
 
-/// Whether the voters that renew the lease, and know no newer record, leave no majority to the others. Always so where a minority
-/// owns no quorum, and among sole owners, who are never cut off.
-async fn renew(replicas: &Replicas, view: &ClusterView, length: Duration) -> bool {
-    let Some(record) = view.record() else { return true };
-    if RingLedger::voter_ids(record).len() <= 2 * record.quorum() || record.quorum() == 1 {
-        return true;
-    }
-    let call = RenewLease { node: view.me().clone(), length };
+/// Pure: whether a minority can own a quorum. Sole owners are never cut off.
+fn is_needed(record: &RingRecord) -> bool {
+    RingLedger::voter_ids(record).len() > 2 * record.quorum()
+        && record.quorum() > 1
+        && !mutant::active("minority_outlives_its_lease")
+}
+
+/// Whether the voters that renew the lease, and know no newer record, leave no majority to the others.
+async fn renew(replicas: &Replicas, record: &RingRecord, length: Duration) -> bool {
+    let call = RenewLease { node: replicas.local.cluster.view().me().clone(), length };
     let replies = ask_voters(replicas, record, call, TIMEOUT).await;
     let known = replicas.local.ring.record().map_or(0, |record| record.epoch());
     let agreeing = replies.iter().filter(|reply| match reply {

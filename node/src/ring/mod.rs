@@ -3,7 +3,7 @@
 //!
 //! `plan` turns wishes into one change of members, and `room` says whether that fits. `healing` adds what the cluster wishes by itself,
 //! and `planner` collects the inputs of both. `handover` takes a change to its end, by the rule in `stayers`. `absence` judges members
-//! that are away, `healer` replaces them, and `lease` stops a minority that may have been cut off.
+//! that are away, `healer` replaces them unless `out_of_reach` says to wait, and `lease` stops a minority that may have been cut off.
 //!
 //! A node adopts a record with a larger (epoch, phase). It never adopts one of another cluster id, except after a recovery.
 
@@ -16,6 +16,7 @@ mod handover;
 mod healer;
 mod healing;
 mod lease;
+mod out_of_reach;
 mod plan;
 mod planner;
 mod room;
@@ -27,8 +28,9 @@ pub use absence::{AbsencePatience, Absences};
 pub use agent::{RingAgent, RingSettings};
 pub use editor::{EditError, RingEditor};
 pub use handover::Handovers;
+pub(crate) use out_of_reach::OutOfReach;
 pub(crate) use plan::{Obstacle, Wishes, aim, check, plan};
-pub(crate) use planner::{Planner, member};
+pub(crate) use planner::{Planner, member, reshaped};
 pub(crate) use single_slots::choose_slot;
 pub(crate) use stayers::stayers;
 

@@ -2,7 +2,10 @@
 //!
 //! Commands pass their wishes. Nodes that act by themselves gossip theirs, and propose those of all.
 
-use super::room::{NoRoom, check_room};
+use super::{
+    OutOfReach,
+    room::{NoRoom, check_room},
+};
 use crate::replica::Room;
 use shoal_membership::ring::change::{self, ChangeError, Target};
 use shoal_proto::types::{Member, NodeId, RingRecord};
@@ -14,6 +17,8 @@ pub(crate) struct Wishes {
     /// Newcomers, and members that may have another zone or capacity.
     pub(crate) joining: BTreeMap<NodeId, Member>,
     pub(crate) leaving: BTreeSet<NodeId>,
+    /// Those of them who leave only because they are down. They may join again by themselves.
+    pub(crate) absent: BTreeSet<NodeId>,
     pub(crate) replicas: Option<usize>,
     /// Shares are evened out, even if nothing else changes.
     pub(crate) rebalances: bool,
@@ -41,10 +46,8 @@ pub(crate) enum Obstacle {
     Change(#[from] ChangeError),
     #[error("keys would have {0} owners instead of {1}; add another node first, or accept that")]
     FewerCopies(usize, usize),
-    #[error(
-        "of {0} vnodes too few owners live to take over everything from; wait for them, or accept the loss"
-    )]
-    OutOfReach(usize),
+    #[error("{0}")]
+    OutOfReach(OutOfReach),
     #[error("{0} is down, and would have to take over vnodes; wait for it, or replace it")]
     Dead(NodeId),
     #[error("there are too few vnodes to give {0} a share")]
@@ -86,14 +89,15 @@ pub(crate) fn aim(
     let indices =
         |nodes: &BTreeSet<NodeId>| BTreeSet::from_iter(nodes.iter().filter_map(|it| record.index_of(it)));
     let (living, leaving) = (indices(&situation.living), indices(&wishes.leaving));
-    let out_of_reach = change::out_of_reach(record, &living);
+    let out_of_reach = OutOfReach::of(record, &living);
     // A change that is under way cannot end without these vnodes, whatever it aims at.
-    let must_cut_off = wishes.accepts_loss && out_of_reach > 0 && !leaving.is_empty();
+    let must_cut_off = wishes.accepts_loss && out_of_reach.is_some() && !leaving.is_empty();
     if !must_cut_off && wishes.are_met_by(record) {
         return Ok(None);
     }
     if !must_cut_off && record.handover().is_some() {
-        return Err(ChangeError::UnderWay.into());
+        let obstacle = || out_of_reach.map_or(ChangeError::UnderWay.into(), Obstacle::OutOfReach);
+        return without_newcomers(record, &leaving).map(Some).ok_or_else(obstacle);
     }
     let mut target = Target::of(record);
     target.dead = (0..record.members().len() as u16).filter(|it| !living.contains(it)).collect();
@@ -121,15 +125,28 @@ pub(crate) fn aim(
         && target.replicas < copies
         && !leaving.is_subset(&living)
         && change::out_of_reach(record, &(&living & &indices(&situation.ready))) > 0;
-    match must_cut_off || cannot_catch_up {
-        true => Ok(Some(target.force()?)),
-        false if out_of_reach > 0 => Err(Obstacle::OutOfReach(out_of_reach)),
-        false => Ok(Some(target.begin()?)),
+    match out_of_reach {
+        _ if must_cut_off || cannot_catch_up => Ok(Some(target.force()?)),
+        Some(out_of_reach) => Err(Obstacle::OutOfReach(out_of_reach)),
+        None => Ok(Some(target.begin()?)),
     }
+}
+
+/// The record in which the change that is under way goes on without those newcomers that are `leaving`, if there are any. Nothing else
+/// ends the change of one that answers and never finishes its copy, as in a crash loop.
+fn without_newcomers(record: &RingRecord, leaving: &BTreeSet<u16>) -> Option<RingRecord> {
+    let (joiners, others) = (change::joiners(record), change::non_owners(record));
+    let newcomers = others.filter_map(|node| record.index_of(node)).filter(|it| joiners.contains_key(it));
+    let gone = BTreeSet::from_iter(newcomers.filter(|it| leaving.contains(it)));
+    (!gone.is_empty()).then(|| change::without(record, &gone))?
 }
 
 /// Whether the members can take the change that `next` begins.
 pub(crate) fn check(record: &RingRecord, next: &RingRecord, situation: &Situation) -> Result<(), Obstacle> {
+    if record.handover().is_some() && next.handover().is_some() {
+        // It only gives up a part of the change that is under way.
+        return Ok(());
+    }
     let joiners = change::joiners(next);
     for (member, node) in (0..).zip(next.members().iter().map(|it| &it.node_id)) {
         match record.index_of(node) {

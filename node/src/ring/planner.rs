@@ -94,6 +94,15 @@ impl Planner {
     }
 }
 
+/// The living members whose zone or capacity differs from the record's, as they are now.
+pub(crate) fn reshaped(view: &ClusterView) -> impl Iterator<Item = Member> {
+    let members = view.record().into_iter().flat_map(|record| record.members());
+    members.filter_map(|known| {
+        let node = view.nodes().get(&known.node_id).filter(|node| node.live)?;
+        ((&node.zone, node.capacity) != (&known.zone, known.capacity)).then(|| member(node.clone()))
+    })
+}
+
 /// The member that a node would be. The change gives it a writer id.
 pub(crate) fn member(node: NodeInfo) -> Member {
     Member {

@@ -1,5 +1,7 @@
 //! Members come and go while requests go on.
 
+mod first_members;
+mod partitions;
 mod unattended;
 
 use crate::{
@@ -23,23 +25,26 @@ async fn start(members: usize, gateways: usize, patience: Duration) -> TestClust
 }
 
 async fn start_with(members: usize, gateways: usize, configure: impl Fn(&mut NodeConfig)) -> TestCluster {
-    let mut cluster = TestCluster::prepare(members + gateways, |config| {
+    let cluster = TestCluster::prepare(members + gateways, |config| {
         config.seeds.truncate(members);
         config.replicas = 3;
         // No answer may depend on how fast the machine is.
         config.request_timeout = Duration::from_secs(20);
         configure(config);
     });
-    for i in 0..members + gateways {
+    start_prepared(cluster).await
+}
+
+async fn start_prepared(mut cluster: TestCluster) -> TestCluster {
+    let count = cluster.nodes.len();
+    for i in 0..count {
         cluster.start_node(i).await;
     }
     cluster.wait_ready().await;
     eventually("everyone knows everyone and the ring", async || {
-        (0..members + gateways).all(|i| {
+        (0..count).all(|i| {
             let status = cluster.info(i).status();
-            status.epoch > 0
-                && status.nodes.len() == members + gateways
-                && status.nodes.iter().all(|node| node.live)
+            status.epoch > 0 && status.nodes.len() == count && status.nodes.iter().all(|node| node.live)
         })
     })
     .await;

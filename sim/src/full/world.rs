@@ -84,7 +84,7 @@ impl World {
             .memory_policy(plan.policy)
             .single_slot_databases(Database::new(SINGLE_SLOT).into_iter().collect());
         let cluster = Cluster::boot_with(&plan.options, journal.epoch(), &start, plan.founders, |node| {
-            plan.graces[node]
+            (plan.graces[node], plan.accepts_loss(node))
         });
         Self {
             members: Mutex::new((0..plan.founders).collect()),

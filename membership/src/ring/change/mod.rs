@@ -17,6 +17,7 @@ pub use released::{cut_off, join, keeps_replicas, leave, replace, reshape, resiz
 pub use target::Target;
 
 use super::table::{self, TableError};
+use crate::hooks::mutant;
 use shoal_proto::types::{
     Consistency, Handover, InvalidRecord, Member, NodeId, OwnerTable, Phase, RingRecord, Vnode,
 };
@@ -49,7 +50,7 @@ pub enum ChangeError {
 }
 
 /// The record in which `newcomer` has the place of `absent`, a first member that never came. Nothing moves: there is nothing
-/// that `absent` ever held.
+/// that `absent` ever held. The place gets the newcomer's zone and capacity, so a later change may have to even out the table.
 ///
 /// # Errors
 /// While a change is under way, when there is no such member, and when `newcomer` is one.
@@ -60,9 +61,11 @@ pub fn seat(record: &RingRecord, absent: &NodeId, newcomer: Member) -> Result<Ri
     let index = record.index_of(absent).ok_or_else(|| ChangeError::Unknown(absent.clone()))?;
     let mut members = record.members().to_vec();
     let seat = &mut members[usize::from(index)];
-    // The table was laid out for this zone and capacity: a later join reshapes it.
-    let (writer_id, zone, capacity) = (seat.writer_id, std::mem::take(&mut seat.zone), seat.capacity);
-    *seat = Member { writer_id, zone, capacity, left_behind: false, ..newcomer };
+    let kept = seat.clone();
+    *seat = Member { writer_id: kept.writer_id, left_behind: false, ..newcomer };
+    if mutant::active("late_founder_keeps_no_zone") {
+        (seat.zone, seat.capacity) = (kept.zone, kept.capacity);
+    }
     Ok(successor(record, Phase::New, members, record.table().clone())?)
 }
 
@@ -92,15 +95,15 @@ pub fn non_owners(record: &RingRecord) -> impl Iterator<Item = &NodeId> {
     members.filter(move |(index, _)| !owners.contains(index)).map(|(_, member)| &member.node_id)
 }
 
-/// Whether no change is under way, and some member's share is more than a tenth and a vnode off.
+/// Whether no change is under way, and some member's share is more than a tenth and a vnode off, or a zone has too many owners of a vnode.
 #[doc(hidden)]
 #[must_use]
 pub fn is_lopsided(record: &RingRecord) -> bool {
     let (table, mut held) = (record.table(), vec![0.0; record.members().len()]);
     table.places().iter().for_each(|owner| held[usize::from(*owner)] += 1.0);
     let targets = table::targets(record.members(), table.replicas(), table.vnodes()).unwrap_or_default();
-    record.handover().is_none()
-        && targets.iter().zip(held).any(|(it, held)| (it - held).abs() > 1.0 + it / 10.0)
+    let is_uneven = targets.iter().zip(held).any(|(it, held)| (it - held).abs() > 1.0 + it / 10.0);
+    record.handover().is_none() && (is_uneven || table::crowds_a_zone(record.members(), table))
 }
 
 /// The owners of each key among so many `members`: as many as before, or the `wanted` ones if there were too few members for more.
@@ -180,14 +183,14 @@ pub fn joiners(record: &RingRecord) -> BTreeMap<u16, Vec<Vnode>> {
     joiners
 }
 
-/// Whether the old owners can be let go, given who has adopted the record by which the new ones are read: of no vnode are
-/// so many old owners left that they could still answer a read by themselves.
+/// Whether the old owners can be let go, given who has adopted the record by which the new ones are read. A read by the record before
+/// needs a quorum of both sets, so it is enough that one of the two has no quorum left that would answer it.
 #[must_use]
 pub fn has_passed(record: &RingRecord, adopted: &BTreeSet<u16>) -> bool {
-    let vnodes = (0..record.table().vnodes()).map(Vnode);
-    vnodes
-        .flat_map(|vnode| record.owner_sets(vnode).skip(1))
-        .all(|owners| meets_every_quorum(owners, adopted))
+    let ignored = usize::from(mutant::active("await_dead_old_owners"));
+    let mut moving = (0..record.table().vnodes()).map(Vnode).filter(|it| record.owner_sets(*it).count() > 1);
+    moving
+        .all(|vnode| record.owner_sets(vnode).skip(ignored).any(|owners| meets_every_quorum(owners, adopted)))
 }
 
 /// Whether every quorum of `owners` has one of `members` in it.
@@ -326,7 +329,7 @@ mod tests {
         let newcomer = Member { generation_floor: 9, zone: "elsewhere".into(), ..member(7) };
         let seated = seat(&record, &member(1).node_id, newcomer.clone()).unwrap();
         assert_eq!((seated.epoch(), seated.table()), (2, record.table()));
-        let expected = Member { writer_id: member(1).writer_id, zone: String::new(), ..newcomer.clone() };
+        let expected = Member { writer_id: member(1).writer_id, ..newcomer.clone() };
         assert_eq!(seated.members()[1], expected);
         assert_eq!(
             seat(&seated, &member(1).node_id, member(8)),
@@ -335,6 +338,31 @@ mod tests {
         assert!(seat(&seated, &member(2).node_id, newcomer).is_err(), "nobody is two members");
         let moving = leave(&record, &member(0).node_id).unwrap();
         assert_eq!(seat(&moving, &member(1).node_id, member(7)), Err(ChangeError::UnderWay));
+    }
+
+    #[test]
+    fn the_zones_of_late_first_members_make_the_table_lopsided_until_it_is_evened_out() {
+        let zoned = |i: usize| Member { zone: (i % 3).to_string(), ..member(i) };
+        let members = Vec::from_iter((0..6).map(|i| if i < 4 { zoned(i) } else { member(i) }));
+        let table = table::found(&members, WANTED, 64).unwrap();
+        let mut record = RingRecord::new(7, 1, Phase::New, members, table, Settings::default()).unwrap();
+        for late in [4, 5] {
+            record = seat(&record, &member(late).node_id, zoned(late)).unwrap();
+        }
+        assert!(table::crowds_a_zone(record.members(), record.table()) && is_lopsided(&record));
+        let done = advance(&advance(&Target::of(&record).begin().unwrap()).unwrap()).unwrap();
+        assert!(!is_lopsided(&done));
+    }
+
+    #[test]
+    fn a_change_ends_without_old_owners_that_have_handed_over() {
+        let record = founded(5);
+        let mut target = Target::of(&record);
+        [3, 4].into_iter().for_each(|leaver| target.remove(&member(leaver).node_id).unwrap());
+        let reading_new = advance(&target.begin().unwrap()).unwrap();
+        assert!(out_of_reach(&record, &[0, 1, 2].into()) > 0, "the two were the quorum of some vnodes");
+        assert!(has_passed(&reading_new, &[0, 1, 2].into()));
+        assert!(!has_passed(&reading_new, &[0].into()));
     }
 
     #[test]

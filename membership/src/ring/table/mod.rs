@@ -123,6 +123,17 @@ pub fn targets(members: &[Member], replicas: usize, vnodes: u16) -> Result<Vec<f
     Ok(shares(members, replicas, vnodes.into())?.targets)
 }
 
+/// Whether some vnode has more owners in one zone than a new table for these members would give it.
+#[doc(hidden)]
+#[must_use]
+pub fn crowds_a_zone(members: &[Member], table: &OwnerTable) -> bool {
+    shares(members, table.replicas(), table.vnodes().into()).is_ok_and(|shares| {
+        let mates =
+            |row: &[u16], owner: u16| row.iter().filter(|it| shares.zone(**it) == shares.zone(owner)).count();
+        table.rows().any(|row| row.iter().any(|owner| mates(row, *owner) > shares.zone_cap))
+    })
+}
+
 fn shares(members: &[Member], replicas: usize, vnodes: usize) -> Result<Shares, TableError> {
     if members.is_empty() || members.len() > MAX_MEMBERS {
         return Err(TableError::Members(members.len()));

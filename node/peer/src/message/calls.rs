@@ -142,6 +142,8 @@ calls! {
     21 RevokeLeases { members: Vec<NodeId>, window: Duration } -> bool;
     /// Has the node send only messages on `channels`, a bitmap of their hashes. A call with a smaller `number` is late.
     22 SetInterest { number: u64, channels: Bytes, renews_lease: bool } -> ();
+    /// Tells the node that the record of this epoch removes it on purpose, so that it does not join again by itself.
+    23 Decommission { epoch: u64 } -> ();
 
     /// The next entries of a vnode; `None` unless it is ready under the expected generation.
     40 GetEntries { walk: Walk } -> Option<Entries>;

@@ -57,6 +57,7 @@ pub(crate) fn samples() -> Vec<(Request, Reply)> {
             RevokeLeases { members: Vec::new(), window: Duration::from_secs(1) }.into(),
             Reply::RevokeLeases(true),
         ),
+        (Decommission { epoch: 2 }.into(), Reply::Decommission(())),
         (GetStartId.into(), Reply::GetStartId(u64::MAX)),
         (CountReceivers { kind, channel: "c".into() }.into(), Reply::CountReceivers(2)),
         (CountSubscribers { kind, channels: words() }.into(), Reply::CountSubscribers(vec![1, 2])),

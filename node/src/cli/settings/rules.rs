@@ -4,7 +4,10 @@ use super::{
     Settings, failover,
     units::{HostPort, is_unspecified},
 };
-use shoal_node::limits::{MAX_CLIENTS, MAX_TCP_KEEPALIVE, MIN_MEMORY_BYTES};
+use shoal_node::{
+    config::OnLoss,
+    limits::{MAX_CLIENTS, MAX_TCP_KEEPALIVE, MIN_MEMORY_BYTES},
+};
 use shoal_proto::types::{Consistency, MAX_MEMBERS, MAX_REPLICAS, MAX_VNODES};
 use std::{collections::BTreeSet, net::SocketAddr, ops::RangeInclusive, time::Duration};
 
@@ -33,6 +36,7 @@ pub(crate) fn check(settings: &Settings, given: Given) -> Vec<Complaint> {
     check_ranges(settings, &mut complaints);
     check_levels(settings, &mut complaints);
     check_times(settings, &mut complaints);
+    check_loss(settings, &mut complaints);
     check_frontends(settings, &mut complaints);
     check_reach(settings, &mut complaints);
     check_protection(settings, given, &mut complaints);
@@ -104,6 +108,12 @@ fn check_times(settings: &Settings, complaints: &mut Vec<Complaint>) {
         let text =
             format!("expected at least {MIN_GRACE_INTERVALS} times gossip_interval, which makes {least:?}");
         complaints.push(("gossip_grace", text));
+    }
+}
+
+fn check_loss(settings: &Settings, complaints: &mut Vec<Complaint>) {
+    if settings.accept_loss.0 && settings.on_loss.0 == OnLoss::Stop {
+        complaints.push(("accept_loss", "it gives up data, which on_loss = stop forbids".into()));
     }
 }
 

@@ -183,6 +183,7 @@ impl Setup {
             options: StartOptions::default()
                 .first_members(settings.first_members.0)
                 .single_slot_databases(settings.single_slot_databases.0.clone())
+                .accept_loss(settings.accept_loss.0)
                 .io_uring(settings.io_uring.0)
                 .memory_policy(settings.eviction_policy.0),
             snapshot_dir: settings.snapshot_dir.0.clone(),

@@ -176,6 +176,8 @@ settings! {
     rebuild_patience: Duration = "1m", "TIME" => node.rebuild_patience;
     /// Members that are dead for so long are removed if others can take their place; 0s is never
     dead_node_grace: Duration = "15m", "TIME" => node.dead_node_grace;
+    /// Remove them even if only they hold acknowledged writes; a partitioned minority then serves QUORUM for 5 s only
+    accept_loss: bool = "false", "BOOL";
     /// How long a node that is told to stop may take to hand over and leave; with 0s it stays a member
     leave_on_stop: Duration = "0s", "TIME" => node.leave_on_stop;
     /// Interval of anti-entropy; the same for all nodes

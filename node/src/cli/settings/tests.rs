@@ -274,6 +274,14 @@ fn a_level_must_be_within_reach_of_the_replicas() {
 }
 
 #[test]
+fn loss_is_accepted_only_where_that_is_set_and_nothing_forbids_it() {
+    let accepts = |values| setup(values).options.accept_loss;
+    assert!(!accepts(&[("bootstrap", "true")]) && accepts(&[("bootstrap", "true"), ("accept_loss", "true")]));
+    let error = error(&[("bootstrap", "true"), ("accept_loss", "true"), ("on_loss", "stop")]);
+    assert!(error.contains("on_loss = stop forbids"), "{error}");
+}
+
+#[test]
 fn without_seeds_the_error_says_what_to_do() {
     let error = error(&[]);
     assert!(error.starts_with("seed must be set") && error.contains("--bootstrap"), "{error}");

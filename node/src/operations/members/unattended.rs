@@ -2,12 +2,12 @@
 
 use super::{super::agreement::unfinished, Members};
 use crate::{
-    limits,
+    limits, mutant,
     request::{CoordinatorError, RequestOptions},
     ring::{self, Obstacle, Wishes},
 };
 use shoal_membership::{Cluster, ClusterView, LogGate, Wish};
-use shoal_proto::types::NodeId;
+use shoal_proto::types::{NodeId, RingRecord};
 use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -21,15 +21,51 @@ const VACANCY: Duration = Duration::from_secs(10);
 const RETRY: Duration = Duration::from_millis(500);
 
 impl Members {
+    /// Has this node [join](Self::join) once it is ready, and again whenever the others have removed it while it was away. Returns once
+    /// a change has ended in which it was told to leave.
+    #[doc(hidden)]
+    pub async fn stay(&self, mut replaces: Option<&NodeId>) {
+        let mut views = self.cluster.subscribe();
+        let mut decommissioned =
+            self.planner.replicas.local.vnodes.standing.lock().decommissioned.subscribe();
+        let rejoin = async {
+            // A late first member has its seat by then.
+            let _ = views.wait_for(|view| view.nodes().get(view.me()).is_some_and(|me| me.ready)).await;
+            loop {
+                self.join(replaces.take()).await;
+                let _ = views
+                    .wait_for(|view| view.my_index().is_none() && !mutant::active("join_only_once"))
+                    .await;
+            }
+        };
+        tokio::select! {
+            biased;
+            _ = decommissioned.changed() => {}
+            () = rejoin => {}
+        }
+        let epoch = *decommissioned.borrow();
+        let has_ended = |record: &RingRecord| record.epoch() >= epoch && record.handover().is_none();
+        let _ = views.wait_for(|view| view.record().is_some_and(|record| has_ended(record))).await;
+    }
+
     /// Has this node become a member, and returns once it is one. It takes the place of the member that it `replaces`, or else of a
     /// dead one of its zone. It tries until that succeeds, and logs what stands in the way.
+    ///
+    /// A node that owns vnodes, or did so when it started, replaces nobody: that member may have returned since.
     pub async fn join(&self, replaces: Option<&NodeId>) {
-        let me = self.cluster.me();
-        let replaces = replaces.filter(|it| **it != me.node_id).cloned();
+        let _ = self.cluster.subscribe().wait_for(|view| is_current(view)).await;
+        let (me, view) = (self.cluster.me(), self.cluster.view());
+        let is_new =
+            (!self.began_as_owner && view.my_vnodes().is_empty()) || mutant::active("replace_at_every_start");
+        let replaces = replaces.filter(|it| is_new && **it != me.node_id).cloned();
+        if let Some(node) =
+            replaces.as_ref().filter(|it| view.members().iter().all(|member| member.node_id != **it))
+        {
+            tracing::warn!(%node, "the node to replace is no member: this node joins without replacing it");
+        }
         let (wish, leaving) = (Wish::Join(replaces.clone()), replaces.into_iter().collect());
         let own =
             Wishes { joining: [(me.node_id.clone(), ring::member(me))].into(), leaving, ..Wishes::default() };
-        let _ = self.cluster.subscribe().wait_for(|view| is_current(view)).await;
         let (mut complaints, mut published) = (LogGate::new(limits::LOGGED_AGAIN), None);
         while !self.is_fulfilled(&own).await {
             published.get_or_insert_with(|| Published::new(&self.cluster, wish.clone()));

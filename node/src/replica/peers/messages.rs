@@ -2,7 +2,7 @@
 
 use super::{LinkKind, Peer, Peers};
 use crate::{
-    limits,
+    limits, mutant,
     replica::{Done, ReplicaRequest},
 };
 use futures::future::join_all;
@@ -69,6 +69,18 @@ impl Peers {
             request => packed(&request).len(),
         };
         self.link_for(target, bytes).send_call(call, timeout)
+    }
+
+    /// Asks any node for its ring record. One that is no member by this node's record may be the only one to know the next.
+    pub(crate) async fn fetch_record(&self, target: &NodeId, deadline: Instant) -> Option<ReplicaAnswer> {
+        if mutant::active("fetch_only_from_members") && !self.peers.read().contains_key(target) {
+            return None;
+        }
+        let (link, (tell, told)) = (self.link_for(target, 0), oneshot::channel());
+        link.call();
+        let done = Done::new(move |outcome| drop(tell.send(outcome)));
+        link.submit(ReplicaRequest { stamp: None, op: ReplicaOp::RingFetch, deadline, done });
+        told.await.ok()?.ok()
     }
 
     /// The link for so many `bytes`, once its stream stands or at the `deadline`.

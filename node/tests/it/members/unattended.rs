@@ -1,6 +1,6 @@
 //! The cluster grows, shrinks and heals while nobody types a command, and `shoal plan` does many things in one step.
 
-use super::{check, id, start, start_with, until_members_are};
+use super::{check, id, start, start_prepared, start_with, until_members_are};
 use crate::{
     child::run,
     cluster::{PATIENCE, TestCluster, at, eventually},
@@ -86,15 +86,17 @@ async fn newcomers_take_the_places_of_machines_that_die_in_turn() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dead_minority_is_removed_even_if_it_had_the_quorum_of_some_keys() {
+async fn a_dead_minority_is_removed_and_with_accept_loss_even_if_it_had_the_quorum_of_some_keys() {
     // Without zones, some vnodes have both as owners. With three, no vnode has, but one dead member is the other's only zone mate.
     let heal = async |members: usize, zones: usize, dead: [usize; 2]| {
         let numbers = std::cell::Cell::new(0);
-        let mut cluster = start_with(members, 0, |config| {
+        let mut cluster = TestCluster::prepare(members, |config| {
+            config.request_timeout = Duration::from_secs(20);
             (config.dead_node_grace, config.rebuild_patience) = (Duration::from_secs(5), 2 * PATIENCE);
             config.zone = (numbers.replace(numbers.get() + 1) % zones).to_string();
-        })
-        .await;
+        });
+        cluster.nodes.iter_mut().for_each(|node| node.options.accept_loss = zones == 1);
+        let mut cluster = start_prepared(cluster).await;
         fill(&cluster).await;
         for node in dead {
             cluster.kill_node(node).await;

@@ -200,8 +200,9 @@ impl World {
                     && (holders >= now.also.quorum() || !self.rule.has(Sentence::StayersCatchUp))
             }
             (Phase::WriteBothReadNew, Phase::New) if self.rule.has(Sentence::OldOwnersHavePassed) => {
-                let passed = now.also.each().filter(|node| state.adopted[*node] == state.chosen);
-                passed.fold(Nodes::NONE, Nodes::with).meets_every_quorum_of(now.also)
+                let passed = now.holders().each().filter(|node| state.adopted[*node] == state.chosen);
+                let passed = passed.fold(Nodes::NONE, Nodes::with);
+                passed.meets_every_quorum_of(now.also) || passed.meets_every_quorum_of(now.read)
             }
             _ => true,
         }
@@ -236,6 +237,15 @@ impl World {
             state.held = state.held - Nodes::NONE.with(node);
             state.taken_over[node] = Nodes::NONE;
         }
+    }
+
+    /// Whether a miss by this record would get the confirmation that it needs from the new owners.
+    fn confirms_miss(&self, state: &State, number: u8) -> bool {
+        let record = self.record(number);
+        let confirming = record.also.each().filter(|node| self.serve(&mut state.clone(), *node, number));
+        record.phase != Phase::WriteBothReadOld
+            || !self.rule.has(Sentence::ReadSpreadsToBoth)
+            || confirming.fold(Nodes::NONE, Nodes::with).is_quorum_of(record.also)
     }
 
     /// Notes that a client may have been told of the version.
@@ -378,7 +388,7 @@ impl Model for World {
                 asked.each().all(|node| self.serve(&mut then, node, record))
                     && *asked & then.held == Nodes::NONE
             });
-            missed.map(|asked| Missed { record, asked })
+            missed.filter(|_| self.confirms_miss(state, record)).map(|asked| Missed { record, asked })
         };
         (0..=state.chosen).find_map(misses)
     }

@@ -21,6 +21,11 @@ struct Fleet {
 }
 
 impl Plan {
+    /// Nodes with a long grace do not, so that they have a long lease.
+    pub(crate) fn accepts_loss(&self, node: usize) -> bool {
+        self.graces[node] < LONG_GRACE
+    }
+
     /// The first seed grows a cluster from 10 nodes to 100, and has it lose a zone.
     pub(super) fn draw_fleet(drawn: Options) -> Self {
         let (rng, is_large) = (&mut drawn.stream("fleet"), drawn.seed == Workload::Fleet.run(0));

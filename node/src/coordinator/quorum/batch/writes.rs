@@ -63,7 +63,7 @@ impl Driver<'_, '_> {
         let required = level.required(owners.len());
         let available =
             owners.iter().filter(|it| Some(**it) == view.my_index() || links.to(**it).is_some()).count();
-        let available = if view.is_isolated() { available.min(1) } else { available };
+        let available = if required > 1 && view.is_isolated() { available.min(1) } else { available };
         if required > owners.len() {
             return self.fail(level, Plan::too_few(level, owners.len()));
         }
