@@ -15,7 +15,7 @@
 //! | Phase | Reads ask | Writes need their level among | Ends when |
 //! |---|---|---|---|
 //! | 1 | old owners | old and new | every acknowledged write is on a quorum of each vnode's new owners |
-//! | 2 | new owners | new and old | N − R + 1 old or new owners of every moved vnode have adopted this record |
+//! | 2 | new owners | new and old | N − R + 1 old owners of every moved vnode have adopted this record; after 3 s, as many new ones will do |
 //! | 3 | new owners | new | |
 //!
 //! In phases 1 and 2 a read at QUORUM returns a version only when a quorum of both old and new owners holds it, and writes it to
@@ -47,6 +47,9 @@ const LOOK: Duration = Duration::from_millis(100);
 const ANSWER: Duration = Duration::from_secs(1);
 /// How long members have to agree on a step.
 const AGREEMENT: Duration = Duration::from_secs(5);
+/// How long silent old owners are waited for in phase 2. One that only has a hiccup would go on serving ONE from a copy that gets no
+/// more writes.
+const OLD_OWNERS: Duration = Duration::from_secs(3);
 
 /// The driver of changes of the members.
 pub struct Handovers {
@@ -150,9 +153,7 @@ impl Handovers {
                     change::without(&record, &gone)
                 }
             },
-            Phase::WriteBothReadNew if change::has_passed(&record, &watch.adopted) => {
-                change::advance(&record)
-            }
+            Phase::WriteBothReadNew if watch.can_let_go() => change::advance(&record),
             _ => return,
         };
         let step = |newest: &RingRecord| next.clone().filter(|_| newest.number() == record.number());
@@ -264,6 +265,13 @@ impl Handovers {
 impl Watch {
     fn new(record: Arc<RingRecord>) -> Self {
         Self { record, since: Instant::now(), adopted: BTreeSet::new(), heard: BTreeMap::new() }
+    }
+
+    /// Whether the old owners are no longer needed.
+    fn can_let_go(&self) -> bool {
+        let has_waited = self.since.elapsed() > OLD_OWNERS && !mutant::active("await_dead_old_owners");
+        change::has_passed(&self.record, &self.adopted)
+            || (has_waited && change::is_fenced(&self.record, &self.adopted))
     }
 
     /// Goes on with a later record. Who was silent stays so if it is about the same change.

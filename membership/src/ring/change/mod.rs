@@ -183,14 +183,23 @@ pub fn joiners(record: &RingRecord) -> BTreeMap<u16, Vec<Vnode>> {
     joiners
 }
 
-/// Whether the old owners can be let go, given who has adopted the record by which the new ones are read. A read by the record before
-/// needs a quorum of both sets, so it is enough that one of the two has no quorum left that would answer it.
+/// Whether the old owners can be let go, given who has adopted the record by which the new ones are read: of no vnode are
+/// so many old owners left that they could still answer a read by themselves.
 #[must_use]
 pub fn has_passed(record: &RingRecord, adopted: &BTreeSet<u16>) -> bool {
-    let ignored = usize::from(mutant::active("await_dead_old_owners"));
+    let vnodes = (0..record.table().vnodes()).map(Vnode);
+    vnodes
+        .flat_map(|vnode| record.owner_sets(vnode).skip(1))
+        .all(|owners| meets_every_quorum(owners, adopted))
+}
+
+/// Whether old owners that have not [passed](has_passed) can be let go all the same. A read by the record before needs a quorum of the
+/// new owners too, so it is enough that one of the two sets has no quorum left that would answer it.
+#[doc(hidden)]
+#[must_use]
+pub fn is_fenced(record: &RingRecord, adopted: &BTreeSet<u16>) -> bool {
     let mut moving = (0..record.table().vnodes()).map(Vnode).filter(|it| record.owner_sets(*it).count() > 1);
-    moving
-        .all(|vnode| record.owner_sets(vnode).skip(ignored).any(|owners| meets_every_quorum(owners, adopted)))
+    moving.all(|vnode| record.owner_sets(vnode).any(|owners| meets_every_quorum(owners, adopted)))
 }
 
 /// Whether every quorum of `owners` has one of `members` in it.
@@ -361,8 +370,8 @@ mod tests {
         [3, 4].into_iter().for_each(|leaver| target.remove(&member(leaver).node_id).unwrap());
         let reading_new = advance(&target.begin().unwrap()).unwrap();
         assert!(out_of_reach(&record, &[0, 1, 2].into()) > 0, "the two were the quorum of some vnodes");
-        assert!(has_passed(&reading_new, &[0, 1, 2].into()));
-        assert!(!has_passed(&reading_new, &[0].into()));
+        assert!(!has_passed(&reading_new, &[0, 1, 2].into()) && is_fenced(&reading_new, &[0, 1, 2].into()));
+        assert!(!is_fenced(&reading_new, &[0].into()));
     }
 
     #[test]
