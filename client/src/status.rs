@@ -45,9 +45,17 @@ pub struct Activity {
     pub hot_spots: Vec<HotSpot>,
     /// The ids of the members that answer so late that requests avoid them.
     pub slow_members: Vec<String>,
+    /// The bits of a float, which would not be `Eq`.
+    keys_without_quorum: Option<u64>,
 }
 
 impl Activity {
+    /// The share of the keys, from 0 to 1, that have no quorum for this node. Releases before 0.1.3 do not tell.
+    #[must_use]
+    pub fn keys_without_quorum(&self) -> Option<f64> {
+        self.keys_without_quorum.map(f64::from_bits)
+    }
+
     pub(crate) fn take(response: &mut admin::StatusResponse) -> Self {
         let worker = |admin::Worker { name, idle_ms, backlog }| WorkerStatus {
             name,
@@ -63,6 +71,7 @@ impl Activity {
             })
         };
         Self {
+            keys_without_quorum: response.keys_without_quorum_ratio.map(f64::to_bits),
             slow_members: std::mem::take(&mut response.slow_members),
             notice: Some(std::mem::take(&mut response.notice)).filter(|notice| !notice.is_empty()),
             workers: response.workers.drain(..).map(worker).collect(),

@@ -1,18 +1,34 @@
 //! Pure: which members count as slow. Each gossips whom it finds slow, so that all nodes, the slow one too, choose the same leaders.
+//!
+//! The same list tells whom a node cannot dial. Those names are hashed with another seed, so older releases ignore them.
 
 use crate::view::MemberView;
 use shoal_proto::types::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
-use xxhash_rust::xxh3::xxh3_64;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// The most nodes that one complains of.
 pub(crate) const MAX_COMPLAINTS: usize = 48;
 
-/// The hashes of the names of the nodes that one node finds slow.
+/// The hashes of the names of the nodes that one node finds slow, or cannot dial.
 pub(crate) type Complaints = BTreeSet<u64>;
 
-pub(crate) fn of(nodes: &BTreeSet<NodeId>) -> Complaints {
-    nodes.iter().take(MAX_COMPLAINTS).map(hash).collect()
+pub(crate) fn of(slow: &BTreeSet<NodeId>, undialled: &BTreeSet<NodeId>) -> Complaints {
+    undialled.iter().map(undialled_hash).chain(slow.iter().map(hash)).take(MAX_COMPLAINTS).collect()
+}
+
+/// For each of the `members`, the first living one that cannot dial it.
+pub(crate) fn undialled_by(
+    members: &[MemberView],
+    by_node: &BTreeMap<NodeId, Complaints>,
+) -> Vec<Option<u16>> {
+    let living = (0..).zip(members).filter(|(_, member)| member.live);
+    let heard = Vec::from_iter(living.filter_map(|(index, it)| Some((index, by_node.get(&it.node_id)?))));
+    let first = |member: &MemberView| {
+        let hash = undialled_hash(&member.node_id);
+        heard.iter().find(|(_, complaints)| complaints.contains(&hash)).map(|(index, _)| *index)
+    };
+    members.iter().map(first).collect()
 }
 
 /// For each of the `members`, whether it lives and at least half of the other living ones complain of it.
@@ -31,6 +47,10 @@ fn hash(node: &NodeId) -> u64 {
     xxh3_64(node.as_str().as_bytes())
 }
 
+fn undialled_hash(node: &NodeId) -> u64 {
+    xxh3_64_with_seed(node.as_str().as_bytes(), 1)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -46,7 +66,10 @@ mod tests {
                 peer_address: String::new(),
                 left_behind: false,
             }));
-            judge(&members, &complainers.iter().map(|i| (node(*i), of(&[node(0)].into()))).collect())[0]
+            judge(
+                &members,
+                &complainers.iter().map(|i| (node(*i), of(&[node(0)].into(), &[].into()))).collect(),
+            )[0]
         };
         assert!(is_slow(3, 0, &[1]) && is_slow(5, 0, &[1, 2]) && is_slow(5, 2, &[1]));
         assert!(!is_slow(1, 0, &[]) && !is_slow(5, 0, &[1]) && !is_slow(3, 1, &[2]) && !is_slow(3, 0, &[7]));

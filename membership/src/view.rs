@@ -30,6 +30,8 @@ pub struct ClusterView {
     ready: Vec<bool>,
     /// The same.
     slow: Vec<bool>,
+    /// Parallel to the members, too.
+    undialled_by: Vec<Option<u16>>,
     my_index: Option<u16>,
     nodes: BTreeMap<NodeId, NodeInfo>,
     wishes: BTreeMap<NodeId, Wish>,
@@ -147,6 +149,13 @@ impl ClusterView {
         self.slow[usize::from(index)]
     }
 
+    /// A living member, perhaps this one, that hears the gossip of the member at `index`, and has been unable to dial it for a while.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn undialled_by(&self, index: u16) -> Option<u16> {
+        self.undialled_by[usize::from(index)]
+    }
+
     /// The members that are worth asking.
     #[must_use]
     pub fn living(&self) -> BTreeSet<u16> {
@@ -258,6 +267,7 @@ pub struct Cluster {
     key_rates: KeyRates,
     /// Nodes whose network counts as broken.
     unplugged: Mutex<BTreeSet<NodeId>>,
+    forgotten_generation: watch::Sender<u64>,
 }
 
 #[derive(Debug)]
@@ -306,6 +316,7 @@ impl Cluster {
             views,
             key_rates: KeyRates::default(),
             unplugged: Mutex::default(),
+            forgotten_generation: watch::Sender::new(0),
         }
     }
 
@@ -412,6 +423,13 @@ impl Cluster {
         self.change(|facts| facts.observe_generation(node, generation))
     }
 
+    /// The highest generation that peers know of an earlier start of this node, if they refuse the present one for it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn forgotten_generation(&self) -> &watch::Sender<u64> {
+        &self.forgotten_generation
+    }
+
     /// This node has given up what it held, and is of this generation from now on.
     pub fn begin_anew(&self, generation: u64) {
         self.change(|facts| {
@@ -430,12 +448,18 @@ impl Cluster {
         });
     }
 
-    /// Replaces the nodes that this one finds slow.
+    /// Replaces the nodes that this one finds slow, and says that it can dial all.
     #[doc(hidden)]
     pub fn complain_of(&self, slow: &BTreeSet<NodeId>) {
+        self.set_complaints(slow, &BTreeSet::new());
+    }
+
+    /// Replaces the nodes that this one finds slow, and those that it cannot dial.
+    #[doc(hidden)]
+    pub fn set_complaints(&self, slow: &BTreeSet<NodeId>, undialled: &BTreeSet<NodeId>) {
         self.change(|facts| {
             let mut all = facts.complaints.clone();
-            all.insert(facts.me.node_id.clone(), complaints::of(slow));
+            all.insert(facts.me.node_id.clone(), complaints::of(slow, undialled));
             facts.hear_complaints(all)
         });
     }
@@ -574,6 +598,7 @@ impl Facts {
             record: self.record.clone(),
             ready: members.iter().map(is_ready).collect(),
             slow: complaints::judge(&members, &self.complaints),
+            undialled_by: complaints::undialled_by(&members, &self.complaints),
             members,
             my_index: self.record.as_ref().and_then(|record| record.index_of(&self.me.node_id)),
             nodes: self.nodes.clone(),

@@ -194,7 +194,8 @@ pub trait ClusterInfo: Send + Sync + 'static {
     fn notice(&self) -> Option<String> {
         None
     }
-    /// The share of the keys, from 0 to 1, of which no majority of the owners is up and ready.
+    /// The share of the keys, from 0 to 1, of which no majority of the owners is ready and can be reached. While owners change, that
+    /// takes a majority before and after.
     fn keys_without_quorum(&self) -> f64 {
         0.0
     }

@@ -6,7 +6,7 @@
 //! at once.
 //!
 //! A node that starts takes the time of any member that knows it. If none does, the first member in the ring record begins with
-//! the median of the members' wall clocks.
+//! the median of the members' wall clocks, but not before the last flush: all tags lie above that, and would never be settled.
 
 mod readings;
 
@@ -139,10 +139,28 @@ impl Timekeeper {
             patience: self.patience,
         });
         self.time().follow(match judgement {
+            Judgement::Found(ahead_us) => Judgement::Found(self.past_last_flush(view, ahead_us)),
             Judgement::Slew(error_us) => Judgement::Slew(error_us + self.drift_us.load(Relaxed)),
             other => other,
         });
         self.tell(view, &samples, judgement, own_ahead_us);
+    }
+
+    /// Moves a time that is so far ahead of the monotonic clock to the last flush, if that is later.
+    fn past_last_flush(&self, view: &ClusterView, ahead_us: i64) -> i64 {
+        let Some(flush) = view.record().and_then(|record| record.settings().last_flush()) else {
+            return ahead_us;
+        };
+        // A tag has 42 bits of milliseconds.
+        let least_us = flush.millis().0.cast_signed() * 1_000 - self.time().monotonic().as_micros() as i64;
+        if least_us > ahead_us {
+            let seconds = least_us.saturating_sub(ahead_us) / 1_000_000;
+            tracing::warn!(
+                seconds,
+                "the last flush lies ahead of the wall clocks: the cluster's time begins there"
+            );
+        }
+        least_us.max(ahead_us)
     }
 
     /// Asks each of `members` once.

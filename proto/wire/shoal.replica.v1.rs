@@ -86,6 +86,9 @@ pub struct Welcome {}
 pub struct Rejected {
     #[prost(string, tag = "1")]
     pub reason: ::prost::alloc::string::String,
+    /// A later generation of the caller, which has ended. The caller is taken with a higher one.
+    #[prost(uint64, tag = "2")]
+    pub generation: u64,
 }
 /// Up to 256 requests and about 256 KiB: whatever has queued. At most 4,096 requests and 64 MiB are queued or in flight per stream.
 #[derive(Clone, PartialEq, ::prost::Message)]

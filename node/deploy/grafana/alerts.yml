@@ -21,8 +21,8 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ $value | humanizePercentage }} of the keys have no quorum"
           description: >-
-            As at least one node sees it, half of their owners or more are down or rebuild. Requests at QUORUM and atomic operations
-            on these keys fail there. `shoal status` names the members.
+            As at least one node sees it, half of their owners or more are down, rebuild or cannot be dialled. Requests at QUORUM and
+            atomic operations on these keys fail there. `shoal status` names the members.
 
       - alert: ShoalMemberDown
         expr: max by (job) (shoal_members - shoal_members_live) > 0
@@ -44,6 +44,16 @@ groups:
           summary: "{{ $labels.job }}: no node answers"
           description: >-
             All nodes are dead, or Prometheus cannot scrape them.
+
+      - alert: ShoalStateFileFailing
+        expr: shoal_state_file_failing > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: the state file cannot be written"
+          description: >-
+            The node serves requests, but cannot vote, and keeps no snapshot. Its `shoal status` names the cause, such as a full disk.
 
       - alert: ShoalMemberSlow
         expr: max by (job) (shoal_members_slow) > 0

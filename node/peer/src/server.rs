@@ -196,7 +196,8 @@ impl Server {
                 if let Some(held_back) = self.refused() {
                     tracing::warn!(target: LOG, %error, held_back, "peer refused");
                 }
-                let rejected = link_response::Body::Rejected(wire::Rejected { reason: error.to_string() });
+                let (reason, generation) = (error.to_string(), self.ended_generation(&error));
+                let rejected = link_response::Body::Rejected(wire::Rejected { reason, generation });
                 return drop(greet(&mut ends.1, rejected).await);
             }
             Err(_) => {
@@ -236,6 +237,13 @@ impl Server {
             _ = crate::in_batches(session.run(closing, &is_heard)) => {}
             () = abandoned(&is_heard), if has_frames => {}
         }
+    }
+
+    /// The generation for which a peer is refused, or 0. Nobody is helped past one that still runs.
+    fn ended_generation(&self, error: &HandshakeError) -> u64 {
+        let HandshakeError::OldIncarnation { node, known, .. } = error else { return 0 };
+        let runs = self.cluster.view().members().iter().any(|it| it.node_id.as_str() == node && it.live);
+        if runs { 0 } else { *known }
     }
 
     async fn shake_hands(

@@ -3,7 +3,7 @@
 use super::{
     NodeError, StartOptions,
     resume::{Start, UnspentSnapshot, resume},
-    upkeep::{expire, resize, write_flash},
+    upkeep::{expire, resize, retry_saves, write_flash},
 };
 use crate::{
     anti_entropy::AntiEntropy,
@@ -37,6 +37,8 @@ pub(super) struct Core {
     pub(super) identity: Identity,
     /// Which start of the node this is.
     pub(super) incarnation: u64,
+    /// The one before it.
+    previous_start: u64,
     pub(super) unspent: Option<UnspentSnapshot>,
     pub(super) live: Arc<RuntimeConfig>,
     pub(super) auth: Arc<Auth>,
@@ -70,7 +72,7 @@ impl Core {
             config.hint_window,
             metrics.clone(),
         ));
-        let (local, incarnation, unspent) =
+        let (local, [previous_start, incarnation], unspent) =
             local_replica(config, options, env, (hints.clone(), live.clone()), &cores)?;
         live.protect(&local.store);
         let cluster = local.cluster.clone();
@@ -119,6 +121,7 @@ impl Core {
         Ok(Self {
             identity,
             incarnation,
+            previous_start,
             unspent,
             auth,
             live,
@@ -166,7 +169,8 @@ impl Core {
         let handovers =
             Handovers::new(editor.clone(), cluster.clone(), replicas.clone(), config.rebuild_patience);
         let rebuild_config = RebuildConfig { patience: config.rebuild_patience, on_loss: config.on_loss };
-        let rebuild = Rebuild::new(cluster.clone(), replicas.clone(), metrics.clone(), rebuild_config);
+        let rebuild = Rebuild::new(cluster.clone(), replicas.clone(), metrics.clone(), rebuild_config)
+            .checking_snapshot(self.previous_start, self.incarnation);
         let anti_entropy = AntiEntropy::new(
             cluster.clone(),
             replicas.clone(),
@@ -202,6 +206,7 @@ impl Core {
             ),
             Worker::new("expiry", expire(local.clone(), shutdown.clone())),
             Worker::new("memory-limit", resize(local.clone(), live.clone(), quotas, shutdown.clone())),
+            Worker::new("state-file", retry_saves(local.clone(), shutdown.clone())),
             Worker::new("flush", local.clone().sweep(shutdown.clone())),
         ];
         if local.store.has_flash() {
@@ -222,15 +227,15 @@ fn changing_vnodes(cluster: &Cluster) -> u64 {
     (0..vnodes).filter(|vnode| view.is_changing(Vnode(*vnode))).count() as u64
 }
 
-/// This node's own copy, with what its last start has left; the number of this start; and the snapshot.
+/// This node's own copy, with what its last start has left; the numbers of that start and this one; and the snapshot.
 fn local_replica(
     config: &NodeConfig,
     options: &StartOptions,
     env: &Env,
     (hints, live): (Arc<Hints>, Arc<RuntimeConfig>),
     cores: &Cores,
-) -> Result<(Arc<LocalReplica>, u64, Option<UnspentSnapshot>), NodeError> {
-    let Start { state, store, resumed } = resume(config, options, env, &live)?;
+) -> Result<(Arc<LocalReplica>, [u64; 2], Option<UnspentSnapshot>), NodeError> {
+    let Start { state, previous, store, resumed } = resume(config, options, env, &live)?;
     let (resumed, unspent) = resumed.unzip();
     let cluster = Arc::new(Cluster::new(describe(config, &state)));
     let clock = Arc::<HybridClock>::default();
@@ -265,7 +270,7 @@ fn local_replica(
         hints,
     });
     resumed.iter().for_each(|resumed| resumed.restore_promises(&local));
-    Ok((local, incarnation, unspent))
+    Ok((local, [previous, incarnation], unspent))
 }
 
 fn describe(config: &NodeConfig, state: &NodeState) -> NodeInfo {

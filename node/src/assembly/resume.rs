@@ -1,7 +1,8 @@
 //! What a start takes over from the last one: the state file, and the snapshot if there is one.
 //!
 //! A snapshot is valid while the state file has its checksum. A start that goes on to serve removes that, whether it has used the
-//! snapshot or not. One that fails or is interrupted before leaves both to the next.
+//! snapshot or not. One that fails or is interrupted before leaves both to the next. An old image of the disk brings
+//! back both: only the co-owners can tell that (`rebuild/resumed.rs`).
 
 use super::{NodeError, StartOptions};
 use crate::{
@@ -14,12 +15,14 @@ use crate::{
 };
 use rand::Rng as _;
 use shoal_membership::{Env, hooks::sometimes};
-use shoal_proto::types::NodeState;
+use shoal_proto::types::{NodeState, UnixMillis};
 use std::io::ErrorKind;
 
 /// A start that has been counted.
 pub(super) struct Start {
     pub(super) state: NodeState,
+    /// The number of the start before.
+    pub(super) previous: u64,
     pub(super) store: Store,
     pub(super) resumed: Option<(Resumed, UnspentSnapshot)>,
 }
@@ -57,16 +60,18 @@ pub(super) fn resume(
         store.with_regions(&regions).with_flash(options.flash.clone())
     };
     let taken = take_back(&last, env, new_store)?;
-    let state = next_state(&last, taken.is_some());
+    let (state, previous) = (next_state(&last, taken.is_some(), env.clock.wall()), last.incarnation);
     // Durably, before anyone hears of this start.
     env.state.save(&state)?;
-    let Some((store, resumed)) = taken else { return Ok(Start { state, store: new_store(), resumed: None }) };
+    let Some((store, resumed)) = taken else {
+        return Ok(Start { state, previous, store: new_store(), resumed: None });
+    };
     let unspent = UnspentSnapshot {
         env: env.clone(),
         state: Some(NodeState { snapshot: last.snapshot, ..state.clone() }),
         time: resumed.time(),
     };
-    Ok(Start { state, store, resumed: Some((resumed, unspent)) })
+    Ok(Start { state, previous, store, resumed: Some((resumed, unspent)) })
 }
 
 fn last_state(config: &NodeConfig, env: &Env) -> Result<NodeState, NodeError> {
@@ -82,8 +87,11 @@ fn last_state(config: &NodeConfig, env: &Env) -> Result<NodeState, NodeError> {
 }
 
 /// A node keeps its generation only with its memory.
-fn next_state(last: &NodeState, has_memory: bool) -> NodeState {
-    let incarnation = last.next_generation();
+fn next_state(last: &NodeState, has_memory: bool, wall: UnixMillis) -> NodeState {
+    let (counted, salts) = (last.next_generation(), 1 << NodeState::SALT_BITS);
+    // A state file from an old image counts a start again. The seconds tell the two apart, and mostly rank the later one higher.
+    let incarnation =
+        if last.record.is_some() { counted - counted % salts + wall.0 / 1_000 % salts } else { counted };
     let keeps_generation = has_memory || (last.record.is_some() && mutant::active("keep_generation"));
     NodeState {
         incarnation,

@@ -1,4 +1,4 @@
-//! Workers that keep the store within its limits.
+//! Workers that keep the store within its limits, and the state file up to date.
 
 use crate::{mutant, replica::LocalReplica, runtime_config::RuntimeConfig};
 use std::{sync::Arc, time::Duration};
@@ -11,6 +11,17 @@ const EXPIRE_STEPS: usize = 128;
 const FLASH_DRAIN: Duration = Duration::from_secs(1);
 /// Losses are logged at one in so many of these turns.
 const LOSS_TURNS: u64 = 10;
+/// How often a state file that could not be written is tried again.
+const SAVE_AGAIN: Duration = Duration::from_secs(1);
+
+/// Writes the state file again after a failure, until there is room.
+pub(super) async fn retry_saves(local: Arc<LocalReplica>, shutdown: CancellationToken) {
+    while tokio::time::timeout(SAVE_AGAIN, shutdown.cancelled()).await.is_err() {
+        if local.ring.save_error().is_some() {
+            let _ = local.ring.saved().await;
+        }
+    }
+}
 
 /// Reclaims expired entries and outputs, and compresses cold values.
 pub(super) async fn expire(local: Arc<LocalReplica>, shutdown: CancellationToken) {

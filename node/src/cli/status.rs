@@ -42,7 +42,7 @@ struct Cluster<'a> {
     members_down: Vec<&'a str>,
     /// The members that answer so late that requests avoid them.
     members_slow: Vec<String>,
-    /// The share of the keys, from 0 to 1, of which no majority of the owners is up and ready.
+    /// The share of the keys, from 0 to 1, of which no majority of the owners is ready and can be reached.
     keys_without_quorum_ratio: f64,
     /// Absent unless the members are changing.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -127,10 +127,14 @@ impl Status {
         let single_slot_databases = database::list(&remote).await?;
         let client = remote.client();
         let (tiers, codecs) = (tiers::describe(client.tiers().await?), namespace::codecs(client).await?);
+        let keys_without_quorum_ratio = match activity.keys_without_quorum() {
+            Some(share) => share,
+            None => keys_without_quorum(&remote.ring().await?),
+        };
         let workers = activity.workers.into_iter().map(Worker::from).collect();
         let regions = activity.regions.into_iter().map(Region::from).collect();
         let cluster = Cluster {
-            keys_without_quorum_ratio: keys_without_quorum(&remote.ring().await?),
+            keys_without_quorum_ratio,
             change: client.change_progress().await?.map(Into::into),
             notice: activity.notice,
             members_slow: activity.slow_members,
@@ -180,6 +184,7 @@ impl<'a> From<&'a shoal_client::Status> for Cluster<'a> {
     }
 }
 
+/// For a node of an older release, which does not tell.
 fn keys_without_quorum(ring: &Topology) -> f64 {
     let votes = |owner: u16| ring.nodes.get(usize::from(owner)).is_some_and(|node| node.live && node.ready);
     ring.table.as_ref().map_or(0.0, |table| share_without_quorum(table, votes))

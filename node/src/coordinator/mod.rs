@@ -75,7 +75,7 @@ use crate::{
     ring::RingEditor,
     runtime_config::RuntimeConfig,
 };
-use quorum::{Deliveries, Floor, Samples};
+use quorum::{Deliveries, EditedSlots, Floor, Samples};
 use shoal_membership::{Cluster, ClusterView};
 use shoal_peer::Resend;
 use shoal_proto::types::{Consistency, Databases, Key, UnixMicros, UnixMillis};
@@ -107,6 +107,7 @@ pub struct Coordinator {
     metrics: Arc<Metrics>,
     config: CoordinatorConfig,
     samples: Samples,
+    edited: EditedSlots,
     pub(crate) hot: Arc<HotSpots>,
     /// Counts queries, to seed what they draw.
     queries: ThreadCounter,
@@ -156,6 +157,7 @@ impl Coordinator {
             metrics,
             config,
             samples,
+            edited: EditedSlots::new(),
             hot,
             queries: ThreadCounter::default(),
             resend: deliveries.clone(),

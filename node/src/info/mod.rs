@@ -1,7 +1,9 @@
 //! [`ClusterInfo`] over the parts of a running node.
 
 mod change;
+mod checks;
 mod databases;
+mod notices;
 mod outages;
 mod scrape;
 mod survey;
@@ -25,6 +27,7 @@ use crate::{
     tls::Tls,
     workers::Workers,
 };
+use checks::stop_risk;
 use futures::{
     FutureExt as _, StreamExt as _,
     future::{BoxFuture, ready},
@@ -36,13 +39,13 @@ use shoal_membership::{
     gossip::GossipCounters,
     ring::{
         self,
-        change::meets_every_quorum,
         table::{self, OwnedSlots},
     },
 };
 use shoal_proto::types::{DATABASES, KeyspaceSize, Member, NodeId, Vnode};
 use std::{
     collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
     sync::Arc,
     time::Duration,
 };
@@ -63,6 +66,8 @@ pub(crate) struct NodeFacts {
     started: Instant,
     // Held for an instant by the worker and by reports.
     pulse: Mutex<Pulse>,
+    /// Why a member cannot dial this node. Held for an instant.
+    undialled: Mutex<Option<String>>,
     survey: Survey<NodeReport>,
     tiers: Survey<TierStats>,
 }
@@ -104,6 +109,7 @@ impl NodeFacts {
             parts,
             started: Instant::now(),
             pulse: Mutex::default(),
+            undialled: Mutex::default(),
             survey: Survey::default(),
             tiers: Survey::default(),
         }
@@ -126,13 +132,18 @@ impl NodeFacts {
 
     /// Feels the node's pulse and updates its hot keys every second, and logs outages, until shutdown.
     pub(crate) async fn watch(self: Arc<Self>, shutdown: CancellationToken) {
+        tokio::select! {
+            biased;
+            () = shutdown.cancelled() => {}
+            never = self.feel_pulse() => match never {},
+            never = self.watch_dialling() => match never {},
+        }
+    }
+
+    async fn feel_pulse(&self) -> Infallible {
         let (mut before, mut outages) = (Instant::now(), outages::Outages::default());
         loop {
-            tokio::select! {
-                biased;
-                () = shutdown.cancelled() => return,
-                () = tokio::time::sleep(PULSE) => {}
-            }
+            tokio::time::sleep(PULSE).await;
             let (now, requests) = (Instant::now(), &self.parts.metrics.requests);
             outages.observe(&self.parts.cluster.view(), now.duration_since(self.started));
             let mut hot_keys = requests.hottest(limits::HOT_KEYS_REPORTED, now.duration_since(before));
@@ -330,19 +341,19 @@ impl ClusterInfo for NodeFacts {
             Some("this node is stopping".into())
         } else if !self.has_started() {
             Some("this node is not ready".into())
+        } else if reach.is_majority() && self.parts.cluster.view().is_isolated() {
+            Some("this node has no lease from half of the members, and serves only ONE".into())
         } else {
             (!reach.is_majority()).then(|| format!("this node {reach}"))
         }
     }
 
     fn notice(&self) -> Option<String> {
-        let Parts { local, failover, .. } = &self.parts;
-        let cut_off = || failover.is_cut_off().then(|| format!("is cut off: it {}", failover.roster().reach));
-        local.shortage_notice().or_else(|| local.ring.notice()).or_else(cut_off)
+        self.first_notice()
     }
 
     fn keys_without_quorum(&self) -> f64 {
-        outages::keys_without_quorum(&self.parts.cluster.view())
+        checks::keys_without_quorum(&self.parts.cluster.view())
     }
 
     fn slow_members(&self) -> Vec<NodeId> {
@@ -408,32 +419,6 @@ fn unseen(member: &Member) -> NodeInfo {
     }
 }
 
-/// Pure: the risk if every member `stops` of which that is true.
-fn stop_risk(view: &ClusterView, stops: impl Fn(&Member) -> bool) -> Option<StopRisk> {
-    let record = view.record()?;
-    let stops = |member: &u16| stops(&record.members()[usize::from(*member)]);
-    if record.handover().is_some() && (0..record.members().len() as u16).any(|member| stops(&member)) {
-        return Some(StopRisk::Changing);
-    }
-    let is_ready = |member: &u16| {
-        let member = view.member(*member);
-        // Gossip may still tell of a generation whose memory is gone.
-        view.nodes()
-            .get(&member.node_id)
-            .is_some_and(|node| node.ready && node.generation >= member.generation)
-    };
-    let others = view.living().into_iter().filter(|member| !stops(member));
-    let ready: BTreeSet<u16> = others.filter(is_ready).collect();
-    let alone = record
-        .table()
-        .rows()
-        .filter(|owners| owners.iter().any(stops) && !meets_every_quorum(owners, &ready));
-    match alone.count() as u32 {
-        0 => None,
-        vnodes => Some(StopRisk::Alone(vnodes)),
-    }
-}
-
 fn topology(view: &ClusterView) -> Topology {
     let record = view.record();
     let members =
@@ -494,7 +479,7 @@ fn address(view: &ClusterView, node_id: &NodeId) -> NodeAddress {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::test_support::{cluster_of, handing_over};
+    use crate::test_support::cluster_of;
 
     #[test]
     fn a_new_node_waits_a_while_for_gossip_about_every_member() {
@@ -503,42 +488,5 @@ mod tests {
         cluster.observe_nodes(all.nodes().values().filter(|node| node.node_id != *all.me()).take(1).cloned());
         assert!(!awaits_gossip(&all, Duration::ZERO));
         assert_eq!([Duration::ZERO, GOSSIP_WAIT].map(|it| awaits_gossip(&cluster.view(), it)), [true, false]);
-    }
-
-    #[test]
-    fn members_can_stop_together_if_they_share_no_vnode() {
-        let cluster = cluster_of(6, 3, 2);
-        let others = Vec::from_iter(cluster.view().nodes().values().cloned());
-        cluster.observe_nodes(others.into_iter().map(|node| NodeInfo { ready: true, ..node }));
-        cluster.set_ready(true);
-        let view = cluster.view();
-        let risk = |stopping: [u16; 2]| {
-            stop_risk(&view, |member| stopping.iter().any(|it| view.member(*it).node_id == member.node_id))
-        };
-        let [one, other] = [0, 1].map(|vnode| view.owners(shoal_proto::types::Vnode(vnode)));
-        let only_in = |own: &[u16], others: &[u16]| *own.iter().find(|it| !others.contains(it)).unwrap();
-        assert_eq!(risk([only_in(one, other), only_in(other, one)]), None);
-        assert!(matches!(risk([one[0], one[1]]), Some(StopRisk::Alone(_))));
-    }
-
-    #[test]
-    fn a_node_can_stop_while_enough_others_hold_what_it_holds() {
-        let risk_beside = |members, unready: usize| {
-            let cluster = cluster_of(members, 3.min(members), 8);
-            let view = cluster.view();
-            let others = view.nodes().values().filter(|node| node.node_id != *view.me()).cloned();
-            let others = others.enumerate().map(|(i, node)| NodeInfo { ready: i >= unready, ..node });
-            cluster.observe_nodes(others);
-            stop_risk(&cluster.view(), |member| member.node_id == *view.me())
-        };
-        assert_eq!(risk_beside(3, 0), None);
-        assert_eq!(
-            risk_beside(3, 1),
-            Some(StopRisk::Alone(8)),
-            "one other may have missed a write at QUORUM"
-        );
-        assert_eq!((risk_beside(2, 0), risk_beside(1, 0)), (None, Some(StopRisk::Alone(8))));
-        assert_eq!(stop_risk(&handing_over(), |_| true), Some(StopRisk::Changing));
-        assert_eq!(stop_risk(&handing_over(), |_| false), None, "a gateway holds nothing");
     }
 }

@@ -1,6 +1,6 @@
 //! Logs which members are down or slow, and how many keys that leaves without a quorum.
 
-use crate::admin::share_without_quorum;
+use super::checks::{keys_without_quorum, reachable, share_without_quorum};
 use shoal_membership::ClusterView;
 use shoal_proto::types::NodeId;
 use std::{
@@ -17,20 +17,14 @@ pub(super) struct Outages {
     members: BTreeMap<NodeId, Seen>,
     slow: BTreeSet<NodeId>,
     share: f64,
+    /// All keys have had a quorum since this node started.
+    was_whole: bool,
 }
 
 #[derive(Clone, Copy)]
 enum Seen {
     Up { generation: u64 },
     Down { since: Duration },
-}
-
-/// See [`crate::admin::ClusterInfo::keys_without_quorum`].
-pub(super) fn keys_without_quorum(view: &ClusterView) -> f64 {
-    let is_ready = |node| view.nodes().get(node).is_some_and(|node| node.ready);
-    let votes = Vec::from_iter(view.members().iter().map(|member| member.live && is_ready(&member.node_id)));
-    view.record()
-        .map_or(0.0, |record| share_without_quorum(record.table(), |owner| votes[usize::from(owner)]))
 }
 
 /// See [`crate::admin::ClusterInfo::slow_members`].
@@ -69,8 +63,7 @@ impl Outages {
             self.members.insert(member.clone(), seen);
         }
         let members_down = self.members.values().filter(|seen| matches!(seen, Seen::Down { .. })).count();
-        // The members of a new cluster are not ready either, which is no outage.
-        let share = if members_down > 0 || self.share > 0.0 { keys_without_quorum(view) } else { 0.0 };
+        let share = self.outage(view, members_down);
         if std::mem::replace(&mut self.share, share) == share {
             return;
         }
@@ -80,17 +73,40 @@ impl Outages {
             tracing::info!("all keys have a quorum again");
         }
     }
+
+    /// The share of the keys that an outage leaves without a quorum. The members of a new cluster are not ready either, which is none.
+    fn outage(&mut self, view: &ClusterView, members_down: usize) -> f64 {
+        let share = keys_without_quorum(view);
+        self.was_whole |= view.record().is_some() && share == 0.0;
+        match (members_down > 0 || self.share > 0.0, self.was_whole) {
+            (false, _) => 0.0,
+            (true, false) => share_without_quorum(view, &reachable(view)),
+            (true, true) => share,
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::test_support::{cluster_of, node_id};
     use shoal_proto::types::OwnerTable;
+
+    #[test]
+    fn founders_that_are_not_ready_yet_are_no_outage() {
+        let (cluster, mut outages) = (cluster_of(3, 3, 8), Outages::default());
+        cluster.observe_reachable(&node_id(2), false);
+        let shares = [false, true, false].map(|is_ready| {
+            cluster.set_ready(is_ready);
+            outages.outage(&cluster.view(), 1)
+        });
+        assert_eq!(shares, [0.0, 0.0, 1.0]);
+    }
 
     #[test]
     fn a_vnode_counts_once_half_of_its_owners_are_away() {
         let table = OwnerTable::new(3, vec![0, 1, 2, 1, 2, 3, 2, 3, 4, 3, 4, 0]).unwrap();
-        let share = |away: &[u16]| share_without_quorum(&table, |owner| !away.contains(&owner));
+        let share = |away: &[u16]| crate::admin::share_without_quorum(&table, |owner| !away.contains(&owner));
         assert_eq!([share(&[2]), share(&[0, 1]), share(&[2, 3]), share(&[0, 2, 3])], [0.0, 0.25, 0.5, 1.0]);
     }
 }

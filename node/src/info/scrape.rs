@@ -236,8 +236,13 @@ fn membership(parts: &Parts) -> Vec<Family> {
             .value(view.members().len() - live),
         Family::gauge("members_slow", "Members that answer so late that requests avoid them")
             .value(super::outages::slow_members(&view).count()),
-        Family::gauge("keys_without_quorum_ratio", "Share of the keys without a majority of ready owners")
-            .value(Value::Real(super::outages::keys_without_quorum(&view))),
+        Family::gauge(
+            "keys_without_quorum_ratio",
+            "Share of the keys without a majority of owners that are ready and can be reached",
+        )
+        .value(Value::Real(super::checks::keys_without_quorum(&view))),
+        Family::gauge("state_file_failing", "Whether the node cannot write its state file")
+            .value(parts.local.ring.save_error().is_some()),
         Family::gauge("gateways", "Nodes in sight that are no members").value(gateways),
         Family::gauge("ring_epoch", "Epoch of the ring record, 0 without one").value(epoch),
         Family::gauge("ring_phase", "Phase of the ring record").value(phase),

@@ -7,15 +7,27 @@ use crate::{
     request::{CoordinatorError, RequestOptions},
     ring::{self, EditError, RingEditor},
 };
-use shoal_membership::{Cluster, ring::change};
+use futures::future::join_all;
+use shoal_membership::{Cluster, ClusterView, ring::change};
+use shoal_peer::message::GetUnsaved;
 use shoal_proto::types::{InvalidNamespace, NodeId, OwnerTable, RingRecord, Settings};
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 use tokio::time::{Instant, sleep};
 
 /// How long members have to adopt the record before it is sent to them again.
 const ADOPTION: Duration = Duration::from_millis(300);
 /// The pause before that.
 const PAUSE: Duration = Duration::from_millis(20);
+/// How long members have to tell why they do not answer, and how many of the causes an error names.
+const INQUIRY: Duration = Duration::from_millis(50);
+const CAUSES: usize = 3;
+
+/// Members that cannot write their state files, each with the epoch that it has adopted, and the cause.
+type Unsaved = BTreeMap<u16, (u64, String)>;
 
 /// Changes the ring record on behalf of a request.
 #[derive(Clone)]
@@ -33,7 +45,21 @@ impl Agreement {
         change: impl Fn(&RingRecord) -> Option<RingRecord>,
         deadline: Instant,
     ) -> Result<Arc<RingRecord>, CoordinatorError> {
-        self.ring.edit(change, deadline).await.map_err(not_agreed)
+        match self.ring.edit(change, deadline).await {
+            Ok(record) => Ok(record),
+            Err(error) => {
+                let view = self.cluster.view();
+                Err(with_causes(not_agreed(error), &view, &self.unsaved(&view, view.living()).await))
+            }
+        }
+    }
+
+    /// Those of `members` that cannot write their state files.
+    async fn unsaved(&self, view: &ClusterView, members: BTreeSet<u16>) -> Unsaved {
+        let ask = async |member: u16| {
+            Some((member, self.replicas.ask(&view.member(member).node_id, GetUnsaved, INQUIRY).await.ok()??))
+        };
+        join_all(members.into_iter().map(ask)).await.into_iter().flatten().collect()
     }
 
     /// Has the members agree on other settings and adopt them; where nothing is left to change, at once. Returns the
@@ -126,12 +152,15 @@ impl Agreement {
             let missing = (0..record.members().len() as u16).filter(|member| !adopted.contains(member));
             let until = deadline.min(Instant::now() + ADOPTION);
             adopted.extend(ring::tell(&self.replicas, &view, record, missing.collect(), until).await);
-            let waits_for = |member: &u16| !adopted.contains(member);
+            let unsaved = self.unsaved(&view, &view.living() - &adopted).await;
+            // A member with a full disk acts on the record, but might forget it.
+            let knows = |member: &u16| unsaved.get(member).is_some_and(|(epoch, _)| *epoch >= record.epoch());
+            let waits_for = |member: &u16| !adopted.contains(member) && !knows(member);
             if meets_every_quorum(record, &adopted) && !view.living().iter().any(waits_for) {
                 return Ok(adopted.len() as u32);
             }
             if Instant::now() + PAUSE >= deadline {
-                return Err(not_adopted(record, &adopted));
+                return Err(with_causes(not_adopted(record, &adopted), &view, &unsaved));
             }
             sleep(PAUSE).await;
         }
@@ -161,6 +190,18 @@ fn not_agreed(error: EditError) -> CoordinatorError {
         }
         EditError::NoMajority { .. } | EditError::NotAdopted(_) => unfinished(format!("not agreed: {error}")),
     }
+}
+
+fn with_causes(mut error: CoordinatorError, view: &ClusterView, unsaved: &Unsaved) -> CoordinatorError {
+    if let CoordinatorError::Unfinished { why, .. } = &mut error {
+        let named = unsaved.iter().take(CAUSES);
+        why.extend(
+            named.map(|(member, (_, cause))| {
+                format!("; {} cannot save: {cause}", view.member(*member).node_id)
+            }),
+        );
+    }
+    error
 }
 
 fn not_adopted(record: &RingRecord, adopted: &BTreeSet<u16>) -> CoordinatorError {

@@ -152,7 +152,8 @@ impl Members {
             Ok(next) => (next.clone(), next.and_then(|next| ring::check(&record, &next, &situation).err())),
             Err(obstacle) => (None, Some(obstacle)),
         };
-        Ok(Preview { record, next, obstacle: obstacle.as_ref().map(Obstacle::to_string) })
+        let undialled = self.planner.replicas.check_dialled(wishes.joining.keys()).await.err();
+        Ok(Preview { record, next, obstacle: undialled.or(obstacle.as_ref().map(Obstacle::to_string)) })
     }
 
     /// An empty request stands for what the cluster would do by itself, and for the zones and capacities that members have now.
@@ -217,6 +218,8 @@ impl Members {
         if let Some(node) = wishes.leaving.iter().find(|node| wishes.joining.contains_key(node)) {
             return Err(CoordinatorError::Invalid(format!("{node} cannot both join and leave")));
         }
+        let dialled = self.planner.replicas.check_dialled(wishes.joining.keys()).await;
+        dialled.map_err(|why| CoordinatorError::Invalid(format!("nothing was changed: {why}")))?;
         let (mut views, began, limit) = (self.cluster.subscribe(), Instant::now(), patience(options));
         loop {
             views.borrow_and_update();

@@ -150,6 +150,28 @@ pub(super) enum Memory {
     LastCopy,
 }
 
+/// Up to where ready `others` have confirmed in rounds without a memory that has these watermarks; `None` if there was no such round.
+pub(super) fn confirmed_without(
+    sealed: Option<Tag>,
+    confirmed: Option<Tag>,
+    others: &[CoOwner],
+) -> Option<Tag> {
+    let ready = others.iter().filter_map(|other| Some(&other.answer.as_ref()?.1)).filter(|state| state.ready);
+    // A round with this owner seals here before anyone confirms, and confirms here before anyone settles.
+    let ahead = ready.filter(|state| state.confirmed > sealed || state.settled > confirmed);
+    ahead.filter_map(|state| state.confirmed.max(state.settled)).max()
+}
+
+/// A co-owner that another has confirmed a round without is no source. It runs on an old snapshot, and has yet to notice.
+pub(super) fn without_outdated(mut others: Vec<CoOwner>) -> Vec<CoOwner> {
+    for place in 0..others.len() {
+        let Some((_, state)) = &others[place].answer else { continue };
+        let is_outdated = confirmed_without(state.sealed, state.confirmed, &others).is_some();
+        others[place].answer.iter_mut().for_each(|(_, state)| state.ready &= !is_outdated);
+    }
+    others
+}
+
 /// Judges it by its own watermarks and those of the `others`; `None` if it has to ask again.
 pub(super) fn memory(
     sealed: Option<Tag>,
@@ -160,8 +182,7 @@ pub(super) fn memory(
     let answers = || others.iter().filter_map(|other| Some(&other.answer.as_ref()?.1));
     let ready = || answers().filter(|state| state.ready);
     let has_heard_all = answers().count() == others.len();
-    // A round with this owner seals here before anyone confirms, and confirms here before anyone settles.
-    if ready().any(|state| state.confirmed > sealed || state.settled > confirmed) {
+    if confirmed_without(sealed, confirmed, others).is_some() {
         return Some(Memory::Covered);
     }
     let sources = ready().count();
@@ -308,6 +329,18 @@ mod tests {
         let copied = || CoOwner { pulled: true, ..other(1, 1, true) };
         assert_eq!(after_return(&[copied(), other(2, 7, true)]), Some(vec![(node_id(2), 7)]));
         assert_eq!(after_return(&[copied(), silent(2)]), None);
+    }
+
+    #[test]
+    fn a_co_owner_that_has_missed_a_round_is_not_copied() {
+        let mut others = vec![other(1, 1, true), other(2, 1, true)];
+        assert_eq!(without_outdated(others.clone()), others);
+        let state = &mut others[1].answer.as_mut().unwrap().1;
+        (state.sealed, state.confirmed) = (Some(Tag::FIRST), Some(Tag::FIRST));
+        assert_eq!(
+            decide(Some(0), 2, &without_outdated(others), true),
+            Decision::Pull(vec![(node_id(2), 1)])
+        );
     }
 
     #[test]

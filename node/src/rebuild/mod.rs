@@ -1,6 +1,6 @@
 //! Fills the memory of a restarted node from its co-owners, and that of a new owner from those before it. `decide`
 //! decides, this drives, `copy` copies a vnode, and `source` asks for that. `catch_up` serves owners that stay while others change,
-//! and `returned` those that were away. `awaited` keeps room, `stalled` waits for it, and `journal` logs.
+//! `returned` those that were away, and `resumed` checks a snapshot. `awaited` keeps room, `stalled` waits for it, and `journal` logs.
 //!
 //! Before the node accepts a write, it takes over the co-owners' `sealed` and `settled`. It takes over `confirmed` only from
 //! co-owners that it copies: an owner that was not asked may settle, under the old generation, what all had confirmed.
@@ -19,6 +19,7 @@ mod catch_up;
 mod copy;
 mod decide;
 mod journal;
+mod resumed;
 mod returned;
 mod source;
 mod stalled;
@@ -39,6 +40,7 @@ use catch_up::CatchUp;
 use copy::{Base, Copied, Job};
 use futures::{StreamExt as _, stream};
 use journal::Journal;
+use resumed::Resumed;
 use returned::Returned;
 use shoal_membership::{Cluster, ClusterView, hooks::sometimes, view::MemberView};
 use shoal_proto::types::{NodeId, RebuildState, RebuildStates, ReplicaAnswer, ReplicaOp, Tag, Vnode};
@@ -97,6 +99,7 @@ pub struct Rebuild {
     covered: BTreeSet<Vnode>,
     catch_up: CatchUp,
     returned: Returned,
+    resumed: Resumed,
     awaited: Awaited,
     stalled: Stalled,
     journal: Journal,
@@ -124,6 +127,7 @@ impl Rebuild {
             covered: BTreeSet::new(),
             catch_up: CatchUp::default(),
             returned: Returned::new(),
+            resumed: Resumed::default(),
             awaited: Awaited::default(),
             stalled: Stalled::new(),
             journal: Journal::default(),
@@ -137,6 +141,7 @@ impl Rebuild {
             biased;
             () = shutdown.cancelled() => {}
             never = returned::watch(&local) => match never {},
+            never = resumed::outrank_forgotten(&local) => match never {},
             () = self.work() => {}
         }
     }
@@ -146,7 +151,9 @@ impl Rebuild {
         // What it holds it must be able to judge the expiry of.
         self.replicas.local.time.wait_trusted().await;
         loop {
-            let view = views.borrow_and_update().clone();
+            views.mark_unchanged();
+            self.check_snapshot().await;
+            let view = self.cluster.view();
             self.forget_disowned().await;
             let open = self.open_vnodes(&view);
             let can_be_read = view.my_vnodes().iter().all(|vnode| open.binary_search(vnode).is_err());
@@ -163,8 +170,10 @@ impl Rebuild {
             }
             self.cluster.set_ready(view.record().is_some() && can_be_read && missed.is_empty());
             if left == 0 {
-                if views.changed().await.is_err() {
-                    return;
+                tokio::select! {
+                    biased;
+                    changed = views.changed() => if changed.is_err() { return },
+                    () = tokio::time::sleep(ANSWER), if !self.resumed.is_checked() => {}
                 }
                 (self.pace, self.warmed) = (Pace::new(), BTreeSet::new());
             } else if !self.step(&view, open, behind, &missed).await {
@@ -204,6 +213,7 @@ impl Rebuild {
             self.pulled.remove(&vnode);
             self.hopeful.remove(&vnode);
             self.covered.remove(&vnode);
+            self.resumed.forget(vnode);
             tokio::task::yield_now().await;
         }
     }
@@ -229,9 +239,11 @@ impl Rebuild {
                 advanced = true;
                 continue;
             }
-            let co_owners = co_owners(view, vnode, &answers, self.pulled.get(&vnode).map(|it| &it.sources));
+            let pulled = self.pulled.get(&vnode).map(|it| &it.sources);
+            let co_owners = decide::without_outdated(co_owners(view, vnode, &answers, pulled));
             let hopeful = *self.hopeful.entry(vnode).or_insert_with(Instant::now);
-            let is_hopeless = self.replicas.local.vnodes.is_orphaned(vnode)
+            let is_orphaned = self.replicas.local.vnodes.is_orphaned(vnode);
+            let is_hopeless = (is_orphaned || self.resumed.is_outdated(vnode))
                 && co_owners.iter().all(|it| it.answer.is_some());
             let lost_patience = is_hopeless || hopeful.elapsed() > self.config.patience;
             let mut decision = decide(my_place(view, vnode), my_generation, &co_owners, lost_patience);
@@ -267,7 +279,7 @@ impl Rebuild {
                     advanced |= self.finish(vnode, &co_owners);
                 }
                 // The loss of an orphaned vnode was accepted with the cut-off.
-                Decision::Lost if self.config.on_loss == OnLoss::Reset || is_hopeless => {
+                Decision::Lost if self.config.on_loss == OnLoss::Reset || (is_orphaned && is_hopeless) => {
                     self.metrics.rebuild_lost_vnodes.inc();
                     self.journal.incomplete += 1;
                     // Anti-entropy will have it confirm what the missing owners have settled.

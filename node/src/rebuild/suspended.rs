@@ -62,7 +62,7 @@ impl Rebuild {
 
     /// A co-owner adopts this node's new generation before it answers, so it confirms nothing more without this node. One with
     /// another record may be left behind itself.
-    async fn ask_about(
+    pub(super) async fn ask_about(
         &self,
         view: &ClusterView,
         vnodes: &[Vnode],

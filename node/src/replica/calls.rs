@@ -43,6 +43,12 @@ impl LocalReplica {
             Request::HasRival(call) => {
                 Reply::HasRival(self.lanes().promises(call.vnode).has_rival(call.vnode, call.ballot))
             }
+            Request::NoteResume(call) => {
+                Reply::NoteResume(self.vnodes.standing.lock().starts.note(&self.cluster.view(), call))
+            }
+            Request::GetUnsaved(_) => Reply::GetUnsaved(
+                self.ring.save_error().map(|cause| (self.ring.record().map_or(0, |it| it.epoch()), cause)),
+            ),
             _ => return None,
         })
     }

@@ -4,10 +4,10 @@
 //! record is chosen before anyone adopts it, and a node that crashes before it has saved one has lost its copies, too.
 
 use super::VnodeStates;
-use crate::mutant;
+use crate::{limits, mutant};
 use parking_lot::Mutex;
 use shoal_membership::{
-    Cluster, HybridClock, StateError, StateFile,
+    Cluster, HybridClock, LogGate, StateError, StateFile,
     env::on_disk,
     hooks::{sometimes, stall},
     ring::{ballot::Acceptor, recovery},
@@ -20,7 +20,7 @@ use std::{
         atomic::{AtomicU64, Ordering::SeqCst},
     },
 };
-use tokio::{runtime::Handle, sync::Semaphore};
+use tokio::{runtime::Handle, sync::Semaphore, time::Instant};
 
 /// Applies a changed configuration. It runs under the ledger's lock.
 type ConfigFollower = Box<dyn Fn(&ClusterConfig) + Send + Sync>;
@@ -34,6 +34,8 @@ pub struct RingLedger {
     saved: AtomicU64,
     // Held across a write, and taken before `state`.
     file: Mutex<Arc<dyn StateFile>>,
+    /// Why the last write has failed, and the gate of that line in the log. No other lock is taken under it.
+    failure: Mutex<(Option<String>, LogGate)>,
     /// Lets one thread wait for the disk. The next write takes all changes that have come meanwhile.
     turn: Arc<Semaphore>,
     cluster: Arc<Cluster>,
@@ -109,6 +111,7 @@ impl RingLedger {
             changes: AtomicU64::new(0),
             saved: AtomicU64::new(0),
             file: Mutex::new(file),
+            failure: Mutex::new((None, LogGate::new(limits::LOGGED_AGAIN))),
             turn: Arc::new(Semaphore::new(1)),
             cluster,
             clock,
@@ -262,7 +265,22 @@ impl RingLedger {
         stall("slow disk", self.cluster.view().me().as_str()).await;
         let ledger = self.clone();
         let saved = on_disk(move || (ledger.save(), turn).0).await;
-        saved.inspect_err(|error| tracing::error!(%error, "this node cannot vote, nor keep the ring record"))
+        let (cause, gate) = &mut *self.failure.lock();
+        match (&saved, std::mem::replace(cause, saved.as_ref().err().map(ToString::to_string))) {
+            (Err(error), _) => {
+                if let Some(held_back) = gate.pass(Instant::now()) {
+                    tracing::error!(%error, held_back, "this node cannot vote, nor keep the ring record");
+                }
+            }
+            (Ok(()), Some(_)) => tracing::info!("the state file can be written again"),
+            (Ok(()), None) => {}
+        }
+        saved
+    }
+
+    /// Why changes are not durable, if a write has failed.
+    pub(crate) fn save_error(&self) -> Option<String> {
+        self.failure.lock().0.clone().filter(|_| !self.is_saved())
     }
 
     /// The same, which blocks.
@@ -369,6 +387,19 @@ impl RingLedger {
         let count = incarnation - salt(incarnation);
         self.update(|state| state.incarnation = state.incarnation.max(count + salt(state.incarnation)));
         let _ = self.saved().await;
+    }
+
+    /// Begins a generation above the present one and above `forgotten`. It blocks until that is durable: the next start must not take
+    /// it again.
+    pub(crate) fn renew_generation(&self, forgotten: u64) -> Result<(), StateError> {
+        let (file, mut state) = (self.file.lock(), self.state.lock());
+        let generation =
+            NodeState { generation: state.generation.max(forgotten), ..state.clone() }.next_generation();
+        let next = NodeState { generation, ..state.clone() };
+        file.save(&next)?;
+        *state = next;
+        self.cluster.begin_anew(generation);
+        Ok(())
     }
 
     fn update(&self, edit: impl FnOnce(&mut NodeState)) {

@@ -593,7 +593,7 @@ impl LocalReplica {
         let Some(record) = view.record() else {
             return ReplicaAnswer::Refused(Refusal::Behind { epoch: 0, phase: 0 });
         };
-        if vnodes.iter().any(|vnode| self.vnodes.is_suspended(*vnode)) {
+        if vnodes.iter().any(|vnode| self.vnodes.is_suspended(*vnode) && !self.vnodes.is_unchecked(*vnode)) {
             // It is not ready, but must not pass for empty.
             return ReplicaAnswer::Refused(Refusal::Starting);
         }

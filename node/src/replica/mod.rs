@@ -8,7 +8,7 @@
 //! other nodes, and `server` answers theirs; `transfer` moves long collections for both. `digests` and `plain_writes` answer the batches
 //! of gRPC links. `activity` tells when keys were changed and used. `postponed` has the operations that wait for a disk.
 //! `walks` sends what a rebuild copies, `take_over` stores it, and `room` tells whether that fits. `pace` keeps such work from delaying
-//! clients. `calls` answers typed calls.
+//! clients. `calls` answers typed calls. `starts` remembers which snapshots the co-owners have taken back.
 
 mod absentees;
 mod acceptor;
@@ -38,6 +38,7 @@ mod server;
 mod sole_owner;
 mod staging;
 pub mod stamp;
+mod starts;
 mod take_over;
 #[cfg(test)]
 mod tests;

@@ -1,6 +1,7 @@
 //! The links to all peers.
 
 mod connect;
+mod dialling;
 mod link_set;
 mod links;
 mod messages;
@@ -16,6 +17,7 @@ use super::{
 use crate::{cores::Cores, tls::Tls};
 use arc_swap::ArcSwap;
 use connect::Connector;
+use dialling::Undialled;
 use futures::{FutureExt as _, future::join_all};
 use parking_lot::RwLock;
 use shoal_membership::{Cluster, ClusterView, Env, NodeInfo};
@@ -122,15 +124,15 @@ impl Peers {
         }
     }
 
-    /// Tells the cluster which peers this node finds slow, until shutdown.
+    /// Tells the cluster which peers this node finds slow, and which it cannot dial, until shutdown.
     pub(crate) async fn watch_delays(self: Arc<Self>) {
-        let mut slowness = Slowness::default();
+        let (mut slowness, mut undialled) = (Slowness::default(), Undialled::default());
         while tokio::time::timeout(SAMPLE, self.shutdown.cancelled()).await.is_err() {
             let sample = |(node, peer): (&NodeId, &Peer)| {
                 (node.clone(), peer.links.operations.iter().filter_map(|link| link.take_delay()).min())
             };
             let delays = self.peers.read().iter().map(sample).collect();
-            self.cluster.complain_of(&slowness.judge(&delays));
+            self.cluster.set_complaints(&slowness.judge(&delays), &undialled.judge(&self.cluster.view()));
         }
     }
 

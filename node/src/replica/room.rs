@@ -1,6 +1,6 @@
 //! What nodes tell each other of their room for spared keys, and of their part in a change of members.
 
-use super::{LocalReplica, Replicas, absentees::Absentees};
+use super::{LocalReplica, Replicas, absentees::Absentees, starts::Starts};
 use crate::{runtime_config::MemorySettings, store::Footprint};
 use futures::future::join_all;
 use shoal_peer::message::{Capacity, GetCapacity, GetProgress, PeerError, Progress};
@@ -41,6 +41,7 @@ pub(crate) struct Standing {
     pub(crate) progress: Progress,
     pub(crate) last_shortage: Option<Shortage>,
     pub(crate) absentees: Absentees<tokio::time::Instant>,
+    pub(super) starts: Starts,
     /// The last change of members, and when this node learnt of it.
     pub(crate) change: Option<(u64, Instant)>,
     /// The last epoch in which this node was told to leave.

@@ -38,6 +38,8 @@ impl LocalReplica {
             return refused;
         }
         match action {
+            // Its watermarks would no longer show that its snapshot was out of date.
+            _ if action != RoundAction::Compare && self.vnodes.is_unchecked(vnode) => refused,
             // Nobody may seal the time to come: every write would be refused until then.
             RoundAction::Seal if through.millis() > self.now() => refused,
             RoundAction::Seal if !self.covers_left_behind(&self.cluster.glance(), vnode, Some(through)) => {

@@ -253,7 +253,7 @@ impl Handler for Parts {
 
     fn answer_call(&self, peer: &NodeId, request: message::Request) -> Served {
         use message::Request::{
-            CloseUndoLog, ConfirmWrites, GetEntries, GetStartId, KeepPop, ListChanges, OpenUndoLog,
+            CloseUndoLog, ConfirmWrites, Dial, GetEntries, GetStartId, KeepPop, ListChanges, OpenUndoLog,
             ReadUndoLog,
         };
         Served::Now(match (request, &self.coordinator) {
@@ -267,6 +267,7 @@ impl Handler for Parts {
                 Some(Reply::KeepPop(coordinator.clone().keep_pop(peer, pop)))
             }
             (GetStartId(_), Some(coordinator)) => Some(Reply::GetStartId(coordinator.start_id())),
+            (Dial(call), _) => Some(Reply::Dial(self.peers.dial(&call.node))),
             (GetEntries(call), _) => return self.local.serve_entries(peer, call.walk),
             (ListChanges(call), _) => Some(Reply::ListChanges(self.local.list_changes(peer, &call))),
             (request, _) => {

@@ -21,6 +21,9 @@ pub struct VnodeStates {
     disowned: Mutex<BTreeSet<Vnode>>,
     /// What was ready when this node was left behind, with the epoch that told it so. It changes only under `disowned`.
     suspended: Mutex<BTreeMap<Vnode, u64>>,
+    /// What a snapshot has brought, with the trust that it had, until all co-owners have been asked whether it is out of date. No lock is
+    /// taken under it.
+    unchecked: Mutex<BTreeMap<Vnode, Trust>>,
     /// What this node has gained from members that were cut off with a quorum of it, until it is ready. No lock is taken under it.
     orphaned: Mutex<BTreeSet<Vnode>>,
     /// No other lock is taken under it.
@@ -45,6 +48,7 @@ impl VnodeStates {
             founding: Mutex::default(),
             disowned: Mutex::default(),
             suspended: Mutex::default(),
+            unchecked: Mutex::default(),
             orphaned: Mutex::default(),
             standing: Mutex::default(),
         }
@@ -128,12 +132,64 @@ impl VnodeStates {
             let mut disowned = self.disowned.lock();
             let was_ready = trust.swap(Trust::Starting as u8, Ordering::AcqRel) == Trust::Ready as u8;
             self.ready.fetch_sub(was_ready.into(), Ordering::AcqRel);
-            if was_ready || self.is_suspended(vnode) {
+            let was_rebuilding = self.unchecked.lock().remove(&vnode) == Some(Trust::Rebuilding);
+            if was_ready || (self.is_suspended(vnode) && !was_rebuilding) {
                 self.suspended.lock().insert(vnode, epoch);
             } else {
+                self.suspended.lock().remove(&vnode);
                 disowned.insert(vnode);
             }
         }
+    }
+
+    /// Suspends a vnode that a snapshot has brought, until co-owners have told whether it is out of date.
+    pub(crate) fn suspend_unchecked(&self, vnode: Vnode) {
+        let (_disowned, trust) = (self.disowned.lock(), self.trust(vnode));
+        if trust > Trust::Starting {
+            self.unchecked.lock().insert(vnode, trust);
+            self.suspended.lock().insert(vnode, 0);
+            self.set(vnode, Trust::Starting);
+        }
+    }
+
+    pub(crate) fn is_unchecked(&self, vnode: Vnode) -> bool {
+        self.unchecked.lock().contains_key(&vnode)
+    }
+
+    /// The trust in the memory of `vnode`, even if that still waits for its first check.
+    pub(crate) fn held_trust(&self, vnode: Vnode) -> Trust {
+        let _disowned = self.disowned.lock();
+        let held = self.unchecked.lock().get(&vnode).copied();
+        held.filter(|_| self.is_suspended(vnode)).unwrap_or_else(|| self.trust(vnode))
+    }
+
+    /// Trusts an unchecked vnode as its snapshot did, if it is still suspended. The check is over if it `is_complete`.
+    pub(crate) fn pass_check(&self, vnode: Vnode, is_complete: bool) {
+        let _disowned = self.disowned.lock();
+        let Some(trust) = self.unchecked.lock().get(&vnode).copied() else { return };
+        if self.suspended.lock().remove(&vnode).is_some() {
+            self.set(vnode, trust);
+        }
+        if is_complete {
+            self.unchecked.lock().remove(&vnode);
+        }
+    }
+
+    /// Has an unchecked vnode rebuilt, on top of what the memory holds.
+    pub(crate) fn fail_check(&self, vnode: Vnode) {
+        let _disowned = self.disowned.lock();
+        if self.is_unchecked(vnode) {
+            self.suspended.lock().remove(&vnode);
+            self.founding.lock().remove(&vnode);
+            self.set(vnode, Trust::Starting);
+        }
+    }
+
+    /// Call it under `disowned`.
+    fn set(&self, vnode: Vnode, to: Trust) {
+        let before = self.trust[usize::from(vnode.0)].swap(to as u8, Ordering::AcqRel);
+        self.ready.fetch_add((to == Trust::Ready).into(), Ordering::AcqRel);
+        self.ready.fetch_sub((before == Trust::Ready as u8).into(), Ordering::AcqRel);
     }
 
     pub(crate) fn is_suspended(&self, vnode: Vnode) -> bool {
@@ -157,6 +213,7 @@ impl VnodeStates {
         let mut disowned = self.disowned.lock();
         disowned.insert(vnode);
         self.suspended.lock().remove(&vnode);
+        self.unchecked.lock().remove(&vnode);
         self.founding.lock().remove(&vnode);
         self.orphaned.lock().remove(&vnode);
         if trust.swap(Trust::Starting as u8, Ordering::AcqRel) == Trust::Ready as u8 {
@@ -200,7 +257,7 @@ impl VnodeStates {
     #[must_use]
     pub fn state(&self, vnode: Vnode) -> RebuildState {
         RebuildState {
-            ready: self.trust(vnode) == Trust::Ready,
+            ready: self.held_trust(vnode) == Trust::Ready,
             founding: self.founding.lock().get(&vnode).cloned(),
             ..RebuildState::default()
         }

@@ -149,7 +149,7 @@ pub(crate) fn save(replica: &LocalReplica, time: KnownTime, file: &dyn SnapshotF
         let head = wire::Head::from(head(replica, time)).encode_to_vec();
         write(&mut out, &[head, flash::save_log(store), room::save(store)].concat())?;
         let mut vnodes = replica.cluster.view().held_vnodes();
-        vnodes.retain(|vnode| replica.vnodes.trust(*vnode) != Trust::Starting);
+        vnodes.retain(|vnode| replica.vnodes.held_trust(*vnode) != Trust::Starting);
         threads::gather(
             vnodes,
             |vnode, sink| save_vnode(replica, vnode, keeps_compressed, time.at, sink),

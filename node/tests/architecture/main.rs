@@ -92,6 +92,7 @@ const NODE: &Edges = &[
             "frontend",
             "limits",
             "metrics",
+            "mutant",
             "quota",
             "region",
             "replica",

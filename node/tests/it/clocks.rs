@@ -1,12 +1,12 @@
 //! The cluster keeps its own time, and orders writes by it, whatever the clocks of its nodes show.
 
 use crate::{
-    cluster::{TestCluster, at, for_edits},
+    cluster::{TestCluster, at, eventually, for_edits},
     databases::{ask, check},
     raw::metric_sum,
 };
 use shoal_proto::types::{Consistency::Quorum, Key, Tag, UnixMillis, WriterId};
-use std::sync::atomic::Ordering;
+use std::{sync::atomic::Ordering, time::Duration};
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -106,4 +106,30 @@ async fn a_deletion_outranks_the_write_of_a_node_whose_clock_is_ahead() {
         check(&mut deleter, &format!("{delete} {key}"), "1").await;
         check(&mut writer, &format!("CL QUORUM GET {key}"), "nil").await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn writes_settle_after_a_flush_under_a_clock_that_was_corrected_since() {
+    let mut cluster = TestCluster::prepare(1, |config| {
+        (config.vnodes, config.settle_step) = (4, Duration::from_millis(200));
+        config.request_timeout = Duration::from_secs(1);
+    });
+    cluster.set_wall(0, 9 * HOUR_MS);
+    cluster.start_node(0).await;
+    cluster.wait_ready().await;
+    check(&mut cluster.connect(0).await, "SET k v", "OK").await;
+    let client = cluster.connect(0).await;
+    eventually("it is flushed", async || ask(&mut client.clone(), "FLUSHALL").await == "OK").await;
+    cluster.stop_node(0).await;
+    cluster.set_wall(0, 0);
+    cluster.start_node(0).await;
+    cluster.wait_ready().await;
+
+    let local = cluster.node(0).local();
+    assert!(local.now().0 + 60_000 > local.clock.latest().0, "tags lie in the future");
+    check(&mut cluster.connect(0).await, "SET k v", "OK").await;
+    let vnode = local.cluster.view().vnode_of(b"k").unwrap();
+    let written = local.clock.latest();
+    let is_settled = async || local.store.watermarks(vnode).settled.is_some_and(|it| it.millis() >= written);
+    eventually("the write is settled", is_settled).await;
 }

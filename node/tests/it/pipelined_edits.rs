@@ -1,6 +1,11 @@
 //! The pipelined edits of one connection begin together, whichever nodes lead their keys.
 
-use crate::{cluster::TestCluster, raw::Raw, series::pipeline, undeclared_keys::start};
+use crate::{
+    cluster::{TestCluster, for_edits},
+    raw::Raw,
+    series::pipeline,
+    undeclared_keys::start,
+};
 
 const KEYS: usize = 60;
 
@@ -50,4 +55,25 @@ async fn those_of_a_dead_leader_go_on_at_the_next_owner_and_count_once() {
     assert_eq!(pipeline(client, &for_each_key("INCR n#")).await, ["1"; KEYS]);
     cluster.kill_node(1).await;
     assert_eq!(pipeline(client, &for_each_key("INCR n#")).await, ["2"; KEYS]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_owns_no_copy_shows_its_own_edits_at_one() {
+    let mut cluster = TestCluster::prepare(4, |config| {
+        for_edits(config);
+        config.seeds.truncate(3);
+    });
+    for node in 0..4 {
+        cluster.start_node(node).await;
+    }
+    cluster.wait_known().await;
+    let (mut client, keys) = (cluster.connect(3).await, Vec::from_iter((0..8).map(|n| format!("count:{n}"))));
+    for count in 1..=100 {
+        let mut pipeline = redis::pipe();
+        for key in &keys {
+            pipeline.cmd("INCR").arg(key).ignore();
+        }
+        let (counts,): (Vec<u32>,) = pipeline.cmd("MGET").arg(&keys).query_async(&mut client).await.unwrap();
+        assert_eq!(counts, [count; 8]);
+    }
 }

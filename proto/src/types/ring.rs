@@ -397,7 +397,7 @@ pub struct NodeState {
 }
 
 impl NodeState {
-    /// Low bits of a generation, drawn once for the life of a state file; the bits above count.
+    /// Low bits of a generation, which tell starts with the same count apart; the bits above count.
     pub const SALT_BITS: u32 = 20;
 
     /// The state of a node that has never started.

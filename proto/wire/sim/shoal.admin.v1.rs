@@ -378,6 +378,9 @@ pub struct StatusResponse {
     /// The members that answer so late that requests avoid them.
     #[prost(string, repeated, tag = "30")]
     pub slow_members: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The share of the keys, from 0 to 1, that have no quorum for the answering node. Absent before 0.1.3.
+    #[prost(double, optional, tag = "31")]
+    pub keys_without_quorum_ratio: ::core::option::Option<f64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Region {

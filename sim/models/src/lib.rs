@@ -25,6 +25,8 @@ mod recovery;
 mod refill;
 pub mod regions;
 #[cfg(test)]
+mod rollback;
+#[cfg(test)]
 mod testing;
 pub mod transactions;
 pub mod watermark;

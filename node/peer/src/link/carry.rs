@@ -41,6 +41,7 @@ impl Driver {
         *self.link.since.lock() = Instant::now();
         self.link.adopt(&stream);
         self.link.up.store(true, Ordering::Release);
+        *self.link.dial_error.lock() = None;
         self.link.tell(&self.cluster, true);
         tracing::debug!(target: LOG, peer = %self.link.target, "peer link up");
         let error = self.exchange(stream).await;

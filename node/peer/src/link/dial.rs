@@ -149,6 +149,7 @@ impl Dialler {
                     Err(error) => {
                         is_refused |= error.is_refusal();
                         error.log(&caller.target, refusals);
+                        link.note_failed_call(&caller.cluster, &error);
                     }
                 }
             }
@@ -231,6 +232,11 @@ impl Caller {
             Message::Handshake(LinkResponse { body: Some(link_response::Body::Welcome(_)) }) => {
                 reader.trust();
                 Ok(Stream { writer, reader, proven, protocol: challenge.protocol })
+            }
+            Message::Handshake(LinkResponse { body: Some(link_response::Body::Rejected(it)) }) => {
+                // Only here has the peer proven itself.
+                self.cluster.forgotten_generation().send_modify(|known| *known = it.generation.max(*known));
+                Err(LinkError::Rejected(it.reason))
             }
             other => Err(rejection(other)),
         }

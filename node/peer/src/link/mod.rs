@@ -49,7 +49,7 @@ use parking_lot::Mutex;
 use pulse::Pulse;
 use queue::{Outstanding, Queue, Slot};
 use rand::rngs::StdRng;
-use shoal_membership::{Cluster, LogGate};
+use shoal_membership::{Cluster, LogGate, hooks::mutant};
 use shoal_proto::types::NodeId;
 use std::{
     hash::{BuildHasherDefault, DefaultHasher},
@@ -118,6 +118,8 @@ pub struct Link {
     quickest: AtomicU32,
     // Touched when the stream begins and when an operator asks.
     since: Mutex<Instant>,
+    /// Why the last call has failed, until a stream stands. Held for an instant.
+    dial_error: Mutex<Option<String>>,
     broken: Notify,
     /// Something has been sent: there may be deadlines to watch.
     busy: Notify,
@@ -179,6 +181,7 @@ impl Link {
             protocol: AtomicU32::new(0),
             quickest: AtomicU32::new(u32::MAX),
             since: Mutex::new(Instant::now()),
+            dial_error: Mutex::default(),
             broken: Notify::new(),
             busy: Notify::new(),
             wanted: Notify::new(),
@@ -244,6 +247,23 @@ impl Link {
     fn tell(&self, cluster: &Cluster, reachable: bool) {
         if !self.is_bulk {
             cluster.observe_reachable(&self.target, reachable);
+        }
+    }
+
+    /// Why the last call has failed, if no stream has stood since.
+    #[must_use]
+    pub fn dial_error(&self) -> Option<String> {
+        self.dial_error.lock().clone()
+    }
+
+    /// A call that was to replace a standing stream says nothing of the peer, nor does one that had no address.
+    fn note_failed_call(&self, cluster: &Cluster, error: &LinkError) {
+        if !self.is_up()
+            && !matches!(error, LinkError::NoAddress)
+            && !mutant::active("count_undialled_owners")
+        {
+            *self.dial_error.lock() = Some(error.to_string());
+            self.tell(cluster, false);
         }
     }
 

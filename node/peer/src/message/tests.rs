@@ -71,6 +71,12 @@ pub(crate) fn samples() -> Vec<(Request, Reply)> {
             SetInterest { number: 1, channels: "bits".into(), renews_lease: true }.into(),
             Reply::SetInterest(()),
         ),
+        (Dial { node: NodeId::new("a").unwrap() }.into(), Reply::Dial((false, Some("refused".into())))),
+        (
+            NoteResume { node: NodeId::new("a").unwrap(), previous: 1, start: 2 }.into(),
+            Reply::NoteResume(true),
+        ),
+        (GetUnsaved.into(), Reply::GetUnsaved(Some((2, "full".into())))),
         (GetStanding.into(), Reply::GetStanding(standing)),
         (GetEntries { walk }.into(), Reply::GetEntries(Some(entries))),
         (ListChanges { walk, above: Some(Tag::FIRST) }.into(), Reply::ListChanges(Some(changes))),

@@ -17,7 +17,11 @@ use super::{
     unpublished::Unpublished,
 };
 use crate::{
-    coordinator::{Plan, quorum::Goal, regions::writer},
+    coordinator::{
+        Plan,
+        quorum::{Goal, read_first_by},
+        regions::writer,
+    },
     limits, mutant,
     replica::{Belief, Loads, OwnPromise, Replicas, is_calm},
 };
@@ -512,8 +516,10 @@ impl Driver {
         let mut dead = Owners::from_slice(&goal.targets);
         dead.retain(|owner| !self.leader.replicas.lives(view, *owner));
         let mut origins = batch.lagging.clone();
-        let coordinators = waiting.iter().filter_map(|it| view.record()?.index_of(it.origin.as_ref()?));
-        for origin in coordinators.filter_map(|coordinator| read_first_by(view, batch.vnode, coordinator)) {
+        let coordinators = waiting.iter().filter_map(|it| Some(view.record()?.index_of(it.origin.as_ref()?)));
+        for origin in
+            coordinators.flat_map(|coordinator| read_first_by(view, batch.vnode, coordinator)).flatten()
+        {
             if !origins.contains(&origin) {
                 origins.push(origin);
             }
@@ -682,15 +688,6 @@ fn first_key(waiting: &[Waiting]) -> &Key {
 /// The last flush that covers `key`.
 fn flush_of(view: &ClusterView, key: &Key) -> Option<Tag> {
     view.record()?.settings().flush_of(key.as_bytes())
-}
-
-/// The owner that the reads of a member ask first: itself, or the first living one in its zone.
-fn read_first_by(view: &ClusterView, vnode: Vnode, member: u16) -> Option<u16> {
-    let (members, holders) = (view.record()?.members(), view.holders(vnode));
-    let zone = |index: u16| &members[usize::from(index)].zone;
-    let is_near =
-        |owner: &u16| view.member(*owner).live && !view.is_slow(*owner) && zone(*owner) == zone(member);
-    holders.contains(&member).then_some(member).or_else(|| view.owners(vnode).iter().copied().find(is_near))
 }
 
 #[cfg(test)]

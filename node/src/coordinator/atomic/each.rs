@@ -73,13 +73,15 @@ impl Coordinator {
             let AtomicRequest { program, number, options } = request;
             let is_small = program.keys.len() <= limits::ATOMIC_KEYS && program.bytes() <= limits::BULK_BYTES;
             let vnode = is_small.then(|| vnode_of(&view, program).ok())??;
+            let timeout = self.timeout(options);
+            self.edited.note(&view, (vnode, request.keys().next()?.as_bytes()), now, timeout);
             let forwarding = Forwarding {
                 coordinator: self,
                 program: program.clone(),
                 number: numbering.of(*number).ok()?,
                 is_clients: numbering.is_foreign(*number),
                 began,
-                deadline: began + self.timeout(options),
+                deadline: began + timeout,
                 may_outlast: options.timeout.is_none(),
             };
             let leader = forwarding.ask_first_owner((&view, &links), vnode, reply, place)?;

@@ -9,8 +9,8 @@
 //!
 //! # Special cases
 //!
-//! Both phases carry one fence, and need old and new owners while these change. They wait briefly for a coordinator that owns the
-//! key, so that its clients read their own writes at ONE. An Accept above 64 KiB waits as briefly for every living owner.
+//! Both phases carry one fence, and need old and new owners while these change. They wait briefly for the owner that the coordinator
+//! reads first, so that its clients read their own writes at ONE. An Accept above 64 KiB waits as briefly for every living owner.
 //!
 //! - **Undecided edits:** Only decided edits become hints. Copies from anti-entropy and rebuilds do not count as accepted. A read
 //!   at QUORUM that finds an undecided edit asks the leader. A new edit carries the receipts of an undecided base.
@@ -247,19 +247,20 @@ impl Coordinator {
     ) -> Result<Decision, CoordinatorError> {
         let view = self.cluster.view();
         let vnode = vnode_of(&view, &program)?;
-        let mut numbering = self.numbering(&view, self.now());
-        let (is_clients, number) = (numbering.is_foreign(number), numbering.of(number)?);
-        Forwarding {
-            coordinator: self,
-            program,
-            number,
-            is_clients,
-            began: Instant::now(),
-            deadline,
-            may_outlast,
+        let (now, began) = (self.now(), Instant::now());
+        if let Some(first) = program.keys.first() {
+            self.edited.note(
+                &view,
+                (vnode, first.key.as_bytes()),
+                now,
+                deadline.saturating_duration_since(began),
+            );
         }
-        .run(&view, vnode)
-        .await
+        let mut numbering = self.numbering(&view, now);
+        let (is_clients, number) = (numbering.is_foreign(number), numbering.of(number)?);
+        Forwarding { coordinator: self, program, number, is_clients, began, deadline, may_outlast }
+            .run(&view, vnode)
+            .await
     }
 
     /// A program without keys concerns no owner, unless it wants a key: it then goes on in the slot of the first.

@@ -9,6 +9,7 @@
 //! - `read` and `write` are the two state machines. `plan` and `goal` name owners and quorums, and `backoff` says when a request
 //!   tries again. They are pure.
 //! - `batch` is their one driver. It also runs read repair, which is a write within a read.
+//! - `first_owner` says whom a read asks first.
 //! - `local` serves a request that waits for no other node, and `gathered` sends such writes on.
 //! - `delivery` takes a write to one owner where a batch cannot, and `hints` keeps it for an owner that is out of reach.
 //! - `samples`, `read_sampling` and `compare` repair in the background what reads at ONE pass over.
@@ -17,6 +18,7 @@ mod backoff;
 mod batch;
 mod compare;
 mod delivery;
+mod first_owner;
 mod gathered;
 mod goal;
 mod hints;
@@ -31,6 +33,7 @@ mod write;
 pub(crate) use batch::{Batch, Ending, Job, Kind};
 pub(super) use batch::{Found, Written};
 pub(super) use delivery::{Deliveries, is_late};
+pub(super) use first_owner::{EditedSlots, read_first_by};
 pub use goal::Goal;
 pub use hints::Hints;
 pub(crate) use local::{Located, OwnReads};

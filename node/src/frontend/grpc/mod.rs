@@ -333,7 +333,8 @@ impl Admin for GrpcFrontend {
             self.info.hot_spots(&reports),
             reports,
         );
-        Ok(Response::new(StatusResponse { slow_members, ..status }))
+        let keys_without_quorum_ratio = Some(self.info.keys_without_quorum());
+        Ok(Response::new(StatusResponse { slow_members, keys_without_quorum_ratio, ..status }))
     }
 
     async fn explain(&self, request: Request<ExplainRequest>) -> Result<Response<ExplainResponse>, Status> {

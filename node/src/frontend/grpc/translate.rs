@@ -247,6 +247,7 @@ pub(super) fn status(
         regions: regions.into_iter().map(Into::into).collect(),
         hot_spots: hot_spots.into_iter().map(hot_spot).collect(),
         slow_members: Vec::new(),
+        keys_without_quorum_ratio: None,
     }
 }
 

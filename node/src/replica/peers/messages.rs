@@ -96,7 +96,7 @@ impl Peers {
         }
     }
 
-    fn link_for(&self, target: &NodeId, bytes: usize) -> Arc<Link> {
+    pub(super) fn link_for(&self, target: &NodeId, bytes: usize) -> Arc<Link> {
         if let Some(Peer { links, .. }) = self.peers.read().get(target) {
             return if bytes > limits::BULK_BYTES { links.bulk.clone() } else { links.operations[0].clone() };
         }

@@ -7,7 +7,9 @@ use crate::{
         quorum::{
             Places, above_all,
             delivery::{in_batch, is_late},
-            each_place, mutants, places_of,
+            each_place,
+            first_owner::rank,
+            mutants, places_of,
             read::{Mode, Read, Step, Terms, Vote},
             write::Quorums,
         },
@@ -119,25 +121,26 @@ impl Driver<'_, '_> {
     /// to which a message is about to leave.
     #[inline]
     fn ask(&mut self, among: Places, is_hedge: bool) {
-        let (links, is_query) = (self.links(), matches!(self.request.job, Job::Query(_)));
+        let links = self.links();
         let (view, owners) = (links.view(), links.view().owners(self.request.vnode));
-        let rank = |place: &usize| {
-            let owner = owners[*place];
-            // A query keeps to the owner that the rounds of this node's edits wait for.
-            let is_leaving =
-                !is_query && links.to(owner).is_some_and(|it| it.of(self.request.vnode).is_leaving());
-            (
-                Some(owner) == view.my_index(),
-                !view.member(owner).live,
-                !view.is_ready(owner),
-                view.is_slow(owner),
-                !links.is_near(owner),
-                !is_leaving,
-            )
+        // The rounds of this node's edits wait only for the first owner.
+        let keeps_to_first = || {
+            matches!(self.request.job, Job::Query(_))
+                || (self.batch.coordinator.edited.has(view, self.key(), self.batch.now.millis())
+                    && !mutant::active("read_any_owner_after_edit"))
+        };
+        let best_other = || {
+            let may_choose = !keeps_to_first();
+            each_place(among).min_by_key(|place| {
+                let owner = owners[*place];
+                let is_leaving =
+                    may_choose && links.to(owner).is_some_and(|it| it.of(self.request.vnode).is_leaving());
+                (Some(owner) == view.my_index(), rank(view, owner, links.is_near(owner)), !is_leaving)
+            })
         };
         let own = each_place(among).find(|place| Some(owners[*place]) == view.my_index());
         let own = own.filter(|_| !self.batch.coordinator.replicas.local.vnodes.is_behind());
-        let Some(place) = own.or_else(|| each_place(among).min_by_key(rank)) else { return };
+        let Some(place) = own.or_else(best_other) else { return };
         let (owner, is_own) = (owners[place], Some(owners[place]) == view.my_index());
         let Stage::Reading(read) = &mut self.request.stage else { return };
         let with_payload = read.ask(place, is_hedge);

@@ -1,0 +1,76 @@
+//! What is wrong with a node, with the node as the subject.
+
+use super::{NodeFacts, Parts};
+use crate::limits;
+use shoal_membership::{ClusterView, LogGate};
+use std::{convert::Infallible, time::Duration};
+use tokio::time::{Instant, sleep};
+
+/// How often a node looks whether the members can dial it.
+const LOOK: Duration = Duration::from_secs(2);
+/// Clients' tags may take a flush a little ahead of the cluster's time.
+const FLUSH_AHEAD: Duration = Duration::from_secs(60);
+
+impl NodeFacts {
+    /// The gravest.
+    pub(super) fn first_notice(&self) -> Option<String> {
+        let Parts { local, failover, cluster, .. } = &self.parts;
+        let unsaved =
+            local.ring.save_error().map(|why| format!("cannot vote, nor keep the ring record: {why}"));
+        unsaved
+            .or_else(|| local.shortage_notice())
+            .or_else(|| local.ring.notice())
+            .or_else(|| failover.is_cut_off().then(|| format!("is cut off: it {}", failover.roster().reach)))
+            .or_else(|| self.undialled.lock().clone())
+            .or_else(|| self.undialled_member(&cluster.view()))
+            .or_else(|| self.future_flush(&cluster.view()))
+    }
+
+    fn undialled_member(&self, view: &ClusterView) -> Option<String> {
+        let (member, by) =
+            (0..).zip(view.members()).find_map(|(index, it)| Some((it, view.undialled_by(index)?)))?;
+        let (member, by) = (&member.node_id, &view.member(by).node_id);
+        Some(match self.parts.peers.dial_error(member) {
+            Some(cause) => format!("hears the gossip of {member}, but cannot dial its gRPC port: {cause}"),
+            None => {
+                format!("knows that {by} hears the gossip of {member}, but gets no answer from its gRPC port")
+            }
+        })
+    }
+
+    /// A node that had missed the flush, or runs an older release, may have begun the cluster's time.
+    fn future_flush(&self, view: &ClusterView) -> Option<String> {
+        let local = &self.parts.local;
+        let ahead = view.record()?.settings().last_flush()?.millis().saturating_since(local.now());
+        (local.time.is_trusted() && ahead > FLUSH_AHEAD).then(|| {
+            let seconds = ahead.as_secs();
+            format!("has a flush that lies {seconds} s in the future, so no tombstone settles: restart all nodes at once")
+        })
+    }
+
+    /// Asks a member why it cannot dial this node, whenever there is a sign of that. Only the caller sees the cause.
+    pub(super) async fn watch_dialling(&self) -> Infallible {
+        let (Parts { cluster, inbound, peers, .. }, mut gate) =
+            (&self.parts, LogGate::new(limits::LOGGED_AGAIN));
+        loop {
+            sleep(LOOK).await;
+            let view = cluster.view();
+            // Nobody complains of a gateway.
+            let any = || {
+                view.living().into_iter().find(|it| Some(*it) != view.my_index() && inbound.list().is_empty())
+            };
+            let mut notice = None;
+            if let Some(asked) = view.my_index().and_then(|me| view.undialled_by(me)).or_else(any)
+                && let member = &view.member(asked).node_id
+                && let Some(cause) = peers.dial_from(member, view.me()).await
+            {
+                let address = cluster.me().addresses.grpc;
+                if gate.pass(Instant::now()).is_some() {
+                    tracing::error!(%member, address, cause, "a member cannot dial this node");
+                }
+                notice = Some(format!("cannot be dialled by {member} at {address}: {cause}"));
+            }
+            *self.undialled.lock() = notice;
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! Finds the nodes that gossip and cannot be dialled, as behind a firewall or with a certificate that lacks their address.
+
+use super::Peers;
+use crate::replica::Replicas;
+use futures::future::join_all;
+use shoal_membership::ClusterView;
+use shoal_peer::message::{Dial, PeerError};
+use shoal_proto::types::NodeId;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+use tokio::time::{Instant, sleep};
+
+/// So many samples in a row make a complaint. Gossip has noticed a death by then.
+const SAMPLES: u8 = 5;
+/// How long a member may dial a node on request, and how often it is asked meanwhile.
+const DIAL: Duration = Duration::from_secs(3);
+const LOOK_AGAIN: Duration = Duration::from_millis(50);
+/// An earlier error may be that of an old call.
+const CALLED_AGAIN: Duration = Duration::from_secs(1);
+
+/// For how many samples in a row each member has gossiped, and been out of reach.
+#[derive(Default)]
+pub(super) struct Undialled(BTreeMap<NodeId, u8>);
+
+impl Undialled {
+    /// Pure: takes a sample. Returns the members to complain of.
+    pub(super) fn judge(&mut self, view: &ClusterView) -> BTreeSet<NodeId> {
+        let counted = |node: &NodeId| (node.clone(), self.0.get(node).map_or(1, |it| it.saturating_add(1)));
+        self.0 = unreached(view).map(counted).collect();
+        let lasting = self.0.iter().filter(|(_, samples)| **samples >= SAMPLES && !is_at_fault(view));
+        lasting.map(|(node, _)| node.clone()).collect()
+    }
+}
+
+/// The members that gossip, and are out of this node's reach.
+fn unreached(view: &ClusterView) -> impl Iterator<Item = &NodeId> {
+    let gossips = |node: &&NodeId| view.nodes().get(*node).is_some_and(|it| it.live);
+    view.members().iter().filter(|member| !member.live).map(|member| &member.node_id).filter(gossips)
+}
+
+/// A node that cannot dial most members blames none of them.
+fn is_at_fault(view: &ClusterView) -> bool {
+    unreached(view).count() > view.living().len()
+}
+
+impl Peers {
+    /// Why the last call to a member has failed, if no stream has stood since.
+    pub(crate) fn dial_error(&self, member: &NodeId) -> Option<String> {
+        self.peers.read().get(member)?.links.operations.iter().find_map(|link| link.dial_error())
+    }
+
+    /// Has a member or a gateway called. Returns whether nothing stands in its way, and else the last error if there is one yet.
+    pub(crate) fn dial(&self, node: &NodeId) -> (bool, Option<String>) {
+        let link = self.link_for(node, 0);
+        if link.is_up() || is_at_fault(&self.cluster.view()) {
+            return (true, None);
+        }
+        link.call();
+        (false, link.dial_error())
+    }
+
+    /// Has `member`, which may be this node, dial `node`. Returns why that fails; nothing if the member does not tell.
+    pub(crate) async fn dial_from(&self, member: &NodeId, node: &NodeId) -> Option<String> {
+        let began = Instant::now();
+        while let Some(left) = DIAL.checked_sub(began.elapsed()) {
+            let reply = match member == self.cluster.view().me() {
+                true => Ok(self.dial(node)),
+                false => self.ask(member, Dial { node: node.clone() }, left).await,
+            };
+            match reply {
+                Ok((true, _)) | Err(PeerError::UnknownCall) => break,
+                Ok((false, Some(cause))) if began.elapsed() >= CALLED_AGAIN => return Some(cause),
+                _ => sleep(LOOK_AGAIN).await,
+            }
+        }
+        None
+    }
+}
+
+impl Replicas {
+    /// Has all living members dial those of `nodes` that are no members. The error names a node that one of them cannot, and the cause.
+    pub(crate) async fn check_dialled<'a>(
+        &self,
+        nodes: impl IntoIterator<Item = &'a NodeId>,
+    ) -> Result<(), String> {
+        let view = self.local.cluster.view();
+        let dial = async |member: NodeId, node: NodeId| {
+            let cause = self.peers.dial_from(&member, &node).await?;
+            Some(format!("{node} gossips, but {member} cannot dial its gRPC port: {cause}"))
+        };
+        let mut dials = Vec::new();
+        for node in
+            nodes.into_iter().filter(|node| view.record().is_some_and(|it| it.index_of(node).is_none()))
+        {
+            // Right after a start, gossip believes nobody.
+            let linked = (0..).zip(view.members()).filter(|(index, _)| self.can_ask(&view, *index));
+            dials.extend(linked.map(|(_, member)| dial(member.node_id.clone(), node.clone())));
+        }
+        join_all(dials).await.into_iter().flatten().next().map_or(Ok(()), Err)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_support::{cluster_of, node_id};
+
+    #[test]
+    fn a_node_complains_of_whom_it_cannot_dial_for_long_unless_that_is_most_members() {
+        let (cluster, mut undialled) = (cluster_of(3, 3, 8), Undialled::default());
+        cluster.observe_reachable(&node_id(1), false);
+        assert!((1..SAMPLES).all(|_| undialled.judge(&cluster.view()).is_empty()));
+        assert_eq!(undialled.judge(&cluster.view()), [node_id(1)].into());
+        cluster.observe_reachable(&node_id(2), false);
+        assert!(undialled.judge(&cluster.view()).is_empty());
+    }
+}
