@@ -26,7 +26,9 @@ use tempfile::TempDir;
 
 const FIRST_RELEASE: &str = "fefa150";
 const RELEASE_WITH_EDITS: &str = "a29bb7a";
-pub(crate) const LAST_RELEASE: &str = "25a8092";
+/// 0.1.1, the last with peer protocol 3.
+const RELEASE_WITH_STREAMS: &str = "25a8092";
+pub(crate) const LAST_RELEASE: &str = "0ac8feb";
 
 /// A file of a release.
 fn released(name: &str) -> PathBuf {
@@ -57,6 +59,7 @@ async fn restart(processes: &mut Processes, i: usize, command: &Path) {
     }
 }
 
+/// Its last step is the one in which today's nodes speak peer protocol 3.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs the releases in SHOAL_RELEASED"]
 async fn the_first_release_is_upgraded_through_0_1_1_under_load() {
@@ -65,7 +68,7 @@ async fn the_first_release_is_upgraded_through_0_1_1_under_load() {
     processes.all_ready().await;
     let load = Load::start(&[0, 1, 2].map(|i| processes.listen[i].resp), 6, 3);
     load.goes_on().await;
-    for command in [command_of(LAST_RELEASE, &folder), PathBuf::from(shoal().get_program())] {
+    for command in [command_of(RELEASE_WITH_STREAMS, &folder), PathBuf::from(shoal().get_program())] {
         for i in 0..3 {
             restart(&mut processes, i, &command).await;
         }
@@ -98,16 +101,26 @@ async fn a_node_that_skips_0_1_1_is_refused_and_both_sides_log_the_way() {
         })
         .await;
     }
-    restart(&mut processes, 2, &command_of(LAST_RELEASE, &folder)).await;
+    restart(&mut processes, 2, &command_of(RELEASE_WITH_STREAMS, &folder)).await;
     check(&mut connect(processes.listen[2].resp).await, "CL QUORUM GET count", "1").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs the releases in SHOAL_RELEASED"]
-async fn calls_reach_a_node_of_0_1_1_and_come_from_it() {
+async fn calls_reach_a_node_of_0ac8feb_and_come_from_it() {
+    calls_cross(LAST_RELEASE).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the releases in SHOAL_RELEASED"]
+async fn calls_cross_as_questions_in_peer_protocol_3() {
+    calls_cross(RELEASE_WITH_STREAMS).await;
+}
+
+async fn calls_cross(release: &str) {
     let folder = tempfile::tempdir().unwrap();
     let options = ["--request-timeout", "20s", "--vnodes", "64"];
-    let mut processes = Processes::start_by(&command_of(LAST_RELEASE, &folder), 2, 0, options);
+    let mut processes = Processes::start_by(&command_of(release, &folder), 2, 0, options);
     processes.all_ready().await;
     restart(&mut processes, 1, Path::new(shoal().get_program())).await;
     for (asker, other) in [(0, 1), (1, 0)] {

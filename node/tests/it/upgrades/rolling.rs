@@ -26,13 +26,11 @@ struct Client {
     connection: Mutex<MultiplexedConnection>,
     /// The last round that was acknowledged. The next one may be under way.
     round: Cell<usize>,
-    /// Its node runs this release.
-    is_upgraded: Cell<bool>,
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs the releases in SHOAL_RELEASED"]
-async fn no_request_fails_through_an_upgrade_from_25a8092_and_back() {
+async fn no_request_fails_through_an_upgrade_from_0ac8feb_and_back() {
     let folder = tempfile::tempdir().unwrap();
     let (old, new) = (command_of(LAST_RELEASE, &folder), PathBuf::from(shoal().get_program()));
     let mut processes = Processes::start_by(&old, NODES, 0, ["--request-timeout", "20s", "--vnodes", "64"]);
@@ -42,7 +40,7 @@ async fn no_request_fails_through_an_upgrade_from_25a8092_and_back() {
         processes.ready(i).await;
         processes.connected(i).await;
         let connection = Mutex::new(connect(processes.listen[i].resp).await);
-        clients.push(Client { connection, round: Cell::new(0), is_upgraded: Cell::new(false) });
+        clients.push(Client { connection, round: Cell::new(0) });
     }
     let mut fill = pipeline("ALL");
     for key in (0..STORED).map(|n| format!("stored:{n}")) {
@@ -60,7 +58,6 @@ async fn no_request_fails_through_an_upgrade_from_25a8092_and_back() {
                 let mut connection = client.connection.lock().await;
                 restart(&mut processes, i, command).await;
                 *connection = connect(listen.resp).await;
-                client.is_upgraded.set(command == &new);
                 drop(connection);
                 all_go_on(&clients).await;
             }
@@ -102,7 +99,7 @@ async fn work(i: usize, clients: &[Client]) {
             exchange(&mut connection, level, i, round, clients).await;
         }
         edit(&mut connection, i, round).await;
-        renew_and_delete(&mut connection, i, round, clients[i].is_upgraded.get()).await;
+        renew_and_delete(&mut connection, i, round).await;
         clients[i].round.set(round);
         drop(connection);
         tokio::time::sleep(PACE).await;
@@ -163,8 +160,7 @@ async fn edit(connection: &mut MultiplexedConnection, i: usize, round: usize) {
     assert_eq!([single, transfer], [(round, round), (-round, round)], "through node {i}");
 }
 
-/// Protocol 3 has none of these commands in its batches.
-async fn renew_and_delete(connection: &mut MultiplexedConnection, i: usize, round: usize, is_upgraded: bool) {
+async fn renew_and_delete(connection: &mut MultiplexedConnection, i: usize, round: usize) {
     const EXPIRY: i64 = 4_000_000_000;
     let (key, mut requests) = (format!("session:{i}:{round}"), pipeline("QUORUM"));
     requests.set(&key, "value").ignore().expire_at(&key, EXPIRY).expire_time(&key).strlen(&key);
@@ -173,9 +169,7 @@ async fn renew_and_delete(connection: &mut MultiplexedConnection, i: usize, roun
         .query_async(connection)
         .await
         .unwrap_or_else(|error| panic!("round {round} through node {i}: {error}"));
-    // A coordinator of 0.1.1 forgets the value that it has deleted when it repeats the deletion for a restarted owner.
-    let deleted = if is_upgraded { 1 } else { replies[4] };
-    assert_eq!(replies, [1, EXPIRY, 5, round as i64, deleted, 0], "round {round} through node {i}");
+    assert_eq!(replies, [1, EXPIRY, 5, round as i64, 1, 0], "round {round} through node {i}");
 }
 
 fn pipeline(level: &str) -> redis::Pipeline {

@@ -1,6 +1,6 @@
 //! Today's nodes open what the releases have stored: state files, snapshots and backups.
 
-use super::{FIRST_RELEASE, LAST_RELEASE, RELEASE_WITH_EDITS, command_of, released};
+use super::{FIRST_RELEASE, LAST_RELEASE, RELEASE_WITH_EDITS, RELEASE_WITH_STREAMS, command_of, released};
 use crate::{
     child::{self, Process},
     cluster::{PATIENCE, TestCluster, connect, eventually},
@@ -19,6 +19,8 @@ use tempfile::TempDir;
 /// When the keys and fields with an expiry expire, in Unix time.
 const EXPIRY: u64 = 4_000_000_000;
 const OPTIONS: [&str; 4] = ["--max-memory", "64MiB", "--request-timeout", "20s"];
+/// The values of 0ac8feb fit this memory only while they stay compressed.
+const TIGHT_OPTIONS: [&str; 4] = ["--max-memory", "32MiB", "--request-timeout", "20s"];
 
 #[tokio::test]
 #[ignore = "needs the releases in SHOAL_RELEASED, and network namespaces"]
@@ -27,7 +29,7 @@ async fn the_state_and_snapshots_of_fefa150_open_whole() {
         return;
     }
     let folder = unpack(FIRST_RELEASE);
-    let (listen, _nodes) = start_nodes(folder.path()).await;
+    let (listen, _nodes) = start_nodes(folder.path(), OPTIONS).await;
     for node in &listen {
         check_keys_of_fefa150(&mut connect_at_quorum(node.resp).await).await;
     }
@@ -40,7 +42,7 @@ async fn the_state_and_snapshots_of_a29bb7a_open_whole() {
         return;
     }
     let folder = unpack(RELEASE_WITH_EDITS);
-    let (listen, _nodes) = start_nodes(folder.path()).await;
+    let (listen, _nodes) = start_nodes(folder.path(), OPTIONS).await;
     for node in &listen {
         let client = &mut connect_at_quorum(node.resp).await;
         check_keys_of_a29bb7a(client, 0).await;
@@ -48,41 +50,67 @@ async fn the_state_and_snapshots_of_a29bb7a_open_whole() {
     }
 }
 
-/// Then a node of the release rebuilds all of it from today's nodes, and one of today beside that node.
 #[tokio::test]
 #[ignore = "needs the releases in SHOAL_RELEASED, and network namespaces"]
 async fn the_state_and_snapshots_of_25a8092_open_whole() {
     if !in_own_network("upgrades::stored::the_state_and_snapshots_of_25a8092_open_whole") {
         return;
     }
-    let folder = unpack(LAST_RELEASE);
-    let (listen, mut nodes) = start_nodes(folder.path()).await;
+    let folder = unpack(RELEASE_WITH_STREAMS);
+    let (listen, _nodes) = start_nodes(folder.path(), OPTIONS).await;
     for node in &listen {
-        check_state_of_a29bb7a(node).await;
-        assert_eq!(listed("namespace", "report:", node.grpc).await["compression"], "zstd");
+        check_state_of_25a8092(node).await;
     }
-    check_data_of_25a8092(&listen[0], "QUORUM").await;
+    check_data_of_25a8092(&listen[0], "QUORUM", 0).await;
+}
+
+/// Then a node of the release rebuilds all of it from today's nodes, and one of today beside that node.
+#[tokio::test]
+#[ignore = "needs the releases in SHOAL_RELEASED, and network namespaces"]
+async fn the_state_and_snapshots_of_0ac8feb_open_whole() {
+    if !in_own_network("upgrades::stored::the_state_and_snapshots_of_0ac8feb_open_whole") {
+        return;
+    }
+    let folder = unpack(LAST_RELEASE);
+    let (listen, mut nodes) = start_nodes(folder.path(), TIGHT_OPTIONS).await;
+    for (node, process) in listen.iter().zip(&nodes) {
+        eventually("it has its snapshot", async || process.stderr().contains("snapshot restored")).await;
+        check_state_of_25a8092(node).await;
+        assert_eq!(levels(node.grpc).await, ["2 QUORUM QUORUM", "shop QUORUM QUORUM"]);
+    }
+    check_data_of_0ac8feb(&listen[0], "ONE").await;
     for (i, program) in
         [(1, command_of(LAST_RELEASE, &folder).into()), (2, child::shoal().get_program().to_owned())]
     {
         nodes[i].kill();
         let ours = serve(&listen, listen[i], &folder.path().join(format!("state-{i}")));
         let mut command = Command::new(program);
-        command.env_clear().args(ours.get_args()).args(OPTIONS);
+        command.env_clear().args(ours.get_args()).args(TIGHT_OPTIONS);
         command.envs(ours.get_envs().filter_map(|(name, value)| Some((name, value?))));
         nodes[i] = Process::start(format!("node {i}"), &mut command);
         ready(&listen[i]).await;
-        check_data_of_25a8092(&listen[i], "ONE").await;
+        check_data_of_0ac8feb(&listen[i], "ONE").await;
     }
 }
 
 #[tokio::test]
 #[ignore = "needs the releases in SHOAL_RELEASED, and network namespaces"]
 async fn the_flash_of_25a8092_opens_whole() {
-    if !in_own_network("upgrades::stored::the_flash_of_25a8092_opens_whole") {
-        return;
+    if in_own_network("upgrades::stored::the_flash_of_25a8092_opens_whole") {
+        check_flash(RELEASE_WITH_STREAMS).await;
     }
-    let (folder, [listen, ..]) = (unpack(LAST_RELEASE), default_addresses());
+}
+
+#[tokio::test]
+#[ignore = "needs the releases in SHOAL_RELEASED, and network namespaces"]
+async fn the_flash_of_0ac8feb_opens_whole() {
+    if in_own_network("upgrades::stored::the_flash_of_0ac8feb_opens_whole") {
+        check_flash(LAST_RELEASE).await;
+    }
+}
+
+async fn check_flash(release: &str) {
+    let (folder, [listen, ..]) = (unpack(release), default_addresses());
     let arguments = "serve --bootstrap --state-dir state-0 --snapshot-dir snapshot-0 --max-memory 16MiB --flash-dir log \
                      --flash-size 32MiB --request-timeout 20s";
     let _node = Process::start(
@@ -93,6 +121,11 @@ async fn the_flash_of_25a8092_opens_whole() {
     let values = (0..4_000).map(|n| (format!("cold:{n}"), format!("{n:08}").repeat(512)));
     check_values(&mut connect(listen.resp).await, values).await;
     assert!(metric(&http_get(listen.http, "/metrics").await.1, "shoal_flash_reads_total") > 0);
+}
+
+async fn check_state_of_25a8092(node: &ListenAddresses) {
+    check_state_of_a29bb7a(node).await;
+    assert_eq!(listed("namespace", "report:", node.grpc).await["compression"], "zstd");
 }
 
 async fn check_state_of_a29bb7a(node: &ListenAddresses) {
@@ -116,8 +149,17 @@ async fn the_backup_of_a29bb7a_restores_whole() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs the releases in SHOAL_RELEASED"]
 async fn the_backup_of_25a8092_restores_whole() {
+    let cluster = restore(RELEASE_WITH_STREAMS).await;
+    check_data_of_25a8092(&cluster.nodes[0].config.listen, "QUORUM", 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the releases in SHOAL_RELEASED"]
+async fn the_backup_of_0ac8feb_restores_whole() {
     let cluster = restore(LAST_RELEASE).await;
-    check_data_of_25a8092(&cluster.nodes[0].config.listen, "QUORUM").await;
+    let node = &cluster.nodes[0].config.listen;
+    check_data_of_0ac8feb(node, "QUORUM").await;
+    assert_eq!(levels(node.grpc).await, ["2 QUORUM QUORUM"]);
 }
 
 async fn restore(release: &str) -> TestCluster {
@@ -153,11 +195,11 @@ async fn ready(node: &ListenAddresses) {
 }
 
 /// Starts three nodes on the directories in `folder`.
-async fn start_nodes(folder: &Path) -> ([ListenAddresses; 3], [Process; 3]) {
+async fn start_nodes(folder: &Path, options: [&str; 4]) -> ([ListenAddresses; 3], [Process; 3]) {
     let listen = default_addresses();
     let nodes = [0, 1, 2].map(|i| {
         let mut command = serve(&listen, listen[i], &folder.join(format!("state-{i}")));
-        command.args(OPTIONS).arg("--snapshot-dir");
+        command.args(options).arg("--snapshot-dir");
         Process::start(format!("node {i}"), command.arg(folder.join(format!("snapshot-{i}"))))
     });
     for node in &listen {
@@ -188,10 +230,28 @@ async fn check_keys_of_fefa150(client: &mut MultiplexedConnection) {
     }
 }
 
-async fn check_data_of_25a8092(node: &ListenAddresses, level: &str) {
+async fn check_data_of_0ac8feb(node: &ListenAddresses, level: &str) {
+    check_data_of_25a8092(node, level, 3_002).await;
     let client = &mut connect(node.resp).await;
     check(client, &format!("CL {level}"), "OK").await;
-    check_keys_of_a29bb7a(client, 101).await;
+    check_values(
+        client,
+        (0..3_000).map(|n| (format!("report:page:{n}"), format!("page {n:06} ").repeat(1_000))),
+    )
+    .await;
+    let patched: Vec<u8> = redis::cmd("GET").arg("patched").query_async(client).await.unwrap();
+    assert!(patched == [&[1][..], &vec![0; 999_989], b"0123456789end"].concat());
+    let renamed: Vec<usize> =
+        redis::cmd("LRANGE").arg("{r}new").arg(0).arg(-1).query_async(client).await.unwrap();
+    assert!(renamed.into_iter().eq(0..5_000));
+    check(client, "EXISTS {r}old; SELECT 2; GET careful", "0; OK; yes").await;
+}
+
+/// Database 0 has `further` keys beside them.
+async fn check_data_of_25a8092(node: &ListenAddresses, level: &str, further: usize) {
+    let client = &mut connect(node.resp).await;
+    check(client, &format!("CL {level}"), "OK").await;
+    check_keys_of_a29bb7a(client, 101 + further).await;
     let events = Vec::from_iter((1..300).map(|n| format!("[{n}-1 [n {n}]]"))).join(" ");
     check(client, "XRANGE events - +", &format!("[{events}]")).await;
     refused(client, "XADD events 300-1 n 300", "equal or smaller").await;
@@ -251,6 +311,18 @@ async fn check_values(client: &mut MultiplexedConnection, pairs: impl Iterator<I
 async fn check_namespace_of_a29bb7a(node: SocketAddr) {
     let namespace = listed("namespace", "session:", node).await;
     assert_eq!(["prefix", "read", "write"].map(|field| &namespace[field]), ["session:", "QUORUM", "QUORUM"]);
+}
+
+/// Each user and database that has levels, with those of its reads and writes.
+async fn levels(node: SocketAddr) -> Vec<String> {
+    let list = child::run(&["level", "list", "--json", "--node", &node.to_string()], b"").await.json();
+    let line = |it: &Value| {
+        let holder = if it["user"].is_null() { &it["database"] } else { &it["user"] };
+        format!("{holder} {} {}", it["read"], it["write"]).replace('"', "")
+    };
+    let mut lines = Vec::from_iter(list.as_array().unwrap().iter().map(line));
+    lines.sort();
+    lines
 }
 
 /// What `shoal WHAT list` prints for `prefix`.
