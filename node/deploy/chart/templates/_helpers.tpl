@@ -41,6 +41,21 @@ metadata:
 {{ ternary (toJson .) (join "," .) (kindIs "float64" .) }}
 {{- end }}
 
+{{/* A setting as a flag takes it. A table becomes `name=value` for each value of each name. */}}
+{{- define "shoal.setting" -}}
+{{- if kindIs "map" . }}
+  {{- $pairs := list }}
+  {{- range $name, $values := . }}
+    {{- range kindIs "slice" $values | ternary $values (list $values) | compact }}
+      {{- $pairs = append $pairs (printf "%s=%s" $name (include "shoal.text" .)) }}
+    {{- end }}
+  {{- end }}
+  {{- join "," $pairs }}
+{{- else }}
+  {{- include "shoal.text" . }}
+{{- end }}
+{{- end }}
+
 {{/* Not empty if nodes demand certificates of their clients. */}}
 {{- define "shoal.clientCa" -}}
 {{ .Values.settings.tls_client_ca_file | default (get .Values.settings "tls-client-ca-file") }}
@@ -129,6 +144,6 @@ imagePullPolicy: {{ .Values.image.pullPolicy | quote }}
   {{- fail "TLS needs tlsSecret: without it the probes would not speak TLS" }}
 {{- end }}
 {{- range $flag, $value := $flags }}
-- {{ printf "--%s=%s" $flag (include "shoal.text" $value) | quote }}
+- {{ printf "--%s=%s" $flag (include "shoal.setting" $value) | quote }}
 {{- end }}
 {{- end }}
