@@ -1,7 +1,7 @@
 //! `shoal join`, `shoal leave`, `shoal remove` and `shoal replicas`.
 
 use super::{key_commands::Target, output, remote::Remote};
-use anyhow::bail;
+use anyhow::{bail, ensure};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use serde::Serialize;
@@ -67,6 +67,10 @@ struct Report<'a> {
 
 impl Join {
     pub(crate) async fn run(self) -> anyhow::Result<ExitCode> {
+        ensure!(
+            self.node_id.is_some() || self.target.node.len() == 1,
+            "--node must name only the node that is to join; with several, name it as in `shoal join NODE_ID`"
+        );
         let remote = Remote::connect(&self.target, None).await?;
         let node = match self.node_id {
             Some(node) => node,
@@ -83,6 +87,10 @@ impl Join {
 
 impl Leave {
     pub(crate) async fn run(self) -> anyhow::Result<ExitCode> {
+        ensure!(
+            self.target.node.len() == 1,
+            "--node must name only the node that is to leave; with several, name it as in `shoal remove NODE_ID`"
+        );
         let remote = Remote::connect(&self.target, None).await?;
         let node = remote.status().await?.node_id;
         let status = remove(&remote, &node, self.accept_loss).await?;
