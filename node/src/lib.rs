@@ -74,6 +74,7 @@ pub mod hot_keys;
 mod info;
 pub mod limits;
 pub mod listen;
+mod lobby;
 pub mod metrics;
 mod mutant;
 pub mod operations;

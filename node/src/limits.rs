@@ -154,7 +154,8 @@ pub const LIBRARIES: usize = 128;
 /// Their bytes. Every copy of the ring record carries them.
 pub(crate) const LIBRARY_BYTES: usize = 4 * 1024 * 1024;
 
-/// gRPC connections served at once, those of peers among them; further ones are closed.
+/// gRPC connections served at once, those of peers among them; further ones are closed unless they are a peer's. As many more may
+/// still owe their preface.
 pub const GRPC_CLIENTS: usize = 4_096;
 /// Calls of one gRPC connection that run at the same time.
 pub const GRPC_STREAMS: u32 = 1_024;
@@ -334,7 +335,7 @@ pub const UNPROVEN_ARGUMENTS: usize = 10;
 pub const UNPROVEN_ARGUMENT_BYTES: usize = 16 * 1024;
 /// Bytes read from such a client and not yet understood.
 pub const UNPROVEN_INPUT_BYTES: usize = 1024 * 1024;
-/// How long a RESP client may take to authenticate.
+/// How long a client may take to authenticate over RESP or memcached, or to begin to speak on the gRPC or the Sentinel port.
 pub const UNPROVEN_PATIENCE: Duration = Duration::from_secs(10);
 /// Wrong passwords on one RESP connection before it is closed.
 pub const WRONG_PASSWORDS: u32 = 10;
@@ -362,7 +363,7 @@ pub const MEMCACHED_LINE_BYTES: usize = 64 * 1024;
 /// Bytes of large requests and answers held for all memcached connections together.
 pub const MEMCACHED_BUFFER_BYTES: usize = 256 * 1024 * 1024;
 
-/// HTTP connections served at once; further ones are told so and closed.
+/// HTTP connections served at once. One more replaces the oldest that has sent no request, or else is told so and closed.
 pub const HTTP_CLIENTS: usize = 4_096;
 /// Bytes of the head of one HTTP request. Its target may take 65,534 of them, which is what the HTTP library can hold.
 pub const HTTP_HEAD_BYTES: usize = 128 * 1024;

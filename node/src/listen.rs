@@ -18,7 +18,7 @@ use crate::frontend::{
     grpc::interceptor,
     http,
     memcached::{self, MemcachedFrontend},
-    places, standard,
+    standard,
 };
 use crate::{
     admin::ClusterInfo,
@@ -304,11 +304,17 @@ impl Sockets {
                 .add_service(Unproven(region))
                 .add_service(Unproven(replica));
             let router = standard::mount(router, known, info.clone(), shutdown.clone());
+            let waiting = limits::GRPC_CLIENTS.div_ceil(opening.cores.len());
             opening.open(SecuredFrontend::Grpc, self.grpc, direct, |incoming| {
-                let incoming = incoming.map(|(stream, _)| Ok(stream));
-                let incoming = places::admit(incoming, grpc_connections.clone(), limits::GRPC_CLIENTS);
+                let live = live.clone();
+                let incoming = incoming.map(move |(stream, _)| {
+                    keep_alive(stream.socket(), live.tcp_keepalive());
+                    stream
+                });
+                let (incoming, connections) = (frames::prefaced(incoming, waiting), grpc_connections.clone());
                 let (peers, cutoff) = (TaskTracker::new(), cutoff::Cutoff::default());
-                let incoming = frames::divert(incoming, framed.clone(), peers.clone(), cutoff.clone());
+                let incoming =
+                    frames::divert(incoming, connections, framed.clone(), peers.clone(), cutoff.clone());
                 let serving =
                     router.clone().serve_with_incoming_shutdown(incoming, shutdown.clone().cancelled_owned());
                 cutoff.drain(shutdown.clone(), async move {

@@ -4,6 +4,7 @@ use crate::{
     limits,
     metrics::{Connections, Place},
 };
+use bytes::Bytes;
 use futures::{Stream, StreamExt as _, future};
 use std::{
     io::{self, IoSlice},
@@ -11,7 +12,7 @@ use std::{
     sync::Arc,
     task::{Context, Poll, ready},
 };
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
 
 /// Lets in as many connections at once as `limit`; further ones are closed.
@@ -40,22 +41,25 @@ pub struct Placed<S> {
     is_due: bool,
     /// Bytes below which a write lets them go first.
     small_write: usize,
-    /// Its first byte, if that was looked at and is still to be read.
-    peeked: Option<u8>,
+    /// Its first bytes, if they were looked at and are still to be read.
+    peeked: Bytes,
     _place: Place,
 }
 
 impl<S> Placed<S> {
-    fn new(stream: S, place: Place) -> Self {
-        Self { stream, is_due: false, small_write: limits::GRPC_SMALL_WRITE, peeked: None, _place: place }
+    pub(crate) fn new(stream: S, place: Place) -> Self {
+        Self {
+            stream,
+            is_due: false,
+            small_write: limits::GRPC_SMALL_WRITE,
+            peeked: Bytes::new(),
+            _place: place,
+        }
     }
 
-    /// Waits for the first byte, which stays unread.
-    pub(crate) async fn peek(&mut self) -> io::Result<u8>
-    where
-        S: AsyncRead + Unpin,
-    {
-        Ok(*self.peeked.insert(self.stream.read_u8().await?))
+    /// Yields `peeked`, which was taken from the stream, before the rest.
+    pub(crate) fn replaying(self, peeked: Bytes) -> Self {
+        Self { peeked, ..self }
     }
 
     /// The same connection for one task, which has no others to wait for.
@@ -88,8 +92,9 @@ impl<S: AsyncRead + Unpin> AsyncRead for Placed<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if let Some(first) = self.peeked.take_if(|_| buffer.remaining() > 0) {
-            buffer.put_slice(&[first]);
+        if !self.peeked.is_empty() {
+            let count = self.peeked.len().min(buffer.remaining());
+            buffer.put_slice(&self.peeked.split_to(count));
             return Poll::Ready(Ok(()));
         }
         Pin::new(&mut self.stream).poll_read(context, buffer)
@@ -135,7 +140,7 @@ mod tests {
     use futures::stream;
     use parking_lot::Mutex;
     use std::future::poll_fn;
-    use tokio::io::AsyncWriteExt as _;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     #[tokio::test]
     async fn connections_beyond_the_limit_are_closed_and_leaving_makes_room() {

@@ -1,34 +1,78 @@
-//! Peers open streams of frames on the gRPC port. The first byte of a connection tells them from gRPC.
+//! Peers open streams of frames on the gRPC port. The preface of a connection tells them from gRPC.
+//!
+//! A connection gets a place only after its preface, and a peer always gets one. So neither silent connections nor clients can keep
+//! a member out.
 
 use super::cutoff::{Cutoff, Severable};
-use crate::{frontend::places::Placed, limits, replica::ReplicaService};
+use crate::{
+    frontend::places::Placed,
+    limits,
+    lobby::{Lobby, Ticket},
+    metrics::Connections,
+    replica::ReplicaService,
+};
+use bytes::Bytes;
 use futures::{Stream, StreamExt as _, future::ready};
 use shoal_peer::{PREFACE, Socket};
-use std::io;
-use tokio::time::timeout;
+use std::{io, sync::Arc};
+use tokio::{
+    io::{AsyncRead, AsyncReadExt as _},
+    time::timeout,
+};
 use tokio_util::task::TaskTracker;
 
-/// Has `service` serve the connections that speak frames, each in a task of `peers`. Returns the others.
+const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+
+/// Yields each connection with its preface. Of those that still owe it, `waiting` stay open at most.
+pub(super) fn prefaced<S: AsyncRead + Unpin>(
+    incoming: impl Stream<Item = S>,
+    waiting: usize,
+) -> impl Stream<Item = (S, Bytes)> {
+    let mut lobby = Lobby::new(waiting);
+    incoming
+        .map(move |socket| await_preface(socket, lobby.enter()))
+        .buffer_unordered(waiting + 1)
+        .filter_map(ready)
+}
+
+async fn await_preface<S: AsyncRead + Unpin>(mut socket: S, dismissed: Ticket) -> Option<(S, Bytes)> {
+    let preface = tokio::select! {
+        biased;
+        read = timeout(limits::UNPROVEN_PATIENCE, read_preface(&mut socket)) => read.ok()?.ok()?,
+        _ = dismissed => return None,
+    };
+    Some((socket, preface))
+}
+
+/// Reads until it has one of the two prefaces, or something else, which is refused later.
+async fn read_preface(socket: &mut (impl AsyncRead + Unpin)) -> io::Result<Bytes> {
+    let mut read = Vec::with_capacity(PREFACE.len());
+    while [PREFACE, HTTP2_PREFACE].iter().any(|it| it.len() > read.len() && it.starts_with(&read)) {
+        if socket.read_buf(&mut read).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+    }
+    Ok(read.into())
+}
+
+/// Has `service` serve the connections that speak frames, each in a task of `peers`. Returns the others that find a place.
 pub(super) fn divert<S: Socket>(
-    incoming: impl Stream<Item = io::Result<Placed<S>>>,
+    incoming: impl Stream<Item = (S, Bytes)>,
+    connections: Arc<Connections>,
     service: ReplicaService,
     peers: TaskTracker,
     cutoff: Cutoff,
 ) -> impl Stream<Item = io::Result<Severable<Placed<S>>>> {
-    let sniff = async |placed: io::Result<Placed<S>>| {
-        let mut placed = placed?;
-        // gRPC sees to a client that is silent or has failed.
-        let first = timeout(limits::PEER_HANDSHAKE, placed.peek()).await;
-        Ok((matches!(first, Ok(Ok(byte)) if byte == PREFACE[0]), placed))
-    };
-    // Each has a place, so there is room for all.
-    incoming.map(sniff).buffer_unordered(limits::GRPC_CLIENTS + 1).filter_map(move |sniffed| {
-        ready(match sniffed {
-            Ok((true, placed)) => {
+    incoming.filter_map(move |(socket, preface)| {
+        let is_peer = preface.first() == PREFACE.first();
+        // The service bounds the peers that have yet to prove themselves.
+        let place = connections.admit(if is_peer { usize::MAX } else { limits::GRPC_CLIENTS });
+        ready(match place.map(|place| Placed::new(socket, place).replaying(preface)) {
+            Some(placed) if is_peer => {
                 peers.spawn(cutoff.task(service.clone().serve_frames(placed.writing_at_once())));
                 None
             }
-            other => Some(other.map(|(_, placed)| cutoff.socket(placed))),
+            placed => placed.map(|placed| Ok(cutoff.socket(placed))),
         })
     })
 }

@@ -3,23 +3,18 @@
 use super::{Core, accept::Accepted};
 use crate::{
     limits,
+    lobby::{Lobby, Ticket},
     metrics::{HandshakeFailure, Metrics, SecuredFrontend},
     tls::{self, Stream, Tls},
 };
 use shoal_peer::Socket;
-use std::{collections::VecDeque, convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
-use tokio::{
-    sync::{mpsc, oneshot},
-    time::timeout,
-};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+use tokio::{sync::mpsc, time::timeout};
 
 /// Handshakes under way. Dropped, it ends them.
 pub(super) struct Handshakes {
     host: Host,
-    /// The longest under way first. Who drops its end has finished; who finds the other one dropped gives up.
-    under_way: VecDeque<oneshot::Sender<Infallible>>,
-    /// [`limits::HANDSHAKES`], or less in a test.
-    most: usize,
+    under_way: Lobby,
 }
 
 /// What every handshake needs.
@@ -35,7 +30,7 @@ struct Host {
 impl Handshakes {
     pub(super) fn new(frontend: SecuredFrontend, tls: Arc<Tls>, metrics: Arc<Metrics>) -> Self {
         let host = Host { frontend, tls, metrics, patience: limits::HANDSHAKE_PATIENCE };
-        Self { host, under_way: VecDeque::new(), most: limits::HANDSHAKES }
+        Self { host, under_way: Lobby::new(limits::HANDSHAKES) }
     }
 
     /// Shakes hands with one more client and hands its connection on once that has succeeded. Where too many are under
@@ -47,15 +42,7 @@ impl Handshakes {
         peer: SocketAddr,
         accepted: mpsc::Sender<Accepted<S>>,
     ) {
-        if self.under_way.len() >= self.most {
-            self.under_way.retain(|handshake| !handshake.is_closed());
-        }
-        if self.under_way.len() >= self.most {
-            self.under_way.pop_front();
-        }
-        let (under_way, given_up) = oneshot::channel();
-        self.under_way.push_back(under_way);
-        core.spawn(self.host.clone().shake(stream, peer, accepted, given_up));
+        core.spawn(self.host.clone().shake(stream, peer, accepted, self.under_way.enter()));
     }
 }
 
@@ -65,7 +52,7 @@ impl Host {
         stream: S,
         peer: SocketAddr,
         accepted: mpsc::Sender<Accepted<S>>,
-        given_up: oneshot::Receiver<Infallible>,
+        given_up: Ticket,
     ) {
         let shaken = tokio::select! {
             biased;

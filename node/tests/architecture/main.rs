@@ -73,6 +73,7 @@ const NODE: &Edges = &[
             "coordinator",
             "failover",
             "limits",
+            "lobby",
             "runtime_config",
             "metrics",
             "operations",
@@ -105,8 +106,12 @@ const NODE: &Edges = &[
     ("shoal_node::limits", &[]),
     (
         "shoal_node::listen",
-        &["admin", "config", "cores", "frontend", "limits", "metrics", "region", "replica", "tasks", "tls"],
+        &[
+            "admin", "config", "cores", "frontend", "limits", "lobby", "metrics", "region", "replica",
+            "tasks", "tls",
+        ],
     ),
+    ("shoal_node::lobby", &[]),
     ("shoal_node::runtime_config", &["config", "limits", "store"]),
     ("shoal_node::metrics", &["hot_keys", "limits"]),
     ("shoal_node::mutant", &[]),

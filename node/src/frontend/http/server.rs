@@ -4,6 +4,7 @@ mod leftover;
 
 use crate::{
     limits,
+    lobby::{Lobby, Ticket},
     metrics::{Connections, Ending},
     tasks::Tasks,
 };
@@ -16,10 +17,12 @@ use std::{
     error::Error as _,
     future::poll_fn,
     io,
+    pin::Pin,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
+    task::Poll,
     time::Duration,
 };
 use tokio::{
@@ -75,7 +78,7 @@ async fn serve_with<S: Connection>(
     connections: Arc<Connections>,
     closing: CancellationToken,
 ) {
-    let mut tasks = Tasks::default();
+    let (mut tasks, mut silent) = (Tasks::default(), Lobby::new(grants.clients));
     loop {
         let accepted = tokio::select! {
             biased;
@@ -83,18 +86,20 @@ async fn serve_with<S: Connection>(
             accepted = incoming.next() => accepted,
         };
         let Some(stream) = accepted else { break };
-        let Some(place) = connections.admit(grants.clients) else {
+        // Otherwise silent connections could fail the health checks, and have the node restarted.
+        let replaces = connections.open() >= grants.clients as u64 && silent.dismiss_oldest();
+        let Some(place) = connections.admit(if replaces { usize::MAX } else { grants.clients }) else {
             turn_away(stream).await;
             continue;
         };
-        let (router, closing) = (router.clone(), closing.clone());
+        let (router, closing, ticket) = (router.clone(), closing.clone(), silent.enter());
         tasks.spawn(async move {
             let (mut place, stopping) = (place, closing.clone());
-            let ended = serve_one(grants, stream, router, closing).await;
+            let ended = serve_one(grants, stream, ticket, router, closing).await;
             place.ending = match &ended {
                 Err(error) => ending(error),
-                Ok(()) if stopping.is_cancelled() => Ending::Shutdown,
-                Ok(()) => Ending::Left,
+                Ok(_) if stopping.is_cancelled() => Ending::Shutdown,
+                Ok(ending) => *ending,
             };
             if let Err(error) = ended {
                 tracing::debug!(%error, "HTTP connection ended");
@@ -105,12 +110,14 @@ async fn serve_with<S: Connection>(
     tasks.drain_connections().await;
 }
 
+/// Gives up its `ticket` with the first request.
 async fn serve_one(
     grants: Grants,
     stream: impl Connection,
+    ticket: Ticket,
     router: Router,
     closing: CancellationToken,
-) -> hyper::Result<()> {
+) -> hyper::Result<Ending> {
     let mut stream = TimeoutWriter::new(stream);
     stream.set_timeout(Some(grants.stall));
     let mut server = http1::Builder::new();
@@ -119,21 +126,36 @@ async fn serve_one(
         .header_read_timeout(grants.head_patience)
         .max_buf_size(limits::HTTP_HEAD_BYTES);
     let is_cut_off = Arc::new(AtomicBool::new(false));
+    let (has_asked, mut ticket) = (AtomicBool::new(false), Some(ticket));
     let service = service_fn(|request| {
+        has_asked.store(true, Ordering::Relaxed);
         let (router, is_cut_off) = (router.clone(), is_cut_off.clone());
         Box::pin(async move { Ok::<_, Infallible>(leftover::answer(router, request, &is_cut_off).await) })
     });
     let mut serving = server.serve_connection(TokioIo::new(Box::pin(stream)), service);
+    let unless_dismissed = poll_fn(|cx| {
+        if ticket.as_mut().is_some_and(|ticket| Pin::new(ticket).poll(cx).is_ready()) {
+            return Poll::Ready(None);
+        }
+        let served = serving.poll_without_shutdown(cx);
+        ticket.take_if(|_| has_asked.load(Ordering::Relaxed));
+        served.map(Some)
+    });
     let result = tokio::select! {
         biased;
-        result = poll_fn(|cx| serving.poll_without_shutdown(cx)) => result,
+        result = unless_dismissed => match result {
+            Some(result) => result,
+            None => return Ok(Ending::SlowRequest),
+        },
         () = closing.cancelled() => {
-            std::pin::Pin::new(&mut serving).graceful_shutdown();
+            Pin::new(&mut serving).graceful_shutdown();
             poll_fn(|cx| serving.poll_without_shutdown(cx)).await
         }
     };
+    drop(ticket);
+    let result = result.map(|()| Ending::Left);
     let goes_on_sending = match &result {
-        Ok(()) => is_cut_off.load(Ordering::Relaxed),
+        Ok(_) => is_cut_off.load(Ordering::Relaxed),
         // Told by the library what is wrong with its head.
         Err(error) if error.is_parse() || error.is_parse_too_large() => true,
         Err(_) => return result,

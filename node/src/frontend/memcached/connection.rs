@@ -21,7 +21,7 @@ use shoal_proto::types::Keyspace;
 use std::{io, pin::pin, sync::Arc, time::Duration};
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt as _},
-    time::timeout,
+    time::{Instant, timeout},
 };
 
 /// Serves one client until it leaves, breaks the protocol, takes too long or `shutdown` completes; what was received by then
@@ -69,6 +69,8 @@ pub(super) struct Connection<'a> {
     pub(super) is_given_up: bool,
     /// Who the client is; `None` while it has still to say so.
     pub(super) identity: Option<Identity>,
+    /// When it must have said so.
+    prove_by: Option<Instant>,
     /// Its share of what large requests and answers may take.
     room: Option<Room>,
     /// What was answered at once since that was last counted.
@@ -89,6 +91,7 @@ impl<'a> Connection<'a> {
             pace: Pace::default(),
             is_given_up: false,
             identity: frontend.gate.anonymous(),
+            prove_by: None,
             room: None,
             tally: frontend.dispatcher.tally(),
             written: Written::Nothing,
@@ -135,11 +138,15 @@ impl<'a> Connection<'a> {
     }
 
     /// How long the next bytes may take, and what it is when they do not come.
-    fn patience(&self) -> (Duration, Ending) {
+    fn patience(&mut self) -> (Duration, Ending) {
+        if self.identity.is_none() {
+            let now = Instant::now();
+            let deadline = self.prove_by.get_or_insert(now + limits::UNPROVEN_PATIENCE);
+            return (deadline.saturating_duration_since(now), Ending::Unproven);
+        }
+        self.prove_by = None;
         if self.lines.is_within(&self.input) || self.packets.is_within(&self.input) {
             (limits::RESP_STALL, Ending::SlowRequest)
-        } else if self.identity.is_none() {
-            (limits::UNPROVEN_PATIENCE, Ending::Unproven)
         } else {
             (self.frontend.live.idle_timeout().unwrap_or(Duration::MAX), Ending::Idle)
         }

@@ -95,6 +95,8 @@ impl SentinelFrontend {
         let (mut shutdown, mut rosters) = (pin!(shutdown), self.failover.subscribe());
         let mut connection = Connection::new(&self, place.number, peer);
         let (mut parser, mut input) = (Parser::new(), BytesMut::new());
+        // Nobody has to authenticate here, so only the first request has a deadline.
+        let (mut silence, mut has_asked) = (pin!(sleep(limits::UNPROVEN_PATIENCE)), false);
         // No request here is larger than a password.
         parser.grant(false);
         while !connection.is_closing {
@@ -108,6 +110,7 @@ impl SentinelFrontend {
             connection.announce(&roster, &mut writer);
             let parsed = parser.next(&mut input).transpose();
             let has_more = parsed.is_some();
+            has_asked |= has_more;
             let result = match parsed {
                 Some(Ok(Parsed::Request(request))) => connection.answer(&request, &roster, &mut writer),
                 Some(Ok(Parsed::TooLarge(error))) => Err(error.into()),
@@ -132,6 +135,7 @@ impl SentinelFrontend {
                 () = &mut shutdown => break,
                 () = tokio::task::yield_now(), if has_more => {}
                 count = receive(&mut stream, &mut input, 0), if !has_more => connection.is_closing = count? == 0,
+                () = &mut silence, if !has_asked => break,
             }
         }
         timeout(limits::RESP_STALL, stream.shutdown()).await?
