@@ -227,6 +227,11 @@ impl Auth {
         }
     }
 
+    /// This node's own credentials, as of now.
+    pub(crate) fn files(&self) -> Arc<Credentials> {
+        self.credentials.load_full()
+    }
+
     /// Whether this node's own credentials define the user.
     pub(crate) fn is_in_files(&self, name: &str) -> bool {
         self.credentials.load().iter().any(|credential| credential.name() == name)
@@ -259,6 +264,19 @@ impl Auth {
             .chain(users.keys().cloned())
             .collect()
     }
+}
+
+/// Whether anybody can change the `users` of a ring record, through a node that has these `files`.
+pub(crate) fn has_administrator(files: &Credentials, users: &BTreeMap<String, String>) -> bool {
+    let administers = |(name, rules): (&String, &String)| {
+        let user = User::from_rules(rules);
+        let is_outranked = files.iter().any(|it| it.name() == name)
+            || (name == DEFAULT_USER && user.is_open() && !files.is_empty());
+        user.is_administrator() && !is_outranked
+    };
+    files.iter().any(|it| it.scope() == Scope::Write)
+        || (files.is_empty() && !users.contains_key(DEFAULT_USER))
+        || users.iter().any(administers)
 }
 
 #[cfg(test)]

@@ -32,6 +32,12 @@ impl Authorizer {
         checked.map_err(|violation| self.deny(identity, violation, self.origin(identity.name())))
     }
 
+    /// Admits a step of a backup, which may return the value of any key. Call it after [`Authorizer::allow_some_keys`].
+    pub(super) fn allow_backup(&self, identity: &Identity) -> Result<(), Denial> {
+        let checked = identity.restrictions().map_or(Ok(()), Permissions::check_backup);
+        checked.map_err(|violation| self.deny(identity, violation, self.origin(identity.name())))
+    }
+
     /// Admits all commands of a request, or none. Call it after [`Authorizer::allow_some_keys`].
     #[inline]
     pub(super) fn admit<'a>(

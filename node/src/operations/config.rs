@@ -5,7 +5,7 @@ use super::{
     namespace::within_reach,
 };
 use crate::{
-    auth::{Rule, User},
+    auth::{Credentials, Rule, User, has_administrator},
     limits,
     request::{CoordinatorError, RequestOptions},
     runtime_config::{MemorySettings, RuntimeConfig},
@@ -31,8 +31,12 @@ pub(crate) enum ConfigChange {
         name: String,
         implicit: Option<User>,
         rules: Vec<Rule>,
+        files: Arc<Credentials>,
     },
-    DeleteUsers(Vec<String>),
+    DeleteUsers {
+        names: Vec<String>,
+        files: Arc<Credentials>,
+    },
     Quota(Bytes, Quota),
     /// Stores or deletes a library of functions.
     Library(String, Option<String>),
@@ -90,6 +94,14 @@ impl ConfigChange {
         let (old, mut config) = (settings.config(), settings.config().clone());
         self.apply(&mut config);
         check_bounds(&config).map_err(CoordinatorError::Invalid)?;
+        if let Self::SetUser { files, .. } | Self::DeleteUsers { files, .. } = self
+            && has_administrator(files, &old.users)
+            && !has_administrator(files, &config.users)
+        {
+            let why =
+                "nobody could change the users any more: first define another user who may run ACL SETUSER";
+            return Err(CoordinatorError::Invalid(why.into()));
+        }
         if matches!(self, Self::Setting(_, Some(_))) {
             let before = Vec::from_iter(default_levels(old));
             let mut new = default_levels(&config).filter(|levels| !before.contains(levels));
@@ -102,7 +114,7 @@ impl ConfigChange {
         match self {
             Self::Setting(name, Some(value)) => drop(settings.insert(name.clone(), value.clone())),
             Self::Setting(name, None) => drop(settings.remove(name)),
-            Self::SetUser { name, implicit, rules } => {
+            Self::SetUser { name, implicit, rules, .. } => {
                 let before =
                     users.remove(name).map(|rules| User::from_rules(&rules)).or_else(|| implicit.clone());
                 let user = before.unwrap_or_default().with(rules);
@@ -115,7 +127,7 @@ impl ConfigChange {
             }
             Self::Library(name, None) => drop(settings.remove(&[LIBRARY, name].concat())),
             Self::FlushLibraries => settings.retain(|name, _| !name.starts_with(LIBRARY)),
-            Self::DeleteUsers(names) => {
+            Self::DeleteUsers { names, .. } => {
                 for name in names.iter().filter(|name| users.remove(*name).is_some()) {
                     settings.remove(&LevelsOf::User(name.clone()).setting());
                 }

@@ -1,7 +1,7 @@
 //! The users of `ACL SETUSER`, on every frontend.
 
 use crate::{
-    auth::{APP, PROBE, guarded},
+    auth::{APP, PROBE, credentials, guarded},
     cluster::{TestCluster, connect, connect_by, eventually, patient},
     databases::{ask, check, connect_at_all},
     raw::Raw,
@@ -9,6 +9,8 @@ use crate::{
 };
 use redis::aio::MultiplexedConnection;
 use shoal_client::{CallOptions, Client, ClientConfig, ClientError, Key, Value};
+use shoal_node::auth::Scope;
+use shoal_proto::types::Database;
 use shoal_proto::wire::kv::v1::{BatchGetRequest, kv_client::KvClient};
 use std::net::SocketAddr;
 
@@ -134,12 +136,17 @@ async fn listeners_hear_only_of_their_keys_and_go_with_their_permissions() {
     let mut events = listener(node, "PSUBSCRIBE __key*", ":1").await;
     let mut tracking = listener(node, "HELLO 3\r\nCLIENT TRACKING ON BCAST", "+OK").await;
     let mut monitor = listener(node, "MONITOR", "+OK").await;
+    let mut of_all = Raw::connect(node).await;
+    assert_eq!(of_all.ask(&[b"MONITOR"]).await, "+OK");
     let blocked = listener(node, "PING\r\nBLPOP shop:l 0", "+PONG").await;
     eventually("it is blocked", async || ask(admin, "CLIENT LIST").await.contains("flags=b")).await;
-    check(admin, "SET other 1; ACL SETUSER x >secret; SET shop:a 1", "OK; OK; OK").await;
+    check(admin, "SET other secret; CL ONE MSET shop:b 1 other secret", "OK; OK").await;
+    check(admin, "MULTI; SET other secret; EXEC; EVAL return(1) 0 secret", "OK; QUEUED; [OK]; 1").await;
+    check(admin, "ACL SETUSER x >secret; CL ONE SET shop:a 1", "OK; OK").await;
     hears(&mut events, "shop:a", "other").await;
     hears(&mut tracking, "shop:a", "other").await;
     hears(&mut monitor, "shop:a", "secret").await;
+    hears(&mut of_all, "shop:a", ">secret").await;
     check(admin, "ACL SETUSER shop resetchannels -monitor -blpop", "OK").await;
     for mut closed in [events, monitor, blocked] {
         closed.rest().await;
@@ -261,6 +268,9 @@ async fn keys_need_the_access_of_redis_key_specifications() {
             "wb",
             "HSETEX ? FIELDS 1 f v; HEXPIRE ? 9 FIELDS 1 f; HPERSIST ? FIELDS 1 f; SORT {a}r STORE ?; SET ? GET",
         ),
+        ("wb", "XCLAIM ? g c 0 1-1 JUSTID; XAUTOCLAIM ? g c 0 0 JUSTID; ZADD ? 1 INCR"),
+        // Redis asks only for write access, although they return entries and a score.
+        ("b", "XCLAIM ? g JUSTID 0 1-1; XAUTOCLAIM ? g c 0 0; ZADD ? XX INCR 0 m"),
         ("wb", "RENAME {a}b ?; LMOVE {a}b ? LEFT LEFT; SMOVE {a}b ? m; GEORADIUS {a}r 0 0 1 m STORE ?"),
         (
             "b",
@@ -283,4 +293,62 @@ async fn keys_need_the_access_of_redis_key_specifications() {
     )
     .await;
     refused(shop, "LRANGE {a}w 0 -1", "'{a}w' key").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_calls_of_a_backup_need_the_right_to_read_all_values() {
+    let mut cluster = TestCluster::prepare(1, guarded);
+    cluster.nodes[0].options.single_slot_databases = vec![Database::new(0).unwrap()];
+    cluster.start_node(0).await;
+    cluster.wait_ready().await;
+    let admin = &mut login(cluster.resp(0), "app", APP).await;
+    check(admin, "ACL SETUSER monitor on >m +info %R~*; ACL SETUSER shop on >s +@all ~shop:*", "OK; OK")
+        .await;
+    check(admin, "ACL SETUSER backup on >b +info +shoal.dump %R~*; SET k old", "OK; OK").await;
+    let client = async |token: &str| {
+        let config = ClientConfig { token: Some(token.parse().unwrap()), ..patient() };
+        Client::connect(&[cluster.nodes[0].config.listen.grpc.to_string()], config).await.unwrap()
+    };
+    let backup = client("b").await;
+    let log = backup.open_undo_log(0).await.unwrap().unwrap().log.unwrap();
+    check(admin, "SET k new", "OK").await;
+    for other in [client("m").await, client("s").await] {
+        for error in [
+            other.open_undo_log(0).await.err(),
+            other.read_undo_log(&log.leader, log.number).await.err(),
+            other.note_backup(1, 1).await.err(),
+        ] {
+            assert!(matches!(error, Some(ClientError::PermissionDenied(_))), "{error:?}");
+        }
+    }
+    let page = backup.read_undo_log(&log.leader, log.number).await.unwrap();
+    assert_eq!(page.values[0].part.as_deref(), Some(&b"old"[..]));
+
+    let probe = client(PROBE).await;
+    probe.note_backup(1_000, 60).await.unwrap();
+    for future in [4_000_000_000, u64::MAX] {
+        assert!(matches!(probe.note_backup(future, 60).await, Err(ClientError::Invalid(_))));
+    }
+    assert_eq!(cluster.metric(0, "shoal_backup_taken_at_seconds"), 1_000);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_last_administrator_stays() {
+    const LAST: &str = "first define another user";
+    let cluster = TestCluster::start(1).await;
+    let anybody = &mut cluster.connect(0).await;
+    check(anybody, "ACL SETUSER shop on >p ~* +@all -@admin; ACL SETUSER idle >p +@all", "OK; OK").await;
+    for rules in ["off", "reset", "resetpass", "-@all", "-@admin", "-acl|setuser"] {
+        refused(anybody, &format!("ACL SETUSER default {rules}"), LAST).await;
+    }
+    check(anybody, "ACL SETUSER admin on >word +acl; ACL SETUSER default off", "OK; OK").await;
+    let admin = &mut login(cluster.resp(0), "admin", "word").await;
+    for command in ["ACL DELUSER shop admin", "ACL SETUSER admin <word", "ACL SETUSER admin off"] {
+        refused(admin, command, LAST).await;
+    }
+    // Only a token that may write leaves a way in.
+    cluster.node(0).auth().replace(credentials(&[("probe", Scope::Read, PROBE)]));
+    refused(admin, "ACL SETUSER admin off", LAST).await;
+    cluster.node(0).auth().replace(credentials(&[("app", Scope::Write, APP)]));
+    check(&mut login(cluster.resp(0), "app", APP).await, "ACL DELUSER admin", "1").await;
 }

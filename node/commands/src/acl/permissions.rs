@@ -2,6 +2,7 @@
 
 use super::{Commands, KeyAccess, Scope, rule::has_subcommands};
 use crate::{
+    dump,
     glob::Glob,
     is, limits,
     table::{self, Command, Route, flags::WRITE, keys::Channels},
@@ -88,7 +89,7 @@ impl Permissions {
             return Err(Violation::Command(name.to_ascii_lowercase()));
         }
         for (place, key) in keys.enumerate() {
-            self.check_key(key, command.key_use(place, arguments).into())?;
+            self.check_key(key, command.checked_use(place, arguments).into())?;
         }
         // Redis lets a flush pass any key pattern, so that `+@write` could drop the keys of all other users.
         if command.has(WRITE) && command.spans_keyspace() && !self.has_all_keys(KeyAccess::Write) {
@@ -159,6 +160,17 @@ impl Permissions {
         };
         self.check_request(table::row(name).select(first.as_bytes()), &[name.into(), first.into()])?;
         if self.has_all_keys(access) { Ok(()) } else { Err(Violation::Key("*".into())) }
+    }
+
+    /// Checks a request that may return the value of any key, as a backup does.
+    pub fn check_backup(&self) -> Result<(), Violation> {
+        self.check(table::row(dump::WITH_EXPIRY), &[], &mut std::iter::empty())?;
+        if self.may_read_all() { Ok(()) } else { Err(Violation::Key("*".into())) }
+    }
+
+    /// Whether the user may read every key.
+    pub fn may_read_all(&self) -> bool {
+        self.has_all_keys(KeyAccess::Read)
     }
 
     /// Whether no check can fail.

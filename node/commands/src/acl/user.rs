@@ -89,6 +89,13 @@ impl User {
         self.is_enabled && self.passwords.iter().filter(|own| own.ct_eq(digest).into()).count() > 0
     }
 
+    /// Whether somebody can log in as this user and change the users, and so give it every other right.
+    pub fn is_administrator(&self) -> bool {
+        self.is_enabled
+            && (self.takes_any_password || !self.passwords.is_empty())
+            && self.permissions.may_run(table::row("ACL").select(b"SETUSER"), b"SETUSER")
+    }
+
     /// The flags of `ACL GETUSER`.
     pub fn flags(&self) -> Vec<String> {
         let state = if self.is_enabled { "on" } else { "off" };

@@ -23,6 +23,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command::write("XAUTOCLAIM", -6, NEW_CONSUMER, claim_idle)
         .doc("key group consumer min-idle-time start [COUNT count] [JUSTID]", "Takes over the entries that have been pending for long")
         .uses(KeyUse::Trim)
+        .reveals_if(returns_entries)
         .flags(STREAM | FAST),
     Command::write("XCLAIM", -6, NEW_CONSUMER, claim)
         .doc(
@@ -31,11 +32,17 @@ pub(crate) const COMMANDS: &[Command] = &[
             "Takes over pending entries",
         )
         .uses(KeyUse::Update)
+        .reveals_if(returns_entries)
         .flags(STREAM | FAST | REPLAYABLE),
     Command::read("XPENDING", -3, pending)
         .doc("key group [[IDLE min-idle-time] start end count [consumer]]", "Lists or sums up the pending entries of a group")
         .flags(STREAM),
 ];
+
+/// Whether a claim returns more than ids. Its arguments begin with the group and the consumer.
+fn returns_entries(arguments: &[Bytes]) -> bool {
+    !arguments.iter().skip(2).any(|word| is(word, "JUSTID"))
+}
 
 /// `XAUTOCLAIM` looks at so many entries for each that it may claim.
 const LOOKS_PER_CLAIM: usize = 10;

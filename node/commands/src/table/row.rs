@@ -37,6 +37,7 @@ pub struct Command {
     /// The use of its first key, and that of the others.
     uses: [KeyUse; 2],
     uses_by_options: Option<fn(&[Bytes]) -> KeyUse>,
+    reveals: fn(&[Bytes]) -> bool,
     group: Option<&'static str>,
     pub(crate) channels: Channels,
     pub(crate) code: Option<Code>,
@@ -63,6 +64,7 @@ impl Command {
             flags: 0,
             uses: [KeyUse::Edit; 2],
             uses_by_options: None,
+            reveals: |_| false,
             group: None,
             channels: Channels::None,
             code: None,
@@ -144,6 +146,11 @@ impl Command {
     /// The arguments after its key decide how it uses the key.
     pub(crate) const fn uses_by_options(self, decide: fn(&[Bytes]) -> KeyUse) -> Self {
         Self { uses_by_options: Some(decide), ..self }
+    }
+
+    /// With some arguments after its key it returns data of the value, although Redis's key specification does not say so.
+    pub(crate) const fn reveals_if(self, reveals: fn(&[Bytes]) -> bool) -> Self {
+        Self { reveals, ..self }
     }
 
     pub(crate) const fn channels(self, channels: Channels) -> Self {
@@ -247,6 +254,12 @@ impl Command {
     pub fn key_use(&self, place: usize, arguments: &[Bytes]) -> KeyUse {
         let options = arguments.get(2..).unwrap_or_default();
         self.uses_by_options.map_or_else(|| self.declared_use(place), |decide| decide(options))
+    }
+
+    /// The use that ACL rules must allow for that key.
+    pub(crate) fn checked_use(&self, place: usize, arguments: &[Bytes]) -> KeyUse {
+        let reveals = arguments.get(2..).is_some_and(self.reveals);
+        if reveals { KeyUse::Edit } else { self.key_use(place, arguments) }
     }
 
     /// Whether options can change the use of its key.

@@ -1,6 +1,6 @@
 //! The service `Recovery`.
 
-use super::GrpcFrontend;
+use super::{GrpcFrontend, access};
 use crate::{auth::Scope, frontend::error_map, operations::RecoveryPlan};
 use shoal_peer::message::{CloseUndoLog, OldValue, OpenUndoLog, PeerError, ReadUndoLog};
 use shoal_proto::{
@@ -8,6 +8,9 @@ use shoal_proto::{
     wire::admin::v1::{self as admin, recovery_server::Recovery},
 };
 use tonic::{Request, Response, Status};
+
+/// How far the clock of a schedule of backups may be ahead of the cluster's.
+const CLOCK_TOLERANCE_SECONDS: u64 = 60;
 
 #[tonic::async_trait]
 impl Recovery for GrpcFrontend {
@@ -37,7 +40,7 @@ impl Recovery for GrpcFrontend {
         &self,
         request: Request<admin::OpenUndoLogRequest>,
     ) -> Result<Response<admin::OpenUndoLogResponse>, Status> {
-        self.caller(&request, Scope::Read)?;
+        self.allow_backup(&request)?;
         let coordinator = &self.dispatcher.coordinator;
         let place =
             Database::new(request.get_ref().database).and_then(|it| Some((it, coordinator.leader_of(it)?)));
@@ -86,19 +89,29 @@ impl Recovery for GrpcFrontend {
         &self,
         request: Request<admin::NoteBackupRequest>,
     ) -> Result<Response<admin::NoteBackupResponse>, Status> {
-        self.caller(&request, Scope::Read)?;
+        self.allow_backup(&request)?;
         let admin::NoteBackupRequest { taken_at, interval_seconds } = *request.get_ref();
+        // A time in the future would silence the alert on old backups.
+        let now = self.dispatcher.coordinator.now().0 / 1_000;
+        if taken_at > now + CLOCK_TOLERANCE_SECONDS {
+            return Err(error_map::fault("taken_at", "it lies in the future: check the clocks".into()));
+        }
         let metrics = self.dispatcher.coordinator.metrics();
-        metrics.backup_taken_at.set(taken_at.cast_signed());
+        metrics.backup_taken_at.set(taken_at.min(now).cast_signed());
         metrics.backup_interval.set(interval_seconds.cast_signed());
         Ok(Response::new(admin::NoteBackupResponse {}))
     }
 }
 
 impl GrpcFrontend {
-    /// The leader and the number of a log, for a caller that may read all keys.
+    fn allow_backup<T>(&self, request: &Request<T>) -> Result<(), Status> {
+        let identity = access::caller(&self.gate, request, Scope::Read)?;
+        self.gate.allow_backup(&identity).map_err(error_map::denial_status)
+    }
+
+    /// The leader and the number of a log, for a caller that may read all values.
     fn undo_log(&self, request: &Request<admin::UndoLog>) -> Result<(NodeId, u64), Status> {
-        self.caller(request, Scope::Read)?;
+        self.allow_backup(request)?;
         let admin::UndoLog { leader, number } = request.get_ref();
         let leader = NodeId::new(leader)
             .ok()

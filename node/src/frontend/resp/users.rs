@@ -18,7 +18,7 @@ impl RespFrontend {
     pub(super) async fn change_users(&self, change: ConfigChange) -> Answer {
         let Some(editor) = &self.config_editor else { return Answer::Error(CoordinatorError::NotReady) };
         let output = match &change {
-            ConfigChange::DeleteUsers(names) => Output::Integer(
+            ConfigChange::DeleteUsers { names, .. } => Output::Integer(
                 self.gate.auth.user_names().iter().filter(|name| names.contains(name)).count() as i64,
             ),
             _ => Output::ok(),

@@ -9,10 +9,16 @@ use shoal_proto::types::{Collection, EventClasses, Output, ValueType::SortedSet}
 
 const MEMBERS: &str = "key member [member ...]";
 
-const ADDED: Event = Event::chosen(EventClasses::SORTED_SET, |cause| {
-    let mut options = cause.arguments[2..].iter().take_while(|word| float::double(word).is_err());
-    if options.any(|word| is(word, "INCR")) { "zincr" } else { "zadd" }
-});
+const ADDED: Event =
+    Event::chosen(
+        EventClasses::SORTED_SET,
+        |cause| if has_incr(&cause.arguments[2..]) { "zincr" } else { "zadd" },
+    );
+
+/// Whether `ZADD` has that option among these arguments after its key.
+fn has_incr(arguments: &[Bytes]) -> bool {
+    arguments.iter().take_while(|word| float::double(word).is_err()).any(|word| is(word, "INCR"))
+}
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command::read("ZCARD", 2, |w, a| len(w, &a[1], SortedSet))
@@ -35,6 +41,7 @@ pub(crate) const COMMANDS: &[Command] = &[
             "Adds members, or changes their scores",
         )
         .uses(KeyUse::Update)
+        .reveals_if(has_incr)
         .flags(SORTED_SET | DENY_OOM | FAST | BATCHABLE | REPLAYABLE),
     Command::write("ZINCRBY", 4, Event::sorted_set("zincr"), |w, a| add(w, a, true))
         .doc("key increment member", "Adds to the score of a member")

@@ -66,6 +66,7 @@ pub(super) fn set_user(auth: &Auth, request: &Request) -> Result<ConfigChange, C
         rules: rules.collect::<Result<_, _>>()?,
         implicit: auth.implicit_user(&name),
         name,
+        files: auth.files(),
     })
 }
 
@@ -86,7 +87,7 @@ pub(super) fn delete_users(auth: &Auth, request: &Request) -> Result<ConfigChang
         true => Err(CommandError::NotOffered("The 'default' user cannot be removed")),
         false => changeable(auth, name),
     });
-    names.collect::<Result<_, _>>().map(ConfigChange::DeleteUsers)
+    Ok(ConfigChange::DeleteUsers { names: names.collect::<Result<_, _>>()?, files: auth.files() })
 }
 
 /// The name, if the cluster may define such a user.

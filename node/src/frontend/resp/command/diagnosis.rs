@@ -17,9 +17,11 @@ const SLOW_TOLD: usize = 10;
 /// `MONITOR`
 pub(super) fn monitor(context: &mut Context<'_>, _: &Request) -> Result<(), CommandError> {
     let session = &mut context.session;
-    if !std::mem::replace(&mut session.monitors, true) {
+    if let Some(user) = session.identity.clone()
+        && !std::mem::replace(&mut session.monitors, true)
+    {
         let news = session.news.get_or_insert_default();
-        context.frontend.monitors.begin(news);
+        context.frontend.monitors.begin(news, user);
     }
     context.writer.ok();
     Ok(())

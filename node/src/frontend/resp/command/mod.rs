@@ -182,7 +182,7 @@ pub(super) fn may_be_shown(request: &Request) -> bool {
 }
 
 /// Whether the request is `CL level command...`.
-fn has_level(request: &Request) -> bool {
+pub(super) fn has_level(request: &Request) -> bool {
     request.len() > 2 && request.command().is_some_and(|row| matches!(row.route, Route::Node(Handler::Level)))
 }
 

@@ -59,12 +59,13 @@ impl Connection<'_> {
     #[inline]
     pub(super) fn prepare(&mut self, request: Request, now: UnixMillis) -> Prepared {
         let monitors = &self.frontend.monitors;
-        let line = (monitors.watch() && command::may_be_shown(&request))
-            .then(|| monitor::line(now, &self.session, &request));
+        let shown = (monitors.watch() && command::may_be_shown(&request))
+            .then(|| Box::new((monitor::line(now, &self.session, &request), request.clone())));
         let mut prepared = command::prepare(self.frontend, &mut self.session, request, now);
         command::charge(self.frontend, &self.session, &mut prepared);
-        if let Some(line) = line.filter(|_| !matches!(prepared, Prepared::Refused(_))) {
-            monitors.show(&line);
+        if let Some(shown) = shown.filter(|_| !matches!(prepared, Prepared::Refused(_))) {
+            let (line, request) = *shown;
+            monitors.show(&line, &request, &self.frontend.gate.auth);
         }
         match prepared {
             Prepared::Plan(mut plan) => {
@@ -130,7 +131,8 @@ impl Connection<'_> {
             self.session.begin_within();
             if let Some(Some(_)) = self.transaction.outputs.front() {
                 if self.frontend.monitors.watch() {
-                    self.frontend.monitors.show(&monitor::line(now, &self.session, &request));
+                    let line = monitor::line(now, &self.session, &request);
+                    self.frontend.monitors.show(&line, &request, &self.frontend.gate.auth);
                 }
                 return Some(Prepared::Local(command::tell_output, request));
             }

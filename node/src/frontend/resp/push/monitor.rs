@@ -2,7 +2,8 @@
 
 use super::news::News;
 use crate::{
-    frontend::resp::{session::Session, wire::request::Request},
+    auth::{Auth, Identity, Permissions},
+    frontend::resp::{command::has_level, session::Session, wire::request::Request},
     limits,
 };
 use parking_lot::Mutex;
@@ -20,13 +21,13 @@ use std::{
 pub(in crate::frontend::resp) struct Monitors {
     /// There is one.
     any: AtomicBool,
-    all: Mutex<Vec<Weak<News>>>,
+    all: Mutex<Vec<(Weak<News>, Identity)>>,
 }
 
 impl Monitors {
-    /// From now on the client sees all commands, as long as anybody but this holds its news.
-    pub(in crate::frontend::resp) fn begin(&self, news: &Arc<News>) {
-        self.all.lock().push(Arc::downgrade(news));
+    /// From now on the client sees the commands that its user may see, as long as anybody but this holds its news.
+    pub(in crate::frontend::resp) fn begin(&self, news: &Arc<News>, user: Identity) {
+        self.all.lock().push((Arc::downgrade(news), user));
         self.any.store(true, Relaxed);
     }
 
@@ -35,17 +36,33 @@ impl Monitors {
         self.any.load(Relaxed)
     }
 
-    /// Shows a command.
-    pub(in crate::frontend::resp) fn show(&self, line: &str) {
+    /// Shows the `line` of a request.
+    pub(in crate::frontend::resp) fn show(&self, line: &str, request: &Request, auth: &Auth) {
         let mut all = self.all.lock();
-        all.retain(|news| {
-            news.upgrade().is_some_and(|news| {
+        all.retain_mut(|(news, user)| {
+            let Some((news, renewed)) = news.upgrade().zip(auth.renewed(user)) else { return false };
+            *user = renewed;
+            if user.restrictions().is_none_or(|permissions| may_see(permissions, request)) {
                 news.command(line);
-                true
-            })
+            }
+            true
         });
         self.any.store(!all.is_empty(), Relaxed);
     }
+}
+
+/// Arguments hold values, so a user must be allowed to read all their keys. A command without keys, such as a script, may concern any.
+fn may_see(permissions: &Permissions, request: &Request) -> bool {
+    if permissions.may_read_all() {
+        return true;
+    }
+    let mut request = request.clone();
+    if has_level(&request) {
+        request.skip(2);
+    }
+    let arguments = request.to_vec();
+    let mut keys = request.command().into_iter().flat_map(|row| row.keys_in(&arguments)).peekable();
+    keys.peek().is_some() && keys.all(|key| permissions.may_read(key))
 }
 
 /// A command as Redis shows it: when it came, from whom, and its arguments in quotes; of long ones the beginning.
