@@ -13,6 +13,7 @@ use tokio::runtime::Runtime;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    let _flush = output::FlushGuard;
     let cli = Cli::parse();
     let runtime = cli.runtime();
     let run = |runtime: Runtime| {
@@ -23,7 +24,6 @@ fn main() -> ExitCode {
     };
     match runtime.and_then(run) {
         Ok(code) => code,
-        Err(error) if error.is::<output::Closed>() => ExitCode::SUCCESS,
         Err(error) => {
             output::complain(&output::one_line(&error));
             ExitCode::from(cli::TROUBLE)

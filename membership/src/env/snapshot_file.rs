@@ -1,10 +1,14 @@
 use super::state_file::{make_directory, sync_entry};
 use parking_lot::Mutex;
+use shoal_proto::types::NodeId;
 use std::{
-    fs,
+    fs::{self, TryLockError},
     io::{self, BufWriter, Read, Write},
     path::{Path, PathBuf},
 };
+
+/// The file beside the snapshot that a running node locks. It names the node that wrote the snapshot.
+const LOCK: &str = "node.lock";
 
 /// Where a node that stops in order leaves its memory for its next start.
 pub trait SnapshotFile: Send + Sync + 'static {
@@ -31,6 +35,7 @@ pub trait SnapshotFile: Send + Sync + 'static {
 #[derive(Debug)]
 pub struct DiskSnapshot {
     path: PathBuf,
+    lock: Option<(fs::File, NodeId)>,
 }
 
 impl DiskSnapshot {
@@ -40,12 +45,37 @@ impl DiskSnapshot {
     /// When the directory cannot be made.
     pub fn open(directory: &Path) -> io::Result<Self> {
         make_directory(directory)?;
-        Ok(Self { path: directory.join("node.snapshot") })
+        Ok(Self { path: directory.join("node.snapshot"), lock: None })
+    }
+
+    /// Opens it for `node` alone, and keeps other nodes out until it is dropped: they would replace each other's snapshots.
+    ///
+    /// # Errors
+    /// When the directory cannot be made, or another node runs on it or has left its snapshot there.
+    pub fn open_exclusive(directory: &Path, node: &NodeId) -> io::Result<Self> {
+        let snapshot = Self::open(directory)?;
+        // Network file systems lock no directories. One that takes no file or no lock is no reason not to serve.
+        let opened = fs::File::options().read(true).append(true).create(true).open(directory.join(LOCK));
+        let Ok(mut lock) = opened else { return Ok(snapshot) };
+        if matches!(lock.try_lock(), Err(TryLockError::WouldBlock)) {
+            return Err(io::Error::other("another node uses this directory: give each node its own"));
+        }
+        let writer = io::read_to_string(&mut lock).unwrap_or_default();
+        if !writer.is_empty() && writer != node.as_str() && snapshot.path.exists() {
+            return Err(io::Error::other(format!(
+                "it holds the snapshot of node {writer}: give each node its own directory, or remove node.snapshot"
+            )));
+        }
+        Ok(Self { lock: Some((lock, node.clone())), ..snapshot })
     }
 }
 
 impl SnapshotFile for DiskSnapshot {
     fn write(&self, fill: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>) -> io::Result<()> {
+        if let Some((lock, node)) = &self.lock {
+            // The snapshot matters more than its label.
+            let _ = lock.set_len(0).and_then(|()| (&mut &*lock).write_all(node.as_str().as_bytes()));
+        }
         // It is as secret as what clients have stored.
         let mut only_for_me = fs::OpenOptions::new();
         only_for_me.write(true).create(true).truncate(true);

@@ -64,7 +64,7 @@ backup:
   # Such as 1h; "" takes no backups.
   every: ""
   keep: 24
-  # Room for one backup more than it keeps.
+  # Room for four backups more than `keep`: the one that is being written, and three from before losses of keys.
   size: 32Gi
   className: ""
   resources:

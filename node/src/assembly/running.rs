@@ -83,6 +83,13 @@ impl RunningNode {
         self.core.coordinator.clone()
     }
 
+    /// Takes the number of lines that the log of the process has lost so far.
+    #[doc(hidden)]
+    pub fn note_dropped_log_lines(&self, total: u64) {
+        let counter = &self.core.metrics.log_lines_dropped;
+        counter.inc_by(total.saturating_sub(counter.get()));
+    }
+
     /// The node's own copy, for callers in the same process.
     #[must_use]
     pub fn local(&self) -> Arc<LocalReplica> {

@@ -36,6 +36,7 @@ mod scan;
 mod serve;
 mod settings;
 mod snapshot_space;
+mod spool;
 mod status;
 mod tiers;
 mod tls_options;

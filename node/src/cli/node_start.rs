@@ -40,7 +40,8 @@ impl Bound {
     pub(crate) async fn start(self) -> anyhow::Result<(RunningNode, Reload)> {
         let node_id = self.setup.node.node_id.clone();
         let snapshot = self.setup.snapshot_dir.as_deref().map(|directory| {
-            DiskSnapshot::open(directory).with_context(|| format!("snapshot_dir {}", directory.display()))
+            DiskSnapshot::open_exclusive(directory, &node_id)
+                .with_context(|| format!("snapshot_dir {}", directory.display()))
         });
         let snapshot = snapshot.transpose()?.map(|file| Arc::new(file) as Arc<dyn SnapshotFile>);
         let env = Env {

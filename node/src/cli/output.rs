@@ -1,30 +1,87 @@
 //! Writing for people and for programs.
 
+use super::spool::Spool;
 use comfy_table::{Table, presets};
 use serde::Serialize;
 use std::{
+    backtrace::{Backtrace, BacktraceStatus},
     borrow::Cow,
-    io::{self, IsTerminal as _, Write as _},
+    io::{self, IsTerminal as _, Write},
+    panic,
+    sync::{Arc, OnceLock},
+    thread,
     time::Duration,
 };
+use tokio::sync::watch;
 
-/// Whoever read our output has gone, as `| head` does.
-#[derive(Debug, thiserror::Error)]
-#[error("nobody reads the output")]
-pub(crate) struct Closed;
+/// How long the end of the process waits for the reader of each stream.
+const FLUSH_PATIENCE: Duration = Duration::from_secs(2);
 
-/// Writes to standard output. Unlike `print!` it does not panic when nobody reads.
-///
-/// # Errors
-/// [`Closed`], or why else it could not be written.
-pub(crate) fn write(bytes: &[u8]) -> anyhow::Result<()> {
-    let mut out = io::stdout().lock();
-    out.write_all(bytes).and_then(|()| out.flush()).map_err(told_apart)
+static STDOUT: OnceLock<Arc<Spool>> = OnceLock::new();
+static STDERR: OnceLock<Arc<Spool>> = OnceLock::new();
+
+/// From now on no output and no panic waits for a reader, or fails. For commands that run until they are stopped.
+pub(crate) fn never_block() {
+    // A process that gets no further thread goes on writing directly.
+    let _ = Spool::start(io::stdout()).map(|spool| STDOUT.set(spool));
+    let _ = Spool::start(io::stderr()).map(|spool| STDERR.set(spool));
+    panic::set_hook(Box::new(|panic| {
+        note(&format!("thread '{}' {panic}", thread::current().name().unwrap_or("<unnamed>")));
+        let backtrace = Backtrace::capture();
+        if backtrace.status() == BacktraceStatus::Captured {
+            note(&backtrace.to_string());
+        }
+    }));
 }
 
-/// Only our own output counts as closed: a lost connection to a node is a broken pipe too, and a failure.
-fn told_apart(error: io::Error) -> anyhow::Error {
-    if error.kind() == io::ErrorKind::BrokenPipe { Closed.into() } else { error.into() }
+/// The number of lines that standard error has lost since [`never_block`].
+pub(crate) fn dropped_lines() -> Option<watch::Receiver<u64>> {
+    STDERR.get().map(|spool| spool.dropped())
+}
+
+/// When dropped, it gives the lines that still wait a moment to be written.
+pub(crate) struct FlushGuard;
+
+impl Drop for FlushGuard {
+    fn drop(&mut self) {
+        [&STDERR, &STDOUT].into_iter().filter_map(OnceLock::get).for_each(|it| it.flush(FLUSH_PATIENCE));
+    }
+}
+
+/// Standard error. It takes a whole line at a time, and never fails: there is nowhere else to say so.
+pub(crate) struct Stderr;
+
+impl Write for Stderr {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        match STDERR.get() {
+            Some(spool) => spool.push(line),
+            None => drop(io::stderr().write_all(line)),
+        }
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Writes to standard output. If its reader has gone, as `| head` does, the command still does its work and has its exit code.
+pub(crate) fn write(bytes: &[u8]) -> anyhow::Result<()> {
+    offer(bytes).map(drop)
+}
+
+/// Writes to standard output, and returns whether that still has a reader.
+pub(crate) fn offer(bytes: &[u8]) -> anyhow::Result<bool> {
+    if let Some(spool) = STDOUT.get() {
+        spool.push(bytes);
+        return Ok(true);
+    }
+    let mut out = io::stdout().lock();
+    match out.write_all(bytes).and_then(|()| out.flush()) {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Writes a line.
@@ -87,9 +144,14 @@ fn format_table(headings: &[&str], rows: &[Vec<String>], terminal: bool) -> Stri
     table.trim_fmt()
 }
 
-/// Says on standard error what went wrong. Nothing can be done when that is closed too.
+/// Writes a line to standard error.
+pub(crate) fn note(text: &str) {
+    let _ = Stderr.write_all(format!("{text}\n").as_bytes());
+}
+
+/// Says on standard error what went wrong.
 pub(crate) fn complain(what: &str) {
-    let _ = writeln!(io::stderr(), "error: {what}");
+    note(&format!("error: {what}"));
 }
 
 /// The error with its causes, in one line. Some errors repeat their cause in their own text; it is told once.
@@ -136,13 +198,5 @@ mod tests {
         let error = Err::<(), _>(io::Error::other("deep\n  down")).context("on top").unwrap_err();
         assert_eq!(one_line(&error), "on top: deep down");
         assert_eq!(one_line(&error.context("in short: deep down")), "in short: deep down: on top");
-    }
-
-    #[test]
-    fn a_closed_output_is_told_from_other_failures() {
-        assert!(told_apart(io::ErrorKind::BrokenPipe.into()).is::<Closed>());
-        assert!(!told_apart(io::ErrorKind::StorageFull.into()).is::<Closed>());
-        let lost_connection = anyhow::Error::from(io::Error::from(io::ErrorKind::BrokenPipe));
-        assert!(!lost_connection.is::<Closed>());
     }
 }

@@ -1,10 +1,10 @@
-use super::{heap, node_start::Bound, reload, snapshot_space};
+use super::{heap, node_start::Bound, output, reload, settings::Setup, snapshot_space};
 use anyhow::{Context as _, anyhow};
 use futures::{
     StreamExt as _,
     stream::{FuturesUnordered, select_all},
 };
-use shoal_node::{RunningNode, admin::ClusterInfo, config::NodeConfig, limits};
+use shoal_node::{RunningNode, admin::ClusterInfo, limits};
 use std::{
     collections::BTreeMap,
     convert::Infallible,
@@ -32,8 +32,8 @@ pub(crate) fn raise_open_files() -> io::Result<u64> {
 }
 
 /// The same for a node in earnest: says so where that is less than its clients may need.
-pub(crate) fn allow_open_files(node: &NodeConfig) {
-    let wanted = files_needed(node);
+pub(crate) fn allow_open_files(setup: &Setup) {
+    let wanted = files_needed(setup);
     match raise_open_files() {
         Ok(allowed) if allowed < wanted => warn!(
             allowed,
@@ -46,9 +46,10 @@ pub(crate) fn allow_open_files(node: &NodeConfig) {
 }
 
 /// Files that a node has open when every frontend has as many clients as it may.
-fn files_needed(node: &NodeConfig) -> u64 {
-    // Memcached clients have as many places of their own.
-    let frontends = 1 + u64::from(node.listen.memcached.is_some());
+fn files_needed(Setup { node, options, .. }: &Setup) -> u64 {
+    // Clients of memcached and of Sentinel have as many places of their own.
+    let frontends =
+        1 + u64::from(node.listen.memcached.is_some()) + u64::from(options.failover.sentinel.is_some());
     let others = (limits::HTTP_CLIENTS + limits::GRPC_CLIENTS) as u64 + limits::OTHER_FILES;
     (node.clients.max_clients as u64).saturating_mul(frontends).saturating_add(others)
 }
@@ -56,14 +57,16 @@ fn files_needed(node: &NodeConfig) -> u64 {
 /// Changes the level of the log. `None` restores the filter that it started with.
 pub(crate) type SetLogLevel = Box<dyn Fn(Option<&str>)>;
 
-/// Writes logs to standard error.
+/// Writes logs to standard error. Lines that its reader does not take in time are dropped.
 pub(crate) fn start_logs(filter: EnvFilter) -> SetLogLevel {
+    output::never_block();
     let first = filter.to_string();
     let colours = io::stderr().is_terminal();
     let logs = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_ansi(colours)
-        .with_writer(io::stderr)
+        .with_writer(|| output::Stderr)
+        .log_internal_errors(false)
         .with_filter_reloading();
     let handle = logs.reload_handle();
     logs.init();
@@ -148,7 +151,18 @@ pub(super) async fn watch(nodes: Vec<&RunningNode>, set_log_level: &SetLogLevel)
         Some(error) = failures.next() => error.into(),
         never = heap::watch(&nodes) => match never {},
         never = follow_log_levels(&nodes, set_log_level) => match never {},
+        never = count_dropped_lines(&nodes) => match never {},
     }
+}
+
+/// Shows in the metrics of each node how many lines the log of the process has lost.
+async fn count_dropped_lines(nodes: &[&RunningNode]) -> Infallible {
+    if let Some(mut counts) = output::dropped_lines().map(WatchStream::new) {
+        while let Some(count) = counts.next().await {
+            nodes.iter().for_each(|node| node.note_dropped_log_lines(count));
+        }
+    }
+    pending().await
 }
 
 /// Lets the log of the process follow what its nodes are told, whichever was told last.

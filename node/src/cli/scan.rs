@@ -26,9 +26,9 @@ impl Scan {
         loop {
             let Scanned { keys, cursor: next } = remote.scan(cursor, pattern.as_deref(), COUNT).await?;
             found |= !keys.is_empty();
-            self.target.print(&keys)?;
+            let is_read = output::offer(&self.target.lines(&keys)?)?;
             cursor = next;
-            if cursor == 0 {
+            if cursor == 0 || !is_read {
                 return Ok(if found { ExitCode::SUCCESS } else { ExitCode::from(NOTHING) });
             }
         }
@@ -36,17 +36,19 @@ impl Scan {
 }
 
 impl Target {
-    /// A key a line, as it comes: there may be more of them than fit memory.
-    fn print(&self, keys: &[Key]) -> anyhow::Result<()> {
+    /// A key a line. Each page is printed as it comes: there may be more keys than fit memory.
+    fn lines(&self, keys: &[Key]) -> anyhow::Result<Vec<u8>> {
+        let (mut lines, is_terminal) = (Vec::new(), output::is_terminal());
         for key in keys {
             if self.json {
-                output::json(&Named::from(key))?;
-            } else if output::is_terminal() {
-                output::line(output::printable(key.as_bytes()))?;
+                serde_json::to_writer(&mut lines, &Named::from(key))?;
+            } else if is_terminal {
+                lines.extend_from_slice(output::printable(key.as_bytes()).as_bytes());
             } else {
-                output::write(&[key.as_bytes(), b"\n"].concat())?;
+                lines.extend_from_slice(key.as_bytes());
             }
+            lines.push(b'\n');
         }
-        Ok(())
+        Ok(lines)
     }
 }

@@ -73,6 +73,8 @@ metrics! {
     backup_taken_at: Gauge = "backup_taken_at" in Seconds;
     /// The time between the backups of that schedule; 0 without one.
     backup_interval: Gauge = "backup_interval" in Seconds;
+    /// Lines of the log that were dropped because standard error was stalled, closed or full.
+    log_lines_dropped: Counter = "log_lines_dropped";
     /// Requests whose level was out of reach.
     unavailable: Counters<Consistency> = "coordinator_unavailable";
     /// Requests whose deadline passed.

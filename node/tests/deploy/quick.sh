@@ -91,7 +91,9 @@ check_backup_pod() {
     in_pod "$BASH" -c 'echo $$ >backup.pid; exec shoal "$@"' shoal "${arguments[@]}" &>backup.log &
     eventually compgen -G 'backups/*.rdb'
     kill "$(<backup.pid)"
-    expect 0 '"keys": *1' in_pod shoal restore backups/*.rdb --json --node "$host:7381"
+    expect 0 '^backups/shoal-.*rdb ' in_pod shoal backup backups --list
+    # The pod has no directory for temporary files.
+    expect 0 '"keys": *1' in_pod TMPDIR=/none shoal restore backups/*.rdb --json --node "$host:7381"
 }
 
 # One pod that demands certificates, on an address of the loopback network. It founds a cluster by itself.
@@ -140,6 +142,7 @@ expect 0 'threads=6' render --set resources.requests.cpu=2600m
 expect 0 'flash-size=92100MiB' render --set flash.gibibytes=100
 expect 0 '^flash_size +724MiB ' check_pod 10.0.0.1 --set flash.gibibytes=1
 expect 0 '^compression +(off|false) ' check_pod 10.0.0.1 --values - <<<'settings: {compression: off}'
+expect 0 '"--regions=ap=c:3,us=a:1,us=b:2"' render --values - <<<'settings: {regions: {us: ["a:1", "b:2"], ap: "c:3"}}'
 expect 0 'storage: 100Gi' render --values - <<<'flash: {gibibytes: 100, className: local}'
 expect 0 'httpGet: .*scheme: HTTPS' render --set tlsSecret=tls
 expect 0 'health, ready, "--http=\[::1\]:7380"' render --set tlsSecret=tls,ipv6=true,settings.tls-client-ca-file=ca.crt

@@ -1,13 +1,16 @@
 //! Backups of one instant, and on a schedule.
 
 use crate::{
-    child::{self, Process},
+    child::{self, Process, stalled_pipe},
     cluster::{TestCluster, eventually, for_edits},
     databases::{ask, check},
     recovery::shoal,
 };
 use shoal_proto::types::Database;
-use std::{cell::Cell, fs};
+use std::{
+    cell::Cell,
+    fs::{self, File},
+};
 
 const ACCOUNTS: usize = 600;
 
@@ -90,4 +93,52 @@ async fn a_schedule_keeps_the_newest_backups_and_tells_their_age() {
     assert!(running.stdout().contains(&format!("{}: wrote 1 keys", kept[2])));
     running.signal("TERM");
     assert!(running.ended().await.success());
+}
+
+/// No schedule sees the loss happen, and the cluster has as many keys afterwards.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_schedule_keeps_the_last_backup_before_a_loss_and_removes_abandoned_files() {
+    let (cluster, directory) = (TestCluster::start_with(1, for_edits).await, tempfile::tempdir().unwrap());
+    let (client, folder) = (&mut cluster.connect(0).await, directory.path().display());
+    let write =
+        |prefix: &str| format!("MSET{}", String::from_iter((0..200).map(|n| format!(" {prefix}{n} v"))));
+    check(client, &write("old"), "OK").await;
+    assert_eq!(
+        shoal(&cluster, &format!("backup {folder}/shoal-2001-01-01T00.00.00Z.rdb")).await.code,
+        Some(0)
+    );
+    check(client, &format!("FLUSHALL; {}", write("new")), "OK; OK").await;
+    let [abandoned, in_use] = ["a", "b"].map(|name| directory.path().join(format!(".shoal-partial-{name}")));
+    fs::write(&abandoned, "half").unwrap();
+    let writer = File::create(&in_use).unwrap();
+    writer.lock().unwrap();
+
+    let command = || {
+        let mut command = child::shoal();
+        command.arg("backup").arg(directory.path()).args(["--every=1s", "--keep=1", "--node"]);
+        command.arg(cluster.nodes[0].config.listen.grpc.to_string());
+        command
+    };
+    let kept = format!("{folder}/shoal-2001-01-01T00.00.00Z-before-loss.rdb");
+    let mut schedule = Process::start("schedule", &mut command());
+    eventually("it tells of the loss", async || schedule.stderr().contains(&kept)).await;
+    eventually("it has written", async || schedule.stdout().contains("wrote 200 keys")).await;
+    schedule.kill();
+    assert!(!abandoned.exists() && in_use.exists());
+
+    let (_reader, stalled) = stalled_pipe();
+    let mut schedule = Process::writing_to("schedule", &mut command(), stalled);
+    for _ in 0..3 {
+        let taken_at = || cluster.metric(0, "shoal_backup_taken_at_seconds");
+        let before = taken_at();
+        eventually("it goes on although nobody reads its output", async || taken_at() > before).await;
+    }
+    schedule.kill();
+    let listed = shoal(&cluster, &format!("backup {folder} --list --json")).await.json();
+    let files = Vec::from_iter(listed.as_array().unwrap().iter().map(|it| it["file"].as_str().unwrap()));
+    // The kill may have come between a new file and the removal of the old one.
+    assert!((2..=3).contains(&files.len()) && files[0] == kept, "{files:?}");
+    assert!(!files[1..].iter().any(|file| file.contains("loss")), "{files:?}");
+    assert_eq!(shoal(&cluster, &format!("restore {kept} --json")).await.json()["keys"], 200);
+    check(client, "EXISTS old0 old199", "2").await;
 }

@@ -4,6 +4,8 @@ use crate::cluster::{PATIENCE, eventually};
 use std::{
     ffi::OsStr,
     fs::{self, File},
+    io::{self, PipeReader, PipeWriter, Write as _},
+    os::fd::AsFd,
     path::PathBuf,
     process::{Child, Command, ExitStatus, Stdio},
     time::Duration,
@@ -32,6 +34,15 @@ impl Process {
         let child =
             command.stdin(File::open(stdin).unwrap()).stdout(file("stdout")).stderr(file("stderr")).spawn();
         Self { child: child.unwrap_or_else(|e| panic!("cannot run {name}: {e}")), name, outputs }
+    }
+
+    /// Starts one whose standard output and error go to `stream`.
+    pub(crate) fn writing_to(name: &str, command: &mut Command, stream: impl AsFd) -> Self {
+        let copy = || stream.as_fd().try_clone_to_owned().unwrap();
+        let child = command.stdin(Stdio::null()).stdout(copy()).stderr(copy()).spawn().unwrap();
+        let outputs = tempfile::tempdir().unwrap();
+        File::create(outputs.path().join("stderr")).unwrap();
+        Self { child, name: name.into(), outputs }
     }
 
     pub(crate) fn id(&self) -> u32 {
@@ -101,6 +112,19 @@ impl Drop for Process {
             eprintln!("--- {} ---\n{}", self.name, lines[lines.len().saturating_sub(20)..].join("\n"));
         }
     }
+}
+
+/// A pipe that nobody reads any more.
+pub(crate) fn closed_pipe() -> PipeWriter {
+    io::pipe().unwrap().1
+}
+
+/// A pipe that a thread keeps full until its reader is dropped.
+pub(crate) fn stalled_pipe() -> (PipeReader, PipeWriter) {
+    let (reader, writer) = io::pipe().unwrap();
+    let mut filler = writer.try_clone().unwrap();
+    std::thread::spawn(move || while filler.write_all(&[b'.'; 4_096]).is_ok() {});
+    (reader, writer)
 }
 
 /// What a command that has ended said.

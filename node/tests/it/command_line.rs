@@ -1,7 +1,7 @@
 //! The `shoal` command against real nodes: what it prints, what it exits with.
 
 use crate::{
-    child::{Said, run},
+    child::{Process, Said, closed_pipe, run, shoal},
     cluster::{TestCluster, eventually},
     ports::free_addresses,
 };
@@ -386,5 +386,30 @@ async fn namespaces_are_set_shown_removed_and_flushed() {
     ] {
         let said = shoal.run(arguments).await;
         assert!(said.code == Some(2) && said.stderr.contains(why), "{arguments:?}: {}", said.stderr);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_command_whose_output_is_closed_does_its_work_and_keeps_its_exit_code() {
+    let cluster = TestCluster::start_with(2, |config| (config.replicas, config.vnodes) = (1, 16)).await;
+    let unread = async |words: &str| {
+        let mut command = shoal();
+        command.args(words.split(' ')).arg(format!("--node={}", cluster.nodes[0].config.listen.grpc));
+        Process::writing_to("shoal", &mut command, closed_pipe()).ended().await.code()
+    };
+    assert_eq!(unread("get missing --json").await, Some(1));
+    assert_eq!(unread("set k v").await, Some(0));
+    assert_eq!(unread("scan").await, Some(0));
+    assert_eq!(unread("plan --replicas 2 --apply").await, Some(0));
+    assert_eq!(At::node(&cluster, 0).json(&["status"], 0).await["replicas"], 2);
+}
+
+#[tokio::test]
+async fn commands_that_act_on_the_node_that_they_ask_refuse_a_list() {
+    let nodes = format!("--node={},{}", free_addresses().grpc, free_addresses().grpc);
+    for command in ["leave", "join"] {
+        let said = run(&[command, &nodes], b"").await;
+        assert_eq!(said.code, Some(2));
+        assert!(said.stderr.contains(&format!("only the node that is to {command}")), "{}", said.stderr);
     }
 }

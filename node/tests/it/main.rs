@@ -105,6 +105,7 @@ mod sentinel;
 mod series;
 mod sessions;
 mod sharded;
+mod silent_connections;
 mod single_slot;
 mod slow_links;
 mod slow_machines;

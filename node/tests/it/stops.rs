@@ -1,7 +1,7 @@
 //! A process that stops in order keeps everything, or says what it loses and exits with 2.
 
 use crate::{
-    child::Process,
+    child::{Process, closed_pipe, stalled_pipe},
     cluster::{ask, connect, eventually},
     ports::free_addresses,
     processes::serve,
@@ -9,7 +9,14 @@ use crate::{
 };
 use redis::{RedisResult, aio::MultiplexedConnection as Connection};
 use shoal_node::config::ListenAddresses;
-use std::{fs, net::UdpSocket, ops::Range, path::PathBuf};
+use std::{
+    fs::{self, File},
+    net::UdpSocket,
+    ops::Range,
+    os::fd::OwnedFd,
+    path::PathBuf,
+    process::Command,
+};
 use tempfile::TempDir;
 
 /// A cluster of one node, with snapshots.
@@ -27,16 +34,24 @@ impl Single {
         self.directory.path().join("node.snapshot")
     }
 
-    fn spawn(&self, flags: &str) -> Process {
+    fn command(&self) -> Command {
         let mut command = serve(&[self.listen], self.listen, &self.directory.path().join("state"));
         command.args(["--replicas=1", "--vnodes=16", "--request-timeout=30s", "--snapshot-dir"]);
-        Process::start("node", command.arg(self.directory.path()).args(flags.split_whitespace()))
+        command.arg(self.directory.path());
+        command
+    }
+
+    fn spawn(&self, flags: &str) -> Process {
+        Process::start("node", self.command().args(flags.split_whitespace()))
     }
 
     pub(crate) async fn start(&self, flags: &str) -> (Process, Connection) {
-        let process = self.spawn(flags);
+        (self.spawn(flags), self.client().await)
+    }
+
+    async fn client(&self) -> Connection {
         eventually("it is ready", async || http_get(self.listen.http, "/health/ready").await.0 == 200).await;
-        (process, connect(self.listen.resp).await)
+        connect(self.listen.resp).await
     }
 
     pub(crate) async fn metric(&self, name: &str) -> u64 {
@@ -166,4 +181,49 @@ async fn values_stay_compressed_until_compression_is_off_and_they_fit() {
         stop(process, 0).await;
     }
     assert!(fs::metadata(node.snapshot()).unwrap().len() > 400 << 16, "earlier releases read this one");
+}
+
+#[tokio::test]
+async fn a_log_that_is_stalled_closed_or_full_costs_no_request_and_no_snapshot() {
+    let (node, (_reader, stalled)) = (Single::new(), stalled_pipe());
+    let taken = UdpSocket::bind(node.listen.gossip).unwrap();
+    let mut failing = Process::writing_to("node", &mut node.command(), &stalled);
+    assert_eq!(failing.ended().await.code(), Some(2), "the last line waits only for a moment");
+    drop(taken);
+
+    let full = File::options().write(true).open("/dev/full").unwrap();
+    for (number, log) in [OwnedFd::from(stalled), closed_pipe().into(), full.into()].into_iter().enumerate() {
+        let mut process = Process::writing_to("node", &mut node.command(), log);
+        let mut client = node.client().await;
+        check(&client, 0..number).await;
+        fill(&mut client, number..number + 1).await.unwrap();
+        if number > 0 {
+            eventually("lost lines count", async || node.metric("shoal_log_lines_dropped_total").await > 0)
+                .await;
+        }
+        process.signal("TERM");
+        assert_eq!(process.ended().await.code(), Some(0));
+    }
+    let (_process, client) = node.start("").await;
+    check(&client, 0..3).await;
+    assert_eq!(node.metric("shoal_log_lines_dropped_total").await, 0);
+}
+
+#[tokio::test]
+async fn a_node_refuses_the_snapshot_directory_of_another() {
+    let node = Single::new();
+    let is_refused = async |why: &str| {
+        let listen = free_addresses();
+        let mut command = serve(&[listen], listen, &node.directory.path().join("other"));
+        let mut other = Process::start("other", command.arg("--snapshot-dir").arg(node.directory.path()));
+        assert_eq!(other.ended().await.code(), Some(2));
+        assert!(other.stderr().contains(why), "{}", other.stderr());
+    };
+    let (process, mut client) = node.start("").await;
+    fill(&mut client, 0..3).await.unwrap();
+    is_refused("another node uses this directory").await;
+    stop(process, 0).await;
+    is_refused(&format!("it holds the snapshot of node {}", node.listen.gossip)).await;
+    let (_process, client) = node.start("").await;
+    check(&client, 0..3).await;
 }

@@ -6,15 +6,17 @@ use super::{
     connection::Reply,
     instant::UndoLog,
     load::{LIBRARY, SINGLE_SLOT},
-    namespace,
+    namespace, partial,
     report::Progress,
     schedule::Schedule,
+    shelf::Shelf,
 };
 use crate::cli::level;
 use crate::cli::{key_commands::positive_time, output, run::Signals};
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
+use serde_json::json;
 use shoal_commands::rdb::{self, Format, Writer};
 use shoal_membership::ring;
 use shoal_proto::types::LevelsOf;
@@ -41,6 +43,9 @@ pub(crate) struct Backup {
     /// How many of them to keep
     #[arg(long, value_name = "N", default_value = "24", requires = "every")]
     keep: NonZeroUsize,
+    /// Take no backup, but list those of a schedule; FILE is their directory
+    #[arg(long, conflicts_with = "every")]
+    list: bool,
     #[command(flatten)]
     dump: Dump,
 }
@@ -111,7 +116,22 @@ impl Backup {
     pub(crate) async fn run(self) -> Result<ExitCode> {
         match self.every {
             Some(every) => Schedule { dump: &self.dump, every, keep: self.keep }.run().await,
+            None if self.list => self.print_list().map(|()| ExitCode::SUCCESS),
             None => self.dump.run_as(Audience::Shoal).await,
+        }
+    }
+
+    fn print_list(&self) -> Result<()> {
+        let shelf = Shelf(&self.dump.file);
+        let taken = shelf.list(u64::MAX)?.into_iter();
+        let files = taken.map(|it| (shelf.path(it.at, it.precedes_loss).display().to_string(), it.bytes));
+        if self.dump.cluster.target.json {
+            output::json(&Vec::from_iter(files.map(|(file, bytes)| json!({ "file": file, "bytes": bytes }))))
+        } else {
+            output::table(
+                &["file", "bytes"],
+                &Vec::from_iter(files.map(|(file, bytes)| vec![file, bytes.to_string()])),
+            )
         }
     }
 }
@@ -126,7 +146,7 @@ impl Dump {
             biased;
             () = signals.received() => bail!("interrupted: {} is not written", self.file.display()),
             never = progress.show() => match never {},
-            saved = Box::pin(self.save(&self.file, audience, &progress, || Ok(()))) => saved?,
+            saved = Box::pin(self.save(&self.file, audience, &progress, async |_: &Path| Ok(()))) => saved?,
         }
         progress.finish("wrote", self.cluster.target.json)
     }
@@ -144,24 +164,23 @@ impl Dump {
             .finish_with("wrote", self.cluster.target.json, |report| Ok(writeln!(io::stderr(), "{report}")?))
     }
 
-    /// The file appears only if `check` passes once all is written.
+    /// The file appears only if `check` passes, which may read it under a temporary name.
     pub(super) async fn save(
         &self,
         file: &Path,
         audience: Audience,
         progress: &Progress,
-        check: impl FnOnce() -> Result<()>,
+        check: impl AsyncFnOnce(&Path) -> Result<()>,
     ) -> Result<()> {
         let saved = async {
             // The rename must replace neither a link nor a device.
             let path = if file.exists() { file.canonicalize()? } else { std::path::absolute(file)? };
             ensure!(path.is_file() || !path.exists(), "it is no regular file; - writes to standard output");
             let folder = path.parent().unwrap_or(Path::new("/"));
-            let mut partial =
-                BufWriter::new(tempfile::Builder::new().prefix(".shoal-partial-").tempfile_in(folder)?);
+            let mut partial = BufWriter::new(partial::create(folder)?);
             self.write(&mut partial, audience, progress).await?;
-            check()?;
             let complete = partial.into_inner()?;
+            check(complete.path()).await?;
             complete.as_file().sync_all()?;
             complete.persist(&path)?;
             Ok(File::open(folder)?.sync_all()?)

@@ -12,10 +12,13 @@ mod functions;
 mod import;
 mod instant;
 mod load;
+mod loss;
 mod namespace;
+mod partial;
 mod replica;
 mod report;
 mod schedule;
+mod shelf;
 mod source;
 mod write;
 

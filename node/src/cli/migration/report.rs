@@ -7,13 +7,7 @@ use indicatif::{HumanBytes, ProgressBar};
 use parking_lot::{Mutex, MutexGuard};
 use serde::Serialize;
 use shoal_node::limits;
-use std::{
-    collections::BTreeMap,
-    convert::Infallible,
-    io::{self, Write as _},
-    process::ExitCode,
-    time::Duration,
-};
+use std::{collections::BTreeMap, convert::Infallible, process::ExitCode, time::Duration};
 use tokio::time::{Instant, sleep};
 
 /// Exit code of a run that has left something out.
@@ -114,8 +108,7 @@ impl Progress {
     }
 
     pub(super) fn say(&self, line: &str) {
-        // The work goes on if nobody listens.
-        let _ = self.spinner.suspend(|| writeln!(io::stderr(), "{line}"));
+        self.spinner.suspend(|| output::note(line));
     }
 
     pub(super) async fn show(&self) -> Infallible {

@@ -1,21 +1,16 @@
-//! `shoal backup --every`: takes backups into a directory, and removes the oldest.
+//! `shoal backup --every`: takes backups into a directory, and removes the oldest. The last one before a loss of keys stays.
 
 use super::{
     export::{Audience, Dump},
+    loss, partial,
     report::Progress,
+    shelf::{Shelf, Taken},
 };
 use crate::cli::{output, remote::Remote, run::Signals};
 use anyhow::{Context as _, Result, ensure};
 use shoal_membership::{Clock as _, env::SystemClock};
-use std::{
-    convert::Infallible,
-    fs,
-    num::NonZeroUsize,
-    path::PathBuf,
-    process::ExitCode,
-    time::{Duration, UNIX_EPOCH},
-};
-use tokio::time::sleep;
+use std::{convert::Infallible, fs, num::NonZeroUsize, path::Path, process::ExitCode, time::Duration};
+use tokio::{task::spawn_blocking, time::sleep};
 
 /// How soon a failed backup is tried again, and a node that has restarted is told of the newest.
 const LOOK: Duration = Duration::from_secs(60);
@@ -35,6 +30,8 @@ impl Schedule<'_> {
         ensure!(directory.is_dir(), "{} is no directory", directory.display());
         ensure!(self.every.as_secs() > 0, "--every must be at least 1s");
         let mut signals = Signals::install()?;
+        output::never_block();
+        partial::remove_abandoned(directory);
         tokio::select! {
             biased;
             () = signals.received() => Ok(ExitCode::SUCCESS),
@@ -55,52 +52,54 @@ impl Schedule<'_> {
 
     /// Takes a backup if one is due. Returns the time until the next step.
     async fn step(&self, progress: &Progress) -> Result<Duration> {
-        let now = SystemClock::default().wall().0 / 1_000;
-        let mut taken = self.list(now).context("cannot list the backups")?;
-        let (newest, target) = (taken.last().copied().unwrap_or(0), &self.dump.cluster.target);
-        Remote::connect(target, None).await?.client().note_backup(newest, self.every.as_secs()).await?;
+        let (now, shelf) = (SystemClock::default().wall().0 / 1_000, Shelf(&self.dump.file));
+        let (last, target) = (shelf.list(now)?.pop(), &self.dump.cluster.target);
+        let (newest, remote) = (last.map_or(0, |it| it.at), Remote::connect(target, None).await?);
+        // A metric is no reason to miss a backup.
+        if let Err(error) = remote.client().note_backup(newest, self.every.as_secs()).await {
+            progress.say(&format!("warning: the node does not take the time of the newest backup: {error}"));
+        }
         let left = self.every.as_secs().saturating_sub(now - newest);
         if left > 0 {
             return Ok(Duration::from_secs(left));
         }
-        // A cluster that has lost everything must not push the backups out that would restore it.
-        let check = || {
-            ensure!(
-                taken.is_empty() || progress.report().keys > 0,
-                "the cluster is empty, so the older backups stay"
-            );
-            Ok(())
+        let check = async |new: &Path| {
+            let Some(last) = last else { return Ok(()) };
+            // The alert on old backups then tells of a cluster that stays empty.
+            ensure!(progress.report().keys > 0, "the cluster is empty, so the older backups stay");
+            self.mark_if_lost(last, new, remote.status().await?.vnodes.try_into()?, progress).await
         };
-        let path = self.path(now);
+        let path = shelf.path(now, false);
         self.dump.save(&path, Audience::Shoal, progress, check).await?;
-        taken.push(now);
         progress.finish(&format!("{}: wrote", path.display()), target.json)?;
-        for old in taken.iter().rev().skip(self.keep.get()).map(|at| self.path(*at)) {
-            fs::remove_file(&old).with_context(|| format!("cannot remove {}", old.display()))?;
-        }
+        shelf.prune(now, self.keep)?;
         Ok(Duration::ZERO)
     }
 
-    /// When the backups in the directory began, in Unix seconds and in order. It overlooks other files, and those of a clock that was ahead.
-    fn list(&self, now: u64) -> Result<Vec<u64>> {
-        let mut taken = Vec::new();
-        for entry in fs::read_dir(&self.dump.file)? {
-            let path = entry?.path();
-            let at = path.file_name().and_then(|name| time_of(name.to_str()?));
-            taken.extend(at.filter(|at| *at <= now && self.path(*at) == path));
+    /// Takes the `last` backup out of the rotation if the `new` one lacks many of its keys. That precedes the new file's appearance, so
+    /// no crash can skip it.
+    async fn mark_if_lost(&self, last: Taken, new: &Path, vnodes: u16, progress: &Progress) -> Result<()> {
+        let shelf = Shelf(&self.dump.file);
+        let (old, marked) = (shelf.path(last.at, last.precedes_loss), shelf.path(last.at, true));
+        let (files, now) = ((old.clone(), new.to_owned()), SystemClock::default().wall());
+        match spawn_blocking(move || loss::between(&files.0, &files.1, vnodes, now)).await? {
+            Ok(None) => {}
+            Ok(Some(share)) => {
+                fs::rename(&old, &marked).with_context(|| format!("cannot rename {}", old.display()))?;
+                let (percent, marked) = ((1_000.0 * share).ceil() / 10.0, marked.display());
+                progress.say(&format!(
+                    "warning: about {percent} % of the last backup's keys are gone, so it stays beyond --keep as {marked}"
+                ));
+            }
+            // A damaged file must not hold up all later backups.
+            Err(error) => {
+                progress.say(&format!(
+                    "warning: cannot compare with {}: {}",
+                    old.display(),
+                    output::one_line(&error)
+                ));
+            }
         }
-        taken.sort_unstable();
-        Ok(taken)
+        Ok(())
     }
-
-    /// Some file systems and `kubectl cp` take no colons.
-    fn path(&self, at: u64) -> PathBuf {
-        let time = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(at));
-        self.dump.file.join(format!("shoal-{time}.rdb").replace(':', "."))
-    }
-}
-
-fn time_of(name: &str) -> Option<u64> {
-    let time = name.strip_prefix("shoal-")?.strip_suffix(".rdb")?.replace('.', ":");
-    Some(humantime::parse_rfc3339(&time).ok()?.duration_since(UNIX_EPOCH).ok()?.as_secs())
 }
