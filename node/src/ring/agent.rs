@@ -7,10 +7,7 @@ use super::{
     founding::{Founders, Lull, Wait, has_unfit_seat},
     member, reshaped,
 };
-use crate::{
-    mutant,
-    replica::{Done, Peers, ReplicaRequest},
-};
+use crate::replica::{Done, Peers, ReplicaRequest};
 use rand::{Rng, SeedableRng as _, rngs::StdRng, seq::IndexedRandom};
 use shoal_membership::{
     Cluster, ClusterView, NodeInfo,
@@ -229,7 +226,7 @@ impl RingAgent {
         let newcomer = member(self.electorate.cluster.me());
         let Some(seat) = seat else {
             self.seat = None;
-            if has_unfit_seat(record, &newcomer) && !mutant::active("late_founder_keeps_no_zone") {
+            if has_unfit_seat(record, &newcomer) {
                 let fit = |record: &RingRecord| {
                     let seated = change::seat(record, &newcomer.node_id, newcomer.clone()).ok();
                     seated.filter(|_| has_unfit_seat(record, &newcomer))
