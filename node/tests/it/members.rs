@@ -161,9 +161,10 @@ async fn a_cluster_grows_and_shrinks_and_nobody_notices() {
 async fn a_node_that_dies_while_it_joins_is_given_up() {
     let mut cluster = start(3, 1, Duration::from_secs(1)).await;
     let load = Load::start(&[0, 1, 2].map(|i| cluster.resp(i)), 6, 3);
-    // Gossip takes it for alive for some seconds more.
-    cluster.stop_node(3).await;
+    // The members can dial it, but it copies nothing.
+    cluster.node(3).unplug([0, 1, 2].map(|i| id(&cluster, i)).into());
     join(&cluster, 1, 3).await;
+    cluster.stop_node(3).await;
     until_members_are(&cluster, &[0, 1, 2]).await;
     assert_eq!(cluster.info(1).status().epoch, 3, "it began to join, and was given up");
     let seen = load.stop().await;

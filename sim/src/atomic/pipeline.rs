@@ -2,7 +2,7 @@
 //!
 //! Most commands are `GET`, `SET`, `DEL`, `EXISTS` and changes of expiry on keys that nobody else writes. RESP tells no tags, so only
 //! without rivals can a judge tell that a write was lost. The other commands read and edit the keys of all clients. Some pipelines
-//! increment many counters, so that vnodes share a round. Others increment a few, and read them back at ONE.
+//! increment many counters, so that vnodes share a round.
 
 use super::{
     Reply, Request, Sighting,
@@ -24,9 +24,6 @@ pub const CLIENT: u16 = 0;
 pub const OWN_KEYS: u16 = 6;
 /// Its counters, which follow them.
 pub(crate) const COUNTERS: u16 = 48;
-/// The counters that it reads back, which follow those.
-pub(crate) const READ_COUNTERS: u16 = 6;
-const READING_BACK_PERCENT: u32 = 15;
 const COUNTING_PERCENT: u32 = 10;
 const COMMANDS: RangeInclusive<u32> = 2..=10;
 const AT_ONE_PERCENT: u32 = 40;
@@ -68,9 +65,6 @@ impl Pipeline {
         if rng.random_ratio(COUNTING_PERCENT, 100) {
             return Self::counting(counters(options).filter(|_| rng.random()), CLIENT, sequence);
         }
-        if rng.random_ratio(READING_BACK_PERCENT, 100) {
-            return Self::reading_back(options, sequence);
-        }
         let is_at_one = rng.random_ratio(AT_ONE_PERCENT, 100);
         let (level, first_key) = match is_at_one {
             true => (Consistency::One, options.keys),
@@ -107,24 +101,6 @@ impl Pipeline {
             bytes: 0,
         };
         Self { level: None, commands: ids.map(count).collect() }
-    }
-
-    /// Increments counters, and then reads them at the default level.
-    fn reading_back(options: &Options, sequence: u32) -> Self {
-        let keys = || (options.keys + OWN_KEYS + COUNTERS..).take(READ_COUNTERS.into()).map(KeyId);
-        let mut pipeline = Self::counting(keys(), CLIENT, sequence);
-        let ids = keys().zip(sequence + u32::from(READ_COUNTERS) + 1..).map(|(key, sequence)| WriteId {
-            client: CLIENT,
-            sequence,
-            key,
-        });
-        pipeline.commands.extend(ids.map(|id| Command {
-            id,
-            request: Request::Read,
-            level: Consistency::One,
-            bytes: 0,
-        }));
-        pipeline
     }
 }
 

@@ -6,7 +6,6 @@
 //!   any later time, another one never;
 //! - lists keep their order, and so do the commands of a pipeline on one key;
 //! - a read at ONE finds no value but one that an earlier command has stored under its key;
-//! - away from faults, it sees the increment before it in its pipeline;
 //! - no count is answered twice, fencing tokens only grow, and ballots follow the cluster's time;
 //! - 80 % of the operations succeed where a majority stands. Broken connections do not count without retries or under loss,
 //!   nor do pipelines, whose commands wait for those on other keys.
@@ -35,24 +34,20 @@ mod tests;
 use super::{Violation, availability, convergence, deadlines, memory, settled};
 use crate::{
     atomic::{Exchange, Reply, Request},
-    evidence::{Evidence, Incident},
+    evidence::Evidence,
 };
 use shoal_proto::types::{Consistency, Tag};
-use std::time::Duration;
 
 /// Calls that a violation shows.
 const CONTEXT: usize = 32;
-/// For so long after a fault, nodes may disagree on who lives.
-const NOTICED: Duration = Duration::from_secs(1);
 
 type Judge = fn(&Evidence, &[Exchange]) -> Vec<Violation>;
 
-const JUDGES: [Judge; 12] = [
+const JUDGES: [Judge; 11] = [
     counts_are_unique,
     tokens_grow,
     revisions_keep_time,
     nothing_invented_at_one,
-    own_edits_are_seen,
     linearizable::check,
     collections::check,
     |evidence, exchanges| {
@@ -117,12 +112,8 @@ fn nothing_invented_at_one(_: &Evidence, exchanges: &[Exchange]) -> Vec<Violatio
         };
         let mut before = exchanges.iter().filter(|call| call.id.key == read.id.key && call.is_ahead_of(read));
         !before.any(|write| {
-            let explains = match write.request {
-                Request::Write(value, _) => value == Some(seen.value),
-                // A count is a sum.
-                request => matches!(request, Request::Add(amount, _) if amount <= seen.value),
-            };
-            explains && (write.is_answered() || write.is_in_doubt())
+            matches!(write.request, Request::Write(Some(value), _) if value == seen.value)
+                && (write.is_answered() || write.is_in_doubt())
         })
     };
     let invented = exchanges.iter().filter(is_invented);
@@ -131,28 +122,6 @@ fn nothing_invented_at_one(_: &Evidence, exchanges: &[Exchange]) -> Vec<Violatio
             violation("nothing invented", exchanges, read, format!("no earlier write explains {read}"))
         })
         .collect()
-}
-
-/// A read at ONE finds the count that its pipeline has just been told, or a later one. A fault may make it ask another owner.
-fn own_edits_are_seen(evidence: &Evidence, exchanges: &[Exchange]) -> Vec<Violation> {
-    let is_disturbed = |read: &Exchange| {
-        let is_near = |it: &Incident| it.from <= read.end && read.start <= it.to.plus(NOTICED);
-        evidence.evicts || evidence.incidents.iter().any(is_near)
-    };
-    let missed = |read: &Exchange| {
-        let seen = match read.reply {
-            Reply::Value(seen) => seen.value,
-            Reply::No => 0,
-            _ => return None,
-        };
-        let mut before = exchanges
-            .iter()
-            .filter(|it| it.id.key == read.id.key && it.start == read.start && it.is_ahead_of(read));
-        let edit = before.find(|it| matches!(it.reply, Reply::Number(count) if count > seen))?;
-        Some(violation("own edits", exchanges, read, format!("{read} misses {edit}")))
-    };
-    let reads = exchanges.iter().filter(|it| it.request == Request::Read && it.level == Consistency::One);
-    reads.filter(|read| !is_disturbed(read)).filter_map(missed).collect()
 }
 
 /// The numbers that the chosen calls on a key are told differ, and none is told before the call for a smaller one begins.

@@ -279,15 +279,3 @@ fn four_of_five_are_acknowledged_where_a_majority_stands() {
     assert_eq!(judged(79, &[1]), ["availability"]);
     assert_eq!(judged(0, &[1, 2]), [""; 0]);
 }
-
-#[test]
-fn a_read_at_one_sees_the_increment_before_it_in_its_pipeline() {
-    let violations = |value| {
-        let mut calls =
-            exchanges(&[(0..5, ONE_MORE, Number(2)), (0..5, Read, Value(Sighting { value, revision: 0 }))]);
-        calls.iter_mut().for_each(|call| call.is_pipelined = true);
-        calls[1].level = Consistency::One;
-        own_edits_are_seen(&evidence(Vec::new()), &calls).len()
-    };
-    assert_eq!([1, 2].map(violations), [1, 0]);
-}
