@@ -389,12 +389,7 @@ impl Options {
     /// The keys of all clients, and those that only pipelines use.
     #[must_use]
     pub fn all_keys(&self) -> u16 {
-        self.keys
-            + if self.has_pipelines() {
-                pipeline::OWN_KEYS + pipeline::COUNTERS + pipeline::READ_COUNTERS
-            } else {
-                0
-            }
+        self.keys + if self.has_pipelines() { pipeline::OWN_KEYS + pipeline::COUNTERS } else { 0 }
     }
 
     /// Whether a run with transfers has a second region, which only reads. Faults strike the first.

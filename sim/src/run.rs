@@ -7,7 +7,8 @@
 //! 3. **Heal.** On a perfect network every node must become ready within 60 s.
 //! 4. **Converge.** Within 60 s all owners must hold the same: in one seed of six by anti-entropy alone, without reads or
 //!    hints.
-//! 5. **Service.** Every level must work through every node, and no task may outlive its clients.
+//! 5. **Service.** Every level must work through every node, and no task may outlive its clients. A connection must see its own
+//!    atomic operations.
 
 use crate::{
     SimCluster,
@@ -157,6 +158,7 @@ async fn run(scenario: Scenario, atomic: Option<Vec<Move>>, loads: Option<Vec<le
     }
     phases.under_faults().await;
     phases.judge().await;
+    phases.check_own_edits().await;
     // The links between regions open after the boot.
     if !phases.options.has_second_region() {
         phases.check_tasks(tasks).await;
@@ -294,6 +296,16 @@ impl Phases {
         }
         for operation in workload::check_service(&self.world()).await {
             self.object("service", format!("with all nodes back, {operation}"));
+        }
+    }
+
+    /// Only drawn runs with atomic operations have this.
+    async fn check_own_edits(&mut self) {
+        if self.options.has_pipelines() && self.scenario.script.is_none() && !self.options.evicts() {
+            self.journal.trace(&"own edits");
+            for miss in workload::own_edits::missed(&self.world()).await {
+                self.object("own edits", miss);
+            }
         }
     }
 

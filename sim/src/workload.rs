@@ -2,6 +2,7 @@
 
 pub(crate) mod atomic;
 pub(crate) mod loaders;
+pub(crate) mod own_edits;
 pub(crate) mod resp;
 pub(crate) mod transfers;
 
