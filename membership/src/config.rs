@@ -20,6 +20,12 @@ impl GossipConfig {
         Self { interval: Duration::from_millis(500), phi: 8.0, grace: Duration::from_secs(15 * 60) }
     }
 
+    /// The shortest silence after which a node counts as dead. A heartbeat reaches every node of a large cluster within it.
+    #[cfg(feature = "gossip")]
+    pub(crate) fn silence(&self) -> Duration {
+        self.interval.mul_f64((self.phi / 2.0).clamp(2.0, 20.0))
+    }
+
     /// For one machine: detection in about 1 s.
     #[must_use]
     pub fn local() -> Self {

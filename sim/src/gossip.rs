@@ -2,6 +2,8 @@
 //!
 //! `shoal-sim gossip SCENARIO SEED` runs one scenario and prints a digest of all that the nodes saw.
 
+mod restarts;
+
 use anyhow::Context as _;
 use madsim::{
     net::NetSim,
@@ -114,12 +116,11 @@ fn ip(number: u8) -> IpAddr {
     IpAddr::from([10, 0, 0, number])
 }
 
-/// One start of one node: gossips and logs every view until it is killed.
-async fn run(number: u8, interval: Duration, shared: Arc<Shared>) {
-    let before = shared.clusters.lock().get(&number).map_or(0, |cluster| cluster.me().generation);
+/// Starts to gossip as a node, with the first two addresses for seeds.
+async fn start(name: &str, generation: u64, ip: IpAddr, interval: Duration) -> (Arc<Cluster>, Gossip) {
     let cluster = Arc::new(Cluster::new(NodeInfo {
-        node_id: NodeId::new(&name_of(number)).unwrap(),
-        generation: before + 1,
+        node_id: NodeId::new(name).unwrap(),
+        generation,
         addresses: Addresses::default(),
         zone: String::new(),
         capacity: 100,
@@ -127,10 +128,10 @@ async fn run(number: u8, interval: Duration, shared: Arc<Shared>) {
         ready: false,
         live: true,
     }));
-    let address = SocketAddr::new(ip(number), 7382);
+    let address = SocketAddr::new(ip, 7382);
     let settings = GossipSettings {
         cluster: "test".into(),
-        incarnation: before + 1,
+        incarnation: generation,
         secrets: Secrets::new(["correct horse"]),
         listen: address,
         advertise: address,
@@ -138,8 +139,15 @@ async fn run(number: u8, interval: Duration, shared: Arc<Shared>) {
         timing: GossipConfig { interval, ..GossipConfig::lan() },
     };
     let (clock, state) = (Arc::new(SystemClock::default()), Arc::new(MemoryState::default()));
-    let env = Env { clock, seed: Seed(number.into()), state, snapshot: None };
+    let env = Env { clock, seed: Seed(generation).derive(name), state, snapshot: None };
     let gossip = Gossip::start(settings, cluster.clone(), &env).await.unwrap();
+    (cluster, gossip)
+}
+
+/// One start of one node: gossips and logs every view until it is killed.
+async fn run(number: u8, interval: Duration, shared: Arc<Shared>) {
+    let before = shared.clusters.lock().get(&number).map_or(0, |cluster| cluster.me().generation);
+    let (cluster, gossip) = start(&name_of(number), before + 1, ip(number), interval).await;
     shared.clusters.lock().insert(number, cluster.clone());
     let (mut views, events) = (cluster.subscribe(), gossip.events());
     loop {
@@ -187,8 +195,12 @@ async fn faults() -> World {
 pub(crate) fn main(mut words: impl Iterator<Item = String>) -> anyhow::Result<()> {
     let name = words.next().context("which scenario?")?;
     let seed = words.next().context("which seed?")?.parse().context("the seed must be a number")?;
-    let (_, scenario) = SCENARIOS.iter().find(|(known, _)| *known == name).context("no such scenario")?;
     let runtime = Runtime::with_seed_and_config(seed, madsim::Config::default());
+    if name == "restarts" {
+        runtime.block_on(restarts::Plan::parse(words)?.run(seed));
+        std::process::exit(0)
+    }
+    let (_, scenario) = SCENARIOS.iter().find(|(known, _)| *known == name).context("no such scenario")?;
     let world = runtime.block_on(scenario());
     let log = world.shared.log.lock().join("\n");
     println!("digest {:016x} of {} lines", xxhash_rust::xxh3::xxh3_64(log.as_bytes()), log.lines().count());

@@ -116,6 +116,11 @@ fn gossip_finds_all_nodes_and_notices_deaths_and_partitions() {
     assert_ne!(once, other);
 }
 
+#[test]
+fn gossip_passes_rolling_restarts_and_a_crash_loop_without_ip_fragments() {
+    build().unwrap().gossip("restarts", 7).unwrap();
+}
+
 /// With the example, whose own `cargo test` runs 200 seeds.
 #[test]
 fn tests_of_other_peoples_code_run_on_a_simulated_cluster() {

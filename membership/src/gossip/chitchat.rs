@@ -1,9 +1,10 @@
 //! Chitchat, and the only file that names its types.
 
 use super::{
+    message::Start,
     runtime::Host,
     schema::{self, Identity, Pair, SchemaError},
-    sealed_socket::SealedSocket,
+    wire::{SharedFilter, Wire},
 };
 use crate::{Wish, complaints::Complaints, config::GossipConfig, key_rates::KeyRate, node_info::NodeInfo};
 use async_trait::async_trait;
@@ -15,38 +16,45 @@ use chitchat::{
 use parking_lot::Mutex;
 use shoal_proto::types::NodeId;
 use std::{
-    collections::{BTreeMap, BTreeSet, btree_map::Entry},
+    collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
+    sync::Arc,
 };
 use tokio::sync::watch;
 use tracing::{debug, warn};
 
+/// For how many intervals chitchat keeps a dead start. It cannot be told to drop one, so the roster remembers the dead instead.
+const KEPT_INTERVALS: u32 = 20;
+/// How many times between heartbeats the failure detector keeps of each node.
+const SAMPLES: usize = 200;
 /// Heartbeats further apart than this many intervals say nothing of a node's rhythm: it was away.
 const LONGEST_PAUSE_INTERVALS: u32 = 20;
 
 /// One node's chitchat.
 pub(super) struct Agent {
-    me: ChitchatId,
     handle: ChitchatHandle,
     host: Host,
     live: watch::Receiver<BTreeMap<ChitchatId, NodeState>>,
-    /// What the known incarnations published, so that only changes are parsed and complained of.
-    heard: BTreeMap<ChitchatId, Heard>,
 }
 
-/// What an incarnation published up to a version.
-struct Heard {
-    version: u64,
-    node: Option<NodeInfo>,
+/// What the other nodes have published, by their names. It outlasts chitchat's own memory, and only changes are parsed.
+#[derive(Default)]
+pub(super) struct Descriptions(BTreeMap<Arc<str>, Description>);
+
+#[derive(Default)]
+struct Description {
+    /// The start and version that were last read, so that nothing is complained of twice.
+    read: Option<(Start, u64)>,
+    /// The last start that described itself in full.
+    node: Option<(Start, NodeInfo)>,
+    wish: Option<Wish>,
 }
 
 /// What chitchat knows at one moment.
 #[derive(Debug, Default)]
 pub(super) struct Observation {
-    /// The newest incarnation of every other node.
+    /// Every other node, as the start that counts describes it.
     pub(super) nodes: Vec<NodeInfo>,
-    /// An incarnation of this very node that outranks us.
-    pub(super) rival: Option<Rival>,
     /// What the living ones are asked for most.
     pub(super) key_rates: Vec<KeyRate>,
     /// Whom they find slow.
@@ -54,19 +62,13 @@ pub(super) struct Observation {
     pub(super) wishes: BTreeMap<NodeId, Wish>,
 }
 
-/// Another process that runs under our node id.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Rival {
-    pub(super) incarnation: u64,
-    pub(super) gossip: SocketAddr,
-}
-
 /// Who starts to gossip.
+#[derive(Clone)]
 pub(super) struct Introduction {
     /// The name of the cluster.
     pub(super) cluster: String,
     /// This node.
-    pub(super) node: NodeInfo,
+    pub(super) node: NodeId,
     /// Tells its starts apart.
     pub(super) incarnation: u64,
     /// Where others reach its gossip.
@@ -78,17 +80,16 @@ pub(super) struct Introduction {
 }
 
 impl Agent {
-    /// Starts chitchat on `host` with `socket` as its only way out.
+    /// Starts chitchat on `host` with `wire` as its only way out.
     pub(super) async fn start(
         introduction: Introduction,
         pairs: Vec<Pair>,
-        socket: SealedSocket,
+        wire: Wire,
         mut host: Host,
     ) -> anyhow::Result<Self> {
         let Introduction { cluster, node, incarnation, advertise, seeds, timing } = introduction;
-        let me = ChitchatId::new(node.node_id.as_str(), incarnation, advertise);
         let config = ChitchatConfig {
-            chitchat_id: me.clone(),
+            chitchat_id: ChitchatId::new(node.as_str(), incarnation, advertise),
             cluster_id: cluster,
             gossip_interval: timing.interval,
             listen_addr: advertise,
@@ -97,18 +98,19 @@ impl Agent {
                 phi_threshold: timing.phi,
                 max_interval: timing.interval * LONGEST_PAUSE_INTERVALS,
                 initial_interval: timing.interval,
-                dead_node_grace_period: timing.grace,
-                ..FailureDetectorConfig::default()
+                dead_node_grace_period: timing.interval * KEPT_INTERVALS,
+                sampling_window_size: SAMPLES,
             },
             marked_for_deletion_grace_period: timing.grace,
             catchup_callback: None,
-            extra_liveness_predicate: None,
+            // Its watcher only wakes the driver, and would copy the state of every node that passes.
+            extra_liveness_predicate: Some(Box::new(|_| false)),
         };
         let pairs = pairs.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
-        let transport = SealedTransport(Mutex::new(Some(socket)));
+        let transport = SealedTransport(Mutex::new(Some(wire)));
         let handle = host.launch(spawn_chitchat(config, pairs, &transport)).await?;
         let live = handle.chitchat().lock().await.live_nodes_watcher();
-        Ok(Self { me, handle, host, live, heard: BTreeMap::new() })
+        Ok(Self { handle, host, live })
     }
 
     /// Waits for a change among the live nodes or what they publish.
@@ -144,11 +146,14 @@ impl Agent {
     }
 
     /// What is known now, of dead nodes and of those too new to be believed alive as well.
-    pub(super) async fn observe(&mut self) -> Observation {
+    pub(super) async fn observe(
+        &self,
+        filter: &SharedFilter,
+        descriptions: &mut Descriptions,
+    ) -> Observation {
         let chitchat = self.handle.chitchat();
         let chitchat = chitchat.lock().await;
-        let Self { me, host, heard, .. } = self;
-        host.enter(|| observe(&chitchat, me, heard))
+        descriptions.observe(&chitchat, filter)
     }
 
     /// Makes chitchat end by itself, as a bug in it would.
@@ -166,65 +171,44 @@ impl Agent {
     }
 }
 
-fn observe(chitchat: &Chitchat, me: &ChitchatId, heard: &mut BTreeMap<ChitchatId, Heard>) -> Observation {
-    let states = chitchat.node_states();
-    let live: BTreeSet<_> = chitchat.live_nodes().collect();
-    heard.retain(|id, _| states.contains_key(id));
-    let mut newest: BTreeMap<&str, (&ChitchatId, NodeInfo)> = BTreeMap::new();
-    for (id, state) in states {
-        if id.node_id == me.node_id {
-            continue;
+impl Descriptions {
+    fn observe(&mut self, chitchat: &Chitchat, filter: &SharedFilter) -> Observation {
+        let id = |name: &Arc<str>, start: Start| ChitchatId::new(name.clone(), start.number, start.address);
+        let detected: BTreeSet<_> = chitchat.live_nodes().collect();
+        let shown =
+            filter.with(|it, now| it.roster.review(|name, start| detected.contains(&id(name, start)), now));
+        let (mut before, mut seen) = (std::mem::take(&mut self.0), Observation::default());
+        for (name, start, is_live) in shown {
+            let state = chitchat.node_state(&id(&name, start));
+            let description = before.remove(&name).unwrap_or_default();
+            let description = self.0.entry(name).or_insert(description);
+            state.inspect(|state| description.update(start, state));
+            let Some((described, node)) = &description.node else { continue };
+            let node = NodeInfo { live: is_live && *described == start, ..node.clone() };
+            seen.wishes.extend(description.wish.clone().map(|wish| (node.node_id.clone(), wish)));
+            if let Some(state) = state.filter(|_| node.live) {
+                let complaints = state.get(schema::SLOW).map(schema::parse_slow);
+                seen.complaints.extend(complaints.map(|it| (node.node_id.clone(), it)));
+                seen.key_rates.extend(state.get(schema::HOT).into_iter().flat_map(schema::parse_hot));
+            }
+            seen.nodes.push(node);
         }
-        let Some(node) = hear(heard, id, state) else { continue };
-        let node = NodeInfo { live: live.contains(id), ..node.clone() };
-        match newest.get(&*id.node_id) {
-            Some((known, _)) if !outranks(id, known) => {}
-            _ => drop(newest.insert(&id.node_id, (id, node))),
-        }
-    }
-    let rival = states
-        .keys()
-        .filter(|id| id.node_id == me.node_id && outranks(id, me))
-        .max_by_key(|id| id.generation_id);
-    let living = newest.values().filter(|(_, node)| node.live);
-    let complaints = living.clone().filter_map(|(id, node)| {
-        Some((node.node_id.clone(), schema::parse_slow(states.get(*id)?.get(schema::SLOW)?)))
-    });
-    let wish = |id| schema::parse_wish(states.get(id)?.get(schema::WISH)?);
-    Observation {
-        complaints: complaints.collect(),
-        wishes: newest.values().filter_map(|(id, node)| Some((node.node_id.clone(), wish(*id)?))).collect(),
-        key_rates: living
-            .filter_map(|(id, _)| states.get(*id)?.get(schema::HOT))
-            .flat_map(schema::parse_hot)
-            .collect(),
-        nodes: newest.into_values().map(|(_, node)| node).collect(),
-        rival: rival.map(|id| Rival { incarnation: id.generation_id, gossip: id.gossip_advertise_addr }),
+        seen
     }
 }
 
-/// Of two incarnations of one node the later start counts. Two starts with one number are a mistake, and then every
-/// node must settle on the same one.
-fn outranks(id: &ChitchatId, other: &ChitchatId) -> bool {
-    let address = |id: &ChitchatId| id.gossip_advertise_addr.to_string();
-    id.generation_id > other.generation_id
-        || (id.generation_id == other.generation_id && address(id) < address(other))
-}
-
-fn hear<'a>(
-    heard: &'a mut BTreeMap<ChitchatId, Heard>,
-    id: &ChitchatId,
-    state: &NodeState,
-) -> Option<&'a NodeInfo> {
-    let version = state.max_version();
-    let heard = match heard.entry(id.clone()) {
-        Entry::Occupied(entry) if entry.get().version == version => entry.into_mut(),
-        entry => {
-            let read = Heard { version, node: read(id, state) };
-            entry.insert_entry(read).into_mut()
+impl Description {
+    fn update(&mut self, start: Start, state: &NodeState) {
+        // Chitchat learns a start that it had dropped from its first version on.
+        if self.read.is_some_and(|(read, version)| read == start && version >= state.max_version()) {
+            return;
         }
-    };
-    heard.node.as_ref()
+        self.read = Some((start, state.max_version()));
+        if let Some(node) = read(state.chitchat_id(), state) {
+            self.node = Some((start, node));
+            self.wish = state.get(schema::WISH).and_then(schema::parse_wish);
+        }
+    }
 }
 
 fn read(id: &ChitchatId, state: &NodeState) -> Option<NodeInfo> {
@@ -249,7 +233,7 @@ fn read(id: &ChitchatId, state: &NodeState) -> Option<NodeInfo> {
 }
 
 /// Hands chitchat the one socket that is ready for it.
-struct SealedTransport(Mutex<Option<SealedSocket>>);
+struct SealedTransport(Mutex<Option<Wire>>);
 
 #[async_trait]
 impl Transport for SealedTransport {
@@ -260,9 +244,9 @@ impl Transport for SealedTransport {
 }
 
 #[async_trait]
-impl Socket for SealedSocket {
+impl Socket for Wire {
     async fn send(&mut self, to: SocketAddr, message: ChitchatMessage) -> anyhow::Result<()> {
-        SealedSocket::send(self, to, &message.serialize_to_vec()).await;
+        Wire::send(self, to, &message.serialize_to_vec()).await;
         Ok(())
     }
 
@@ -273,29 +257,6 @@ impl Socket for SealedSocket {
                 Ok(message) => return Ok((sender, message)),
                 Err(error) => self.undecodable(sender, &error),
             }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn id(generation: u64, address: &str) -> ChitchatId {
-        ChitchatId::new("n", generation, address.parse().unwrap())
-    }
-
-    #[test]
-    fn the_later_start_outranks_and_the_smaller_address_breaks_ties() {
-        let cases = [
-            ((2, "127.0.0.1:2"), (1, "127.0.0.1:1"), true),
-            ((1, "127.0.0.1:1"), (2, "127.0.0.1:2"), false),
-            ((1, "127.0.0.1:1"), (1, "127.0.0.1:2"), true),
-            ((1, "127.0.0.1:2"), (1, "127.0.0.1:1"), false),
-            ((1, "127.0.0.1:1"), (1, "127.0.0.1:1"), false),
-        ];
-        for (one, other, expected) in cases {
-            assert_eq!(outranks(&id(one.0, one.1), &id(other.0, other.1)), expected, "{one:?} {other:?}");
         }
     }
 }

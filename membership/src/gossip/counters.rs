@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 #[derive(Debug, Default)]
 pub struct GossipCounters {
     sealed: AtomicU64,
+    sealed_bytes: AtomicU64,
     opened: AtomicU64,
     refused_malformed: AtomicU64,
     refused_other_cluster: AtomicU64,
@@ -55,7 +56,15 @@ impl GossipCounters {
         }
     }
 
-    pub(super) fn count_sealed(&self) {
+    /// The bytes of the datagrams that were handed to the socket.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn sealed_bytes(&self) -> u64 {
+        self.sealed_bytes.load(Relaxed)
+    }
+
+    pub(super) fn count_sealed(&self, bytes: usize) {
+        self.sealed_bytes.fetch_add(bytes as u64, Relaxed);
         self.sealed.fetch_add(1, Relaxed);
     }
 

@@ -1,43 +1,46 @@
 use super::{
     GossipEvent, SEED_GREETING,
     address_book::AddressBook,
-    chitchat::Agent,
+    chitchat::{Agent, Descriptions},
+    launcher::Launcher,
     schema::{self, Pair},
+    sealed_socket::LOG_INTERVAL,
     seeds::Lookups,
 };
 use crate::{
-    NodeInfo, Wish,
-    complaints::Complaints,
-    node_info::RingDigest,
-    ring,
-    view::{Cluster, ClusterView},
+    LogGate, NodeInfo, Wish, complaints::Complaints, node_info::RingDigest, ring, view::ClusterView,
 };
-use shoal_proto::types::RingRecord;
+use shoal_proto::types::{NodeId, RingRecord};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
+    pin::pin,
     sync::Arc,
     time::Duration,
 };
 use tokio::{
     sync::{oneshot, watch},
-    time::MissedTickBehavior,
+    time::{Instant, MissedTickBehavior},
 };
-use tracing::error;
+use tracing::{error, warn};
 
 /// How many members that do not live, as far as is known, are greeted in a round.
 const GREETED: usize = 3;
+/// For how long after a new start has greeted it the driver looks more often than once a round. Its peer links wait for that.
+const ATTENTION: Duration = SEED_GREETING.saturating_mul(3);
 
 /// Carries facts both ways between one node's chitchat and its cluster view.
 pub(super) struct Driver {
-    agent: Agent,
-    cluster: Arc<Cluster>,
+    launcher: Launcher,
     lookups: Arc<Lookups>,
     book: Arc<AddressBook>,
     /// How many greetings have gone to seeds, and how many to other members: that says whose turn it is.
     greeted: [usize; 2],
     events: watch::Sender<Option<GossipEvent>>,
+    /// Dropped once it is known whether this node may go on under its id.
+    probing: Option<oneshot::Sender<()>>,
     published: Published,
+    descriptions: Descriptions,
 }
 
 /// What this node last told of itself, so that nothing is computed or sent twice.
@@ -52,103 +55,170 @@ struct Published {
 
 impl Driver {
     pub(super) fn new(
-        agent: Agent,
-        cluster: Arc<Cluster>,
+        launcher: Launcher,
         lookups: Lookups,
         book: AddressBook,
         events: watch::Sender<Option<GossipEvent>>,
+        probing: oneshot::Sender<()>,
     ) -> Self {
-        let (lookups, published) = (Arc::new(lookups), Published::default());
-        Self { agent, cluster, lookups, book: Arc::new(book), greeted: [0; 2], events, published }
+        Self {
+            launcher,
+            lookups: Arc::new(lookups),
+            book: Arc::new(book),
+            greeted: [0; 2],
+            events,
+            probing: Some(probing),
+            published: Published::default(),
+            descriptions: Descriptions::default(),
+        }
     }
 
-    /// Runs until `stopped` resolves or chitchat ends.
-    pub(super) async fn run(mut self, interval: Duration, mut stopped: oneshot::Receiver<()>) {
-        let mut views = self.cluster.subscribe();
+    /// Runs until `stopped` resolves.
+    pub(super) async fn run(mut self, mut agent: Agent, mut stopped: oneshot::Receiver<()>) {
+        let (lookups, book, cluster) =
+            (self.lookups.clone(), self.book.clone(), self.launcher.cluster.clone());
+        let (mut looking_up, mut keeping) = (pin!(lookups.run(&cluster)), pin!(book.run(&cluster)));
+        loop {
+            let why = tokio::select! {
+                biased;
+                _ = &mut stopped => None,
+                why = self.drive(&mut agent) => Some(why),
+                never = &mut keeping => match never {},
+                never = &mut looking_up => match never {},
+            };
+            agent.stop().await;
+            let Some(why) = why else { return };
+            warn!(why, "gossip has failed, and starts again");
+            agent = tokio::select! {
+                biased;
+                _ = &mut stopped => return,
+                agent = self.relaunch() => agent,
+            };
+        }
+    }
+
+    async fn relaunch(&mut self) -> Agent {
+        self.published = Published::default();
+        let mut failures = LogGate::new(LOG_INTERVAL);
+        loop {
+            // A failure that comes at once must not take a whole core.
+            tokio::time::sleep(self.launcher.introduction.timing.interval).await;
+            match self.launcher.relaunch().await {
+                Ok(agent) => return agent,
+                Err(error) if failures.pass(Instant::now()).is_some() => {
+                    error!(%error, "gossip cannot start again")
+                }
+                Err(_) => {}
+            }
+        }
+    }
+
+    /// Runs until chitchat ends, and says why.
+    async fn drive(&mut self, agent: &mut Agent) -> String {
+        let cluster = self.launcher.cluster.clone();
+        let mut views = cluster.subscribe();
         // A view may have been published before we subscribed.
         views.mark_changed();
-        let mut terminated = std::pin::pin!(self.agent.terminated());
-        let (lookups, cluster) = (self.lookups.clone(), self.cluster.clone());
-        let mut looking_up = std::pin::pin!(lookups.run(&cluster));
-        let book = self.book.clone();
-        let mut keeping = std::pin::pin!(book.run(&cluster));
-        let [mut rounds, mut greetings] = [interval, SEED_GREETING].map(|period| {
-            let mut ticks = tokio::time::interval(period);
-            ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-            ticks
-        });
+        let mut terminated = pin!(agent.terminated());
+        let [mut rounds, mut greetings] =
+            [self.launcher.introduction.timing.interval, SEED_GREETING].map(|period| {
+                let mut ticks = tokio::time::interval(period);
+                ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+                ticks
+            });
         loop {
             tokio::select! {
                 biased;
-                _ = &mut stopped => break,
-                why = &mut terminated => {
-                    error!(why, "gossip has ended");
-                    self.report(GossipEvent::Terminated(why));
-                    break;
-                }
+                why = &mut terminated => return why,
                 Ok(()) = views.changed() => {
                     let view = views.borrow_and_update().clone();
-                    self.publish(&view).await;
+                    self.publish(agent, &view).await;
                 }
-                rates = cluster.key_rates().published() => self.agent.publish(vec![schema::hot(&rates)]).await,
-                () = self.agent.changed() => self.observe().await,
+                rates = cluster.key_rates().published() => agent.publish(vec![schema::hot(&rates)]).await,
+                () = agent.changed() => self.observe(agent).await,
                 // Nodes that are known and not alive do not announce themselves.
                 _ = rounds.tick() => {
-                    self.observe().await;
-                    self.greet_members();
+                    self.forget();
+                    self.observe(agent).await;
+                    self.greet_members(agent);
                 }
                 _ = greetings.tick() => {
-                    // A seed that has lost its disk must see who has greeted it before it founds a cluster.
-                    if self.cluster.view().record().is_none() {
-                        self.observe().await;
+                    if self.is_attentive() {
+                        self.observe(agent).await;
                     }
-                    self.greet_seed();
+                    self.greet_seed(agent);
+                    self.follow_claim();
                 }
-                never = &mut keeping => match never {},
-                never = &mut looking_up => match never {},
             }
         }
-        self.agent.stop().await;
     }
 
-    async fn publish(&mut self, view: &ClusterView) {
-        let (mut news, complaints) = (self.published.news(view), self.cluster.own_complaints());
+    async fn publish(&mut self, agent: &Agent, view: &ClusterView) {
+        let cluster_id = view.record().map(|record| record.cluster_id());
+        self.launcher.filter.with(|filter, _| filter.allegiance.recorded = cluster_id);
+        let (mut news, complaints) = (self.published.news(view), self.launcher.cluster.own_complaints());
         if complaints != self.published.complaints {
             news.push(schema::slow(&complaints));
             self.published.complaints = complaints;
         }
         if !news.is_empty() {
-            self.agent.publish(news).await;
+            agent.publish(news).await;
         }
     }
 
-    async fn observe(&mut self) {
-        let observation = self.agent.observe().await;
-        self.cluster.observe_wishes(observation.wishes);
-        self.cluster.observe_nodes(observation.nodes);
-        self.cluster.observe_complaints(observation.complaints);
-        self.cluster.key_rates().observe(observation.key_rates);
-        if let Some(rival) = observation.rival {
-            let event = GossipEvent::DuplicateNodeId { incarnation: rival.incarnation, gossip: rival.gossip };
-            if self.report(event) {
-                error!(incarnation = rival.incarnation, address = %rival.gossip, "duplicate node id");
-            }
+    async fn observe(&mut self, agent: &Agent) {
+        let Launcher { cluster, filter, .. } = &self.launcher;
+        let observation = agent.observe(filter, &mut self.descriptions).await;
+        cluster.observe_wishes(observation.wishes);
+        cluster.observe_nodes(observation.nodes);
+        cluster.observe_complaints(observation.complaints);
+        cluster.key_rates().observe(observation.key_rates);
+    }
+
+    fn is_attentive(&self) -> bool {
+        // A seed that has lost its disk must see who has greeted it before it founds a cluster.
+        self.launcher.cluster.view().record().is_none()
+            || self.launcher.filter.with(|it, now| it.roster.greeted.is_some_and(|at| now - at < ATTENTION))
+    }
+
+    fn forget(&self) {
+        let view = self.launcher.cluster.view();
+        let is_member = |name: &str| {
+            NodeId::new(name).is_ok_and(|node| view.record().is_some_and(|it| it.index_of(&node).is_some()))
+        };
+        self.launcher.filter.with(|filter, now| filter.roster.forget(is_member, now));
+    }
+
+    /// Reports a rival, and the end of the probe.
+    fn follow_claim(&mut self) {
+        let (rival, is_probing) =
+            self.launcher.filter.with(|it, now| (it.claim.rival(), it.claim.is_probing(now)));
+        if let Some(rival) = rival.filter(|_| self.events.borrow().is_none()) {
+            error!(incarnation = rival.number, address = %rival.address, "duplicate node id");
+            let event = GossipEvent::DuplicateNodeId { incarnation: rival.number, gossip: rival.address };
+            self.events.send_replace(Some(event));
+        }
+        if rival.is_some() || !is_probing {
+            self.probing = None;
         }
     }
 
-    fn greet_seed(&mut self) {
-        self.greeted[0] = self.greet(self.lookups.addresses(), self.greeted[0], 1);
+    fn greet_seed(&mut self, agent: &Agent) {
+        if self.lookups.are_only(self.launcher.introduction.advertise) {
+            self.launcher.filter.with(|filter, _| filter.allegiance.await_no_seed());
+        }
+        self.greeted[0] = self.greet(agent, self.lookups.addresses(), self.greeted[0], 1);
     }
 
-    fn greet_members(&mut self) {
+    fn greet_members(&mut self, agent: &Agent) {
         let seeds = self.lookups.addresses();
         let members = self.book.addresses().into_iter().filter(|address| !seeds.contains(address));
-        self.greeted[1] = self.greet(members.collect(), self.greeted[1], GREETED);
+        self.greeted[1] = self.greet(agent, members.collect(), self.greeted[1], GREETED);
     }
 
     /// Greets the next `most` of the `addresses` at which nobody lives, as far as is known. Returns the next `turn`.
-    fn greet(&self, mut addresses: BTreeSet<SocketAddr>, turn: usize, most: usize) -> usize {
-        let view = self.cluster.view();
+    fn greet(&self, agent: &Agent, mut addresses: BTreeSet<SocketAddr>, turn: usize, most: usize) -> usize {
+        let view = self.launcher.cluster.view();
         // Streams tell of a death before the failure detector does, and of a new start before gossip does.
         let members = BTreeMap::from_iter(view.members().iter().map(|it| (&it.node_id, it)));
         let is_current = |node: &NodeInfo| {
@@ -159,17 +229,8 @@ impl Driver {
             addresses.remove(&address);
         }
         let count = most.min(addresses.len());
-        addresses.iter().cycle().skip(turn).take(count).for_each(|address| self.agent.greet(*address));
+        addresses.iter().cycle().skip(turn).take(count).for_each(|address| agent.greet(*address));
         (turn + count).checked_rem(addresses.len()).unwrap_or(0)
-    }
-
-    /// Returns whether it is the first event: the others do not matter any more.
-    fn report(&self, event: GossipEvent) -> bool {
-        self.events.send_if_modified(|first| {
-            let is_first = first.is_none();
-            first.get_or_insert(event);
-            is_first
-        })
     }
 }
 
@@ -198,58 +259,5 @@ impl Published {
 
     fn has(&self, record: &Arc<RingRecord>) -> bool {
         self.record.as_ref().is_some_and(|known| Arc::ptr_eq(known, record))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{
-        Addresses, NodeInfo, Secrets, Seed,
-        config::GossipConfig,
-        gossip::{
-            GossipCounters,
-            chitchat::Introduction,
-            runtime,
-            sealed_socket::{SealedSocket, Sealing},
-        },
-    };
-    use shoal_proto::types::NodeId;
-
-    #[tokio::test]
-    async fn the_end_of_chitchat_is_reported_and_ends_the_driver() {
-        let node = NodeInfo {
-            node_id: NodeId::new("n").unwrap(),
-            generation: 1,
-            addresses: Addresses::default(),
-            zone: String::new(),
-            capacity: 100,
-            ring: None,
-            ready: false,
-            live: true,
-        };
-        let cluster = Arc::new(Cluster::new(node.clone()));
-        let timing = GossipConfig::local();
-        let (host, socket, advertise) =
-            runtime::bind("127.0.0.1:0".parse().unwrap(), timing.interval).await.unwrap();
-        let counters = Arc::new(GossipCounters::default());
-        let socket = SealedSocket::new(
-            socket,
-            Sealing::new("c", Secrets::new(["s"])),
-            advertise,
-            Seed(1).stream("nonces"),
-            counters,
-        );
-        let introduction =
-            Introduction { cluster: "c".into(), node, incarnation: 1, advertise, seeds: vec![], timing };
-        let agent = Agent::start(introduction, vec![], socket, host).await.unwrap();
-        agent.crash();
-        let (events_tx, events) = watch::channel(None);
-        let (_stop, stopped) = oneshot::channel();
-        let book = AddressBook::open(Arc::new(crate::env::MemoryState::default()));
-        Driver::new(agent, cluster, Lookups::new(&[]), book, events_tx)
-            .run(Duration::from_millis(100), stopped)
-            .await;
-        assert!(matches!(&*events.borrow(), Some(GossipEvent::Terminated(_))));
     }
 }

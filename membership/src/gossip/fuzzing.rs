@@ -1,13 +1,19 @@
 //! What datagrams must never do.
 
 use super::{
+    allegiance::Allegiance,
+    claim::Claim,
+    filter::Filter,
+    message::Start,
+    parts::{Assembly, Origin},
+    roster::Roster,
     schema::{self, Identity},
     seal::Sealer,
 };
-use crate::env::Seed;
+use crate::{config::GossipConfig, env::Seed};
 use chitchat::{ChitchatMessage, Deserializable as _, Serializable as _};
 use shoal_proto::types::NodeId;
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 /// A datagram is opened and understood, or refused. The first byte says whether the node has a secret; the rest is the
 /// payload of a datagram that opens and, by itself, one that most likely does not.
@@ -27,8 +33,22 @@ pub fn datagrams(data: &[u8]) {
         let again = ChitchatMessage::deserialize(&mut &sent_on[..]).expect("what was written can be read");
         assert_eq!(again.serialize_to_vec(), sent_on);
     }
+    filtered(sender, bytes);
     if let Ok(text) = std::str::from_utf8(bytes) {
         description(text);
+    }
+}
+
+/// The filter takes any payload, also as the only part of a message that arrives.
+fn filtered(address: SocketAddr, payload: &[u8]) {
+    let (timing, now) = (GossipConfig::lan(), Duration::ZERO);
+    let me = Start { number: 1, address: ([127, 0, 0, 2], 7382).into() };
+    let claim = Claim::new("n", me, false, timing.silence());
+    let mut filter = Filter::new("test", claim, Allegiance::new(Some(1)), Roster::new(&timing));
+    let mut assembly = Assembly::new(Duration::ZERO);
+    assembly.add(Origin { address, source: address }, payload.to_vec(), now);
+    if let Some(arrival) = assembly.next(now) {
+        filter.incoming(&arrival, now);
     }
 }
 

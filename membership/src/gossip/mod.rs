@@ -1,22 +1,32 @@
 //! Gossip: chitchat over a sealed transport, published as [`Cluster`] views.
 //!
 //! ```text
-//! UDP -> seal -> chitchat -> schema -> driver -> Cluster
-//!                         <-        <-        <- own record, own readiness
+//! UDP -> seal -> parts -> filter -> chitchat -> schema -> driver -> Cluster
+//!                                            <-        <-        <- own record, own readiness
 //! ```
 //!
 //! Gossip spreads facts and suspicion and decides nothing: a node that counts as dead is asked last, and stays an
 //! owner. Nothing is answered, and chitchat sees nothing, before its seal has been opened.
 //!
+//! The filter decides whose gossip counts: of which cluster (`allegiance`), which start of another node (`roster`), and
+//! whether this process may keep its own id (`claim`). A chitchat that fails is started again (`launcher`).
+//!
 //! A member counts as slow while half of the other living ones say so.
 
 mod address_book;
+mod allegiance;
 mod chitchat;
+mod claim;
 mod counters;
 mod driver;
+mod filter;
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]
 pub mod fuzzing;
+mod launcher;
+mod message;
+mod parts;
+mod roster;
 mod runtime;
 mod schema;
 pub mod seal;
@@ -24,23 +34,23 @@ mod sealed_socket;
 mod seeds;
 #[cfg(test)]
 mod tests;
+mod wire;
 
 pub use counters::{GossipCounters, GossipCounts};
 pub use schema::SchemaError;
 pub use seeds::{Seeds, is_own};
 
-use self::chitchat::{Agent, Introduction};
 use crate::{Secrets, config::GossipConfig, env::Env, view::Cluster};
 use address_book::AddressBook;
 use driver::Driver;
-use sealed_socket::{SealedSocket, Sealing};
+use launcher::Launcher;
 use seeds::Lookups;
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{
     sync::{oneshot, watch},
     task::JoinHandle,
 };
-use tracing::warn;
+use tracing::{info, warn};
 
 /// The shortest time between rounds.
 pub const MIN_INTERVAL: Duration = Duration::from_millis(10);
@@ -104,15 +114,15 @@ pub enum GossipError {
 /// Something after which this node must not go on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GossipEvent {
-    /// Another process runs under this node's id and the cluster believes it: its start is a later one, or the same and
-    /// its address the smaller one. This node's state file is stale, or its id was given twice.
+    /// The cluster knows another start under this node's id: one that lives and ran first, or a later one. This node's
+    /// state file is a copy or stale, its id was given twice, or it was replaced while it was silent.
     DuplicateNodeId {
         /// The other's start.
         incarnation: u64,
         /// The other's gossip address.
         gossip: SocketAddr,
     },
-    /// Gossip has ended by itself, so the view no longer changes.
+    /// No longer told: gossip that fails starts again.
     Terminated(
         /// Why.
         String,
@@ -133,6 +143,9 @@ pub struct Gossip {
 impl Gossip {
     /// Starts to gossip for `cluster`'s own node and to feed `cluster` with what is heard.
     ///
+    /// A member that its record has at another address may be a copy. Then this returns only when that is known, within a few
+    /// rounds, and [`events`](Self::events) tells at once if it is.
+    ///
     /// # Errors
     /// When the settings do not allow it, or the socket cannot be bound.
     pub async fn start(
@@ -141,40 +154,25 @@ impl Gossip {
         env: &Env,
     ) -> Result<Self, GossipError> {
         settings.check()?;
-        let GossipSettings { cluster: name, incarnation, secrets, listen, advertise, seeds, timing } =
-            settings;
-        let node = cluster.me();
-        let pairs = schema::describe(&node)?;
-        if secrets.current().is_empty() {
+        if settings.secrets.current().is_empty() {
+            let listen = settings.listen;
             warn!(%listen, "no cluster secret: any process on this machine can join and mislead the cluster");
         }
-        let (host, socket, bound) = runtime::bind(listen, timing.interval)
-            .await
-            .map_err(|source| GossipError::Bind { listen, source })?;
-        let advertise = match advertise.port() {
-            0 => SocketAddr::new(advertise.ip(), bound.port()),
-            _ => advertise,
-        };
-        let counters = Arc::new(GossipCounters::default());
-        // Named after the incarnation, so that equal seeds on two nodes, or before and after a restart, do not
-        // repeat a nonce.
-        let nonces = env.rng(&format!("gossip nonces of {} {incarnation} {advertise}", node.node_id));
-        let mut socket =
-            SealedSocket::new(socket, Sealing::new(&name, secrets), advertise, nonces, counters.clone());
-        socket.cluster = Some(cluster.clone());
-        let (interval, lookups) = (timing.interval, Lookups::new(&seeds));
-        // Chitchat would wait for names, and look them up once a minute.
-        let seeds = seeds.into_iter().filter(|seed| seed.parse::<SocketAddr>().is_ok()).collect();
-        let introduction = Introduction { cluster: name, node, incarnation, advertise, seeds, timing };
-        let agent = Agent::start(introduction, pairs, socket, host)
-            .await
-            .map_err(|error| GossipError::Start(format!("{error:#}")))?;
+        let lookups = Lookups::new(&settings.seeds);
+        let (launcher, agent) = Launcher::launch(settings, cluster, env.seed).await?;
+        let (advertised, counters) = (launcher.introduction.advertise, launcher.counters.clone());
+        let is_probing = launcher.filter.with(|filter, now| filter.claim.is_probing(now));
         let (events_tx, events) = watch::channel(None);
-        let (stop, stopped) = oneshot::channel();
+        let ((stop, stopped), (probing, probed)) = (oneshot::channel(), oneshot::channel());
         let seeds = lookups.subscribe();
-        let driver = Driver::new(agent, cluster, lookups, AddressBook::open(env.state.clone()), events_tx);
-        let driver = tokio::spawn(driver.run(interval, stopped));
-        Ok(Self { advertised: advertise, counters, seeds, events, stop, driver })
+        let driver = Driver::new(launcher, lookups, AddressBook::open(env.state.clone()), events_tx, probing);
+        let driver = tokio::spawn(driver.run(agent, stopped));
+        if is_probing {
+            info!("this member has a new address: it asks whether its last start still runs");
+            // The driver drops its end when it knows.
+            let _ = probed.await;
+        }
+        Ok(Self { advertised, counters, seeds, events, stop, driver })
     }
 
     /// The address others were told.

@@ -67,6 +67,8 @@ mod imp {
 
     /// Datagrams that wait on either side; more are dropped, as UDP does.
     const QUEUE_LEN: usize = 256;
+    /// The longest datagram that passes where IP fragments are lost.
+    const UNFRAGMENTED_BYTES: usize = 1_400;
     /// How often per gossip interval the inner clock is advanced when no datagram does it.
     const TICKS_PER_INTERVAL: u32 = 4;
     /// How often the inner tasks are let run before they count as idle. One handles all that waits in a single poll.
@@ -189,6 +191,9 @@ mod imp {
 
         /// Sends a datagram, and again what networks repeat.
         async fn send(&mut self, to: SocketAddr, datagram: Vec<u8>) {
+            if datagram.len() > UNFRAGMENTED_BYTES && buggify("gossip fragments lost", &self.name) {
+                return;
+            }
             let _ = self.socket.send_to(to, &datagram).await;
             if buggify("gossip repeated", &self.name) {
                 let _ = self.socket.send_to(to, &datagram).await;

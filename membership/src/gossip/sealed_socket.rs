@@ -1,5 +1,6 @@
 use super::{
     counters::GossipCounters,
+    parts::Origin,
     runtime::DatagramSocket,
     seal::{MAX_DATAGRAM_BYTES, OpenError, Sealer},
 };
@@ -10,7 +11,7 @@ use tokio::time::Instant;
 use tracing::{debug, warn};
 
 /// How often at most strangers and failing sends are logged.
-const LOG_INTERVAL: Duration = Duration::from_secs(10);
+pub(super) const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// A socket that fails this often in a row is broken; single failures come and go with the network.
 const MAX_FAILURES_IN_A_ROW: u32 = 16;
 
@@ -92,7 +93,7 @@ impl SealedSocket {
             }
         };
         match self.socket.send_to(&datagram, to).await {
-            Ok(()) => self.counters.count_sealed(),
+            Ok(()) => self.counters.count_sealed(datagram.len()),
             Err(error) => {
                 self.counters.count_send_failed();
                 self.log_send_failure(to, &error);
@@ -100,11 +101,11 @@ impl SealedSocket {
         }
     }
 
-    /// The next message that opens, with its authenticated sender. Nothing is lost when the future is dropped.
+    /// The next message that opens, with where it came from. Nothing is lost when the future is dropped.
     ///
     /// # Errors
     /// When the socket is broken.
-    pub(super) async fn receive(&mut self) -> io::Result<(SocketAddr, Vec<u8>)> {
+    pub(super) async fn receive(&mut self) -> io::Result<(Origin, Vec<u8>)> {
         let mut failures = 0;
         loop {
             let (len, from) = match self.socket.recv_from(&mut self.received).await {
@@ -123,9 +124,9 @@ impl SealedSocket {
                 continue;
             }
             match self.sealing.sealer().open(&self.received[..len]) {
-                Ok(opened) => {
+                Ok((address, payload)) => {
                     self.counters.count_opened();
-                    return Ok(opened);
+                    return Ok((Origin { address, source: from }, payload));
                 }
                 Err(error) => self.refuse(from, error),
             }
@@ -137,6 +138,15 @@ impl SealedSocket {
         self.counters.count_undecodable();
         if let Some(held_back) = self.refusals.pass(now()) {
             warn!(%sender, %error, held_back, "gossip message not understood");
+        }
+    }
+
+    /// Notes that a message opened, but comes from a cluster of the same name that was founded apart.
+    pub(super) fn of_other_cluster(&mut self, sender: SocketAddr, cluster_id: u64) {
+        self.counters.count_refused(OpenError::OtherCluster);
+        if let Some(held_back) = self.refusals.pass(now()) {
+            let cluster_id = format_args!("{cluster_id:016x}");
+            warn!(%sender, %cluster_id, held_back, "gossip of another cluster of this name is ignored: the two were founded apart");
         }
     }
 
@@ -179,7 +189,7 @@ mod tests {
         host.launch(std::future::ready(())).await;
         socket.send(address, &vec![0; MAX_DATAGRAM_BYTES]).await;
         socket.send(address, b"small").await;
-        assert_eq!(socket.receive().await.unwrap(), (address, b"small".to_vec()));
+        assert_eq!(socket.receive().await.unwrap(), (Origin { address, source: address }, b"small".to_vec()));
         let counts = counters.snapshot();
         assert_eq!((counts.oversized, counts.sealed, counts.opened), (1, 1, 1));
         host.stop().await;

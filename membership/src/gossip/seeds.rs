@@ -43,6 +43,11 @@ impl Lookups {
         self.found.borrow().values().flatten().copied().collect()
     }
 
+    /// Whether all seeds are known, and none is at another address than `own`.
+    pub(super) fn are_only(&self, own: SocketAddr) -> bool {
+        self.found.borrow().values().all(|found| found.len() == 1 && found.contains(&own))
+    }
+
     /// Looks all names up, each at its own pace, until dropped.
     pub(super) async fn run(&self, cluster: &Cluster) -> Infallible {
         join_all(self.names.iter().map(|name| self.follow(name, cluster))).await;

@@ -13,8 +13,8 @@ use crate::{
 use parking_lot::Mutex;
 use rand::{Rng, rngs::StdRng};
 use shoal_membership::{
-    Cluster, LogGate,
-    hooks::{buggify, crash_point, sometimes, stall, witness},
+    Cluster, ClusterView, LogGate,
+    hooks::{buggify, crash_point, mutant, sometimes, stall, witness},
 };
 use shoal_proto::{
     convert::DecodeError,
@@ -41,6 +41,8 @@ use tonic::{Status, Streaming};
 const LOG: &str = "shoal_node::replica::server";
 /// How long a stream may go on once the secret that was proven on it is dropped: peers prove another one meanwhile.
 const OUTLIVED: Duration = Duration::from_secs(10);
+/// How long a peer that has restarted waits in the handshake until gossip tells of it.
+const SUCCESSION: Duration = Duration::from_secs(1);
 /// A stream of frames ends after one to two such periods without a frame. An idle link pings, and no request takes longer.
 const ABANDONED: Duration = Duration::from_secs(60);
 
@@ -264,12 +266,27 @@ impl Server {
         };
         let proven = self.identity.accept(&hello, &challenge, &proof)?;
         let peer = NodeId::new(&hello.node_id).map_err(|_| HandshakeError::Broken("invalid node id"))?;
+        self.await_succession(&peer, hello.generation).await?;
         self.identity.check_incarnation(&self.cluster, &peer, hello.generation)?;
         // Before the peer is told, so that its first batch is not taken for more of the handshake.
         given.give();
         reader.trust();
         greet(writer, link_response::Body::Welcome(wire::Welcome {})).await?;
         Ok((peer, proven))
+    }
+
+    /// A later generation displaces the known one for good. While that lives, only gossip can tell a restart from a copy.
+    async fn await_succession(&self, peer: &NodeId, generation: u64) -> Result<(), HandshakeError> {
+        let is_free = |view: &Arc<ClusterView>| {
+            let is_known = view.members().iter().any(|it| it.node_id == *peer && it.generation >= generation);
+            let lives = view.nodes().get(peer).is_some_and(|node| node.live && node.generation < generation);
+            is_known || !lives || mutant::active("newcomer_wins")
+        };
+        let mut views = self.cluster.subscribe();
+        match timeout(SUCCESSION, views.wait_for(is_free)).await {
+            Ok(_) => Ok(()),
+            Err(_) => Err(HandshakeError::Broken("another process lives under its node id")),
+        }
     }
 }
 

@@ -118,6 +118,18 @@ impl Node {
         // Gossip first: if it cannot start, no frontend has been opened.
         let gossip =
             Gossip::start(gossip_settings(&config, core.incarnation)?, core.cluster.clone(), &env).await?;
+        // A copy of a living member must open no link: its generation would displace the original.
+        let event = gossip.events().borrow().clone();
+        if let Some(event) = event {
+            let error = running::fatal(&core, event).await;
+            if let (Some(unspent), NodeError::DuplicateNodeId { incarnation, .. }) =
+                (&mut core.unspent, &error)
+            {
+                unspent.skip_starts(*incarnation);
+            }
+            gossip.shutdown().await;
+            return Err(error);
+        }
         let resumed_from = core.unspent.take().map(UnspentSnapshot::spend);
         let (auth, closing) = (core.auth.clone(), core.shutdown.child_token());
         let has_io_uring = crate::listen::gets_io_uring(!options.avoids_io_uring);

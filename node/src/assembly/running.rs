@@ -147,21 +147,14 @@ impl RunningNode {
     pub async fn wait_fatal(&self) -> NodeError {
         let Some(gossip) = &self.gossip else { return NodeError::GossipEnded("stopped".into()) };
         let mut events = gossip.events();
-        let event = match events.wait_for(Option::is_some).await {
-            Ok(event) => event.clone(),
-            Err(_) => None,
+        let event = events.wait_for(Option::is_some).await.ok().and_then(|event| event.clone());
+        let Some(event) = event else {
+            tracing::error!(
+                "gossip has ended: this node keeps its data, but counts as down until it restarts"
+            );
+            return std::future::pending().await;
         };
-        match event {
-            Some(GossipEvent::DuplicateNodeId { incarnation, gossip: address }) => {
-                // Nobody else runs at this node's own address: that was an earlier start, which a lost state file has counted.
-                if address == gossip.advertised() {
-                    self.core.replicas.local.ring.skip_starts(incarnation).await;
-                }
-                NodeError::DuplicateNodeId { node: self.core.cluster.me().node_id, incarnation, address }
-            }
-            Some(GossipEvent::Terminated(why)) => NodeError::GossipEnded(why),
-            None => NodeError::GossipEnded("its driver is gone".into()),
-        }
+        fatal(&self.core, event).await
     }
 
     /// Leaves the ring, if it was told to do so before it stops. Requests go on meanwhile.
@@ -211,6 +204,18 @@ impl RunningNode {
             resumed_from: self.resumed_from,
             is_still,
         }
+    }
+}
+
+/// The error with which a node ends after `event`.
+pub(super) async fn fatal(core: &Core, event: GossipEvent) -> NodeError {
+    match event {
+        GossipEvent::DuplicateNodeId { incarnation, gossip: address } => {
+            // A state file that was lost or put back has to pass the starts that the others remember. No count ends a living node.
+            core.replicas.local.ring.skip_starts(incarnation).await;
+            NodeError::DuplicateNodeId { node: core.cluster.me().node_id, incarnation, address }
+        }
+        GossipEvent::Terminated(why) => NodeError::GossipEnded(why),
     }
 }
 

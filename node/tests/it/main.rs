@@ -29,6 +29,7 @@ mod collection_frontends;
 mod collections;
 mod command_line;
 mod command_table;
+mod copies_of_disks;
 mod cores;
 mod cross_slot;
 mod crowd;

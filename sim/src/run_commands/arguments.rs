@@ -19,6 +19,12 @@ pub(super) struct Arguments {
 pub(super) enum Subcommands {
     /// Compile the simulation, as every other command does first.
     Build,
+    /// Runs gossip alone: `restarts SEED [NODES [WAVES [LOSS]]]` takes many nodes through three rolling restarts.
+    Gossip {
+        /// The scenario, the seed, and what the scenario takes.
+        #[arg(required = true)]
+        words: Vec<String>,
+    },
     /// Run many seeds and check what they promise.
     Run {
         /// Seeds, both ends included.

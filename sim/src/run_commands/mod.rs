@@ -30,6 +30,7 @@ pub(crate) fn main() -> anyhow::Result<ExitCode> {
         Subcommands::Shrink { which } => single::shrunk(&simulation, &which.seed()?)?,
         Subcommands::Scripts { seeds, jobs, only } => mutants::try_scripts(&simulation, jobs, seeds, &only),
         Subcommands::Mutants { jobs, profile, only } => mutants::catch_all(&simulation, jobs, profile, &only),
+        Subcommands::Gossip { words } => simulation.gossip_command(words).status()?.success(),
     };
     Ok(if good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

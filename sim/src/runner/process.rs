@@ -105,14 +105,20 @@ impl Simulation {
         command
     }
 
+    /// The command that runs gossip alone. `words` are the scenario, the seed, and what the scenario takes.
+    #[doc(hidden)]
+    pub fn gossip_command(&self, words: impl IntoIterator<Item = String>) -> Command {
+        let mut command = Command::new(&self.program);
+        command.arg("gossip").args(words);
+        command
+    }
+
     /// Runs gossip alone through one of its scenarios. Returns a digest of all that the nodes saw.
     ///
     /// # Errors
     /// When something did not come out as it should.
     pub fn gossip(&self, scenario: &str, seed: u64) -> anyhow::Result<String> {
-        let mut command = Command::new(&self.program);
-        command.args(["gossip", scenario, &seed.to_string()]);
-        let (status, digest, log) = observe(command)?;
+        let (status, digest, log) = observe(self.gossip_command([scenario.to_owned(), seed.to_string()]))?;
         ensure!(
             status.success(),
             "gossip {scenario} {seed} failed ({status}); its log ends:\n{}",

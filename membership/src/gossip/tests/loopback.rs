@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::ring;
+use message::{Entry, Kind, Message, Start};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use seal::Sealer;
 use std::collections::BTreeSet;
@@ -173,35 +174,100 @@ async fn hostile_datagrams_disturb_nothing() {
     assert_eq!(three.cluster.view().nodes().len(), 3);
 }
 
-#[tokio::test]
-async fn of_two_nodes_with_one_id_the_older_start_is_told() {
-    let one = start(node("n1", 1), settings(&[])).await;
-    let old = start(node("twin", 3), settings(&[&one])).await;
-    let new = start(node("twin", 4), settings(&[&one])).await;
-    let mut events = old.gossip.events();
-    let event = timeout(PATIENCE, events.wait_for(Option::is_some)).await.unwrap().unwrap().clone();
-    assert_eq!(event, Some(GossipEvent::DuplicateNodeId { incarnation: 4, gossip: new.gossip.advertised() }));
-    assert_eq!(*new.gossip.events().borrow(), None);
+/// Waits until `node` is told to end.
+async fn told(node: &Node) -> GossipEvent {
+    let mut events = node.gossip.events();
+    timeout(PATIENCE, events.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap()
+}
+
+/// With a silence that a busy machine does not reach.
+fn patient(seeds: &[&Node]) -> GossipSettings {
+    GossipSettings { timing: GossipConfig { phi: 40.0, ..timing(INTERVAL) }, ..settings(seeds) }
 }
 
 #[tokio::test]
-async fn of_two_equal_starts_the_larger_address_is_told() {
+async fn of_two_nodes_with_one_id_the_newcomer_is_told_whatever_its_count() {
+    let one = start(node("n1", 1), patient(&[])).await;
+    let first = start(node("twin", 3), patient(&[&one])).await;
+    eventually(&one.cluster, "the first is live", |view| is_live(view, "twin")).await;
+    let gossip = first.gossip.advertised();
+    for count in [2, 3, 4] {
+        let newcomer = start(node("twin", count), patient(&[&one, &first])).await;
+        assert_eq!(told(&newcomer).await, GossipEvent::DuplicateNodeId { incarnation: 3, gossip });
+        assert_eq!(heard(&one.cluster.view(), "twin").unwrap().addresses.gossip, gossip.to_string());
+    }
+    assert_eq!(*first.gossip.events().borrow(), None);
+}
+
+#[tokio::test]
+async fn clusters_that_were_founded_apart_ignore_each_other() {
+    let member = async |name, count, cluster_id, seeds: &[&Node]| {
+        let cluster = Arc::new(Cluster::new(node(name, count)));
+        cluster.publish_record(record_of(cluster_id, 1));
+        let settings = GossipSettings { incarnation: count, ..settings(seeds) };
+        Node { gossip: Gossip::start(settings, cluster.clone(), &env(1)).await.unwrap(), cluster }
+    };
+    let ours = member("n1", 1, 1 << 40, &[]).await;
+    let theirs = [member("n1", 2, 1 << 50, &[&ours]).await, member("n2", 1, 1 << 50, &[&ours]).await];
+    counted(&ours, |counts| counts.refused_other_cluster >= 10).await;
+    let _recovered = member("n3", 1, (1 << 40) + (1 << 24), &[&ours]).await;
+    eventually(&ours.cluster, "its recovered cluster is heard", |view| is_live(view, "n3")).await;
+    assert_eq!(ours.cluster.view().nodes().len(), 2);
+    for node in theirs.iter().chain([&ours]) {
+        assert_eq!(*node.gossip.events().borrow(), None);
+    }
+    assert!(theirs.iter().all(|node| node.cluster.view().nodes().len() == 1));
+}
+
+/// Its SYNs are those of 0.1.2, and would take 105 KB of a digest that kept every start.
+#[tokio::test]
+async fn a_thousand_starts_of_a_node_do_not_fail_chitchat() {
+    let (launcher, agent) =
+        Launcher::launch(settings(&[]), Arc::new(Cluster::new(node("n1", 1))), Seed(1)).await.unwrap();
+    let (mut host, socket, address) = runtime::bind("127.0.0.1:0".parse().unwrap(), INTERVAL).await.unwrap();
+    host.launch(std::future::ready(())).await;
+    let sealing = sealed_socket::Sealing::new("test", Secrets::new([SECRET]));
+    let mut socket =
+        sealed_socket::SealedSocket::new(socket, sealing, address, Seed(2).stream("nonces"), Arc::default());
+    let (name, rest) = ("g".repeat(64), message::rest_of_syn("test"));
+    let crash_loop = async {
+        for number in 1..=1_000 {
+            let entry =
+                Entry { heartbeat: 1, version: 0, ..Entry::mention(&name, Start { number, address }) };
+            let syn = Message { kind: Kind::Syn, entries: vec![entry], rest: &rest };
+            socket.send(launcher.introduction.advertise, &syn.encode()).await;
+            loop {
+                let (_, answer) = socket.receive().await.unwrap();
+                assert!(answer.len() < parts::PART_BYTES, "{} bytes after {number} starts", answer.len());
+                if Message::decode(&answer).unwrap().kind == Kind::SynAck {
+                    break;
+                }
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        why = agent.terminated() => panic!("{why}"),
+        ended = timeout(PATIENCE, crash_loop) => ended.unwrap(),
+    }
+}
+
+#[tokio::test]
+async fn chitchat_starts_again_when_it_has_failed() {
     let one = start(node("n1", 1), settings(&[])).await;
-    let twins =
-        [start(node("twin", 3), settings(&[&one])).await, start(node("twin", 3), settings(&[&one])).await];
-    let [winner, loser] =
-        if twins[0].gossip.advertised().to_string() < twins[1].gossip.advertised().to_string() {
-            [&twins[0], &twins[1]]
-        } else {
-            [&twins[1], &twins[0]]
-        };
-    let mut events = loser.gossip.events();
-    let event = timeout(PATIENCE, events.wait_for(Option::is_some)).await.unwrap().unwrap().clone();
-    assert_eq!(
-        event,
-        Some(GossipEvent::DuplicateNodeId { incarnation: 3, gossip: winner.gossip.advertised() })
-    );
-    assert_eq!(*winner.gossip.events().borrow(), None);
+    let (cluster, settings) = (Arc::new(Cluster::new(node("n2", 1))), settings(&[&one]));
+    let lookups = Lookups::new(&settings.seeds);
+    let (launcher, agent) = Launcher::launch(settings, cluster.clone(), Seed(2)).await.unwrap();
+    eventually(&one.cluster, "n2 is live", |view| is_live(view, "n2")).await;
+    agent.crash();
+    let ((events_tx, events), (_stop, stopped)) = (watch::channel(None), oneshot::channel());
+    let book = AddressBook::open(env(2).state);
+    tokio::spawn(Driver::new(launcher, lookups, book, events_tx, oneshot::channel().0).run(agent, stopped));
+    cluster.set_ready(true);
+    eventually(&one.cluster, "n2 is ready", |view| heard(view, "n2").is_some_and(|it| it.live && it.ready))
+        .await;
+    eventually(&cluster, "n1 is live", |view| is_live(view, "n1")).await;
+    assert_eq!(*events.borrow(), None);
 }
 
 #[tokio::test]

@@ -1,3 +1,4 @@
+mod filter;
 mod loopback;
 
 use super::*;
@@ -40,6 +41,10 @@ fn timing(interval: Duration) -> GossipConfig {
 }
 
 fn record(epoch: u64) -> Arc<RingRecord> {
+    record_of(1, epoch)
+}
+
+fn record_of(cluster_id: u64, epoch: u64) -> Arc<RingRecord> {
     let member = Member {
         node_id: NodeId::new("n1").unwrap(),
         generation_floor: 0,
@@ -50,7 +55,9 @@ fn record(epoch: u64) -> Arc<RingRecord> {
         left_behind: false,
     };
     let table = OwnerTable::new(1, vec![0]).unwrap();
-    Arc::new(RingRecord::new(1, epoch, Phase::New, vec![member], table, Settings::default()).unwrap())
+    Arc::new(
+        RingRecord::new(cluster_id, epoch, Phase::New, vec![member], table, Settings::default()).unwrap(),
+    )
 }
 
 fn heard<'a>(view: &'a ClusterView, name: &str) -> Option<&'a NodeInfo> {
