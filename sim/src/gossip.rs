@@ -116,8 +116,14 @@ fn ip(number: u8) -> IpAddr {
     IpAddr::from([10, 0, 0, number])
 }
 
-/// Starts to gossip as a node, with the first two addresses for seeds.
-async fn start(name: &str, generation: u64, ip: IpAddr, interval: Duration) -> (Arc<Cluster>, Gossip) {
+/// Starts to gossip as a node.
+async fn start(
+    name: &str,
+    generation: u64,
+    ip: IpAddr,
+    seeds: &[IpAddr],
+    interval: Duration,
+) -> (Arc<Cluster>, Gossip) {
     let cluster = Arc::new(Cluster::new(NodeInfo {
         node_id: NodeId::new(name).unwrap(),
         generation,
@@ -135,7 +141,7 @@ async fn start(name: &str, generation: u64, ip: IpAddr, interval: Duration) -> (
         secrets: Secrets::new(["correct horse"]),
         listen: address,
         advertise: address,
-        seeds: vec!["10.0.0.1:7382".into(), "10.0.0.2:7382".into()],
+        seeds: seeds.iter().map(|seed| format!("{seed}:7382")).collect(),
         timing: GossipConfig { interval, ..GossipConfig::lan() },
     };
     let (clock, state) = (Arc::new(SystemClock::default()), Arc::new(MemoryState::default()));
@@ -147,7 +153,7 @@ async fn start(name: &str, generation: u64, ip: IpAddr, interval: Duration) -> (
 /// One start of one node: gossips and logs every view until it is killed.
 async fn run(number: u8, interval: Duration, shared: Arc<Shared>) {
     let before = shared.clusters.lock().get(&number).map_or(0, |cluster| cluster.me().generation);
-    let (cluster, gossip) = start(&name_of(number), before + 1, ip(number), interval).await;
+    let (cluster, gossip) = start(&name_of(number), before + 1, ip(number), &[ip(1), ip(2)], interval).await;
     shared.clusters.lock().insert(number, cluster.clone());
     let (mut views, events) = (cluster.subscribe(), gossip.events());
     loop {

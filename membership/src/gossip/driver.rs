@@ -23,9 +23,12 @@ use tokio::{
     time::{Instant, MissedTickBehavior},
 };
 use tracing::{error, warn};
+use xxhash_rust::xxh3::xxh3_64;
 
 /// How many members that do not live, as far as is known, are greeted in a round.
 const GREETED: usize = 3;
+/// About how many nodes greet at a time. A larger cluster greets in shifts, or it would flood a node that returns.
+const SHIFT: usize = 8;
 /// For how long after a new start has greeted it the driver looks more often than once a round. Its peer links wait for that.
 const ATTENTION: Duration = SEED_GREETING.saturating_mul(3);
 
@@ -36,6 +39,8 @@ pub(super) struct Driver {
     book: Arc<AddressBook>,
     /// How many greetings have gone to seeds, and how many to other members: that says whose turn it is.
     greeted: [usize; 2],
+    /// How often it has been time for either.
+    ticks: [usize; 2],
     events: watch::Sender<Option<GossipEvent>>,
     /// Dropped once it is known whether this node may go on under its id.
     probing: Option<oneshot::Sender<()>>,
@@ -66,6 +71,7 @@ impl Driver {
             lookups: Arc::new(lookups),
             book: Arc::new(book),
             greeted: [0; 2],
+            ticks: [0; 2],
             events,
             probing: Some(probing),
             published: Published::default(),
@@ -207,13 +213,30 @@ impl Driver {
         if self.lookups.are_only(self.launcher.introduction.advertise) {
             self.launcher.filter.with(|filter, _| filter.allegiance.await_no_seed());
         }
-        self.greeted[0] = self.greet(agent, self.lookups.addresses(), self.greeted[0], 1);
+        if self.is_on_shift(0) {
+            self.greeted[0] = self.greet(agent, self.lookups.addresses(), self.greeted[0], 1);
+        }
     }
 
     fn greet_members(&mut self, agent: &Agent) {
+        if !self.is_on_shift(1) {
+            return;
+        }
         let seeds = self.lookups.addresses();
         let members = self.book.addresses().into_iter().filter(|address| !seeds.contains(address));
         self.greeted[1] = self.greet(agent, members.collect(), self.greeted[1], GREETED);
+    }
+
+    /// Counts a tick of one kind of greetings. Returns whether this node greets at it.
+    fn is_on_shift(&mut self, kind: usize) -> bool {
+        let living = self.launcher.cluster.view().nodes().values().filter(|node| node.live).count();
+        self.ticks[kind] = (self.ticks[kind] + 1) % living.div_ceil(SHIFT).max(1);
+        self.ticks[kind] == self.shift_among(living)
+    }
+
+    /// The shift of this node, if there are so many `nodes`.
+    fn shift_among(&self, nodes: usize) -> usize {
+        xxh3_64(self.launcher.introduction.node.as_str().as_bytes()) as usize % nodes.div_ceil(SHIFT).max(1)
     }
 
     /// Greets the next `most` of the `addresses` at which nobody lives, as far as is known. Returns the next `turn`.
@@ -229,7 +252,9 @@ impl Driver {
             addresses.remove(&address);
         }
         let count = most.min(addresses.len());
-        addresses.iter().cycle().skip(turn).take(count).for_each(|address| agent.greet(*address));
+        // Nodes that start together begin at different seeds.
+        let first = turn + SHIFT * self.shift_among(addresses.len());
+        addresses.iter().cycle().skip(first).take(count).for_each(|address| agent.greet(*address));
         (turn + count).checked_rem(addresses.len()).unwrap_or(0)
     }
 }

@@ -41,6 +41,7 @@ struct World {
     /// The starts of every node. The last node is in the crash loop.
     nodes: Vec<Mutex<Starts>>,
     counters: Mutex<Vec<Arc<GossipCounters>>>,
+    began: Instant,
 }
 
 #[derive(Default)]
@@ -68,7 +69,7 @@ impl Plan {
         hooks::seed(seed);
         NetSim::current().update_config(|config| config.packet_loss_rate = self.loss_percent as f64 / 100.0);
         let nodes = Vec::from_iter((0..=self.nodes).map(|_| Mutex::default()));
-        let world = Arc::new(World { nodes, counters: Mutex::default() });
+        let world = Arc::new(World { nodes, counters: Mutex::default(), began: Instant::now() });
         let machines = Vec::from_iter((0..=self.nodes).map(|number| world.boot(number)));
         println!("{} nodes find each other in {:.1?}", self.nodes, world.settle().await);
         println!("at rest: {}", world.cost(sleep(REST)).await);
@@ -121,7 +122,9 @@ impl World {
     /// One start of one node. A start that it has seen alive must stay so while it runs.
     async fn live(self: Arc<Self>, number: usize) {
         let (name, generation) = (format!("shoal-cache-{number:03}"), self.nodes[number].lock().generation);
-        let (cluster, gossip) = start(&name, generation, ip(number), GossipConfig::lan().interval).await;
+        let seeds = Vec::from_iter((0..self.nodes.len() - 1).map(ip));
+        let (cluster, gossip) =
+            start(&name, generation, ip(number), &seeds, GossipConfig::lan().interval).await;
         cluster.publish_record(record());
         self.nodes[number].lock().cluster = Some(cluster.clone());
         self.counters.lock().push(gossip.counters());
@@ -132,7 +135,11 @@ impl World {
             view.nodes().values().filter(|it| it.live).for_each(|it| alive[number_of(it)] = it.generation);
             for (other, starts) in self.nodes.iter().enumerate() {
                 let runs = starts.lock().generation;
-                assert!(seen_alive[other] != runs || alive[other] == runs, "{name} calls node {other} down");
+                assert!(
+                    seen_alive[other] != runs || alive[other] == runs,
+                    "{name} calls node {other} down at {:?}",
+                    self.began.elapsed()
+                );
             }
             seen_alive = alive;
             assert_eq!(*gossip.events().borrow(), None);
@@ -195,7 +202,6 @@ fn record() -> Arc<RingRecord> {
     Arc::new(RingRecord::new(1, 1, Phase::New, vec![member], table, Settings::default()).unwrap())
 }
 
-/// Nodes 0 and 1 are at the seeds.
 fn ip(number: usize) -> IpAddr {
     IpAddr::from([10, 0, (number / 250) as u8, (number % 250) as u8 + 1])
 }
