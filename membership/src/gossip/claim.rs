@@ -48,7 +48,7 @@ struct Watched {
 
 impl Claim {
     pub(super) fn new(name: &str, start: Start, has_moved: bool, silence: Duration) -> Self {
-        let probes = has_moved && !mutant::active("newcomer_wins");
+        let probes = has_moved && !mutant::newcomer_wins();
         let standing = if probes { Standing::Probing } else { Standing::Announced };
         let name = name.to_owned();
         Self { name, start, heartbeat: 0, silence, standing, watched: None, rival: None }
@@ -102,7 +102,7 @@ impl Claim {
                 self.standing = Standing::Accepted;
             }
         } else if entry.start.number >= self.start.number {
-            if is_believed || mutant::active("newcomer_wins") {
+            if is_believed || mutant::newcomer_wins() {
                 self.rival.get_or_insert(entry.start);
             }
         } else if is_believed && !is_accepted && self.is_contested_by(entry) {
@@ -129,7 +129,7 @@ impl Claim {
             _ => first,
         };
         self.watched = Some(watched);
-        if watched.rises >= RISES && now >= self.silence && !mutant::active("newcomer_wins") {
+        if watched.rises >= RISES && now >= self.silence && !mutant::newcomer_wins() {
             self.rival.get_or_insert(entry.start);
         }
     }

@@ -146,7 +146,7 @@ impl Filter {
             && own.name != self.claim.name
             && !self.roster.counts(own)
             && message.entries.iter().any(|entry| self.claim.is_contested_by(entry))
-            && !mutant::active("newcomer_wins")
+            && !mutant::newcomer_wins()
     }
 
     /// The start that counts under the name of the sender, whose entry is `own`, unless that is the sender.

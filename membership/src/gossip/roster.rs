@@ -77,7 +77,7 @@ impl Known {
     }
 
     fn yields_to(&self, start: Start, first_hand: Option<FirstHand>, lives: bool) -> bool {
-        if mutant::active("newcomer_wins") {
+        if mutant::newcomer_wins() {
             return start.number > self.start.number;
         }
         if !lives {

@@ -15,3 +15,11 @@ pub fn active(name: &str) -> bool {
 pub fn active(_name: &str) -> bool {
     false
 }
+
+/// The deliberate bug of a later start that displaces and ends a living one. Gossip and the peer handshake both stand against it.
+#[doc(hidden)]
+#[inline]
+#[must_use]
+pub fn newcomer_wins() -> bool {
+    active("newcomer_wins")
+}

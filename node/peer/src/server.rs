@@ -280,7 +280,7 @@ impl Server {
         let is_free = |view: &Arc<ClusterView>| {
             let is_known = view.members().iter().any(|it| it.node_id == *peer && it.generation >= generation);
             let lives = view.nodes().get(peer).is_some_and(|node| node.live && node.generation < generation);
-            is_known || !lives || mutant::active("newcomer_wins")
+            is_known || !lives || mutant::newcomer_wins()
         };
         let mut views = self.cluster.subscribe();
         match timeout(SUCCESSION, views.wait_for(is_free)).await {
