@@ -172,6 +172,8 @@ async fn a_node_that_dies_while_it_joins_is_given_up() {
     check(&cluster, 2, seen.cells).await;
 
     cluster.start_node(3).await;
+    // Its own record still has it join.
+    until_members_are(&cluster, &[0, 1, 2]).await;
     eventually("it is back", async || cluster.info(0).status().nodes.iter().all(|node| node.live)).await;
     join(&cluster, 3, 3).await;
     until_members_are(&cluster, &[0, 1, 2, 3]).await;

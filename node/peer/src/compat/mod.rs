@@ -77,6 +77,10 @@ mod tests {
                     | Request::SetInterest(_)
                     | Request::GetEntries(_)
                     | Request::ListChanges(_)
+                    | Request::Decommission(_)
+                    | Request::Dial(_)
+                    | Request::NoteResume(_)
+                    | Request::GetUnsaved(_)
             ) {
                 assert_eq!(from_answer(&request, to_answer(None)), Err(PeerError::UnknownCall));
             } else {
