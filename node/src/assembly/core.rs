@@ -72,8 +72,9 @@ impl Core {
             config.hint_window,
             metrics.clone(),
         ));
-        let (local, [previous_start, incarnation], unspent) =
-            local_replica(config, options, env, (hints.clone(), live.clone()), &cores)?;
+        let start = resume(config, options, env, &live)?;
+        let (previous_start, incarnation) = (start.previous, start.state.incarnation);
+        let (local, unspent) = local_replica(config, start, env, (hints.clone(), live.clone()), &cores)?;
         live.protect(&local.store);
         let cluster = local.cluster.clone();
         let identity = Identity {
@@ -227,20 +228,18 @@ fn changing_vnodes(cluster: &Cluster) -> u64 {
     (0..vnodes).filter(|vnode| view.is_changing(Vnode(*vnode))).count() as u64
 }
 
-/// This node's own copy, with what its last start has left; the numbers of that start and this one; and the snapshot.
+/// This node's own copy, with what its last start has left, and the snapshot.
 fn local_replica(
     config: &NodeConfig,
-    options: &StartOptions,
+    Start { state, store, resumed, .. }: Start,
     env: &Env,
     (hints, live): (Arc<Hints>, Arc<RuntimeConfig>),
     cores: &Cores,
-) -> Result<(Arc<LocalReplica>, [u64; 2], Option<UnspentSnapshot>), NodeError> {
-    let Start { state, previous, store, resumed } = resume(config, options, env, &live)?;
+) -> Result<(Arc<LocalReplica>, Option<UnspentSnapshot>), NodeError> {
     let (resumed, unspent) = resumed.unzip();
     let cluster = Arc::new(Cluster::new(describe(config, &state)));
     let clock = Arc::<HybridClock>::default();
     let vnodes = Arc::new(VnodeStates::in_lanes(config.vnodes, cores.lanes()));
-    let incarnation = state.incarnation;
     let mut wall_ahead_us = 0;
     if let Some(resumed) = &resumed {
         resumed.restore(&vnodes, &clock);
@@ -270,7 +269,7 @@ fn local_replica(
         hints,
     });
     resumed.iter().for_each(|resumed| resumed.restore_promises(&local));
-    Ok((local, [previous, incarnation], unspent))
+    Ok((local, unspent))
 }
 
 fn describe(config: &NodeConfig, state: &NodeState) -> NodeInfo {

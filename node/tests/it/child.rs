@@ -120,6 +120,7 @@ pub(crate) fn closed_pipe() -> PipeWriter {
 }
 
 /// A pipe that a thread keeps full until its reader is dropped.
+#[expect(clippy::disallowed_methods, reason = "the write blocks, and must not hold up the end of a runtime")]
 pub(crate) fn stalled_pipe() -> (PipeReader, PipeWriter) {
     let (reader, writer) = io::pipe().unwrap();
     let mut filler = writer.try_clone().unwrap();

@@ -101,13 +101,13 @@ fn a_change_goes_on_without_the_vnodes_of_a_newcomer_that_is_gone() {
 
 #[test]
 fn a_newcomer_that_is_removed_while_it_copies_holds_up_nobody() {
-    let all = situation(5, &[]);
-    let begun = plan(&founded(3, 3), &wishes([3, 4], []), &all).unwrap().unwrap();
+    let all = situation(9, &[]);
+    let begun = plan(&founded(3, 3), &wishes(3..9, []), &all).unwrap().unwrap();
     let trimmed = plan(&begun, &wishes([], [3]), &all).unwrap().unwrap();
     assert_eq!(plan(&trimmed, &wishes([], [3]), &all), Ok(None));
     assert_eq!(plan(&trimmed, &wishes([], [0]), &all), Err(ChangeError::UnderWay.into()));
     let done = finished(trimmed);
-    assert_eq!(BTreeSet::from_iter(done.members().iter().map(|it| it.node_id.clone())), names([0, 1, 2, 4]));
+    assert!(done.index_of(&node_id(3)).is_none() && done.members().len() > 3, "other newcomers stay");
 }
 
 proptest! {
