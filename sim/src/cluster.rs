@@ -9,15 +9,11 @@ use crate::{
     options::Options,
     skew::{Skew, SkewedClock},
     snapshot::{Agreed, Snapshot},
+    state_directory::StateDirectory,
 };
 use madsim::{net::NetSim, runtime::Handle, task::NodeId as Machine, time::TimeHandle};
 use rand::{Rng, RngExt as _, seq::SliceRandom};
-use shoal_membership::{
-    ClusterView, Env, Secrets, Seed,
-    config::GossipConfig,
-    env::{MemorySnapshot, MemoryState, StateFile},
-    hooks,
-};
+use shoal_membership::{ClusterView, Env, Secrets, Seed, config::GossipConfig, hooks};
 use shoal_node::{
     Node, NodeError, RunningNode, Sockets, StartOptions,
     config::{ListenAddresses, NodeConfig},
@@ -57,6 +53,9 @@ const POLL: Duration = Duration::from_millis(100);
 /// The hook by which the handshake of a node offers no more than the last release does.
 const OLD_PROTOCOL: &str = "speaks protocol 3";
 
+/// The hook by which a node gossips, but nobody can dial it.
+pub(crate) const UNREACHABLE: &str = "takes no connections";
+
 /// Streams that a node opens to each other node: one for small operations, one for what would hold them up.
 const STREAMS_PER_PEER: usize = 2;
 
@@ -81,6 +80,19 @@ struct Member {
     stopping: Arc<Stopping>,
     /// The `max_memory` of the next start.
     memory: Arc<AtomicU64>,
+    installed: Arc<parking_lot::Mutex<Installation>>,
+}
+
+/// What a machine starts.
+#[derive(Clone)]
+pub(crate) struct Installation {
+    pub(crate) config: NodeConfig,
+    pub(crate) start: StartOptions,
+    pub(crate) directory: Arc<StateDirectory>,
+    /// `--join`
+    pub(crate) joins: bool,
+    /// `--replace`
+    pub(crate) replaces: Option<NodeId>,
 }
 
 /// How a node is told to stop, and tells that it has, and whether its next start has all that it held.
@@ -89,6 +101,8 @@ struct Stopping {
     asked: Notify,
     done: Notify,
     left_all: AtomicBool,
+    /// Why it has ended by itself.
+    exit: parking_lot::Mutex<Option<NodeError>>,
 }
 
 /// Where a node that has started can be reached by the harness; empty while it is down.
@@ -154,6 +168,16 @@ impl Cluster {
             epoch,
             newest_record: AtomicU64::new(0),
         }
+    }
+
+    /// Has a machine start another node from now on. [`Cluster::name`] stays that of the machine.
+    pub(crate) fn install(&self, node: usize, installation: Installation) {
+        *self.members[node].installed.lock() = installation;
+    }
+
+    /// Why a node has ended by itself, if it has since the last call.
+    pub(crate) fn take_exit(&self, node: usize) -> Option<NodeError> {
+        self.members[node].stopping.exit.lock().take()
     }
 
     /// A node's machine, and the node if it runs.
@@ -483,6 +507,13 @@ impl Cluster {
     }
 }
 
+impl Installation {
+    /// With an empty disk.
+    pub(crate) fn new(config: NodeConfig, start: StartOptions) -> Self {
+        Self { config, start, directory: Arc::default(), joins: false, replaces: None }
+    }
+}
+
 impl Member {
     /// Makes a machine that starts the node now, and again whenever it is restarted.
     fn create(
@@ -512,14 +543,12 @@ impl Member {
             leapt_us: AtomicU64::new(0),
         });
         let memory = Arc::new(AtomicU64::new(config.max_memory));
+        let installed = Arc::new(Installation::new(config, start).into());
         let boot = Arc::new(Boot {
             memory: memory.clone(),
-            config,
-            start,
+            installed: Arc::clone(&installed),
             clock: clock.clone(),
             seed: Seed(options.seed).derive(name.as_str()),
-            state: Arc::new(MemoryState::default()),
-            snapshot: Arc::new(MemorySnapshot::default()),
             stopping: stopping.clone(),
             boots: AtomicU64::new(0),
             begins_old: options.old_nodes.contains(&node),
@@ -528,7 +557,7 @@ impl Member {
         let handle = Handle::current();
         let machine = handle.create_node().name(name.as_str()).ip(ip);
         let machine = machine.init(move || boot.clone().run()).build();
-        Self { machine: machine.id(), name, clock, running, stopping, memory }
+        Self { machine: machine.id(), name, clock, running, stopping, memory, installed }
     }
 
     fn running(&self) -> Option<Arc<RunningNode>> {
@@ -542,12 +571,9 @@ impl Member {
 
 /// What a machine needs to start its node, and what it keeps when the node dies.
 struct Boot {
-    config: NodeConfig,
-    start: StartOptions,
+    installed: Arc<parking_lot::Mutex<Installation>>,
     clock: Arc<SkewedClock>,
     seed: Seed,
-    state: Arc<dyn StateFile>,
-    snapshot: Arc<MemorySnapshot>,
     stopping: Arc<Stopping>,
     /// The `max_memory` of the next start.
     memory: Arc<AtomicU64>,
@@ -562,20 +588,34 @@ impl Boot {
         // A node that starts again draws new randomness, as it would in production.
         let boot = self.boots.fetch_add(1, Ordering::Relaxed);
         let seed = self.seed.derive(&format!("boot {boot}"));
+        let Installation { config, start, directory, joins, replaces } = self.installed.lock().clone();
+        let name = config.node_id.clone();
         if self.begins_old && boot.is_multiple_of(2) {
-            hooks::arm(OLD_PROTOCOL, self.config.node_id.as_str(), hooks::Quirk::Percent(100));
+            hooks::arm(OLD_PROTOCOL, name.as_str(), hooks::Quirk::Percent(100));
         } else {
-            hooks::disarm(OLD_PROTOCOL, self.config.node_id.as_str());
+            hooks::disarm(OLD_PROTOCOL, name.as_str());
         }
-        let (state, snapshot) = (self.state.clone(), Some(self.snapshot.clone() as _));
-        let env = Env { clock: self.clock.clone(), seed, state, snapshot };
-        match self.start(env).await {
+        let snapshot = Some(directory.snapshot.clone() as _);
+        let env = Env { clock: self.clock.clone(), seed, state: directory, snapshot };
+        let ending = match self.start(config, start, env).await {
             Ok(node) => {
-                *self.running.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(node));
-                self.stopping.asked.notified().await;
-                self.stop().await;
+                if joins {
+                    let (info, coordinator) = (node.info(), node.coordinator());
+                    tokio::spawn(async move {
+                        until(Duration::from_secs(600), || info.is_ready()).await;
+                        coordinator.operations().members.join(replaces.as_ref()).await;
+                    });
+                }
+                self.serve(Arc::new(node)).await
             }
-            Err(error) => tracing::error!(node = %self.config.node_id, %error, "node did not start"),
+            Err(error) => Err(error),
+        };
+        match ending {
+            Ok(()) => self.stopping.done.notify_one(),
+            Err(error) => {
+                tracing::error!(node = %name, %error, "node exits");
+                *self.stopping.exit.lock() = Some(error);
+            }
         }
         // The machine ends when this returns.
         pending::<()>().await;
@@ -583,6 +623,19 @@ impl Boot {
 }
 
 impl Boot {
+    /// Runs a node until it is told to stop or cannot go on, as `shoal serve` does.
+    async fn serve(&self, node: Arc<RunningNode>) -> Result<(), NodeError> {
+        *self.running.lock().unwrap_or_else(PoisonError::into_inner) = Some(node.clone());
+        let ending = tokio::select! {
+            biased;
+            () = self.stopping.asked.notified() => Ok(()),
+            error = node.wait_fatal() => Err(error),
+        };
+        drop(node);
+        self.stop().await;
+        ending
+    }
+
     async fn stop(&self) {
         let running = self.running.lock().unwrap_or_else(PoisonError::into_inner).take();
         let Some(mut running) = running else { return };
@@ -595,13 +648,17 @@ impl Boot {
             sleep(Duration::from_millis(1)).await;
         };
         self.stopping.left_all.store(node.shutdown().await.leave_memory(), Ordering::Relaxed);
-        self.stopping.done.notify_one();
     }
 
-    async fn start(&self, env: Env) -> Result<RunningNode, NodeError> {
-        let sockets = Sockets::bind(&self.config.listen).await?;
-        let config = NodeConfig { max_memory: self.memory.load(Ordering::Relaxed), ..self.config.clone() };
-        Node::start_with(self.start.clone(), config, env, sockets).await
+    async fn start(
+        &self,
+        config: NodeConfig,
+        start: StartOptions,
+        env: Env,
+    ) -> Result<RunningNode, NodeError> {
+        let sockets = Sockets::bind(&config.listen).await?;
+        let config = NodeConfig { max_memory: self.memory.load(Ordering::Relaxed), ..config };
+        Node::start_with(start, config, env, sockets).await
     }
 }
 
@@ -620,7 +677,8 @@ pub(crate) fn set_weather(weather: Weather) {
     });
 }
 
-fn node_config(node: usize, options: &Options) -> NodeConfig {
+/// The configuration of a first member on this machine.
+pub(crate) fn node_config(node: usize, options: &Options) -> NodeConfig {
     let listen = ListenAddresses {
         resp: address(node, RESP_PORT),
         http: address(node, HTTP_PORT),
@@ -657,6 +715,11 @@ pub(crate) async fn until(limit: Duration, holds: impl Fn() -> bool) -> bool {
         }
     };
     timeout(limit, come).await.is_ok()
+}
+
+/// Where the node on this machine gossips.
+pub(crate) fn gossip_address(node: usize) -> SocketAddr {
+    address(node, GOSSIP_PORT)
 }
 
 fn address(node: usize, port: u16) -> SocketAddr {

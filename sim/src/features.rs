@@ -30,10 +30,12 @@ pub enum Workload {
     Full,
     /// The same, while machines come and go.
     Fleet,
+    /// [Trouble with members](crate::churn), their disks and their gossip.
+    Churn,
 }
 
 /// Each workload with its name and its numbers. The last that holds a number counts.
-const WORKLOADS: [(Workload, &str, Range<u64>); 8] = [
+const WORKLOADS: [(Workload, &str, Range<u64>); 9] = [
     (Workload::Plain, "plain", 0..FIRST_ATOMIC_SEED),
     (Workload::Hot, "hot", HOT_SEEDS),
     (Workload::Atomic, "atomic", FIRST_ATOMIC_SEED..u64::MAX),
@@ -42,6 +44,7 @@ const WORKLOADS: [(Workload, &str, Range<u64>); 8] = [
     (Workload::Regions, "regions", REGION_SEEDS),
     (Workload::Full, "full", FULL_SEEDS),
     (Workload::Fleet, "fleet", FLEET_SEEDS),
+    (Workload::Churn, "churn", 60_000_000..70_000_000),
 ];
 
 /// What a run has, whatever its seed.

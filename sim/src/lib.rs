@@ -19,6 +19,7 @@
 //! - `workload` and `nemesis` drive them through a [`SimCluster`]; `run` strings the phases together.
 //! - [`history`] and [`snapshot`] are the evidence, [`invariants`] judge it, [`report`] and [`timeline`] tell.
 //! - [`regions`] runs several clusters, with steps and promises of its own. [`full`] does so for nodes that are full.
+//! - [`churn`] troubles the membership of a cluster, and judges its progress and the honesty of its checks.
 //! - [`queues`] is an application like any other, with consumer groups, blocked clients and subscribers.
 //! - [`watermark`] and [`handover`] are apart from all that: models of one rule each, in the package `shoal-models`.
 //! - `runner` (plain builds) compiles the simulation and runs one process per seed.
@@ -82,6 +83,7 @@
 
 pub mod atomic;
 pub mod calls;
+pub mod churn;
 pub mod content;
 pub mod evidence;
 pub mod fault;
@@ -120,6 +122,8 @@ mod journal;
 mod nemesis;
 #[cfg(madsim)]
 mod run;
+#[cfg(madsim)]
+mod state_directory;
 #[cfg(madsim)]
 mod watch;
 #[cfg(madsim)]

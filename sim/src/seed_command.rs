@@ -4,7 +4,7 @@
 
 use anyhow::{Context, bail};
 use shoal_sim::{
-    ending,
+    churn, ending,
     features::{Features, Workload},
     full,
     options::{Cut, Options, Profile},
@@ -47,8 +47,9 @@ fn run(words: impl Iterator<Item = String>) -> anyhow::Result<ExitCode> {
     if script.is_none() && workload == Workload::Queues {
         return Ok(queues::run(&cut.of(Options::draw(seed, profile)), page.as_deref(), &replay));
     }
-    if script.is_none() && matches!(workload, Workload::Full | Workload::Fleet) {
-        let mut outcome = full::run(Options::draw(seed, profile), log_to_stderr);
+    if script.is_none() && matches!(workload, Workload::Full | Workload::Fleet | Workload::Churn) {
+        let run = if workload == Workload::Churn { churn::run } else { full::run };
+        let mut outcome = run(Options::draw(seed, profile), log_to_stderr);
         outcome.report.mutant = active;
         return Ok(ending::tell(&outcome, None, &replay));
     }

@@ -288,7 +288,7 @@ fn padded(number: u64, bytes: usize) -> String {
     format!("{number}{}", ".".repeat(bytes))
 }
 
-fn answer(output: &Result<Output, Failure>) -> Answer {
+pub(crate) fn answer(output: &Result<Output, Failure>) -> Answer {
     match output {
         Err(Failure { maybe: true, .. }) => Answer::InDoubt,
         Err(_) => Answer::Refused,

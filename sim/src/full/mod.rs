@@ -30,11 +30,11 @@
 //! borrows room, and reads never use up the 1 MiB beyond the reserve.
 
 #[cfg(madsim)]
-mod clients;
+pub(crate) mod clients;
 #[cfg(madsim)]
-mod plan;
+pub(crate) mod plan;
 #[cfg(any(madsim, test))]
-mod promises;
+pub(crate) mod promises;
 #[cfg(madsim)]
 mod world;
 

@@ -277,6 +277,6 @@ fn tombstones(rng: &mut StdRng) -> Step {
     Step::Work(pick(rng, &[Work::Purge(percent), Work::Churn(percent)]))
 }
 
-pub(super) fn pick<T: Copy>(rng: &mut StdRng, among: &[T]) -> T {
+pub(crate) fn pick<T: Copy>(rng: &mut StdRng, among: &[T]) -> T {
     *among.choose(rng).expect("there is a choice")
 }

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A call on a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Call {
+pub(crate) enum Call {
     Read,
     Set(u64),
     /// Sets it if it exists.
@@ -24,7 +24,7 @@ pub(super) enum Call {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Answer {
+pub(crate) enum Answer {
     /// The call has succeeded, and shows these elements.
     Done(Vec<u64>),
     /// It has succeeded, and found nothing.
@@ -43,11 +43,11 @@ enum State {
 }
 
 /// The promise that was broken, and the element.
-pub(super) type Broken = (&'static str, u64);
+pub(crate) type Broken = (&'static str, u64);
 
 /// What a key may hold.
 #[derive(Debug, Default)]
-pub(super) struct Expected {
+pub(crate) struct Expected {
     is_spared: bool,
     /// Any other may not be seen.
     elements: BTreeMap<u64, State>,
@@ -58,16 +58,16 @@ pub(super) struct Expected {
 }
 
 impl Expected {
-    pub(super) fn new(is_spared: bool) -> Self {
+    pub(crate) fn new(is_spared: bool) -> Self {
         Self { is_spared, ..Self::default() }
     }
 
     /// The elements that were acknowledged or seen, and not removed.
-    pub(super) fn stored(&self) -> Vec<u64> {
+    pub(crate) fn stored(&self) -> Vec<u64> {
         self.elements.iter().filter(|(_, state)| **state != State::Pending).map(|(it, _)| *it).collect()
     }
 
-    pub(super) fn judge(&mut self, call: Call, answer: &Answer) -> Result<(), Broken> {
+    pub(crate) fn judge(&mut self, call: Call, answer: &Answer) -> Result<(), Broken> {
         if let Call::Set(value) | Call::Replace(value) = call {
             self.values.insert(value);
         }

@@ -7,7 +7,7 @@ use super::{
     plan::{Outage, Plan, Step, Work},
 };
 use crate::{
-    cluster::{Cluster, set_weather, until},
+    cluster::{Cluster, UNREACHABLE, set_weather, until},
     fault::{self, How, Quirk::SlowOwner, Weather},
     invariants::{Violation, availability::Share},
     journal::Journal,
@@ -48,7 +48,6 @@ const CHANGES: usize = 6;
 const SPREAD: Duration = Duration::from_secs(3);
 /// The share of all calls that must be answered.
 const ANSWERED_FLOOR: f64 = 0.7;
-const UNREACHABLE: &str = "takes no connections";
 
 struct World {
     plan: Arc<Plan>,

@@ -92,7 +92,7 @@ pub(super) enum Subcommands {
 /// What runs have, whatever their seeds.
 #[derive(Args)]
 struct FeatureFlags {
-    /// What clients do: plain, hot, atomic, transfers, queues, regions, full or fleet.
+    /// What clients do: plain, hot, atomic, transfers, queues, regions, full, fleet or churn.
     #[arg(long, default_value_t)]
     workload: Workload,
     /// Give nodes little memory, and disks that fail; with plain, atomic or transfers.
