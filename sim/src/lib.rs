@@ -73,7 +73,7 @@
 //! - **A fault**: see `sim/src/fault/mod.rs`.
 //! - **An invariant**: see `sim/src/invariants/mod.rs`.
 //! - **A situation**: `sometimes("name")` where it occurs, and the name in `SITUATIONS`.
-//! - **A mutant**, a deliberate bug: `mutant::active("name")` for the wrong branch, the name in `sim/src/runner/mutants.rs`,
+//! - **A mutant**, a deliberate bug: `mutant::active("name")` for the wrong branch, the name in `LATER` of `sim/src/runner/mutants.rs`,
 //!   and a script in `sim/src/scripts.rs` that breaks a promise with the bug, whatever the seed, and none without.
 //! - **A regression**: a property test if possible. Otherwise pin the seed in `sim/tests/simulation.rs` with the reason, while
 //!   it still meets the situation.

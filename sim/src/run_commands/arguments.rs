@@ -3,7 +3,7 @@ use shoal_sim::{
     fault::FaultKind,
     features::{Features, Workload},
     options::{Cut, Profile},
-    runner::{Plan, Seed, mutant_names},
+    runner::{Plan, Seed, all_mutants},
     scripts,
 };
 use std::{ops::RangeInclusive, path::PathBuf};
@@ -87,6 +87,10 @@ pub(super) enum Subcommands {
         #[arg(long, value_delimiter = ',', value_parser = mutant_names())]
         only: Vec<String>,
     },
+}
+
+fn mutant_names() -> Vec<&'static str> {
+    all_mutants().map(|mutant| mutant.name).collect()
 }
 
 /// What runs have, whatever their seeds.

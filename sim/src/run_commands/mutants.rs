@@ -4,14 +4,14 @@ use super::bar;
 use comfy_table::{Table, presets::UTF8_BORDERS_ONLY};
 use shoal_sim::{
     options::Profile,
-    runner::{self, Catch, MUTANTS, Mutant, Simulation, Trial},
+    runner::{self, Catch, Mutant, Simulation, Trial},
     scripts::{self, Script},
 };
 use std::ops::RangeInclusive;
 
 /// Returns whether each was caught.
 pub(super) fn catch_all(simulation: &Simulation, jobs: usize, profile: Profile, only: &[String]) -> bool {
-    let mut mutants = MUTANTS.to_vec();
+    let mut mutants = Vec::from_iter(runner::all_mutants());
     mutants.retain(|mutant| only.is_empty() || only.iter().any(|chosen| chosen == mutant.name));
     let bar = bar(mutants.len(), "mutants");
     let caught = runner::catch_all(simulation, profile, &mutants, jobs, |mutant, caught| {

@@ -11,7 +11,7 @@ mod totals;
 
 pub use batch::{Batch, Mismatch, Plan};
 pub use build::{Simulation, build, cargo};
-pub use mutants::{Catch, MUTANTS, Mutant, Trial, catch_all, mutant_names, try_scripts};
+pub use mutants::{Catch, MUTANTS, Mutant, Trial, all_mutants, catch_all, mutant_names, try_scripts};
 pub use process::{Failure, Seed};
 pub use scenario::scenario_main;
 pub use shrink::shrink;

@@ -32,7 +32,7 @@ impl Mutant {
     }
 }
 
-/// All of them, by the rule that each breaks.
+/// Those of 0.1.2, by the rule that each breaks. Programs rely on the length of this array: see [`all_mutants`].
 pub const MUTANTS: [Mutant; 131] = [
     // A quorum is more than half of the owners, asked under the same generations.
     mutant("write_to_one"),
@@ -200,6 +200,26 @@ pub const MUTANTS: [Mutant; 131] = [
     in_a_fleet("cut_off_under_lease", 5),
 ];
 
+/// Those that were added since.
+const LATER: &[Mutant] = &[
+    // Only a person gives up acknowledged data.
+    under_churn("cut_off_unasked", 1),
+    // Every change ends, and the record follows the settings of the nodes.
+    under_churn("await_dead_old_owners", 1),
+    under_churn("join_only_once", 1),
+    under_churn("late_founder_keeps_no_zone", 1),
+    under_churn("fetch_only_from_members", 1),
+    // A newcomer ends no living node, and brings nothing back.
+    under_churn("newcomer_wins", 1),
+    under_churn("hear_other_clusters", 1),
+    under_churn("trust_old_snapshot", 1),
+    // Gossip needs no IP fragments.
+    under_churn("gossip_in_one_datagram", 1),
+    // A check tells what a request would meet.
+    under_churn("count_undialled_owners", 1),
+    under_churn("check_one_owner_set", 1),
+];
+
 /// Within how many seeds each must be caught that gets away with its script.
 const SEEDS: u64 = 200;
 
@@ -221,7 +241,17 @@ const fn in_a_fleet(name: &'static str, seed: u64) -> Mutant {
     Mutant { name, seed: Workload::Fleet.run(seed) }
 }
 
-/// What all of them are called.
+/// A mutant that drawn runs of [churn](crate::churn) catch, most likely that of `seed`.
+const fn under_churn(name: &'static str, seed: u64) -> Mutant {
+    Mutant { name, seed: Workload::Churn.run(seed) }
+}
+
+/// Every deliberate bug.
+pub fn all_mutants() -> impl Iterator<Item = Mutant> {
+    MUTANTS.into_iter().chain(LATER.iter().copied())
+}
+
+/// What those of [`MUTANTS`] are called.
 #[must_use]
 pub fn mutant_names() -> [&'static str; MUTANTS.len()] {
     MUTANTS.map(|mutant| mutant.name)
@@ -355,9 +385,9 @@ mod tests {
     fn every_mutant_has_one_script_or_a_seed_of_a_workload() {
         let mut caught: Vec<&str> = scripts::all().flat_map(|script| script.catches).copied().collect();
         caught.extend(
-            MUTANTS.iter().filter(|it| !Features::of(it.seed).0.workload.is_plain()).map(|it| it.name),
+            all_mutants().filter(|it| !Features::of(it.seed).0.workload.is_plain()).map(|it| it.name),
         );
-        let mut names = mutant_names();
+        let mut names = Vec::from_iter(all_mutants().map(|it| it.name));
         caught.sort_unstable();
         names.sort_unstable();
         assert_eq!(caught, names);
