@@ -598,16 +598,7 @@ impl Boot {
         let snapshot = Some(directory.snapshot.clone() as _);
         let env = Env { clock: self.clock.clone(), seed, state: directory, snapshot };
         let ending = match self.start(config, start, env).await {
-            Ok(node) => {
-                if joins {
-                    let (info, coordinator) = (node.info(), node.coordinator());
-                    tokio::spawn(async move {
-                        until(Duration::from_secs(600), || info.is_ready()).await;
-                        coordinator.operations().members.join(replaces.as_ref()).await;
-                    });
-                }
-                self.serve(Arc::new(node)).await
-            }
+            Ok(node) => self.serve(Arc::new(node), joins, replaces).await,
             Err(error) => Err(error),
         };
         match ending {
@@ -624,12 +615,24 @@ impl Boot {
 
 impl Boot {
     /// Runs a node until it is told to stop or cannot go on, as `shoal serve` does.
-    async fn serve(&self, node: Arc<RunningNode>) -> Result<(), NodeError> {
+    async fn serve(
+        &self,
+        node: Arc<RunningNode>,
+        joins: bool,
+        replaces: Option<NodeId>,
+    ) -> Result<(), NodeError> {
         *self.running.lock().unwrap_or_else(PoisonError::into_inner) = Some(node.clone());
+        let stay = async {
+            if joins {
+                node.coordinator().operations().members.stay(replaces.as_ref()).await;
+            }
+            pending().await
+        };
         let ending = tokio::select! {
             biased;
             () = self.stopping.asked.notified() => Ok(()),
             error = node.wait_fatal() => Err(error),
+            never = Box::pin(stay) => never,
         };
         drop(node);
         self.stop().await;

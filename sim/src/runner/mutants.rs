@@ -207,6 +207,7 @@ const LATER: &[Mutant] = &[
     // Every change ends, and the record follows the settings of the nodes.
     under_churn("await_dead_old_owners", 1),
     under_churn("join_only_once", 1),
+    under_churn("replace_at_every_start", 1),
     under_churn("late_founder_keeps_no_zone", 1),
     under_churn("fetch_only_from_members", 1),
     // A newcomer ends no living node, and brings nothing back.

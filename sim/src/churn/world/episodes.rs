@@ -13,7 +13,7 @@ use crate::{
 };
 use futures::future::select_all;
 use rand::{RngExt as _, rngs::StdRng, seq::SliceRandom as _};
-use shoal_proto::types::Phase;
+use shoal_proto::types::{NodeId, Phase};
 use std::{ops::Range, sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};
 
@@ -91,7 +91,7 @@ impl<'a> Stage<'a> {
                 None => {}
             }
             if index < count {
-                joiners.push(self.arrive(replaced.copied()));
+                joiners.push(self.arrive(replaced.map(|it| world.tenant(*it).id())));
             }
         }
         let victims = self.victims(&stayers, &leavers, &joiners);
@@ -191,19 +191,28 @@ impl<'a> Stage<'a> {
     }
 
     async fn deaths(&mut self) {
-        let members = self.members();
-        let dead = &members[..(members.len() - 1) / 2];
-        let ids = self.world.ids(dead);
-        for machine in dead {
-            self.world.crash(*machine);
+        let (world, members, mut dead) = (self.world, self.members(), Vec::new());
+        for machine in &members[..(members.len() - 1) / 2] {
+            dead.extend(world.crash(*machine).map(|tenant| (*machine, tenant)));
             self.wait(0..2_000).await;
         }
         self.meanwhile(0..8_000).await;
-        for id in ids {
-            if members.len() - dead.len() < COPIES || self.rng.random() {
-                let (machine, replaces) = (self.machine(), self.rng.random::<bool>().then_some(id));
-                self.world.start(machine, self.world.gateway(machine).joining(replaces));
+        let (are_too_few, mut successor) = (members.len() - dead.len() < COPIES, None);
+        for (machine, tenant) in dead {
+            if are_too_few || self.rng.random() {
+                let replaces = self.rng.random::<bool>();
+                successor = Some((self.arrive(replaces.then(|| tenant.id())), machine, tenant));
             }
+        }
+        // One is repaired after all, and then its successor restarts with the same flags.
+        let Some((successor, machine, repaired)) = successor.filter(|_| self.rng.random()) else { return };
+        self.settle().await;
+        world.start(machine, repaired.joining(None));
+        self.settle().await;
+        if let Some(tenant) = self.stop_if_safe(successor, PATIENCE).await {
+            world.start(successor, tenant);
+            // A node that wishes for a change waits for the wishes of others.
+            sleep(DETECTION).await;
         }
     }
 
@@ -357,9 +366,9 @@ impl<'a> Stage<'a> {
         self.unused.next().expect("there are machines for any two episodes")
     }
 
-    /// Starts a node with `--join`, or with `--replace` for the node on that machine.
-    fn arrive(&mut self, replaces: Option<usize>) -> usize {
-        let (machine, replaces) = (self.machine(), replaces.map(|it| self.world.tenant(it).id()));
+    /// Starts a node with `--join`, or with `--replace`.
+    fn arrive(&mut self, replaces: Option<NodeId>) -> usize {
+        let machine = self.machine();
         self.world.start(machine, self.world.gateway(machine).joining(replaces));
         machine
     }

@@ -74,7 +74,7 @@ impl World {
             dead_node_grace: plan.grace,
             ..node_config(machine, &plan.options)
         };
-        let start = StartOptions::default();
+        let start = StartOptions::default().accept_loss(plan.accept_loss);
         let installation = Installation::new(config, start);
         Tenant { installation, role: Role::Any, is_stranger: false, is_suspect: false, is_frozen: false }
     }
