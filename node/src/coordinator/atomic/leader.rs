@@ -12,13 +12,13 @@ use super::{
     vnode_of,
 };
 use crate::{
-    coordinator::Hints,
+    coordinator::{CoordinatorError, Hints},
     limits,
     metrics::Metrics,
     pubsub::Bus,
     quota::Quotas,
     region::Regions,
-    replica::{Forwarded, Leads, Loads, Replicas},
+    replica::{Done, Forwarded, Leads, Loads, Replicas},
 };
 use crossbeam_utils::CachePadded;
 use parking_lot::{Mutex, MutexGuard};
@@ -107,14 +107,21 @@ impl TimeLimit for Allowance {
 
 impl Leads for Leader {
     fn lead(&self, Forwarded { program, number, origin, deadline, done }: Forwarded) {
+        let decline = |done: Done| {
+            done.call(Ok(ReplicaAnswer::Decision(Decision::Failed {
+                why: Setback::Unavailable,
+                maybe: false,
+            })))
+        };
         let vnode = match vnode_of(&self.replicas.local.cluster.glance(), &program) {
             Ok(vnode) => vnode,
+            // This node's lease has lapsed. The next owner may have one.
+            Err(CoordinatorError::Unavailable { .. }) => return decline(done),
             Err(error) => return done.call(Ok(ReplicaAnswer::Refused(Refusal::Invalid(error.to_string())))),
         };
         if self.replicas.lags(vnode) {
             // Its rounds would wait for the transfer, and outbid those of the next owner.
-            let why = Setback::Unavailable;
-            return done.call(Ok(ReplicaAnswer::Decision(Decision::Failed { why, maybe: false })));
+            return decline(done);
         }
         let bytes = program.bytes().max(limits::ATOMIC_QUEUE_BYTES / limits::ATOMIC_QUEUE);
         let operation = Operation { program: Call::new(program), number };
