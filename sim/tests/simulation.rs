@@ -2,7 +2,7 @@
 #![cfg(not(madsim))]
 
 use shoal_sim::{
-    features::Workload::{self, Atomic, Fleet, Full, Hot, Plain, Queues, Regions, Transfers},
+    features::Workload::{self, Atomic, Churn, Fleet, Full, Hot, Plain, Queues, Regions, Transfers},
     options::Profile,
     runner::{Batch, Plan, build, cargo, try_scripts},
     scripts,
@@ -25,6 +25,7 @@ const FLASH_RUNS: u64 = 5;
 const FULL_RUNS: u64 = 24;
 /// Runs of a fleet, after the large one.
 const FLEET_RUNS: u64 = 6;
+const CHURN_RUNS: u64 = 20;
 const QUEUE_RUNS: u64 = 6;
 /// A change to the code changes what seeds meet. What none of them met is looked for in those up to this one, so many at a time.
 const SEEDS_MAX: u64 = 500;
@@ -50,6 +51,7 @@ fn clusters_keep_their_promises_under_faults() {
         (Queues, 1..1 + QUEUE_RUNS),
         (Full, 0..FULL_RUNS),
         (Fleet, 1..1 + FLEET_RUNS),
+        (Churn, 1..1 + CHURN_RUNS),
     ] {
         batch.merge(plan.run_these(runs(workload, seeds), &simulation, || {}));
     }
@@ -77,7 +79,9 @@ fn clusters_keep_their_promises_under_faults() {
         assert_eq!(batch.never_met(), [""; 0], "situations that no seed has met");
     }
     assert!(batch.totals().superseded.part > 0, "no writer was told of a larger version");
-    for report in batch.reports.iter().filter(|it| ![Full, Fleet, Queues].contains(&it.options.workload())) {
+    for report in
+        batch.reports.iter().filter(|it| ![Full, Fleet, Churn, Queues].contains(&it.options.workload()))
+    {
         let (seed, operations) = (report.options.seed, report.operations);
         assert!((3..=7).contains(&report.options.nodes), "seed {seed}");
         assert!(report.options.faults.len() >= FAULTS, "seed {seed}");

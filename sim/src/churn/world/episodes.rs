@@ -79,7 +79,7 @@ impl<'a> Stage<'a> {
     async fn change(&mut self) {
         let (world, mut stayers) = (self.world, self.members());
         let leavers =
-            stayers.split_off(stayers.len() - pick(&mut self.rng, &[0, 1, 2, 2]).min(stayers.len() - 2));
+            stayers.split_off(stayers.len() - pick(&mut self.rng, &[0, 1, 2, 2, 2]).min(stayers.len() - 2));
         let least = COPIES.saturating_sub(stayers.len()).max(usize::from(leavers.is_empty()));
         let count = least.max(pick(&mut self.rng, &[0, 0, 1, 2]));
         let mut joiners = Vec::new();
@@ -121,9 +121,9 @@ impl<'a> Stage<'a> {
     fn victims(&mut self, stayers: &[usize], leavers: &[usize], joiners: &[usize]) -> Vec<usize> {
         let mut all = [stayers, leavers, joiners].concat();
         all.shuffle(&mut self.rng);
-        let first = pick(&mut self.rng, &[leavers, leavers, joiners, &[], &[]]);
+        let first = pick(&mut self.rng, &[leavers, leavers, leavers, joiners, &[], &[]]);
         all.sort_by_key(|machine| !first.contains(machine));
-        let (mut victims, most) = (Vec::new(), pick(&mut self.rng, &[1, 2, 2]));
+        let (mut victims, most) = (Vec::new(), pick(&mut self.rng, &[1, 2, 2, 2]));
         for machine in all {
             victims.push(machine);
             let left = |nodes: &[usize]| nodes.iter().filter(|it| !victims.contains(it)).count();
@@ -148,7 +148,7 @@ impl<'a> Stage<'a> {
         }));
         _ = timeout(PATIENCE, select_all(reached)).await;
         self.world.journal.trace(&format!("step: phase {}", phase.number()));
-        let longest = pick(&mut self.rng, &[0, 0, 5, 30, 300]);
+        let longest = pick(&mut self.rng, &[0, 0, 0, 5, 30, 300]);
         if longest > 0 {
             self.wait(0..longest).await;
         }
@@ -200,12 +200,14 @@ impl<'a> Stage<'a> {
         let (are_too_few, mut successor) = (members.len() - dead.len() < COPIES, None);
         for (machine, tenant) in dead {
             if are_too_few || self.rng.random() {
-                let replaces = self.rng.random::<bool>();
+                let replaces = self.rng.random_ratio(2, 3);
                 successor = Some((self.arrive(replaces.then(|| tenant.id())), machine, tenant));
             }
         }
         // One is repaired after all, and then its successor restarts with the same flags.
-        let Some((successor, machine, repaired)) = successor.filter(|_| self.rng.random()) else { return };
+        let Some((successor, machine, repaired)) = successor.filter(|_| self.rng.random_ratio(2, 3)) else {
+            return;
+        };
         self.settle().await;
         world.start(machine, repaired.joining(None));
         self.settle().await;

@@ -37,6 +37,8 @@ impl World {
             sleep(LOOK).await;
         }
         self.journal.trace(&"step: settled");
+        // Nodes that have just left are no part of what follows.
+        self.supervise();
         self.tenants.lock().values_mut().for_each(|tenant| tenant.is_suspect = false);
     }
 
