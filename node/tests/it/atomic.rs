@@ -141,3 +141,13 @@ async fn a_numbered_operation_happens_once_while_each_node_dies_and_returns_empt
     );
     assert_eq!(cluster.counted(2, "n", Consistency::One).await, Some(6));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_next_owner_leads_when_the_first_has_no_lease() {
+    let cluster = TestCluster::start(3).await;
+    let view = cluster.node(0).local().cluster.view();
+    let first = &view.member(view.owners(view.vnode_of(b"hits").unwrap())[0]).node_id;
+    let leader = cluster.nodes.iter().position(|node| node.config.node_id == *first).unwrap();
+    cluster.node(leader).local().cluster.set_lease(Some(tokio::time::Instant::now()));
+    assert_eq!(cluster.count((leader + 1) % 3, "hits").await, 1);
+}

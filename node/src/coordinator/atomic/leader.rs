@@ -115,8 +115,8 @@ impl Leads for Leader {
         };
         let vnode = match vnode_of(&self.replicas.local.cluster.glance(), &program) {
             Ok(vnode) => vnode,
-            // This node's lease has lapsed. The next owner may have one.
-            Err(CoordinatorError::Unavailable { .. }) => return decline(done),
+            // This node lacks a lease or a ring record, which the next owner may have.
+            Err(CoordinatorError::Unavailable { .. } | CoordinatorError::NotReady) => return decline(done),
             Err(error) => return done.call(Ok(ReplicaAnswer::Refused(Refusal::Invalid(error.to_string())))),
         };
         if self.replicas.lags(vnode) {
