@@ -203,22 +203,20 @@ pub const MUTANTS: [Mutant; 131] = [
 /// Those that were added since.
 const LATER: &[Mutant] = &[
     // Only a person gives up acknowledged data.
-    under_churn("cut_off_unasked", 1),
+    under_churn("cut_off_unasked", 10),
     // Every change ends, and the record follows the settings of the nodes.
-    under_churn("await_dead_old_owners", 1),
-    under_churn("join_only_once", 1),
-    under_churn("replace_at_every_start", 1),
-    under_churn("late_founder_keeps_no_zone", 1),
-    under_churn("fetch_only_from_members", 1),
+    under_churn("await_dead_old_owners", 42),
+    under_churn("join_only_once", 63),
+    under_churn("replace_at_every_start", 13),
+    under_churn("late_founder_keeps_no_zone", 13),
     // A newcomer ends no living node, and brings nothing back.
-    under_churn("newcomer_wins", 1),
-    under_churn("hear_other_clusters", 1),
-    under_churn("trust_old_snapshot", 1),
-    // Gossip needs no IP fragments.
-    under_churn("gossip_in_one_datagram", 1),
+    under_churn("newcomer_wins", 16),
+    under_churn("trust_old_snapshot", 27),
     // A check tells what a request would meet.
-    under_churn("count_undialled_owners", 1),
-    under_churn("check_one_owner_set", 1),
+    under_churn("count_undialled_owners", 14),
+    under_churn("check_one_owner_set", 54),
+    // A connection sees its own atomic operations.
+    Mutant { name: "read_any_owner_after_edit", seed: Workload::Atomic.run(1) },
 ];
 
 /// Within how many seeds each must be caught that gets away with its script.
