@@ -1,6 +1,6 @@
 //! Pure: which members count as slow. Each gossips whom it finds slow, so that all nodes, the slow one too, choose the same leaders.
 //!
-//! The same list tells whom a node cannot dial. Those names are hashed with another seed, so older releases ignore them.
+//! A node's complaints also tell whom it cannot dial. Those names are hashed with another seed, so older releases ignore them.
 
 use crate::view::MemberView;
 use shoal_proto::types::NodeId;

@@ -519,7 +519,7 @@ impl Cluster {
         });
     }
 
-    /// Has this node count as [isolated](ClusterView::is_isolated) from `end` on; `None` if it needs no lease.
+    /// Sets when this node begins to count as [isolated](ClusterView::is_isolated); `None` if it needs no lease.
     #[doc(hidden)]
     pub fn set_lease(&self, end: Option<Instant>) {
         self.change(|facts| std::mem::replace(&mut facts.lease_end, end) != end);

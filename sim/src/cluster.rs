@@ -170,7 +170,7 @@ impl Cluster {
         }
     }
 
-    /// Has a machine start another node from now on. [`Cluster::name`] stays that of the machine.
+    /// Replaces the node that a machine starts. [`Cluster::name`] stays that of the machine.
     pub(crate) fn install(&self, node: usize, installation: Installation) {
         *self.members[node].installed.lock() = installation;
     }

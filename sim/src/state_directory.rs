@@ -27,7 +27,7 @@ impl StateDirectory {
         image.into()
     }
 
-    /// Has the next start begin empty.
+    /// Makes the next start begin empty.
     pub(crate) fn remove_snapshot(&self) {
         self.snapshot.remove().expect(NEVER_FAILS);
     }

@@ -140,7 +140,7 @@ fn take_back(
 }
 
 impl UnspentSnapshot {
-    /// Has the next start count on from `incarnation`, as the state that is saved on a drop would undo that.
+    /// Makes the next start count on from `incarnation`, as the state that is saved on a drop would undo that.
     pub(super) fn skip_starts(&mut self, incarnation: u64) {
         self.state.iter_mut().for_each(|state| state.incarnation = state.incarnation.max(incarnation));
     }

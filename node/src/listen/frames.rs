@@ -55,7 +55,7 @@ async fn read_preface(socket: &mut (impl AsyncRead + Unpin)) -> io::Result<Bytes
     Ok(read.into())
 }
 
-/// Has `service` serve the connections that speak frames, each in a task of `peers`. Returns the others that find a place.
+/// Gives `service` the connections that speak frames, each in a task of `peers`. Returns the others that find a place.
 pub(super) fn divert<S: Socket>(
     incoming: impl Stream<Item = (S, Bytes)>,
     connections: Arc<Connections>,

@@ -109,7 +109,7 @@ impl Rebuild {
         }
     }
 
-    /// Has the vnodes rebuilt that are out of date. False if that has to be tried again.
+    /// Begins the rebuild of the vnodes that are out of date. False if that has to be tried again.
     async fn judge_snapshot(&mut self, view: &ClusterView) -> bool {
         let (local, answers) = (self.replicas.local.clone(), self.ask_unheard(view).await);
         self.resumed.is_spent |= *self.cluster.forgotten_generation().borrow() > 0;

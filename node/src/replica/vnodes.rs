@@ -175,7 +175,7 @@ impl VnodeStates {
         }
     }
 
-    /// Has an unchecked vnode rebuilt, on top of what the memory holds.
+    /// Marks an unchecked vnode for a rebuild, on top of what the memory holds.
     pub(crate) fn fail_check(&self, vnode: Vnode) {
         let _disowned = self.disowned.lock();
         if self.is_unchecked(vnode) {

@@ -161,7 +161,7 @@ calls! {
     /// Whether the owner has promised a later ballot than `ballot` to another leader than that one's.
     64 HasRival { vnode: Vnode, ballot: Tag } -> bool;
 
-    /// Has the member dial `node`. The reply says whether it has no objection, and else its last error if there is one yet.
+    /// Asks the member to dial `node`. The reply says whether it has no objection, and else its last error if there is one yet.
     80 Dial { node: NodeId } -> (bool, Option<String>);
     /// Tells of the `start` of `node` that has taken back the snapshot of the `previous` one. The reply says whether another start has.
     81 NoteResume { node: NodeId, previous: u64, start: u64 } -> bool;

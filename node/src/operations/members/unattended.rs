@@ -21,7 +21,7 @@ const VACANCY: Duration = Duration::from_secs(10);
 const RETRY: Duration = Duration::from_millis(500);
 
 impl Members {
-    /// Has this node [join](Self::join) once it is ready, and again whenever the others have removed it while it was away. Returns once
+    /// [Joins](Self::join) once this node is ready, and again whenever the others have removed it while it was away. Returns once
     /// a change has ended in which it was told to leave.
     #[doc(hidden)]
     pub async fn stay(&self, mut replaces: Option<&NodeId>) {

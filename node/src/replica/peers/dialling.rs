@@ -51,7 +51,7 @@ impl Peers {
         self.peers.read().get(member)?.links.operations.iter().find_map(|link| link.dial_error())
     }
 
-    /// Has a member or a gateway called. Returns whether nothing stands in its way, and else the last error if there is one yet.
+    /// Dials a member or a gateway. Returns whether nothing stands in its way, and else the last error if there is one yet.
     pub(crate) fn dial(&self, node: &NodeId) -> (bool, Option<String>) {
         let link = self.link_for(node, 0);
         if link.is_up() || is_at_fault(&self.cluster.view()) {
@@ -61,7 +61,7 @@ impl Peers {
         (false, link.dial_error())
     }
 
-    /// Has `member`, which may be this node, dial `node`. Returns why that fails; nothing if the member does not tell.
+    /// Asks `member`, which may be this node, to dial `node`. Returns why that fails; nothing if the member does not tell.
     pub(crate) async fn dial_from(&self, member: &NodeId, node: &NodeId) -> Option<String> {
         let began = Instant::now();
         while let Some(left) = DIAL.checked_sub(began.elapsed()) {
@@ -80,7 +80,7 @@ impl Peers {
 }
 
 impl Replicas {
-    /// Has all living members dial those of `nodes` that are no members. The error names a node that one of them cannot, and the cause.
+    /// Asks all living members to dial those of `nodes` that are no members. The error names a node that one of them cannot, and the cause.
     pub(crate) async fn check_dialled<'a>(
         &self,
         nodes: impl IntoIterator<Item = &'a NodeId>,
