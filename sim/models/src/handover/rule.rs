@@ -6,7 +6,7 @@
 pub enum Sentence {
     /// A write counts once a quorum of the old owners and one of the new have it.
     WriteBoth,
-    /// A read tells a version only once that is so of it. While the old owners are read, a miss needs a quorum of the new ones, too.
+    /// A read tells a version only once that is so of it.
     ReadSpreadsToBoth,
     /// Nobody serves a request that was planned by an older record.
     RefuseOlder,
@@ -18,7 +18,8 @@ pub enum Sentence {
     SourcesHaveAdopted,
     /// What was taken over for a change that was given up does not count for the next.
     TakeOverAnew,
-    /// The old owners are let go only once too few of them, or too few of the new ones, would still answer by an older record.
+    /// The old owners are let go only once too few are left, of those who know of no better, to answer a read. Where a miss needs a
+    /// quorum of the new owners too, it is enough that too few of those are left.
     OldOwnersHavePassed,
     /// New owners are read only once every write is on a quorum of them. So where they are fewer, those that stay take over like new
     /// ones, each its own source, too.

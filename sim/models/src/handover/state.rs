@@ -117,6 +117,8 @@ pub struct State {
     attempts: [Attempt; 2],
     /// A client was told that the version is there: none may miss it from now on.
     told: bool,
+    /// A change has ended without its old owners. Until then, reads may be those of 0.1.2, which confirm no miss.
+    has_skipped_old_owners: bool,
 }
 
 const WRITE: usize = 0;
@@ -200,12 +202,16 @@ impl World {
                     && (holders >= now.also.quorum() || !self.rule.has(Sentence::StayersCatchUp))
             }
             (Phase::WriteBothReadNew, Phase::New) if self.rule.has(Sentence::OldOwnersHavePassed) => {
-                let passed = now.holders().each().filter(|node| state.adopted[*node] == state.chosen);
-                let passed = passed.fold(Nodes::NONE, Nodes::with);
-                passed.meets_every_quorum_of(now.also) || passed.meets_every_quorum_of(now.read)
+                self.have_passed(state, now.also) || self.have_passed(state, now.read)
             }
             _ => true,
         }
+    }
+
+    /// Whether every quorum of `owners` has one that has adopted the newest record.
+    fn have_passed(&self, state: &State, owners: Nodes) -> bool {
+        let passed = owners.each().filter(|node| state.adopted[*node] == state.chosen);
+        passed.fold(Nodes::NONE, Nodes::with).meets_every_quorum_of(owners)
     }
 
     /// Whether a node serves a request that was planned by a record; it has adopted that then.
@@ -244,7 +250,7 @@ impl World {
         let record = self.record(number);
         let confirming = record.also.each().filter(|node| self.serve(&mut state.clone(), *node, number));
         record.phase != Phase::WriteBothReadOld
-            || !self.rule.has(Sentence::ReadSpreadsToBoth)
+            || !state.has_skipped_old_owners
             || confirming.fold(Nodes::NONE, Nodes::with).is_quorum_of(record.also)
     }
 
@@ -318,6 +324,7 @@ impl Model for World {
             taken_over: [Nodes::NONE; NODES],
             attempts: [Attempt::default(); 2],
             told: false,
+            has_skipped_old_owners: false,
         }
     }
 
@@ -346,7 +353,11 @@ impl Model for World {
             Step::Choose => {
                 let is_last = usize::from(state.chosen) + 1 == self.scenario.records.len();
                 let due = !is_last && self.is_due(state);
+                let now = self.record(state.chosen);
                 next.chosen += u8::from(due);
+                next.has_skipped_old_owners |= now.phase == Phase::WriteBothReadNew
+                    && self.rule.has(Sentence::OldOwnersHavePassed)
+                    && !self.have_passed(state, now.also);
                 due
             }
             Step::Adopt(node, record) => {
@@ -369,7 +380,8 @@ impl Model for World {
     }
 
     fn fingerprint(&self, state: &State) -> u64 {
-        let mut bytes = vec![state.chosen, state.held.0, u8::from(state.told)];
+        let mut bytes =
+            vec![state.chosen, state.held.0, u8::from(state.told), u8::from(state.has_skipped_old_owners)];
         bytes.extend(state.adopted);
         bytes.extend(state.taken_over.map(|sources| sources.0));
         for Attempt { begun, record, acks } in state.attempts {
