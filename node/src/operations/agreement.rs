@@ -23,7 +23,7 @@ const ADOPTION: Duration = Duration::from_millis(300);
 /// The pause before that.
 const PAUSE: Duration = Duration::from_millis(20);
 /// How long members have to tell why they do not answer, and how many of the causes an error names.
-const INQUIRY: Duration = Duration::from_millis(50);
+const INQUIRY: Duration = Duration::from_millis(300);
 const CAUSES: usize = 3;
 
 /// Members that cannot write their state files, each with the epoch that it has adopted, and the cause.
@@ -49,15 +49,15 @@ impl Agreement {
             Ok(record) => Ok(record),
             Err(error) => {
                 let view = self.cluster.view();
-                Err(with_causes(not_agreed(error), &view, &self.unsaved(&view, view.living()).await))
+                Err(with_causes(not_agreed(error), &view, &self.unsaved(&view, view.living(), INQUIRY).await))
             }
         }
     }
 
     /// Those of `members` that cannot write their state files.
-    async fn unsaved(&self, view: &ClusterView, members: BTreeSet<u16>) -> Unsaved {
+    async fn unsaved(&self, view: &ClusterView, members: BTreeSet<u16>, timeout: Duration) -> Unsaved {
         let ask = async |member: u16| {
-            Some((member, self.replicas.ask(&view.member(member).node_id, GetUnsaved, INQUIRY).await.ok()??))
+            Some((member, self.replicas.ask(&view.member(member).node_id, GetUnsaved, timeout).await.ok()??))
         };
         join_all(members.into_iter().map(ask)).await.into_iter().flatten().collect()
     }
@@ -139,7 +139,7 @@ impl Agreement {
         record: &Arc<RingRecord>,
         deadline: Instant,
     ) -> Result<u32, CoordinatorError> {
-        let (mut adopted, mut number) = (BTreeSet::new(), record.number());
+        let (mut adopted, mut unsaved, mut number) = (BTreeSet::new(), Unsaved::new(), record.number());
         loop {
             let view = self.cluster.view();
             // This node has adopted it already.
@@ -148,11 +148,13 @@ impl Agreement {
                 // Members may have other numbers in it.
                 number = record.number();
                 adopted.clear();
+                unsaved.clear();
             }
             let missing = (0..record.members().len() as u16).filter(|member| !adopted.contains(member));
             let until = deadline.min(Instant::now() + ADOPTION);
             adopted.extend(ring::tell(&self.replicas, &view, record, missing.collect(), until).await);
-            let unsaved = self.unsaved(&view, &view.living() - &adopted).await;
+            let left = INQUIRY.min(deadline.saturating_duration_since(Instant::now()));
+            unsaved.extend(self.unsaved(&view, &view.living() - &adopted, left).await);
             // A member with a full disk acts on the record, but might forget it.
             let knows = |member: &u16| unsaved.get(member).is_some_and(|(epoch, _)| *epoch >= record.epoch());
             let waits_for = |member: &u16| !adopted.contains(member) && !knows(member);

@@ -218,9 +218,9 @@ impl Members {
         if let Some(node) = wishes.leaving.iter().find(|node| wishes.joining.contains_key(node)) {
             return Err(CoordinatorError::Invalid(format!("{node} cannot both join and leave")));
         }
+        let (mut views, began, limit) = (self.cluster.subscribe(), Instant::now(), patience(options));
         let dialled = self.planner.replicas.check_dialled(wishes.joining.keys()).await;
         dialled.map_err(|why| CoordinatorError::Invalid(format!("nothing was changed: {why}")))?;
-        let (mut views, began, limit) = (self.cluster.subscribe(), Instant::now(), patience(options));
         loop {
             views.borrow_and_update();
             let situation = self.planner.situation(wishes).await;
