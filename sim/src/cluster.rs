@@ -366,27 +366,47 @@ impl Cluster {
 
     /// Asks the nodes, until one agrees, to begin to make a node a member, perhaps in the place of another.
     pub(crate) async fn begin_join(&self, node: usize, old: Option<usize>) {
-        let options = RequestOptions { timeout: Some(CHANGE_PATIENCE), ..RequestOptions::default() };
-        let name = |node: usize| &self.members[node].name;
-        for running in self.members.iter().filter_map(Member::running) {
-            if running
-                .coordinator()
-                .operations()
-                .members
-                .add(name(node), old.map(name), &options)
-                .await
-                .is_ok()
-            {
+        for asked in 0..self.size() {
+            if self.order(asked, Some(node), old).await {
                 return;
             }
         }
+    }
+
+    /// Asks a node to add or remove a member, and returns whether it has begun. The call runs on its machine, because it opens links.
+    async fn order(&self, asked: usize, comes: Option<usize>, goes: Option<usize>) -> bool {
+        let Some(coordinator) = self.members[asked].running().map(|running| running.coordinator()) else {
+            return false;
+        };
+        let [comes, goes] = [comes, goes].map(|node| node.map(|node| self.members[node].name.clone()));
+        let options = RequestOptions { timeout: Some(CHANGE_PATIENCE), ..RequestOptions::default() };
+        let Some(machine) = Handle::current().get_node(self.members[asked].machine) else { return false };
+        // A paused machine must not act on an order that was given up.
+        let (_waiting, mut given_up) = tokio::sync::oneshot::channel::<()>();
+        let begun = machine.spawn(async move {
+            let members = &coordinator.operations().members;
+            let begin = async {
+                match (&comes, &goes) {
+                    (Some(comes), goes) => members.add(comes, goes.as_ref(), &options).await.map(drop),
+                    (None, Some(goes)) => members.remove(goes, false, &options).await.map(drop),
+                    (None, None) => Ok(()),
+                }
+            };
+            let begun = tokio::select! {
+                biased;
+                _ = &mut given_up => return false,
+                begun = Box::pin(begin) => begun,
+            };
+            tracing::debug!(?comes, ?goes, ?begun, "change of members");
+            begun.is_ok()
+        });
+        matches!(timeout(2 * CHANGE_PATIENCE, begun).await, Ok(Ok(true)))
     }
 
     /// Has one node become a member, another be one no longer, or one take the place of the other, asking one node after the
     /// other until that is done; at most as long as [`CHANGE_LIMIT`].
     pub(crate) async fn change_members(&self, comes: Option<usize>, goes: Option<usize>) {
         let name = |node: usize| &self.members[node].name;
-        let options = RequestOptions { timeout: Some(CHANGE_PATIENCE), ..RequestOptions::default() };
         let changed = async {
             for asked in (0..self.size()).cycle() {
                 sleep(POLL).await;
@@ -403,18 +423,7 @@ impl Cluster {
                 if status.phase == Phase::New.number() && is_done {
                     return;
                 }
-                let Some(running) = self.members[asked].running() else { continue };
-                let coordinator = running.coordinator();
-                let begun = match (comes, goes) {
-                    (Some(comes), goes) => {
-                        coordinator.operations().members.add(name(comes), goes.map(name), &options).await
-                    }
-                    (None, Some(goes)) => {
-                        coordinator.operations().members.remove(name(goes), false, &options).await
-                    }
-                    (None, None) => return,
-                };
-                tracing::debug!(?comes, ?goes, ?begun, "change of members");
+                self.order(asked, comes, goes).await;
             }
         };
         if timeout(CHANGE_LIMIT, changed).await.is_err() {

@@ -259,16 +259,23 @@ impl World {
     /// Asks one node after the other for a change. Returns whether one has begun it.
     async fn ask(&self, change: Step) -> bool {
         let id = |node| NodeId::new(self.cluster.name(node)).expect("a node runs under this name");
-        let options = RequestOptions { timeout: Some(OPERATOR), ..RequestOptions::default() };
-        for running in self.present().into_iter().filter_map(|node| self.cluster.machine(node).1) {
-            let coordinator = running.coordinator();
-            let members = &coordinator.operations().members;
-            let answer = match change {
-                Step::Leave(node) => members.remove(&id(node), false, &options).await,
-                Step::Join(node) => members.add(&id(node), None, &options).await,
-                Step::Replicas(replicas) => members.set_replicas(replicas, &options).await,
-                _ => return false,
-            };
+        for (machine, running) in self.present().into_iter().map(|node| self.cluster.machine(node)) {
+            let Some(coordinator) = running.map(|running| running.coordinator()) else { continue };
+            let named = if let Step::Leave(node) | Step::Join(node) = change { Some(id(node)) } else { None };
+            // The call opens links, which only the node's machine can.
+            let call = madsim::runtime::Handle::current().get_node(machine).expect("it was created").spawn(
+                async move {
+                    let options = RequestOptions { timeout: Some(OPERATOR), ..RequestOptions::default() };
+                    let members = &coordinator.operations().members;
+                    match (change, &named) {
+                        (Step::Leave(_), Some(node)) => Some(members.remove(node, false, &options).await),
+                        (Step::Join(_), Some(node)) => Some(members.add(node, None, &options).await),
+                        (Step::Replicas(replicas), _) => Some(members.set_replicas(replicas, &options).await),
+                        _ => None,
+                    }
+                },
+            );
+            let Ok(Ok(Some(answer))) = tokio::time::timeout(2 * OPERATOR, call).await else { continue };
             self.journal.trace(&format!("step {change:?}: {answer:?}"));
             if answer.is_ok() {
                 return true;

@@ -52,7 +52,9 @@ async fn read_back(world: World, node: usize) -> Vec<String> {
     let keys: Vec<String> = names.filter(is_elsewhere).take(COUNTERS + 1).collect();
     let (connections, endpoint) = (Connections::default(), Endpoint::new(world.cluster.resp_address(node)));
     let mut missed = Vec::new();
-    for (other, counter) in keys.iter().zip(keys.iter().skip(1)) {
+    let pairs = keys.iter().zip(keys.iter().skip(1));
+    // Only the second turn can meet an old value: a miss is checked with another owner.
+    for (other, counter) in pairs.clone().chain(pairs) {
         // The first key has a message leave for an owner that the counter may have, too.
         let lines = [format!("INCR {counter}"), format!("MGET {other} {counter}")];
         let replies = connections
