@@ -8,3 +8,23 @@ use shoal_proto::types::UnixMillis;
 pub(crate) fn judged_at(now: UnixMillis) -> UnixMillis {
     if active("serve_expired") { UnixMillis(0) } else { now }
 }
+
+/// A later start takes a snapshot again.
+pub(crate) fn resumes_again() -> bool {
+    active("resume_again")
+}
+
+/// A node that returns is ready before it has caught up.
+pub(crate) fn skips_catch_up() -> bool {
+    active("ready_before_caught_up")
+}
+
+/// A node does not check its snapshot with its co-owners. The check would hide the two other bugs.
+pub(crate) fn trusts_snapshot() -> bool {
+    active("trust_old_snapshot") || resumes_again() || skips_catch_up()
+}
+
+/// New owners are asked neither whether they can be dialled, nor whether they hold their vnodes.
+pub(crate) fn trusts_new_owners() -> bool {
+    active("read_owners_that_hold_nothing")
+}

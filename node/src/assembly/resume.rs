@@ -167,5 +167,5 @@ impl Drop for UnspentSnapshot {
 
 /// The deliberate bug of a snapshot that a later start takes again: it needs the file and its checksum.
 fn keeps_snapshot() -> bool {
-    mutant::active("resume_again")
+    mutant::resumes_again()
 }

@@ -81,8 +81,7 @@ impl Rebuild {
     pub(crate) fn checking_snapshot(mut self, previous: u64, start: u64) -> Self {
         let (local, view) = (&self.replicas.local, self.cluster.view());
         (self.resumed.starts, self.resumed.generation) = ((previous, start), self.cluster.me().generation);
-        let is_shared =
-            |vnode: &Vnode| view.co_owners(*vnode).next().is_some() && !mutant::active("trust_old_snapshot");
+        let is_shared = |vnode: &Vnode| view.co_owners(*vnode).next().is_some() && !mutant::trusts_snapshot();
         for vnode in view.held_vnodes().into_iter().filter(is_shared) {
             local.vnodes.suspend_unchecked(vnode);
             if local.vnodes.is_unchecked(vnode) {

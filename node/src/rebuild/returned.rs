@@ -49,7 +49,7 @@ impl Returned {
         }
         // The others are rebuilt anyway.
         self.left.retain(|vnode, _| local.vnodes.trust(*vnode) == Trust::Ready);
-        if self.left.is_empty() || mutant::active("ready_before_caught_up") {
+        if self.left.is_empty() || mutant::skips_catch_up() {
             local.vnodes.catch_up(std::mem::take(&mut self.returns));
         }
         self.left.keys().copied().collect()

@@ -234,7 +234,7 @@ impl Handovers {
 
     /// Whether all new owners hold what they need to be read.
     async fn have_joined(&self, view: &ClusterView, watch: &mut Watch) -> bool {
-        if mutant::active("read_owners_that_hold_nothing") {
+        if mutant::trusts_new_owners() {
             return true;
         }
         let joiners = change::joiners(&watch.record);

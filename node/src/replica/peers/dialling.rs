@@ -1,7 +1,7 @@
 //! Finds the nodes that gossip and cannot be dialled, as behind a firewall or with a certificate that lacks their address.
 
 use super::Peers;
-use crate::replica::Replicas;
+use crate::{mutant, replica::Replicas};
 use futures::future::join_all;
 use shoal_membership::ClusterView;
 use shoal_peer::message::{Dial, PeerError};
@@ -85,6 +85,9 @@ impl Replicas {
         &self,
         nodes: impl IntoIterator<Item = &'a NodeId>,
     ) -> Result<(), String> {
+        if mutant::trusts_new_owners() {
+            return Ok(());
+        }
         let view = self.local.cluster.view();
         let dial = async |member: NodeId, node: NodeId| {
             let cause = self.peers.dial_from(&member, &node).await?;
