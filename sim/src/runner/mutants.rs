@@ -216,7 +216,7 @@ const LATER: &[Mutant] = &[
     under_churn("count_undialled_owners", 14),
     under_churn("check_one_owner_set", 54),
     // A connection sees its own atomic operations.
-    Mutant { name: "read_any_owner_after_edit", seed: Workload::Atomic.run(3) },
+    Mutant { name: "read_any_owner_after_edit", seed: Workload::Atomic.run(7) },
 ];
 
 /// Within how many seeds each must be caught that gets away with its script.
