@@ -18,10 +18,8 @@ use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex};
-use std::thread;
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc, watch};
-use tokio::{task, time};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
@@ -81,9 +79,8 @@ pub(crate) struct FakeState {
 }
 
 impl FakeNode {
-    /// Starts all nodes of a test, and its [time](pass_time).
+    /// Starts all nodes of a test.
     pub(crate) async fn start<const COUNT: usize>() -> [Self; COUNT] {
-        pass_time();
         let nodes = std::array::from_fn(|_| Self::new());
         for node in &nodes {
             node.clone().serve().await;
@@ -239,25 +236,6 @@ impl FakeState {
             }
         }
     }
-}
-
-/// Lets time pass only as the test runs: client and nodes share its thread, and what a busy machine takes from it must not
-/// make a node seem silent.
-fn pass_time() {
-    const TICK: Duration = Duration::from_millis(5);
-    time::pause();
-    let (ticks, mut clock) = mpsc::channel(1);
-    // As long as this runs, time does not leap to the next timer while nodes are yet to answer.
-    task::spawn_blocking(move || {
-        while ticks.blocking_send(()).is_ok() {
-            thread::sleep(TICK);
-        }
-    });
-    tokio::spawn(async move {
-        while clock.recv().await.is_some() {
-            time::advance(TICK).await;
-        }
-    });
 }
 
 /// The client's tag, if it made one.
