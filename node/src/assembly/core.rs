@@ -158,6 +158,7 @@ impl Core {
         let agent =
             RingAgent::new(local.ring.clone(), cluster.clone(), peers.clone(), settings, env.rng("ring"))
                 .knowing(gossip.seeds(), options.first_members)
+                .expecting_members(options.expects_members)
                 .with_single_slots(options.single_slot_databases.clone())
                 .sharing(self.regions.as_ref().map(|regions| regions.founding_settings()));
         let patience =

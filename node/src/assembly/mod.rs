@@ -50,6 +50,8 @@ pub struct StartOptions {
     pub failover: FailoverConfig,
     /// After [`NodeConfig::dead_node_grace`], silent members are removed even if only they hold acknowledged writes.
     pub accept_loss: bool,
+    /// Other nodes have this one as their seed. If it is the only seed, it listens for 3 s before it founds a cluster.
+    pub expects_members: bool,
     /// The log for the strings that memory evicts.
     #[doc(hidden)]
     pub flash: Option<FlashConfig>,
@@ -84,6 +86,12 @@ impl StartOptions {
     #[must_use]
     pub fn accept_loss(self, accept_loss: bool) -> Self {
         Self { accept_loss, ..self }
+    }
+
+    /// As a seed of other nodes, or not, which is the default.
+    #[must_use]
+    pub fn expects_members(self, expects_members: bool) -> Self {
+        Self { expects_members, ..self }
     }
 
     /// With io_uring where the system allows it, which is the default, or without.

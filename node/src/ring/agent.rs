@@ -28,6 +28,8 @@ const TICK: Duration = Duration::from_millis(100);
 const ATTEMPT: Duration = Duration::from_secs(1);
 /// How long a node without a record listens before it founds a cluster. Members greet it meanwhile if it has only lost its disk.
 const LISTEN: Duration = SEED_GREETING.saturating_mul(3);
+/// How long a sole seed listens that is told to expect members. No other seed holds it back, and a busy member greets late.
+const LISTEN_ALONE: Duration = Duration::from_secs(3);
 /// How long a candidate pauses at most after an election that came to nothing.
 const PAUSE: Duration = Duration::from_millis(300);
 /// How long there must have been something to tell before it is told. Most is over before.
@@ -69,6 +71,7 @@ pub struct RingAgent {
     round: u64,
     seeds: watch::Receiver<Seeds>,
     first_members: Option<usize>,
+    expects_members: bool,
     /// What a new cluster takes from other regions, once they have been asked.
     shared: Option<watch::Receiver<Option<Settings>>>,
     /// The single-slot databases of a new cluster.
@@ -110,6 +113,7 @@ impl RingAgent {
             round,
             seeds,
             first_members: None,
+            expects_members: false,
             shared: None,
             single_slots: Vec::new(),
             began: Instant::now(),
@@ -136,6 +140,11 @@ impl RingAgent {
     /// The same, for a cluster that is founded with these single-slot databases.
     pub(crate) fn with_single_slots(self, single_slots: Vec<Database>) -> Self {
         Self { single_slots, ..self }
+    }
+
+    /// Makes a sole seed listen longer for the members of a cluster that it may have been in.
+    pub(crate) fn expecting_members(self, expects_members: bool) -> Self {
+        Self { expects_members, ..self }
     }
 
     /// Runs until shutdown.
@@ -172,8 +181,10 @@ impl RingAgent {
         } else {
             let sighted = founders.sight(view);
             let unchanged = self.lull.lasts(&founders, &sighted, self.began.elapsed());
+            let listen =
+                if self.expects_members && founders.voters().len() == 1 { LISTEN_ALONE } else { LISTEN };
             match founders.wait(view, &sighted, unchanged) {
-                None if self.began.elapsed() < LISTEN => {}
+                None if self.began.elapsed() < listen => {}
                 None if self.shared.as_ref().is_some_and(|shared| shared.borrow().is_none()) => {
                     self.tell(Some("asks the other regions before it founds its own".into()));
                 }

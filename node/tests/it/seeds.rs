@@ -3,7 +3,7 @@
 use crate::{
     child::run,
     cluster::{connect, eventually},
-    databases::{ask, check},
+    databases::check,
     processes::Processes,
     raw::{http_get, metric},
 };
@@ -58,16 +58,6 @@ async fn members_find_each_other_without_their_seed() {
 async fn a_sole_seed_that_returns_with_an_empty_disk_founds_no_second_cluster() {
     let mut processes = seed_and_two_members().await;
     check(&mut connect(processes.listen[1].resp).await, "CL ALL SET k v", "OK").await;
-    // It listens for 0.3 s, in which a busy machine may not run the members. Then the manual has it emptied again.
-    eventually("it has returned to its cluster", async || {
-        return_empty(&mut processes).await;
-        ask(&mut connect(processes.listen[0].resp).await, "CL QUORUM GET k").await == "v"
-    })
-    .await;
-}
-
-/// Restarts the seed without its state, and waits until it is ready.
-async fn return_empty(processes: &mut Processes) {
     processes.running[0].kill();
     fs::remove_dir_all(processes.state_dir(0)).unwrap();
     // The others remember its start, so it may refuse its first one.
@@ -80,4 +70,5 @@ async fn return_empty(processes: &mut Processes) {
         http_get(processes.listen[0].http, "/health/ready").await.0 == 200
     })
     .await;
+    check(&mut connect(processes.listen[0].resp).await, "CL QUORUM GET k", "v").await;
 }

@@ -45,6 +45,8 @@ pub(super) struct Plan {
     pub(super) grace: Duration,
     pub(super) accept_loss: bool,
     pub(super) loses_fragments: bool,
+    /// No client calls while the cluster settles. Requests carry ring records, and would hide that nothing else does.
+    pub(super) is_idle: bool,
     pub(super) episodes: Vec<Episode>,
 }
 
@@ -89,6 +91,7 @@ impl Plan {
             grace: if is_patient { LONG_GRACE } else { Duration::from_secs(pick(rng, &[4, 10])) },
             accept_loss: rng.random_ratio(1, 4),
             loses_fragments: rng.random(),
+            is_idle: rng.random_ratio(1, if late > 0 { 2 } else { 8 }),
             episodes,
         }
     }
@@ -107,6 +110,7 @@ impl fmt::Display for Plan {
         let Options { zones, forget_after, hint_window, .. } = self.options;
         write!(f, "plan: {episodes:?}, founders {founders}, late {late}, zones {zones}, names {names:?}, ")?;
         write!(f, "join {founders_join}, grace {grace:?}, accept_loss {accept_loss}, ")?;
+        write!(f, "idle {}, ", self.is_idle)?;
         write!(
             f,
             "forget_after {forget_after:?}, hint_window {hint_window:?}, loses fragments {loses_fragments}"

@@ -37,8 +37,8 @@ use std::{
 };
 use tokio::time::sleep;
 
-/// Nothing returns, spared keys stay, counters, nodes stay, progress and honesty.
-const PROMISES: usize = 6;
+/// Nothing returns, spared keys stay, counters, nodes stay, clusters stay apart, progress and honesty.
+const PROMISES: usize = 7;
 /// The keys that the episodes call on, and those that are called on all the while.
 const KEYS: (usize, usize) = (24, 8);
 const THINK: Duration = Duration::from_millis(500);
@@ -130,7 +130,7 @@ impl World {
                 is_over.store(true, Ordering::Relaxed);
             };
             let meanwhile = async {
-                while !is_over.load(Ordering::Relaxed) {
+                while !self.plan.is_idle && !is_over.load(Ordering::Relaxed) {
                     steady.work(40, &self.running()).await;
                     sleep(THINK).await;
                 }

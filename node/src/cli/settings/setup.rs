@@ -184,6 +184,7 @@ impl Setup {
                 .first_members(settings.first_members.0)
                 .single_slot_databases(settings.single_slot_databases.0.clone())
                 .accept_loss(settings.accept_loss.0)
+                .expects_members(!settings.bootstrap.0)
                 .io_uring(settings.io_uring.0)
                 .memory_policy(settings.eviction_policy.0),
             snapshot_dir: settings.snapshot_dir.0.clone(),

@@ -334,6 +334,7 @@ impl<'a> Stage<'a> {
         self.wait(1_000..3_000).await;
         self.clients.write_astray(address).await;
         self.meanwhile(0..3_000).await;
+        world.check_apart(&machines);
         machines.into_iter().chain([address]).for_each(|machine| drop(world.switch_off(machine)));
         world.start(address, dead);
     }

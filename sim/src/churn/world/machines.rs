@@ -233,6 +233,21 @@ impl World {
         }
     }
 
+    /// Objects if a node of the cluster knows of a node on the machines of another cluster, or the other way round.
+    pub(super) fn check_apart(&self, strangers: &[usize]) {
+        let ours = self.running();
+        for (listeners, others) in [(&ours[..], strangers), (strangers, &ours[..])] {
+            let others = seeds(others.iter().copied());
+            for node in listeners.iter().filter_map(|machine| self.cluster.machine(*machine).1) {
+                let view = node.local().cluster.view();
+                if let Some(heard) = view.nodes().values().find(|it| others.contains(&it.addresses.gossip)) {
+                    let what = format!("{} knows of a node at {}", view.me(), heard.addresses.gossip);
+                    self.object(Violation::new("clusters stay apart", what));
+                }
+            }
+        }
+    }
+
     fn on_links(&self, side: &[usize], step: fn(usize, usize) -> Step) {
         for other in (0..self.cluster.size()).filter(|other| !side.contains(other)) {
             for machine in side {
