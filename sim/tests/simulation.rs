@@ -122,7 +122,11 @@ fn gossip_finds_all_nodes_and_notices_deaths_and_partitions() {
 
 #[test]
 fn gossip_passes_rolling_restarts_and_a_crash_loop_without_ip_fragments() {
-    build().unwrap().gossip("restarts", 7).unwrap();
+    let simulation = build().unwrap();
+    simulation.gossip("restarts", 7).unwrap();
+    let mut broken = simulation.gossip_command(["restarts", "7"].map(String::from));
+    let log = broken.env("SHOAL_MUTANT", "gossip_in_one_datagram").output().unwrap().stderr;
+    assert!(String::from_utf8_lossy(&log).contains(" down at "), "large datagrams have passed");
 }
 
 /// With the example, whose own `cargo test` runs 200 seeds.

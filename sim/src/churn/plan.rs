@@ -45,7 +45,8 @@ pub(super) struct Plan {
     pub(super) grace: Duration,
     pub(super) accept_loss: bool,
     pub(super) loses_fragments: bool,
-    /// No client calls while the cluster settles. Requests carry ring records, and would hide that nothing else does.
+    /// No client calls while the cluster is founded or settles. Requests and copies of keys spread ring records, and would hide
+    /// that nothing else does.
     pub(super) is_idle: bool,
     pub(super) episodes: Vec<Episode>,
 }

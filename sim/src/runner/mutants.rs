@@ -209,9 +209,11 @@ const LATER: &[Mutant] = &[
     under_churn("join_only_once", 63),
     under_churn("replace_at_every_start", 13),
     under_churn("late_founder_keeps_no_zone", 13),
+    under_churn("fetch_only_from_members", 87),
     // A newcomer ends no living node, and brings nothing back.
     under_churn("newcomer_wins", 16),
     under_churn("trust_old_snapshot", 27),
+    under_churn("hear_other_clusters", 3),
     // A check tells what a request would meet.
     under_churn("count_undialled_owners", 14),
     under_churn("check_one_owner_set", 54),

@@ -51,7 +51,9 @@ impl<'a> Stage<'a> {
         for machine in late {
             until(PATIENCE, || world.newest_record().is_some()).await;
             self.wait(0..3_000).await;
-            self.clients.populate().await;
+            if !plan.is_idle {
+                self.clients.populate().await;
+            }
             start(machine);
         }
     }
@@ -323,8 +325,9 @@ impl<'a> Stage<'a> {
     async fn neighbours(&mut self) {
         let (world, members) = (self.world, self.members());
         let machines = Vec::from_iter((0..COPIES).map(|_| self.machine()));
-        for (namesake, machine) in members.iter().zip(&machines) {
-            world.start(*machine, world.gateway(*namesake).among_strangers(&machines));
+        let names = if self.rng.random() { &members } else { &machines };
+        for (name, machine) in names.iter().zip(&machines) {
+            world.start(*machine, world.gateway(*name).among_strangers(&machines));
         }
         until(PATIENCE, || machines.iter().all(|machine| world.quorum_problem(*machine).is_none())).await;
         let (address, moves) = (members[0], pick(&mut self.rng, &machines));
