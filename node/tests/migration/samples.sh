@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Has a server write the sample that node/tests/it/rdb.rs reads. Each server refuses the commands that it lacks.
+# Has a server write the sample that node/tests/it/cli/rdb.rs reads. Each server refuses the commands that it lacks.
 #
 #   samples.sh valkey-server valkey-9.1.rdb
 set -euo pipefail

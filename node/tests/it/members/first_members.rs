@@ -1,7 +1,7 @@
 //! The ring record comes to agree with first members that start late, and a node says where it does not.
 
 use super::{id, start_with, until_members_are};
-use crate::{
+use crate::support::{
     child::run,
     cluster::{PATIENCE, TestCluster, eventually},
     ports::free_addresses,

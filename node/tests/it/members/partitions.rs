@@ -1,7 +1,7 @@
 //! A silent member may only be partitioned. What it has acknowledged stays, and it finds its way back.
 
 use super::{id, members, start_prepared, start_with, until_members_are};
-use crate::{
+use crate::support::{
     child::run,
     cluster::{TestCluster, ask, eventually},
 };

@@ -1,7 +1,7 @@
 //! The cluster grows, shrinks and heals while nobody types a command, and `shoal plan` does many things in one step.
 
 use super::{check, id, start, start_prepared, start_with, until_members_are};
-use crate::{
+use crate::support::{
     child::run,
     cluster::{PATIENCE, TestCluster, at, eventually},
     load::Load,

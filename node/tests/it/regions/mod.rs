@@ -3,12 +3,14 @@
 //! With `SHOAL_OPTIMIZED=path/to/an/optimized/shoal` the test of outages runs at full size, with three regions and default settings, and
 //! checks its times, too.
 
+pub(crate) mod cells;
+mod failover;
 mod reads;
 mod refusals;
 mod upgrades;
 mod world;
 
-use crate::{child::run, cluster::patient};
+use crate::support::{child::run, cluster::patient};
 use redis::cmd;
 use shoal_client::{CallOptions, Failover, Key, Regions, Value};
 use std::{env, ops::Range, time::Duration};
@@ -101,7 +103,7 @@ async fn writes_cross_at_once(regions: &[Region]) {
         let began = Instant::now();
         eu.run(&format!("SET {key} 1")).await;
         for other in &regions[1..] {
-            crate::cluster::eventually("the copy arrives", async || {
+            crate::support::cluster::eventually("the copy arrives", async || {
                 other.try_ask(&format!("GET {key}")).await.ok() == Some(1)
             })
             .await;
@@ -184,7 +186,7 @@ async fn a_killed_region_is_refilled_and_gets_its_clients_back(regions: &mut [Re
     regions[0].shows("GET load", Some("us")).await;
     regions[1].running.clear();
     let killed = Instant::now();
-    crate::cluster::eventually("the client has left", async || client.active() == "eu").await;
+    crate::support::cluster::eventually("the client has left", async || client.active() == "eu").await;
     within("the failover", killed.elapsed(), 2_000);
     regions[0].shows("GET load", Some("eu")).await;
     regions[1].start();
@@ -278,7 +280,7 @@ async fn a_long_list_crosses_in_chunks_and_its_edits_cost_what_they_change() {
     let mut regions = [Region::new(1, &options), Region::new(1, &options)];
     let _line = link(&mut regions).await;
     let length = async |region: &Region| region.try_ask::<usize>("LLEN list").await.ok();
-    let filled = regions[0].pipe::<usize>(crate::long_collections::pushes("list")).await.pop();
+    let filled = regions[0].pipe::<usize>(crate::quorum::long_collections::pushes("list")).await.pop();
     until("the list has crossed", async || length(&regions[1]).await == filled).await;
     // Only a comparison brings it to a region that has lost it.
     regions[1].start();

@@ -5,8 +5,8 @@ use super::{
     world::{Region, link, until},
 };
 use crate::{
-    cluster::{connect, owners},
-    databases::ask,
+    protocols::databases::ask,
+    support::cluster::{connect, owners},
 };
 use futures::future::join_all;
 use std::net::SocketAddr;

@@ -4,7 +4,7 @@ use super::{
     SMALL,
     world::{Region, SECRET, until},
 };
-use crate::{
+use crate::support::{
     certificates::{Authority, LOOPBACK},
     child::{run, shoal},
 };

@@ -4,11 +4,13 @@
 mod line;
 
 use crate::{
-    child::Process,
-    cluster::{connect, eventually},
-    ports::free_addresses,
-    processes::serve,
-    raw::http_get,
+    members::processes::serve,
+    support::{
+        child::Process,
+        cluster::{connect, eventually},
+        ports::free_addresses,
+        raw::http_get,
+    },
 };
 use redis::{FromRedisValue, RedisResult};
 use shoal_node::config::ListenAddresses;

@@ -2,10 +2,12 @@
 
 use super::{LAST_RELEASE, command_of};
 use crate::{
-    child::run,
-    cluster::{connect, eventually},
-    load::Load,
-    processes::Processes,
+    members::processes::Processes,
+    support::{
+        child::run,
+        cluster::{connect, eventually},
+        load::Load,
+    },
 };
 
 async fn await_members(processes: &Processes, through: usize, expected: &[usize]) {

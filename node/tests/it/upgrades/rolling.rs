@@ -3,10 +3,12 @@
 
 use super::{LAST_RELEASE, command_of, restart};
 use crate::{
-    child::shoal,
-    cluster::{connect, eventually},
-    processes::Processes,
-    raw::http_get,
+    members::processes::Processes,
+    support::{
+        child::shoal,
+        cluster::{connect, eventually},
+        raw::http_get,
+    },
 };
 use futures::future::join_all;
 use redis::{Value, aio::MultiplexedConnection};

@@ -2,13 +2,15 @@
 
 use super::{FIRST_RELEASE, LAST_RELEASE, RELEASE_WITH_EDITS, RELEASE_WITH_STREAMS, command_of, released};
 use crate::{
-    child::{self, Process},
-    cluster::{PATIENCE, TestCluster, connect, eventually},
-    databases::{ask, check},
-    hosts::{in_own_network, run},
-    processes::serve,
-    raw::{http_get, metric},
-    users::refused,
+    members::processes::serve,
+    protocols::databases::{ask, check},
+    security::users::refused,
+    support::{
+        child::{self, Process},
+        cluster::{PATIENCE, TestCluster, connect, eventually},
+        hosts::{in_own_network, run},
+        raw::{http_get, metric},
+    },
 };
 use redis::aio::MultiplexedConnection;
 use serde_json::{Value, json};

@@ -1,0 +1,12 @@
+//! The `shoal` command, and what else operators use.
+
+mod backups;
+mod bad_settings;
+mod bench;
+mod cluster_config;
+mod command_line;
+mod explain;
+mod live_settings;
+mod metrics;
+mod migration;
+mod rdb;

@@ -1,0 +1,31 @@
+//! What clients see of RESP, memcached, gRPC and HTTP.
+
+mod all_frontends;
+mod bad_input;
+mod collection_frontends;
+mod command_table;
+mod cores;
+mod crowd;
+pub(crate) mod databases;
+mod embedding;
+mod frontends;
+pub(crate) mod grpc;
+mod grpc_bad_input;
+mod http;
+mod keyspace;
+mod limits;
+mod memcached;
+mod memcached_binary;
+mod monitoring;
+mod one_server;
+mod open_files;
+mod openapi;
+mod pubsub;
+mod redirects;
+mod redis_replies;
+pub(crate) mod redis_tools;
+mod rest;
+mod rest_bad_input;
+mod sentinel;
+mod silent_connections;
+mod tracking;

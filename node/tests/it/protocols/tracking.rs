@@ -1,0 +1,215 @@
+//! Clients that keep copies are told when keys change, and clients that watch see what others do.
+
+use crate::{
+    members::processes::Processes,
+    support::{
+        cluster::{TestCluster, connect, eventually},
+        raw::{Raw, command},
+    },
+};
+use redis::AsyncCommands as _;
+use std::collections::BTreeMap;
+
+/// Greets in RESP3, and asks to be told of changes.
+async fn tracking(cluster: &TestCluster, node: usize, options: &[&[u8]]) -> Raw {
+    let mut client = Raw::connect(cluster.resp(node)).await;
+    client.ask(&[b"HELLO", b"3"]).await;
+    client.until("*0").await;
+    let words: Vec<&[u8]> = [&[&b"CLIENT"[..], b"TRACKING", b"ON"], options].concat();
+    assert_eq!(client.ask(&words).await, "+OK");
+    client
+}
+
+/// Reads a value of one line.
+async fn read(client: &mut Raw, key: &str) -> String {
+    let length = client.ask(&[b"GET", key.as_bytes()]).await;
+    if length == "_" { length } else { client.line().await }
+}
+
+/// The next thing that the client is told unasked: keys that have changed.
+async fn changed(client: &mut Raw) -> Vec<String> {
+    assert_eq!(client.line().await, ">2");
+    changed_keys(client).await
+}
+
+/// The keys that a message names whose first line has been read.
+async fn changed_keys(client: &mut Raw) -> Vec<String> {
+    for expected in ["$10", "invalidate"] {
+        assert_eq!(client.line().await, expected);
+    }
+    let count = client.line().await;
+    let mut keys = Vec::new();
+    for _ in 0..count.strip_prefix('*').unwrap_or("0").parse().unwrap() {
+        client.line().await;
+        keys.push(client.line().await);
+    }
+    keys
+}
+
+/// A client that keeps what it has read until it is told that it has changed.
+struct Keeper {
+    client: Raw,
+    copies: BTreeMap<String, String>,
+}
+
+impl Keeper {
+    /// Waits until it reads this. Of a value that comes later it is told, so it never asks twice for what it keeps.
+    async fn reads(&mut self, key: &str, expected: &str) {
+        loop {
+            if !self.copies.contains_key(key) {
+                self.ask(key).await;
+            }
+            if self.copies.get(key).is_some_and(|copy| copy == expected) {
+                return;
+            }
+            if self.copies.contains_key(key) {
+                let first = self.client.line().await;
+                self.drop_changed(&first).await;
+            }
+        }
+    }
+
+    async fn ask(&mut self, key: &str) {
+        self.client.send(&command(&[b"GET", key.as_bytes()])).await;
+        let mut first = self.client.line().await;
+        while first.starts_with('>') {
+            self.drop_changed(&first).await;
+            first = self.client.line().await;
+        }
+        let value = if first == "_" { first } else { self.client.line().await };
+        self.copies.insert(key.to_owned(), value);
+    }
+
+    async fn drop_changed(&mut self, first: &str) {
+        assert_eq!(first, ">2");
+        for key in changed_keys(&mut self.client).await {
+            self.copies.remove(&key);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn who_keeps_copies_is_told_of_every_change() {
+    let cluster = TestCluster::start(3).await;
+    let mut other = cluster.connect(1).await;
+    let client = tracking(&cluster, 0, &[]).await;
+    let mut keeper = Keeper { client, copies: BTreeMap::new() };
+    let _: () = other.set("k", "one").await.unwrap();
+    keeper.reads("k", "one").await;
+    let _: () = other.set("k", "two").await.unwrap();
+    keeper.reads("k", "two").await;
+    let _: () = other.del("k").await.unwrap();
+    keeper.reads("k", "_").await;
+    // Of a key that is not there it is told when it comes, and when its time is over.
+    let _: () = other.set("k", "brief").await.unwrap();
+    keeper.reads("k", "brief").await;
+    let _: () = other.pexpire("k", 300).await.unwrap();
+    keeper.reads("k", "_").await;
+    // Many at once, and nothing of what was not read.
+    let _: () = other.mset(&[("a", "1"), ("b", "1"), ("c", "1")]).await.unwrap();
+    keeper.reads("a", "1").await;
+    keeper.reads("b", "1").await;
+    let _: () = redis::cmd("FLUSHALL").query_async(&mut other).await.unwrap();
+    keeper.reads("a", "_").await;
+    keeper.reads("b", "_").await;
+    let mut client = keeper.client;
+    assert_eq!(client.ask(&[b"CLIENT", b"TRACKING", b"OFF"]).await, "+OK");
+    assert_eq!(read(&mut client, "a").await, "_");
+    let _: () = other.set("a", "2").await.unwrap();
+    eventually("nobody is told", async || read(&mut client, "a").await == "2").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_a_client_chooses_it_is_told_of_and_nothing_else() {
+    let cluster = TestCluster::start(1).await;
+    let mut other = cluster.connect(0).await;
+    let mut chooses = tracking(&cluster, 0, &[b"OPTIN"]).await;
+    let mut follows = tracking(&cluster, 0, &[b"BCAST", b"PREFIX", b"user:"]).await;
+    read(&mut chooses, "user:1").await;
+    assert_eq!(chooses.ask(&[b"CLIENT", b"CACHING", b"YES"]).await, "+OK");
+    read(&mut chooses, "user:2").await;
+    read(&mut chooses, "user:3").await;
+    for key in ["user:1", "item:1", "user:2", "user:3"] {
+        let _: () = other.set(key, "new").await.unwrap();
+    }
+    assert_eq!(changed(&mut chooses).await, ["user:2"]);
+    let mut seen = Vec::new();
+    while seen.len() < 3 {
+        seen.extend(changed(&mut follows).await);
+    }
+    assert_eq!(seen, ["user:1", "user:2", "user:3"]);
+    let refused = follows.ask(&[b"CLIENT", b"TRACKING", b"ON", b"REDIRECT", b"1"]).await;
+    assert!(
+        refused.starts_with("-ERR clients are told of changes on the connection that tracks"),
+        "{refused}"
+    );
+    let mut old = Raw::connect(cluster.resp(0)).await;
+    let refused = old.ask(&[b"CLIENT", b"TRACKING", b"ON"]).await;
+    assert!(refused.contains("HELLO 3"), "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_owns_nothing_lets_nobody_keep_copies() {
+    let mut cluster = TestCluster::prepare(2, |config| {
+        config.seeds.truncate(1);
+        config.replicas = 1;
+    });
+    for node in 0..2 {
+        cluster.start_node(node).await;
+    }
+    cluster.wait_ready().await;
+    let mut client = tracking(&cluster, 1, &[]).await;
+    eventually("the node knows the ring", async || cluster.info(1).status().epoch > 0).await;
+    assert_eq!(client.ask(&[b"SET", b"k", b"v"]).await, "+OK");
+    assert_eq!(read(&mut client, "k").await, "v");
+    assert_eq!(changed(&mut client).await, ["k"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_tells_what_it_is_asked_and_what_it_holds() {
+    let cluster = TestCluster::start(3).await;
+    let mut client = Raw::connect(cluster.resp(0)).await;
+    let mut watching = Raw::connect(cluster.resp(0)).await;
+    assert_eq!(watching.ask(&[b"MONITOR"]).await, "+OK");
+    client.ask(&[b"HELLO", b"2", b"AUTH", b"default", b"a secret"]).await;
+    let mut client = Raw::connect(cluster.resp(0)).await;
+    assert_eq!(client.ask(&[b"SET", b"k\xff", b"\"v\"\r\n"]).await, "+OK");
+    let line = watching.line().await;
+    assert!(line.ends_with(r#"] "SET" "k\xff" "\"v\"\r\n""#) && line.contains(" [0 127.0.0.1:"), "{line}");
+
+    assert_eq!(client.ask(&[b"RANDOMKEY"]).await, "$2");
+    client.line_of_bytes().await;
+    assert_eq!(client.ask(&[b"KEYS", b"a*"]).await, "*0");
+    let mut redis = cluster.connect(1).await;
+    for n in 0..30 {
+        let _: () = redis.set(format!("a{n}"), n).await.unwrap();
+    }
+    let mut keys: Vec<String> = redis.keys("a1*").await.unwrap();
+    keys.sort();
+    assert_eq!(keys.len(), 11, "{keys:?}");
+    let some: Option<Vec<u8>> = redis::cmd("RANDOMKEY").query_async(&mut redis).await.unwrap();
+    assert!(some.is_some());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_took_long_is_remembered() {
+    let processes = Processes::start();
+    processes.all_ready().await;
+    processes.connected(0).await;
+    // Nobody answers: the request takes its whole time.
+    processes.running[1].signal("STOP");
+    processes.running[2].signal("STOP");
+    let mut client = Raw::connect(processes.listen[0].resp).await;
+    let answer = client.ask(&[b"CL", b"ALL", b"GET", b"slow"]).await;
+    // Where the machine is slow, the node gives the silent streams up first.
+    assert!(answer.starts_with("-TIMEOUT") || answer.starts_with("-NOQUORUM"), "{answer}");
+    let mut redis = connect(processes.listen[0].resp).await;
+    type Entry = (u64, u64, u64, Vec<String>, String, String);
+    let slow: Vec<Entry> = redis::cmd("SLOWLOG").arg("GET").query_async(&mut redis).await.unwrap();
+    let (_, _, micros, command, peer, _) = &slow[0];
+    assert_eq!(command, &["GET", "slow"]);
+    assert!(*micros >= 500_000 && peer.starts_with("127.0.0.1:"), "{slow:?}");
+    type Latest = (String, u64, u64, u64);
+    let latest: Vec<Latest> = redis::cmd("LATENCY").arg("LATEST").query_async(&mut redis).await.unwrap();
+    assert_eq!((&*latest[0].0, latest[0].2), ("command", *micros / 1_000));
+}

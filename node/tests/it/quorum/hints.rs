@@ -1,0 +1,82 @@
+//! Writes that wait for an owner.
+
+use crate::{
+    members::processes::Processes,
+    support::{
+        cluster::{TestCluster, at, connect, eventually},
+        raw::{http_get, metric},
+    },
+};
+use redis::AsyncCommands as _;
+use shoal_proto::types::Consistency;
+use std::collections::BTreeMap;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_a_stopped_owner_missed_is_handed_to_it_when_it_is_back() {
+    let mut cluster = TestCluster::start(3).await;
+    cluster.stop_node(2).await;
+    let mut client = cluster.connect(0).await;
+    let mut expected = BTreeMap::new();
+    for n in 0..200 {
+        let (key, value) = (format!("key {n}"), format!("value {n}"));
+        let _: () = client.set(&key, &value).await.unwrap();
+        expected.insert(key.into_bytes(), value.into_bytes());
+    }
+    eventually("hints are kept", async || cluster.info(0).stats().hints == 200).await;
+    assert!(cluster.info(0).stats().hint_bytes > 200 * 8);
+    cluster.start_node(2).await;
+    cluster.wait_ready().await;
+    eventually("hints are delivered", async || cluster.info(0).stats().hints == 0).await;
+    assert_eq!(cluster.info(0).stats().hint_bytes, 0);
+    // One whose answer comes too late on a busy machine is delivered again.
+    assert!((200..300).contains(&cluster.metric(0, "shoal_hints_replayed_total")));
+    for i in 0..3 {
+        eventually("every owner holds every key", async || cluster.held(i) == expected).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_stops_leaves_its_hints_to_another_one() {
+    const KEYS: u64 = 100;
+    let mut processes = Processes::start();
+    processes.all_ready().await;
+    processes.connected(0).await;
+    // It keeps its memory, so that no rebuild brings what it misses.
+    processes.running[2].signal("STOP");
+    let http = [0, 1, 2].map(|i| processes.listen[i].http);
+    let told = async |i: usize, name| metric(&http_get(http[i], "/metrics").await.1, name);
+    for i in [0, 1] {
+        // Or writes would wait for its answer first.
+        eventually("the frozen node is given up", async || told(i, "shoal_peers_up").await == 1).await;
+    }
+    let mut client = connect(processes.listen[0].resp).await;
+    for n in 0..KEYS {
+        let mut write = at(Consistency::Quorum, "SET");
+        let _: () = write.arg(format!("key {n}")).arg("v").query_async(&mut client).await.unwrap();
+    }
+    eventually("hints are kept", async || told(0, "shoal_hints").await == KEYS).await;
+    drop(client);
+    processes.running[0].signal("TERM");
+    assert_eq!(processes.running[0].ended().await.code(), Some(0), "{}", processes.running[0].stderr());
+    assert_eq!(told(1, "shoal_hints").await, KEYS);
+    processes.running[2].signal("CONT");
+    eventually("hints are delivered", async || told(1, "shoal_hints").await == 0).await;
+    // Some are refused if the frozen node has begun a round as it woke up: that brings them once all owners are there.
+    let (taken, refused) =
+        (told(1, "shoal_hints_replayed_total").await, told(1, "shoal_hints_expired_total").await);
+    assert!(taken + refused >= KEYS, "{taken} taken, {refused} refused");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_writes_of_a_batch_that_times_out_become_hints() {
+    const WRITES: u64 = 20;
+    let processes = Processes::start();
+    processes.all_ready().await;
+    processes.connected(0).await;
+    let (mut client, mut writes) = (connect(processes.listen[0].resp).await, redis::pipe());
+    let count = async |name| metric(&http_get(processes.listen[0].http, "/metrics").await.1, name);
+    (0..WRITES).for_each(|key| _ = writes.set(key, key));
+    processes.running[2].signal("STOP");
+    writes.exec_async(&mut client).await.unwrap();
+    eventually("hints are kept", async || count("shoal_hints_stored_total").await >= WRITES).await;
+}

@@ -1,0 +1,60 @@
+//! What is done for a sample of requests once they are answered.
+
+use crate::support::cluster::{TestCluster, eventually};
+use redis::AsyncCommands as _;
+
+/// Reads that the store of each node has answered with a value.
+fn hits(cluster: &TestCluster) -> Vec<u64> {
+    (0..cluster.nodes.len()).map(|node| cluster.node(node).local().store.stats().hits).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_is_used_on_one_more_owner_than_answers() {
+    let cluster = TestCluster::start_with(3, |config| config.sampled_reads = 1).await;
+    let mut client = cluster.connect(0).await;
+    let _: () = client.set("k", "v").await.unwrap();
+    eventually("all hold it", async || (0..3).all(|node| cluster.held(node).len() == 1)).await;
+    let before = hits(&cluster);
+    for _ in 0..50 {
+        let _: String = client.get("k").await.unwrap();
+    }
+    eventually("reads were followed up", async || cluster.metric(0, "shoal_background_reads_total") > 20)
+        .await;
+    let used = || hits(&cluster).iter().zip(&before).skip(1).filter(|(now, before)| now > before).count();
+    assert_eq!(used(), 1, "of the two others the next in line: {before:?} to {:?}", hits(&cluster));
+    assert_eq!(cluster.metric(0, "shoal_background_repairs_total"), 0, "all agree");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn where_none_is_wanted_no_read_is_followed_up() {
+    let cluster = TestCluster::start_with(3, |config| config.sampled_reads = 0).await;
+    let mut client = cluster.connect(0).await;
+    let _: () = client.set("k", "v").await.unwrap();
+    for _ in 0..50 {
+        let _: String = client.get("k").await.unwrap();
+    }
+    eventually("the write was seen everywhere", async || visible(&cluster, "ONE") == 1).await;
+    assert_eq!(cluster.metric(0, "shoal_background_reads_total"), 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn it_is_measured_how_long_writes_take_to_be_seen_everywhere() {
+    let cluster = TestCluster::start(3).await;
+    let mut client = cluster.connect(0).await;
+    // Of so many writes two are watched: the first and one more.
+    for n in 0..1_100 {
+        let mut set = redis::cmd("CL");
+        set.arg(if n == 0 { "QUORUM" } else { "ONE" }).arg("SET").arg(format!("k{n}")).arg("v");
+        let _: () = set.query_async(&mut client).await.unwrap();
+    }
+    eventually("one of each was seen by all", async || {
+        (visible(&cluster, "QUORUM"), visible(&cluster, "ONE")) == (1, 1)
+    })
+    .await;
+    assert_eq!(cluster.metric(0, "shoal_writes_unseen_total{level=\"ONE\"}"), 0);
+}
+
+/// Writes at `level` that were seen on all owners while node 0 watched.
+fn visible(cluster: &TestCluster, level: &str) -> u64 {
+    cluster.metric(0, &format!("shoal_write_visibility_seconds_count{{level=\"{level}\"}}"))
+}

@@ -1,0 +1,10 @@
+//! Authentication, permissions and TLS, for clients and for peers.
+
+pub(crate) mod auth;
+mod auth_commands;
+mod nobody;
+mod peer_bad_input;
+mod rotation;
+pub(crate) mod tls;
+mod unproven_peers;
+pub(crate) mod users;
