@@ -193,7 +193,8 @@ impl AntiEntropy {
             let counted = view.owners(vnode).iter().copied().filter(|owner| !view.member(*owner).left_behind);
             let (owners, away): (Vec<u16>, Vec<u16>) =
                 counted.partition(|owner| self.replicas.can_ask(view, *owner));
-            let settles = away.is_empty() && local.covers_left_behind(view, vnode, Some(bound));
+            let settles =
+                away.is_empty() && local.repair_source().covers_left_behind(view, vnode, Some(bound));
             let place =
                 owners.iter().position(|owner| Some(*owner) == view.my_index() || drives_all).unwrap_or(0);
             let reached = local

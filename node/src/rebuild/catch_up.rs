@@ -52,7 +52,9 @@ impl Rebuild {
                     continue;
                 };
                 behind.promised.entry(co_owner.node.clone()).or_insert(state.promised);
-                state.promised.into_iter().for_each(|promised| local.learn_promise(vnode, promised));
+                if let Some(promised) = state.promised {
+                    local.acceptor().learn_promise(vnode, promised);
+                }
             }
             let stays = |node: &NodeId| {
                 view.owner_sets(vnode).all(|set| set.iter().any(|it| view.member(*it).node_id == *node))
@@ -66,7 +68,9 @@ impl Rebuild {
                 continue;
             }
             // It may lack the receipts of those rounds. Said this late, that concerns few operations that are still under way.
-            behind.promised.values().flatten().for_each(|promised| local.inherit_promise(vnode, *promised));
+            for promised in behind.promised.values().flatten() {
+                local.acceptor().inherit_promise(vnode, *promised);
+            }
             self.catch_up.behind.remove(&vnode);
             advanced = true;
         }

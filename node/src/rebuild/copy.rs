@@ -90,12 +90,13 @@ impl Copying<'_> {
         }
         (self.done.refused == 0).then_some(())?;
         // This node may have helped to decide or to overtake the last transaction.
-        if base != Base::Voting && local.has_promised(vnode) {
-            local.inherit_transaction(vnode, Some(&self.sources.transaction(source, vnode).await?.into()));
+        if base != Base::Voting && local.acceptor().promised(vnode).is_some() {
+            let told = self.sources.transaction(source, vnode).await?.into();
+            local.acceptor().inherit_transaction(vnode, Some(&told));
         }
         // Up to there the source held everything, and so does this node now. It must know: owners that are not asked may have
         // settled all that the asked ones had confirmed under the generation before.
-        local.adopt_confirmed(vnode, source.confirmed);
+        local.repair_target().adopt_confirmed(vnode, source.confirmed);
         self.done.base = base;
         Some(())
     }
@@ -182,14 +183,15 @@ impl Copying<'_> {
         self.is_current().then_some(())?;
         pace.count(bytes_of(entries));
         metrics.rebuild_entries.inc_by(entries.len() as u64);
-        self.done.refused += replicas.local.take_over_page(entries, uses);
+        self.done.refused += replicas.local.repair_target().take_over_page(entries, uses);
         Some(())
     }
 
     fn store_eviction_records(&self, evicted: &[Listed]) -> Option<()> {
         self.is_current().then_some(())?;
         for Listed { hash, version, .. } in evicted {
-            self.rebuild.replicas.local.take_eviction_record(self.done.vnode, *hash, *version);
+            let target = self.rebuild.replicas.local.repair_target();
+            target.take_eviction_record(self.done.vnode, *hash, *version);
         }
         Some(())
     }

@@ -10,7 +10,7 @@
 //! of its spared values has no room. Any other value without room counts as evicted.
 //!
 //! Each entry travels once: one source sends all, and the others list their versions (`rebuild/copy.rs`). A rebuild slows down
-//! when it delays clients (`replica/pace.rs`).
+//! when it delays clients (`replica/repair/pace.rs`).
 //!
 //! Under `wtinylfu` and `lfu`, a restarted node copies the most used tenth of its entries first, and inherits their use counts.
 
@@ -209,7 +209,7 @@ impl Rebuild {
             if !mutant::active("keep_what_others_forgot") {
                 self.replicas.local.store.clear_vnode(vnode);
             }
-            self.replicas.local.forget_transaction(vnode);
+            self.replicas.local.acceptor().forget_transaction(vnode);
             self.pulled.remove(&vnode);
             self.hopeful.remove(&vnode);
             self.covered.remove(&vnode);
@@ -357,7 +357,7 @@ impl Rebuild {
     fn inherit_promises<'a>(&self, answers: impl Iterator<Item = &'a (Vec<Vnode>, RebuildStates)>) {
         for (vnode, state) in answers.flat_map(|(vnodes, answer)| vnodes.iter().zip(&answer.states)) {
             if let Some(promised) = state.promised {
-                self.replicas.local.inherit_promise(*vnode, promised);
+                self.replicas.local.acceptor().inherit_promise(*vnode, promised);
             }
         }
     }
@@ -365,7 +365,7 @@ impl Rebuild {
     /// Seals the vnode even before its first round of anti-entropy: the store keeps eviction records only of sealed vnodes.
     fn adopt_watermarks(&self, vnode: Vnode, co_owners: &[CoOwner]) {
         let (sealed, settled) = decide::agreed(co_owners);
-        self.replicas.local.adopt_watermarks(vnode, sealed.or(Some(Tag::FIRST)), settled);
+        self.replicas.local.repair_target().adopt_watermarks(vnode, sealed.or(Some(Tag::FIRST)), settled);
         for (_, state) in co_owners.iter().filter_map(|co_owner| co_owner.answer.as_ref()) {
             self.replicas.local.store.adopt_region_marks(vnode, state.regions.as_ref(), state.settled);
         }

@@ -41,7 +41,10 @@ impl Rebuild {
             after = page.next;
             // A source that keeps no counts has no most used keys.
             let has_counts = page.uses.len() == page.entries.len();
-            if !has_counts || local.take_over_page(&page.entries, &page.uses) > 0 || after.is_none() {
+            if !has_counts
+                || local.repair_target().take_over_page(&page.entries, &page.uses) > 0
+                || after.is_none()
+            {
                 return Some(source.node.clone());
             }
         }

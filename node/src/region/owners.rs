@@ -34,7 +34,11 @@ impl<'a> Owners<'a> {
         let local = &self.replicas.local;
         self.members.first().is_some_and(|first| Some(*first) == self.view.my_index())
             && !self.view.is_changing(self.vnode)
-            && local.covers_left_behind(&self.view, self.vnode, local.store.watermarks(self.vnode).settled)
+            && local.repair_source().covers_left_behind(
+                &self.view,
+                self.vnode,
+                local.store.watermarks(self.vnode).settled,
+            )
             && self.members.iter().all(|owner| self.replicas.can_ask(&self.view, *owner))
     }
 

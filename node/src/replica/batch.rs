@@ -50,10 +50,11 @@ impl LocalReplica {
                 return;
             }
             self.store.prefetch(next.iter().flatten().map(|op| (op.vnode, op.key)));
-            self.prefetch_vnodes(next.iter().flatten().filter(|op| is_round(op)).map(|op| op.vnode));
+            self.acceptor()
+                .prefetch_vnodes(next.iter().flatten().filter(|op| is_round(op)).map(|op| op.vnode));
             for op in &next {
                 let answered = op.as_ref().and_then(|op| match op.action {
-                    Action::Round(..) => self.answer_round(&view, (ops, op), &takes, now, answers),
+                    Action::Round(..) => self.acceptor().answer_round(&view, (ops, op), &takes, now, answers),
                     action if action.is_write() => self.answer_write(&view, (ops, op), now, answers),
                     _ => self.answer_read(&view, (ops, op), now, answers),
                 });
@@ -119,7 +120,7 @@ impl LocalReplica {
         let (votes, mut on_flash) = (self.votes(vnode), None);
         let nothing = |evicted| if votes { Answer::Nothing { evicted } } else { Answer::Abstains };
         let held = |version, is_collection| {
-            let vouches = self.vouches_for(vnode, &version);
+            let vouches = self.acceptor().vouches_for(vnode, &version);
             Held { version, votes, vouches, is_collection }
         };
         self.store.see(vnode, key, now, |sight| {

@@ -4,31 +4,29 @@ use super::LocalReplica;
 use crate::limits;
 use shoal_proto::types::{Key, KeyListing, KeysPage, Keyspace, PullCursor, Refusal, ValueType, Vnode};
 
-impl LocalReplica {
-    /// The next page of a listing. Only memory that is trusted is listed, and only to who knows whose it is.
-    ///
-    /// A page ends once it has as many keys as were asked for or has cost enough, but never between two entries whose
-    /// hashes begin alike: where it ended is told by the beginning of a hash.
-    pub(super) fn list_keys(&self, listing: &KeyListing) -> Result<KeysPage, Refusal> {
-        self.may_be_pulled(&listing.vnodes, listing.source_generation)?;
-        // An empty database beside a large one needs no walk.
-        if self.store.keyspace_sizes()[listing.keyspace.index()].entries == 0 {
-            return Ok(KeysPage::default());
-        }
-        let mut page = Pages { replica: self, listing, page: KeysPage::default(), bytes: 0, examined: 0 };
-        let vnodes = listing.vnodes.iter().copied();
-        for vnode in vnodes.filter(|vnode| listing.after.is_none_or(|after| *vnode >= after.vnode)) {
-            if !page.list(vnode) {
-                return Ok(page.page);
-            }
-            // Nothing follows the largest hash, so it stands for the end of the vnode.
-            page.page.next = Some(PullCursor { vnode, hash: u64::MAX });
-            if page.is_full() {
-                return Ok(page.page);
-            }
-        }
-        Ok(KeysPage { next: None, ..page.page })
+/// The next page of a listing. Only memory that is trusted is listed, and only to who knows whose it is.
+///
+/// A page ends once it has as many keys as were asked for or has cost enough, but never between two entries whose
+/// hashes begin alike: where it ended is told by the beginning of a hash.
+pub(super) fn list_keys(replica: &LocalReplica, listing: &KeyListing) -> Result<KeysPage, Refusal> {
+    replica.may_be_pulled(&listing.vnodes, listing.source_generation)?;
+    // An empty database beside a large one needs no walk.
+    if replica.store.keyspace_sizes()[listing.keyspace.index()].entries == 0 {
+        return Ok(KeysPage::default());
     }
+    let mut page = Pages { replica, listing, page: KeysPage::default(), bytes: 0, examined: 0 };
+    let vnodes = listing.vnodes.iter().copied();
+    for vnode in vnodes.filter(|vnode| listing.after.is_none_or(|after| *vnode >= after.vnode)) {
+        if !page.list(vnode) {
+            return Ok(page.page);
+        }
+        // Nothing follows the largest hash, so it stands for the end of the vnode.
+        page.page.next = Some(PullCursor { vnode, hash: u64::MAX });
+        if page.is_full() {
+            return Ok(page.page);
+        }
+    }
+    Ok(KeysPage { next: None, ..page.page })
 }
 
 /// A page in the making.

@@ -1,23 +1,22 @@
-//! This node's own copy, over the store.
+//! Plain reads and writes of this node's own copy, over the store.
 
 use super::{
-    Belief, Leases, Promises,
-    lanes::Lanes,
+    Leases, Promises,
     ledger::RingLedger,
+    paxos::{Acceptor, Lanes},
+    repair::{RepairSource, RepairTarget},
     stamp::{StampVerdict, check},
     vnodes::VnodeStates,
 };
 use crate::{
     limits, mutant,
-    store::{self, Found, Held, Holders, Loads, PutOutcome, Seen, Store, Wanted},
+    store::{self, Found, Held, Holders, Loads, PutOutcome, Seen, Store},
 };
 use parking_lot::Mutex;
 use shoal_membership::{Cluster, ClusterTime, ClusterView, HybridClock, hooks::sometimes};
-use shoal_peer::round::Intent;
 use shoal_proto::types::{
-    Cause, Entry, Fence, Inspection, Key, NodeId, NodeReport, PullCursor, ReadAnswer, RebuildPage,
-    RebuildStates, Refusal, ReplicaAnswer, ReplicaOp, Tag, Trust, UnixMicros, UnixMillis, Value, Version,
-    Vnode, WriteAnswer,
+    Cause, Entry, Fence, Inspection, Key, NodeId, NodeReport, ReadAnswer, Refusal, ReplicaAnswer, Tag, Trust,
+    UnixMicros, UnixMillis, Value, Version, Vnode, WriteAnswer,
 };
 use std::sync::{Arc, OnceLock, Weak};
 use tokio::sync::watch;
@@ -86,132 +85,20 @@ impl LocalReplica {
         &self.vnodes.lanes
     }
 
-    /// Does what a coordinator, another node or this one, asks for. It refuses what would have to wait for flash, and blocks
-    /// until a vote or a ring record is durable.
-    #[must_use]
-    pub fn handle(&self, stamp: Option<&Fence>, op: ReplicaOp) -> ReplicaAnswer {
-        self.try_handle(stamp, op).unwrap_or_else(|postponed| self.finish_blocking(*postponed))
+    /// This node's part in rounds of Paxos.
+    #[inline]
+    pub(crate) fn acceptor(&self) -> Acceptor<'_> {
+        Acceptor::new(self)
     }
 
-    /// One run of an operation. Its answer is of no use unless `loads` are complete.
-    pub(super) fn run(&self, stamp: Option<&Fence>, op: ReplicaOp, loads: &mut Loads) -> ReplicaAnswer {
-        let refused = ReplicaAnswer::Refused;
-        match op {
-            ReplicaOp::Read { key, known } => match self.admit(&key, stamp) {
-                Ok((view, vnode)) => ReplicaAnswer::Read(
-                    self.with_watermarks(vnode, || self.read(&view, vnode, &key, known, loads)),
-                ),
-                Err(refusal) => refused(refusal),
-            },
-            ReplicaOp::ReadVersion { key } => match self.admit(&key, stamp) {
-                Ok((view, vnode)) => {
-                    ReplicaAnswer::Read(self.with_watermarks(vnode, || self.read_version(&view, vnode, &key)))
-                }
-                Err(refusal) => refused(refusal),
-            },
-            ReplicaOp::Write { key, entry, cause } => match self.admitted_write(&key, stamp, entry, cause) {
-                Ok(answer) => ReplicaAnswer::Write(answer),
-                Err(refusal) => refused(refusal),
-            },
-            ReplicaOp::RebuildBegin { node, generation, vnodes } => {
-                self.rebuild_begin(&node, generation, &vnodes)
-            }
-            ReplicaOp::RebuildPull {
-                node,
-                generation,
-                vnodes,
-                after,
-                max_bytes,
-                source_generation,
-                popular,
-            } => {
-                if let Err(refusal) = self.may_be_pulled(&vnodes, source_generation) {
-                    return refused(refusal);
-                }
-                self.cluster.observe_generation(&node, generation);
-                match self.rebuild_pull(&vnodes, after, max_bytes, popular, loads) {
-                    Ok(page) => ReplicaAnswer::RebuildPage(page),
-                    Err(refusal) => refused(refusal),
-                }
-            }
-            ReplicaOp::RingPrepare { epoch, ballot, voters } => {
-                ReplicaAnswer::RingVote(self.ring.cast_prepare(epoch, ballot, &voters))
-            }
-            ReplicaOp::RingAccept { ballot, record, voters } => {
-                ReplicaAnswer::RingVote(self.ring.cast_accept(ballot, *record, &voters))
-            }
-            ReplicaOp::RingLearn(record) => match self.ring.adopt(*record) {
-                Ok(_) => ReplicaAnswer::RingState(self.ring.record().map(|r| Box::new((*r).clone()))),
-                Err(error) => refused(Refusal::Invalid(error.to_string())),
-            },
-            ReplicaOp::RingFetch => {
-                ReplicaAnswer::RingState(self.ring.record().map(|r| Box::new((*r).clone())))
-            }
-            ReplicaOp::Report => match self.reporter.get().and_then(Weak::upgrade) {
-                Some(reporter) => ReplicaAnswer::Report(Box::new(reporter.report())),
-                None => refused(Refusal::Starting),
-            },
-            ReplicaOp::Inspect { key } => match self.inspect(&key) {
-                Some(inspection) => ReplicaAnswer::Inspection(inspection),
-                None => refused(Refusal::Behind { epoch: 0, phase: 0 }),
-            },
-            ReplicaOp::ReadClock => ReplicaAnswer::Clock(self.clock_reading()),
-            ReplicaOp::ListKeys(listing) => match self.list_keys(&listing) {
-                Ok(page) => ReplicaAnswer::Keys(page),
-                Err(refusal) => refused(refusal),
-            },
-            ReplicaOp::Round(round) => match self.round(stamp, &round) {
-                Ok(states) => ReplicaAnswer::Round(states),
-                Err(refusal) => refused(refusal),
-            },
-            ReplicaOp::List(listing) => self.list(stamp, listing, Wanted::All).unwrap_or_else(refused),
-            ReplicaOp::ListEvictionRecords(listing) => {
-                self.list(stamp, listing, Wanted::EvictionRecords).unwrap_or_else(refused)
-            }
-            ReplicaOp::Fetch { vnode, hashes, max_bytes } => {
-                match self.fetch(stamp, vnode, &hashes, max_bytes, loads) {
-                    Ok((entries, answered)) => ReplicaAnswer::Fetched { entries, answered },
-                    Err(refusal) => refused(refusal),
-                }
-            }
-            ReplicaOp::Ghosts { vnode, ghosts } => match self.take_eviction_records(stamp, vnode, &ghosts) {
-                Ok(()) => ReplicaAnswer::GhostsTaken,
-                Err(refusal) => refused(refusal),
-            },
-            ReplicaOp::Import(changes, arrival) => {
-                self.import(stamp, &changes, arrival).map_or_else(refused, |()| ReplicaAnswer::Accepted)
-            }
-            ReplicaOp::Summarize(asked) => {
-                self.summarize(stamp, &asked).map(Box::new).map_or_else(refused, ReplicaAnswer::Summary)
-            }
-            ReplicaOp::KeepHint { node, key, entry } => match self.hints.keep(&node, &key, &entry) {
-                true => ReplicaAnswer::HintKept,
-                false => refused(Refusal::Full),
-            },
-            ReplicaOp::CompareDigests(asked) => match self.compare(&asked) {
-                Ok(same) => ReplicaAnswer::DigestsCompared(same),
-                Err(refusal) => refused(refusal),
-            },
-            ReplicaOp::Prepare(prepare) => self
-                .prepare(Belief::Stamp(stamp), &prepare, self.now(), loads)
-                .map_or_else(refused, |promise| ReplicaAnswer::Promise(promise.into())),
-            ReplicaOp::Accept(mut accept) => {
-                let intent = Intent::unmark(Arc::make_mut(&mut accept));
-                self.accept(Belief::Stamp(stamp), &accept, intent, self.now())
-                    .map_or_else(refused, |()| ReplicaAnswer::Accepted)
-            }
-            ReplicaOp::Lease(key, op) => self.lease(&key, op).map_or_else(refused, ReplicaAnswer::Lease),
-            ReplicaOp::Query(program, seed) => {
-                self.query(stamp, &program, seed).map_or_else(refused, ReplicaAnswer::Decision)
-            }
-            ReplicaOp::Call(_) => refused(Refusal::Invalid("only peers make calls".into())),
-            ReplicaOp::Publish(_) => refused(Refusal::Invalid("this node has no subscribers".into())),
-            ReplicaOp::Perform(..) => refused(Refusal::Invalid("this node leads no operations".into())),
-            ReplicaOp::WriteEach(writes) => match self.write_each(&writes) {
-                Ok(taken) => ReplicaAnswer::WrittenEach(taken),
-                Err(refusal) => refused(refusal),
-            },
-        }
+    /// What answers the owners that compare with this node, or copy from it.
+    pub(crate) fn repair_source(&self) -> RepairSource<'_> {
+        RepairSource::new(self)
+    }
+
+    /// What stores the copies that this node gets from other owners.
+    pub(crate) fn repair_target(&self) -> RepairTarget<'_> {
+        RepairTarget::new(self)
     }
 
     /// Reads without a stamp, for a coordinator on this node, which owns the vnode and needs no other replica. `None` unless its
@@ -376,6 +263,24 @@ impl LocalReplica {
         self.store.hash(key)
     }
 
+    /// Answers a read of a key. The value comes along if it is newer than `known`.
+    pub(super) fn admitted_read(
+        &self,
+        key: &Key,
+        stamp: Option<&Fence>,
+        known: Option<Version>,
+        loads: &mut Loads,
+    ) -> Result<ReadAnswer, Refusal> {
+        let (view, vnode) = self.admit(key, stamp)?;
+        Ok(self.with_watermarks(vnode, || self.read(&view, vnode, key, known, loads)))
+    }
+
+    /// Answers a read of a key's version, which counts as no use of the key.
+    pub(super) fn admitted_version(&self, key: &Key, stamp: Option<&Fence>) -> Result<ReadAnswer, Refusal> {
+        let (view, vnode) = self.admit(key, stamp)?;
+        Ok(self.with_watermarks(vnode, || self.read_version(&view, vnode, key)))
+    }
+
     fn read(
         &self,
         view: &ClusterView,
@@ -406,8 +311,16 @@ impl LocalReplica {
             Ok(Found::Nothing) => return ReadAnswer { votes, ..ReadAnswer::default() },
         };
         let value = if mutant::active("cut_values") { value.map(cut_short) } else { value };
-        let accepted = self.has_accepted(vnode, &version);
+        let accepted = self.acceptor().has_accepted(vnode, &version);
         ReadAnswer { votes, version: Some(version), value, accepted, ..ReadAnswer::default() }
+    }
+
+    /// An answer to a read, told with the watermarks between which it was found: nothing was confirmed before it was
+    /// looked for that it does not have, and nothing settled after it was found is missing for another reason.
+    fn with_watermarks(&self, vnode: Vnode, read: impl FnOnce() -> ReadAnswer) -> ReadAnswer {
+        let confirmed = self.store.watermarks(vnode).confirmed;
+        let answer = read();
+        ReadAnswer { confirmed, settled: self.store.watermarks(vnode).settled, ..answer }
     }
 
     fn read_version(&self, view: &ClusterView, vnode: Vnode, key: &Key) -> ReadAnswer {
@@ -430,7 +343,7 @@ impl LocalReplica {
         }
     }
 
-    fn admitted_write(
+    pub(super) fn admitted_write(
         &self,
         key: &Key,
         stamp: Option<&Fence>,
@@ -438,7 +351,7 @@ impl LocalReplica {
         cause: Cause,
     ) -> Result<WriteAnswer, Refusal> {
         let (view, vnode) = self.admit(key, stamp)?;
-        self.note_copy(vnode, &entry.rank());
+        self.acceptor().note_copy(vnode, &entry.rank());
         self.write(&view, vnode, key, entry, cause, self.now())
     }
 
@@ -568,7 +481,7 @@ impl LocalReplica {
     }
 
     /// Under no stamp: what is asked for is what this node believes, whatever others do. `None` before there is a ring.
-    fn inspect(&self, key: &Key) -> Option<Inspection> {
+    pub(super) fn inspect(&self, key: &Key) -> Option<Inspection> {
         let view = self.cluster.view();
         let vnode = view.vnode_of(key.as_bytes())?;
         let (held, ghost) = self.peek(&view, vnode, key);
@@ -586,24 +499,6 @@ impl LocalReplica {
         })
     }
 
-    fn rebuild_begin(&self, node: &NodeId, generation: u64, vnodes: &[Vnode]) -> ReplicaAnswer {
-        // Adopted before the answer, so that from here on no write planned under the older generation is taken.
-        self.cluster.observe_generation(node, generation);
-        let view = self.cluster.view();
-        let Some(record) = view.record() else {
-            return ReplicaAnswer::Refused(Refusal::Behind { epoch: 0, phase: 0 });
-        };
-        if vnodes.iter().any(|vnode| self.vnodes.is_suspended(*vnode) && !self.vnodes.is_unchecked(*vnode)) {
-            // It is not ready, but must not pass for empty.
-            return ReplicaAnswer::Refused(Refusal::Starting);
-        }
-        ReplicaAnswer::RebuildStates(RebuildStates {
-            generation: self.cluster.me().generation,
-            number: record.number(),
-            states: vnodes.iter().map(|vnode| self.rebuild_state(*vnode)).collect(),
-        })
-    }
-
     /// Only memory that is trusted may be taken over, and only by who knows whose it is.
     pub(super) fn may_be_pulled(&self, vnodes: &[Vnode], generation: u64) -> Result<(), Refusal> {
         if generation != self.cluster.me().generation {
@@ -611,49 +506,6 @@ impl LocalReplica {
         }
         let trusted = vnodes.iter().all(|vnode| self.vnodes.trust(*vnode) == Trust::Ready);
         if trusted { Ok(()) } else { Err(Refusal::Starting) }
-    }
-
-    fn rebuild_pull(
-        &self,
-        vnodes: &[Vnode],
-        after: Option<PullCursor>,
-        max_bytes: u32,
-        popular: bool,
-        loads: &mut Loads,
-    ) -> Result<RebuildPage, Refusal> {
-        if popular && !self.store.counts_uses() {
-            return Ok(self.counted_page(Vec::new(), None));
-        }
-        let budget = max_bytes.min(limits::REBUILD_PAGE_BYTES) as usize;
-        let (view, now) = (self.cluster.view(), self.now());
-        let (mut entries, mut used, mut reached) = (Vec::new(), 0, after);
-        for vnode in vnodes.iter().copied().filter(|v| after.is_none_or(|cursor| *v >= cursor.vnode)) {
-            let mut from = after.filter(|cursor| cursor.vnode == vnode).map(|cursor| cursor.hash);
-            loop {
-                if used >= budget {
-                    return Ok(self.counted_page(entries, reached));
-                }
-                let (page, next) = if popular {
-                    let (page, next, examined) = self.scan_popular(vnode, from, budget - used, now);
-                    used += examined * limits::WARM_UP_EXAMINED_BYTES;
-                    (page, next)
-                } else {
-                    self.store.scan_held(vnode, from, budget - used, now)
-                };
-                used += page.iter().map(|(key, held)| size_on_wire(key, held)).sum::<usize>();
-                let kept = page
-                    .into_iter()
-                    .filter(|(key, held)| !self.is_gone(&view, key.as_bytes(), held.rank().tag));
-                entries.extend(kept.filter_map(|(key, held)| Some((key, loads.entry(held)?))));
-                // Nothing follows the largest hash, so it stands for the end of the vnode.
-                reached = Some(PullCursor { vnode, hash: next.unwrap_or(u64::MAX) });
-                match next {
-                    Some(hash) => from = Some(hash),
-                    None => break,
-                }
-            }
-        }
-        Ok(self.counted_page(entries, None))
     }
 }
 
@@ -672,11 +524,6 @@ pub(super) fn is_expired_touch(evicted: &Version, now: UnixMillis) -> bool {
 #[inline]
 pub(super) fn has_sole_owner(view: &ClusterView, vnode: Vnode) -> bool {
     view.owners(vnode).len() == 1 && !view.is_changing(vnode)
-}
-
-/// About how many bytes an entry takes on the wire.
-fn size_on_wire(key: &Key, held: &Held) -> usize {
-    32 + key.as_bytes().len() + held.value_size()
 }
 
 /// The deliberate bug of a value that loses its end on the way.

@@ -1,69 +1,58 @@
 //! The copies of the data: this node's own and its peers'.
 //!
 //! A coordinator hands an operation and a [`Done`] to [`Replicas::submit`] and never learns whether the copy is here or
-//! elsewhere. Plain reads and writes travel in batches instead, which `batch` answers. `local` serves operations over the store,
-//! `flush` and `listing` what is about all keys, `rounds` that by which owners come to agree; `acceptor` and `witness` take part in
-//! rounds of edits and remember them in `promises`, `receipt_log` and `outputs`, which `lanes` divides among the cores; `staging` and `transactions` keep those on several
-//! keys whole; `sole_owner` edits without a round; `ledger` votes on ring records, `absentees` on members that are away. `peers` keeps the links of [`shoal_peer`] to
-//! other nodes, and `server` answers theirs; `transfer` moves long collections for both. `digests` and `plain_writes` answer the batches
-//! of gRPC links. `activity` tells when keys were changed and used. `postponed` has the operations that wait for a disk.
-//! `walks` sends what a rebuild copies, `take_over` stores it, and `room` tells whether that fits. `pace` keeps such work from delaying
-//! clients. `calls` answers typed calls. `starts` remembers which snapshots the co-owners have taken back.
+//! elsewhere. `peers` keeps the links of [`shoal_peer`] to other nodes, `server` answers theirs, and `transfer` moves long
+//! collections for both.
+//!
+//! `dispatch` gives each request for this node's copy to one of three parts, and `postponed` keeps those that wait for a disk.
+//!
+//! - **Plain reads and writes** are methods of [`LocalReplica`]. `local` serves one at a time, `batch` and `plain_writes` many,
+//!   `query` runs commands that read, and `regions` stores the writes of other regions.
+//! - **Rounds of Paxos** decide atomic operations: `paxos`.
+//! - **Anti-entropy and rebuilds** make owners equal: `repair`.
+//!
+//! `flush` and `listing` serve what is about all keys, `leases` grants leases, and `activity` tells when keys were changed and used.
+//! `vnodes` knows how far the memory can be trusted, and `room` whether a rebuild fits. `ledger` votes on ring records, and
+//! `absentees` on members that are away. `starts` remembers which snapshots the co-owners have taken back.
 
 mod absentees;
-mod acceptor;
 mod activity;
 mod batch;
-mod calls;
-mod digests;
+mod dispatch;
 mod flush;
-mod lanes;
 mod leases;
 pub(crate) mod ledger;
 mod listing;
 mod local;
 mod outcomes;
-mod outputs;
-mod pace;
+mod paxos;
 mod peers;
 mod plain_writes;
 mod postponed;
-mod promises;
 mod query;
-mod receipt_log;
 mod regions;
+mod repair;
 mod room;
-mod rounds;
 mod server;
-mod sole_owner;
-mod staging;
 pub mod stamp;
 mod starts;
-mod take_over;
-#[cfg(test)]
-mod tests;
-mod transactions;
 mod transfer;
 mod vnodes;
-pub(crate) mod walks;
-mod warm_up;
-mod witness;
 
-pub(crate) use acceptor::Belief;
 pub(crate) use batch::{OnFlash, Wanted};
-pub(crate) use digests::seed as digest_seed;
 pub use leases::Leases;
 pub use local::{LocalReplica, PendingHints, Reporter};
 pub use outcomes::Outcomes;
-pub(crate) use outputs::{ReceiptRoom, is_large_output};
-pub(crate) use pace::Pace;
+pub use paxos::Promises;
+pub(crate) use paxos::{
+    Base, COMMITTED_KEY, FenceCheck, OwnPromise, ReceiptRoom, is_calm, is_large_output, precedes,
+};
 pub(crate) use peers::Links;
 pub use peers::{Peers, PeersConfig};
 pub use plain_writes::add_write;
-pub use promises::Promises;
-pub(crate) use promises::precedes;
 pub(crate) use query::{inspect_one, item};
 pub(crate) use regions::vnode_of_change;
+pub(crate) use repair::{Pace, digest_seed, walks};
 pub(crate) use room::{Room, Shortage};
 pub use server::ReplicaService;
 pub(crate) use server::{Coordinates, Delivers, Forwarded, Leads};
@@ -71,11 +60,8 @@ pub use shoal_peer::{
     Done, InboundLinks, LinkCounters, LinkCounts, Proof, ReplicaError, ReplicaRequest, ReplicaResult,
 };
 pub(crate) use shoal_peer::{accept_bytes, message::packed};
-pub(crate) use sole_owner::Base;
-pub(crate) use transactions::COMMITTED_KEY;
 pub(crate) use transfer::{Nearby, Need, Source};
 pub use vnodes::VnodeStates;
-pub(crate) use witness::{OwnPromise, is_calm};
 
 /// How two nodes prove to each other that they belong together.
 pub mod handshake {
@@ -89,9 +75,10 @@ pub mod handshake {
 
 pub(crate) use crate::store::{Loads, Seen};
 use shoal_membership::ClusterView;
+use shoal_peer::message::{Call, PeerError};
 pub use shoal_proto::types::Trust;
-use shoal_proto::types::{Fence, ReplicaAnswer, ReplicaOp, Tag, UnixMillis};
-use std::sync::Arc;
+use shoal_proto::types::{Fence, NodeId, ReplicaAnswer, ReplicaOp, Tag, UnixMillis};
+use std::{sync::Arc, time::Duration};
 use tokio::{
     sync::mpsc,
     time::{Instant, timeout},
@@ -167,6 +154,19 @@ impl Replicas {
             Ok(()) => self.handle(request),
             Err(refusal) => request.done.call(Ok(ReplicaAnswer::Refused(refusal))),
         }
+    }
+
+    /// Makes a call about the copies or the memory of `node`, which may be this node.
+    pub(crate) async fn ask<C: Call>(
+        &self,
+        node: &NodeId,
+        call: C,
+        timeout: Duration,
+    ) -> Result<C::Reply, PeerError> {
+        if node == self.local.cluster.view().me() {
+            return self.local.answer_call(&call.into()).and_then(C::open).ok_or(PeerError::UnknownCall);
+        }
+        self.peers.ask(node, call, timeout).await
     }
 
     /// Asks members, all at once and under one stamp. Answers come in the order of the questions; `None` for those that

@@ -3,7 +3,7 @@
 //! Only what is as plain as can be: the node believes of the key's owners what the coordinator does, and knows of nothing newer.
 //! Everything else comes again by itself, and is told what there is to be said.
 
-use super::{LocalReplica, digests::seed, local::owns};
+use super::{LocalReplica, digest_seed, local::owns};
 use crate::limits;
 use shoal_membership::ClusterView;
 use shoal_proto::types::{
@@ -24,7 +24,7 @@ pub fn add_write(
 
 /// Tells an owner under which stamp a write was planned.
 fn write_digest(view: &ClusterView, stamp: &Fence, entry: &Entry) -> u64 {
-    stamp.digest(&entry.rank(), seed(view))
+    stamp.digest(&entry.rank(), digest_seed(view))
 }
 
 impl LocalReplica {

@@ -2,7 +2,7 @@
 
 use super::LocalReplica;
 use shoal_membership::ClusterView;
-use shoal_proto::types::{Arrival, Change, Fence, Refusal, Summarize, Trust, Vnode, VnodeSummary};
+use shoal_proto::types::{Arrival, Change, Fence, Refusal, Trust, Vnode};
 
 impl LocalReplica {
     /// Takes as many of `changes` as it can. Returns the first refusal.
@@ -51,19 +51,6 @@ impl LocalReplica {
         }
         self.agree(self.cluster.view(), vnode, stamp).map(drop)
     }
-
-    pub(super) fn summarize(
-        &self,
-        stamp: Option<&Fence>,
-        asked: &Summarize,
-    ) -> Result<VnodeSummary, Refusal> {
-        self.store.region_marks(asked.vnode).ok_or_else(no_regions)?;
-        // A co-owner that begins its rebuild either learns the new watermarks, or keeps them from rising.
-        let _agreeing = self.lanes().agreeing(asked.vnode);
-        self.take_part_or_refuse(stamp, asked.vnode)?;
-        self.store.raise_region_marks(asked.vnode, &asked.marks);
-        self.store.summary(asked.vnode, asked.above, asked.through).ok_or_else(no_regions)
-    }
 }
 
 /// `None` if the ring has no such vnode.
@@ -76,6 +63,6 @@ pub(crate) fn vnode_of_change(view: &ClusterView, change: &Change) -> Option<Vno
     }
 }
 
-fn no_regions() -> Refusal {
+pub(super) fn no_regions() -> Refusal {
     Refusal::Invalid("this node knows no other region".into())
 }

@@ -5,6 +5,7 @@ use super::{
     handshake::Identity,
     postponed::Postponed,
     transfer::{Asked, has_references},
+    walks,
 };
 use crate::limits;
 use futures::{FutureExt as _, future::BoxFuture};
@@ -268,8 +269,10 @@ impl Handler for Parts {
             }
             (GetStartId(_), Some(coordinator)) => Some(Reply::GetStartId(coordinator.start_id())),
             (Dial(call), _) => Some(Reply::Dial(self.peers.dial(&call.node))),
-            (GetEntries(call), _) => return self.local.serve_entries(peer, call.walk),
-            (ListChanges(call), _) => Some(Reply::ListChanges(self.local.list_changes(peer, &call))),
+            (GetEntries(call), _) => return walks::serve_entries(&self.local, peer, call.walk),
+            (ListChanges(call), _) => {
+                Some(Reply::ListChanges(self.local.repair_source().list_changes(peer, &call)))
+            }
             (request, _) => {
                 self.local.answer_call(&request).or_else(|| self.bus.as_ref()?.answer(peer, &request))
             }

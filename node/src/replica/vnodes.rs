@@ -1,6 +1,6 @@
 //! How far this node's memory of each vnode can be trusted since it started empty.
 
-use super::{lanes::Lanes, room::Standing};
+use super::{paxos::Lanes, room::Standing};
 use parking_lot::Mutex;
 use shoal_proto::types::{Generations, NodeId, Phase, RebuildState, RingRecord, Trust, Vnode};
 use std::{

@@ -177,9 +177,9 @@ fn save_vnode(
         appendices.iter().for_each(|appendix| bytes.extend_from_slice(appendix));
         sink(Encoded { vnode, bytes, long })
     };
-    let state = replica.rebuild_state(vnode);
+    let state = replica.repair_source().rebuild_state(vnode);
     let released = state.regions.as_ref().map_or(state.settled, |marks| marks.released.min(state.settled));
-    let mut transaction = Promise::from(replica.save_transaction(vnode));
+    let mut transaction = Promise::from(replica.acceptor().save_transaction(vnode));
     let long = take_out(copied_values(&mut transaction), |value| value.long().is_some());
     let appendix = Appendix { transaction: Some(transaction.into()), ..Appendix::default() };
     write(SnapshotPage { state: Some(state), ..empty_page(vnode) }, &[appendix.encode_to_vec()], long)?;
@@ -402,11 +402,12 @@ impl Resumed {
     pub(crate) fn restore_promises(&self, local: &LocalReplica) {
         let Some(tag) = self.head.latest else { return };
         for (vnode, state) in &self.vnodes {
-            local.inherit_promise(
+            local.acceptor().inherit_promise(
                 *vnode,
                 EditBallot { tag, floor: state.promised.and_then(|promised| promised.floor) },
             );
-            local.inherit_transaction(*vnode, self.transactions.get(vnode).cloned().map(Into::into).as_ref());
+            let told = self.transactions.get(vnode).cloned().map(Into::into);
+            local.acceptor().inherit_transaction(*vnode, told.as_ref());
         }
     }
 

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     limits, mutant,
-    replica::{Belief, Done, Loads, ReplicaError, ReplicaRequest, accept_bytes},
+    replica::{Done, FenceCheck, Loads, ReplicaError, ReplicaRequest, accept_bytes},
 };
 use shoal_membership::ClusterView;
 use shoal_peer::{
@@ -151,7 +151,8 @@ impl Courier {
         let Message::Guess(guess) = message else { return true };
         let (Some(accept), local) = (&guess.accept, &self.leader.replicas.local) else { return true };
         if mutant::active("accept_own_guess_first") {
-            let _ = local.accept(Belief::Fence(fence(view, accept.vnode)), accept, Intent::default(), now);
+            let check = FenceCheck::Hash(fence(view, accept.vnode));
+            let _ = local.acceptor().accept(check, accept, Intent::default(), now);
         }
         local.store.takes_edits(accept.vnode, accept.entries.iter())
     }
@@ -208,7 +209,7 @@ impl Courier {
             // The driver has prefetched for the first.
             if place % limits::PREFETCHED == 1 {
                 let next = messages[place..].iter().take(limits::PREFETCHED);
-                self.leader.replicas.local.prefetch_rounds(next.map(|it| it.as_sent().head()));
+                self.leader.replicas.local.acceptor().prefetch_rounds(next.map(|it| it.as_sent().head()));
             }
             let answer = self.answer_here(fence(view, message.vnode()), message, now);
             if answer != RoundAnswer::Accepted {
@@ -220,14 +221,14 @@ impl Courier {
     }
 
     fn answer_here(&self, fence: u64, message: &Message, now: UnixMillis) -> RoundAnswer {
-        let (local, belief) = (&self.leader.replicas.local, Belief::Fence(fence));
+        let (acceptor, check) = (self.leader.replicas.local.acceptor(), FenceCheck::Hash(fence));
         let answer = match message {
             Message::Guess(_) => Err(Refusal::NotOwner),
             Message::Prepare(prepare) => {
-                local.prepare(belief, prepare, now, &mut Loads::default()).map(RoundAnswer::Promise)
+                acceptor.prepare(check, prepare, now, &mut Loads::default()).map(RoundAnswer::Promise)
             }
             Message::Accept(offer) => {
-                local.accept(belief, &offer.whole, offer.intent, now).map(|()| RoundAnswer::Accepted)
+                acceptor.accept(check, &offer.whole, offer.intent, now).map(|()| RoundAnswer::Accepted)
             }
         };
         // This node's own round is invalid only if an entry is larger than its memory.

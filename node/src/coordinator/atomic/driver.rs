@@ -23,7 +23,7 @@ use crate::{
         regions::writer,
     },
     limits, mutant,
-    replica::{Belief, Loads, OwnPromise, Replicas, is_calm},
+    replica::{FenceCheck, Loads, OwnPromise, Replicas, is_calm},
 };
 use shoal_commands::{TimeLimit, program::is_read_only};
 use shoal_membership::{
@@ -221,7 +221,7 @@ impl Driver {
             // The leader stores the edits of a guess when its witness has answered.
             let guesses =
                 next.iter().map(|(sent, _)| &sent.messages[0]).filter(|it| matches!(it, Message::Guess(_)));
-            self.leader.replicas.local.prefetch_rounds(guesses.map(|it| it.as_sent().head()));
+            self.leader.replicas.local.acceptor().prefetch_rounds(guesses.map(|it| it.as_sent().head()));
             unheard.by_ref().take(limits::PREFETCHED).for_each(|(sent, it)| self.take_outcome(sent, it, now));
         }
         drop(unheard);
@@ -260,7 +260,7 @@ impl Driver {
             Refusal::Outbid(promised) => {
                 sometimes("ballot of edits outbid");
                 self.leader.metrics.atomic_outbid.inc();
-                local.learn_promise(vnode, *promised);
+                local.acceptor().learn_promise(vnode, *promised);
             }
             Refusal::StaleStamp { .. } => local.learn(view, vnode, refusal.clone()),
             _ => {}
@@ -344,12 +344,12 @@ impl Driver {
     /// Notes how a round has ended.
     fn conclude(&mut self, round: &Round, is_decided: bool) {
         let (local, Terms { vnode, ballot, .. }) = (&self.leader.replicas.local, &round.terms);
-        round.cleared().into_iter().for_each(|through| local.clear_transactions(*vnode, through));
+        round.cleared().into_iter().for_each(|through| local.acceptor().clear_transactions(*vnode, through));
         if !is_decided && !mutant::active("hint_undecided_edits") {
             self.failed.insert(*vnode, ballot.tag);
         }
         if !is_decided && round.is_abandoned() {
-            local.abandon_guess(*vnode, ballot.tag);
+            local.acceptor().abandon_guess(*vnode, ballot.tag);
         }
     }
 
@@ -378,7 +378,7 @@ impl Driver {
         let (view, mut batches) = (self.leader.replicas.local.cluster.view(), batches.drain(..));
         while let Some(next) = batches.as_slice().chunks(limits::PREFETCHED).next() {
             let heads = next.iter().map(|batch| (batch.vnode, first_key(&batch.waiting).as_bytes()));
-            self.leader.replicas.local.prefetch_rounds(heads);
+            self.leader.replicas.local.acceptor().prefetch_rounds(heads);
             batches
                 .by_ref()
                 .take(limits::PREFETCHED)
@@ -449,7 +449,7 @@ impl Driver {
         let deadline = waiting.iter().map(|waiting| waiting.deadline).max().ok_or(Setback::Unavailable)?;
         let terms = self.terms(batch, waiting, view, deadline).ok_or(Setback::Unavailable)?;
         let Leader { replicas: Replicas { local, .. }, regions, .. } = &*self.leader;
-        let (ballot, me, belief) = (terms.ballot, terms.me, Belief::Fence(fence(view, vnode)));
+        let (ballot, me, check) = (terms.ballot, terms.me, FenceCheck::Hash(fence(view, vnode)));
         let operations = batch.operations(ids.len());
         let issued = operations.clone().map(|it| it.number.issued).min().unwrap_or_default();
         let unknown = keys.iter().map(|key| (key.clone(), None)).collect();
@@ -479,7 +479,7 @@ impl Driver {
             && is_small()
             && !operations.clone().any(may_be_transaction)
             && let Some(OwnPromise { promise: own, previous, cleared }) =
-                local.begin_guess(belief, &prepare, self.now.millis, loads)
+                local.acceptor().begin_guess(check, &prepare, self.now.millis, loads)
             && own
                 .copies
                 .iter()
@@ -494,7 +494,7 @@ impl Driver {
             return Ok((Round::guess(terms, guess, witnesses, now), deadline, Some(evidence)));
         }
 
-        let own = local.prepare(belief, &prepare, self.now.millis, loads);
+        let own = local.acceptor().prepare(check, &prepare, self.now.millis, loads);
         let own = own.inspect_err(|refusal| self.learn(view, vnode, refusal)).map_err(|it| setback(&it))?;
         note_versions(&mut prepare, &own);
         let with_writer = |owner: &u16| Some((*owner, writer(view, *owner, regions.get())?));
@@ -552,7 +552,7 @@ impl Driver {
         if !self.now.is_trusted && !mutant::active("untrusted_ballots") {
             return None;
         }
-        let promised = local.ballot_to_beat(vnode);
+        let promised = local.acceptor().ballot_to_beat(vnode);
         let writer = writer(view, me, self.leader.regions.get())?;
         let beats =
             |tag: &Tag| promised.is_none_or(|it| it.tag.ticks() < tag.ticks()) && tag.millis() >= issued;
@@ -616,7 +616,7 @@ impl Driver {
             raises_events: !self.leader.bus.events().is_empty(),
             databases: local.cluster.databases(),
             room: Room::new(local, self.leader.quotas.get()),
-            dropped: local.newest_dropped(view, terms.vnode, keys),
+            dropped: local.acceptor().newest_dropped(view, terms.vnode, keys),
         }
     }
 

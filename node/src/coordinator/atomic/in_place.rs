@@ -46,7 +46,7 @@ impl Coordinator {
     /// The same for a caller that has looked the command up.
     pub(crate) fn try_call(&self, call: &Call, number: Option<OperationNumber>, now: UnixMillis) -> InPlace {
         let view = self.cluster.glance();
-        let vnode = self.replicas.local.owned_alone(&view, &call.keys.first()?.key)?;
+        let vnode = self.replicas.local.acceptor().owned_alone(&view, &call.keys.first()?.key)?;
         if !call.is_small() || !share_slot(&view, call) || self.gate.delays(call) {
             return None;
         }
@@ -87,8 +87,10 @@ impl Coordinator {
         (expiry, condition): (Expiry, ExpiryCondition),
         now: UnixMillis,
     ) -> InPlace {
-        let local = &self.replicas.local;
-        local.owned_alone(&self.cluster.glance(), key).filter(|vnode| local.holds_edit(*vnode, key, now))?;
+        let acceptor = self.replicas.local.acceptor();
+        acceptor
+            .owned_alone(&self.cluster.glance(), key)
+            .filter(|vnode| acceptor.holds_edit(*vnode, key, now))?;
         self.try_perform(&Arc::new(expiry::program(key.clone().into(), expiry, condition)), None, now)
     }
 
@@ -106,7 +108,7 @@ impl Coordinator {
         let ballot = self.next_ballot(view, vnode, number.map_or(now, |number| number.issued.max(now)))?;
         let (mut tags, mut hidden, mut is_whole) = (SmallVec::<[Option<Tag>; 1]>::new(), None, true);
         let mut workspace = Workspace::new(&call.keys, now, ballot.tag, |named| {
-            let base = local.base(view, vnode, &named.key, now);
+            let base = local.acceptor().base(view, vnode, &named.key, now);
             is_whole &= base.is_some();
             let Base { entry, flushed } = base.unwrap_or_default();
             tags.push(entry.as_ref().map(|entry| entry.rank().tag));
@@ -140,7 +142,7 @@ impl Coordinator {
             let key = &call.keys[place].key;
             edits.push((key.clone(), edit(ballot, tags[place], item, settings.flush_of(key.as_bytes()))));
         }
-        if let Err(failed) = local.accept_alone(view, vnode, ballot, &edits, receipt, now)? {
+        if let Err(failed) = local.acceptor().accept_alone(view, vnode, ballot, &edits, receipt, now)? {
             return Some(failed);
         }
         if let Some(regions) = self.regions() {
@@ -154,7 +156,7 @@ impl Coordinator {
     fn is_first_attempt(&self, vnode: Vnode, number: OperationNumber) -> bool {
         !number.is_repeat
             && self.check_not_ahead(number.issued).is_ok()
-            && self.replicas.local.lanes().promises(vnode).rules_out(vnode, number)
+            && self.replicas.local.acceptor().rules_out(vnode, number)
     }
 
     /// A ballot above every tag that this node has seen. Where it has promised more, a round learns that.

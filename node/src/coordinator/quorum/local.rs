@@ -51,7 +51,7 @@ impl Coordinator {
 
     /// Prefetches what edits in place of these keys need beside their entries.
     pub(crate) fn prefetch_edits(&self, keys: impl Iterator<Item = Located>) {
-        self.replicas.local.prefetch_vnodes(keys.map(|key| key.vnode));
+        self.replicas.local.acceptor().prefetch_vnodes(keys.map(|key| key.vnode));
     }
 }
 

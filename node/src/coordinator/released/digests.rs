@@ -18,7 +18,7 @@ impl LocalReplica {
         let mut held = None;
         self.show(view, vnode, key, now, |seen| {
             let version = seen.version();
-            if !seen.is_string() || !self.vouches_for(vnode, &version) {
+            if !seen.is_string() || !self.acceptor().vouches_for(vnode, &version) {
                 return false;
             }
             held = Some((version, stamp.digest(&version, digest_seed(view))));

@@ -12,7 +12,7 @@
 
 use crate::{
     limits,
-    replica::{ReplicaRequest, lanes::lane_of, transfer::has_references},
+    replica::{ReplicaRequest, paxos::lane_of, transfer::has_references},
 };
 use futures::{FutureExt as _, future::BoxFuture};
 use shoal_membership::ClusterView;

@@ -1,7 +1,7 @@
 //! This node's copy where it is the only one: what an edit in place reads and stores.
 
-use super::{LocalReplica, local::has_sole_owner};
-use crate::{limits, store::Sight};
+use super::{Acceptor, acceptor::oversized_last};
+use crate::{limits, replica::local::has_sole_owner, store::Sight};
 use shoal_membership::ClusterView;
 use shoal_proto::types::{
     Accept, Decision, EditBallot, Entry, Key, Receipt, Refusal, Setback, Tag, Trust, UnixMillis, Vnode,
@@ -17,16 +17,16 @@ pub(crate) struct Base {
     pub(crate) flushed: Option<Tag>,
 }
 
-impl LocalReplica {
+impl Acceptor<'_> {
     /// The vnode of `key`, if this node holds all of it and no other node owns it or is about to.
     #[inline]
     pub(crate) fn owned_alone(&self, view: &ClusterView, key: &Key) -> Option<Vnode> {
         let vnode = view.vnode_of(key.as_bytes())?;
         let is_alone = has_sole_owner(view, vnode)
             && view.owners(vnode).first().copied() == view.my_index()
-            && self.vnodes.trust(vnode) == Trust::Ready
-            && self.time.is_trusted();
-        is_alone.then(|| self.share_seed(view)).map(|()| vnode)
+            && self.local.vnodes.trust(vnode) == Trust::Ready
+            && self.local.time.is_trusted();
+        is_alone.then(|| self.local.share_seed(view)).map(|()| vnode)
     }
 
     /// Whether the value of `key` is the result of an atomic operation.
@@ -57,7 +57,7 @@ impl LocalReplica {
             }
             is_short
         });
-        let flushed = entry.take_if(|entry| self.is_gone(view, key.as_bytes(), entry.rank().tag));
+        let flushed = entry.take_if(|entry| self.local.is_gone(view, key.as_bytes(), entry.rank().tag));
         is_short.then(|| Base { entry, flushed: flushed.map(|entry| entry.rank().stamp()) })
     }
 
@@ -76,8 +76,8 @@ impl LocalReplica {
         now: UnixMillis,
     ) -> Option<Result<(), Decision>> {
         let full = |maybe| Some(Err(Decision::Failed { why: Setback::Full, maybe }));
-        let _agreeing = self.lanes().agreeing(vnode);
-        if !Arc::ptr_eq(view, &self.cluster.glance()) {
+        let _agreeing = self.lanes.agreeing(vnode);
+        if !Arc::ptr_eq(view, &self.local.cluster.glance()) {
             return None;
         }
         let mut promises = self.raised_promises(vnode);
@@ -89,7 +89,7 @@ impl LocalReplica {
         {
             return full(false);
         }
-        for (place, (key, entry)) in super::acceptor::oversized_last(edits.iter()).enumerate() {
+        for (place, (key, entry)) in oversized_last(edits.iter()).enumerate() {
             match self.store_admitted(view, vnode, key, entry, now) {
                 Ok(()) => {}
                 Err(Refusal::Starting | Refusal::Sealed { .. }) if place == 0 => return None,
@@ -98,7 +98,7 @@ impl LocalReplica {
         }
         if let Some(receipt) = receipt {
             let (entries, patches, receipts) = (Vec::new(), Vec::new(), vec![receipt]);
-            self.lanes()
+            self.lanes
                 .keep_receipts(&Accept { vnode, ballot, entries, patches, receipts, horizon: None }, |_| ());
         }
         Some(Ok(()))

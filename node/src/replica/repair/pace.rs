@@ -6,8 +6,7 @@
 //! Up to 32 pages of 128 KiB are under way, and a ping follows each MiB. One that takes 4 ms longer than the quickest halves the
 //! pages, and any other adds one.
 
-use super::Peers;
-use crate::limits;
+use crate::{limits, replica::Peers};
 use shoal_peer::message::Ping;
 use shoal_proto::types::NodeId;
 use std::{

@@ -28,12 +28,12 @@ struct Lane {
 
 /// The lane of `vnode` among so many. Fibonacci hashing spreads a node's vnodes evenly, whether they are a range or every n-th.
 #[inline]
-pub(super) fn lane_of(vnode: Vnode, lanes: usize) -> usize {
+pub(in crate::replica) fn lane_of(vnode: Vnode, lanes: usize) -> usize {
     (usize::from(vnode.0.wrapping_mul(40_503)) * lanes) >> u16::BITS
 }
 
 impl Lanes {
-    pub(super) fn new(count: usize) -> Self {
+    pub(in crate::replica) fn new(count: usize) -> Self {
         let each = (0..count).map(|_| CachePadded::default()).collect();
         Self { each, full_chunks: Mutex::default(), large_outputs: Mutex::default() }
     }
@@ -50,13 +50,13 @@ impl Lanes {
     /// Held while a watermark of `vnode` is raised, while a co-owner that rebuilds is told of them, and through a phase of a round of
     /// edits; never across an await.
     #[inline]
-    pub(super) fn agreeing(&self, vnode: Vnode) -> MutexGuard<'_, ()> {
+    pub(in crate::replica) fn agreeing(&self, vnode: Vnode) -> MutexGuard<'_, ()> {
         self.each[self.of(vnode)].agreeing.lock()
     }
 
     /// What this owner has promised to the leaders of `vnode`. Only the lock of large outputs is taken under it.
     #[inline]
-    pub(crate) fn promises(&self, vnode: Vnode) -> MutexGuard<'_, Promises> {
+    pub(super) fn promises(&self, vnode: Vnode) -> MutexGuard<'_, Promises> {
         self.each[self.of(vnode)].promises.lock()
     }
 

@@ -4,32 +4,33 @@
 //! under one stamp, and alike. How far owners have come to agree need not be compared: who still holds a version has not
 //! forgotten that it was deleted.
 
-use super::LocalReplica;
+use super::RepairSource;
 use crate::limits;
 use shoal_membership::ClusterView;
 use shoal_proto::types::{KeyDigests, Refusal, UnixMillis};
 
-impl LocalReplica {
+impl RepairSource<'_> {
     /// Says of each key whether this node votes and holds the same as who asks.
-    pub(super) fn compare(&self, asked: &KeyDigests) -> Result<Vec<bool>, Refusal> {
+    pub(in crate::replica) fn compare_digests(&self, asked: &KeyDigests) -> Result<Vec<bool>, Refusal> {
         if asked.len() > limits::DIGESTS {
             return Err(Refusal::Invalid(format!("more than {} digests", limits::DIGESTS)));
         }
-        if !self.time.is_trusted() {
+        if !self.local.time.is_trusted() {
             return Err(Refusal::Starting);
         }
-        let (view, now) = (self.cluster.view(), self.now());
-        self.share_seed(&view);
-        self.prefetch(&view, asked.iter().map(|(key, _)| key));
+        let (view, now) = (self.cluster.view(), self.local.now());
+        self.local.share_seed(&view);
+        self.local.prefetch(&view, asked.iter().map(|(key, _)| key));
         Ok(asked.iter().map(|(key, digest)| self.holds(&view, key, digest, now)).collect())
     }
 
     fn holds(&self, view: &ClusterView, key: &[u8], digest: u64, now: UnixMillis) -> bool {
         let Some((vnode, stamp)) = view.stamp_of(key) else { return false };
         view.my_index().is_some_and(|me| view.owners(vnode).contains(&me))
-            && self.show(view, vnode, key, now, |seen| {
+            && self.local.show(view, vnode, key, now, |seen| {
                 let version = seen.version();
-                stamp.digest(&version, seed(view)) == digest && self.vouches_for(vnode, &version)
+                stamp.digest(&version, seed(view)) == digest
+                    && self.local.acceptor().vouches_for(vnode, &version)
             })
     }
 }

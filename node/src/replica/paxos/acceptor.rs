@@ -1,8 +1,9 @@
-//! This node's part in rounds of edits: it promises ballots and accepts edits.
+//! The two phases of a round: this owner promises ballots and accepts edits.
 
-use super::{LocalReplica, Promises, batch::admits, flush::last_flush};
+use super::{Acceptor, Promises};
 use crate::{
     limits, mutant,
+    replica::{batch::admits, flush::last_flush},
     store::{Found, Loads},
 };
 use arc_swap::Guard;
@@ -11,132 +12,58 @@ use shoal_membership::{
     ClusterView,
     hooks::{buggify, sometimes},
 };
-use shoal_peer::{
-    batch::{Action, AnswersMut, Op, Ops, Phase, Rounds, Verdict},
-    round::{AcceptKind, Intent, Promise},
-};
+use shoal_peer::round::{AcceptKind, Intent, Promise};
 use shoal_proto::types::{
-    Accept, Cause, EditBallot, Entry, Fence, Key, KeyCopy, Prepare, Refusal, Tag, Trust, UnixMillis, Value,
-    Version, Vnode,
+    Accept, Cause, EditBallot, Entry, Fence, Key, KeyCopy, OperationNumber, Prepare, Refusal, Tag, Trust,
+    UnixMillis, Value, Version, Vnode,
 };
-use smallvec::SmallVec;
 use std::sync::Arc;
 
-/// What the leader of a round believes of the owners of its vnode.
+/// How an owner checks that the leader of a round knows the same owners of the vnode.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Belief<'a> {
-    /// An owner adopts what this knows better, and a refusal tells what the owner knows better.
+pub(crate) enum FenceCheck<'a> {
+    /// By the whole fence. The owner adopts what is newer in it, and a refusal tells the leader what is newer here.
     Stamp(Option<&'a Fence>),
-    /// The [hash](shoal_peer::batch::fence) of a stamp. Nobody learns from it.
-    Fence(u64),
+    /// By the [hash](shoal_peer::batch::fence) of the fence. Neither side learns from it.
+    Hash(u64),
 }
 
-impl LocalReplica {
-    /// Answers an operation of a round that came in a batch. `None` if it has to go apart. What the node does not `take` is refused.
-    pub(super) fn answer_round(
-        &self,
-        view: &ClusterView,
-        (ops, op): (&Ops, &Op<'_>),
-        takes: impl Fn(Phase) -> bool,
-        now: UnixMillis,
-        answers: &mut AnswersMut,
-    ) -> Option<()> {
-        let Action::Round(phase, message) = op.action else { return None };
-        if phase == Phase::Prepare {
-            let prepare = ops.prepare(message).filter(|_| takes(phase))?;
-            let promise = self.prepare(Belief::Fence(op.fence), &prepare, now, &mut Loads::default()).ok()?;
-            let fits = promise.bytes() <= limits::BULK_BYTES && answers.has_room();
-            return fits.then(|| answers.push_promise(message, promise));
-        }
-        let (mut rounds, mut verdicts) = (ops.rounds(op)?, SmallVec::<[_; limits::PREFETCHED]>::new());
-        for place in 0..rounds.heads().count() {
-            // The batch has prefetched for the first.
-            if place % limits::PREFETCHED == 1 {
-                self.prefetch_rounds(rounds.heads().take(limits::PREFETCHED));
-            }
-            verdicts.push(self.answer_next(view, phase, &mut rounds, takes(phase), now)?);
-        }
-        answers.push_verdicts(&verdicts);
-        Some(())
-    }
-
-    /// Answers the next guess or accept of an operation. `None` if it is malformed.
-    #[inline]
-    fn answer_next(
-        &self,
-        view: &ClusterView,
-        phase: Phase,
-        rounds: &mut Rounds<'_>,
-        is_taken: bool,
-        now: UnixMillis,
-    ) -> Option<Verdict> {
-        if phase == Phase::Accept {
-            let (fence, accept, intent) = rounds.next_accept()?;
-            let is_accepted = is_taken && self.accept(Belief::Fence(fence), accept, intent, now).is_ok();
-            return Some(if is_accepted { Verdict::Accepted } else { Verdict::Apart });
-        }
-        let ((fence, guess), is_lost) = (rounds.next_guess()?, |place| buggify(place, view.me().as_str()));
-        let verdict = match is_taken {
-            _ if is_lost("guess lost") => return Some(Verdict::Apart),
-            true => self.witness(Belief::Fence(fence), guess, now),
-            false => self.refuse_guess(guess),
-        };
-        Some(if is_lost("answer to a guess lost") { Verdict::Apart } else { verdict })
-    }
-
-    /// Fetches what rounds with these vnodes and first keys will use, so that they wait for memory once and not once each.
-    pub(crate) fn prefetch_rounds<'a>(&self, heads: impl Iterator<Item = (Vnode, &'a [u8])> + Clone) {
-        self.store.prefetch(heads.clone());
-        self.prefetch_vnodes(heads.map(|(vnode, _)| vnode));
-    }
-
-    /// The same without their keys.
-    pub(crate) fn prefetch_vnodes(&self, vnodes: impl Iterator<Item = Vnode>) {
-        let (lanes, mut vnodes) = (self.lanes(), vnodes.peekable());
-        while let Some(first) = vnodes.peek().copied() {
-            let promises = lanes.promises(first);
-            while let Some(vnode) = vnodes.next_if(|it| lanes.of(*it) == lanes.of(first)) {
-                promises.prefetch(vnode);
-                self.store.prefetch_vnode(vnode);
-            }
-        }
-    }
-
+impl Acceptor<'_> {
     /// Promises a ballot, and tells what this owner knows of the round's keys and operations. Without operations it is an
     /// [inquiry](Self::inquire), and promises nothing. It is refused unless `loads` have the values that it needs.
     pub(crate) fn prepare(
         &self,
-        belief: Belief<'_>,
+        check: FenceCheck<'_>,
         prepare: &Prepare,
         now: UnixMillis,
         loads: &mut Loads,
     ) -> Result<Promise, Refusal> {
         let Prepare { vnode, ballot, ref keys, ref operations, .. } = *prepare;
-        let _agreeing = self.lanes().agreeing(vnode);
+        let _agreeing = self.lanes.agreeing(vnode);
         if operations.is_empty() {
-            return self.admit_belief(belief, vnode).map(|_| self.inquire(vnode));
+            return self.check_fence(check, vnode).map(|_| self.inquire(vnode));
         }
-        let view = self.admit_round(belief, vnode, ballot, keys.iter().map(|(key, _)| key))?;
-        let votes = self.votes(vnode);
+        let view = self.admit_round(check, vnode, ballot, keys.iter().map(|(key, _)| key))?;
+        let votes = self.local.votes(vnode);
         let copies = self.copies(&view, prepare, now, loads)?;
-        let (lanes, promise) = (self.lanes(), Promise { votes, copies, ..Promise::default() });
+        let (lanes, promise) = (self.lanes, Promise { votes, copies, ..Promise::default() });
         Ok(lanes.promises(vnode).with_receipts(prepare, promise, |ballot, it| lanes.with_output(ballot, it)))
     }
 
     /// Stores the entries of a round. One that a newer plain write supersedes counts as stored: it took effect just before.
     pub(crate) fn accept(
         &self,
-        belief: Belief<'_>,
+        check: FenceCheck<'_>,
         accept: &Accept,
         intent: Intent,
         now: UnixMillis,
     ) -> Result<(), Refusal> {
-        let _agreeing = self.lanes().agreeing(accept.vnode);
-        let view = self.admit_round(belief, accept.vnode, accept.ballot, keys(accept))?;
+        let _agreeing = self.lanes.agreeing(accept.vnode);
+        let view = self.admit_round(check, accept.vnode, accept.ballot, keys(accept))?;
         self.store_round(&view, accept, intent, now)
     }
 
-    /// The same for a round that is [admitted](Self::admit_round).
+    /// Stores, stages or commits the entries of a round that is [admitted](Self::admit_round).
     pub(super) fn store_round(
         &self,
         view: &Arc<ClusterView>,
@@ -173,7 +100,7 @@ impl LocalReplica {
                 Err(refusal) => {
                     if place > 0 || refusal != Refusal::Full {
                         // Some entries stand without the round.
-                        self.lanes().promises(vnode).copy(vnode, ballot.tag);
+                        self.lanes.promises(vnode).copy(vnode, ballot.tag);
                     }
                     return Err(refusal);
                 }
@@ -182,7 +109,7 @@ impl LocalReplica {
         // A transaction may follow its bases under the same ballot.
         let is_edit = |(_, entry): &(Key, Entry)| cause(entry) == Cause::User;
         let has_edits = !accept.receipts.is_empty() || accept.entries.iter().chain(&patched).any(is_edit);
-        self.lanes().keep_receipts(accept, |promises| {
+        self.lanes.keep_receipts(accept, |promises| {
             if has_edits {
                 promises.transactions.clear(vnode, ballot.tag);
             }
@@ -200,7 +127,7 @@ impl LocalReplica {
         entry: &Entry,
         now: UnixMillis,
     ) -> Result<(), Refusal> {
-        match self.write_copy(view, vnode, key, entry, cause(entry), now) {
+        match self.local.write_copy(view, vnode, key, entry, cause(entry), now) {
             Ok(_) | Err(Refusal::StaleStamp { .. } | Refusal::Behind { .. } | Refusal::NotOwner) => Ok(()),
             Err(refusal) => Err(refusal),
         }
@@ -229,40 +156,40 @@ impl LocalReplica {
             .inspect_err(|_| sometimes("patch without its base"))
     }
 
-    /// Checks the leader's belief and promises the ballot. The caller holds `agreeing`, so no watermark rises and no rebuild begins
+    /// Checks the leader's fence and promises the ballot. The caller holds `agreeing`, so no watermark rises and no rebuild begins
     /// meanwhile.
     pub(super) fn admit_round<'a>(
         &self,
-        belief: Belief<'_>,
+        check: FenceCheck<'_>,
         vnode: Vnode,
         ballot: EditBallot,
         mut keys: impl Iterator<Item = &'a Key> + Clone,
     ) -> Result<Guard<Arc<ClusterView>>, Refusal> {
-        let view = self.admit_belief(belief, vnode)?;
+        let view = self.check_fence(check, vnode)?;
         let is_foreign = |key: &Key| view.vnode_of(key.as_bytes()) != Some(vnode);
         if keys.clone().count() > limits::ROUND_KEYS || keys.any(is_foreign) {
             let most = limits::ROUND_KEYS;
             return Err(Refusal::Invalid(format!("a round has at most {most} keys, all of its vnode")));
         }
-        if self.vnodes.trust(vnode) == Trust::Starting {
+        if self.local.vnodes.trust(vnode) == Trust::Starting {
             return Err(Refusal::Starting);
         }
-        self.clock.observe(ballot.tag);
+        self.local.clock.observe(ballot.tag);
         self.raised_promises(vnode).promise(vnode, ballot).map_err(Refusal::Outbid)?;
         Ok(view)
     }
 
-    fn admit_belief(&self, belief: Belief<'_>, vnode: Vnode) -> Result<Guard<Arc<ClusterView>>, Refusal> {
-        match (belief, self.cluster.glance()) {
-            (Belief::Stamp(stamp), view) => {
-                self.admit_vnode(Guard::into_inner(view), vnode, stamp).map(Guard::from_inner)
+    fn check_fence(&self, check: FenceCheck<'_>, vnode: Vnode) -> Result<Guard<Arc<ClusterView>>, Refusal> {
+        match (check, self.local.cluster.glance()) {
+            (FenceCheck::Stamp(stamp), view) => {
+                self.local.admit_vnode(Guard::into_inner(view), vnode, stamp).map(Guard::from_inner)
             }
-            (Belief::Fence(_), _) if !self.time.is_trusted() => Err(Refusal::Starting),
-            (Belief::Fence(fence), view) if admits(&view, vnode, fence) => {
-                self.share_seed(&view);
+            (FenceCheck::Hash(_), _) if !self.local.time.is_trusted() => Err(Refusal::Starting),
+            (FenceCheck::Hash(fence), view) if admits(&view, vnode, fence) => {
+                self.local.share_seed(&view);
                 Ok(view)
             }
-            (Belief::Fence(_), _) => Err(Refusal::Behind { epoch: 0, phase: 0 }),
+            (FenceCheck::Hash(_), _) => Err(Refusal::Behind { epoch: 0, phase: 0 }),
         }
     }
 
@@ -282,7 +209,7 @@ impl LocalReplica {
                 room -= if is_taken { bytes } else { 0 };
                 is_taken
             };
-            let (version, value, is_evicted) = match self.get(view, prepare.vnode, key, now) {
+            let (version, value, is_evicted) = match self.local.get(view, prepare.vnode, key, now) {
                 Ok(Found::Held(entry)) => {
                     let version = version_of(&entry, *known);
                     let bytes = |value: &Value| if value.long().is_some() { 0 } else { value.size() };
@@ -308,14 +235,14 @@ impl LocalReplica {
 
     /// The newest change in `vnode` of which a promise shows no trace: it was dropped, or a flush hides it under one of `keys`.
     pub(crate) fn newest_dropped(&self, view: &ClusterView, vnode: Vnode, keys: &[Key]) -> Option<Tag> {
-        let unswept = if self.swept() < last_flush(view) { keys } else { &[] };
+        let unswept = if self.local.swept() < last_flush(view) { keys } else { &[] };
         let hidden = unswept.iter().filter_map(|key| {
-            let version = match self.store.look(vnode, key, self.now()) {
+            let version = match self.store.look(vnode, key, self.local.now()) {
                 Found::Held(entry) => entry.rank(),
                 Found::Ghost(version) => version,
                 Found::Nothing => return None,
             };
-            self.is_gone(view, key.as_bytes(), version.tag).then(|| version.stamp())
+            self.local.is_gone(view, key.as_bytes(), version.tag).then(|| version.stamp())
         });
         // In this order, because the sweep may drop a key in between.
         hidden.max().max(self.store.newest_dropped(vnode))
@@ -329,7 +256,7 @@ impl LocalReplica {
     /// Raises this owner's promise to its watermarks: it takes no edit that is sealed, or ranks under a dropped tombstone.
     pub(super) fn raised_promises(&self, vnode: Vnode) -> MutexGuard<'_, Promises> {
         let (floor, marks) = (self.store.edit_floor(vnode), self.store.watermarks(vnode));
-        let mut promises = self.lanes().promises(vnode);
+        let mut promises = self.lanes.promises(vnode);
         if let Some(tag) = marks.sealed {
             promises.raise(vnode, EditBallot { tag, floor });
         }
@@ -338,8 +265,8 @@ impl LocalReplica {
 
     /// Learns the promise of an owner that refused a ballot.
     pub(crate) fn learn_promise(&self, vnode: Vnode, promised: EditBallot) {
-        self.clock.observe(promised.tag);
-        self.lanes().promises(vnode).raise(vnode, promised);
+        self.local.clock.observe(promised.tag);
+        self.lanes.promises(vnode).raise(vnode, promised);
     }
 
     /// Takes over a promise that this node may have made before it started. Its edits and receipts up to there prove nothing.
@@ -348,17 +275,27 @@ impl LocalReplica {
             return;
         }
         self.learn_promise(vnode, promised);
-        self.lanes().promises(vnode).copy(vnode, promised.tag);
+        self.lanes.promises(vnode).copy(vnode, promised.tag);
     }
 
-    /// Whether this owner knows of a round on `vnode`.
-    pub(crate) fn has_promised(&self, vnode: Vnode) -> bool {
-        self.lanes().promises(vnode).promised(vnode).is_some()
+    /// This owner's promise for `vnode`. `None` if it knows of no round there.
+    pub(crate) fn promised(&self, vnode: Vnode) -> Option<EditBallot> {
+        self.lanes.promises(vnode).promised(vnode)
+    }
+
+    /// Answers [`shoal_peer::message::HasRival`].
+    pub(in crate::replica) fn has_rival(&self, vnode: Vnode, ballot: Tag) -> bool {
+        self.lanes.promises(vnode).has_rival(vnode, ballot)
+    }
+
+    /// Whether this owner's receipts prove that it has accepted no edit of the operation.
+    pub(crate) fn rules_out(&self, vnode: Vnode, number: OperationNumber) -> bool {
+        self.lanes.promises(vnode).rules_out(vnode, number)
     }
 
     /// Whether `version` is an edit that this owner has accepted. Ask after reading the version.
-    pub(super) fn has_accepted(&self, vnode: Vnode, version: &Version) -> bool {
-        version.ballot().is_some_and(|ballot| self.lanes().promises(vnode).has_accepted(vnode, ballot))
+    pub(in crate::replica) fn has_accepted(&self, vnode: Vnode, version: &Version) -> bool {
+        version.ballot().is_some_and(|ballot| self.lanes.promises(vnode).has_accepted(vnode, ballot))
     }
 
     /// Equal copies of an edit prove that it is decided only if their owners have accepted it.
@@ -368,9 +305,9 @@ impl LocalReplica {
     }
 
     /// Call before storing a version that comes by another way than an `Accept`.
-    pub(crate) fn note_copy(&self, vnode: Vnode, version: &Version) {
+    pub(in crate::replica) fn note_copy(&self, vnode: Vnode, version: &Version) {
         if let Some(ballot) = version.local_ballot() {
-            let mut promises = self.lanes().promises(vnode);
+            let mut promises = self.lanes.promises(vnode);
             promises.copy(vnode, ballot);
             promises.transactions.overtake(vnode, ballot);
         }

@@ -1,7 +1,8 @@
 //! One owner's part in rounds, message by message.
 
-use super::{Belief, LocalReplica};
+use super::FenceCheck;
 use crate::{
+    replica::LocalReplica,
     snapshot,
     store::{EvictionPolicy, Store, StoreConfig},
     test_support,
@@ -55,16 +56,16 @@ impl Owner {
         Self(test_support::replica(MEMORY, NOW))
     }
 
-    fn belief(&self) -> Belief<'static> {
-        Belief::Fence(fence(&self.0.cluster.view(), VNODE))
+    fn check(&self) -> FenceCheck<'static> {
+        FenceCheck::Hash(fence(&self.0.cluster.view(), VNODE))
     }
 
     fn accept(&self, accept: &Accept, intent: Intent) -> Result<(), Refusal> {
-        self.0.accept(self.belief(), accept, intent, NOW)
+        self.0.acceptor().accept(self.check(), accept, intent, NOW)
     }
 
     fn promise(&self, ballot: u64) -> Promise {
-        self.0.prepare(self.belief(), &prepare(ballot), NOW, &mut Default::default()).unwrap()
+        self.0.acceptor().prepare(self.check(), &prepare(ballot), NOW, &mut Default::default()).unwrap()
     }
 
     fn write(&self, name: &'static str, entry: &Entry) {
@@ -76,7 +77,15 @@ impl Owner {
     }
 
     fn handed_over(&self) -> Vec<Entry> {
-        self.0.inquire(VNODE).unfinished.unwrap().entries.iter().map(|(_, entry)| entry.clone()).collect()
+        self.0
+            .acceptor()
+            .inquire(VNODE)
+            .unfinished
+            .unwrap()
+            .entries
+            .iter()
+            .map(|(_, entry)| entry.clone())
+            .collect()
     }
 }
 
@@ -87,7 +96,7 @@ fn a_refused_guess_is_never_accepted_later() {
         let prepare = Prepare { keys: vec![(key("a"), Some(base.version()))], ..prepare(ballot) };
         let accept = Accept { entries: vec![(key("a"), edit(ballot, 1))], ..transaction(ballot, 1) };
         let guess = Guess { prepare, accept: Some(Arc::new(accept)), previous: None, cleared: None };
-        owner.0.witness(owner.belief(), &guess, NOW)
+        owner.0.acceptor().witness(owner.check(), &guess, NOW)
     };
     assert_eq!(guess(10), Verdict::Refused);
     owner.write("a", &base);
@@ -111,9 +120,9 @@ fn a_round_keeps_its_receipts_when_an_owner_restarts_while_it_is_stored() {
     let (owner, keys) = (Owner::new(), [Receipt::hash(&key("a"))]);
     let receipt = Arc::new(Receipt { operation: 1, fingerprint: 7, keys: keys[..].into(), output: None });
     let accept = Accept { receipts: vec![receipt.clone()], ..transaction(10, 1) };
-    let view = owner.0.admit_round(owner.belief(), VNODE, accept.ballot, [].iter()).unwrap();
+    let view = owner.0.acceptor().admit_round(owner.check(), VNODE, accept.ballot, [].iter()).unwrap();
     owner.0.cluster.observe_generation(&view.member(2).node_id, u64::MAX);
-    assert_eq!(owner.0.store_round(&view, &accept, STORE, NOW), Ok(()));
+    assert_eq!(owner.0.acceptor().store_round(&view, &accept, STORE, NOW), Ok(()));
     let promise = owner.promise(11);
     assert_eq!((promise.horizon, &promise.receipts[0]), (None, &(tag(10), receipt)));
     assert_eq!(owner.held(), [Some(edit(10, 1)), Some(edit(10, 1))]);

@@ -1,22 +1,16 @@
-//! What a rebuild carries over of the popularity of keys.
+//! Picks the most used keys of a vnode, which a rebuild copies first.
 
-use super::LocalReplica;
+use super::RepairSource;
 use crate::{limits, store::Held};
-use shoal_proto::types::{Entry, Key, PullCursor, RebuildPage, UnixMillis, Vnode};
+use shoal_proto::types::{Key, UnixMillis, Vnode};
 use std::cmp::Reverse;
 
 /// A warm-up takes one entry in so many.
 const SHARE: usize = 10;
 /// The first use of a key is its write.
-const LEAST_USES: u8 = 2;
+pub(super) const LEAST_USES: u8 = 2;
 
-impl LocalReplica {
-    /// A page of `entries` with their use counts.
-    pub(super) fn counted_page(&self, entries: Vec<(Key, Entry)>, next: Option<PullCursor>) -> RebuildPage {
-        let uses = self.store.uses_of(entries.iter().map(|(key, _)| self.store.hash(key)));
-        RebuildPage { entries, uses, next }
-    }
-
+impl RepairSource<'_> {
     /// Like [`Store::scan`](crate::store::Store::scan), but copies only the most used entries. It also tells how many it has examined.
     pub(super) fn scan_popular(
         &self,
@@ -34,13 +28,6 @@ impl LocalReplica {
             hashes.get(limits::WARM_UP_SAMPLE - 1)
         };
         (entries, next.copied(), hashes.len())
-    }
-
-    /// Takes over another owner's use count of a key. Call before storing the key, so that eviction goes by it.
-    pub(super) fn take_over_uses(&self, key: &Key, uses: u8) {
-        if uses >= LEAST_USES {
-            self.store.inherit_uses(self.hash(&self.cluster.glance(), key), uses.into());
-        }
     }
 }
 

@@ -8,7 +8,7 @@
 //!
 //! **Cost:** a wrong guess takes three round trips. Four or more owners always take two.
 
-use super::{Belief, LocalReplica, acceptor::keys};
+use super::{Acceptor, FenceCheck, acceptor::keys};
 use crate::{
     mutant,
     store::{Loads, Sight},
@@ -29,21 +29,21 @@ pub(crate) struct OwnPromise {
     pub(crate) cleared: Option<Tag>,
 }
 
-impl LocalReplica {
+impl Acceptor<'_> {
     /// Promises the ballot of a round that this node leads. `None` unless the round may be a guess.
     pub(crate) fn begin_guess(
         &self,
-        belief: Belief<'_>,
+        check: FenceCheck<'_>,
         prepare: &Prepare,
         now: UnixMillis,
         loads: &mut Loads,
     ) -> Option<OwnPromise> {
-        let _agreeing = self.lanes().agreeing(prepare.vnode);
+        let _agreeing = self.lanes.agreeing(prepare.vnode);
         let named = prepare.keys.iter().map(|(key, _)| key);
-        let view = self.admit_round(belief, prepare.vnode, prepare.ballot, named).ok()?;
+        let view = self.admit_round(check, prepare.vnode, prepare.ballot, named).ok()?;
         let copies = self.copies(&view, prepare, now, loads).ok()?;
-        let promises = self.lanes().promises(prepare.vnode);
-        let is_calm = self.votes(prepare.vnode)
+        let promises = self.lanes.promises(prepare.vnode);
+        let is_calm = self.local.votes(prepare.vnode)
             && copies.iter().flatten().all(is_calm)
             && promises.lacks_receipts(prepare)
             && promises.transactions.unfinished(prepare.vnode).is_none();
@@ -57,22 +57,22 @@ impl LocalReplica {
     /// This node has sent a guess that it will not accept. A witness may hold its edits.
     pub(crate) fn abandon_guess(&self, vnode: Vnode, ballot: Tag) {
         if !mutant::active("forget_abandoned_guess") {
-            self.lanes().promises(vnode).note_rival(vnode, ballot);
+            self.lanes.promises(vnode).note_rival(vnode, ballot);
         }
     }
 
     /// Accepts a guess if this owner's promise would have told its leader nothing new.
-    pub(super) fn witness(&self, belief: Belief<'_>, guess: &Guess, now: UnixMillis) -> Verdict {
+    pub(super) fn witness(&self, check: FenceCheck<'_>, guess: &Guess, now: UnixMillis) -> Verdict {
         let Guess { ref prepare, ref accept, previous, cleared } = *guess;
         let Prepare { vnode, ballot, .. } = *prepare;
-        let _agreeing = self.lanes().agreeing(vnode);
+        let _agreeing = self.lanes.agreeing(vnode);
         // The leader runs the operations of a refused guess again, so a second copy of it must not be accepted.
         let is_first =
-            self.lanes().promises(vnode).binding(vnode).is_none_or(|promised| promised.tag < ballot.tag);
+            self.lanes.promises(vnode).binding(vnode).is_none_or(|promised| promised.tag < ballot.tag);
         if !is_first {
             return Verdict::Refused;
         }
-        let view = self.admit_round(belief, vnode, ballot, prepare.keys.iter().map(|(key, _)| key));
+        let view = self.admit_round(check, vnode, ballot, prepare.keys.iter().map(|(key, _)| key));
         view.iter().zip(cleared).for_each(|(_, through)| self.clear_transactions(vnode, through));
         let Some(view) = view.ok().filter(|view| self.agrees(view, prepare, now)) else {
             return self.refuse_guess(guess);
@@ -84,7 +84,7 @@ impl LocalReplica {
         }
         match self.store_round(&view, accept, Intent::default(), now) {
             Ok(()) => {
-                self.lanes().promises(vnode).note_guess(vnode, ballot.tag, previous);
+                self.lanes.promises(vnode).note_guess(vnode, ballot.tag, previous);
                 Verdict::Accepted
             }
             Err(Refusal::LacksBase) => Verdict::Refused,
@@ -104,8 +104,8 @@ impl LocalReplica {
     fn agrees(&self, view: &ClusterView, prepare: &Prepare, now: UnixMillis) -> bool {
         let has_versions =
             prepare.keys.iter().all(|(key, read)| self.holds_version(view, prepare.vnode, key, *read, now));
-        let promises = self.lanes().promises(prepare.vnode);
-        self.votes(prepare.vnode)
+        let promises = self.lanes.promises(prepare.vnode);
+        self.local.votes(prepare.vnode)
             && (promises.transactions.unfinished(prepare.vnode).is_none()
                 || mutant::active("witness_any_transaction"))
             && (has_versions || mutant::active("witness_any_version"))
@@ -122,7 +122,7 @@ impl LocalReplica {
         now: UnixMillis,
     ) -> bool {
         let is_edit = read.is_some_and(|read| read.local_ballot().is_some());
-        let (is_there, mut is_same) = (|tag| !self.is_gone(view, key.as_bytes(), tag), false);
+        let (is_there, mut is_same) = (|tag| !self.local.is_gone(view, key.as_bytes(), tag), false);
         self.store.see(vnode, key.as_bytes(), now, |sight| {
             is_same = match sight {
                 // A ballot has one edit of a key, so the hash of the value tells nothing more.

@@ -9,7 +9,7 @@
 //! **Cost:** a second round trip for such an operation, and a third with four or more owners.
 
 use super::{
-    LocalReplica,
+    Acceptor,
     acceptor::{keys, oversized_last},
     outputs::{bare, is_large_output},
     transactions::Unfinished,
@@ -21,13 +21,13 @@ use shoal_peer::round::Promise;
 use shoal_proto::types::{Accept, Entry, Key, Receipt, Refusal, Tag, UnixMillis, Vnode};
 use std::sync::Arc;
 
-impl LocalReplica {
+impl Acceptor<'_> {
     /// Keeps a transaction beside the store. `patched` has the edits that its patches stand for.
     pub(super) fn stage(&self, accept: &Accept, patched: Vec<(Key, Entry)>) {
         let entries = accept.entries.iter().cloned().chain(patched).collect();
         let receipts = accept.receipts.clone();
         let accept = Arc::new(Accept { entries, patches: Vec::new(), receipts, ..*accept });
-        self.lanes().promises(accept.vnode).transactions.keep(Unfinished { accept, is_committed: false });
+        self.lanes.promises(accept.vnode).transactions.keep(Unfinished { accept, is_committed: false });
     }
 
     /// Stores all entries of a transaction, or none.
@@ -54,14 +54,14 @@ impl LocalReplica {
         let entries = keys.map(|key| (key, nothing())).collect();
         let kept = Arc::new(Accept { entries, patches: Vec::new(), receipts: Vec::new(), ..*accept });
         let committed = Unfinished { accept: kept, is_committed: true };
-        self.lanes().keep_receipts(accept, |promises| promises.transactions.keep(committed));
+        self.lanes.keep_receipts(accept, |promises| promises.transactions.keep(committed));
         result
     }
 
     /// Checks for room, unless this owner has staged the transaction.
     pub(super) fn admit_transaction(&self, accept: &Accept, patched: &[(Key, Entry)]) -> Result<(), Refusal> {
         let entries = accept.entries.iter().chain(patched);
-        let is_admitted = self.lanes().promises(accept.vnode).transactions.last(accept.vnode).0
+        let is_admitted = self.lanes.promises(accept.vnode).transactions.last(accept.vnode).0
             == accept.ballot.tag
             || (self.store.takes_edits(accept.vnode, entries.clone()) && self.store.can_hold(entries));
         if is_admitted { Ok(()) } else { Err(Refusal::Full) }
@@ -72,9 +72,10 @@ impl LocalReplica {
         self.hand_over(vnode, |receipt| receipt)
     }
 
-    /// The same for a snapshot. Its pages have no room for large outputs, and no coordinator waits through a restart.
+    /// The last transaction as a snapshot keeps it: without large outputs. Its pages have no room for them, and no coordinator
+    /// waits through a restart.
     pub(crate) fn save_transaction(&self, vnode: Vnode) -> Promise {
-        let _agreeing = self.lanes().agreeing(vnode);
+        let _agreeing = self.lanes.agreeing(vnode);
         self.hand_over(
             vnode,
             |it| if it.output.as_ref().is_some_and(is_large_output) { bare(&it) } else { it },
@@ -82,13 +83,13 @@ impl LocalReplica {
     }
 
     fn hand_over(&self, vnode: Vnode, sent: impl Fn(Arc<Receipt>) -> Arc<Receipt>) -> Promise {
-        let promises = self.lanes().promises(vnode);
+        let promises = self.lanes.promises(vnode);
         let (ballot, state) = promises.transactions.last(vnode);
         let unfinished =
             promises.transactions.unfinished(vnode).map(|Unfinished { accept, is_committed }| {
                 let (receipts, horizon) = if *is_committed {
                     let (receipts, horizon) = promises.of_round(vnode, ballot);
-                    (receipts.map(|it| self.lanes().with_output(ballot, it)).collect(), horizon)
+                    (receipts.map(|it| self.lanes.with_output(ballot, it)).collect(), horizon)
                 } else {
                     (accept.receipts.clone(), None)
                 };
@@ -105,7 +106,7 @@ impl LocalReplica {
     /// `accept` without the entries that a write or a flush has replaced since. They must not return when a later round raises them
     /// to its floor.
     fn as_it_stands(&self, accept: &Accept) -> Accept {
-        let (view, now, mut room) = (self.cluster.view(), self.now(), limits::SENT_RECEIPT_BYTES);
+        let (view, now, mut room) = (self.local.cluster.view(), self.local.now(), limits::SENT_RECEIPT_BYTES);
         let mut newest = |key: &Key, entry: &Entry| {
             let held = match self.store.try_look(accept.vnode, key, now) {
                 Ok(Found::Held(held)) => Some(held),
@@ -130,7 +131,8 @@ impl LocalReplica {
             }
         };
         let entries = accept.entries.iter().map(|(key, entry)| {
-            let newest = newest(key, entry).filter(|it| !self.is_gone(&view, key.as_bytes(), it.rank().tag));
+            let newest =
+                newest(key, entry).filter(|it| !self.local.is_gone(&view, key.as_bytes(), it.rank().tag));
             (key.clone(), newest.unwrap_or_else(nothing))
         });
         Accept { entries: entries.collect(), ..accept.clone() }
@@ -141,7 +143,7 @@ impl LocalReplica {
         if mutant::active("inherit_no_transaction") {
             return;
         }
-        let mut promises = self.lanes().promises(vnode);
+        let mut promises = self.lanes.promises(vnode);
         if let Some(accept) = told.and_then(|it| it.unfinished.clone()).filter(|accept| accept.vnode == vnode)
         {
             sometimes("unfinished transaction inherited");
@@ -156,8 +158,8 @@ impl LocalReplica {
 
     /// Call before settling `through`. By then all owners hold what any has committed up to there, and none will commit more. A
     /// newer transaction takes the tombstones along that the store is about to drop.
-    pub(super) fn settle_transactions(&self, vnode: Vnode, through: Tag) {
-        let mut promises = self.lanes().promises(vnode);
+    pub(in crate::replica) fn settle_transactions(&self, vnode: Vnode, through: Tag) {
+        let mut promises = self.lanes.promises(vnode);
         promises.transactions.clear(vnode, through);
         let staged = promises.transactions.unfinished(vnode).filter(|it| !it.is_committed).cloned();
         drop(promises);
@@ -165,18 +167,18 @@ impl LocalReplica {
             staged.filter(|_| !mutant::active("stage_without_tombstones"))
         {
             let accept = Arc::new(self.as_it_stands(&accept));
-            self.lanes().promises(vnode).transactions.keep(Unfinished { accept, is_committed });
+            self.lanes.promises(vnode).transactions.keep(Unfinished { accept, is_committed });
         }
     }
 
     /// Notes that every transaction up to `through` is finished, or will never take effect.
     pub(crate) fn clear_transactions(&self, vnode: Vnode, through: Tag) {
-        self.lanes().promises(vnode).transactions.clear(vnode, through);
+        self.lanes.promises(vnode).transactions.clear(vnode, through);
     }
 
     /// This node no longer owns `vnode`.
     pub(crate) fn forget_transaction(&self, vnode: Vnode) {
-        self.lanes().promises(vnode).transactions.forget(vnode);
+        self.lanes.promises(vnode).transactions.forget(vnode);
     }
 }
 

@@ -165,7 +165,7 @@ impl Promises {
     }
 
     /// Whether this owner has no receipt of an operation, and would still have one.
-    pub(crate) fn rules_out(&self, vnode: Vnode, number: OperationNumber) -> bool {
+    pub(super) fn rules_out(&self, vnode: Vnode, number: OperationNumber) -> bool {
         precedes(self.horizon(vnode), number.issued)
             && self.since(vnode, number.issued).all(|(_, operation)| operation != number.id)
     }

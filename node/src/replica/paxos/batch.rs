@@ -1,0 +1,81 @@
+//! Answers the messages of rounds that arrive in a batch.
+
+use super::{Acceptor, FenceCheck};
+use crate::{limits, store::Loads};
+use shoal_membership::{ClusterView, hooks::buggify};
+use shoal_peer::batch::{Action, AnswersMut, Op, Ops, Phase, Rounds, Verdict};
+use shoal_proto::types::{UnixMillis, Vnode};
+use smallvec::SmallVec;
+
+impl Acceptor<'_> {
+    /// Answers an operation of a round that came in a batch. `None` if it has to go apart. What the node does not `take` is refused.
+    pub(in crate::replica) fn answer_round(
+        &self,
+        view: &ClusterView,
+        (ops, op): (&Ops, &Op<'_>),
+        takes: impl Fn(Phase) -> bool,
+        now: UnixMillis,
+        answers: &mut AnswersMut,
+    ) -> Option<()> {
+        let Action::Round(phase, message) = op.action else { return None };
+        if phase == Phase::Prepare {
+            let prepare = ops.prepare(message).filter(|_| takes(phase))?;
+            let promise =
+                self.prepare(FenceCheck::Hash(op.fence), &prepare, now, &mut Loads::default()).ok()?;
+            let fits = promise.bytes() <= limits::BULK_BYTES && answers.has_room();
+            return fits.then(|| answers.push_promise(message, promise));
+        }
+        let (mut rounds, mut verdicts) = (ops.rounds(op)?, SmallVec::<[_; limits::PREFETCHED]>::new());
+        for place in 0..rounds.heads().count() {
+            // The batch has prefetched for the first.
+            if place % limits::PREFETCHED == 1 {
+                self.prefetch_rounds(rounds.heads().take(limits::PREFETCHED));
+            }
+            verdicts.push(self.answer_next(view, phase, &mut rounds, takes(phase), now)?);
+        }
+        answers.push_verdicts(&verdicts);
+        Some(())
+    }
+
+    /// Answers the next guess or accept of an operation. `None` if it is malformed.
+    #[inline]
+    fn answer_next(
+        &self,
+        view: &ClusterView,
+        phase: Phase,
+        rounds: &mut Rounds<'_>,
+        is_taken: bool,
+        now: UnixMillis,
+    ) -> Option<Verdict> {
+        if phase == Phase::Accept {
+            let (fence, accept, intent) = rounds.next_accept()?;
+            let is_accepted = is_taken && self.accept(FenceCheck::Hash(fence), accept, intent, now).is_ok();
+            return Some(if is_accepted { Verdict::Accepted } else { Verdict::Apart });
+        }
+        let ((fence, guess), is_lost) = (rounds.next_guess()?, |place| buggify(place, view.me().as_str()));
+        let verdict = match is_taken {
+            _ if is_lost("guess lost") => return Some(Verdict::Apart),
+            true => self.witness(FenceCheck::Hash(fence), guess, now),
+            false => self.refuse_guess(guess),
+        };
+        Some(if is_lost("answer to a guess lost") { Verdict::Apart } else { verdict })
+    }
+
+    /// Prefetches what rounds with these vnodes and first keys will use, so that they wait for memory once and not once each.
+    pub(crate) fn prefetch_rounds<'a>(&self, heads: impl Iterator<Item = (Vnode, &'a [u8])> + Clone) {
+        self.store.prefetch(heads.clone());
+        self.prefetch_vnodes(heads.map(|(vnode, _)| vnode));
+    }
+
+    /// Prefetches the promises of these vnodes, and what the store keeps about each.
+    pub(crate) fn prefetch_vnodes(&self, vnodes: impl Iterator<Item = Vnode>) {
+        let (lanes, mut vnodes) = (self.lanes, vnodes.peekable());
+        while let Some(first) = vnodes.peek().copied() {
+            let promises = lanes.promises(first);
+            while let Some(vnode) = vnodes.next_if(|it| lanes.of(*it) == lanes.of(first)) {
+                promises.prefetch(vnode);
+                self.store.prefetch_vnode(vnode);
+            }
+        }
+    }
+}

@@ -1,0 +1,52 @@
+//! This node as an acceptor in rounds of Paxos, which decide atomic operations. Their leader is `coordinator::atomic`.
+//!
+//! [`Acceptor`] answers, and nothing outside this folder reads or changes a promise.
+//!
+//! - `acceptor`: the two phases, prepare and accept
+//! - `witness`: both phases in one message
+//! - `staging`: edits of several keys
+//! - `sole_owner`: edits that need no other owner
+//! - `batch`: unpacks the messages of rounds from a batch
+//!
+//! It remembers in `promises`, `transactions`, `receipt_log` and `outputs`, which `lanes` divides among the cores.
+
+mod acceptor;
+mod batch;
+mod lanes;
+mod outputs;
+mod promises;
+mod receipt_log;
+mod sole_owner;
+mod staging;
+#[cfg(test)]
+mod tests;
+mod transactions;
+mod witness;
+
+pub(crate) use acceptor::FenceCheck;
+pub(super) use lanes::{Lanes, lane_of};
+pub(crate) use outputs::{ReceiptRoom, is_large_output};
+pub use promises::Promises;
+pub(crate) use promises::precedes;
+pub(crate) use sole_owner::Base;
+pub(crate) use transactions::COMMITTED_KEY;
+pub(crate) use witness::{OwnPromise, is_calm};
+
+use super::LocalReplica;
+use crate::store::Store;
+
+/// Promises ballots and accepts edits. It only borrows, so callers make one where they need it: [`LocalReplica::acceptor`].
+pub(crate) struct Acceptor<'a> {
+    /// The promises, and the locks that order rounds.
+    lanes: &'a Lanes,
+    store: &'a Store,
+    /// Checks fences, hides what is flushed, and stores an accepted edit like a plain write.
+    local: &'a LocalReplica,
+}
+
+impl<'a> Acceptor<'a> {
+    #[inline]
+    pub(super) fn new(local: &'a LocalReplica) -> Self {
+        Self { lanes: local.lanes(), store: &local.store, local }
+    }
+}

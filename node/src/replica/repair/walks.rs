@@ -1,0 +1,60 @@
+//! Answers the calls by which another owner copies a vnode.
+
+use super::RepairSource;
+use crate::{
+    limits,
+    replica::{LocalReplica, transfer::Asked},
+};
+use futures::FutureExt as _;
+use shoal_peer::message::{Changes, Entries, ListChanges, Reply, Served, Walk};
+use shoal_proto::types::{NodeId, PullCursor, RebuildPage, ReplicaAnswer, ReplicaOp};
+use std::sync::Arc;
+
+impl RepairSource<'_> {
+    /// The next page of the hashes and versions that have changed in a vnode. `None` if this node is no source for it.
+    pub(in crate::replica) fn list_changes(&self, peer: &NodeId, call: &ListChanges) -> Option<Changes> {
+        let Walk { generation, source_generation, vnode, after } = call.walk;
+        self.local.may_be_pulled(&[vnode], source_generation).ok()?;
+        // The list has no keys by which to tell what a flush has deleted. A wall clock might take for expired what lives.
+        (self.local.is_swept() && self.local.time.is_trusted()).then_some(())?;
+        self.cluster.observe_generation(peer, generation);
+        let (listed, next) =
+            self.store.changes(vnode, call.above, after, limits::ROUND_PAGE, self.local.now());
+        Some(Changes { listed, next })
+    }
+}
+
+/// Replies to a call with the page that a `RebuildPull` would get. It keeps `local` while values load from flash.
+pub(in crate::replica) fn serve_entries(local: &Arc<LocalReplica>, peer: &NodeId, walk: Walk) -> Served {
+    match local.try_handle(None, pull(peer.clone(), walk)) {
+        Ok(answer) => Served::Now(Some(entries_reply(local, answer))),
+        Err(postponed) => {
+            let local = local.clone();
+            Served::Later(async move { entries_reply(&local, local.wait_for_disk(postponed).await) }.boxed())
+        }
+    }
+}
+
+fn entries_reply(local: &LocalReplica, mut answer: ReplicaAnswer) -> Reply {
+    local.shorten_answer(&Asked::Other, &mut answer);
+    Reply::GetEntries(entries_of(answer, local.store.is_whole()))
+}
+
+/// The request of protocol 3 by which `node` gets the next page of `walk`.
+pub(crate) fn pull(node: NodeId, Walk { generation, source_generation, vnode, after }: Walk) -> ReplicaOp {
+    ReplicaOp::RebuildPull {
+        node,
+        generation,
+        vnodes: vec![vnode],
+        after: after.map(|hash| PullCursor { vnode, hash }),
+        max_bytes: limits::REBUILD_PAGE_BYTES,
+        source_generation,
+        popular: false,
+    }
+}
+
+/// The page in the answer to that request.
+pub(crate) fn entries_of(answer: ReplicaAnswer, is_whole: bool) -> Option<Entries> {
+    let ReplicaAnswer::RebuildPage(RebuildPage { entries, uses, next }) = answer else { return None };
+    Some(Entries { entries, uses: uses.into(), next: next.map(|cursor| cursor.hash), is_whole })
+}
