@@ -72,7 +72,7 @@ pub(crate) const PREFETCHED: usize = 32;
 pub(crate) const USUAL_ENTRY_BYTES: usize = 128;
 /// What a small entry takes in a page of the store.
 pub(crate) const SMALL_ENTRY_BYTES: usize = 100;
-/// Members whose clocks a node asks for in one round.
+/// Members whose clocks a node asks for in one poll.
 pub const CLOCKS_ASKED: usize = 12;
 /// The largest gRPC message: one value of the largest size, its key, and room for the envelope.
 pub const MAX_MESSAGE_BYTES: usize = 12 * 1024 * 1024;
@@ -551,7 +551,7 @@ pub const REBUILD_SOURCES: usize = 2;
 pub const WARM_UP_SAMPLE: usize = 1_024;
 /// An entry that a warm-up only examines counts as so many bytes of its page.
 pub const WARM_UP_EXAMINED_BYTES: usize = 16;
-/// Vnodes in one step of a round.
+/// Vnodes in one step of a pass of anti-entropy.
 pub const ROUND_VNODES: usize = 1_024;
 /// Keys in one page of a list, and in one question for entries.
 pub const ROUND_PAGE: usize = 1_024;
@@ -559,10 +559,10 @@ pub const ROUND_PAGE: usize = 1_024;
 pub const ROUND_MENDS: usize = 16;
 /// Writes to one owner of what it lacks that are under way at once.
 pub const ROUND_IN_FLIGHT: usize = 64;
-/// What the rounds of 0.1.1 may send and be sent, in bytes a second.
+/// What the passes of 0.1.1 may send and be sent, in bytes a second.
 #[deprecated(note = "the delay of clients paces anti-entropy")]
 pub const ROUND_BYTES_PER_SECOND: u64 = 1024 * 1024;
-/// How long owners have to answer one question of a round.
+/// How long owners have to answer one question of a pass.
 pub const ROUND_ANSWER: Duration = Duration::from_secs(2);
 /// How long tombstones are kept where owners have never begun to agree.
 pub const TOMBSTONE_LIFE: Duration = Duration::from_secs(3600);

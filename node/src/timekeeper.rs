@@ -33,11 +33,11 @@ use std::{
 use tokio::{sync::mpsc, time::Instant};
 use tokio_util::sync::CancellationToken;
 
-/// Time between two rounds.
+/// Time between two polls of the other members' clocks.
 const EVERY: Duration = Duration::from_secs(1);
 /// The same as long as the time is not known.
 const HURRY: Duration = Duration::from_millis(20);
-/// How often a member is asked in a round.
+/// How often a member is asked in a poll.
 const QUESTIONS: u32 = 3;
 /// An answer that takes longer says too little.
 const ANSWER: Duration = Duration::from_millis(500);
@@ -53,7 +53,7 @@ pub struct Timekeeper {
     patience: Option<Duration>,
     // Held to put or copy a few numbers; never across an await.
     offsets: Mutex<BTreeMap<NodeId, i64>>,
-    /// Microseconds that each round adds, to approach the time of other regions.
+    /// Microseconds that each poll adds, to approach the time of other regions.
     drift_us: AtomicI64,
 }
 
@@ -82,7 +82,7 @@ impl Timekeeper {
     /// Keeps the time until shutdown.
     pub async fn run(self: Arc<Self>, shutdown: CancellationToken) {
         let mut views = self.cluster.subscribe();
-        let (mut began, mut round, mut readings) = (None, 0, Readings::default());
+        let (mut began, mut poll, mut readings) = (None, 0, Readings::default());
         loop {
             let view = views.borrow_and_update().clone();
             if view.record().is_none() {
@@ -95,14 +95,14 @@ impl Timekeeper {
             }
             let waited = began.get_or_insert_with(Instant::now).elapsed();
             let turn = async {
-                self.round(&view, round, waited, &mut readings).await;
+                self.poll(&view, poll, waited, &mut readings).await;
                 let known = self.time().is_trusted();
                 tokio::time::sleep(if known { EVERY } else { HURRY }).await;
             };
             tokio::select! {
                 biased;
                 () = shutdown.cancelled() => return,
-                () = turn => round += 1,
+                () = turn => poll += 1,
             }
         }
     }
@@ -111,9 +111,9 @@ impl Timekeeper {
         &self.replicas.local.time
     }
 
-    async fn round(&self, view: &Arc<ClusterView>, round: usize, waited: Duration, readings: &mut Readings) {
+    async fn poll(&self, view: &Arc<ClusterView>, poll: usize, waited: Duration, readings: &mut Readings) {
         let known = self.time().is_trusted();
-        let members = others(view, if known { limits::CLOCKS_ASKED } else { usize::MAX }, round);
+        let members = others(view, if known { limits::CLOCKS_ASKED } else { usize::MAX }, poll);
         let name = |member: u16| &view.member(member).node_id;
         let (questions, patience) = if known { (QUESTIONS, ANSWER) } else { (1, FIRST_ANSWER) };
         readings.forget(self.time().monotonic());
@@ -210,12 +210,12 @@ impl Timekeeper {
     }
 }
 
-/// At most `most` of the other members, in each round those after the ones of the round before.
-fn others(view: &ClusterView, most: usize, round: usize) -> Vec<u16> {
+/// At most `most` of the other members, in each poll those after the ones of the poll before.
+fn others(view: &ClusterView, most: usize, poll: usize) -> Vec<u16> {
     let all = (0..view.members().len() as u16).filter(|member| Some(*member) != view.my_index());
     let all: Vec<u16> = all.collect();
     let count = all.len().min(most);
-    (0..count).map(|i| all[(round * count + i) % all.len()]).collect()
+    (0..count).map(|i| all[(poll * count + i) % all.len()]).collect()
 }
 
 #[cfg(test)]
@@ -227,7 +227,7 @@ mod tests {
     fn every_other_member_has_its_turn() {
         let view = view_of(6, 3, 8);
         assert_eq!(others(&view, usize::MAX, 3), [1, 2, 3, 4, 5]);
-        let mut seen: Vec<u16> = (0..3).flat_map(|round| others(&view, 2, round)).collect();
+        let mut seen: Vec<u16> = (0..3).flat_map(|poll| others(&view, 2, poll)).collect();
         seen.sort_unstable();
         seen.dedup();
         assert_eq!(seen, [1, 2, 3, 4, 5]);

@@ -109,10 +109,10 @@ impl Bringing<'_> {
         Some(evicted)
     }
 
-    /// Whether the round may go on although full owners have declined copies of spared keys, one for each of these hashes.
+    /// Whether the pass may go on although full owners have declined copies of spared keys, one for each of these hashes.
     fn can_do_without(&self, declined: &[u64]) -> bool {
         let owners = self.view.owners(self.vnode).len();
-        // An owner that is away may have the only other copy, and would give it up after this round.
+        // An owner that is away may have the only other copy, and would give it up after this pass.
         if self.group.owners.len() < owners {
             return false;
         }

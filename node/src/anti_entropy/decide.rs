@@ -1,12 +1,12 @@
-//! Pure: whose turn a round is, and what the owners' answers come to.
+//! Pure: whose turn a pass is, and what the owners' answers come to.
 
 use shoal_proto::types::{RoundState, Tag, UnixMillis};
 use std::time::Duration;
 
-/// How many buckets the owners before may let pass before the next one takes its turn.
+/// How many buckets the owners before may let go by before the next one takes its turn.
 const PATIENCE: u32 = 3;
 
-/// Whether a round is this owner's turn. Owners take turns rather than drive all at once, which would be no harm: the first
+/// Whether a pass is this owner's turn. Owners take turns rather than drive all at once, which would be no harm: the first
 /// that lives drives, and the others once it has not come any further for a while.
 ///
 /// `place` counts the living owners before this one, `behind` is how far the vnode could be settled and is not.
@@ -26,7 +26,7 @@ pub fn behind(settled: Option<Tag>, bound: Tag, since: Duration) -> Duration {
     }
 }
 
-/// The time up to which a round may go: what has an older tag has been tried at every owner, unless a clock is slow.
+/// The time up to which a pass may go: what has an older tag has been tried at every owner, unless a clock is slow.
 #[must_use]
 pub fn horizon(now: UnixMillis, longest_request: Duration, margin: Duration) -> UnixMillis {
     let lag = longest_request + margin;
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_round_leaves_out_what_requests_may_still_be_about() {
+    fn a_pass_leaves_out_what_requests_may_still_be_about() {
         let second = Duration::from_secs(1);
         assert_eq!(horizon(UnixMillis(10_000), second, 2 * second), UnixMillis(7_000));
         assert_eq!(horizon(UnixMillis(10), second, second), UnixMillis(0));

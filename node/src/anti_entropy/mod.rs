@@ -1,11 +1,11 @@
-//! Rounds: the owners of each vnode come to agree on everything up to some time, and settle it.
+//! Anti-entropy: in each *pass*, the owners of each vnode come to agree on everything up to some time, and settle it.
 //!
 //! ```text
 //! seal: refuse older writes, tell what there is -> compare -> send whatever is missing -> confirm -> settle
 //! ```
 //!
 //! [`decide`] says whose turn it is and what answers come to, [`mend`] what is missing where; this drives, and `bring` sends
-//! what is missing. Any owner may drive a round, and two at once do no harm: an owner takes part under one vector of
+//! what is missing. Any owner may drive a pass, and two at once do no harm: an owner takes part under one vector of
 //! generations, and raises its watermarks only. Settling needs every owner. While one is away the others only compare
 //! and mend, until the members agree to go on without what it holds.
 //!
@@ -21,15 +21,17 @@
 //! - **Expired values.** A tombstone may replace the value it ends at any time, or an owner with a slow clock could return the
 //!   value after a read at QUORUM found it expired.
 //!
-//! A round needs owners with the same fence, rebuilt, without flushed versions, and with the cluster's time. Others take over
+//! A pass needs owners with the same fence, rebuilt, without flushed versions, and with the cluster's time. Others take over
 //! from the first living owner when the vnode falls behind. The bound is the end of the last `settle_step` that is older than the
 //! request timeout plus 1.5 s, when no request below it is under way.
 //!
-//! - **Compare.** An owner whose `settled` is behind is told, and the vnode waits for the next round.
+//! - **Compare.** An owner whose `settled` is behind is told, and the vnode waits for the next pass.
 //! - **Mend.** Owners list hashes and versions (`List`). The driver fetches what an owner lacks (`Fetch`) and writes it there
 //!   unchanged. If all that knew a version have evicted it, or the owner has no room, it sends the eviction record (`Ghosts`). A
-//!   spared key without room ends the round instead, unless a quorum holds it and no owner is away.
+//!   spared key without room ends the pass instead, unless a quorum holds it and no owner is away.
 //! - **Settle.** An owner that has adopted a newer generation since it confirmed does not settle.
+//!
+//! Released names call a pass a round: the message [`Round`], the limits `ROUND_*` that it uses, and the metrics `shoal_rounds_*`.
 
 mod bring;
 pub mod decide;
@@ -61,7 +63,7 @@ const LOOKS: u32 = 4;
 /// The same while tombstones fill up.
 const HURRIED_LOOKS: u32 = 20;
 
-/// The driver of the rounds of one node.
+/// The driver of the passes of one node.
 pub struct AntiEntropy {
     cluster: Arc<Cluster>,
     replicas: Replicas,
@@ -78,7 +80,7 @@ pub struct AntiEntropy {
     /// This node's generation at its last turn.
     generation: u64,
     complaints: LogGate,
-    /// A round that full owners have ended is tried again at every turn.
+    /// A pass that full owners have ended is tried again at every turn.
     shortages: parking_lot::Mutex<LogGate>,
 }
 
@@ -125,7 +127,7 @@ impl AntiEntropy {
         }
     }
 
-    /// Drives rounds until shutdown.
+    /// Drives passes until shutdown.
     pub async fn run(mut self, shutdown: CancellationToken) {
         loop {
             let looks = if self.is_hurried() { HURRIED_LOOKS } else { LOOKS };
@@ -148,7 +150,7 @@ impl AntiEntropy {
         self.replicas.local.store.guarded_pressure() >= limits::HURRY_AT_PRESSURE
     }
 
-    /// A round for every vnode whose turn it is.
+    /// A pass for every vnode whose turn it is.
     async fn turn(&mut self) {
         if !self.replicas.local.time.is_trusted() || mutant::active("no_rounds") {
             return;

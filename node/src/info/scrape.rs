@@ -266,7 +266,7 @@ fn clocks(parts: &Parts) -> Vec<Family> {
         offsets.iter().fold(
             Family::gauge(
                 "clock_peer_offset_seconds",
-                "How far a peer's copy of the cluster's time is ahead of the node's, by the last round",
+                "How far a peer's copy of the cluster's time is ahead of the node's, by the last poll",
             ),
             |family, (peer, ahead)| family.labelled(vec![("peer", peer.to_string())], seconds(*ahead)),
         ),

@@ -123,15 +123,15 @@ metrics! {
     clock_steps: Counter = "clock_steps";
     /// Vnodes reset to what survived.
     rebuild_lost_vnodes: Counter = "rebuild_lost_vnodes";
-    /// Vnodes settled further by rounds of this node.
+    /// Vnodes settled further by this node's passes of anti-entropy.
     rounds_settled: Counter = "rounds_settled_vnodes";
-    /// Vnodes on which a round of this node found owners to differ.
+    /// Vnodes on which this node's anti-entropy found owners to differ.
     rounds_differing: Counter = "rounds_differing_vnodes";
-    /// Entries and eviction records that rounds of this node sent to owners that lacked them.
+    /// Entries and eviction records that this node's anti-entropy sent to owners that lacked them.
     rounds_repaired: Counter = "rounds_repaired_entries";
     /// Entries of those that owners had no room for and took as evicted.
     rounds_declined: Counter = "rounds_declined_entries";
-    /// Bytes, roughly, of lists and entries that were sent for rounds of this node.
+    /// Bytes, roughly, of lists and entries that were sent for this node's anti-entropy.
     rounds_bytes: Counter = "rounds_bytes";
     /// Writes refused for coming after their time was sealed.
     sealed_writes: Counters<Consistency> = "coordinator_sealed_writes";

@@ -22,12 +22,12 @@ use crate::mutant;
 use shoal_proto::types::{Consistency, Generations, NodeId, Tag};
 use std::collections::BTreeMap;
 
-/// Another owner of the vnode, as far as this round has told.
+/// Another owner of the vnode, as far as this step of the rebuild has learnt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CoOwner {
     /// Who.
     pub node: NodeId,
-    /// What it said this round.
+    /// What it said in this step.
     pub answer: Option<Answer>,
     /// Its memory of the vnode has been taken over in full.
     pub pulled: bool,
@@ -142,7 +142,7 @@ pub fn decide(
 pub(super) enum Memory {
     /// Nobody has settled without it, so it stays.
     Current,
-    /// A round has gone on without it, so any one co-owner replaces it.
+    /// A pass of anti-entropy has gone on without it, so any one co-owner replaces it.
     Covered,
     /// It may be out of date, and enough co-owners are ready for an ordinary rebuild.
     Replaceable,
@@ -150,19 +150,19 @@ pub(super) enum Memory {
     LastCopy,
 }
 
-/// Up to where ready `others` have confirmed in rounds without a memory that has these watermarks; `None` if there was no such round.
+/// Up to where ready `others` have confirmed in passes without a memory that has these watermarks; `None` if there was no such pass.
 pub(super) fn confirmed_without(
     sealed: Option<Tag>,
     confirmed: Option<Tag>,
     others: &[CoOwner],
 ) -> Option<Tag> {
     let ready = others.iter().filter_map(|other| Some(&other.answer.as_ref()?.1)).filter(|state| state.ready);
-    // A round with this owner seals here before anyone confirms, and confirms here before anyone settles.
+    // A pass with this owner seals here before anyone confirms, and confirms here before anyone settles.
     let ahead = ready.filter(|state| state.confirmed > sealed || state.settled > confirmed);
     ahead.filter_map(|state| state.confirmed.max(state.settled)).max()
 }
 
-/// A co-owner that another has confirmed a round without is no source. It runs on an old snapshot, and has yet to notice.
+/// A co-owner that another has confirmed a pass without is no source. It runs on an old snapshot, and has yet to notice.
 pub(super) fn without_outdated(mut others: Vec<CoOwner>) -> Vec<CoOwner> {
     for place in 0..others.len() {
         let Some((_, state)) = &others[place].answer else { continue };
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn a_co_owner_that_has_missed_a_round_is_not_copied() {
+    fn a_co_owner_that_has_missed_a_pass_is_not_copied() {
         let mut others = vec![other(1, 1, true), other(2, 1, true)];
         assert_eq!(without_outdated(others.clone()), others);
         let state = &mut others[1].answer.as_mut().unwrap().1;

@@ -14,7 +14,7 @@ pub(super) struct Journal {
 }
 
 impl Journal {
-    /// Call before each round, with the numbers of vnodes that are left and that this node holds.
+    /// Call before each step, with the numbers of vnodes that are left and that this node holds.
     pub(super) fn write(&mut self, left: usize, held: usize, metrics: &Metrics) {
         if let vnodes @ 1.. = std::mem::take(&mut self.emptied) {
             tracing::warn!(

@@ -55,8 +55,8 @@ use tokio::{sync::mpsc, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 /// How often a rebuild that cannot go on looks again.
-const ROUND: Duration = Duration::from_millis(100);
-/// A round begins no further vnode after this time, so that the next one can declare those ready that are copied...
+const RETRY: Duration = Duration::from_millis(100);
+/// A step begins no further vnode after this time, so that the next one can declare those ready that are copied...
 const SLICE: Duration = Duration::from_millis(200);
 /// ...or after so many times as long as it took to ask the co-owners, of whom some may be silent.
 const SLICE_PER_QUESTION: u32 = 10;
@@ -88,7 +88,7 @@ pub struct Rebuild {
     config: RebuildConfig,
     /// The vnodes whose copy has begun.
     pulled: BTreeMap<Vnode, Pulled>,
-    /// Where the next round begins to copy, so that vnodes that fail keep no others waiting.
+    /// Where the next step begins to copy, so that vnodes that fail keep no others waiting.
     next: Vnode,
     pace: Pace,
     /// The sources that have sent their most used entries.
@@ -177,7 +177,7 @@ impl Rebuild {
                 }
                 (self.pace, self.warmed) = (Pace::new(), BTreeSet::new());
             } else if !self.step(&view, open, behind, &missed).await {
-                tokio::time::sleep(ROUND).await;
+                tokio::time::sleep(RETRY).await;
             }
         }
     }
@@ -193,7 +193,7 @@ impl Rebuild {
         open.retain(|vnode| !self.stalled.is_paused(*vnode));
         behind.retain(|vnode| !self.stalled.is_paused(*vnode));
         let returned = !missed.is_empty() && self.catch_up_after_return(view, missed).await;
-        let rebuilt = !open.is_empty() && self.round(view, &open).await;
+        let rebuilt = !open.is_empty() && self.advance(view, &open).await;
         let caught_up = !behind.is_empty() && self.catch_up(view, &behind).await;
         returned || rebuilt || caught_up
     }
@@ -219,7 +219,7 @@ impl Rebuild {
     }
 
     /// Asks every co-owner once, acts on what they say. Returns whether any vnode came further.
-    async fn round(&mut self, view: &ClusterView, open: &[Vnode]) -> bool {
+    async fn advance(&mut self, view: &ClusterView, open: &[Vnode]) -> bool {
         let (suspended, open): &(Vec<Vnode>, Vec<Vnode>) =
             &open.iter().partition(|vnode| self.replicas.local.vnodes.is_suspended(**vnode));
         if self.judge_suspended(view, suspended).await {
@@ -265,7 +265,7 @@ impl Rebuild {
                 }
                 Decision::Pull(mut sources) => {
                     if !lost_patience {
-                        // The wait begins anew at the next round, however long the copy takes.
+                        // The wait begins anew at the next step, however long the copy takes.
                         self.hopeful.remove(&vnode);
                     }
                     decide::spread(&mut sources, &mut firsts);
@@ -306,7 +306,7 @@ impl Rebuild {
         advanced
     }
 
-    /// Runs as many of `jobs`, which ascend by vnode, as fit a round whose questions have taken the time `asking`.
+    /// Runs as many of `jobs`, which ascend by vnode, as fit a step whose questions have taken the time `asking`.
     async fn copy_some(&mut self, view: &ClusterView, mut jobs: Vec<Job>, asking: Duration) -> Vec<Copied> {
         let until = Instant::now() + SLICE.max(asking * SLICE_PER_QUESTION);
         jobs.retain(|job| !job.sources.is_empty());
@@ -362,7 +362,7 @@ impl Rebuild {
         }
     }
 
-    /// Seals the vnode even before its first round of anti-entropy: the store keeps eviction records only of sealed vnodes.
+    /// Seals the vnode even before its first pass of anti-entropy: the store keeps eviction records only of sealed vnodes.
     fn adopt_watermarks(&self, vnode: Vnode, co_owners: &[CoOwner]) {
         let (sealed, settled) = decide::agreed(co_owners);
         self.replicas.local.repair_target().adopt_watermarks(vnode, sealed.or(Some(Tag::FIRST)), settled);
@@ -468,7 +468,7 @@ fn my_place(view: &ClusterView, vnode: Vnode) -> Option<usize> {
     view.owners(vnode).iter().position(|owner| Some(*owner) == view.my_index())
 }
 
-/// What is known this round of the other owners of a vnode, in preference-list order for one of them.
+/// What is known in this step of the other owners of a vnode, in preference-list order for one of them.
 fn co_owners(
     view: &ClusterView,
     vnode: Vnode,

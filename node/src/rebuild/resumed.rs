@@ -3,7 +3,7 @@
 //!
 //! The vnodes of a snapshot are suspended until all co-owners that can be dialled have answered. Two answers show a rollback:
 //!
-//! - **The co-owner has confirmed a round without this memory.** The tombstones of old values may be gone. The node drops all up to
+//! - **The co-owner has confirmed a pass without this memory.** The tombstones of old values may be gone. The node drops all up to
 //!   that co-owner's `confirmed`.
 //! - **It knows of a later start or generation.** The node lacks writes that it has acknowledged then.
 //!
@@ -12,7 +12,7 @@
 //!
 //! **Cost:** a rollback goes unnoticed if nothing was settled since the snapshot, and all co-owners have restarted, too.
 
-use super::{ANSWER, ROUND, Rebuild, co_owners, decide};
+use super::{ANSWER, RETRY, Rebuild, co_owners, decide};
 use crate::{
     limits, mutant,
     replica::{LocalReplica, Trust},
@@ -104,7 +104,7 @@ impl Rebuild {
             if is_judged && !self.pass_checks(&view, began.elapsed() > TIMEOUT) {
                 return;
             }
-            sleep(ROUND).await;
+            sleep(RETRY).await;
         }
     }
 

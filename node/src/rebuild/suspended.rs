@@ -1,7 +1,7 @@
 //! A node that was left behind keeps its memory of a vnode until it knows that a co-owner can replace it.
 //!
-//! While no round has gone on without it, the others have every tombstone that it lacks, and it goes on as after a pause. A round
-//! without it covers every write that it has acknowledged, so then any one co-owner has them all.
+//! While no pass of anti-entropy has gone on without it, the others have every tombstone that it lacks, and it goes on as after a
+//! pause. A pass without it covers every write that it has acknowledged, so then any one co-owner has them all.
 
 use super::{
     ANSWER, CoOwner, Rebuild, co_owners,

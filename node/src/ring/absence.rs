@@ -1,12 +1,12 @@
 //! Judges the members that are away, and has the others go on without what such a member holds.
 //!
-//! Fences keep the member from being counted. An owner takes part in a round without it only if the bound lies above every tag
-//! that the owner had seen when it adopted that record. So after such a round each of the others has all that the member
-//! acknowledged.
+//! Fences keep the member from being counted. An owner takes part in a pass of anti-entropy without it only if the bound lies above
+//! every tag that the owner had seen when it adopted that record. So after such a pass each of the others has all that
+//! the member acknowledged.
 //!
 //! When the member returns, it begins a new generation, and compares each vnode's watermarks with its co-owners':
 //!
-//! - **have confirmed no round without it:** stays, as after a pause: they still have every tombstone that it lacks
+//! - **have confirmed no pass without it:** stays, as after a pause: they still have every tombstone that it lacks
 //! - **have confirmed one:** is dropped and rebuilt, from one co-owner if no more are ready
 //! - **have all lost their memory:** stays as the last copy; `shoal_rebuild_lost_vnodes_total` counts it
 //!

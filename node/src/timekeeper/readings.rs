@@ -83,7 +83,7 @@ impl Readings {
     }
 
     /// Those of `heard` that a node may begin with which knows no time yet. `None` while something better may come: until
-    /// its next round everybody would go by what it takes for the time.
+    /// its next poll everybody would go by what it takes for the time.
     pub(super) fn to_begin_with(&self, heard: Vec<Reading>, now: Duration) -> Option<Vec<Reading>> {
         let trusted = heard.iter().filter(|reading| reading.sample.trusted);
         let Some(least) = trusted.map(|reading| reading.doubt(now)).min() else { return Some(heard) };
@@ -124,7 +124,7 @@ mod tests {
         prop_oneof![3 => 50u64..2_000, 2 => 2_000u64..450_000].prop_map(Duration::from_micros)
     }
 
-    fn arb_round() -> impl Strategy<Value = [(Duration, Duration); 2]> {
+    fn arb_poll() -> impl Strategy<Value = [(Duration, Duration); 2]> {
         [(arb_way(), arb_way()), (arb_way(), arb_way())]
     }
 
@@ -141,11 +141,11 @@ mod tests {
         /// Of three members one has restarted. Ways are as long as they like, and one may be much longer than the other.
         #[test]
         fn a_node_begins_with_a_time_that_is_good_whatever_the_ways_of_the_answers(
-            rounds in proptest::collection::vec(arb_round(), 60)
+            polls in proptest::collection::vec(arb_poll(), 60)
         ) {
             let members = [1, 2].map(name);
             let (mut readings, mut now, mut quickest) = (Readings::default(), Duration::ZERO, Duration::MAX);
-            for ways in rounds {
+            for ways in polls {
                 let sent = now;
                 let mut answers = [heard(1, sent, ways[0]), heard(2, sent, ways[1])];
                 answers.sort_by_key(|answer| answer.received);
