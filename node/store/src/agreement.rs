@@ -64,7 +64,7 @@ fn raise(flag: &AtomicBool) {
 /// fetch the differences. Each confirms, and once all have, each settles.
 impl Store {
     /// Refuses writes of `vnode` with a change tag at or under `through` from now on. Once this returns, none is under
-    /// way, so only a round can still add to that range.
+    /// way, so only anti-entropy can still add to that range.
     pub fn seal(&self, vnode: Vnode, through: Tag) {
         self.agreement.marks.seal(vnode, through);
         self.await_puts();
@@ -134,7 +134,7 @@ impl Store {
         self.agreement.marks.of(vnode)
     }
 
-    /// The last change tag of the last bucket that is over at `now`. A round can go up to it.
+    /// The last change tag of the last bucket that is over at `now`. A pass of anti-entropy can go up to it.
     #[must_use]
     pub fn last_closed(&self, now: UnixMillis) -> Option<Tag> {
         let bucket = self.agreement.digests.bucket();
@@ -143,7 +143,7 @@ impl Store {
     }
 
     /// One sum for each non-empty bucket of `vnode` that is not settled, the oldest first. An eviction record counts like
-    /// its value. In the sealed range only rounds, rebuilds, drops for room and settling change the sums.
+    /// its value. In the sealed range only anti-entropy, rebuilds, drops for room and settling change the sums.
     ///
     /// Owners may merge different buckets, but always neighbouring ones. They hold the same up to a change tag if their
     /// sums up to there add up to the same.

@@ -52,8 +52,8 @@ impl Store {
     /// Keeps the larger of `entry` and what is held under `key`, in one step. The bytes are copied. A user's write
     /// counts as use of the key, any other only puts a new key among the recently used.
     ///
-    /// A new version is refused where the vnode is sealed, unless a round, a repair or a rebuild brings it from another
-    /// owner. Where the vnode is confirmed, only a rebuild stores it; one from a round or a repair counts as held. The
+    /// A new version is refused where the vnode is sealed, unless anti-entropy, a repair or a rebuild brings it from another
+    /// owner. Where the vnode is confirmed, only a rebuild stores it; one from anti-entropy or a repair counts as held. The
     /// tombstone of a value that is held is taken everywhere. A change of expiry of a value that was confirmed and is not
     /// held leaves an eviction record, because the value was evicted or deleted since.
     pub fn put(&self, vnode: Vnode, key: &Key, entry: Entry, cause: Cause, now: UnixMillis) -> PutOutcome {

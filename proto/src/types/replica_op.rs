@@ -16,7 +16,7 @@ pub enum Cause {
     Repair,
     /// A hint that is replayed.
     Hint,
-    /// A round pulls it from another owner.
+    /// Anti-entropy pulls it from another owner.
     Round,
     /// A rebuild pulls it from another owner.
     Rebuild,
@@ -56,7 +56,7 @@ impl KeyListing {
     pub const POSITION_BITS: u32 = 32;
 }
 
-/// What the owners of some vnodes are asked to do in a round.
+/// What the owners of some vnodes are asked to do in a pass of anti-entropy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RoundAction {
     /// Refuse older writes from now on, and say what there is.
@@ -69,18 +69,18 @@ pub enum RoundAction {
     Compare,
 }
 
-/// A step of a round about some vnodes that have the same owners.
+/// A step of a pass of anti-entropy about some vnodes that have the same owners.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Round {
     /// The step.
     pub action: RoundAction,
-    /// The round is about everything with a stamp up to here.
+    /// The pass is about everything with a stamp up to here.
     pub through: Tag,
     /// Of which vnodes.
     pub vnodes: Vec<Vnode>,
 }
 
-/// How an owner stands with one vnode in a round.
+/// How an owner stands with one vnode in a pass of anti-entropy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct RoundState {
     /// It did what it was asked. If not, it knows of other generations of the owners, or is not rebuilt.
@@ -202,7 +202,7 @@ pub enum ReplicaOp {
     ReadClock,
     /// Which keys with values do you hold? Changes nothing and counts as no use of them.
     ListKeys(KeyListing),
-    /// Take a step of a round.
+    /// Take a step of a pass of anti-entropy.
     Round(Round),
     /// What do you hold that is not settled?
     List(Listing),
