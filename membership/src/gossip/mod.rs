@@ -16,6 +16,7 @@
 mod address_book;
 mod allegiance;
 mod chitchat;
+mod cipher;
 mod claim;
 mod counters;
 mod driver;

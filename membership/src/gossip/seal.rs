@@ -10,7 +10,7 @@
 //! A recorded datagram can be sent again. Gossip survives that: its facts are numbered and never run backwards, and
 //! the answer goes to the authenticated sender rather than to whoever repeated it.
 
-use chacha20poly1305::{AeadInPlace as _, KeyInit as _, Tag, XChaCha20Poly1305, XNonce};
+use super::cipher::{Cipher, NONCE_BYTES, TAG_BYTES};
 use hkdf::Hkdf;
 use rand::Rng;
 use sha2::Sha256;
@@ -22,8 +22,6 @@ pub const MAX_DATAGRAM_BYTES: usize = 65_507;
 
 const PLAIN: u8 = 0;
 const SEALED: u8 = 1;
-const NONCE_BYTES: usize = 24;
-const TAG_BYTES: usize = 16;
 /// Separates these keys from any others that may be derived from the same secret.
 const KEY_PURPOSE: &[u8] = b"shoal gossip 1";
 
@@ -32,7 +30,7 @@ pub struct Sealer {
     /// The name, which every seal covers.
     cluster: Vec<u8>,
     /// The first seals, all open; none in plain mode.
-    ciphers: Vec<XChaCha20Poly1305>,
+    ciphers: Vec<Cipher>,
 }
 
 /// The payload does not fit into a datagram.
@@ -104,12 +102,7 @@ impl Sealer {
         let mut nonce = [0; NONCE_BYTES];
         rng.fill_bytes(&mut nonce);
         datagram.extend_from_slice(&nonce);
-        let mut body = payload.to_vec();
-        let tag = cipher
-            .encrypt_in_place_detached(XNonce::from_slice(&nonce), &covered, &mut body)
-            .map_err(|_| oversized)?;
-        datagram.extend_from_slice(&body);
-        datagram.extend_from_slice(&tag);
+        datagram.extend(cipher.seal(&nonce, &covered, payload).ok_or(oversized)?);
         Ok(datagram)
     }
 
@@ -137,16 +130,12 @@ impl Sealer {
             return Ok((sender, rest.to_vec()));
         }
         let (nonce, rest) = rest.split_first_chunk::<NONCE_BYTES>().ok_or(OpenError::TooShort)?;
-        let (body, tag) = rest.split_last_chunk::<TAG_BYTES>().ok_or(OpenError::TooShort)?;
-        let covered = self.covered(&self.head(SEALED, sender));
-        for cipher in &self.ciphers {
-            let mut payload = body.to_vec();
-            let (nonce, tag) = (XNonce::from_slice(nonce), Tag::from_slice(tag));
-            if cipher.decrypt_in_place_detached(nonce, &covered, &mut payload, tag).is_ok() {
-                return Ok((sender, payload));
-            }
+        if rest.len() < TAG_BYTES {
+            return Err(OpenError::TooShort);
         }
-        Err(OpenError::BadSeal)
+        let covered = self.covered(&self.head(SEALED, sender));
+        let payload = self.ciphers.iter().find_map(|cipher| cipher.open(nonce, &covered, rest));
+        Ok((sender, payload.ok_or(OpenError::BadSeal)?))
     }
 
     fn head(&self, version: u8, sender: SocketAddr) -> Vec<u8> {
@@ -162,12 +151,12 @@ impl Sealer {
     }
 }
 
-fn cipher(cluster: &[u8], secret: &str) -> XChaCha20Poly1305 {
+fn cipher(cluster: &[u8], secret: &str) -> Cipher {
     let mut key = [0; 32];
     Hkdf::<Sha256>::new(Some(cluster), secret.as_bytes())
         .expand(KEY_PURPOSE, &mut key)
         .expect("HKDF-SHA256 gives up to 8,160 bytes");
-    XChaCha20Poly1305::new(&key.into())
+    Cipher(key)
 }
 
 fn write_address(out: &mut Vec<u8>, address: SocketAddr) {

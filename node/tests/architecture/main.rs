@@ -169,7 +169,7 @@ const IMPURE: &[&str] = &[
 /// Things with few keepers, and who those are.
 const KEPT: &Edges = &[
     ("axum", &["shoal::cli::dev::control", "shoal_node::frontend::http"]),
-    ("chacha20poly1305", &["shoal_membership::gossip::seal"]),
+    ("chacha20", &["shoal_membership::gossip::cipher"]),
     ("chitchat", &["shoal_membership::gossip::chitchat"]),
     ("clap", &["shoal", "shoal_benches", "shoal_sim::run_commands"]),
     ("hyper", &["shoal_node::frontend::http::server"]),

@@ -24,8 +24,18 @@ impl Link {
         call: C,
         timeout: Duration,
     ) -> impl Future<Output = Result<C::Reply, PeerError>> + Send + use<C> {
+        let reply = self.send_request(call.into(), timeout);
+        async move { C::open(reply.await?).ok_or(PeerError::NoReply) }
+    }
+
+    /// Not generic, so that it is compiled once for all calls.
+    fn send_request(
+        self: Arc<Self>,
+        request: Request,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<Reply, PeerError>> + Send + use<> {
         let deadline = Instant::now() + timeout;
-        let mut sent = self.try_send(call.into(), deadline);
+        let mut sent = self.try_send(request, deadline);
         let reply = async move {
             loop {
                 let request = match sent {
@@ -37,10 +47,7 @@ impl Link {
                 sent = self.try_send(*request, deadline);
             }
         };
-        async move {
-            let reply = tokio::time::timeout(timeout, reply).await.unwrap_or(Err(PeerError::NoReply))?;
-            C::open(reply).ok_or(PeerError::NoReply)
-        }
+        async move { tokio::time::timeout(timeout, reply).await.unwrap_or(Err(PeerError::NoReply)) }
     }
 
     /// Gives `request` back while the peer's protocol is unknown.

@@ -65,13 +65,16 @@ macro_rules! settings {
         },)*)*];
 
         /// The settings in their types.
-        #[derive(Debug, Clone, PartialEq, serde::Deserialize)]
-        #[serde(deny_unknown_fields)]
+        #[derive(Debug, Clone, PartialEq)]
         pub(crate) struct Settings {
             $($(pub(super) $name: Text<$type>,)*)*
         }
 
         impl Settings {
+            pub(super) fn read(reader: &mut Reader<'_>) -> Self {
+                Self { $($($name: reader.read(stringify!($name), $default),)*)* }
+            }
+
             pub(super) fn node_config(self, derived: Derived) -> NodeConfig {
                 let Derived { secrets, credentials, tls, node_id, seeds, advertise, told } = derived;
                 NodeConfig {

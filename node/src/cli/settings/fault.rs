@@ -37,9 +37,6 @@ pub(crate) enum SettingsError {
     /// The file has settings that do not exist.
     #[error("settings file {path}: unknown setting {names}")]
     Unknown { path: String, names: String },
-    /// The sources do not fit the settings in a way no single setting is to blame for.
-    #[error("settings cannot be read: {0}")]
-    Unreadable(String),
     /// A secret cannot be used.
     #[error("{what}: {why}")]
     Secret { what: &'static str, why: String },

@@ -3,24 +3,27 @@ use super::{
     declare::Setting,
     fault::{Fault, SettingsError},
     flags::Flags,
-    spelling::{canonical, show},
+    spelling::{TABLE, canonical, text_of},
     table::{self, SETTINGS},
+    text::Reader,
     text_file,
 };
-use figment::{
-    Figment, Metadata, Profile, Provider,
-    error::Kind,
-    value::{Dict, Map, Value},
-};
 use std::{collections::BTreeMap, path::Path};
+use toml::de::DeTable;
 
 const DEFAULTS: &str = "default";
-const ENVIRONMENT: &str = "environment";
-const FLAGS: &str = "flags";
 
 /// The sources of settings, each laid over the one before: defaults, file, environment, flags.
+#[derive(Default)]
 pub(crate) struct Layers {
-    figment: Figment,
+    values: BTreeMap<&'static str, Value>,
+}
+
+/// What the last source that names a setting says.
+struct Value {
+    /// `None` for a table.
+    text: Option<String>,
+    origin: String,
 }
 
 impl Layers {
@@ -29,15 +32,22 @@ impl Layers {
     /// # Errors
     /// When the file cannot be read, is not TOML, or has settings that do not exist.
     pub(crate) fn read(flags: &Flags, environment: &BTreeMap<String, String>) -> Result<Self, SettingsError> {
-        let defaults = Layer::new(DEFAULTS, |setting| Some(setting.default.to_owned()));
-        let mut figment = Figment::from(defaults);
-        if let Some(path) = &flags.config {
-            figment = figment.merge(read_file(path)?);
+        let mut layers = Self::default();
+        for setting in SETTINGS {
+            layers.set(setting, Some(setting.default.into()), DEFAULTS.into());
         }
-        let figment = figment
-            .merge(Layer::new(ENVIRONMENT, |setting| environment.get(&setting.variable()).cloned()))
-            .merge(Layer::new(FLAGS, |setting| flags.values.get(setting.name).cloned()));
-        Ok(Self { figment })
+        if let Some(path) = &flags.config {
+            layers.read_file(path)?;
+        }
+        for setting in SETTINGS {
+            if let Some(text) = environment.get(&setting.variable()) {
+                layers.set(setting, Some(text.clone()), setting.variable());
+            }
+            if let Some(text) = flags.values.get(setting.name) {
+                layers.set(setting, Some(text.clone()), format!("--{}", setting.flag()));
+            }
+        }
+        Ok(layers)
     }
 
     /// Fits the default of `max_memory` to the memory limit of this process, if it has one.
@@ -45,13 +55,13 @@ impl Layers {
         self.within_cgroup_below(Path::new("/"))
     }
 
-    pub(super) fn within_cgroup_below(self, root: &Path) -> Self {
-        let is_default = self.origin("max_memory") == DEFAULTS;
-        let Some(limit) = cgroup::memory_limit(root).filter(|_| is_default) else { return self };
-        let fitted = Layer::new(&format!("cgroup limit of {}MiB", limit >> 20), |setting| {
-            (setting.name == "max_memory").then(|| format!("{}MiB", cgroup::max_memory(limit) >> 20))
-        });
-        Self { figment: self.figment.merge(fitted) }
+    pub(super) fn within_cgroup_below(mut self, root: &Path) -> Self {
+        let default = self.values.get_mut("max_memory").filter(|value| value.origin == DEFAULTS);
+        if let (Some(value), Some(limit)) = (default, cgroup::memory_limit(root)) {
+            value.text = Some(format!("{}MiB", cgroup::max_memory(limit) >> 20));
+            value.origin = format!("cgroup limit of {}MiB", limit >> 20);
+        }
+        self
     }
 
     /// The settings, each in its type.
@@ -59,25 +69,11 @@ impl Layers {
     /// # Errors
     /// All values that cannot be read.
     pub(crate) fn settings(&self) -> Result<Settings, SettingsError> {
-        let mut faults = Vec::new();
-        let mut figment = self.figment.clone();
-        loop {
-            let error = match figment.extract::<Settings>() {
-                Ok(settings) if faults.is_empty() => return Ok(settings),
-                Ok(_) => return Err(SettingsError::Invalid(faults)),
-                Err(error) => error,
-            };
-            let why = match &error.kind {
-                Kind::Message(why) => why.clone(),
-                other => other.to_string(),
-            };
-            let Some(setting) = error.path.first().and_then(|name| table::find(name)) else {
-                return Err(SettingsError::Unreadable(error.to_string()));
-            };
-            faults.push(self.fault(setting.name, why));
-            // Deserializing stops at the first fault: put the default in its place and look for the next.
-            figment = figment.merge((setting.name, setting.default));
-        }
+        let text_of = |name: &str| self.values.get(name)?.text.clone();
+        let mut reader = Reader::new(&text_of);
+        let settings = Settings::read(&mut reader);
+        let faults = Vec::from_iter(reader.faults.into_iter().map(|(name, why)| self.fault(name, why)));
+        if faults.is_empty() { Ok(settings) } else { Err(SettingsError::Invalid(faults)) }
     }
 
     /// A complaint about the value a setting has.
@@ -87,72 +83,54 @@ impl Layers {
 
     /// The text of a setting.
     pub(crate) fn value(&self, name: &str) -> String {
-        self.figment.find_value(name).map_or_else(|_| String::new(), |value| show(&value))
+        self.values.get(name).map_or("", |value| value.text.as_deref().unwrap_or(TABLE)).to_owned()
     }
 
     /// Where the value of a setting comes from: a flag, a variable, a file, or `default`.
     pub(crate) fn origin(&self, name: &str) -> String {
-        let source = self.figment.find_metadata(name).map_or(DEFAULTS, |metadata| metadata.name.as_ref());
-        match (source, table::find(name)) {
-            (FLAGS, Some(setting)) => format!("--{}", setting.flag()),
-            (ENVIRONMENT, Some(setting)) => setting.variable(),
-            _ => source.to_owned(),
+        self.values.get(name).map_or(DEFAULTS, |value| &value.origin).to_owned()
+    }
+
+    fn set(&mut self, setting: &'static Setting, text: Option<String>, origin: String) {
+        self.values.insert(setting.name, Value { text: text.map(|text| canonical(setting, text)), origin });
+    }
+
+    fn read_file(&mut self, path: &Path) -> Result<(), SettingsError> {
+        let name = path.display().to_string();
+        let text = text_file::read(path).map_err(|source| SettingsError::File {
+            what: "settings",
+            path: name.clone(),
+            source,
+        })?;
+        let values = DeTable::parse(&text).map_err(|error| syntax_error(&name, &text, &error))?;
+        let mut unknown = Vec::new();
+        for (key, value) in values.get_ref() {
+            match table::find(key.get_ref()) {
+                Some(setting) => self.set(setting, text_of(setting, value.get_ref()), name.clone()),
+                None => unknown.push(key.get_ref().to_string()),
+            }
+        }
+        if unknown.is_empty() {
+            Ok(())
+        } else {
+            Err(SettingsError::Unknown { path: name, names: unknown.join(", ") })
         }
     }
 }
 
-/// One source of settings.
-struct Layer {
-    name: String,
-    values: Dict,
-}
-
-impl Layer {
-    fn new(name: &str, text: impl Fn(&'static Setting) -> Option<String>) -> Self {
-        let values = SETTINGS.iter().filter_map(|s| Some((s.name.to_owned(), Value::from(text(s)?))));
-        Self { name: name.to_owned(), values: values.collect() }
-    }
-}
-
-impl Provider for Layer {
-    fn metadata(&self) -> Metadata {
-        Metadata::named(self.name.clone())
-    }
-
-    fn data(&self) -> Result<Map<Profile, Dict>, figment::Error> {
-        let values = SETTINGS
-            .iter()
-            .filter_map(|it| Some((it.name.to_owned(), canonical(it, self.values.get(it.name)?))));
-        Ok(Profile::Default.collect(values.collect()))
-    }
-}
-
-fn read_file(path: &Path) -> Result<Layer, SettingsError> {
-    let name = path.display().to_string();
-    let text = text_file::read(path).map_err(|source| SettingsError::File {
-        what: "settings",
-        path: name.clone(),
-        source,
-    })?;
-    let values: Dict = toml::from_str(&text).map_err(|error| {
-        let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
-        let line = before.matches('\n').count() + 1;
-        let why = match text.lines().nth(line - 1).and_then(|line| line.chars().find(is_lookalike)) {
-            Some(found) => {
-                let code = u32::from(found);
-                format!(
-                    "it holds U+{code:04X}, which only looks like a blank or a quotation mark: type that anew"
-                )
-            }
-            None => error.message().to_owned(),
-        };
-        SettingsError::Syntax { path: name.clone(), line, why }
-    })?;
-    let unknown: Vec<String> = values.keys().filter(|key| table::find(key).is_none()).cloned().collect();
-    if !unknown.is_empty() {
-        return Err(SettingsError::Unknown { path: name, names: unknown.join(", ") });
-    }
-    Ok(Layer { name, values })
+fn syntax_error(path: &str, text: &str, error: &toml::de::Error) -> SettingsError {
+    let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
+    let line = before.matches('\n').count() + 1;
+    let why = match text.lines().nth(line - 1).and_then(|line| line.chars().find(is_lookalike)) {
+        Some(found) => {
+            let code = u32::from(found);
+            format!(
+                "it holds U+{code:04X}, which only looks like a blank or a quotation mark: type that anew"
+            )
+        }
+        None => error.message().to_owned(),
+    };
+    SettingsError::Syntax { path: path.into(), line, why }
 }
 
 /// What word processors and web pages put in the place of blanks and quotation marks.

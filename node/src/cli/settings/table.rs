@@ -3,7 +3,7 @@
 use super::{
     declare::{Derived, Setting, settings},
     regions::{Prefixes, RegionList},
-    text::Text,
+    text::{Reader, Text},
     units::{ByteSize, HostName, HostPort, LogFilter, Name},
 };
 use shoal_membership::config::GossipConfig;

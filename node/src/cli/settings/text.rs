@@ -1,12 +1,11 @@
 use super::units::{ByteSize, HostName, HostPort, LogFilter, Name};
-use serde::de::{Deserialize, Deserializer, Error as _};
 use shoal_node::{
     config::OnLoss,
     rdb::Format,
     store::{Codec, MemoryPolicy},
 };
 use shoal_proto::types::{Consistency, Database, EventClasses, NodeId};
-use std::{net::SocketAddr, path::PathBuf, str::FromStr, time::Duration};
+use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, str::FromStr, time::Duration};
 
 /// A value that is read from text wherever it stands, so that `replicas = 3`, `SHOAL_REPLICAS=3` and `--replicas 3`
 /// go the same way and fail with the same words.
@@ -24,11 +23,29 @@ pub(crate) fn read<T: FromText>(text: &str) -> Result<T, String> {
     T::from_text(text)
 }
 
-impl<'de, T: FromText> Deserialize<'de> for Text<T> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text =
-            String::deserialize(deserializer).map_err(|_| D::Error::custom("expected a value or a list"))?;
-        T::from_text(text.trim()).map(Text).map_err(D::Error::custom)
+/// Reads settings, and goes on after a fault, so that all faults are reported at once.
+pub(super) struct Reader<'a> {
+    /// The text of a setting; `None` for a table.
+    text_of: &'a dyn Fn(&str) -> Option<String>,
+    /// What was expected, by setting.
+    pub(super) faults: BTreeMap<&'static str, String>,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(text_of: &'a dyn Fn(&str) -> Option<String>) -> Self {
+        Self { text_of, faults: BTreeMap::new() }
+    }
+
+    /// The value of a setting, or its `default` after a fault.
+    pub(super) fn read<T: FromText>(&mut self, name: &'static str, default: &str) -> Text<T> {
+        let read = match (self.text_of)(name) {
+            Some(text) => T::from_text(text.trim()),
+            None => Err("expected a value or a list".into()),
+        };
+        Text(read.unwrap_or_else(|why| {
+            self.faults.insert(name, why);
+            T::from_text(default).expect("every start reads the defaults")
+        }))
     }
 }
 
