@@ -135,18 +135,22 @@ pub(crate) fn live() -> RuntimeConfig {
     live_with(ClientGrants::default())
 }
 
-/// The same of one that grants this to its clients.
+/// The settings of a node that grants this to its clients.
 pub(crate) fn live_with(clients: ClientGrants) -> RuntimeConfig {
+    RuntimeConfig::new(&NodeConfig { clients, ..config() })
+}
+
+/// The configuration of a node alone, which listens nowhere.
+pub(crate) fn config() -> NodeConfig {
     let nowhere = ([127, 0, 0, 1], 1).into();
     let listen =
         ListenAddresses { resp: nowhere, http: nowhere, grpc: nowhere, gossip: nowhere, memcached: None };
-    RuntimeConfig::new(&NodeConfig {
+    NodeConfig {
         cluster: "test".into(),
         node_id: node_id(0),
         zone: "a".into(),
         sampled_reads: 1,
-        clients,
         told: vec![("zone", "a".into()), ("log", "info".into())],
         ..NodeConfig::local(listen, &[])
-    })
+    }
 }

@@ -113,7 +113,7 @@ pub(super) fn services(
 }
 
 /// Passes on what the store tells of changes to the clients of the RESP frontend.
-struct Changes(Arc<Tracker>, Arc<Bus>);
+pub(super) struct Changes(pub(super) Arc<Tracker>, pub(super) Arc<Bus>);
 
 impl Listener for Changes {
     fn listens(&self) -> bool {

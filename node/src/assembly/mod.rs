@@ -7,6 +7,8 @@ mod frontends;
 mod quotas;
 mod resume;
 mod running;
+#[cfg(any(test, fuzzing))]
+pub(crate) mod testing;
 mod upkeep;
 
 pub use error::NodeError;

@@ -590,18 +590,4 @@ impl<'a> Connection<'a> {
 }
 
 #[cfg(test)]
-mod ahead_tests;
-#[cfg(test)]
-mod auth_tests;
-#[cfg(test)]
-mod hold_tests;
-#[cfg(test)]
-mod order_tests;
-#[cfg(test)]
-mod pubsub_tests;
-#[cfg(test)]
-mod script_tests;
-#[cfg(test)]
 mod tests;
-#[cfg(test)]
-mod transaction_tests;

@@ -4,13 +4,12 @@ use super::{
     Output, Writer,
     command::{Context, Prepared, prepare},
     session::{Replies, Session},
-    testing::{MapBackend, frontend},
+    testing::idle_frontend,
     transaction::Transaction,
     wire::parser::{Parsed, Parser, ProtocolError},
 };
 use bytes::BytesMut;
 use shoal_proto::types::UnixMillis;
-use std::sync::Arc;
 
 const NOW: UnixMillis = UnixMillis(1_700_000_000_000);
 
@@ -38,7 +37,7 @@ pub fn parser(data: &[u8]) {
 /// # Panics
 /// When an answer is malformed.
 pub fn commands(data: &[u8]) {
-    let frontend = frontend(Arc::<MapBackend>::default());
+    let frontend = idle_frontend();
     let mut session = Session::new(1, "127.0.0.1:1".into(), "".into(), NOW, frontend.gate.anonymous());
     for parsed in requests([data]).0 {
         let Parsed::Request(request) = parsed else { continue };

@@ -1,7 +1,14 @@
-//! Doubles that the tests of this frontend share.
+//! What the tests of this frontend share: frontends over real nodes, and fixed facts for the commands that describe a cluster.
+
+#[cfg(test)]
+pub(super) mod client;
+#[cfg(test)]
+pub(super) mod cluster;
+#[cfg(test)]
+pub(super) mod foreign;
 
 use super::{
-    Backend, RespCounters, RespFrontend,
+    Backend, RespFrontend,
     plan::{ReplyContext, TranslateReply},
     wire::writer::Protocol,
 };
@@ -10,28 +17,25 @@ use crate::{
         ClusterInfo, ClusterStatus, HotKey, NodeAddress, NodeReport, NodeStats, NodeStatus, PeerLink,
         SlotRange, StopRisk, Topology,
     },
+    assembly::testing::TestNode,
     auth::Auth,
-    coordinator::{
-        BatchedReads, CoordinatorError, ExistedReply, GetReply, Outcome, RequestOptions, SetReply, ValueInfo,
-        ValueReader,
-    },
-    frontend::{Answered, Authorizer, Command, Reply, Waiting},
-    limits,
-    metrics::{FrontendName, FrontendRequests, Metrics, Tally},
-    operations::{FlushReply, ScanReply, SlotReply},
+    coordinator::{ExistedReply, GetReply, Outcome},
+    frontend::{Authorizer, Dispatcher, Reply},
+    metrics::{FrontendName, Metrics},
+    runtime_config::RuntimeConfig,
 };
 use futures::{
     FutureExt as _, StreamExt as _,
     future::{BoxFuture, ready},
-    stream::{self, BoxStream},
+    stream::BoxStream,
 };
-use parking_lot::Mutex;
-use shoal_commands::{Item, testing::Keyspace};
-use shoal_membership::{Addresses, NodeInfo};
-use shoal_proto::types::{Consistency, Key, NodeId, UnixMillis, Value};
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
-use tokio::sync::oneshot;
-use xxhash_rust::xxh3::xxh3_64;
+use shoal_membership::{Addresses, NodeInfo, ring::slot};
+use shoal_proto::types::{Key, NodeId, UnixMillis, Value};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, LazyLock},
+    time::Duration,
+};
 
 pub(super) use crate::test_support::{live, outcome};
 
@@ -61,220 +65,7 @@ impl PartialEq for TranslateReply {
     }
 }
 
-/// The key of a command; nothing where it is about all keys.
-fn name(command: &Command) -> &[u8] {
-    command.key().map_or(&[], Key::as_bytes)
-}
-
-/// The key that a wait for the owners of earlier writes is held under.
-pub(super) const OWNERS: &str = "owners";
-
-/// A map that answers at once what is local, and the rest when told to.
-pub(super) struct MapBackend {
-    map: Mutex<BTreeMap<Key, Value>>,
-    requests: FrontendRequests,
-    /// Keys that begin with `r` are remote.
-    remote: bool,
-    /// Owners always lack some writes.
-    lags: bool,
-    /// Remote commands begun and not yet finished, in the order they began.
-    pub(super) held: Mutex<Vec<(Command, RequestOptions, oneshot::Sender<()>)>>,
-}
-
-impl Default for MapBackend {
-    fn default() -> Self {
-        let requests = Metrics::default().requests.frontend(FrontendName::Resp);
-        Self { map: Mutex::default(), requests, remote: false, lags: false, held: Mutex::default() }
-    }
-}
-
-impl MapBackend {
-    /// One whose keys that begin with `r` are remote.
-    pub(super) fn remote() -> Arc<Self> {
-        Arc::new(Self { remote: true, ..Self::default() })
-    }
-
-    /// The same, which also holds each wait for the owners of earlier writes.
-    pub(super) fn lagging() -> Arc<Self> {
-        Arc::new(Self { remote: true, lags: true, ..Self::default() })
-    }
-
-    /// Lets the remote command at `index` of those held go on.
-    pub(super) fn release(&self, index: usize) {
-        let (.., go) = self.held.lock().remove(index);
-        let _ = go.send(());
-    }
-
-    /// The keys of the remote commands held.
-    pub(super) fn held_keys(&self) -> Vec<String> {
-        let held = self.held.lock();
-        held.iter().map(|(command, ..)| String::from_utf8_lossy(name(command)).into_owned()).collect()
-    }
-
-    fn run(&self, command: Command) -> Result<Reply, CoordinatorError> {
-        let mut map = self.map.lock();
-        let outcome = outcome();
-        if name(&command).ends_with(b"!") {
-            return Err(CoordinatorError::NotReady);
-        }
-        Ok(match command {
-            Command::Get(key) => Reply::Value(GetReply { value: map.get(&key).cloned(), outcome }),
-            Command::Set(key, value, _) => {
-                map.insert(key, value);
-                Reply::Stored(SetReply { outcome })
-            }
-            Command::Delete(key) => {
-                Reply::Deleted(ExistedReply { existed: map.remove(&key).is_some(), outcome })
-            }
-            Command::GetAndExpire(key, _) => {
-                Reply::Value(GetReply { value: map.get(&key).cloned(), outcome })
-            }
-            Command::Expire(key, _) | Command::ExpireIf(key, ..) => {
-                Reply::Touched(ExistedReply { existed: map.contains_key(&key), outcome })
-            }
-            Command::Query(program) => {
-                let values = program.keys.iter().map(|named| map.get(&named.key).cloned());
-                Reply::Queried(shoal_commands::program::inspect(&program, values, self.now(), 0).into())
-            }
-            Command::Perform(program, _) => {
-                let item = |(key, value): (Key, Value)| {
-                    let revision = shoal_proto::types::Tag::from_bits(value.hash());
-                    (key, (Item { value, expires_at: None }, revision))
-                };
-                let items = std::mem::take(&mut *map).into_iter().map(item).collect();
-                let mut keyspace = Keyspace { items, now: self.now(), rounds: 0 };
-                let output = keyspace.run(&program);
-                map.extend(keyspace.items.into_iter().map(|(key, (item, _))| (key, item.value)));
-                Reply::Performed(output)
-            }
-            // A map has no owners.
-            Command::Explain(_)
-            | Command::Lease(..)
-            | Command::SwapDatabases(..)
-            | Command::SetNamespace(..)
-            | Command::AddMember { .. }
-            | Command::RemoveMember { .. }
-            | Command::ScanSlots(..)
-            | Command::CountSlots(_)
-            | Command::SetReplicas(_) => return Err(CoordinatorError::NotReady),
-            Command::Usage(key) => Reply::Usage(map.get(&key).map(|value| value.as_bytes().len() as u64)),
-            Command::Flush { .. } | Command::FlushKeyspace { .. } => {
-                map.clear();
-                let tag = shoal_proto::types::Tag::from_bits(1).unwrap();
-                Reply::Flushed(FlushReply { tag, epoch: 2, adopted: 1, members: 1 })
-            }
-            Command::Scan(_) | Command::Keys(_) | Command::RandomKey => {
-                Reply::Scanned(ScanReply { keys: map.keys().cloned().collect(), cursor: 0 })
-            }
-            Command::ListIn(_, listing) => {
-                drop(map);
-                return self.run(*listing);
-            }
-            Command::Slot { limit, .. } => {
-                let keys = map.keys().take(limit as usize).cloned().collect();
-                Reply::Slot(SlotReply { count: map.len() as u64, keys })
-            }
-        })
-    }
-}
-
-impl Backend for MapBackend {
-    fn now(&self) -> UnixMillis {
-        UnixMillis(1_700_000_000_123)
-    }
-
-    fn hears_of(&self, key: &Key) -> Option<u64> {
-        (!key.as_bytes().starts_with(b"r")).then(|| xxh3_64(key.as_bytes()))
-    }
-
-    fn tally(&self) -> Tally {
-        self.requests.tally()
-    }
-
-    fn prefetch(&self, _: &mut dyn Iterator<Item = &[u8]>) {}
-
-    fn show(
-        &self,
-        key: &[u8],
-        _: Option<Consistency>,
-        _: UnixMillis,
-        _: &mut Tally,
-        look: ValueReader<'_>,
-    ) -> bool {
-        let map = self.map.lock();
-        let here = Key::new(key.to_vec()).ok().filter(|_| !(self.remote && key.starts_with(b"r")));
-        let Some(value) = here.and_then(|key| map.get(&key)) else { return false };
-        let tag = shoal_proto::types::Tag::from_bits(1).unwrap();
-        let shown = ValueInfo { len: value.as_bytes().len(), tag, revision: tag, expires_at: None };
-        look(shown, &mut std::iter::once(value.as_bytes()));
-        true
-    }
-
-    fn batched_reads(&self, now: UnixMillis) -> BatchedReads {
-        BatchedReads::new(crate::test_support::view_of(1, 1, 1), now)
-    }
-
-    fn take(
-        &self,
-        _: &mut BatchedReads,
-        _: &[u8],
-        _: Option<Consistency>,
-        _: &mut Tally,
-        _: ValueReader<'_>,
-    ) -> bool {
-        false
-    }
-
-    fn confirm<'a>(&'a self, _: &'a mut BatchedReads, _: RequestOptions) -> BoxFuture<'a, Duration> {
-        ready(Duration::ZERO).boxed()
-    }
-
-    fn try_execute(
-        &self,
-        command: Command,
-        _: &RequestOptions,
-        _: UnixMillis,
-        _: &mut Tally,
-    ) -> Result<Result<Reply, CoordinatorError>, Command> {
-        let is_about_all = command.key().is_none() && !matches!(command, Command::Perform(..));
-        if is_about_all || (self.remote && name(&command).starts_with(b"r")) {
-            return Err(command);
-        }
-        Ok(self.run(command))
-    }
-
-    fn conclude(&self, _: &mut Tally) {}
-
-    fn execute(
-        &self,
-        command: Command,
-        options: RequestOptions,
-    ) -> BoxFuture<'_, Result<Reply, CoordinatorError>> {
-        if matches!(&command, Command::Perform(program, _) if program.keys.is_empty()) {
-            return futures::future::ready(self.run(command)).boxed();
-        }
-        let (go, gone) = oneshot::channel();
-        self.held.lock().push((command.clone(), options, go));
-        async move {
-            let _ = gone.await;
-            self.run(command)
-        }
-        .boxed()
-    }
-
-    fn await_writes(&self) -> Option<BoxFuture<'static, ()>> {
-        let (go, gone) = self.lags.then(oneshot::channel)?;
-        self.held.lock().push((Command::Get(Key::new(OWNERS).unwrap()), RequestOptions::default(), go));
-        Some(gone.map(drop).boxed())
-    }
-
-    fn execute_each(&self, commands: Vec<Waiting>) -> BoxStream<'_, Answered> {
-        let run = |(place, command, options)| self.execute(command, options).map(move |reply| (place, reply));
-        stream::iter(commands).map(run).buffer_unordered(limits::RESP_BATCH).boxed()
-    }
-}
-
-/// A cluster of three nodes.
+/// The facts of a cluster of three nodes.
 pub(super) struct ThreeNodes;
 
 fn address(port: u16) -> NodeAddress {
@@ -297,7 +88,7 @@ impl ClusterInfo for ThreeNodes {
     }
 
     fn key_slot(&self, key: &[u8]) -> u16 {
-        key.len() as u16
+        slot(key)
     }
 
     fn slot_ranges(&self) -> Vec<SlotRange> {
@@ -386,23 +177,35 @@ impl ClusterInfo for ThreeNodes {
     }
 }
 
-pub(super) fn frontend(backend: Arc<MapBackend>) -> Arc<RespFrontend> {
-    Arc::new(open_frontend(backend))
+/// The frontend of a new node that owns all keys.
+pub(super) fn frontend() -> Arc<RespFrontend> {
+    Arc::new(open_frontend())
 }
 
-/// A frontend that asks nobody for anything.
-pub(super) fn open_frontend(backend: Arc<MapBackend>) -> RespFrontend {
-    guarded_frontend(backend, Arc::default())
+/// A [`frontend`] whose fields a test can still change.
+pub(super) fn open_frontend() -> RespFrontend {
+    frontend_of(&TestNode::alone(), Arc::default())
 }
 
-/// A frontend that asks for the credentials of `auth`.
-pub(super) fn guarded_frontend(backend: Arc<MapBackend>, auth: Arc<Auth>) -> RespFrontend {
+/// The frontend of `node`, which asks for the credentials of `auth`.
+pub(super) fn frontend_of(node: &TestNode, auth: Arc<Auth>) -> RespFrontend {
+    let frontend = frontend_over(Arc::new(node.backend()), auth, node.live());
+    node.report_changes(frontend.tracker());
+    frontend
+}
+
+/// A frontend that prepares commands and runs none.
+pub(super) fn idle_frontend() -> RespFrontend {
+    frontend_over(Arc::new(idle_backend()), Arc::default(), Arc::new(live()))
+}
+
+/// Tests that prepare thousands of commands share one node, because building it takes longer than they do.
+fn idle_backend() -> Dispatcher {
+    static SHARED: LazyLock<Dispatcher> = LazyLock::new(|| TestNode::alone().backend());
+    SHARED.clone()
+}
+
+fn frontend_over(backend: Arc<dyn Backend>, auth: Arc<Auth>, live: Arc<RuntimeConfig>) -> RespFrontend {
     let gate = Authorizer::new(auth, Metrics::default().auth_refused.frontend(FrontendName::Resp));
-    RespFrontend::new(
-        backend,
-        gate,
-        Arc::new(ThreeNodes),
-        Arc::new(RespCounters::default()),
-        Arc::new(live()),
-    )
+    RespFrontend::new(backend, gate, Arc::new(ThreeNodes), Arc::default(), live)
 }

@@ -6,7 +6,7 @@ use crate::{
         Command, Reply,
         resp::{
             plan::{Commands, TranslateReply, answer::Answer},
-            testing::{MapBackend, frontend, hit, miss, outcome, value},
+            testing::{foreign, hit, idle_frontend, miss, outcome, value},
             wire::{
                 inline,
                 parser::{Parsed, Parser},
@@ -17,7 +17,7 @@ use crate::{
 };
 use bytes::BytesMut;
 use shoal_proto::types::{Consistency, Key, MAX_KEY_BYTES, MAX_VALUE_BYTES, Output, Value, ValueType};
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 const NOW: UnixMillis = UnixMillis(1_700_000_000_000);
 
@@ -34,12 +34,20 @@ fn request(line: &str) -> Request {
 }
 
 fn prepared(line: &str) -> Prepared {
+    prepared_by(&idle_frontend(), line)
+}
+
+fn prepared_by(frontend: &RespFrontend, line: &str) -> Prepared {
     let mut session = Session::new(1, "".into(), "".into(), NOW, anybody());
-    prepare(&frontend(Arc::<MapBackend>::default()), &mut session, request(line), NOW)
+    prepare(frontend, &mut session, request(line), NOW)
 }
 
 fn plan(line: &str) -> Plan {
-    match prepared(line) {
+    plan_by(&idle_frontend(), line)
+}
+
+fn plan_by(frontend: &RespFrontend, line: &str) -> Plan {
+    match prepared_by(frontend, line) {
         Prepared::Plan(plan) => {
             let name = plan.terms.name;
             assert!(line.to_ascii_uppercase().contains(name) && !name.is_empty(), "{line}");
@@ -50,16 +58,16 @@ fn plan(line: &str) -> Plan {
     }
 }
 
-/// The plan of `line`, whatever it answers.
+/// The plan of `line` for a foreign backend, whatever it answers.
 fn asked(line: &str) -> Plan {
-    let mut plan = plan(line);
+    let mut plan = plan_by(&foreign::idle_frontend(), line);
     plan.terms.translate = TranslateReply::Plain(Answer::ok);
     plan
 }
 
-/// What `line` answers at `now` to a reply of the coordinator.
+/// What `line` answers at `now` to a reply of a foreign backend, for which `TTL` and its like are plain reads.
 fn answer(line: &str, reply: Reply, now: UnixMillis) -> Answer {
-    match plan(line).terms.answer(Ok(reply), now) {
+    match plan_by(&foreign::idle_frontend(), line).terms.answer(Ok(reply), now) {
         // Clients cannot distinguish these pairs.
         Answer::Output(Output::Integer(number)) => Answer::Integer(number),
         Answer::Output(Output::Bulk(bytes)) => Answer::Value(Some(Value::new(bytes).unwrap())),
@@ -106,7 +114,7 @@ fn refused_rows() -> impl Iterator<Item = (&'static str, &'static str)> {
 
 #[test]
 fn no_command_is_reached_without_the_scope_its_flags_say() {
-    let frontend = frontend(Arc::<MapBackend>::default());
+    let frontend = idle_frontend();
     let auth =
         Auth::new(Credentials::new(vec![known("probe", Scope::Read), known("app", Scope::Write)]).unwrap());
     let (probe, app) = (auth.prove(None, b"probe"), auth.prove(None, b"app"));
@@ -468,7 +476,7 @@ fn keys_and_values_over_their_limits_are_told_by_size() {
 
 #[test]
 fn a_level_is_taken_from_the_command_before_the_connection_before_the_node() {
-    let frontend = frontend(Arc::<MapBackend>::default());
+    let frontend = idle_frontend();
     let mut session = Session::new(1, "".into(), "".into(), NOW, anybody());
     let level = |session: &mut Session, line| match prepare(&frontend, session, request(line), NOW) {
         Prepared::Plan(plan) => plan.terms.options.consistency,

@@ -1,111 +1,42 @@
-use super::*;
+//! Whole connections over real nodes. Keys that begin with `far` lie on paused peers.
+
+mod ahead;
+mod auth;
+mod fast_path;
+mod hold;
+mod order;
+mod pubsub;
+mod scripts;
+mod transactions;
+
 use crate::{
+    assembly::testing::TestNode,
     config::ClientGrants,
-    frontend::resp::testing::{MapBackend, frontend, open_frontend},
+    frontend::resp::{
+        RespFrontend,
+        testing::{
+            client::{Client, arrays, within},
+            cluster::Cluster,
+            frontend, frontend_of, open_frontend,
+        },
+    },
+    limits,
+    metrics::Ending,
     test_support::live_with,
 };
-use std::{future::pending, time::Duration};
-use tokio::{
-    io::{AsyncReadExt as _, DuplexStream, ReadHalf},
-    sync::oneshot,
-    task::JoinHandle,
-};
+use std::{sync::Arc, time::Duration};
+use tokio::{io::AsyncWriteExt as _, sync::oneshot};
 
-pub(super) const WRONGPASS: &str = "-WRONGPASS invalid username-password pair or user is disabled.\r\n";
-
-/// A client and the task that serves it.
-pub(super) struct Client {
-    stream: DuplexStream,
-    server: JoinHandle<io::Result<()>>,
-}
-
-impl Client {
-    pub(super) fn connect(frontend: &Arc<RespFrontend>) -> Self {
-        Self::connect_until(frontend, pending())
-    }
-
-    /// One whose socket takes so many bytes at once.
-    pub(super) fn connect_by(frontend: &Arc<RespFrontend>, socket_bytes: usize) -> Self {
-        Self::serve(frontend, socket_bytes, pending())
-    }
-
-    fn connect_until(
-        frontend: &Arc<RespFrontend>,
-        shutdown: impl Future<Output = ()> + Send + 'static,
-    ) -> Self {
-        Self::serve(frontend, 4096, shutdown)
-    }
-
-    fn serve(
-        frontend: &Arc<RespFrontend>,
-        socket_bytes: usize,
-        shutdown: impl Future<Output = ()> + Send + 'static,
-    ) -> Self {
-        let (stream, served) = tokio::io::duplex(socket_bytes);
-        let ends = Ends { peer: "client:1".into(), local: "node:1".into() };
-        let server = tokio::spawn(serve(served, ends, Arc::clone(frontend), shutdown));
-        Self { stream, server }
-    }
-
-    pub(super) async fn send(&mut self, bytes: &[u8]) {
-        within(self.stream.write_all(bytes)).await.unwrap();
-    }
-
-    /// Reads exactly this.
-    pub(super) async fn expect(&mut self, expected: &str) {
-        let mut read = vec![0; expected.len()];
-        within(self.stream.read_exact(&mut read)).await.unwrap();
-        assert_eq!(String::from_utf8_lossy(&read), expected);
-    }
-
-    /// Reads up to and with the first time this comes.
-    pub(super) async fn until(&mut self, last: &str) {
-        let mut read = Vec::new();
-        while !read.ends_with(last.as_bytes()) {
-            read.push(within(self.stream.read_u8()).await.unwrap());
-        }
-    }
-
-    /// Its two directions.
-    pub(super) fn split(self) -> (ReadHalf<DuplexStream>, WriteHalf<DuplexStream>) {
-        tokio::io::split(self.stream)
-    }
-
-    pub(super) async fn ask(&mut self, line: &str, expected: &str) {
-        self.send(format!("{line}\r\n").as_bytes()).await;
-        self.expect(expected).await;
-    }
-
-    /// Reads what is still to come, until the server has closed the connection.
-    pub(super) async fn rest(mut self) -> (String, io::Result<()>) {
-        let mut rest = Vec::new();
-        within(self.stream.read_to_end(&mut rest)).await.unwrap();
-        (String::from_utf8_lossy(&rest).into_owned(), within(self.server).await.unwrap())
-    }
-}
-
-pub(super) async fn within<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(Duration::from_secs(20), future).await.expect("no progress")
-}
+const WRONGPASS: &str = "-WRONGPASS invalid username-password pair or user is disabled.\r\n";
 
 fn client() -> Client {
-    Client::connect(&frontend(Arc::default()))
-}
-
-/// Waits until these remote commands are held, in any order of beginning.
-pub(super) async fn held(backend: &MapBackend, keys: &[&str]) {
-    within(async {
-        while backend.held_keys() != keys {
-            tokio::task::yield_now().await;
-        }
-    })
-    .await;
+    Client::connect(&frontend())
 }
 
 /// Everything `line` is answered, in the protocol `hello` asks for.
 async fn transcript(line: &str, protocol: u8) -> String {
     let mut client = client();
-    client.send(format!("HELLO {protocol}\r\nPING start\r\n{line}\r\nQUIT\r\n").as_bytes()).await;
+    client.request(&format!("HELLO {protocol}\r\nPING start\r\n{line}\r\nQUIT")).await;
     let text = client.rest().await.0;
     let answer = text.split_once("$5\r\nstart\r\n").unwrap().1;
     answer.strip_suffix("+OK\r\n").unwrap().to_owned()
@@ -147,7 +78,7 @@ async fn hello_chooses_the_protocol_and_a_password_that_nobody_asks_for_is_taken
     client.ask("HELLO 2 AUTH default anything", &hello("*", 14, 2)).await;
     client.ask("AUTH default anything", "+OK\r\n").await;
     client.ask("AUTH app anything", WRONGPASS).await;
-    client.send(b"AUTH secret\r\n").await;
+    client.request("AUTH secret").await;
     client.expect("-ERR AUTH <password> called without any password configured for the default user. ").await;
     client.expect("Are you sure your configuration is correct?\r\n").await;
     client.ask("ACL WHOAMI", "$7\r\ndefault\r\n").await;
@@ -178,14 +109,13 @@ async fn the_level_of_a_connection_is_told_set_and_forgotten() {
 
 #[tokio::test]
 async fn the_level_reaches_the_backend() {
-    let backend = MapBackend::remote();
-    let mut client = Client::connect(&frontend(backend.clone()));
-    client.ask("CL ALL", "+OK\r\n").await;
-    client.send(b"GET r1\r\nCL TWO GET r2\r\n").await;
-    held(&backend, &["r1", "r2"]).await;
-    let levels: Vec<_> = backend.held.lock().iter().map(|(_, options, _)| options.consistency).collect();
-    use shoal_proto::types::Consistency::{All, Two};
-    assert_eq!(levels, [Some(All), Some(Two)]);
+    let cluster = Cluster::start(3, &[]).await;
+    let mut client = Client::connect(&cluster.frontend);
+    client.ask("CL ALL\r\nSET near 1", "+OK\r\n+OK\r\n").await;
+    cluster.unplug_last().await;
+    client.ask("CL TWO GET near\r\nGET near", "$1\r\n1\r\n-").await;
+    let error = client.until("\r\n").await;
+    assert!(error.contains("ALL"), "{error}");
 }
 
 #[tokio::test]
@@ -225,7 +155,7 @@ async fn a_connection_says_what_it_knows_of_itself() {
         .await;
     client.ask("CLIENT GETREDIR", ":-1\r\n").await;
     client
-        .send(b"CLIENT INFO\r\nCLIENT LIST\r\nCLIENT LIST TYPE normal\r\nCLIENT LIST ID 2 1\r\nQUIT\r\n")
+        .request("CLIENT INFO\r\nCLIENT LIST\r\nCLIENT LIST TYPE normal\r\nCLIENT LIST ID 2 1\r\nQUIT")
         .await;
     let told = client.rest().await.0;
     let lines: Vec<&str> = told.lines().filter(|line| line.starts_with("id=")).collect();
@@ -243,23 +173,23 @@ async fn a_connection_says_what_it_knows_of_itself() {
 
 #[tokio::test]
 async fn a_client_chooses_which_commands_are_answered() {
-    let backend = MapBackend::remote();
-    let mut client = Client::connect(&frontend(backend.clone()));
-    client.send(b"CLIENT REPLY SKIP\r\nSET a 1\r\nGET a\r\n").await;
+    let cluster = Cluster::paused().await;
+    let mut client = Client::connect(&cluster.frontend);
+    client.request("CLIENT REPLY SKIP\r\nSET a 1\r\nGET a").await;
     client.expect("$1\r\n1\r\n").await;
-    client.send(b"CLIENT REPLY OFF\r\nSET a 2\r\nNOPE\r\nMGET a r1\r\nCLIENT REPLY SKIP\r\nPING\r\n").await;
-    client.send(b"CLIENT REPLY ON\r\nGET a\r\n").await;
-    held(&backend, &["r1"]).await;
-    backend.release(0);
+    client.request("CLIENT REPLY OFF\r\nSET a 2\r\nNOPE\r\nMGET a far1\r\nCLIENT REPLY SKIP\r\nPING").await;
+    client.request("CLIENT REPLY ON\r\nGET a").await;
+    cluster.expect_waiting(&["far1"]).await;
+    cluster.resume("far1");
     client.expect("+OK\r\n$1\r\n2\r\n").await;
-    client.send(b"CLIENT REPLY SKIP\r\nPING\r\nPING\r\n").await;
+    client.request("CLIENT REPLY SKIP\r\nPING\r\nPING").await;
     client.expect("+PONG\r\n").await;
     client.ask("CLIENT REPLY NOW", "-ERR syntax error\r\n").await;
 }
 
 #[tokio::test]
 async fn clients_of_a_frontend_see_each_other_and_can_be_let_go() {
-    let frontend = frontend(Arc::default());
+    let frontend = frontend();
     let (mut first, mut second, mut third) =
         (Client::connect(&frontend), Client::connect(&frontend), Client::connect(&frontend));
     for client in [&mut first, &mut second, &mut third] {
@@ -287,18 +217,18 @@ async fn clients_of_a_frontend_see_each_other_and_can_be_let_go() {
 
 #[tokio::test]
 async fn a_client_that_asks_for_more_than_it_may_leave_unread_is_let_go() {
-    let frontend = frontend(Arc::default());
+    let frontend = frontend();
     let mut client = Client::connect(&frontend);
     client.ask("CONFIG SET client-output-buffer-limit 'normal 50000 0 0'", "+OK\r\n").await;
     client.ask(&format!("SET k {}", "x".repeat(60_000)), "+OK\r\n").await;
-    client.send(b"GET k\r\n").await;
+    client.request("GET k").await;
     assert_eq!(client.rest().await.0, "");
     assert_eq!(frontend.counters.connections.ended(Ending::OutputLimit), 1);
 }
 
 #[tokio::test]
 async fn of_clients_that_hold_too_much_the_largest_is_let_go() {
-    let frontend = frontend(Arc::default());
+    let frontend = frontend();
     let (mut small, mut large) = (Client::connect(&frontend), Client::connect(&frontend));
     small.ask("CONFIG SET maxmemory-clients 100kb", "+OK\r\n").await;
     // A request that has not ended is held.
@@ -311,10 +241,10 @@ async fn of_clients_that_hold_too_much_the_largest_is_let_go() {
 
 #[tokio::test]
 async fn an_idle_client_holds_nothing() {
-    let frontend = frontend(Arc::default());
+    let frontend = frontend();
     let mut client = Client::connect(&frontend);
     client.ask(&format!("SET k {}", "x".repeat(60_000)), "+OK\r\n").await;
-    client.send(b"GET k\r\n").await;
+    client.request("GET k").await;
     client.expect(&format!("$60000\r\n{}\r\n", "x".repeat(60_000))).await;
     within(async {
         while frontend.clients.list()[0].holding.bytes() > 0 {
@@ -326,7 +256,7 @@ async fn an_idle_client_holds_nothing() {
 
 #[tokio::test]
 async fn large_values_arrive_whole_and_in_their_places() {
-    let frontend = frontend(Arc::default());
+    let frontend = frontend();
     let mut client = Client::connect(&frontend);
     let bulk = |byte: &str, len: usize| format!("${len}\r\n{}\r\n", byte.repeat(len));
     let large = bulk("x", 2 * limits::RESP_TURN_BYTES + 1);
@@ -335,7 +265,7 @@ async fn large_values_arrive_whole_and_in_their_places() {
         client.send(format!("*3\r\n$3\r\nSET\r\n$1\r\n{key}\r\n{value}").as_bytes()).await;
         client.expect("+OK\r\n").await;
     }
-    client.send(b"PING\r\nMGET b nobody a b\r\nGET b\r\nPING\r\nGET a\r\nQUIT\r\n").await;
+    client.request("PING\r\nMGET b nobody a b\r\nGET b\r\nPING\r\nGET a\r\nQUIT").await;
     let expected = format!("+PONG\r\n*4\r\n{shared}$-1\r\n{large}{shared}{shared}+PONG\r\n{large}+OK\r\n");
     let (told, ended) = client.rest().await;
     assert!(told == expected, "{} bytes instead of {}", told.len(), expected.len());
@@ -344,7 +274,7 @@ async fn large_values_arrive_whole_and_in_their_places() {
 
 #[tokio::test]
 async fn a_client_that_does_not_end_its_request_is_let_go() {
-    let mut frontend = open_frontend(Arc::default());
+    let mut frontend = open_frontend();
     frontend.stall = Duration::from_millis(20);
     let frontend = Arc::new(frontend);
     for begun in ["*2\r\n$3\r\nGET\r\n", "GET", "*2\r\n$3\r\nGET\r\n$5\r\nke"] {
@@ -415,7 +345,7 @@ async fn settings_that_are_live_change_and_counters_begin_anew() {
         .await;
     client.ask("CONFIG REWRITE", "-ERR The server is running without a config file\r\n").await;
     client.ask("CONFIG RESETSTAT", "+OK\r\n").await;
-    client.send(b"INFO stats\r\n").await;
+    client.request("INFO stats").await;
     client.expect("$399\r\n# Stats\r\ntotal_connections_received:0\r\nrejected_connections:0\r\n").await;
 }
 
@@ -425,7 +355,7 @@ async fn commands_are_found_by_pattern_and_say_what_becomes_of_keys() {
     client.ask("COMMAND LIST FILTERBY PATTERN GETR*", "*1\r\n$8\r\ngetrange\r\n").await;
     client.ask("COMMAND LIST FILTERBY MODULE json", "*0\r\n").await;
     client.ask("COMMAND LIST FILTERBY COLOUR red", "-ERR syntax error\r\n").await;
-    client.send(b"COMMAND LIST FILTERBY ACLCAT write\r\n").await;
+    client.request("COMMAND LIST FILTERBY ACLCAT write").await;
     client.expect("*").await;
     let mut other = self::client();
     other.ask("COMMAND GETKEYSANDFLAGS GET k", "*1\r\n*2\r\n$1\r\nk\r\n*2\r\n+RO\r\n+access\r\n").await;
@@ -468,7 +398,7 @@ async fn clients_can_learn_who_owns_a_slot() {
         node(2),
     );
     assert_eq!(transcript("CLUSTER SLOTS", 2).await, expected);
-    assert_eq!(transcript("CLUSTER KEYSLOT abc", 2).await, ":3\r\n");
+    assert_eq!(transcript("CLUSTER KEYSLOT abc", 2).await, ":7638\r\n");
     assert_eq!(transcript("CLUSTER MYID", 2).await, id(1));
     let nodes = transcript("CLUSTER NODES", 2).await;
     for line in [
@@ -526,18 +456,19 @@ async fn how_values_are_kept_is_told_or_refused_with_a_reason() {
 
 #[tokio::test]
 async fn what_is_about_all_keys_waits_for_what_is_before_it_and_holds_up_what_is_behind() {
-    let backend = MapBackend::remote();
-    let mut client = Client::connect(&frontend(backend.clone()));
-    client.send(b"SET r1 one\r\nSET a 1\r\nSCAN 0\r\nFLUSHALL\r\nGET a\r\n").await;
-    held(&backend, &["r1"]).await;
-    backend.release(0);
-    client.expect("+OK\r\n+OK\r\n").await;
-    held(&backend, &[""]).await;
-    backend.release(0);
-    client.expect("*2\r\n$1\r\n0\r\n*2\r\n$1\r\na\r\n$2\r\nr1\r\n").await;
-    held(&backend, &[""]).await;
-    backend.release(0);
-    client.expect("+OK\r\n$-1\r\n").await;
+    let cluster = Cluster::paused().await;
+    let mut client = Client::connect(&cluster.frontend);
+    client
+        .request("SET far1 one\r\nSET a 1\r\nKEYS far*\r\nSET far2 two\r\nFLUSHALL\r\nGET a\r\nGET far2")
+        .await;
+    cluster.expect_waiting(&["far1"]).await;
+    assert_eq!(client.arrived(), "");
+    cluster.resume("far1");
+    client.expect("+OK\r\n+OK\r\n*1\r\n$4\r\nfar1\r\n").await;
+    cluster.expect_waiting(&["far2"]).await;
+    Client::connect(&cluster.frontend).ask("GET a", "$1\r\n1\r\n").await;
+    cluster.resume("far2");
+    client.expect("+OK\r\n+OK\r\n$-1\r\n$-1\r\n").await;
 }
 
 #[tokio::test]
@@ -552,23 +483,23 @@ async fn data_commands_are_answered_in_both_protocols() {
     client.ask("TTL nope", ":-2\r\n").await;
     client.ask("TYPE a", "+string\r\n").await;
     client.ask("DEL a b nope", ":2\r\n").await;
-    client.send(b"MGET a b! c\r\n").await;
-    client.expect("-LOADING this node has no ring record yet").await;
+    let mut early = Client::connect(&Arc::new(frontend_of(&TestNode::new(0, ""), Arc::default())));
+    early.ask("MGET a b c", "-LOADING this node has no ring record yet").await;
 }
 
 #[tokio::test]
 async fn remote_commands_run_together_and_are_answered_in_order() {
-    let backend = MapBackend::remote();
-    let mut client = Client::connect(&frontend(backend.clone()));
-    client.send(b"SET local 1\r\nSET r1 one\r\nGET r2\r\nGET local\r\nGET r1\r\nPING\r\n").await;
-    // The read of r1 waits for its write, and PING for everything.
-    held(&backend, &["r1", "r2"]).await;
-    backend.release(1);
+    let cluster = Cluster::paused().await;
+    let mut client = Client::connect(&cluster.frontend);
+    client.request("SET local 1\r\nSET far1 one\r\nGET far2\r\nGET local\r\nGET far1\r\nPING").await;
+    // The read of far1 waits for its write, and PING for everything.
+    cluster.expect_waiting(&["far1", "far2"]).await;
+    cluster.resume("far2");
     client.expect("+OK\r\n").await;
-    backend.release(0);
+    cluster.step("far1");
     client.expect("+OK\r\n$-1\r\n$1\r\n1\r\n").await;
-    held(&backend, &["r1"]).await;
-    backend.release(0);
+    cluster.expect_waiting(&["far1"]).await;
+    cluster.resume("far1");
     client.expect("$3\r\none\r\n+PONG\r\n").await;
 }
 
@@ -578,7 +509,7 @@ async fn a_client_may_send_all_its_commands_before_it_reads_any_answer() {
     let value = "x".repeat(1000);
     client.ask(&format!("SET k {value}"), "+OK\r\n").await;
     let count = 5000;
-    client.send("GET k\r\n".repeat(count).as_bytes()).await;
+    client.request(&"GET k\r\n".repeat(count)).await;
     let one = format!("$1000\r\n{value}\r\n");
     for _ in 0..count {
         client.expect(&one).await;
@@ -588,12 +519,12 @@ async fn a_client_may_send_all_its_commands_before_it_reads_any_answer() {
 
 #[tokio::test]
 async fn a_client_that_leaves_its_answers_unread_is_let_go() {
-    let mut frontend = open_frontend(Arc::default());
+    let mut frontend = open_frontend();
     frontend.stall = Duration::from_millis(20);
     let frontend = Arc::new(frontend);
     let mut client = Client::connect(&frontend);
     client.ask(&format!("SET k {}", "x".repeat(60_000)), "+OK\r\n").await;
-    client.send(b"GET k\r\n").await;
+    client.request("GET k").await;
     let Client { stream: _unread, server } = client;
     within(server).await.unwrap().unwrap();
     assert_eq!(frontend.counters.connections.ended(Ending::SlowReader), 1);
@@ -601,11 +532,11 @@ async fn a_client_that_leaves_its_answers_unread_is_let_go() {
 
 #[tokio::test]
 async fn bytes_that_are_not_resp_end_the_connection_after_what_came_before() {
-    let backend = MapBackend::remote();
-    let mut client = Client::connect(&frontend(backend.clone()));
-    client.send(b"GET r1\r\n*x\r\nPING\r\n").await;
-    held(&backend, &["r1"]).await;
-    backend.release(0);
+    let cluster = Cluster::paused().await;
+    let mut client = Client::connect(&cluster.frontend);
+    client.send(&[&arrays("GET far1"), &b"*x\r\nPING\r\n"[..]].concat()).await;
+    cluster.expect_waiting(&["far1"]).await;
+    cluster.resume("far1");
     assert_eq!(client.rest().await.0, "$-1\r\n-ERR Protocol error: invalid multibulk length\r\n");
     let mut browser = self::client();
     browser.send(b"POST / HTTP/1.1\r\nHost: x\r\n\r\nSET k v\r\n").await;
@@ -626,13 +557,13 @@ async fn a_value_over_the_limit_is_refused_and_the_connection_goes_on() {
 
 #[tokio::test]
 async fn shutdown_answers_what_was_received_and_closes() {
-    let backend = MapBackend::remote();
+    let cluster = Cluster::paused().await;
     let (stop, stopped) = oneshot::channel::<()>();
-    let mut client = Client::connect_until(&frontend(backend.clone()), async { drop(stopped.await) });
-    client.send(b"GET r1\r\nPING\r\n").await;
-    held(&backend, &["r1"]).await;
+    let mut client = Client::connect_until(&cluster.frontend, async { drop(stopped.await) });
+    client.request("GET far1\r\nPING").await;
+    cluster.expect_waiting(&["far1"]).await;
     stop.send(()).unwrap();
-    backend.release(0);
+    cluster.resume("far1");
     let (rest, ended) = client.rest().await;
     assert_eq!(rest, "$-1\r\n+PONG\r\n");
     ended.unwrap();
@@ -641,14 +572,14 @@ async fn shutdown_answers_what_was_received_and_closes() {
 #[tokio::test]
 async fn a_client_that_stops_sending_is_still_answered() {
     let mut client = client();
-    client.send(b"PING\r\nSET k v\r\nGET k\r\n").await;
+    client.request("PING\r\nSET k v\r\nGET k").await;
     client.stream.shutdown().await.unwrap();
     assert_eq!(client.rest().await.0, "+PONG\r\n+OK\r\n$1\r\nv\r\n");
 }
 
 #[tokio::test]
 async fn one_client_too_many_is_told_so() {
-    let frontend = frontend(Arc::default());
+    let frontend = frontend();
     let counters = frontend.counters();
     let full: Vec<_> = (0..limits::RESP_CLIENTS).map(|_| frontend.admit().unwrap()).collect();
     let (rest, _) = Client::connect(&frontend).rest().await;
@@ -675,7 +606,7 @@ async fn paused(frontend: &RespFrontend) {
 
 #[tokio::test]
 async fn commands_wait_for_the_end_of_a_pause() {
-    let frontend = frontend(Arc::default());
+    let frontend = frontend();
     let (mut operator, mut reader, mut writer) =
         (Client::connect(&frontend), Client::connect(&frontend), Client::connect(&frontend));
     writer.ask("SET k 1", "+OK\r\n").await;
@@ -687,7 +618,7 @@ async fn commands_wait_for_the_end_of_a_pause() {
         operator.ask(ask, &format!("-ERR {error}\r\n")).await;
     }
     operator.ask("CLIENT PAUSE 3600000 WRITE", "+OK\r\n").await;
-    writer.send(b"SET k 2\r\nGET k\r\n").await;
+    writer.request("SET k 2\r\nGET k").await;
     paused(&frontend).await;
     reader.ask("GET k", "$1\r\n1\r\n").await;
     operator.ask("CLIENT PAUSE 1 ALL", "+OK\r\n").await;
@@ -699,8 +630,8 @@ async fn commands_wait_for_the_end_of_a_pause() {
 
 #[tokio::test]
 async fn who_has_the_frontend_sleep_waits_with_all_others() {
-    let mut sleepy = open_frontend(Arc::default());
-    let mut client = Client::connect(&frontend(Arc::default()));
+    let mut sleepy = open_frontend();
+    let mut client = Client::connect(&frontend());
     client
         .ask("DEBUG SLEEP 0", "-ERR DEBUG SLEEP is not allowed: the setting debug_sleep is false\r\n")
         .await;
@@ -715,7 +646,7 @@ async fn who_has_the_frontend_sleep_waits_with_all_others() {
         sleeper.ask(ask, &format!("-ERR {error}\r\n")).await;
     }
     sleeper.ask("DEBUG SLEEP 0", "+OK\r\n").await;
-    sleeper.send(b"DEBUG SLEEP 3600.5\r\nPING\r\n").await;
+    sleeper.request("DEBUG SLEEP 3600.5\r\nPING").await;
     paused(&frontend).await;
     other.ask("CLIENT UNPAUSE", "+OK\r\n").await;
     sleeper.expect("+OK\r\n+PONG\r\n").await;
@@ -723,11 +654,11 @@ async fn who_has_the_frontend_sleep_waits_with_all_others() {
 
 #[tokio::test]
 async fn a_node_that_stops_answers_what_a_pause_has_held() {
-    let frontend = frontend(Arc::default());
+    let frontend = frontend();
     let (stop, stopped) = oneshot::channel::<()>();
     let mut client = Client::connect_until(&frontend, async { _ = stopped.await });
     client.ask("CLIENT PAUSE 3600000", "+OK\r\n").await;
-    client.send(b"PING\r\n").await;
+    client.request("PING").await;
     paused(&frontend).await;
     drop(stop);
     assert_eq!(client.rest().await.0, "+PONG\r\n");

@@ -1,12 +1,32 @@
+//! Pipelines over real nodes. Keys that begin with `far` lie on paused peers.
+
 use super::*;
 use crate::{
-    coordinator::{CoordinatorError, Expiry, RequestOptions},
-    frontend::resp::testing::{MapBackend, frontend, value},
+    assembly::testing::NOW,
+    coordinator::{CoordinatorError, Expiry},
+    frontend::resp::{
+        Output, Protocol, Writer,
+        testing::{
+            client::within,
+            cluster::{Cluster, eventually},
+            frontend, value,
+        },
+    },
+    metrics::Operation,
 };
 use shoal_commands::table;
 use shoal_proto::types::{Key, Program};
 
-const NOW: UnixMillis = UnixMillis(1);
+/// A plain read or write gets either plan: the first joins a batch, and the second runs by itself.
+const PLANS: [fn(Command) -> Plan; 2] = [Plan::standard, unbatched];
+
+fn unbatched(command: Command) -> Plan {
+    Plan::one(command, |reply, _| Answer::of(reply))
+}
+
+fn mget(keys: &[&'static str]) -> Plan {
+    Plan::many(keys.iter().copied().map(get).collect(), Answer::string_or_null)
+}
 
 fn get(key: &'static str) -> Command {
     Command::Get(Key::new(key).unwrap())
@@ -16,90 +36,128 @@ fn set(key: &'static str, text: &str) -> Command {
     Command::Set(Key::new(key).unwrap(), value(text), Expiry::Never)
 }
 
-fn poll(pipeline: &mut Pipeline<'_>) -> Option<Answer> {
-    pipeline.next().now_or_never().flatten()
+fn pipeline(frontend: &RespFrontend) -> Pipeline<'_> {
+    let mut pipeline = Pipeline::new(frontend, 1);
+    pipeline.turn = Arrival { known_time: Some(NOW.into()), is_pipelined: true };
+    pipeline
+}
+
+/// Starts a plan that must be admitted.
+#[track_caller]
+fn start(pipeline: &mut Pipeline<'_>, plan: Plan) -> Option<Answer> {
+    assert!(pipeline.admits(&plan));
+    pipeline.start(plan, NOW)
+}
+
+fn end_turn(pipeline: &mut Pipeline<'_>) {
+    pipeline.conclude();
+}
+
+/// Ends the turn, and drives the pipeline until `event`. No answer may come before.
+async fn is_silent_until(pipeline: &mut Pipeline<'_>, event: impl Future<Output = ()>) {
+    end_turn(pipeline);
+    tokio::select! {
+        biased;
+        _ = pipeline.next() => panic!("an answer has come early"),
+        () = event => {}
+    }
+}
+
+/// Ends the turn, and takes all answers.
+async fn answers(pipeline: &mut Pipeline<'_>) -> Vec<Answer> {
+    end_turn(pipeline);
+    let mut answers = Vec::new();
+    while let Some(answer) = within(pipeline.next()).await {
+        answers.push(answer);
+    }
+    answers
+}
+
+/// Ends the turn, and encodes all answers.
+async fn replies(pipeline: &mut Pipeline<'_>) -> String {
+    let mut output = Output::default();
+    for answer in answers(pipeline).await {
+        answer.write(&mut Writer::new(&mut output, Protocol::Resp2));
+    }
+    String::from_utf8(output.to_vec()).unwrap()
 }
 
 #[test]
 fn a_local_command_is_answered_at_once_when_nothing_is_ahead() {
-    let frontend = frontend(MapBackend::remote());
-    let mut pipeline = Pipeline::new(&frontend, 1);
-    assert_eq!(pipeline.start(Plan::one(set("a", "1"), Answer::ok), NOW), Some(Answer::Ok));
-    let both = Plan::many(vec![get("a"), get("b")], Answer::string_or_null);
-    assert_eq!(pipeline.start(both, NOW), Some(Answer::Values(vec![Some(value("1")), None])));
-    assert!(pipeline.is_empty() && pipeline.admitted == 0);
-}
-
-#[test]
-fn answers_come_in_order_whatever_order_they_are_ready_in() {
-    let (backend, mut answers) = (MapBackend::remote(), Vec::new());
-    let frontend = frontend(backend.clone());
-    let mut pipeline = Pipeline::new(&frontend, 1);
-    for plan in [
-        Plan::one(set("r1", "one"), Answer::ok),
-        Plan::standard(get("r2")),
-        Plan::one(set("local", "x"), Answer::ok),
-        Plan::many(vec![get("local"), get("r3")], Answer::string_or_null),
-    ] {
-        assert!(pipeline.admits(&plan));
-        assert_eq!(pipeline.start(plan, NOW), None);
-    }
-    assert_eq!(poll(&mut pipeline), None);
-    assert_eq!(backend.held_keys(), ["r1", "r2", "r3"]);
-    backend.release(2);
-    backend.release(1);
-    assert_eq!(poll(&mut pipeline), None);
-    backend.release(0);
-    while let Some(answer) = poll(&mut pipeline) {
-        answers.push(answer);
-    }
-    let last = Answer::Values(vec![Some(value("x")), None]);
-    assert_eq!(answers, [Answer::Ok, Answer::Value(None), Answer::Ok, last]);
-    assert!(pipeline.is_empty());
-}
-
-#[test]
-fn writes_leave_before_the_next_command_starts() {
-    let backend = MapBackend::remote();
-    let frontend = frontend(backend.clone());
-    let mut pipeline = Pipeline::new(&frontend, 1);
-    let options = RequestOptions::default();
-    for count in 1..40 {
-        let set = Command::Set(Key::new(format!("r{count}")).unwrap(), value("v"), Expiry::Never);
-        pipeline.start(Plan::one(set, Answer::ok).named("SET", options), NOW);
-        assert_eq!(backend.held_keys().len(), count);
+    for plan in PLANS {
+        let frontend = frontend();
+        let mut pipeline = pipeline(&frontend);
+        assert_eq!(start(&mut pipeline, plan(set("a", "1"))), Some(Answer::Ok));
+        assert_eq!(
+            start(&mut pipeline, mget(&["a", "b"])),
+            Some(Answer::Values(vec![Some(value("1")), None]))
+        );
+        assert!(pipeline.is_empty() && pipeline.admitted == 0);
     }
 }
 
-#[test]
-fn a_key_being_written_admits_nothing_and_a_key_being_read_only_reads() {
-    let backend = MapBackend::remote();
-    let frontend = frontend(backend.clone());
-    let mut pipeline = Pipeline::new(&frontend, 1);
-    let read = Plan::standard(get("r1"));
-    pipeline.start(read.clone(), NOW);
-    pipeline.start(Plan::one(set("r2", ""), Answer::ok), NOW);
-    assert!(pipeline.admits(&read));
-    assert!(!pipeline.admits(&Plan::one(set("r1", ""), Answer::ok)));
-    assert!(!pipeline.admits(&Plan::standard(get("r2"))));
-    assert!(!pipeline.admits(&Plan::many(vec![get("r1"), get("r2")], Answer::string_or_null)));
-    pipeline.conclude();
-    assert_eq!(poll(&mut pipeline), None);
-    backend.release(0);
-    backend.release(0);
-    assert!(poll(&mut pipeline).is_some() && poll(&mut pipeline).is_some());
-    assert!(pipeline.admits(&Plan::one(set("r2", ""), Answer::ok)));
+#[tokio::test]
+async fn answers_come_in_order_whatever_order_they_are_ready_in() {
+    for plan in PLANS {
+        let cluster = Cluster::paused().await;
+        let mut pipeline = pipeline(&cluster.frontend);
+        for plan in
+            [plan(set("far1", "one")), plan(get("far2")), plan(set("local", "x")), mget(&["local", "far3"])]
+        {
+            assert_eq!(start(&mut pipeline, plan), None);
+        }
+        is_silent_until(&mut pipeline, cluster.expect_waiting(&["far1", "far2", "far3"])).await;
+        cluster.resume("far3");
+        cluster.resume("far2");
+        is_silent_until(&mut pipeline, cluster.expect_waiting(&["far1"])).await;
+        cluster.resume("far1");
+        assert_eq!(replies(&mut pipeline).await, "+OK\r\n$-1\r\n+OK\r\n*2\r\n$1\r\nx\r\n$-1\r\n");
+        assert!(pipeline.is_empty());
+    }
 }
 
-#[test]
-fn no_more_than_a_batch_runs_at_once() {
-    let frontend = frontend(MapBackend::remote());
-    let mut pipeline = Pipeline::new(&frontend, 1);
-    for _ in 0..limits::RESP_BATCH {
-        assert!(pipeline.admits(&Plan::standard(get("r"))));
-        pipeline.start(Plan::standard(get("r")), NOW);
+#[tokio::test]
+async fn writes_leave_before_the_next_command_starts() {
+    for plan in PLANS {
+        let cluster = Cluster::start(1, &["far1"]).await;
+        let (mut pipeline, counters) = (pipeline(&cluster.frontend), cluster.first().peers().counters());
+        for count in 1..40 {
+            let set = Command::Set(Key::new(format!("{{far1}}{count}")).unwrap(), value("v"), Expiry::Never);
+            start(&mut pipeline, plan(set));
+            eventually(|| counters.snapshot().operations == count).await;
+        }
     }
-    assert!(!pipeline.admits(&Plan::standard(get("r"))));
+}
+
+#[tokio::test]
+async fn a_key_being_written_admits_nothing_and_a_key_being_read_only_reads() {
+    for plan in PLANS {
+        let cluster = Cluster::paused().await;
+        let mut pipeline = pipeline(&cluster.frontend);
+        start(&mut pipeline, plan(get("far1")));
+        start(&mut pipeline, plan(set("far2", "")));
+        assert!(pipeline.admits(&plan(get("far1"))));
+        assert!(!pipeline.admits(&plan(set("far1", ""))));
+        assert!(!pipeline.admits(&plan(get("far2"))));
+        assert!(!pipeline.admits(&mget(&["far1", "far2"])));
+        is_silent_until(&mut pipeline, cluster.expect_waiting(&["far1", "far2"])).await;
+        cluster.resume("far1");
+        cluster.resume("far2");
+        assert_eq!(replies(&mut pipeline).await, "$-1\r\n+OK\r\n");
+        assert!(pipeline.admits(&plan(set("far2", ""))));
+    }
+}
+
+#[tokio::test]
+async fn no_more_than_a_batch_runs_at_once() {
+    let cluster = Cluster::paused().await;
+    for plan in PLANS {
+        let mut pipeline = pipeline(&cluster.frontend);
+        for _ in 0..limits::RESP_BATCH {
+            start(&mut pipeline, plan(get("far1")));
+        }
+        assert!(!pipeline.admits(&plan(get("far1"))));
+    }
 }
 
 /// A value as large as any.
@@ -109,95 +167,88 @@ fn large() -> String {
 
 #[test]
 fn the_values_of_one_answer_are_bounded() {
-    let frontend = frontend(MapBackend::remote());
-    let mut pipeline = Pipeline::new(&frontend, 1);
+    let frontend = frontend();
+    let mut pipeline = pipeline(&frontend);
     let large = large();
-    assert_eq!(pipeline.start(Plan::one(set("k", &large), Answer::ok), NOW), Some(Answer::Ok));
+    assert_eq!(start(&mut pipeline, Plan::standard(set("k", &large))), Some(Answer::Ok));
     let fit = limits::RESP_ANSWER_BYTES / (large.len() + 32);
-    let many = |count| Plan::many(vec![get("k"); count], Answer::string_or_null);
-    assert!(matches!(pipeline.start(many(fit), NOW), Some(Answer::Values(_))));
-    let refused = |answer| matches!(answer, Some(Answer::Error(CoordinatorError::TooLarge(_))));
-    assert!(refused(pipeline.start(many(fit + 1), NOW)));
-    assert!(matches!(pipeline.start(many(fit), NOW), Some(Answer::Values(_))));
+    let mut read = |count| start(&mut pipeline, mget(&vec!["k"; count]));
+    assert!(matches!(read(fit), Some(Answer::Values(_))));
+    assert!(matches!(read(fit + 1), Some(Answer::Error(CoordinatorError::TooLarge(_)))));
+    assert!(matches!(read(fit), Some(Answer::Values(_))));
 }
 
-#[test]
-fn reads_behind_a_slow_command_wait_until_there_is_room_for_their_values() {
-    let backend = MapBackend::remote();
-    let frontend = frontend(backend.clone());
-    let mut pipeline = Pipeline::new(&frontend, 1);
-    let large = large();
-    pipeline.start(Plan::one(set("k", &large), Answer::ok), NOW);
-    let read = Plan::standard(get("k"));
-    for _ in 0..2 {
-        pipeline.start(Plan::standard(get("r")), NOW);
+#[tokio::test]
+async fn reads_behind_a_slow_command_wait_until_there_is_room_for_their_values() {
+    let (cluster, large) = (Cluster::paused().await, large());
+    let mut pipeline = pipeline(&cluster.frontend);
+    start(&mut pipeline, Plan::standard(set("k", &large)));
+    let fit = limits::RESP_OUTPUT_BYTES / large.len();
+    // The values of a batch count once it is closed, which the next read does.
+    for (read, most) in [(unbatched(get("k")), fit), (Plan::standard(get("k")), fit + 1)] {
+        cluster.pause();
+        start(&mut pipeline, unbatched(get("far1")));
         let mut begun = 0;
         while pipeline.admits(&read) {
-            assert_eq!(pipeline.start(read.clone(), NOW), None);
+            assert_eq!(start(&mut pipeline, read.clone()), None);
             begun += 1;
         }
-        assert_eq!(begun, limits::RESP_OUTPUT_BYTES / large.len());
-        backend.release(0);
-        assert_eq!(poll(&mut pipeline), Some(Answer::Value(None)));
+        assert_eq!(begun, most);
+        end_turn(&mut pipeline);
         assert!(!pipeline.admits(&read));
-        for _ in 0..begun {
-            assert!(matches!(poll(&mut pipeline), Some(Answer::Value(Some(_)))));
-            assert!(pipeline.admits(&read), "there is room again");
+        cluster.resume("far1");
+        assert_eq!(within(pipeline.next()).await, Some(Answer::Value(None)));
+        assert!(!pipeline.admits(&read));
+        for left in (0..begun).rev() {
+            assert!(matches!(within(pipeline.next()).await, Some(Answer::Value(Some(_)))));
+            assert_eq!(pipeline.admits(&read), left < fit, "there is room again");
         }
         assert!(pipeline.is_empty() && pipeline.held_bytes() == 0);
     }
 }
 
-#[test]
-fn values_that_come_when_there_is_no_room_are_read_again_at_their_turn() {
-    let backend = MapBackend::remote();
-    let frontend = frontend(backend.clone());
-    let mut pipeline = Pipeline::new(&frontend, 1);
-    let large = large();
-    pipeline.start(Plan::one(set("r", &large), Answer::ok), NOW);
-    pipeline.conclude();
-    assert_eq!(poll(&mut pipeline), None);
-    backend.release(0);
-    assert_eq!(poll(&mut pipeline), Some(Answer::Ok));
-    let fit = limits::RESP_OUTPUT_BYTES / large.len();
-    let pair = Plan::many(vec![get("r"); 2], Answer::string_or_null);
-    pipeline.start(Plan::standard(get("r first")), NOW);
-    for _ in 0..fit + 2 {
-        assert_eq!(pipeline.start(Plan::standard(get("r")), NOW), None);
+#[tokio::test]
+async fn values_that_come_when_there_is_no_room_are_read_again_at_their_turn() {
+    let (cluster, large) = (Cluster::start(1, &["far1", "far2", "far3"]).await, large());
+    let (mut pipeline, dispatcher) = (pipeline(&cluster.frontend), cluster.first().backend());
+    for key in ["far2", "far3"] {
+        start(&mut pipeline, Plan::standard(set(key, &large)));
+        assert_eq!(replies(&mut pipeline).await, "+OK\r\n");
     }
-    assert_eq!(pipeline.start(pair, NOW), None);
-    // All but the first have come, and more than there is room for.
-    (0..fit + 2).for_each(|_| backend.release(1));
-    assert_eq!(poll(&mut pipeline), None);
-    assert!(pipeline.budget.taken() <= limits::RESP_OUTPUT_BYTES);
-    while backend.held_keys().len() > 1 {
-        backend.release(1);
-        assert_eq!(poll(&mut pipeline), None);
-    }
-    backend.release(0);
-    assert_eq!(poll(&mut pipeline), Some(Answer::Value(None)));
-    let mut answers = Vec::new();
-    while !pipeline.is_empty() {
-        match poll(&mut pipeline) {
-            Some(answer) => answers.push(answer),
-            None => backend.release(0),
+    let (count, value) = (limits::RESP_OUTPUT_BYTES / large.len() + 2, Some(value(&large)));
+    for plan in PLANS {
+        cluster.pause();
+        cluster.resume("far2");
+        let before = dispatcher.answered(Operation::Get);
+        let reads = || (dispatcher.answered(Operation::Get) - before) as usize;
+        start(&mut pipeline, plan(get("far1")));
+        for _ in 0..count {
+            assert_eq!(start(&mut pipeline, plan(get("far2"))), None);
         }
+        assert_eq!(start(&mut pipeline, mget(&["far3", "far3"])), None);
+        // All but the first and the last have come, and more than there is room for.
+        is_silent_until(&mut pipeline, eventually(|| reads() == count)).await;
+        assert!(pipeline.budget.taken() <= limits::RESP_OUTPUT_BYTES);
+        cluster.resume("far3");
+        is_silent_until(&mut pipeline, eventually(|| reads() > count)).await;
+        cluster.resume("far1");
+        let mut expected = vec![Answer::Value(None)];
+        expected.extend(vec![Answer::Value(value.clone()); count]);
+        expected.push(Answer::Values(vec![value.clone(); 2]));
+        assert!(answers(&mut pipeline).await == expected);
+        assert!(reads() > 1 + count + 2, "some were read again");
+        assert_eq!(pipeline.held_bytes(), 0);
     }
-    let value = Some(value(&large));
-    let (last, singles) = answers.split_last().unwrap();
-    assert!(*last == Answer::Values(vec![value.clone(); 2]));
-    assert!(singles.len() == fit + 2 && singles.iter().all(|answer| *answer == Answer::Value(value.clone())));
-    assert_eq!(pipeline.held_bytes(), 0);
 }
 
-#[test]
-fn a_key_that_may_be_read_again_is_not_written_before() {
-    let frontend = frontend(MapBackend::remote());
-    let mut pipeline = Pipeline::new(&frontend, 1);
-    pipeline.start(Plan::standard(get("r first")), NOW);
-    pipeline.start(Plan::many(vec![get("local"), get("r")], Answer::string_or_null), NOW);
-    let write = |key| Plan::one(set(key, ""), Answer::ok);
-    assert!(!pipeline.admits(&write("local")) && !pipeline.admits(&write("r")));
+#[tokio::test]
+async fn a_key_that_may_be_read_again_is_not_written_before() {
+    let cluster = Cluster::paused().await;
+    let mut pipeline = pipeline(&cluster.frontend);
+    start(&mut pipeline, Plan::standard(get("far1")));
+    start(&mut pipeline, mget(&["local", "far2"]));
+    let write = |key| Plan::standard(set(key, ""));
+    assert!(!pipeline.admits(&write("local")) && !pipeline.admits(&write("far2")));
     assert!(pipeline.admits(&write("other")) && pipeline.admits(&Plan::standard(get("local"))));
 }
 
@@ -210,54 +261,50 @@ fn atomic(name: &'static str, keys: &[&'static str]) -> Plan {
     plan.named(name, Default::default())
 }
 
-#[test]
-fn an_atomic_operation_is_ordered_on_all_its_keys() {
-    let frontend = frontend(MapBackend::remote());
-    let mut pipeline = Pipeline::new(&frontend, 1);
-    pipeline.start(atomic("RENAME", &["r1", "r2"]), NOW);
-    assert!(!pipeline.admits(&atomic("RENAME", &["r3", "r1"])));
-    assert!(!pipeline.admits(&atomic("RENAME", &["r2", "r3"])));
-    assert!(pipeline.admits(&atomic("RENAME", &["r3", "r4"])));
+#[tokio::test]
+async fn an_atomic_operation_is_ordered_on_all_its_keys() {
+    let cluster = Cluster::paused().await;
+    let mut pipeline = pipeline(&cluster.frontend);
+    let [a, b, c, d] = ["{far1}a", "{far1}b", "{far1}c", "{far1}d"];
+    start(&mut pipeline, atomic("RENAME", &[a, b]));
+    assert!(!pipeline.admits(&atomic("RENAME", &[c, a])));
+    assert!(!pipeline.admits(&atomic("RENAME", &[b, c])));
+    assert!(pipeline.admits(&atomic("RENAME", &[c, d])));
 }
 
-#[test]
-fn changes_of_one_counter_in_a_row_are_one_operation() {
-    let backend = MapBackend::remote();
-    let frontend = frontend(backend.clone());
-    let mut pipeline = Pipeline::new(&frontend, 1);
-    for plan in [("INCR", "r1"), ("INCR", "r1"), ("INCR", "r1"), ("INCR", "r2")]
-        .map(|(name, key)| atomic(name, &[key]))
-    {
-        assert!(pipeline.admits(&plan));
-        assert_eq!(pipeline.start(plan, NOW), None);
+#[tokio::test]
+async fn changes_of_one_counter_in_a_row_are_one_operation() {
+    let cluster = Cluster::paused().await;
+    let mut pipeline = pipeline(&cluster.frontend);
+    for key in ["far1", "far1", "far1", "far2"] {
+        assert_eq!(start(&mut pipeline, atomic("INCR", &[key])), None);
     }
-    assert!(!pipeline.admits(&atomic("INCR", &["r1"])), "its series has begun");
-    pipeline.conclude();
-    assert_eq!(backend.held_keys(), ["r1", "r2"]);
-    backend.release(1);
-    backend.release(0);
+    assert!(!pipeline.admits(&atomic("INCR", &["far1"])), "its batch has begun");
+    is_silent_until(&mut pipeline, cluster.expect_waiting(&["far1", "far2"])).await;
+    cluster.resume("far2");
+    cluster.resume("far1");
     let count = |count| Answer::Output(shoal_proto::types::Output::Integer(count));
-    assert_eq!(poll(&mut pipeline), Some(Answer::Each([1, 2, 3].map(count).into())));
-    assert_eq!(poll(&mut pipeline), Some(count(1)));
+    assert_eq!(answers(&mut pipeline).await, [Answer::Each([1, 2, 3].map(count).into()), count(1)]);
+    assert_eq!(cluster.atomic_operations(), 2);
 }
 
-#[test]
-fn different_edits_of_one_slot_are_one_operation_and_a_run_is_not() {
-    let held = |commands: &[(&'static str, &'static str)]| {
-        let backend = MapBackend::remote();
-        let frontend = frontend(backend.clone());
-        let mut pipeline = Pipeline::new(&frontend, 1);
+#[tokio::test]
+async fn different_edits_of_one_slot_are_one_operation_and_a_run_is_not() {
+    let cluster = Cluster::start(1, &["far1", "far2"]).await;
+    let operations = async |commands: &[(&'static str, &'static str)]| {
+        let (mut pipeline, before) = (pipeline(&cluster.frontend), cluster.atomic_operations());
         for plan in commands.iter().map(|(name, key)| atomic(name, &[key])) {
-            pipeline.admits(&plan).then(|| pipeline.start(plan, NOW))?;
+            pipeline.admits(&plan).then(|| start(&mut pipeline, plan))?;
         }
-        pipeline.conclude();
-        Some(backend.held_keys().len())
+        answers(&mut pipeline).await;
+        Some(cluster.atomic_operations() - before)
     };
-    assert_eq!(held(&[("INCR", "r{t}1"), ("DECR", "r{t}2"), ("INCR", "r{t}3"), ("INCR", "r{t}2")]), Some(1));
-    assert_eq!(held(&[("INCR", "r{t}1"), ("INCR", "r{t}2")]), Some(2));
-    assert_eq!(held(&[("INCR", "r{t}1"), ("DECR", "r{u}2")]), None);
+    let [a, b, c, other] = ["{far1}a", "{far1}b", "{far1}c", "far2"];
+    assert_eq!(operations(&[("INCR", a), ("DECR", b), ("INCR", c), ("INCR", b)]).await, Some(1));
+    assert_eq!(operations(&[("INCR", a), ("INCR", b)]).await, Some(2));
+    assert_eq!(operations(&[("INCR", a), ("DECR", other)]).await, None);
     assert_eq!(
-        held(&[("INCR", "r{u}1"), ("INCR", "r{t}2"), ("DECR", "r{t}3")]),
+        operations(&[("INCR", other), ("INCR", b), ("DECR", c)]).await,
         None,
         "it would overtake the first"
     );

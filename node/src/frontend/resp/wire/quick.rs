@@ -292,7 +292,7 @@ mod tests {
     use crate::frontend::resp::{
         command::{Prepared, prepare},
         session::Session,
-        testing::{MapBackend, frontend},
+        testing::idle_frontend,
     };
     use proptest::prelude::*;
     use shoal_commands::{program::Call, transaction::Bundle};
@@ -314,7 +314,7 @@ mod tests {
                 let Ok(Some(Parsed::Request(request))) = Parser::new().next(&mut ordinary) else { panic!() };
                 prop_assert_eq!(request.command().map(|row| row.name), Some(short.row.name));
                 prop_assert_eq!(&short.take(&mut quick), &request);
-                let (frontend, now) = (frontend(Arc::<MapBackend>::default()), UnixMillis(1_000));
+                let (frontend, now) = (idle_frontend(), UnixMillis(1_000));
                 let mut session = Session::new(1, "".into(), "".into(), now, frontend.gate.anonymous());
                 if short.is_edit() {
                     let keys = vec![Key::new(request.shared(1)).unwrap().into()];
@@ -338,7 +338,7 @@ mod tests {
             let words: Vec<_> = line.split(' ').map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
             let (bytes, now) = (format!("*{}\r\n{}", words.len(), words.concat()).into_bytes(), UnixMillis(1_000));
             if let Some((write, short)) = Short::find(&bytes).and_then(|it| Some((it.write(&bytes, now)?, it))) {
-                let frontend = frontend(Arc::<MapBackend>::default());
+                let frontend = idle_frontend();
                 let mut session = Session::new(1, "".into(), "".into(), now, frontend.gate.anonymous());
                 session.keyspace = Keyspace::new(keyspace).unwrap();
                 let command = short.take_write(write, &mut bytes[..].into(), session.keyspace);
@@ -384,12 +384,11 @@ mod tests {
 
     #[test]
     fn every_query_is_taken_as_its_plan_has_it() {
-        let (frontend, now) = (frontend(Arc::<MapBackend>::default()), UnixMillis(1_000));
+        let (frontend, now) = (idle_frontend(), UnixMillis(1_000));
         let mut session = Session::new(1, "".into(), "".into(), now, frontend.gate.anonymous());
         session.keyspace = Keyspace::new(1).unwrap();
         let mut queries = 0;
-        // Over a backend that is no dispatcher, a `Route::Read` has another plan.
-        for row in table::all().filter(|row| row.route != Route::Read) {
+        for row in table::all() {
             for count in 2..=SHORT {
                 let (name, rest) = (row.name, "$1\r\n1\r\n".repeat(count - 1));
                 let bytes = format!("*{count}\r\n${}\r\n{name}\r\n{rest}", name.len()).into_bytes();

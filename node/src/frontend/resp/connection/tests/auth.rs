@@ -1,12 +1,16 @@
 //! Connections of clients that have to authenticate.
 
-use super::tests::{Client, WRONGPASS};
-use super::*;
+use super::WRONGPASS;
 use crate::{
+    assembly::testing::TestNode,
     auth::{Auth, Credential, Credentials, Digest, Scope},
-    frontend::resp::testing::guarded_frontend,
+    frontend::resp::{
+        RespFrontend,
+        testing::{client::Client, frontend_of, open_frontend},
+    },
+    limits,
 };
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 const NOAUTH: &str = "-NOAUTH Authentication required.\r\n";
 const LONG: Duration = Duration::from_secs(3600);
@@ -23,7 +27,7 @@ fn auth() -> Arc<Auth> {
 }
 
 fn guarded(auth: &Arc<Auth>) -> RespFrontend {
-    let mut frontend = guarded_frontend(Arc::default(), auth.clone());
+    let mut frontend = frontend_of(&TestNode::alone(), auth.clone());
     frontend.wrong_password_pause = Duration::ZERO;
     // Tests that take long on a busy machine are not about it.
     frontend.unproven_patience = LONG;
@@ -46,7 +50,7 @@ async fn nothing_is_done_before_a_password_is_right_and_everything_in_the_same_b
     client.ask("AUTH nobody 'the secret of app'", WRONGPASS).await;
     client.ask("AUTH a b c", "-ERR syntax error\r\n").await;
     client.ask("GET k", NOAUTH).await;
-    client.send(b"AUTH 'the secret of default'\r\nSET k v\r\nGET k\r\nACL WHOAMI\r\n").await;
+    client.request("AUTH 'the secret of default'\r\nSET k v\r\nGET k\r\nACL WHOAMI").await;
     client.expect("+OK\r\n+OK\r\n$1\r\nv\r\n$7\r\ndefault\r\n").await;
     client.ask("AUTH app wrong", WRONGPASS).await;
     client.ask("ACL WHOAMI", "$7\r\ndefault\r\n").await;
@@ -61,7 +65,7 @@ async fn nothing_is_done_before_a_password_is_right_and_everything_in_the_same_b
 #[tokio::test]
 async fn hello_takes_a_password_with_the_protocol_or_neither() {
     let mut client = client(&auth());
-    client.send(b"HELLO 3\r\n").await;
+    client.request("HELLO 3").await;
     client.expect("-NOAUTH HELLO must be called with the client already authenticated, otherwise the ").await;
     client
         .expect("HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and ")
@@ -69,9 +73,9 @@ async fn hello_takes_a_password_with_the_protocol_or_neither() {
     client.expect("select the RESP protocol version at the same time\r\n").await;
     client.ask("HELLO 3 AUTH app wrong SETNAME me", WRONGPASS).await;
     client.ask("PING", NOAUTH).await;
-    client.send(b"HELLO 3 AUTH app 'the secret of app' SETNAME me\r\nGET none\r\nCLIENT GETNAME\r\n").await;
+    client.request("HELLO 3 AUTH app 'the secret of app' SETNAME me\r\nGET none\r\nCLIENT GETNAME").await;
     client.expect("%7\r\n$6\r\nserver\r\n$5\r\nredis\r\n").await;
-    client.send(b"QUIT\r\n").await;
+    client.request("QUIT").await;
     assert!(client.rest().await.0.ends_with("_\r\n$2\r\nme\r\n+OK\r\n"));
 }
 
@@ -133,11 +137,11 @@ async fn a_client_that_does_not_authenticate_in_time_is_told_so_and_loses_its_co
     frontend.unproven_patience = Duration::from_millis(20);
     let frontend = Arc::new(frontend);
     let (silent, mut chatty) = (Client::connect(&frontend), Client::connect(&frontend));
-    chatty.send(b"PING\r\n").await;
+    chatty.request("PING").await;
     let late = "-NOAUTH Authentication required, and the time for it is up.\r\n";
     assert_eq!(silent.rest().await.0, late);
     assert_eq!(chatty.rest().await.0, format!("{NOAUTH}{late}"));
-    let mut open = crate::frontend::resp::testing::open_frontend(Arc::default());
+    let mut open = open_frontend();
     open.unproven_patience = Duration::ZERO;
     Client::connect(&Arc::new(open)).ask("PING", "+PONG\r\n").await;
 }

@@ -1,12 +1,17 @@
 //! Clients that write more than is read of them before they read themselves.
 
-use super::{
-    Connection, Session,
-    tests::{Client, within},
+use crate::{
+    frontend::resp::{
+        connection::Connection,
+        session::Session,
+        testing::{
+            client::{Client, arrays, within},
+            frontend,
+        },
+    },
+    limits,
 };
-use crate::{frontend::resp::testing::frontend, limits};
 use shoal_proto::types::MAX_VALUE_BYTES;
-use std::sync::Arc;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 /// What the socket takes at once.
@@ -18,12 +23,12 @@ fn set(key: &str, value: &str) -> String {
 
 #[tokio::test]
 async fn a_client_may_write_more_than_fits_before_it_reads() {
-    let mut client = Client::connect_by(&frontend(Arc::default()), SOCKET_BYTES);
+    let mut client = Client::connect_by(&frontend(), SOCKET_BYTES);
     let value = "x".repeat(MAX_VALUE_BYTES);
     client.send(set("k", &value).as_bytes()).await;
     client.expect("+OK\r\n").await;
     let count = limits::RESP_REQUEST_BYTES / MAX_VALUE_BYTES + 2;
-    client.send(b"GET k\r\n").await;
+    client.request("GET k").await;
     for _ in 0..count {
         client.send(set("k", &value).as_bytes()).await;
     }
@@ -34,7 +39,15 @@ async fn a_client_may_write_more_than_fits_before_it_reads() {
 
 #[tokio::test]
 async fn who_reads_late_is_not_let_go_for_replies_that_piled_up() {
-    let frontend = frontend(Arc::default());
+    reads_late(b"GET k\r\n", limits::RESP_AHEAD_BYTES).await;
+    // These reads join batches, and the writes behind them leave the input.
+    reads_late(&arrays("GET k"), 0).await;
+}
+
+/// Sends `get` for a large value many times, and then more than the node reads ahead. Reads once replies have piled
+/// up, and `unread` bytes wait in the input.
+async fn reads_late(get: &[u8], unread: usize) {
+    let frontend = frontend();
     let mut client = Client::connect_by(&frontend, SOCKET_BYTES);
     client.ask("CONFIG SET client-output-buffer-limit 'normal 1000000 0 0'", "+OK\r\n").await;
     let value = "y".repeat(2 * limits::RESP_SHARED_BYTES);
@@ -43,25 +56,24 @@ async fn who_reads_late_is_not_let_go_for_replies_that_piled_up() {
     let (mut reader, mut writer) = client.split();
     let reads = 100;
     let write = async {
-        writer.write_all("GET k\r\n".repeat(reads).as_bytes()).await.unwrap();
+        writer.write_all(&get.repeat(reads)).await.unwrap();
         let large = set("l", &"z".repeat(MAX_VALUE_BYTES));
         for _ in 0..=limits::RESP_AHEAD_BYTES / MAX_VALUE_BYTES {
             writer.write_all(large.as_bytes()).await.unwrap();
         }
         writer.write_all(b"QUIT\r\n").await.unwrap();
     };
-    let read = async {
-        // Nothing more is read of the client, and replies have piled up beyond what is usual.
-        while frontend.clients.list().iter().all(|seen| {
-            seen.holding.unread < limits::RESP_AHEAD_BYTES
-                || seen.holding.unsent < 2 * limits::RESP_CHUNK_BYTES
-        }) {
-            tokio::task::yield_now().await;
-        }
-        let mut answers = Vec::new();
-        reader.read_to_end(&mut answers).await.unwrap();
-        answers
-    };
+    let read =
+        async {
+            while frontend.clients.list().iter().all(|seen| {
+                seen.holding.unread < unread || seen.holding.unsent < 2 * limits::RESP_CHUNK_BYTES
+            }) {
+                tokio::task::yield_now().await;
+            }
+            let mut answers = Vec::new();
+            reader.read_to_end(&mut answers).await.unwrap();
+            answers
+        };
     let ((), answers) = within(async { tokio::join!(write, read) }).await;
     let one = format!("${}\r\n{value}\r\n", value.len());
     let sets = limits::RESP_AHEAD_BYTES / MAX_VALUE_BYTES + 1;
@@ -71,7 +83,7 @@ async fn who_reads_late_is_not_let_go_for_replies_that_piled_up() {
 
 #[tokio::test]
 async fn the_rest_of_a_large_input_holds_no_more_memory_than_is_counted() {
-    let frontend = frontend(Arc::default());
+    let frontend = frontend();
     let (now, identity) = (frontend.backend.now(), frontend.gate.anonymous());
     let session = Session::new(1, "client:1".into(), "node:1".into(), now, identity);
     let present = frontend.clients.enter(&session);

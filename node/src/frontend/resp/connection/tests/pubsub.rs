@@ -1,7 +1,11 @@
-use super::tests::Client;
-use crate::{frontend::resp::testing::frontend, limits, metrics::Ending};
+//! Connections that subscribe.
+
+use crate::{
+    frontend::resp::testing::{client::Client, frontend},
+    limits,
+    metrics::Ending,
+};
 use shoal_proto::types::{Message, MessageKind};
-use std::sync::Arc;
 
 /// Arrays (`*`) or pushes (`>`) of words; those that begin with `:` or `$` stand as they are.
 fn frames(sign: char, lines: &[&str]) -> String {
@@ -17,7 +21,7 @@ fn frames(sign: char, lines: &[&str]) -> String {
 
 #[tokio::test]
 async fn a_subscriber_in_resp2_gets_the_answers_of_redis() {
-    let frontend = frontend(Arc::default());
+    let frontend = frontend();
     let [mut client, mut other] = [(); 2].map(|()| Client::connect(&frontend));
     let arrays = |lines: &[&str]| frames('*', lines);
     client.ask("SET k v", "+OK\r\n").await;
@@ -30,10 +34,10 @@ async fn a_subscriber_in_resp2_gets_the_answers_of_redis() {
         .ask("PUBSUB CHANNELS\r\nPUBSUB CHANNELS b*\r\nPUBSUB SHARDCHANNELS", &arrays(&["a b", "b", "a"]))
         .await;
     other.ask("PUBSUB NUMSUB a c\r\nPUBSUB NUMPAT", &(arrays(&["a :1 c :0"]) + ":1\r\n")).await;
-    other.send(b"CLIENT LIST TYPE pubsub\r\n").await;
+    other.request("CLIENT LIST TYPE pubsub").await;
     other.until("flags=P db=0 sub=2 psub=1 ssub=1").await;
     client.ask("PING\r\nPING x", &arrays(&["pong ", "pong x"])).await;
-    client.ask("*2\r\n$3\r\nGET\r\n$1\r\nk", "-ERR Can't execute 'get': only").await;
+    client.ask("GET k", "-ERR Can't execute 'get': only").await;
     client.until("\r\n").await;
     client.ask("UNSUBSCRIBE", &arrays(&["unsubscribe a :2", "unsubscribe b :1"])).await;
     client.ask("RESET\r\nPUBLISH a x\r\nSPUBLISH a x\r\nPING", "+RESET\r\n:0\r\n:0\r\n+PONG\r\n").await;
@@ -41,8 +45,8 @@ async fn a_subscriber_in_resp2_gets_the_answers_of_redis() {
 
 #[tokio::test]
 async fn messages_in_resp3_follow_whole_answers_and_precede_the_end_of_their_subscription() {
-    let mut client = Client::connect(&frontend(Arc::default()));
-    client.send(b"HELLO 3\r\nSUBSCRIBE c\r\n").await;
+    let mut client = Client::connect(&frontend());
+    client.request("HELLO 3\r\nSUBSCRIBE c").await;
     client.until(&frames('>', &["subscribe c :1"])).await;
     client.ask("MULTI\r\nPUBLISH c x\r\nINCR n", "+OK\r\n+QUEUED\r\n+QUEUED\r\n").await;
     client.ask("EXEC\r\nUNSUBSCRIBE c\r\nPING", "*2\r\n:1\r\n:1\r\n").await;
@@ -51,7 +55,7 @@ async fn messages_in_resp3_follow_whole_answers_and_precede_the_end_of_their_sub
 
 #[tokio::test]
 async fn a_subscriber_that_does_not_read_is_disconnected() {
-    let frontend = frontend(Arc::default());
+    let frontend = frontend();
     let mut client = Client::connect(&frontend);
     client.ask("SUBSCRIBE c", &frames('*', &["subscribe c :1"])).await;
     let message = Message::new(MessageKind::Plain, b"c", &vec![0; limits::PUBSUB_QUEUE_BYTES / 32]);

@@ -1,6 +1,9 @@
-use super::tests::Client;
-use crate::{frontend::resp::testing::frontend, limits};
-use std::sync::Arc;
+//! Scripts and functions.
+
+use crate::{
+    frontend::resp::testing::{client::Client, frontend},
+    limits,
+};
 
 /// The digest of `return 1`.
 const ONE: &str = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
@@ -9,9 +12,7 @@ const NO_SCRIPT: &str = "-NOSCRIPT No matching script. Please use EVAL.";
 /// Sends all lines at once, so that each must wait for what those before it load.
 async fn pipelined(lines: &[(&str, &str)]) {
     let (lines, answers): (Vec<_>, Vec<_>) = lines.iter().copied().unzip();
-    Client::connect(&frontend(Arc::default()))
-        .ask(&lines.join("\r\n"), &(answers.join("\r\n") + "\r\n"))
-        .await;
+    Client::connect(&frontend()).ask(&lines.join("\r\n"), &(answers.join("\r\n") + "\r\n")).await;
 }
 
 #[tokio::test]

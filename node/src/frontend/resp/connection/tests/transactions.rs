@@ -1,7 +1,9 @@
-use super::tests::Client;
-use crate::frontend::{
-    Command,
-    resp::testing::{MapBackend, frontend},
+//! `MULTI`, `EXEC` and `WATCH`. Keys that share a hash tag share a slot.
+
+use crate::{
+    assembly::testing::TestNode,
+    frontend::resp::testing::{client::Client, cluster::Cluster, frontend, frontend_of},
+    metrics::Operation,
 };
 use std::sync::Arc;
 
@@ -16,7 +18,7 @@ async fn conversation(client: &mut Client, lines: &[(&str, &str)]) {
 
 #[tokio::test]
 async fn commands_after_multi_are_run_by_exec_and_answered_in_one_array() {
-    let mut client = Client::connect(&frontend(Arc::default()));
+    let mut client = Client::connect(&frontend());
     conversation(
         &mut client,
         &[
@@ -47,13 +49,13 @@ async fn commands_after_multi_are_run_by_exec_and_answered_in_one_array() {
         ],
     )
     .await;
-    client.send(b"MULTI\r\nSET a 2\r\nCLIENT INFO\r\nQUIT\r\nEXEC\r\n").await;
+    client.request("MULTI\r\nSET a 2\r\nCLIENT INFO\r\nQUIT\r\nEXEC").await;
     assert_eq!(client.rest().await.0, "+OK\r\n+QUEUED\r\n+QUEUED\r\n+OK\r\n");
 }
 
 #[tokio::test]
 async fn nothing_takes_effect_of_a_transaction_with_a_command_that_is_refused() {
-    let mut client = Client::connect(&frontend(Arc::default()));
+    let mut client = Client::connect(&frontend());
     client.ask("SET a 1", "+OK\r\n").await;
     for (line, error) in [
         ("NOPE x", "unknown command 'NOPE', with args beginning with: 'x' "),
@@ -84,7 +86,7 @@ async fn nothing_takes_effect_of_a_transaction_with_a_command_that_is_refused() 
     conversation(&mut client, &[("MULTI", "+OK"), ("GET a", "+QUEUED"), ("EXEC", "*1\r\n$1\r\n1")]).await;
 }
 
-/// Sends a whole transaction at once, and expects this answer of `EXEC`. In these tests, a key's slot is its length.
+/// Sends a whole transaction at once, and expects this answer of `EXEC`.
 async fn transact(client: &mut Client, commands: &[&str], answer: &str) {
     let lines = [&["MULTI"], commands, &["EXEC"]].concat().join("\r\n");
     client.ask(&lines, &format!("+OK\r\n{}{answer}", "+QUEUED\r\n".repeat(commands.len()))).await;
@@ -92,9 +94,9 @@ async fn transact(client: &mut Client, commands: &[&str], answer: &str) {
 
 #[tokio::test]
 async fn a_command_that_fails_leaves_the_others_of_its_transaction() {
-    let mut client = Client::connect(&frontend(Arc::default()));
+    let mut client = Client::connect(&frontend());
     let answer = "*4\r\n+OK\r\n-ERR value is not an integer or out of range\r\n+OK\r\n:1\r\n";
-    for last in ["INCR b", "INCR elsewhere"] {
+    for last in ["INCR {a}b", "INCR elsewhere"] {
         transact(&mut client, &["SET a x", "INCR a", "UNWATCH", last], answer).await;
         client.ask("GETDEL a", "$1\r\nx\r\n").await;
     }
@@ -102,7 +104,7 @@ async fn a_command_that_fails_leaves_the_others_of_its_transaction() {
 
 #[tokio::test]
 async fn a_bad_value_fails_only_its_own_command() {
-    let mut client = Client::connect(&frontend(Arc::default()));
+    let mut client = Client::connect(&frontend());
     for (line, error) in [
         ("SETEX a 0 v", "ERR invalid expire time in 'setex' command"),
         ("SET a v EX", "ERR syntax error"),
@@ -112,7 +114,7 @@ async fn a_bad_value_fails_only_its_own_command() {
         ("EVAL return -1", "ERR Number of keys can't be negative"),
         ("EVALSHA 00 0", "NOSCRIPT No matching script. Please use EVAL."),
     ] {
-        for last in ["SET b 2", "SET elsewhere 2"] {
+        for last in ["SET {a}b 2", "SET elsewhere 2"] {
             transact(&mut client, &["SET a 1", line, last], &format!("*3\r\n+OK\r\n-{error}\r\n+OK\r\n"))
                 .await;
             client.ask("GETDEL a", "$1\r\n1\r\n").await;
@@ -122,39 +124,46 @@ async fn a_bad_value_fails_only_its_own_command() {
 
 #[tokio::test]
 async fn commands_on_one_slot_are_one_operation_unless_they_need_more_than_a_quorum() {
-    for (level, commands, is_one) in [
-        ("ONE", ["INCR r1", "EXPIRE r2 9"], true),
-        ("ONE", ["GET r1", "DEL r1"], true),
-        ("ALL", ["SET r1 1", "INCR r1"], true),
-        ("ALL", ["GET r1", "DEL r1"], false),
-        ("ONE", ["GET r1", "CL ONE DEL r1"], true),
-        ("ONE", ["CL QUORUM SET r1 1", "CL QUORUM SET r2 1"], true),
-        ("ONE", ["SET r1 1", "CL EACH_QUORUM SET r2 1"], false),
-        ("ONE", ["INCR r1", "INCR r22"], false),
-        ("ONE", ["GET r1", "PING"], true),
-        ("QUORUM", ["GET r1", "PING"], false),
-        ("ALL", ["GET r1", "TTL r2"], true),
-        ("ONE", ["CL QUORUM GET r1", "CL QUORUM HGET r2 f"], true),
-        ("ONE", ["SUNION r1 r2", "PING"], true),
-    ] {
-        let backend = MapBackend::remote();
-        let mut client = Client::connect(&frontend(backend.clone()));
+    let cluster = Cluster::start(3, &[]).await;
+    let runs_as_one = async |level: &str, commands: [&str; 2]| {
+        let dispatcher = cluster.first().backend();
+        let answered = || {
+            let plain = [Operation::Get, Operation::Set, Operation::Delete, Operation::Expire];
+            (dispatcher.answered(Operation::Atomic), plain.map(|it| dispatcher.answered(it)))
+        };
+        let (mut client, (atomic, plain)) = (Client::connect(&cluster.frontend), answered());
         client.ask(&format!("CL {level}"), "+OK\r\n").await;
-        transact(&mut client, &commands, "").await;
-        while backend.held_keys().is_empty() {
-            tokio::task::yield_now().await;
-        }
-        let first = backend.held.lock()[0].0.clone();
-        let is_exec = matches!(first, Command::Perform(program, _) if program.arguments[0] == "SHOAL.EXEC");
-        assert_eq!(is_exec, is_one, "{commands:?} at {level}");
+        transact(&mut client, &commands, "*2\r\n").await;
+        client.request("PING end").await;
+        client.until("end\r\n").await;
+        answered() == (atomic + 1, plain)
+    };
+    for (level, commands, is_one) in [
+        ("ONE", ["INCR a", "EXPIRE {a}b 9"], true),
+        ("ONE", ["GET a", "DEL a"], true),
+        ("ALL", ["SET a 1", "INCR a"], true),
+        ("ALL", ["GET a", "DEL a"], true),
+        ("ONE", ["GET a", "CL ONE DEL a"], true),
+        ("ONE", ["CL QUORUM SET a 1", "CL QUORUM SET {a}b 1"], true),
+        ("ONE", ["SET a 1", "CL EACH_QUORUM SET {a}b 1"], false),
+        ("ONE", ["INCR a", "INCR elsewhere"], false),
+        ("ONE", ["GET a", "PING"], true),
+        ("QUORUM", ["GET a", "PING"], false),
+        ("ALL", ["GET a", "TTL {a}b"], true),
+        ("ONE", ["CL QUORUM GET a", "CL QUORUM HGET {a}b f"], true),
+        ("ONE", ["SUNION a {a}b", "PING"], true),
+    ] {
+        assert_eq!(runs_as_one(level, commands).await, is_one, "{commands:?} at {level}");
     }
+    cluster.unplug_last().await;
+    assert!(!runs_as_one("ALL", ["GET a", "DEL a"]).await, "an owner is out of reach");
 }
 
 #[tokio::test]
 async fn reads_of_one_slot_that_exceed_one_operation_are_refused() {
-    let mut client = Client::connect(&frontend(Arc::default()));
+    let mut client = Client::connect(&frontend());
     let exists = |keys: std::ops::Range<usize>| {
-        format!("EXISTS{}", String::from_iter(keys.map(|key| format!(" {key:04x}"))))
+        format!("EXISTS{}", String::from_iter(keys.map(|key| format!(" {{a}}{key:04x}"))))
     };
     let (some, rest) = (&exists(0..9_000), &exists(9_000..crate::limits::ROUND_KEYS + 1));
     let refusal = "-EXECABORT Transaction discarded because of: reads in one hash slot must fit one";
@@ -165,11 +174,11 @@ async fn reads_of_one_slot_that_exceed_one_operation_are_refused() {
 
 #[tokio::test]
 async fn a_change_of_a_watched_key_stops_the_commands_on_all_slots() {
-    let mut client = Client::connect(&frontend(Arc::default()));
-    let commands = ["INCRBY elsewhere 10", "INCR b"];
-    client.ask("WATCH a b\r\nSET a 1\r\nWATCH a", &"+OK\r\n".repeat(3)).await;
+    let mut client = Client::connect(&frontend());
+    let commands = ["INCRBY elsewhere 10", "INCR {a}b"];
+    client.ask("WATCH a {a}b\r\nSET a 1\r\nWATCH a", &"+OK\r\n".repeat(3)).await;
     transact(&mut client, &commands, "*-1\r\n").await;
-    client.ask("WATCH a b", "+OK\r\n").await;
+    client.ask("WATCH a {a}b", "+OK\r\n").await;
     transact(&mut client, &commands, "*2\r\n:10\r\n:1\r\n").await;
     client.ask("WATCH b\r\nSELECT 1", "+OK\r\n+OK\r\n").await;
     transact(&mut client, &["SET b 5", "INCR b"], "*2\r\n+OK\r\n:6\r\n").await;
@@ -186,18 +195,22 @@ async fn a_change_of_a_watched_key_stops_the_commands_on_all_slots() {
 
 #[tokio::test]
 async fn a_transaction_that_cannot_be_guarded_is_not_run() {
-    let mut client = Client::connect(&frontend(Arc::default()));
+    let node = TestNode::new(0, "");
+    let mut client = Client::connect(&Arc::new(frontend_of(&node, Arc::default())));
     let many = format!("WATCH{}", " a".repeat(257));
     for (watch, answer, command, why) in [
+        ("WATCH a", "-LOADING", "PING", "WATCH has failed"),
         ("WATCH a bb", "-CROSSSLOT", "PING", "WATCH has failed"),
         ("WATCH a\r\nWATCH bb", "+OK\r\n-CROSSSLOT", "PING", "WATCH has failed"),
-        ("WATCH !", "-LOADING", "PING", "WATCH has failed"),
         (&many, "-ERR a connection watches", "PING", "WATCH has failed"),
         ("WATCH a", "+OK", "DEL a bb", "after WATCH"),
         ("WATCH a", "+OK", "FLUSHALL", "after WATCH"),
     ] {
         client.ask(watch, answer).await;
         client.until("\r\n").await;
+        if answer == "-LOADING" {
+            node.own_all_keys();
+        }
         let aborted = format!("-EXECABORT Transaction discarded because of: {why}");
         transact(&mut client, &["SET a 1", command], &aborted).await;
         client.until("\r\n").await;
@@ -207,29 +220,24 @@ async fn a_transaction_that_cannot_be_guarded_is_not_run() {
 
 #[tokio::test]
 async fn who_wants_no_answers_gets_no_part_of_the_array() {
-    let mut client = Client::connect(&frontend(Arc::default()));
-    client
-        .send(b"CLIENT REPLY OFF\r\nMULTI\r\nSET a 1\r\nPING\r\nEXEC\r\nCLIENT REPLY ON\r\nGET a\r\n")
-        .await;
+    let mut client = Client::connect(&frontend());
+    client.request("CLIENT REPLY OFF\r\nMULTI\r\nSET a 1\r\nPING\r\nEXEC\r\nCLIENT REPLY ON\r\nGET a").await;
     client.expect("+OK\r\n$1\r\n1\r\n").await;
-    client.send(b"CLIENT REPLY SKIP\r\nMULTI\r\nGET a\r\nEXEC\r\n").await;
+    client.request("CLIENT REPLY SKIP\r\nMULTI\r\nGET a\r\nEXEC").await;
     client.expect("+QUEUED\r\n*1\r\n$1\r\n1\r\n").await;
 }
 
 #[tokio::test]
 async fn what_was_chosen_before_multi_counts_for_all_that_is_read_and_changes_are_told_behind_the_array() {
-    let frontend = frontend(MapBackend::remote());
+    let frontend = frontend();
     let mut client = Client::connect(&frontend);
-    client.send(b"HELLO 3\r\nCLIENT TRACKING ON OPTIN\r\nPING start\r\n").await;
+    client.request("HELLO 3\r\nCLIENT TRACKING ON OPTIN\r\nPING start").await;
     client.until("$5\r\nstart\r\n").await;
     client
         .ask("CLIENT CACHING YES\r\nMULTI\r\nPTTL a\r\nGET b", "+OK\r\n+OK\r\n+QUEUED\r\n+QUEUED\r\n")
         .await;
     client.ask("EXEC", "*2\r\n:-2\r\n_\r\n").await;
     client.ask("GET c", "_\r\n").await;
-    let tracker = frontend.tracker();
-    for key in ["a", "b", "c"] {
-        tracker.changed(xxhash_rust::xxh3::xxh3_64(key.as_bytes()), key.as_bytes());
-    }
+    Client::connect(&frontend).ask("MSET a 1 b 1 c 1", "+OK\r\n").await;
     client.ask("PING", ">2\r\n$10\r\ninvalidate\r\n*2\r\n$1\r\na\r\n$1\r\nb\r\n+PONG\r\n").await;
 }
