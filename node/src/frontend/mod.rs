@@ -25,6 +25,7 @@ mod receive;
 pub mod resp;
 #[cfg(not(madsim))]
 pub mod standard;
+mod tracking;
 
 use admission::Denial;
 pub use authorizer::{Authorizer, Refusal};

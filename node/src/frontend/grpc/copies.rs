@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     coordinator::Coordinator,
-    frontend::resp::{Invalidations, Tracker},
+    frontend::tracking::{Invalidations, Tracker},
     limits,
 };
 use shoal_proto::{

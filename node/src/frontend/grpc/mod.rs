@@ -29,7 +29,7 @@ use super::{Authorizer, Backend as _, Command, Dispatcher, Reply, Translated, er
 use crate::admin::ClusterInfo;
 use crate::auth::{Identity, Scope};
 use crate::coordinator::{CoordinatorError, RequestOptions};
-use crate::frontend::resp::Tracker;
+use crate::frontend::tracking::Tracker;
 use crate::limits;
 use caller::Caller;
 use copies::Granting;

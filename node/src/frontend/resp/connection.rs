@@ -18,7 +18,7 @@ use super::{
     command::Prepared,
     pipeline::{Arrival, Pipeline, hold::Hold},
     plan::answer::Answer,
-    push::{news::News, tracking::Mode},
+    push::news::News,
     redirects::Watch,
     session::{self, Session},
     stats::command_stats::Meter,
@@ -26,7 +26,7 @@ use super::{
     wire::{output::Output, parser::Parser},
 };
 use crate::{
-    frontend::{Command, order::Written, rare::rare, receive::receive},
+    frontend::{Command, order::Written, rare::rare, receive::receive, tracking::Mode},
     limits,
     metrics::Ending,
 };

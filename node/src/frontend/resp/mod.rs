@@ -42,8 +42,6 @@ mod wire;
 
 pub(crate) use connection::serve_in;
 pub use connection::{Ends, serve};
-pub(super) use push::tracking::Invalidations;
-pub use push::tracking::Tracker;
 pub(crate) use sentinel::SentinelFrontend;
 pub(crate) use session::Mode;
 pub use wire::output::Output;
@@ -52,7 +50,7 @@ pub use wire::request::Request;
 pub use wire::writer::{Protocol, Writer};
 
 use super::Authorizer;
-pub use super::Backend;
+pub use super::{Backend, tracking::Tracker};
 use crate::{
     admin::ClusterInfo,
     failover::Failover,

@@ -4,12 +4,15 @@ use super::{
         maintenance::Notifications,
         news::News,
         subscriptions::{Counts, Kind},
-        tracking::{self, Tracking},
     },
     transaction::Phase,
     wire::writer::Protocol,
 };
-use crate::{auth::Identity, coordinator::RequestOptions};
+use crate::{
+    auth::Identity,
+    coordinator::RequestOptions,
+    frontend::tracking::{self, Tracking},
+};
 use bytes::Bytes;
 use shoal_proto::types::{Consistency, Database, Databases, Keyspace, UnixMillis};
 use std::sync::Arc;

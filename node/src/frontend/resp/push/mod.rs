@@ -6,4 +6,3 @@ pub(super) mod maintenance;
 pub(super) mod monitor;
 pub(super) mod news;
 pub(super) mod subscriptions;
-pub(super) mod tracking;

@@ -1,11 +1,14 @@
 //! What a client is told besides answers: keys that have changed, commands of others, and published messages.
 
 use super::mailbox::Mailbox;
-use crate::{frontend::resp::wire::writer::Writer, limits};
+use crate::frontend::{
+    resp::wire::writer::Writer,
+    tracking::{ChangedKeys, Inbox},
+};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use shoal_proto::types::Message;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use tokio::sync::Notify;
 
 /// What one client is still to be told. Bounded: of what is beyond it hears in sum.
@@ -19,62 +22,35 @@ pub(in crate::frontend::resp) struct News {
 
 #[derive(Debug, Default)]
 struct Waiting {
-    /// Keys that have changed.
-    changed: BTreeSet<Box<[u8]>>,
-    /// Too many have: the client should take all for changed.
-    all_changed: bool,
+    changed: ChangedKeys,
+    /// They share one bound with the keys.
     commands: VecDeque<String>,
+    command_bytes: usize,
     /// Commands that are not shown.
     missed: u64,
-    /// Of keys and commands.
-    bytes: usize,
 }
 
-impl Waiting {
-    fn has_room(&self) -> bool {
-        self.changed.len() + self.commands.len() < limits::NEWS && self.bytes < limits::NEWS_BYTES
-    }
-
-    fn change_all(&mut self) {
-        self.all_changed = true;
-        self.bytes -= self.changed.iter().map(|key| key.len()).sum::<usize>();
-        self.changed.clear();
-    }
-}
-
-impl News {
-    /// A key that the client knows has changed.
-    pub(in crate::frontend::resp) fn changed(&self, key: &[u8]) {
+impl Inbox for News {
+    fn changed(&self, key: &[u8]) {
         let mut waiting = self.waiting.lock();
-        if waiting.all_changed {
-            return;
-        }
-        if waiting.has_room() {
-            waiting.bytes += if waiting.changed.insert(key.into()) { key.len() } else { 0 };
-        } else {
-            waiting.change_all();
-        }
+        let (commands, bytes) = (waiting.commands.len(), waiting.command_bytes);
+        waiting.changed.insert_beside(key, commands, bytes);
         drop(waiting);
         self.arrived.notify_one();
     }
 
-    /// Any key may have changed.
-    pub(in crate::frontend::resp) fn all_changed(&self) {
-        self.waiting.lock().change_all();
+    fn all_changed(&self) {
+        self.waiting.lock().changed.set_any();
         self.arrived.notify_one();
     }
+}
 
-    /// For a client that only tracks: the keys that have changed; `None` if any may have.
-    pub(in crate::frontend::resp) fn take_changed(&self) -> Option<Vec<Bytes>> {
-        let Waiting { changed, all_changed, .. } = std::mem::take(&mut *self.waiting.lock());
-        (!all_changed).then(|| changed.into_iter().map(Bytes::from).collect())
-    }
-
+impl News {
     /// Somebody has sent a command.
     pub(in crate::frontend::resp) fn command(&self, line: &str) {
         let mut waiting = self.waiting.lock();
-        if waiting.has_room() {
-            waiting.bytes += line.len();
+        if waiting.changed.has_room_beside(waiting.commands.len(), waiting.command_bytes) {
+            waiting.command_bytes += line.len();
             waiting.commands.push_back(line.to_owned());
         } else {
             waiting.missed += 1;
@@ -107,17 +83,18 @@ impl News {
     /// Tells all but messages. It must not come between the parts of an answer, nor before that of a read that has found what was
     /// there before. It names only keys that the client `may_read`.
     pub(in crate::frontend::resp) fn write(&self, writer: &mut Writer<'_>, may_read: impl Fn(&[u8]) -> bool) {
-        let Waiting { mut changed, all_changed, commands, missed, .. } =
-            std::mem::take(&mut *self.waiting.lock());
-        changed.retain(|key| may_read(key));
-        if all_changed || !changed.is_empty() {
+        let Waiting { changed, commands, missed, .. } = std::mem::take(&mut *self.waiting.lock());
+        let mut changed = changed.into_keys();
+        changed.iter_mut().for_each(|keys| keys.retain(|key| may_read(key)));
+        if changed.as_ref().is_none_or(|keys| !keys.is_empty()) {
             writer.push(2);
             writer.bulk(b"invalidate");
-            if all_changed {
-                writer.null();
-            } else {
-                writer.array(changed.len());
-                changed.iter().for_each(|key| writer.bulk(key));
+            match changed {
+                None => writer.null(),
+                Some(keys) => {
+                    writer.array(keys.len());
+                    keys.iter().for_each(|key| writer.bulk(key));
+                }
             }
         }
         commands.iter().for_each(|line| writer.simple(line));
@@ -132,7 +109,10 @@ impl News {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::frontend::resp::wire::{output::Output, writer::Protocol};
+    use crate::{
+        frontend::resp::wire::{output::Output, writer::Protocol},
+        limits,
+    };
 
     fn told(news: &News) -> String {
         let mut output = Output::default();

@@ -5,10 +5,12 @@ use super::{
     switch,
 };
 use crate::{
-    frontend::resp::{
-        push::tracking::Mode,
-        session::Session,
-        wire::{request::Request, writer::Protocol},
+    frontend::{
+        resp::{
+            session::Session,
+            wire::{request::Request, writer::Protocol},
+        },
+        tracking::Mode,
     },
     limits,
 };

@@ -1,27 +1,28 @@
-//! Who keeps copies of keys, and is told when they change.
+//! Tells RESP and gRPC clients that keep copies of keys when these change.
 //!
 //! A copy is as fresh as a read at ONE of this node, in whose memory the key must have changed before the client is told. A node
 //! hears nothing of keys that it does not own: whoever reads one is told at once that it has changed.
 
-use super::news::News;
 use crate::limits;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use shoal_proto::types::Keyspace;
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fmt::Debug,
     sync::{
         Arc, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
 };
+use tokio::sync::Notify;
 
 /// Parts of the table of readers, each with a lock of its own.
 const PARTS: usize = 64;
 
 /// What a client wants to be told of.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::frontend::resp) enum Mode {
+pub(super) enum Mode {
     /// Keys that it has read.
     Reads,
     /// Those that it has read right after `CLIENT CACHING YES`.
@@ -34,44 +35,113 @@ pub(in crate::frontend::resp) enum Mode {
 
 /// A client that is told of changes, as long as anybody holds this.
 #[derive(Debug)]
-pub(in crate::frontend::resp) struct Tracking {
-    pub(in crate::frontend::resp) mode: Mode,
+pub(super) struct Tracking {
+    pub(super) mode: Mode,
     /// The number of the connection.
     client: u64,
-    news: Arc<News>,
+    inbox: Arc<dyn Inbox>,
 }
 
-/// Tracks keys for a client of another frontend, until it is dropped.
-pub(in crate::frontend) struct Invalidations {
+/// Keeps changes until the frontend passes them on to their client. It may be called under a lock of the store.
+pub(super) trait Inbox: Debug + Send + Sync {
+    fn changed(&self, key: &[u8]);
+
+    /// Notes that any key may have changed.
+    fn all_changed(&self);
+}
+
+/// The keys that one client has yet to be told of. Beyond a bound they become "any key".
+#[derive(Debug, Default)]
+pub(super) struct ChangedKeys {
+    keys: BTreeSet<Box<[u8]>>,
+    bytes: usize,
+    is_any: bool,
+}
+
+impl ChangedKeys {
+    /// Whether one more item fits, if so many `items` and `bytes` of other kinds share the bound.
+    pub(super) fn has_room_beside(&self, items: usize, bytes: usize) -> bool {
+        self.keys.len() + items < limits::NEWS && self.bytes + bytes < limits::NEWS_BYTES
+    }
+
+    /// Adds `key`, or gives up naming keys if there is no room [beside](Self::has_room_beside) the other items.
+    pub(super) fn insert_beside(&mut self, key: &[u8], items: usize, bytes: usize) {
+        if self.is_any || !self.has_room_beside(items, bytes) {
+            self.set_any();
+        } else if self.keys.insert(key.into()) {
+            self.bytes += key.len();
+        }
+    }
+
+    pub(super) fn set_any(&mut self) {
+        *self = Self { is_any: true, ..Self::default() };
+    }
+
+    /// The keys in order; `None` if any may have changed.
+    pub(super) fn into_keys(self) -> Option<BTreeSet<Box<[u8]>>> {
+        (!self.is_any).then_some(self.keys)
+    }
+}
+
+/// The inbox of a client that is told nothing else.
+#[derive(Debug, Default)]
+struct KeyInbox {
+    keys: Mutex<ChangedKeys>,
+    arrived: Notify,
+}
+
+impl KeyInbox {
+    fn take(&self) -> Option<Vec<Bytes>> {
+        let keys = std::mem::take(&mut *self.keys.lock()).into_keys()?;
+        Some(keys.into_iter().map(Bytes::from).collect())
+    }
+}
+
+impl Inbox for KeyInbox {
+    fn changed(&self, key: &[u8]) {
+        self.keys.lock().insert_beside(key, 0, 0);
+        self.arrived.notify_one();
+    }
+
+    fn all_changed(&self) {
+        self.keys.lock().set_any();
+        self.arrived.notify_one();
+    }
+}
+
+/// Tracks keys for a gRPC client, until it is dropped.
+pub(super) struct Invalidations {
     tracker: Arc<Tracker>,
     tracking: Arc<Tracking>,
+    inbox: Arc<KeyInbox>,
 }
 
 impl Invalidations {
-    pub(in crate::frontend) fn new(tracker: Arc<Tracker>) -> Self {
+    pub(super) fn new(tracker: Arc<Tracker>) -> Self {
         let client = tracker.next_pipeline.fetch_sub(1, Relaxed);
-        Self { tracking: tracker.begin(client, Mode::Reads, Arc::default()), tracker }
+        let inbox = Arc::<KeyInbox>::default();
+        Self { tracking: tracker.begin(client, Mode::Reads, inbox.clone()), tracker, inbox }
     }
 
     /// Call it before the read.
-    pub(in crate::frontend) fn track(&self, hash: u64, key: &[u8]) {
+    pub(super) fn track(&self, hash: u64, key: &[u8]) {
         self.tracker.reads(&self.tracking, Some(hash), key);
     }
 
     /// Stops tracking a key, and reports it as changed.
-    pub(in crate::frontend) fn untrack(&self, hash: u64, key: &[u8]) {
+    pub(super) fn untrack(&self, hash: u64, key: &[u8]) {
         self.tracker.part(hash).lock().remove(&(hash, self.tracking.client));
-        self.tracking.news.changed(key);
+        self.inbox.changed(key);
     }
 
     /// Waits until a key may have changed.
-    pub(in crate::frontend) async fn arrived(&self) {
-        self.tracking.news.arrived().await;
+    pub(super) async fn arrived(&self) {
+        self.inbox.arrived.notified().await;
     }
 
     /// The keys that have changed; `None` if any may have.
-    pub(in crate::frontend) fn take(&self) -> Option<Vec<Bytes>> {
-        self.tracking.news.take_changed()
+    pub(super) fn take(&self) -> Option<Vec<Bytes>> {
+        self.inbox.take()
     }
 }
 
@@ -102,8 +172,8 @@ impl Default for Tracker {
 
 impl Tracker {
     /// From now on the client is told of changes.
-    pub(in crate::frontend::resp) fn begin(&self, client: u64, mode: Mode, news: Arc<News>) -> Arc<Tracking> {
-        let tracking = Arc::new(Tracking { mode, client, news });
+    pub(super) fn begin(&self, client: u64, mode: Mode, inbox: Arc<dyn Inbox>) -> Arc<Tracking> {
+        let tracking = Arc::new(Tracking { mode, client, inbox });
         let known = Arc::downgrade(&tracking);
         match tracking.mode {
             Mode::Prefixes(_) => self.followers.write().push(known),
@@ -114,7 +184,7 @@ impl Tracker {
     }
 
     /// The client is about to read this key, of whose changes the store tells by `hash`, if it does.
-    pub(in crate::frontend::resp) fn reads(&self, tracking: &Tracking, hash: Option<u64>, key: &[u8]) {
+    pub(super) fn reads(&self, tracking: &Tracking, hash: Option<u64>, key: &[u8]) {
         let is_noted = hash.is_some_and(|hash| {
             let mut read = self.part(hash).lock();
             let note = (hash, tracking.client);
@@ -125,12 +195,12 @@ impl Tracker {
             has_room
         });
         if !is_noted {
-            tracking.news.changed(Keyspace::name_of(key));
+            tracking.inbox.changed(Keyspace::name_of(key));
         }
     }
 
     /// Forgets clients that are gone.
-    pub(in crate::frontend::resp) fn sweep(&self) {
+    pub(super) fn sweep(&self) {
         if !self.listens.load(Relaxed) {
             return;
         }
@@ -170,10 +240,10 @@ impl Tracker {
     }
 
     /// Tells all who keep copies to drop them.
-    pub(in crate::frontend::resp) fn all_changed(&self) {
+    pub(super) fn all_changed(&self) {
         let (followers, readers) = (self.followers.read(), self.readers.read());
         let all = followers.iter().chain(readers.values()).filter_map(Weak::upgrade);
-        all.for_each(|tracking| tracking.news.all_changed());
+        all.for_each(|tracking| tracking.inbox.all_changed());
     }
 
     /// Tells who keeps copies that a key has changed. As in Redis, the message names no database.
@@ -183,12 +253,12 @@ impl Tracker {
         if !clients.is_empty() {
             let readers = self.readers.read();
             let readers = clients.iter().filter_map(|client| readers.get(client)?.upgrade());
-            readers.for_each(|tracking| tracking.news.changed(key));
+            readers.for_each(|tracking| tracking.inbox.changed(key));
         }
         for tracking in self.followers.read().iter().filter_map(Weak::upgrade) {
             let Mode::Prefixes(prefixes) = &tracking.mode else { continue };
             if prefixes.is_empty() || prefixes.iter().any(|prefix| key.starts_with(prefix)) {
-                tracking.news.changed(key);
+                tracking.inbox.changed(key);
             }
         }
     }
@@ -197,24 +267,17 @@ impl Tracker {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::frontend::resp::wire::{
-        output::Output,
-        writer::{Protocol, Writer},
-    };
 
-    fn told(news: &News) -> String {
-        let mut output = Output::default();
-        news.write(&mut Writer::new(&mut output, Protocol::Resp3), |_| true);
-        let text = String::from_utf8(output.to_vec()).unwrap();
-        text.lines().skip(4).filter(|line| !line.starts_with('$')).collect::<Vec<_>>().join(" ")
+    fn told(inbox: &KeyInbox) -> String {
+        String::from_utf8(inbox.take().unwrap().join(&b' ')).unwrap()
     }
 
     #[test]
     fn who_has_read_a_key_is_told_once_that_it_has_changed() {
         let tracker = Tracker::default();
         assert!(!tracker.listens());
-        let news: [Arc<News>; 3] = Default::default();
-        let [a, b] = [1, 2].map(|n| tracker.begin(n, Mode::Reads, news[n as usize].clone()));
+        let inbox: [Arc<KeyInbox>; 3] = Default::default();
+        let [a, b] = [1, 2].map(|n| tracker.begin(n, Mode::Reads, inbox[n as usize].clone()));
         assert!(tracker.listens());
         tracker.reads(&a, Some(7), b"seven");
         tracker.reads(&a, Some(7), b"seven");
@@ -222,10 +285,10 @@ mod tests {
         tracker.reads(&b, Some(8), b"eight");
         tracker.changed(7, b"seven");
         tracker.changed(7, b"seven");
-        assert_eq!([told(&news[1]), told(&news[2])], ["seven", "seven"]);
+        assert_eq!([told(&inbox[1]), told(&inbox[2])], ["seven", "seven"]);
         // Nobody would tell of it.
         tracker.reads(&a, None, b"far");
-        assert_eq!(told(&news[1]), "far");
+        assert_eq!(told(&inbox[1]), "far");
         drop(b);
         tracker.sweep();
         assert!(tracker.take_readers(8).is_empty() && tracker.listens());
@@ -237,27 +300,27 @@ mod tests {
     #[test]
     fn who_follows_prefixes_is_told_of_every_key_that_begins_so() {
         let tracker = Tracker::default();
-        let news: [Arc<News>; 2] = Default::default();
-        let all = tracker.begin(1, Mode::Prefixes(Vec::new()), news[0].clone());
-        let some = tracker.begin(2, Mode::Prefixes(vec!["a:".into(), "b:".into()]), news[1].clone());
+        let inbox: [Arc<KeyInbox>; 2] = Default::default();
+        let all = tracker.begin(1, Mode::Prefixes(Vec::new()), inbox[0].clone());
+        let some = tracker.begin(2, Mode::Prefixes(vec!["a:".into(), "b:".into()]), inbox[1].clone());
         for key in ["a:1", "b", "b:2"] {
             tracker.changed(1, key.as_bytes());
         }
-        assert_eq!([told(&news[0]), told(&news[1])], ["a:1 b b:2", "a:1 b:2"]);
+        assert_eq!([told(&inbox[0]), told(&inbox[1])], ["a:1 b b:2", "a:1 b:2"]);
         drop((all, some));
     }
 
     #[test]
     fn what_there_is_no_room_for_is_told_at_once() {
         let tracker = Tracker::default();
-        let news = Arc::<News>::default();
-        let tracking = tracker.begin(1, Mode::Reads, news.clone());
+        let inbox = Arc::<KeyInbox>::default();
+        let tracking = tracker.begin(1, Mode::Reads, inbox.clone());
         let most = (limits::TRACKED_KEYS / PARTS) as u64;
         (0..most).for_each(|n| tracker.reads(&tracking, Some(n * PARTS as u64), b"noted"));
-        assert_eq!(told(&news), "");
+        assert_eq!(told(&inbox), "");
         tracker.reads(&tracking, Some(0), b"noted already");
-        assert_eq!(told(&news), "");
+        assert_eq!(told(&inbox), "");
         tracker.reads(&tracking, Some(most * PARTS as u64), b"beyond");
-        assert_eq!(told(&news), "beyond");
+        assert_eq!(told(&inbox), "beyond");
     }
 }
