@@ -9,9 +9,9 @@ use futures::{future::BoxFuture, stream::BoxStream};
 use shoal_proto::types::{Consistency, Databases, Key, Keyspace, UnixMillis, Value};
 use std::time::Duration;
 
-/// What runs the commands of a frontend and counts them: a [`Dispatcher`], or something that stands for one in a test.
+/// What runs the commands of a frontend and counts them: a [`Dispatcher`], or what another program puts in its place.
 pub trait Backend: Send + Sync + 'static {
-    /// The dispatcher that it is. Only then do the commands of a pipeline share a batch.
+    /// The dispatcher that it is. Only then does RESP take the fast path and build batches.
     #[doc(hidden)]
     fn dispatcher(&self) -> Option<&Dispatcher> {
         None

@@ -10,7 +10,7 @@ use super::{
     plan::{ReplyContext, Terms, answer::Answer},
 };
 use crate::{
-    coordinator::{CoordinatorError, Redelivery},
+    coordinator::CoordinatorError,
     frontend::{Command, Reply},
     limits,
 };
@@ -184,13 +184,13 @@ impl Blocking {
     /// Another owner may keep the attempt of a `waiter`, to undo it if this node dies. This node undoes it if the client has left.
     async fn perform(
         &self,
-        RespFrontend { backend, .. }: &RespFrontend,
+        frontend: &RespFrontend,
         program: &Arc<Program>,
         waiter: Option<&Waiter<'_>>,
     ) -> Performed {
+        let (backend, redelivery) = (&frontend.backend, frontend.coordination().redelivery());
         let program = self.relocated(program, backend.databases().keyspace(self.demand.0))?;
         let perform = |number| backend.execute(Command::Perform(program.clone(), number), self.terms.options);
-        let redelivery = backend.dispatcher().map(|it| Redelivery { coordinator: &it.coordinator });
         let (Some(redelivery), Some(waiter), Some(client)) =
             (redelivery, waiter, waiter.and_then(Waiter::client))
         else {

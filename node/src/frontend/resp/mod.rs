@@ -6,10 +6,13 @@
 //!                                    `-> answered by the connection itself -----'
 //! ```
 //!
-//! - `connection` moves bytes between the socket and all of these. `session` is what it has agreed on with its client.
+//! - `connection` moves bytes between the socket and all of these. Its fast path serves `GET`, `SET` and their like without a plan.
+//! - `session` is what a connection has agreed on with its client.
 //! - `wire` is pure: bytes and requests, replies and bytes.
 //! - `command` knows every command: it turns a request into a `plan` for the coordinator, or answers itself.
 //! - `pipeline` runs plans side by side and gives their answers back in order.
+//! - `coordination` is what commands ask of the coordinator beyond running plans.
+//! - `released` serves a [`Backend`] that another program has implemented.
 //! - `transaction` keeps the commands between `MULTI` and `EXEC`.
 //! - `blocking` runs commands that wait for elements.
 //! - `push` tells clients of messages, of changed keys and of the commands of others.
@@ -23,6 +26,7 @@ mod blocking;
 mod clients;
 mod command;
 mod connection;
+mod coordination;
 mod departure;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzzing;
@@ -32,6 +36,7 @@ mod plan;
 mod push;
 mod questions;
 mod redirects;
+mod released;
 mod scripts;
 mod sentinel;
 mod session;
@@ -49,7 +54,7 @@ pub use wire::parser::{Parsed, Parser, ProtocolError, TooLarge};
 pub use wire::request::Request;
 pub use wire::writer::{Protocol, Writer};
 
-use super::Authorizer;
+use super::{Authorizer, Dispatcher};
 pub use super::{Backend, tracking::Tracker};
 use crate::{
     admin::ClusterInfo,
@@ -62,6 +67,7 @@ use crate::{
 };
 use blocking::waiters::Waiters;
 use clients::Clients;
+use coordination::Coordination;
 use futures::StreamExt as _;
 use parking_lot::Mutex;
 use pause::Pause;
@@ -84,6 +90,8 @@ use std::{
 /// What all connections of the RESP frontend share.
 pub struct RespFrontend {
     backend: Arc<dyn Backend>,
+    /// The backend as what it is in a node. Without it, `released` serves the commands.
+    dispatcher: Option<Dispatcher>,
     gate: Authorizer,
     info: Arc<dyn ClusterInfo>,
     counters: Arc<RespCounters>,
@@ -164,6 +172,7 @@ impl RespFrontend {
         live: Arc<RuntimeConfig>,
     ) -> Self {
         Self {
+            dispatcher: released::dispatcher_of(&*backend),
             backend,
             gate,
             info,
@@ -265,6 +274,15 @@ impl RespFrontend {
                 self.tracker.all_changed();
                 self.waiters.wake_all();
             }
+        }
+    }
+
+    /// What answers the questions of commands that the backend has no method for.
+    #[inline]
+    fn coordination(&self) -> &dyn Coordination {
+        match &self.dispatcher {
+            Some(dispatcher) => dispatcher,
+            None => &released::NoCoordinator,
         }
     }
 

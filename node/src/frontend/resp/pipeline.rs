@@ -1,18 +1,24 @@
 //! Commands of one connection under way at the same time.
 //!
-//! - Up to 48 consecutive edits of one slot, such as `INCR`, `HSET` or `LPUSH`, and `EXPIRE`s of their keys, travel together as
-//!   one atomic operation.
-//! - The replies to a pipeline leave together, unless one takes over 5 ms or the client sends more meanwhile.
+//! Consecutive commands of one turn gather in one of three batches:
+//!
+//! | Batch | Commands | What they share |
+//! |---|---|---|
+//! | [`quorum_batch`] | plain reads and writes of any keys | one message to each owner |
+//! | [`atomic_batch`] | atomic operations on different keys | one wait for their leaders |
+//! | [`same_slot`] | up to 48 edits of one slot, and `EXPIRE`s of their keys | one atomic operation |
+//!
+//! Any other command runs by itself. The replies to a pipeline leave together, unless one takes over 5 ms or the client sends
+//! more meanwhile. Those of one batch always wait for each other.
 
+mod atomic_batch;
 pub(super) mod budget;
-pub(super) mod edits;
 pub(super) mod hold;
 mod keys;
-pub(super) mod overlap;
+mod overlap;
 mod oversized;
-pub(super) mod run;
-mod runs;
-pub(super) mod series;
+mod quorum_batch;
+mod same_slot;
 
 use super::{
     Backend, RespFrontend,
@@ -29,8 +35,8 @@ use crate::{
     limits,
     metrics::Tally,
 };
+use atomic_batch::AtomicBatch;
 use budget::{Budget, Share};
-use edits::Edits;
 use futures::{
     FutureExt as _, StreamExt as _,
     future::{BoxFuture, ready},
@@ -38,10 +44,10 @@ use futures::{
 };
 use keys::{KeyHash, OpenKeys, Use};
 use overlap::Overlap;
-use run::Run;
-use series::Series;
+use quorum_batch::QuorumBatch;
+use same_slot::SameSlotBatch;
 use shoal_proto::types::{Consistency, Key, UnixMicros, UnixMillis};
-use std::{mem, sync::Arc};
+use std::sync::Arc;
 use tokio::time::Instant;
 
 /// Runs plans on different keys side by side as far as [`Overlap`] allows, and gives their answers back in the order they
@@ -51,16 +57,16 @@ pub(super) struct Pipeline<'a> {
     backend: &'a dyn Backend,
     /// The number of the connection.
     client: u64,
-    pub(super) turn: Arrival,
+    pub(super) arrival: Arrival,
     /// What was answered at once since the turn began.
     tally: Tally,
     running: FuturesOrdered<BoxFuture<'a, Done>>,
-    /// Plain reads and writes that share a batch, and come after all that is running.
-    run: Option<Box<Run<'a>>>,
-    /// Likewise edits of one slot. There are none while there is a run.
-    series: Series,
-    /// Atomic operations that come after all that is running, and before the series.
-    edits: Edits,
+    /// It comes after all that is running. While it is open, the other two batches are empty.
+    quorum_batch: Option<Box<QuorumBatch<'a>>>,
+    /// It comes after all that is running.
+    atomic_batch: AtomicBatch,
+    /// It comes after the atomic batch.
+    same_slot: SameSlotBatch,
     keys: OpenKeys,
     overlap: Overlap,
     /// Something about all keys is under way, or a blocking command.
@@ -96,12 +102,12 @@ impl<'a> Pipeline<'a> {
             frontend,
             client,
             backend: &*frontend.backend,
-            turn: Arrival::default(),
+            arrival: Arrival::default(),
             tally: frontend.backend.tally(),
             running: FuturesOrdered::new(),
-            run: None,
-            series: Series::default(),
-            edits: Edits::default(),
+            quorum_batch: None,
+            atomic_batch: AtomicBatch::default(),
+            same_slot: SameSlotBatch::default(),
             keys: OpenKeys::default(),
             overlap: Overlap::NoWrites,
             about_all: false,
@@ -113,7 +119,10 @@ impl<'a> Pipeline<'a> {
 
     #[inline]
     pub(super) fn is_empty(&self) -> bool {
-        self.running.is_empty() && self.run.is_none() && self.series.0.is_empty() && self.edits.is_empty()
+        self.running.is_empty()
+            && self.quorum_batch.is_none()
+            && self.same_slot.is_empty()
+            && self.atomic_batch.is_empty()
     }
 
     /// Whether a command about all keys is under way, or a blocking one. Nothing starts beside it.
@@ -139,44 +148,28 @@ impl<'a> Pipeline<'a> {
         let is_free = |command: &Command| match (command.key(), command.is_read()) {
             (None, _) => false,
             (_, false) => keys_of(command).all(|key| self.keys.admits_write(key)),
-            (_, true) => {
-                keys_of(command).all(|key| self.keys.admits_read(key, suits_run(plan) && self.has_open_run()))
-            }
+            (_, true) => keys_of(command)
+                .all(|key| self.keys.admits_read(key, suits_quorum_batch(plan) && self.has_open_batch())),
         };
         self.admits_in_order(plan)
             || (self.has_room(commands.len())
                 && (self.joins_edit(plan)
                     || (self.overlap.admits(plan)
-                        && (commands.iter().all(is_free) || self.continues_series(plan)))))
+                        && (commands.iter().all(is_free) || self.joins_same_slot(plan)))))
     }
 
-    /// Whether `plan` may start now and overlaps nothing. A series runs in order.
+    /// Whether `plan` may start now and overlaps nothing. AtomicBatch of one slot run in order.
     pub(super) fn admits_in_order(&self, plan: &Plan) -> bool {
         self.is_empty()
             || (self.running.is_empty()
-                && self.edits.is_empty()
+                && self.atomic_batch.is_empty()
                 && self.has_room(1)
-                && self.continues_series(plan))
+                && self.joins_same_slot(plan))
     }
 
     /// Whether writes of the same command are under way.
     pub(super) fn continues_run(&self, plan: &Plan) -> bool {
         self.overlap.is_continued_by(plan)
-    }
-
-    fn continues_series(&self, plan: &Plan) -> bool {
-        let Commands::One(command) = &plan.commands else { return false };
-        // A run on different keys is quicker side by side, since an operation on several takes a second round trip.
-        let would_wait =
-            || self.running.is_empty() && self.edits.is_empty() && !self.overlap.is_continued_by(plan);
-        !self.series.0.is_empty()
-            && (self.series.takes(self.backend, command, &plan.terms)
-                || (would_wait() && self.series.shares_slot(self.backend, command, &plan.terms)))
-    }
-
-    /// Whether `plan` is a change of expiry that joins the series. It then counts as a part of the edit before it.
-    pub(super) fn joins_edit(&self, plan: &Plan) -> bool {
-        plan.program().is_none() && self.continues_series(plan)
     }
 
     /// Whether so many more commands may start beside those under way.
@@ -190,25 +183,41 @@ impl<'a> Pipeline<'a> {
     /// Starts a plan that was admitted. The answer comes back at once if neither it nor anything ahead of it is to be
     /// waited for.
     #[inline]
-    pub(super) fn start(&mut self, plan: Plan, now: UnixMillis) -> Option<Answer> {
-        let continues_series = self.continues_series(&plan);
-        if !continues_series {
-            if suits_run(&plan)
-                && let Some(dispatcher) = self.backend.dispatcher()
-            {
-                return self.start_job(dispatcher, plan, now);
+    pub(super) fn start(
+        &mut self,
+        dispatcher: &'a Dispatcher,
+        plan: Plan,
+        now: UnixMillis,
+    ) -> Option<Answer> {
+        let joins_same_slot = self.joins_same_slot(&plan);
+        if !joins_same_slot {
+            if suits_quorum_batch(&plan) {
+                return self.start_plain(dispatcher, plan, now);
             }
-            self.end_series();
+            self.end_same_slot(dispatcher);
             if !matches!(plan.commands, Commands::One(Command::Perform(..))) {
-                self.end_edits();
+                self.end_atomic_batch(dispatcher);
             }
         }
+        self.end_quorum_batch();
+        self.start_with(plan, now, |pipeline, command, terms| {
+            pipeline.start_one(dispatcher, command, terms, joins_same_slot, now)
+        })
+    }
+
+    /// Counts `plan` among those under way, and starts it: by `start_one` if it is a single command.
+    #[inline]
+    pub(super) fn start_with(
+        &mut self,
+        plan: Plan,
+        now: UnixMillis,
+        start_one: impl FnOnce(&mut Self, Command, Terms) -> Option<Answer>,
+    ) -> Option<Answer> {
         let overlap = if self.joins_edit(&plan) { self.overlap } else { self.overlap.with(&plan) };
         let Plan { commands, terms, .. } = plan;
-        self.end_run();
         self.admitted += commands.len();
         let answer = match commands {
-            Commands::One(command) => self.start_one(command, terms, continues_series, now),
+            Commands::One(command) => start_one(self, command, terms),
             Commands::Many(commands) => self.start_many(commands, terms, now),
         };
         if answer.is_none() {
@@ -217,19 +226,33 @@ impl<'a> Pipeline<'a> {
         answer
     }
 
-    /// Answers a plain read or write at once, or adds it to the run.
+    /// Answers a plain read or write at once if this node can alone, or adds it to the quorum batch.
     #[inline]
-    fn start_job(&mut self, dispatcher: &'a Dispatcher, plan: Plan, now: UnixMillis) -> Option<Answer> {
-        let (command, terms) = (&plan.commands()[0], &plan.terms);
-        dispatcher.begin(command, &terms.options, &mut self.tally);
+    fn start_plain(&mut self, dispatcher: &'a Dispatcher, plan: Plan, now: UnixMillis) -> Option<Answer> {
+        let (command, options) = (&plan.commands()[0], &plan.terms.options);
+        dispatcher.begin(command, options, &mut self.tally);
         if self.is_empty()
-            && let Some(result) = dispatcher
-                .try_begun(command, &terms.options, (now, self.turn.known_time), &mut self.tally)
-                .or_else(|| self.try_edit(command, terms, now))
+            && let Some(result) =
+                dispatcher.try_begun(command, options, (now, self.arrival.known_time), &mut self.tally)
         {
-            let answer = terms.answer(result, now);
-            self.frontend.log_reply(self.client, terms.name, command.key(), &answer);
-            return Some(answer);
+            return Some(self.logged_answer(&plan, result, now));
+        }
+        self.start_declined(dispatcher, plan, now)
+    }
+
+    /// Goes on with a plain read or write that has begun, and that this node's copy alone has not answered.
+    #[inline]
+    pub(super) fn start_declined(
+        &mut self,
+        dispatcher: &'a Dispatcher,
+        plan: Plan,
+        now: UnixMillis,
+    ) -> Option<Answer> {
+        let (command, terms) = (&plan.commands()[0], &plan.terms);
+        if self.is_empty()
+            && let Some(result) = self.try_edit(dispatcher, command, terms, now)
+        {
+            return Some(self.logged_answer(&plan, result, now));
         }
         let overlap = self.overlap.with(&plan);
         self.admitted += if terms.is_slow { limits::RESP_SLOW_WEIGHT } else { 1 };
@@ -241,6 +264,14 @@ impl<'a> Pipeline<'a> {
             self.overlap = overlap;
         }
         None
+    }
+
+    /// Makes the answer to a plan of one command, and logs it if it is large.
+    #[inline]
+    fn logged_answer(&self, plan: &Plan, result: Result<Reply, CoordinatorError>, now: UnixMillis) -> Answer {
+        let answer = plan.terms.answer(result, now);
+        self.frontend.log_reply(self.client, plan.terms.name, plan.commands()[0].key(), &answer);
+        answer
     }
 
     /// Starts nothing until `event`, which has no answer. Only while nothing is under way.
@@ -279,13 +310,17 @@ impl<'a> Pipeline<'a> {
         &mut self.tally
     }
 
-    /// Ends a turn: what it has answered at once is counted, and its run waits for the owners.
-    pub(super) fn conclude(&mut self) {
+    /// Ends the open batches, so that they wait for their owners. No batch stays open beyond its turn.
+    pub(super) fn end_batches(&mut self, dispatcher: &'a Dispatcher) {
         if !self.is_empty() {
-            self.end_run();
-            self.end_series();
-            self.end_edits();
+            self.end_quorum_batch();
+            self.end_same_slot(dispatcher);
+            self.end_atomic_batch(dispatcher);
         }
+    }
+
+    /// Counts what this turn has answered at once.
+    pub(super) fn conclude(&mut self) {
         self.backend.conclude(&mut self.tally);
     }
 
@@ -314,66 +349,77 @@ impl<'a> Pipeline<'a> {
         (self.admitted, self.bytes) = (0, 0);
     }
 
+    /// Starts a command that suits no quorum batch.
     fn start_one(
         &mut self,
+        dispatcher: &'a Dispatcher,
         command: Command,
         terms: Terms,
-        continues_series: bool,
+        joins_same_slot: bool,
         now: UnixMillis,
     ) -> Option<Answer> {
         let key = self.logged_key(&command);
-        let tried = match self.try_edit(&command, &terms, now) {
+        let tried = match self.try_edit(dispatcher, &command, &terms, now) {
             Some(result) => Ok(result),
-            // A change of expiry must not overtake the series that it joins.
-            None if !self.series.0.is_empty() && command.expiry_change().is_some() => Err(command),
+            // A change of expiry must not overtake the edits that it joins.
+            None if !self.same_slot.is_empty() && command.expiry_change().is_some() => Err(command),
             None => self.backend.try_execute(command, &terms.options, now, &mut self.tally),
         };
-        match tried {
-            Ok(result) if self.is_empty() => {
-                self.admitted = 0;
-                let answer = terms.answer(result, now);
-                self.log_reply(key, &terms, &answer);
-                Some(answer)
-            }
+        let command = match tried {
             Ok(result) => {
-                let (answer, mut share) = (terms.answer(result, now), Share::of(&self.budget));
-                self.log_reply(key, &terms, &answer);
-                share.hold(answer.value_bytes());
-                self.end_edits();
-                self.running.push_back(ready(Done::Answer(answer, share)).boxed());
-                None
+                self.end_atomic_batch(dispatcher);
+                return self.answer_in_order(key, &terms, terms.answer(result, now));
             }
-            Err(command) => {
-                self.note(&command, &terms);
-                if terms.is_slow {
-                    self.admitted += limits::RESP_SLOW_WEIGHT - 1;
-                }
-                match command {
-                    Command::Set(..) => self.send_now(command, terms),
-                    command if continues_series || self.series.takes(self.backend, &command, &terms) => {
-                        self.series.0.push((command, terms))
-                    }
-                    command => self.execute(command, terms),
-                }
-                None
-            }
+            Err(command) => command,
+        };
+        self.note(&command, &terms);
+        if terms.is_slow {
+            self.admitted += limits::RESP_SLOW_WEIGHT - 1;
         }
+        match command {
+            Command::Set(..) => self.send_now(command, terms),
+            command if joins_same_slot || self.same_slot.takes(self.backend, &command, &terms) => {
+                self.same_slot.push(command, terms);
+            }
+            command => self.execute(dispatcher, command, terms),
+        }
+        None
     }
 
-    /// Has a sole owner run an atomic operation in place, or change the expiry of an edit, unless that would overtake the series that
-    /// it continues.
+    /// Returns an answer that is known at once, or queues it behind those under way.
+    #[inline]
+    pub(super) fn answer_in_order(
+        &mut self,
+        key: Option<Key>,
+        terms: &Terms,
+        answer: Answer,
+    ) -> Option<Answer> {
+        self.log_reply(key, terms, &answer);
+        if self.is_empty() {
+            self.admitted = 0;
+            return Some(answer);
+        }
+        let mut share = Share::of(&self.budget);
+        share.hold(answer.value_bytes());
+        self.running.push_back(ready(Done::Answer(answer, share)).boxed());
+        None
+    }
+
+    /// Has a sole owner run an atomic operation in place, or change the expiry of an edit, unless that would overtake earlier edits
+    /// of its slot.
     #[inline]
     fn try_edit(
         &mut self,
+        dispatcher: &Dispatcher,
         command: &Command,
         terms: &Terms,
         now: UnixMillis,
     ) -> Option<Result<Reply, CoordinatorError>> {
-        let dispatcher = self.backend.dispatcher().filter(|_| self.series.0.is_empty())?;
         match command {
+            _ if !self.same_slot.is_empty() => None,
             Command::Perform(program, number) => dispatcher.try_edit(program, *number, now, &mut self.tally),
             _ if dispatcher.coordinator.has_sole_owners()
-                && series::may_be_edit(self.backend, command, terms) =>
+                && same_slot::may_be_edit(self.backend, command, terms) =>
             {
                 dispatcher.try_edit_expiry(command, &terms.options, now, &mut self.tally)
             }
@@ -381,33 +427,21 @@ impl<'a> Pipeline<'a> {
         }
     }
 
-    fn execute(&mut self, command: Command, terms: Terms) {
+    /// Adds an atomic operation to the atomic batch, and runs any other command by itself.
+    fn execute(&mut self, dispatcher: &'a Dispatcher, command: Command, terms: Terms) {
         match command {
-            Command::Perform(program, None)
-                if !program.keys.is_empty() && self.backend.dispatcher().is_some() =>
-            {
-                self.edits.push(program, terms)
+            Command::Perform(program, None) if !program.keys.is_empty() => {
+                self.atomic_batch.push(program, terms)
             }
             command => {
-                self.end_edits();
+                self.end_atomic_batch(dispatcher);
                 self.running.push_back(self.run_one(command, terms, self.running.is_empty()));
             }
         }
     }
 
-    /// Has the edits wait for their leaders.
-    #[inline]
-    fn end_edits(&mut self) {
-        if !self.edits.is_empty()
-            && let Some(dispatcher) = self.backend.dispatcher()
-        {
-            let (edits, share) = (mem::take(&mut self.edits), Share::of(&self.budget));
-            self.running.push_back(edits.finish(dispatcher, self.frontend, self.client, share).boxed());
-        }
-    }
-
-    /// Sends a write to its owners before the next command starts, which this node may store at once.
-    fn send_now(&mut self, command: Command, terms: Terms) {
+    /// Sends a command to its owners before the next one starts, which this node may store at once.
+    pub(super) fn send_now(&mut self, command: Command, terms: Terms) {
         let mut sent = self.run_one(command, terms, false);
         if let Some(done) = (&mut sent).now_or_never() {
             sent = ready(done).boxed();
@@ -455,40 +489,9 @@ impl<'a> Pipeline<'a> {
         self.running.push_front(done);
     }
 
-    #[inline]
-    fn end_series(&mut self) {
-        if self.series.0.len() > 1 {
-            self.end_edits();
-            self.perform_series();
-        } else if let Some((alone, terms)) = self.series.0.pop() {
-            self.execute(alone, terms);
-        }
-    }
-
-    fn perform_series(&mut self) {
-        let series = mem::take(&mut self.series);
-        let Some(joined) = series.joined() else {
-            if series.is_ordered() {
-                let share = Share::of(&self.budget);
-                let done = series.one_by_one(self.backend).map(|answers| Done::Answer(answers, share));
-                return self.running.push_back(done.boxed());
-            }
-            return series.0.into_iter().for_each(|(alone, terms)| self.execute(alone, terms));
-        };
-        let (command, (_, terms)) = (Command::Perform(Arc::new(joined), None), &series.0[0]);
-        let (backend, share, waited) =
-            (self.backend, Share::of(&self.budget), self.wait_for(&command, terms));
-        let done = backend.execute(command, terms.options).then(async move |result| {
-            let answers = series.answers(backend, result, waited.began.elapsed()).await;
-            waited.end();
-            Done::Answer(answers, share)
-        });
-        self.running.push_back(done.boxed());
-    }
-
     /// The key of a command whose reply may have to be logged.
     #[inline]
-    fn logged_key(&self, command: &Command) -> Option<Key> {
+    pub(super) fn logged_key(&self, command: &Command) -> Option<Key> {
         let may_be_logged = self.frontend.stats.is_on() && !matches!(command, Command::Set(..));
         if may_be_logged { command.key().cloned() } else { None }
     }
@@ -506,7 +509,7 @@ impl<'a> Pipeline<'a> {
     }
 
     /// Remembers what a command under way is about.
-    fn note(&mut self, command: &Command, terms: &Terms) {
+    pub(super) fn note(&mut self, command: &Command, terms: &Terms) {
         self.bytes += command.payload_bytes();
         self.about_all |= command.key().is_none();
         let used = match command.is_read().then(|| self.backend.level(command, &terms.options)) {
@@ -593,8 +596,8 @@ async fn gather(
 
 /// Whether `plan` is a plain read or write whose reply can be encoded straight from a batch.
 #[inline]
-fn suits_run(plan: &Plan) -> bool {
-    plan.terms.suit_run() && matches!(&plan.commands, Commands::One(command) if command.is_job())
+fn suits_quorum_batch(plan: &Plan) -> bool {
+    plan.terms.suit_batch() && matches!(&plan.commands, Commands::One(command) if command.is_job())
 }
 
 #[inline]

@@ -172,7 +172,7 @@ impl Commands {
 impl Terms {
     /// Whether the reply can be encoded straight from a batch.
     #[inline]
-    pub(super) fn suit_run(&self) -> bool {
+    pub(super) fn suit_batch(&self) -> bool {
         matches!(self.translate, TranslateReply::Standard | TranslateReply::Exists)
             && !self.mute
             && !self.with_outcome

@@ -2,13 +2,12 @@
 //!
 //! It compares checksums of the owners' copies. A decided edit is on a quorum, so it changes the checksum whichever node has led it.
 
-use crate::{coordinator::Activity, frontend::resp::RespFrontend, limits};
+use crate::{frontend::resp::RespFrontend, limits};
 use futures::{StreamExt as _, stream};
 
 impl RespFrontend {
     /// Has blocked clients try again whose keys have changed since the last check, or lack a quorum.
     pub(in crate::frontend::resp) async fn check_blocked(&self) {
-        let Some(dispatcher) = self.backend.dispatcher() else { return self.waiters.wake_all() };
         let (queues, databases) = (self.waiters.queues(), self.backend.databases());
         let checks = stream::iter(queues.chunks(limits::CHECKED_KEYS));
         let checks = checks.for_each_concurrent(limits::CHECKS, |queues| async move {
@@ -17,7 +16,7 @@ impl RespFrontend {
                 Some((queue, databases.keyspace(*database).key(name).ok()?))
             });
             let (queues, keys): (Vec<_>, Vec<_>) = keys.unzip();
-            let checksums = Activity { coordinator: &dispatcher.coordinator }.checksums(&keys).await;
+            let checksums = self.coordination().checksums(&keys).await;
             for ((name, demand), checksum) in queues.into_iter().zip(checksums) {
                 self.waiters.wake_if_changed(name, *demand, checksum);
             }

@@ -1,52 +1,30 @@
 //! Requests that run the code of their row.
 
 use super::{Context, Row, error::CommandError, find};
-use crate::{
-    coordinator::GetReply,
-    frontend::{
-        Command, Reply,
-        resp::{
-            RespFrontend,
-            plan::{Plan, answer::Answer},
-            wire::request::Request,
-        },
+use crate::frontend::{
+    Command,
+    resp::{
+        RespFrontend,
+        plan::{Plan, answer::Answer},
+        wire::request::Request,
     },
 };
 use bytes::Bytes;
-use shoal_commands::{
-    Item,
-    program::{evaluate, finds_keys},
-};
-use shoal_proto::types::{Key, NamedKey, Output, Program};
+use shoal_commands::program::{evaluate, finds_keys};
+use shoal_proto::types::{Key, NamedKey, Program};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// Runs the request as an atomic operation on the keys that its row names.
 pub(super) fn perform(row: Row, request: &Request) -> Result<Plan, CommandError> {
-    Ok(Plan::one(Command::Perform(Arc::new(of_request(row, request)?), None), Answer::performed))
+    Ok(Plan::one(Command::Perform(Arc::new(program_of(row, request)?), None), Answer::performed))
 }
 
 /// Runs the request on the values that plain reads of its keys find. Only a leader finds undeclared keys.
-pub(super) fn query(row: Row, request: &Request) -> Result<Plan, CommandError> {
-    let program = Arc::new(of_request(row, request)?);
+pub(in crate::frontend::resp) fn query(row: Row, request: &Request) -> Result<Plan, CommandError> {
+    let program = Arc::new(program_of(row, request)?);
     let needs_leader = finds_keys(row, &program.arguments);
     let command = if needs_leader { Command::Perform(program, None) } else { Command::Query(program) };
     Ok(Plan::standard(command))
-}
-
-/// Runs the request on the value and the expiry that a plain read of its key finds: for a backend that is no dispatcher, whose
-/// queries need not see an expiry.
-pub(super) fn read(row: Row, request: &Request) -> Result<Plan, CommandError> {
-    let program = of_request(row, request)?;
-    let key = program.keys.first().ok_or(CommandError::Arity(row.name))?.key.clone();
-    Ok(Plan::capturing(Command::Get(key), move |reply, context| {
-        let item = match reply {
-            Reply::Value(GetReply { value: Some(value), outcome }) => {
-                Some(Item { value, expires_at: outcome.expires_at })
-            }
-            _ => None,
-        };
-        Answer::Output(evaluate(row, &program, item, context.now).unwrap_or_else(Output::from))
-    }))
 }
 
 /// Runs a request that has no key.
@@ -57,7 +35,8 @@ pub(super) fn keyless(context: &mut Context<'_>, request: &Request) -> Result<()
     Ok(())
 }
 
-fn of_request(row: Row, request: &Request) -> Result<Program, CommandError> {
+/// The request as a program on the keys that its row names.
+pub(in crate::frontend::resp) fn program_of(row: Row, request: &Request) -> Result<Program, CommandError> {
     let arguments = request.to_vec();
     let places = row.keys.places(&arguments);
     program(arguments, places)

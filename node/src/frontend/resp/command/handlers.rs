@@ -62,8 +62,8 @@ pub(super) fn plan(
 ) -> Result<Plan, CommandError> {
     match row.route {
         Route::Plain(command) => plain(command, row, request, now),
-        Route::Read if frontend.backend.dispatcher().is_none() => atomic::read(row, request),
-        Route::Query | Route::Read => atomic::query(row, request),
+        Route::Read => frontend.coordination().plan_read(row, request),
+        Route::Query => atomic::query(row, request),
         _ => atomic::perform(row, request),
     }
 }

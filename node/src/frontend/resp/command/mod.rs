@@ -31,6 +31,7 @@ mod string;
 mod transaction;
 
 pub(super) use admission::charge;
+pub(super) use atomic::{program_of, query};
 pub(super) use client::checked as checked_name;
 pub(super) use cluster::told_ranges;
 pub(super) use error::CommandError;
@@ -59,7 +60,7 @@ use shoal_commands::{
 use shoal_proto::types::{Keyspace, UnixMillis};
 
 /// A row of the table of commands.
-type Row = &'static table::Command;
+pub(super) type Row = &'static table::Command;
 
 /// The next step for a request.
 #[derive(Debug)]
@@ -141,9 +142,7 @@ fn try_prepare(
     if session.keyspace != Keyspace::FIRST && !is_placed {
         plan.relocate(session.keyspace)?;
     }
-    if let Some(dispatcher) = frontend.backend.dispatcher() {
-        options = dispatcher.options_of(session.identity.as_ref(), plan.commands(), options);
-    }
+    options = frontend.coordination().options_of(session.identity.as_ref(), plan.commands(), options);
     if row.has(STREAM)
         && let Some(blocking) = stream::prepare(frontend, session, row, &mut plan)?
     {

@@ -2,7 +2,6 @@
 
 use super::{Caller, Context, error::CommandError};
 use crate::{
-    coordinator::Activity,
     frontend::{
         Command, Reply,
         resp::{
@@ -43,11 +42,7 @@ pub(super) async fn idle_time(
     request: Request,
     caller: Caller,
 ) -> Result<Answer, CommandError> {
-    let key = caller.keyspace.key(request.argument(2))?;
-    let dispatcher =
-        frontend.backend.dispatcher().ok_or(CommandError::NotOffered("idle time is not tracked"))?;
-    let idle = Activity { coordinator: &dispatcher.coordinator }.idle_time(key).await;
-    Ok(idle.map_or_else(Answer::Error, |idle| Answer::number(idle.map(|idle| idle.as_secs()))))
+    frontend.coordination().idle_time(caller.keyspace.key(request.argument(2))?).await
 }
 
 /// `MEMORY USAGE key [SAMPLES count]`

@@ -3,7 +3,6 @@
 use super::{Caller, Context, error::CommandError, is, number::integer, slots};
 use crate::{
     admin::{ClusterStatus, NodeStats},
-    coordinator::Confirmation,
     frontend::resp::{
         RespFrontend, plan::answer::Answer, push::subscriptions::Kind, session::Mode, wire::request::Request,
     },
@@ -41,9 +40,8 @@ pub(super) async fn wait(
         0 => limits::REQUEST_TIMEOUT,
         millis => Duration::from_millis(millis).min(limits::REQUEST_TIMEOUT),
     };
-    let Some(dispatcher) = frontend.backend.dispatcher() else { return Ok(Answer::Integer(0)) };
-    let confirmation = Confirmation { coordinator: &dispatcher.coordinator };
-    let copies = confirmation.await_copies(caller.keyspace, wanted.try_into().unwrap_or(0), patience);
+    let copies =
+        frontend.coordination().await_copies(caller.keyspace, wanted.try_into().unwrap_or(0), patience);
     Ok(Answer::Integer(copies.await as i64))
 }
 

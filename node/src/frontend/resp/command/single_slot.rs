@@ -80,10 +80,8 @@ fn wants_order(
         let counts_own_slots = matches!(plan.commands, Commands::One(Command::CountSlots(_)));
         return Ok(!is_cluster_client(session) && !counts_own_slots);
     }
-    let (Some(dispatcher), Some(first)) = (frontend.backend.dispatcher(), plan.commands().first()) else {
-        return Ok(false);
-    };
+    let Some(first) = plan.commands().first() else { return Ok(false) };
     let Some((operation, name)) = first.operation().zip(first.key()) else { return Ok(false) };
-    let level = dispatcher.coordinator.level(operation, &session.keyspace.key(name.as_bytes())?, options);
-    Ok(matches!(level, Consistency::Quorum | Consistency::Linearizable))
+    let level = frontend.coordination().level_of(operation, &session.keyspace.key(name.as_bytes())?, options);
+    Ok(matches!(level, Some(Consistency::Quorum | Consistency::Linearizable)))
 }

@@ -22,7 +22,7 @@ impl Connection<'_> {
         self.mail = 0;
         if self.notice.is_some() && self.is_between_replies() {
             let notice = self.notice.take().filter(|_| self.session.notifications.is_some());
-            Writer::new(&mut self.output, Protocol::Resp3).encoded(&notice.unwrap_or_default());
+            Writer::new(&mut self.outbox.output, Protocol::Resp3).encoded(&notice.unwrap_or_default());
         }
         if self.session.news.is_some() {
             self.session.identity = self.frontend.gate.renewed(self.session.identity.take());
@@ -30,7 +30,7 @@ impl Connection<'_> {
         let session = &self.session;
         let Some(news) = &session.news else { return };
         if self.is_between_replies() {
-            let mut writer = Writer::new(&mut self.output, session.protocol);
+            let mut writer = Writer::new(&mut self.outbox.output, session.protocol);
             let identity = session.identity.as_ref();
             news.write(&mut writer, |key| identity.is_some_and(|it| it.may_read(key)));
             let listens = session.protocol == Protocol::Resp3 || session.only_listens();
@@ -72,8 +72,8 @@ impl Connection<'_> {
     /// Whether all that the client has asked for is answered, or blocks, and there is room for a push.
     fn is_between_replies(&self) -> bool {
         (self.pipeline.is_empty() || self.frontend.waiters.is_blocked(self.session.id))
-            && self.kept.is_none()
+            && !self.outbox.has_kept()
             && !matches!(self.session.transaction, Phase::Asking | Phase::Running)
-            && self.output.len() < limits::RESP_CHUNK_BYTES
+            && self.outbox.output.len() < limits::RESP_CHUNK_BYTES
     }
 }

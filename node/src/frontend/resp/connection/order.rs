@@ -1,10 +1,12 @@
 //! Holds a command back until it cannot overtake what came before it.
 
-use super::Connection;
 use crate::{
     frontend::{
         order::Written,
-        resp::{blocking, command::Prepared, plan::Plan, transaction::Phase},
+        resp::{
+            RespFrontend, blocking, command::Prepared, pipeline::Pipeline, session::Session,
+            transaction::Phase,
+        },
     },
     pubsub::Interest,
 };
@@ -14,33 +16,46 @@ use shoal_commands::table::{
     flags::{MAY_WRITE, PUBSUB},
 };
 
-impl Connection<'_> {
-    /// Whether `plan` may start beside the commands under way.
-    pub(super) fn admits(&self, plan: &Plan) -> bool {
-        match self.session.transaction {
-            Phase::Running => self.pipeline.admits_in_order(plan),
-            _ if plan.terms.is_ordered => self.pipeline.admits_in_order(plan),
-            _ => self.pipeline.admits(plan),
-        }
+/// What the next command of a connection may have to wait for, and has waited for.
+#[derive(Default)]
+pub(super) struct Order {
+    pub(super) written: Written,
+    /// It has let blocked clients try first.
+    has_yielded: bool,
+    /// It has told the other nodes of its subscription.
+    has_announced: bool,
+}
+
+impl Order {
+    /// Whether `prepared` must wait for something outside its connection. The `pipeline` then waits for that, once it is empty.
+    pub(super) fn must_wait<'a>(
+        &mut self,
+        frontend: &'a RespFrontend,
+        session: &Session,
+        pipeline: &mut Pipeline<'a>,
+        prepared: &Prepared,
+    ) -> bool {
+        self.waits_for_owners(frontend, session, pipeline, prepared)
+            || self.waits_for_blocked_clients(frontend, session, pipeline, prepared)
+            || self.waits_for_publishers(frontend, session, pipeline, prepared)
     }
 
-    /// Whether `prepared` must wait for something outside this connection. The pipeline then waits for that, once it is empty.
-    pub(super) fn must_wait(&mut self, prepared: &Prepared) -> bool {
-        self.waits_for_owners(prepared)
-            || self.waits_for_blocked_clients(prepared)
-            || self.waits_for_publishers(prepared)
-    }
-
-    fn waits_for_owners(&mut self, prepared: &Prepared) -> bool {
+    fn waits_for_owners<'a>(
+        &mut self,
+        frontend: &'a RespFrontend,
+        session: &Session,
+        pipeline: &mut Pipeline<'a>,
+        prepared: &Prepared,
+    ) -> bool {
         let is_held_back = self.written > Written::Nothing
             && match prepared {
                 Prepared::Plan(plan) => {
                     plan.commands().iter().any(|command| self.written.holds_back(command))
-                        && !self.pipeline.continues_run(plan)
+                        && !pipeline.continues_run(plan)
                 }
                 Prepared::Blocking(_) => true,
                 Prepared::Local(_, request) | Prepared::Async(_, request) => {
-                    !matches!(self.session.transaction, Phase::Queueing(_))
+                    !matches!(session.transaction, Phase::Queueing(_))
                         && request.has(PUBSUB)
                         && request.has(MAY_WRITE)
                 }
@@ -49,44 +64,55 @@ impl Connection<'_> {
                 | Prepared::Fetched(_)
                 | Prepared::Refused(_) => false,
             };
-        if !is_held_back || !self.pipeline.is_empty() {
+        if !is_held_back || !pipeline.is_empty() {
             return is_held_back;
         }
         self.written = Written::Nothing;
-        self.frontend.backend.await_writes().map(|answered| self.pipeline.wait_until(answered)).is_some()
+        frontend.backend.await_writes().map(|answered| pipeline.wait_until(answered)).is_some()
     }
 
     /// A subscription is confirmed once the other nodes send its messages.
-    fn waits_for_publishers(&mut self, prepared: &Prepared) -> bool {
-        let (Prepared::Local(_, request), Some(bus)) = (prepared, &self.frontend.bus) else { return false };
+    fn waits_for_publishers<'a>(
+        &mut self,
+        frontend: &'a RespFrontend,
+        session: &Session,
+        pipeline: &mut Pipeline<'a>,
+        prepared: &Prepared,
+    ) -> bool {
+        let (Prepared::Local(_, request), Some(bus)) = (prepared, &frontend.bus) else { return false };
         let Some(Route::Node(Handler::Subscribe(kind))) = request.command().map(|row| row.route) else {
             return false;
         };
-        if matches!(self.session.transaction, Phase::Queueing(_)) || std::mem::take(&mut self.has_announced) {
+        if matches!(session.transaction, Phase::Queueing(_)) || std::mem::take(&mut self.has_announced) {
             return false;
         }
-        if self.pipeline.is_empty() {
+        if pipeline.is_empty() {
             let channels = request.arguments().skip(1);
             let interest =
                 if kind == Subscription::Pattern { Interest::all() } else { Interest::of(channels) };
             let Some(announced) = bus.announce(&interest) else { return false };
-            self.pipeline.wait_until(announced.boxed());
+            pipeline.wait_until(announced.boxed());
             self.has_announced = true;
         }
         true
     }
 
     /// A pop that does not block lets the blocked clients of its keys try first.
-    fn waits_for_blocked_clients(&mut self, prepared: &Prepared) -> bool {
+    fn waits_for_blocked_clients<'a>(
+        &mut self,
+        frontend: &'a RespFrontend,
+        session: &Session,
+        pipeline: &mut Pipeline<'a>,
+        prepared: &Prepared,
+    ) -> bool {
         let Prepared::Plan(plan) = prepared else { return false };
         if std::mem::take(&mut self.has_yielded) {
             return false;
         }
-        let tried =
-            plan.program().and_then(|it| blocking::yield_to(self.frontend, self.session.database, it));
+        let tried = plan.program().and_then(|it| blocking::yield_to(frontend, session.database, it));
         let Some(tried) = tried else { return false };
-        if self.pipeline.is_empty() {
-            self.pipeline.wait_until(tried.boxed());
+        if pipeline.is_empty() {
+            pipeline.wait_until(tried.boxed());
             self.has_yielded = true;
         }
         true

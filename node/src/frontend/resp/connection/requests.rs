@@ -13,6 +13,7 @@ use crate::frontend::resp::{
     },
 };
 use bytes::Buf as _;
+use shoal_commands::table::{Handler, Route};
 use shoal_proto::types::UnixMillis;
 
 impl Connection<'_> {
@@ -26,7 +27,7 @@ impl Connection<'_> {
             return self.next_of_transaction(now);
         }
         let parsed = match short {
-            Some(short) => Ok(short.take(&mut self.input)).inspect(|request| self.measure(request)),
+            Some(short) => Ok(short.take(&mut self.input.bytes)).inspect(|request| self.measure(request)),
             None => self.parse()?,
         };
         self.session.begin();
@@ -39,12 +40,25 @@ impl Connection<'_> {
         })
     }
 
+    /// Whether `request` calls a script that only other nodes may have.
+    #[inline]
+    fn lacks_script(&self, request: &Request) -> bool {
+        request.command().is_some_and(|row| matches!(row.route, Route::Node(Handler::EvalSha)))
+            && self.session.identity.is_some()
+            && request.len() > 2
+            && self.frontend.scripts.source(request.argument(1)).is_none()
+    }
+
+    /// Prepares a request for whose script the other nodes have been asked.
+    pub(super) fn prepare_fetched(&mut self, request: Request, now: UnixMillis) -> Prepared {
+        match self.session.transaction {
+            Phase::None => self.prepare(request, now),
+            _ => self.prepare_within(Ok(request), now),
+        }
+    }
+
     /// Prepares a request that follows `MULTI`.
-    pub(super) fn prepare_within(
-        &mut self,
-        parsed: Result<Request, CommandError>,
-        now: UnixMillis,
-    ) -> Prepared {
+    fn prepare_within(&mut self, parsed: Result<Request, CommandError>, now: UnixMillis) -> Prepared {
         let prepared = match parsed {
             Ok(request) => command::prepare_within(self.frontend, &mut self.session, request, now),
             Err(error) => Prepared::Refused(error),
@@ -95,29 +109,34 @@ impl Connection<'_> {
 
     /// Redirects the read at the front of what was received, if its client should ask again who owns which slots.
     pub(super) fn redirect(&mut self, now: UnixMillis) -> bool {
-        if !self.watch.is_on(&self.frontend.redirects) || self.parser.is_within() || self.waiting.is_some() {
+        if !self.watch.is_on(&self.frontend.redirects)
+            || self.input.parser.is_within()
+            || self.waiting.is_some()
+        {
             return false;
         }
         let (frontend, session) = (self.frontend, &mut self.session);
         let is_get = |short: &Short| short.lookup() == Some(Lookup::String) && session.may_be_redirected();
-        let Some((key, end)) = Short::find(&self.input).filter(is_get).map(|get| (get.word(1), get.end))
+        let Some((key, end)) =
+            Short::find(&self.input.bytes).filter(is_get).map(|get| (get.word(1), get.end))
         else {
             return false;
         };
-        let is_answered = self.pipeline.is_empty() && self.output.is_empty() && self.kept.is_none();
+        let is_answered =
+            self.pipeline.is_empty() && self.outbox.output.is_empty() && !self.outbox.has_kept();
         // A client that follows the redirect would leave its `WATCH` behind.
-        let is_alone = is_answered && !self.transaction.is_watching() && end == self.input.len();
-        let slot = frontend.info.key_slot(&self.input[key]);
+        let is_alone = is_answered && !self.transaction.is_watching() && end == self.input.bytes.len();
+        let slot = frontend.info.key_slot(&self.input.bytes[key]);
         let elsewhere = self.watch.redirect(&frontend.redirects, session, slot, is_alone, now);
         if let Some(address) = &elsewhere {
-            self.input.advance(end);
+            self.input.bytes.advance(end);
             session.command = "GET";
-            Writer::new(&mut self.output, session.protocol).error(&format!("MOVED {slot} {address}"));
+            Writer::new(&mut self.outbox.output, session.protocol).error(&format!("MOVED {slot} {address}"));
         }
         elsewhere.is_some()
     }
 
-    /// The same between `MULTI` and `EXEC`, and while the commands between them are run.
+    /// Prepares the next request between `MULTI` and `EXEC`, or the next queued one while they run.
     #[cold]
     fn next_of_transaction(&mut self, now: UnixMillis) -> Option<Prepared> {
         if self.session.transaction == Phase::Asking {
@@ -148,8 +167,8 @@ impl Connection<'_> {
     }
 
     fn parse(&mut self) -> Option<Result<Request, CommandError>> {
-        self.parser.grant(self.session.identity.is_some());
-        Some(match self.parser.next(&mut self.input).transpose()? {
+        self.input.parser.grant(self.session.identity.is_some());
+        Some(match self.input.parser.next(&mut self.input.bytes).transpose()? {
             Ok(Parsed::Request(request)) => {
                 self.measure(&request);
                 Ok(request)

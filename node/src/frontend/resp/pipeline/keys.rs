@@ -1,7 +1,7 @@
 //! Pure: the keys of the commands under way, and which further commands may use them.
 //!
-//! Reads of one key overlap. Above ONE, a later one must not find less than an earlier one, so they overlap only within a run,
-//! whose batch keeps them in order.
+//! Reads of one key overlap. Above ONE, a later one must not find less than an earlier one, so they overlap only within a quorum
+//! batch, which keeps them in order.
 
 use crate::limits;
 use hashbrown::HashTable;
@@ -16,7 +16,7 @@ pub(super) struct KeyHash(u64);
 pub(super) enum Use {
     /// It reads at ONE.
     Read,
-    /// It reads at another level, perhaps as the request with this number in the present run.
+    /// It reads at another level, perhaps as the request with this number in the present batch.
     OrderedRead(Option<u16>),
     Write,
 }
@@ -24,9 +24,9 @@ pub(super) enum Use {
 /// The keys that had to be waited for since the pipeline was last empty.
 #[derive(Default)]
 pub(super) struct OpenKeys {
-    /// Each with its last use, and the run of that.
+    /// Each with its last use, and the batch of that.
     uses: HashTable<(KeyHash, Use, u32)>,
-    run: u32,
+    batch: u32,
     /// An `MGET` is under way, which may have to read all its keys again.
     reads_any: bool,
     /// Some key holds reads back.
@@ -47,27 +47,27 @@ impl OpenKeys {
         !self.reads_any && self.use_of(KeyHash::of(key)).is_none()
     }
 
-    /// Whether a read of `key` may start. It may be one that `joins_run`.
+    /// Whether a read of `key` may start. It may be one that `joins_batch`.
     #[inline]
-    pub(super) fn admits_read(&self, key: &[u8], joins_run: bool) -> bool {
+    pub(super) fn admits_read(&self, key: &[u8], joins_batch: bool) -> bool {
         !self.is_guarded
             || match self.use_of(KeyHash::of(key)) {
                 None | Some(Use::Read) => true,
-                Some(Use::OrderedRead(number)) => number.is_some() && joins_run,
+                Some(Use::OrderedRead(number)) => number.is_some() && joins_batch,
                 Some(Use::Write) => false,
             }
     }
 
-    /// Notes a use of a key. Returns the number of the read in the present run that it follows.
+    /// Notes a use of a key. Returns the number of the read in the present batch that it follows.
     #[inline]
     pub(super) fn note(&mut self, key: KeyHash, used: Use) -> Option<u16> {
         self.is_guarded |= used != Use::Read;
         let entry = self.uses.entry(key.0, |(other, ..)| *other == key, |(key, ..)| key.0);
-        let (_, last, run) = entry.or_insert((key, Use::Read, self.run)).into_mut();
+        let (_, last, batch) = entry.or_insert((key, Use::Read, self.batch)).into_mut();
         let earlier = if let Use::OrderedRead(number) = *last { number } else { None };
-        let earlier = earlier.filter(|_| *run == self.run);
+        let earlier = earlier.filter(|_| *batch == self.batch);
         if used != Use::Read {
-            (*last, *run) = (used, self.run);
+            (*last, *batch) = (used, self.batch);
         }
         earlier
     }
@@ -76,9 +76,9 @@ impl OpenKeys {
         self.reads_any = true;
     }
 
-    /// Further requests get numbers in another run.
-    pub(super) fn end_run(&mut self) {
-        self.run = self.run.wrapping_add(1);
+    /// Further requests get numbers in another batch.
+    pub(super) fn end_batch(&mut self) {
+        self.batch = self.batch.wrapping_add(1);
     }
 
     pub(super) fn clear(&mut self) {
@@ -89,8 +89,8 @@ impl OpenKeys {
 
     #[inline]
     fn use_of(&self, key: KeyHash) -> Option<Use> {
-        let (_, used, run) = self.uses.find(key.0, |(other, ..)| *other == key)?;
-        Some(if matches!(used, Use::OrderedRead(_)) && *run != self.run {
+        let (_, used, batch) = self.uses.find(key.0, |(other, ..)| *other == key)?;
+        Some(if matches!(used, Use::OrderedRead(_)) && *batch != self.batch {
             Use::OrderedRead(None)
         } else {
             *used
@@ -103,14 +103,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_above_one_overlap_on_a_key_only_within_their_run() {
+    fn reads_above_one_overlap_on_a_key_only_within_their_batch() {
         let (mut keys, [a, b]) = (OpenKeys::default(), [b"a", b"b"].map(|key| KeyHash::of(key)));
         assert_eq!([keys.note(a, Use::Read), keys.note(b, Use::OrderedRead(Some(1)))], [None, None]);
         assert!(keys.admits_read(b"a", false) && keys.admits_read(b"b", true));
         assert!(!keys.admits_read(b"b", false) && !keys.admits_write(b"a"));
         assert_eq!(keys.note(b, Use::OrderedRead(Some(2))), Some(1));
         assert_eq!(keys.note(b, Use::Read), Some(2));
-        keys.end_run();
+        keys.end_batch();
         assert!(!keys.admits_read(b"b", true));
         keys.clear();
         assert!(keys.admits_write(b"b"));

@@ -11,17 +11,17 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The writes that are under way.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(in crate::frontend::resp) enum Overlap {
+pub(super) enum Overlap {
     #[default]
     NoWrites,
     Run(Write),
-    /// Different commands in one series.
+    /// Different edits of one slot, which run as one operation.
     Mixed,
 }
 
 /// A command that may change keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::frontend::resp) struct Write {
+pub(super) struct Write {
     name: &'static str,
     /// Tells scripts apart, and `SET` with a condition from the plain one.
     variant: u64,
@@ -31,12 +31,12 @@ pub(in crate::frontend::resp) struct Write {
 
 impl Overlap {
     #[inline]
-    pub(in crate::frontend::resp) fn admits_reads(self) -> bool {
+    pub(super) fn admits_reads(self) -> bool {
         matches!(self, Self::NoWrites | Self::Run(Write { is_plain_set: true, .. }))
     }
 
     /// Whether `plan` may start while other commands are under way.
-    pub(in crate::frontend::resp) fn admits(self, plan: &Plan) -> bool {
+    pub(super) fn admits(self, plan: &Plan) -> bool {
         match (self, Write::of(plan)) {
             (_, None) => self.admits_reads(),
             (Self::NoWrites, Some(next)) => next.is_plain_set,
@@ -50,12 +50,12 @@ impl Overlap {
     }
 
     /// Whether `plan` belongs to the run that is under way.
-    pub(in crate::frontend::resp) fn is_continued_by(self, plan: &Plan) -> bool {
+    pub(super) fn is_continued_by(self, plan: &Plan) -> bool {
         Write::of(plan).and_then(|next| self.continued_by(next)).is_some()
     }
 
     /// The same after `plan` has started.
-    pub(in crate::frontend::resp) fn with(self, plan: &Plan) -> Self {
+    pub(super) fn with(self, plan: &Plan) -> Self {
         match (self, Write::of(plan)) {
             (_, None) => self,
             (Self::NoWrites, Some(first)) => Self::Run(first),

@@ -38,18 +38,23 @@ fn set(key: &'static str, text: &str) -> Command {
 
 fn pipeline(frontend: &RespFrontend) -> Pipeline<'_> {
     let mut pipeline = Pipeline::new(frontend, 1);
-    pipeline.turn = Arrival { known_time: Some(NOW.into()), is_pipelined: true };
+    pipeline.arrival = Arrival { known_time: Some(NOW.into()), is_pipelined: true };
     pipeline
+}
+
+fn dispatcher<'a>(pipeline: &Pipeline<'a>) -> &'a Dispatcher {
+    pipeline.frontend.dispatcher.as_ref().unwrap()
 }
 
 /// Starts a plan that must be admitted.
 #[track_caller]
 fn start(pipeline: &mut Pipeline<'_>, plan: Plan) -> Option<Answer> {
     assert!(pipeline.admits(&plan));
-    pipeline.start(plan, NOW)
+    pipeline.start(dispatcher(pipeline), plan, NOW)
 }
 
 fn end_turn(pipeline: &mut Pipeline<'_>) {
+    pipeline.end_batches(dispatcher(pipeline));
     pipeline.conclude();
 }
 
@@ -210,7 +215,7 @@ async fn reads_behind_a_slow_command_wait_until_there_is_room_for_their_values()
 #[tokio::test]
 async fn values_that_come_when_there_is_no_room_are_read_again_at_their_turn() {
     let (cluster, large) = (Cluster::start(1, &["far1", "far2", "far3"]).await, large());
-    let (mut pipeline, dispatcher) = (pipeline(&cluster.frontend), cluster.first().backend());
+    let (mut pipeline, node) = (pipeline(&cluster.frontend), cluster.first().backend());
     for key in ["far2", "far3"] {
         start(&mut pipeline, Plan::standard(set(key, &large)));
         assert_eq!(replies(&mut pipeline).await, "+OK\r\n");
@@ -219,8 +224,8 @@ async fn values_that_come_when_there_is_no_room_are_read_again_at_their_turn() {
     for plan in PLANS {
         cluster.pause();
         cluster.resume("far2");
-        let before = dispatcher.answered(Operation::Get);
-        let reads = || (dispatcher.answered(Operation::Get) - before) as usize;
+        let before = node.answered(Operation::Get);
+        let reads = || (node.answered(Operation::Get) - before) as usize;
         start(&mut pipeline, plan(get("far1")));
         for _ in 0..count {
             assert_eq!(start(&mut pipeline, plan(get("far2"))), None);

@@ -2,6 +2,7 @@
 
 use super::{frontend_over, idle_backend, live};
 use crate::{
+    assembly::testing::TestNode,
     coordinator::{BatchedReads, CoordinatorError, RequestOptions, ValueReader},
     frontend::{Answered, Backend, Command, Dispatcher, Reply, Waiting, resp::RespFrontend},
     metrics::Tally,
@@ -9,6 +10,11 @@ use crate::{
 use futures::{future::BoxFuture, stream::BoxStream};
 use shoal_proto::types::{Consistency, Key, UnixMillis};
 use std::{sync::Arc, time::Duration};
+
+/// A frontend that reaches `node` through a foreign backend.
+pub(in crate::frontend::resp) fn frontend(node: &TestNode) -> Arc<RespFrontend> {
+    Arc::new(frontend_over(Arc::new(Relay(node.backend())), Arc::default(), node.live()))
+}
 
 /// A frontend that prepares commands for a foreign backend and runs none.
 pub(in crate::frontend::resp) fn idle_frontend() -> RespFrontend {

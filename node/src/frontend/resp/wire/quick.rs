@@ -1,7 +1,7 @@
 //! Pure: finds short requests in the buffer they came in, as clients write them. Anything else is left to the parser.
 //!
 //! The table of commands marks reads of one key, plain writes and edits. A connection serves these from its input buffer, without
-//! a plan (`frontend/resp/wire/quick.rs`), and answers without a batch if its own copy is enough (`coordinator/quorum/local.rs`).
+//! a plan (`connection/fast_path.rs`), and answers without a batch if its own copy is enough (`coordinator/quorum/local.rs`).
 //!
 //! **Rejected:** a plan and a batch for everything. On one node, in pipelines of 16, a plan costs `GET` 1.6 times as much, `SET`
 //! 1.3 times and `HGET` 2.3 times; a batch costs reads 1.5 times and writes 1.7 times. Memcached's `get` costs 1.8 times as much
@@ -53,7 +53,7 @@ pub(in crate::frontend::resp) enum Lookup {
 }
 
 /// Several edits with the same name, key and number of arguments, as one transaction.
-pub(in crate::frontend::resp) struct Repeats {
+pub(in crate::frontend::resp) struct RepeatedEdits {
     pub(in crate::frontend::resp) program: Program,
     /// Where the next request begins.
     pub(in crate::frontend::resp) end: usize,
@@ -196,7 +196,7 @@ impl Short {
 
     /// An edit and its repeats, `most` in all. `None` without a repeat.
     #[inline]
-    pub(in crate::frontend::resp) fn repeats(&self, buffer: &[u8], most: usize) -> Option<Repeats> {
+    pub(in crate::frontend::resp) fn repeats(&self, buffer: &[u8], most: usize) -> Option<RepeatedEdits> {
         let key = self.word(1);
         let (front, len) = (&buffer[..key.end + 2], self.count - 2);
         if !self.row.has(BATCHABLE) || !buffer[self.end..].starts_with(front) {
@@ -215,7 +215,7 @@ impl Short {
         let bytes = (count > 1).then(|| Bytes::copy_from_slice(&buffer[..end]))?;
         let rest = |place: usize| words[place * len..][..len].iter().map(|word| bytes.slice(word.clone()));
         let program = transaction::repeated(self.row, Key::new(bytes.slice(key)).ok()?, (0..count).map(rest));
-        Some(Repeats { program, end })
+        Some(RepeatedEdits { program, end })
     }
 }
 
@@ -365,7 +365,7 @@ mod tests {
             let mut bytes = lines.iter().map(encoded).collect::<String>().into_bytes();
             changed.iter().for_each(|(at, byte)| *at.get_mut(&mut bytes) = *byte);
             cut.iter().for_each(|at| bytes.truncate(at.index(bytes.len())));
-            if let Some(Repeats { program, end }) = Short::find(&bytes).filter(Short::is_edit).and_then(|it| it.repeats(&bytes, most)) {
+            if let Some(RepeatedEdits { program, end }) = Short::find(&bytes).filter(Short::is_edit).and_then(|it| it.repeats(&bytes, most)) {
                 let (mut ordinary, mut bundle, mut count) = (BytesMut::from(&bytes[..end]), Bundle::default(), 0);
                 while !ordinary.is_empty() {
                     let Ok(Some(Parsed::Request(request))) = Parser::new().next(&mut ordinary) else { panic!() };
@@ -401,7 +401,7 @@ mod tests {
                 let Prepared::Plan(plan) = prepare(&frontend, &mut session, request, now) else {
                     panic!("{name}")
                 };
-                assert!(plan.terms.suit_run() && !plan.terms.is_slow, "{name}");
+                assert!(plan.terms.suit_batch() && !plan.terms.is_slow, "{name}");
                 assert_eq!(plan.commands(), [query]);
                 queries += 1;
             }

@@ -148,14 +148,12 @@ impl Step {
             let level = frontend.backend.level(command, &plan.terms.options);
             self.has_weak_read |=
                 is_read(command) && matches!(level, Some(Consistency::One | Consistency::Two));
-            let coordinator = frontend.backend.dispatcher().map(|it| &it.coordinator);
+            let coordination = frontend.coordination();
             if let Command::Perform(program, _) = command {
-                self.needs_all_owners |=
-                    coordinator.is_some_and(|it| it.beyond_quorum(program, &plan.terms.options).is_some());
+                self.needs_all_owners |= coordination.beyond_quorum(program, &plan.terms.options).is_some();
             } else if matches!(level, Some(Consistency::Three | Consistency::All)) {
                 self.needs_all_owners = true;
-                self.lacks_owner |=
-                    !coordinator.zip(command.key()).is_some_and(|(it, key)| it.reaches_all_owners(key));
+                self.lacks_owner |= !command.key().is_some_and(|key| coordination.reaches_all_owners(key));
             }
             self.needs_outcome |= plan.terms.with_outcome;
         }

@@ -89,16 +89,16 @@ async fn the_rest_of_a_large_input_holds_no_more_memory_than_is_counted() {
     let present = frontend.clients.enter(&session);
     let mut connection = Connection::new(&frontend, &present, session);
     let request = format!("EXISTS {}\r\n", "k".repeat(4_000));
-    connection.input.extend_from_slice((request.repeat(200) + "PI").as_bytes());
+    connection.input.bytes.extend_from_slice((request.repeat(200) + "PI").as_bytes());
     within(async {
-        while connection.input.len() > 2 {
+        while connection.input.bytes.len() > 2 {
             connection.turn();
             tokio::task::yield_now().await;
         }
     })
     .await;
-    assert_eq!(connection.input, "PI");
+    assert_eq!(connection.input.bytes, "PI");
     let counted = connection.holding().input;
-    connection.input.clear();
-    assert!(!connection.input.try_reclaim(counted + limits::RESP_CHUNK_BYTES));
+    connection.input.bytes.clear();
+    assert!(!connection.input.bytes.try_reclaim(counted + limits::RESP_CHUNK_BYTES));
 }

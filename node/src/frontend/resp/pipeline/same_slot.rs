@@ -1,35 +1,90 @@
-//! Pipelined edits of one slot, and changes of their keys' expiry. They run as one atomic operation, since each would wait for the round of
-//! the last.
-//! In a single-slot database, any commands do.
+//! Pipelined edits of one slot, and changes of their keys' expiry. They run as one atomic operation, since each would wait for the
+//! round of the last. In a single-slot database, any commands do.
 
+use super::{Done, Pipeline, budget::Share};
 use crate::{
     coordinator::CoordinatorError,
     frontend::{
-        Command, Reply,
+        Command, Dispatcher, Reply,
         resp::{
-            Backend,
-            plan::{Terms, answer::Answer},
+            Backend, RespFrontend,
+            plan::{Commands, Plan, Terms, answer::Answer},
         },
     },
     limits,
 };
+use futures::FutureExt as _;
 use shoal_commands::{expiry, transaction::Bundle};
 use shoal_membership::ring::slot;
 use shoal_proto::types::{Consistency, Keyspace, NamedKey, Output, Program};
-use std::time::Duration;
+use std::{mem, sync::Arc, time::Duration};
 
 /// Commands that have not begun yet. The first is an atomic operation.
 #[derive(Default)]
-pub(in crate::frontend::resp) struct Series(pub(in crate::frontend::resp) Vec<(Command, Terms)>);
+pub(super) struct SameSlotBatch(Vec<(Command, Terms)>);
 
-impl Series {
+impl<'a> Pipeline<'a> {
+    /// Whether `plan` joins the edits of one slot that have gathered.
+    pub(super) fn joins_same_slot(&self, plan: &Plan) -> bool {
+        let Commands::One(command) = &plan.commands else { return false };
+        // A run on different keys is quicker side by side, since an operation on several takes a second round trip.
+        let would_wait =
+            || self.running.is_empty() && self.atomic_batch.is_empty() && !self.overlap.is_continued_by(plan);
+        !self.same_slot.is_empty()
+            && (self.same_slot.takes(self.backend, command, &plan.terms)
+                || (would_wait() && self.same_slot.shares_slot(self.frontend, command, &plan.terms)))
+    }
+
+    /// Whether `plan` is a change of expiry that joins them. It then counts as a part of the edit before it.
+    pub(in crate::frontend::resp) fn joins_edit(&self, plan: &Plan) -> bool {
+        plan.program().is_none() && self.joins_same_slot(plan)
+    }
+
+    /// Starts the edits that have gathered. One that has stayed alone joins the atomic batch.
+    #[inline]
+    pub(super) fn end_same_slot(&mut self, dispatcher: &'a Dispatcher) {
+        if self.same_slot.0.len() > 1 {
+            self.end_atomic_batch(dispatcher);
+            self.perform_same_slot(dispatcher);
+        } else if let Some((alone, terms)) = self.same_slot.0.pop() {
+            self.execute(dispatcher, alone, terms);
+        }
+    }
+
+    fn perform_same_slot(&mut self, dispatcher: &'a Dispatcher) {
+        let batch = mem::take(&mut self.same_slot);
+        let Some(joined) = batch.joined() else {
+            if batch.is_ordered() {
+                let share = Share::of(&self.budget);
+                let done = batch.one_by_one(self.backend).map(|answers| Done::Answer(answers, share));
+                return self.running.push_back(done.boxed());
+            }
+            return batch.0.into_iter().for_each(|(alone, terms)| self.execute(dispatcher, alone, terms));
+        };
+        let (command, (_, terms)) = (Command::Perform(Arc::new(joined), None), &batch.0[0]);
+        let (share, waited) = (Share::of(&self.budget), self.wait_for(&command, terms));
+        let done = self.backend.execute(command, terms.options).then(async move |result| {
+            let answers = batch.answers(dispatcher, result, waited.began.elapsed()).await;
+            waited.end();
+            Done::Answer(answers, share)
+        });
+        self.running.push_back(done.boxed());
+    }
+}
+
+impl SameSlotBatch {
+    #[inline]
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    #[inline]
+    pub(super) fn push(&mut self, command: Command, terms: Terms) {
+        self.0.push((command, terms));
+    }
+
     /// Whether `command` may be the next one.
-    pub(in crate::frontend::resp) fn takes(
-        &self,
-        backend: &dyn Backend,
-        command: &Command,
-        terms: &Terms,
-    ) -> bool {
+    pub(super) fn takes(&self, backend: &dyn Backend, command: &Command, terms: &Terms) -> bool {
         let has_level = |(_, first): &(_, Terms)| first.options.consistency == terms.options.consistency;
         self.0.len() < limits::RESP_SERIES
             && (command.expiry_change().is_some() || self.0.first().is_none_or(has_level))
@@ -50,19 +105,14 @@ impl Series {
     }
 
     /// Whether `command` may follow although it has other keys. Slow commands may not, since all share the limits of one operation.
-    pub(in crate::frontend::resp) fn shares_slot(
-        &self,
-        backend: &dyn Backend,
-        command: &Command,
-        terms: &Terms,
-    ) -> bool {
+    fn shares_slot(&self, frontend: &RespFrontend, command: &Command, terms: &Terms) -> bool {
         let (Some((Command::Perform(first, _), first_terms)), Command::Perform(program, None)) =
             (self.0.first(), command)
         else {
             return false;
         };
         let slot_of = |named: &NamedKey| slot(named.key.as_bytes());
-        let level = |program| backend.dispatcher()?.coordinator.beyond_quorum(program, &terms.options);
+        let level = |program| frontend.coordination().beyond_quorum(program, &terms.options);
         self.0.len() < limits::RESP_SERIES
             && !(terms.is_slow || terms.with_outcome || first_terms.is_ordered)
             && first_terms.options.consistency == terms.options.consistency
@@ -73,7 +123,7 @@ impl Series {
     }
 
     /// All of them as one program, if there are several.
-    pub(in crate::frontend::resp) fn joined(&self) -> Option<Program> {
+    fn joined(&self) -> Option<Program> {
         let mut bundle = (self.0.len() > 1).then(Bundle::default)?;
         for (command, _) in &self.0 {
             if let Command::Perform(program, _) = command {
@@ -86,13 +136,14 @@ impl Series {
         bundle.finish(&[])
     }
 
-    /// The answer to each, from the result of [`Series::joined`], which `took` so long.
-    pub(in crate::frontend::resp) async fn answers(
+    /// The answer to each, from the result of [`Self::joined`], which `took` so long.
+    async fn answers(
         self,
-        backend: &dyn Backend,
+        dispatcher: &Dispatcher,
         result: Result<Reply, CoordinatorError>,
         took: Duration,
     ) -> Answer {
+        let backend: &dyn Backend = dispatcher;
         if self.is_ordered() && may_spare_some(&result) {
             return self.one_by_one(backend).await;
         }
@@ -109,7 +160,7 @@ impl Series {
                 failure => failure.clone(),
             };
             // The joined operation has counted for the first.
-            if let Some(dispatcher) = backend.dispatcher().filter(|_| place > 0) {
+            if place > 0 {
                 dispatcher.count_joined(&command, &terms.options, &own, took);
             }
             answers.push(terms.answer(own, backend.now()));
@@ -118,12 +169,12 @@ impl Series {
     }
 
     /// Whether it has several commands of a single-slot database, or several keys.
-    pub(in crate::frontend::resp) fn is_ordered(&self) -> bool {
+    fn is_ordered(&self) -> bool {
         matches!(&self.0[..], [(_, terms), _, ..] if terms.is_ordered || self.keys().any(|it| Some(it) != self.key()))
     }
 
     /// Runs each command after the last has its answer.
-    pub(in crate::frontend::resp) async fn one_by_one(self, backend: &dyn Backend) -> Answer {
+    async fn one_by_one(self, backend: &dyn Backend) -> Answer {
         let mut answers = Vec::with_capacity(self.0.len());
         for (command, terms) in self.0 {
             answers
@@ -159,13 +210,13 @@ pub(super) fn may_be_edit(backend: &dyn Backend, command: &Command, terms: &Term
         )
 }
 
-/// Whether the series has changed nothing, for a reason that need not stop a change of expiry.
+/// Whether the joined operation has changed nothing, for a reason that need not stop a change of expiry.
 fn may_spare_expiry(error: &CoordinatorError) -> bool {
     use CoordinatorError::{Full, Invalid, TooLarge, Unavailable};
     matches!(error, Full { maybe: false } | Unavailable { maybe: false, .. } | Invalid(_) | TooLarge(_))
 }
 
-/// Whether the series has changed nothing, for a reason that need not stop each of its commands.
+/// Whether the joined operation has changed nothing, for a reason that need not stop each of its commands.
 fn may_spare_some(result: &Result<Reply, CoordinatorError>) -> bool {
     use CoordinatorError::{Full, TooLarge};
     matches!(result, Ok(Reply::Performed(Output::Error(_))) | Err(Full { maybe: false } | TooLarge(_)))

@@ -1,6 +1,6 @@
 //! Pipelined atomic operations on different keys. They share one future, and are answered together.
 
-use super::{Done, budget::Share};
+use super::{Done, Pipeline, budget::Share};
 use crate::{
     coordinator::AtomicRequest,
     frontend::{
@@ -14,30 +14,42 @@ use crate::{
     },
     limits,
 };
+use futures::FutureExt as _;
 use shoal_proto::types::Program;
-use std::sync::Arc;
+use std::{mem, sync::Arc};
 use tokio::time::Instant;
 
 /// Operations that have not begun yet.
 #[derive(Default)]
-pub(in crate::frontend::resp) struct Edits {
+pub(super) struct AtomicBatch {
     requests: Vec<AtomicRequest>,
     terms: Vec<Terms>,
 }
 
-impl Edits {
+impl<'a> Pipeline<'a> {
+    /// Has the operations of the atomic batch wait for their leaders.
     #[inline]
-    pub(in crate::frontend::resp) fn is_empty(&self) -> bool {
+    pub(super) fn end_atomic_batch(&mut self, dispatcher: &'a Dispatcher) {
+        if !self.atomic_batch.is_empty() {
+            let (batch, share) = (mem::take(&mut self.atomic_batch), Share::of(&self.budget));
+            self.running.push_back(batch.finish(dispatcher, self.frontend, self.client, share).boxed());
+        }
+    }
+}
+
+impl AtomicBatch {
+    #[inline]
+    pub(super) fn is_empty(&self) -> bool {
         self.requests.is_empty()
     }
 
-    pub(in crate::frontend::resp) fn push(&mut self, program: Arc<Program>, terms: Terms) {
+    pub(super) fn push(&mut self, program: Arc<Program>, terms: Terms) {
         self.requests.push(AtomicRequest { program, number: None, options: terms.options });
         self.terms.push(terms);
     }
 
     /// Performs them. Their answers take a `share` of the connection's budget.
-    pub(in crate::frontend::resp) async fn finish(
+    async fn finish(
         self,
         dispatcher: &Dispatcher,
         frontend: &RespFrontend,
@@ -67,7 +79,7 @@ impl Edits {
                 self.terms[place]
             {
                 answers[place] =
-                    std::mem::replace(&mut answers[place], Answer::Nothing).with_outcomes(vec![outcome]);
+                    mem::replace(&mut answers[place], Answer::Nothing).with_outcomes(vec![outcome]);
             }
         }
         share.hold(answers.iter().map(Answer::value_bytes).sum());

@@ -1,12 +1,12 @@
-//! Serves requests where they lie in the input, without a plan: reads of one key, writes that wait for no
-//! other node, and the edits of a sole owner.
+//! The fast path: serves requests where they lie in the input, without a plan. These are reads of one key, plain writes,
+//! and the edits of a sole owner.
 //!
 //! The table of commands says which these are. Each gets the answer that its plan would give.
 
-use super::Connection;
+use super::{Connection, input::Input, order::Order, replies::Outbox};
 use crate::{
     auth::{Identity, Scope},
-    coordinator::{Elements, Job, Located, OwnReads},
+    coordinator::{Elements, Job, OwnReads},
     frontend::{
         Dispatcher, Reply,
         order::Written,
@@ -14,7 +14,7 @@ use crate::{
             command::Prepared,
             plan::{Plan, answer::Answer},
             wire::{
-                quick::{self, Lookup, Repeats, Short, Write},
+                quick::{self, Lookup, RepeatedEdits, Short, Write},
                 writer::Writer,
             },
         },
@@ -28,43 +28,20 @@ use shoal_commands::{
 };
 use shoal_membership::hooks::sometimes;
 use shoal_proto::types::{Consistency, Entry, Key, Keyspace, UnixMillis};
-use std::{collections::VecDeque, iter, sync::Arc};
+use std::sync::Arc;
 
-/// The keys of the last read from the socket.
-#[derive(Default)]
-pub(super) struct Prefetched {
-    keyspace: Keyspace,
-    /// Each has the bytes from its start to the end of the input, which only a read changes.
-    keys: VecDeque<(usize, Located)>,
-}
-
-impl Prefetched {
-    /// Whether several requests have come together.
-    pub(super) fn is_pipeline(&self) -> bool {
-        self.keys.capacity() > 0
-    }
-
-    /// The key of `keyspace` that starts so many bytes before the end. Forgets those before it.
-    #[inline]
-    fn take(&mut self, keyspace: Keyspace, from_end: usize) -> Option<Located> {
-        let mut passed = iter::from_fn(|| self.keys.pop_front_if(|(at, _)| *at >= from_end));
-        let (_, located) = passed.find(|(at, _)| *at == from_end)?;
-        (keyspace == self.keyspace).then_some(located)
-    }
-}
-
-/// This node, for the requests of one turn.
-pub(super) struct Here<'a> {
+/// What the requests of one turn share on the fast path.
+pub(super) struct FastPath<'a> {
     dispatcher: &'a Dispatcher,
     reads: OwnReads<'a>,
     now: UnixMillis,
-    /// No run of repeated edits has failed.
+    /// No repeated edits have failed as one operation.
     may_join: bool,
     /// Room for a key with the prefix of its keyspace.
     prefixed: Vec<u8>,
 }
 
-impl<'a> Here<'a> {
+impl<'a> FastPath<'a> {
     pub(super) fn new(dispatcher: &'a Dispatcher, now: UnixMillis) -> Self {
         Self {
             dispatcher,
@@ -89,11 +66,11 @@ fn stored<'k>(keyspace: Keyspace, name: &'k [u8], prefixed: &'k mut Vec<u8>) -> 
 }
 
 impl<'a> Connection<'a> {
-    /// Has the memory fetched that the requests will need which have just been read.
+    /// Prefetches the keys of the requests that have just been read.
     pub(super) fn prefetch(&mut self) {
-        let Self { frontend, input, prefetched, session, .. } = self;
+        let Self { frontend, session, input: Input { bytes: input, parser, prefetched, .. }, .. } = self;
         prefetched.keys.clear();
-        if self.waiting.is_some() || self.parser.is_within() {
+        if self.waiting.is_some() || parser.is_within() {
             return;
         }
         let keys = quick::keys(input).take(limits::RESP_BATCH);
@@ -101,7 +78,7 @@ impl<'a> Connection<'a> {
         if keys.clone().nth(1).is_none() {
             return;
         }
-        let Some(reads) = frontend.backend.dispatcher().map(|it| it.coordinator.own_reads()) else {
+        let Some(reads) = self.dispatcher.map(|it| it.coordinator.own_reads()) else {
             return frontend.backend.prefetch(&mut keys.map(|key| &input[key]));
         };
         let mut prefixed = Vec::new();
@@ -118,28 +95,28 @@ impl<'a> Connection<'a> {
 
     /// Begins at `most` so many requests at the front of the input, and says how many. Returns the next one too, if it is short.
     #[inline]
-    pub(super) fn serve_in_place(&mut self, most: usize, here: &mut Here<'a>) -> (usize, Option<Short>) {
+    pub(super) fn serve_fast(&mut self, most: usize, fast: &mut FastPath<'a>) -> (usize, Option<Short>) {
         let is_watched = self.frontend.monitors.watch()
             || self.frontend.pause.may_hold()
             || self.transaction.is_watching();
-        if self.parser.is_within() || is_watched || !self.session.reads_plainly() {
+        if self.input.parser.is_within() || is_watched || !self.session.reads_plainly() {
             return (0, None);
         }
         let mut begun = 0;
-        while begun < most && !self.input.is_empty() && self.waiting.is_none() && !self.is_full() {
-            let short = Short::find(&self.input);
+        while begun < most && !self.input.bytes.is_empty() && self.waiting.is_none() && !self.is_full() {
+            let short = Short::find(&self.input.bytes);
             let served = match &short {
                 Some(short) if let Some(lookup) = short.lookup() => {
-                    self.look_up(short, lookup, here).map(|()| (short.row.head, 1))
+                    self.look_up(short, lookup, fast).map(|()| (short.row.head, 1))
                 }
-                Some(short) if let Some(write) = short.write(&self.input, here.now) => {
-                    self.store(short, write, here).map(|()| (short.row.head, 1))
+                Some(short) if let Some(write) = short.write(&self.input.bytes, fast.now) => {
+                    self.store(short, write, fast).map(|()| (short.row.head, 1))
                 }
                 Some(short) if short.is_edit() => {
-                    self.edit(short, most - begun, here).map(|count| (short.row.head, count))
+                    self.edit(short, most - begun, fast).map(|count| (short.row.head, count))
                 }
                 Some(short) if !short.is_mget() => None,
-                _ => self.mget(here).map(|()| ("MGET", 1)),
+                _ => self.mget(fast).map(|()| ("MGET", 1)),
             };
             let Some((name, count)) = served else { return (begun, short) };
             self.session.command = name;
@@ -151,13 +128,14 @@ impl<'a> Connection<'a> {
         (begun, None)
     }
 
-    /// Encodes the reply if this node's copy is enough. Otherwise it adds the read to the run.
+    /// Encodes the reply if this node's copy is enough. Otherwise it adds the read to the quorum batch.
     #[inline]
-    fn look_up(&mut self, short: &Short, lookup: Lookup, here: &mut Here<'a>) -> Option<()> {
+    fn look_up(&mut self, short: &Short, lookup: Lookup, fast: &mut FastPath<'a>) -> Option<()> {
         // Large replies that pile up, or wait behind others, are bounded one by one.
-        let takes_pages = !self.is_ahead && self.pipeline.is_empty();
-        let Self { frontend, session, input, output, pipeline, prefetched, .. } = self;
-        let (Here { dispatcher, reads, now, prefixed, .. }, name) = (&mut *here, short.word(1));
+        let takes_pages = !self.outbox.is_ahead && self.pipeline.is_empty();
+        let Self { frontend, session, pipeline, outbox: Outbox { output, .. }, .. } = self;
+        let Input { bytes: input, prefetched, .. } = &mut self.input;
+        let (FastPath { dispatcher, reads, now, prefixed, .. }, name) = (&mut *fast, short.word(1));
         let identity =
             session.identity.as_ref().filter(|it| it.may_run_on(short.row, &input[name.clone()]))?;
         let located = prefetched.take(session.keyspace, input.len() - name.start);
@@ -203,7 +181,7 @@ impl<'a> Connection<'a> {
         let terms = (short.row.head, session.protocol, level);
         match lookup {
             _ if let Some(found) = queried.zip(queried_at) => {
-                self.query(short, found, here);
+                self.query(short, found, fast);
                 return Some(());
             }
             _ if is_shown => {}
@@ -221,9 +199,9 @@ impl<'a> Connection<'a> {
     }
 
     /// Answers a query whose key holds `entry`. It leaves the plan of a slow one waiting.
-    fn query(&mut self, short: &Short, (entry, level): (Entry, Consistency), here: &mut Here<'a>) {
-        let (dispatcher, now) = (here.dispatcher, here.now);
-        let (row, request) = (short.row, short.take(&mut self.input));
+    fn query(&mut self, short: &Short, (entry, level): (Entry, Consistency), fast: &mut FastPath<'a>) {
+        let (dispatcher, now) = (fast.dispatcher, fast.now);
+        let (row, request) = (short.row, short.take(&mut self.input.bytes));
         let name = Key::new(request.shared(1)).expect("a short request is no longer than a key may be");
         let rest = (2..request.len()).map(|at| request.shared(at));
         let output = self
@@ -234,43 +212,52 @@ impl<'a> Connection<'a> {
             self.waiting = Some(self.prepare(request, now));
             return;
         };
-        let key = stored(self.session.keyspace, request.argument(1), &mut here.prefixed);
+        let key = stored(self.session.keyspace, request.argument(1), &mut fast.prefixed);
         dispatcher.count_shown(key, level, self.pipeline.tally());
         self.frontend.log_reply_bytes(self.session.id, row.head, request.argument(1), answer.len());
         self.write(answer);
     }
 
-    /// Writes at once if this node's acknowledgement is enough. Otherwise it leaves its plan waiting.
+    /// Writes at once if this node's acknowledgement is enough, or else begins a quorum batch. Behind other commands it leaves
+    /// its plan waiting.
     #[inline]
-    fn store(&mut self, short: &Short, write: Write, here: &Here<'a>) -> Option<()> {
-        let Self { frontend, session, input, pipeline, written, .. } = self;
+    fn store(&mut self, short: &Short, write: Write, fast: &FastPath<'a>) -> Option<()> {
+        let Self { frontend, session, pipeline, order: Order { written, .. }, .. } = self;
+        let input = &mut self.input.bytes;
         let is_permitted =
             |it: &&Identity| it.scope() >= Scope::Write && it.may_run_on(short.row, &input[short.word(1)]);
         let identity = session.identity.as_ref().filter(is_permitted)?;
         let command = short.take_write(write, input, session.keyspace);
-        let options = here.dispatcher.options_of(Some(identity), [&command], session.options());
+        let options = fast.dispatcher.options_of(Some(identity), [&command], session.options());
         if !identity.is_unchecked()
             && let Err(denial) = frontend.gate.charge(&[&command])
         {
             self.waiting = Some(Prepared::Refused(denial.into()));
             return Some(());
         }
-        let time = (here.now, pipeline.turn.known_time);
-        if pipeline.is_empty()
-            && !written.holds_back(&command)
-            && let Some(result) = here.dispatcher.try_begun(&command, &options, time, pipeline.tally())
-        {
-            here.dispatcher.begin(&command, &options, pipeline.tally());
-            written.note(&command);
-            let mut writer = Writer::new(&mut self.output, session.protocol);
-            match result {
-                Ok(Reply::Stored(_)) => writer.ok(),
-                result => result.map_or_else(Answer::Error, Answer::of).write(&mut writer),
-            }
-        } else {
+        let protocol = session.protocol;
+        let plan = |command| {
             let mut plan = Plan::standard(command).named(short.row.head, options);
-            plan.terms.protocol = session.protocol;
-            self.waiting = Some(Prepared::Plan(plan));
+            plan.terms.protocol = protocol;
+            plan
+        };
+        if !pipeline.is_empty() || written.holds_back(&command) {
+            self.waiting = Some(Prepared::Plan(plan(command)));
+            return Some(());
+        }
+        let time = (fast.now, pipeline.arrival.known_time);
+        let stored = fast.dispatcher.try_begun(&command, &options, time, pipeline.tally());
+        fast.dispatcher.begin(&command, &options, pipeline.tally());
+        written.note(&command);
+        let mut writer = Writer::new(&mut self.outbox.output, protocol);
+        match stored {
+            Some(Ok(Reply::Stored(_))) => writer.ok(),
+            Some(result) => result.map_or_else(Answer::Error, Answer::of).write(&mut writer),
+            None => {
+                if let Some(answer) = pipeline.start_declined(fast.dispatcher, plan(command), fast.now) {
+                    self.write(answer);
+                }
+            }
         }
         Some(())
     }
@@ -279,27 +266,29 @@ impl<'a> Connection<'a> {
     ///
     /// Repeats of the command on that key run as one operation, which copies the top of a large collection once. Where that fails,
     /// the rest of the turn's requests run alone.
-    fn edit(&mut self, found: &Short, most: usize, here: &mut Here<'_>) -> Option<usize> {
-        let Here { dispatcher, now, may_join, .. } = here;
+    fn edit(&mut self, found: &Short, most: usize, fast: &mut FastPath<'_>) -> Option<usize> {
+        let FastPath { dispatcher, now, may_join, .. } = fast;
         let (frontend, now) = (self.frontend, *now);
         self.session.identity.as_ref().filter(|it| it.is_unchecked() && it.scope() >= Scope::Write)?;
-        let is_next = self.written == Written::Nothing && self.pipeline.is_empty();
+        let is_next = self.order.written == Written::Nothing && self.pipeline.is_empty();
         if !is_next || self.session.keyspace != Keyspace::FIRST || !dispatcher.coordinator.has_sole_owners() {
             return None;
         }
-        dispatcher.coordinator.prefetch_edits(self.prefetched.keys.drain(..).map(|(_, located)| located));
+        dispatcher
+            .coordinator
+            .prefetch_edits(self.input.prefetched.keys.drain(..).map(|(_, located)| located));
         let may_overtake = found.row.has(POPS) && frontend.counters.blocked() > 0;
         if *may_join
             && !may_overtake
-            && !self.is_ahead
-            && let Some(repeats) = found.repeats(&self.input, most)
+            && !self.outbox.is_ahead
+            && let Some(repeats) = found.repeats(&self.input.bytes, most)
         {
             match self.edit_each(dispatcher, found.row.head, repeats, now) {
                 Some(count) => return Some(count),
                 None => *may_join = false,
             }
         }
-        let (row, request) = (found.row, found.take(&mut self.input));
+        let (row, request) = (found.row, found.take(&mut self.input.bytes));
         let key = Key::new(request.shared(1)).expect("a short request is no longer than a key may be");
         let (call, tally) = (self.call.get_or_insert_default(), self.pipeline.tally());
         let rest = (2..request.len()).map(|at| request.shared(at));
@@ -321,7 +310,7 @@ impl<'a> Connection<'a> {
         &mut self,
         dispatcher: &Dispatcher,
         name: &'static str,
-        Repeats { program, end }: Repeats,
+        RepeatedEdits { program, end }: RepeatedEdits,
         now: UnixMillis,
     ) -> Option<usize> {
         let call = Call::new(Arc::new(program));
@@ -330,28 +319,28 @@ impl<'a> Connection<'a> {
         for answer in &answers {
             self.frontend.log_reply(self.session.id, name, Some(&call.keys[0].key), answer);
         }
-        self.input.advance(end);
+        self.input.bytes.advance(end);
         self.write(Answer::Each(answers));
         Some(count)
     }
 
     /// Begins an `MGET` on keys of the first keyspace that no quota covers, for a user without levels.
-    fn mget(&mut self, here: &Here<'a>) -> Option<()> {
-        let Self { frontend, session, input, output, pipeline, .. } = self;
+    fn mget(&mut self, fast: &FastPath<'a>) -> Option<()> {
+        let Self { frontend, session, pipeline, .. } = self;
+        let (input, output) = (&mut self.input.bytes, &mut self.outbox.output);
         // Replies that pile up for a client are bounded one by one.
-        let identity = session
-            .identity
-            .as_ref()
-            .filter(|it| !self.is_ahead && session.keyspace == Keyspace::FIRST && it.levels().is_none())?;
+        let identity = session.identity.as_ref().filter(|it| {
+            !self.outbox.is_ahead && session.keyspace == Keyspace::FIRST && it.levels().is_none()
+        })?;
         let (keys, end) = quick::mget(input).filter(|(keys, _)| pipeline.admits_mget(keys))?;
         let row = table::row("MGET");
         let locate = |key| {
             let is_free = identity.may_run_on(row, key) && !frontend.gate.has_quota(identity, key);
-            Some((key, here.reads.locate(key).filter(|_| is_free)?))
+            Some((key, fast.reads.locate(key).filter(|_| is_free)?))
         };
         let keys: Vec<_> = keys.into_iter().map(locate).collect::<Option<_>>()?;
-        here.reads.prefetch(keys.iter().map(|(_, located)| *located));
-        pipeline.mget((here.dispatcher, session), &keys, output)?;
+        fast.reads.prefetch(keys.iter().map(|(_, located)| *located));
+        pipeline.mget((fast.dispatcher, session), &keys, output)?;
         input.advance(end);
         Some(())
     }

@@ -1,0 +1,300 @@
+//! Decides what runs next: the fast path, a plan, or a command that the connection answers itself.
+
+use super::{Connection, fast_path::FastPath};
+use crate::{
+    frontend::{
+        Command,
+        resp::{
+            blocking::waiters::Unblocked,
+            command::{self, AsyncHandler, Caller, CommandError, Context, Prepared},
+            pipeline::Arrival,
+            plan::{Plan, answer::Answer},
+            released,
+            session::Replies,
+            stats::command_stats::Meter,
+            transaction::Phase,
+            wire::{request::Request, writer::Writer},
+        },
+        tracking::Mode,
+    },
+    limits,
+    metrics::{Ending, Refused},
+};
+use futures::{FutureExt as _, TryFutureExt as _};
+use shoal_proto::types::{Output, UnixMicros, UnixMillis};
+
+/// What a turn came to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Turn {
+    /// Bytes, an answer or the client's reading must be waited for.
+    Wait,
+    /// Enough for now, but there is more to run.
+    More,
+    /// The client was wrong about its password and is made to wait for the answer.
+    Rest,
+    /// Nothing is left and nothing more will come.
+    Over,
+}
+
+impl Connection<'_> {
+    /// Runs what has been read until something must be waited for. Also returns how many requests it has taken off the input.
+    pub(super) fn turn(&mut self) -> (Turn, usize) {
+        self.session.identity = self.frontend.gate.renewed(self.session.identity.take());
+        if self.frontend.stats.is_on() {
+            self.meter.get_or_insert_with(|| Box::new(Meter::new(self.frontend))).begin(self.pipeline.len());
+        }
+        if self.has_nothing_to_run() {
+            self.tell_news();
+            self.settle(None);
+            return (Turn::Wait, 0);
+        }
+        let known_time = self.dispatcher.and_then(|it| it.coordinator.known_micros());
+        let now = known_time.map_or_else(|| self.frontend.backend.now(), UnixMicros::millis);
+        let mut fast_path = self.dispatcher.filter(|_| known_time.is_some()).map(|it| FastPath::new(it, now));
+        self.pipeline.arrival = Arrival { known_time, is_pipelined: self.input.prefetched.is_pipeline() };
+        self.follow_swaps();
+        let wrong_passwords = self.wrong_passwords;
+        let mut received = usize::from(self.redirect(now));
+        self.paused = false;
+        if !self.input.bytes.is_empty() {
+            self.input.note_capacity();
+            self.outbox.output.prepare();
+        }
+        if let Some(answer) = self.outbox.take_kept() {
+            self.write(answer);
+        }
+        let turn = loop {
+            if self.wrong_passwords > wrong_passwords {
+                break Turn::Rest;
+            }
+            let (begun, short) = match &mut fast_path {
+                Some(fast_path) if self.waiting.is_none() => {
+                    self.serve_fast(limits::RESP_BATCH - received, fast_path)
+                }
+                _ => (0, None),
+            };
+            received += begun;
+            self.pipeline.write_answered(&mut self.outbox.output);
+            if received == limits::RESP_BATCH {
+                break Turn::More;
+            }
+            // What follows `SWAPDB` must find its keyspace in a later turn.
+            if self.is_full() || self.pipeline.is_about_all() {
+                // A blocked client that has left takes no element, and its further commands do not run.
+                self.session.closing |= self.stopping.is_some_and(|ending| {
+                    let why = if ending == Ending::Shutdown { Unblocked::Closed } else { Unblocked::Left };
+                    self.frontend.waiters.unblock(self.session.id, why)
+                });
+                break Turn::Wait;
+            }
+            if self.has_nothing_to_run() {
+                break Turn::Wait;
+            }
+            let prepared = match self.waiting.take() {
+                Some(Prepared::Fetched(request)) => self.prepare_fetched(request, now),
+                Some(prepared) => prepared,
+                None => match self.next_request(short, now) {
+                    Some(prepared) => {
+                        received += 1;
+                        prepared
+                    }
+                    None if self.stopping.is_some() && self.pipeline.is_empty() => break Turn::Over,
+                    None => break Turn::Wait,
+                },
+            };
+            self.paused = self.is_held(&prepared);
+            match prepared {
+                prepared
+                    if self.paused
+                        || self.order.must_wait(
+                            self.frontend,
+                            &self.session,
+                            &mut self.pipeline,
+                            &prepared,
+                        ) =>
+                {
+                    self.waiting = Some(prepared);
+                    break Turn::Wait;
+                }
+                Prepared::Plan(plan) if self.admits(&plan) => {
+                    let is_slow = plan.terms.is_slow;
+                    if let Some(answer) = self.start(plan, now) {
+                        self.write(answer);
+                        if is_slow && self.has_computed_enough() {
+                            break Turn::More;
+                        }
+                    }
+                }
+                prepared if self.pipeline.is_empty() => self.answer(prepared),
+                prepared => {
+                    self.waiting = Some(prepared);
+                    break Turn::Wait;
+                }
+            }
+        };
+        if let Some(dispatcher) = self.dispatcher {
+            self.pipeline.end_batches(dispatcher);
+        }
+        self.pipeline.conclude();
+        if let Some(meter) = &mut self.meter {
+            meter.end(self.pipeline.len(), self.waiting.is_some());
+        }
+        self.tell_news();
+        self.frontend.counters.commands.add(received as u64);
+        self.settle((received > 0).then_some((self.session.command, now)));
+        (turn, received)
+    }
+
+    /// Whether `plan` may start beside the commands under way.
+    fn admits(&self, plan: &Plan) -> bool {
+        match self.session.transaction {
+            Phase::Running => self.pipeline.admits_in_order(plan),
+            _ if plan.terms.is_ordered => self.pipeline.admits_in_order(plan),
+            _ => self.pipeline.admits(plan),
+        }
+    }
+
+    /// Starts a plan that was admitted. Returns its answer if that is known at once.
+    #[inline]
+    fn start(&mut self, plan: Plan, now: UnixMillis) -> Option<Answer> {
+        if !self.pipeline.joins_edit(&plan) {
+            plan.commands().iter().for_each(|command| self.order.written.note(command));
+        }
+        if plan.tracked {
+            self.track(&plan);
+        } else if self.session.tracking.as_ref().is_some_and(|it| matches!(it.mode, Mode::Prefixes(_))) {
+            self.bypass_copies(&plan);
+        }
+        match self.dispatcher {
+            Some(dispatcher) => self.pipeline.start(dispatcher, plan, now),
+            None => released::start(&*self.frontend.backend, &mut self.pipeline, plan, now),
+        }
+    }
+
+    /// Answers what needs no coordinator.
+    fn answer(&mut self, prepared: Prepared) {
+        let (mut mute, place) = (self.session.is_mute(), self.outbox.output.place());
+        let writer = Writer::new(&mut self.outbox.output, self.session.protocol);
+        let (session, transaction) = (&mut self.session, &mut self.transaction);
+        let mut context = Context { frontend: self.frontend, session, transaction, writer };
+        let result = match prepared {
+            Prepared::Local(handler, request) => {
+                let result = handler(&mut context, &request);
+                self.present.agree(context.session);
+                // A confirmation is a message, and `CLIENT REPLY` silences only replies.
+                mute = mute && !(result.is_ok() && command::is_subscription(&request));
+                result
+            }
+            Prepared::Refused(error) => Err(error),
+            Prepared::Blocking(blocking) => {
+                // As in Redis, the wait for an element does not count.
+                if let Some(meter) = &mut self.meter {
+                    meter.end(0, false);
+                }
+                // A change of users looks at the permissions under which the client has begun to wait.
+                self.present.agree(context.session);
+                return self.pipeline.block(*blocking);
+            }
+            Prepared::ChangeUsers(change) => {
+                return self.pipeline.run_alone(self.frontend.change_users(*change), mute);
+            }
+            Prepared::Async(handler, request) => return self.begin_async(handler, request),
+            Prepared::Lacking(request) => return self.fetch_script(request),
+            Prepared::Plan(_) | Prepared::Fetched(_) => Ok(()),
+        };
+        let mut ending = Ending::Left;
+        if let Err(error) = result {
+            context.writer.error(&error.text());
+            self.wrong_passwords += u32::from(error == CommandError::WrongPassword);
+            let too_often = self.wrong_passwords >= limits::WRONG_PASSWORDS;
+            if error.ends_connection() || too_often {
+                let unproven = too_often || error == CommandError::Late;
+                ending = if unproven { Ending::Unproven } else { Ending::Protocol };
+                context.session.closing = true;
+            }
+        }
+        // `CLIENT REPLY ON` ends the silence, and is itself answered.
+        if mute && self.session.replies != Replies::On {
+            self.outbox.output.forget(place);
+        }
+        if self.session.closing {
+            self.stopping.get_or_insert(ending);
+        }
+    }
+
+    fn begin_async(&mut self, handler: AsyncHandler, request: Request) {
+        let is_in_transaction = self.session.transaction != Phase::None;
+        let answer =
+            handler(self.frontend, request, Caller { keyspace: self.session.keyspace, is_in_transaction });
+        let answer = answer.unwrap_or_else(|error| Answer::Output(Output::Error(error.text())));
+        self.pipeline.run_alone(answer, self.session.is_mute());
+    }
+
+    fn fetch_script(&mut self, request: Request) {
+        self.pipeline.wait_until(self.frontend.fetch_scripts(vec![request.shared(1)]).boxed());
+        self.waiting = Some(Prepared::Fetched(request));
+    }
+
+    /// Tells a client that it has not authenticated in time.
+    pub(super) fn refuse_late(&mut self) {
+        self.frontend.gate.count(Refused::Late);
+        self.answer(Prepared::Refused(CommandError::Late));
+    }
+
+    /// Runs what was received although nobody takes the answers, as Redis would have. It stops at a blocking command.
+    pub(super) async fn finish(&mut self) {
+        self.stopping.get_or_insert(Ending::Left);
+        loop {
+            self.outbox.clear();
+            if matches!(self.turn().0, Turn::Over | Turn::Rest) || self.session.closing {
+                return;
+            }
+            if !self.pipeline.is_empty() {
+                let answer = self.pipeline.next().await;
+                self.put(answer);
+            } else if self.paused {
+                self.frontend.pause.over().await;
+            } else {
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+
+    /// Lets the attempt of a blocking command end, so that it returns what it has taken.
+    pub(super) async fn finish_pop(&mut self) {
+        self.session.closing |= self.frontend.waiters.unblock(self.session.id, Unblocked::Left);
+        if self.session.closing && self.pipeline.is_about_all() {
+            self.pipeline.next().await;
+        }
+    }
+
+    /// Counts a slow program that has run in place. Returns whether others must have their turn.
+    fn has_computed_enough(&mut self) -> bool {
+        self.work += limits::RESP_TURN_BYTES / limits::RESP_TURN_SCRIPTS;
+        self.work >= limits::RESP_TURN_BYTES && !self.input.bytes.is_empty()
+    }
+
+    /// Whether a turn would only wait.
+    pub(super) fn has_nothing_to_run(&self) -> bool {
+        self.input.bytes.is_empty()
+            && self.waiting.is_none()
+            && !self.outbox.has_kept()
+            && self.stopping.is_none()
+            && self.session.transaction == Phase::None
+    }
+
+    /// Whether a request must wait for the end of a pause. `CLIENT` need not, which ends it, and neither does who has still to
+    /// authenticate. A node that stops answers what it has received.
+    fn is_held(&self, prepared: &Prepared) -> bool {
+        let is_write = || match prepared {
+            Prepared::Plan(plan) => !plan.commands().iter().all(Command::is_read),
+            Prepared::Blocking(_) => true,
+            _ => false,
+        };
+        self.frontend.pause.may_hold()
+            && self.session.command != "CLIENT"
+            && self.session.identity.is_some()
+            && self.stopping != Some(Ending::Shutdown)
+            && self.frontend.pause.holds(is_write())
+    }
+}

@@ -1,0 +1,215 @@
+//! Moves bytes between a socket and the buffers of its connection, and lets a client go that takes too long.
+
+use super::{
+    Connection,
+    commands::Turn,
+    timeout::{Awaited, ClientTimeout},
+};
+use crate::{
+    frontend::{
+        rare::rare,
+        receive::receive,
+        resp::{pipeline::hold::Hold, push::news::News, wire::output::Output},
+    },
+    limits,
+    metrics::Ending,
+};
+use futures::FutureExt as _;
+use std::{future::pending, io, pin::pin};
+use tokio::{
+    io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadHalf, WriteHalf},
+    time::{Instant, timeout},
+};
+
+/// The stream of one client, and what decides when it is written to or given up.
+pub(super) struct Socket<S> {
+    reader: ReadHalf<S>,
+    writer: WriteHalf<S>,
+    hold: Hold,
+    timeout: ClientTimeout,
+    /// The stream has taken all, and TLS still holds some of it.
+    unflushed: bool,
+}
+
+impl<S: AsyncRead + AsyncWrite> Socket<S> {
+    pub(super) fn new(stream: S) -> Self {
+        let (reader, writer) = tokio::io::split(stream);
+        Self { reader, writer, hold: Hold::Off, timeout: ClientTimeout::new(), unflushed: false }
+    }
+
+    /// Sends one last reply, and closes.
+    pub(super) async fn refuse(&mut self, reply: &[u8]) -> io::Result<()> {
+        self.writer.write_all(reply).await?;
+        self.writer.flush().await?;
+        self.writer.shutdown().await
+    }
+
+    /// Moves bytes and gives `connection` its turns until it is over. Says why it is.
+    pub(super) async fn serve(
+        &mut self,
+        connection: &mut Connection<'_>,
+        shutdown: impl Future<Output = ()>,
+    ) -> io::Result<Ending> {
+        let (frontend, present) = (connection.frontend, connection.present);
+        let (shutdown, let_go) = (pin!(shutdown), pin!(present.ended()));
+        let (mut shutdown, mut let_go) = (rare(shutdown), rare(let_go));
+        let mut prove_by = None;
+        loop {
+            if connection.work >= limits::RESP_TURN_BYTES {
+                connection.work = 0;
+                tokio::task::yield_now().await;
+            }
+            let (mut turn, received) = connection.turn();
+            if turn == Turn::Rest {
+                tokio::time::sleep(frontend.wrong_password_pause).await;
+                turn = Turn::More;
+            }
+            if connection.outbox.output.unsent() > frontend.live.output_limit() {
+                return Ok(Ending::OutputLimit);
+            }
+            if turn == Turn::Over && connection.outbox.output.is_empty() {
+                timeout(frontend.stall, self.writer.shutdown()).await??;
+                return Ok(connection.stopping.unwrap_or_default());
+            }
+            // The socket nearly always has room. That spares a pass through `select!`, and a turn.
+            if turn == Turn::Wait
+                && connection.has_nothing_to_run()
+                && connection.pipeline.is_empty()
+                && connection.session.news.is_none()
+                && let Some(replies) = connection.outbox.output.whole()
+                && let Some(count) = self.writer.write(replies).now_or_never()
+            {
+                self.wrote(count?, connection)?;
+                connection.settle(None);
+            }
+            let awaited = connection.awaited(self.unflushed);
+            if received > 0 && awaited == Awaited::Request {
+                self.timeout.renew();
+            }
+            self.timeout.awaits(awaited);
+            let full = connection.is_full();
+            let held_until = if connection.may_hold_replies() { self.hold.deadline() } else { None };
+            let Connection { session, input, outbox, pipeline, paused, stopping, .. } = &mut *connection;
+            let (output, missing) = (&outbox.output, input.parser.missing_bytes(&input.bytes));
+            let (stopping, unflushed, idle) = (stopping.is_some(), self.unflushed, pipeline.is_empty());
+            let (room, stall) = if session.identity.is_some() {
+                prove_by = None;
+                (limits::RESP_REQUEST_BYTES + limits::RESP_READ_BYTES, frontend.stall)
+            } else {
+                prove_by = prove_by.or_else(|| Instant::now().checked_add(frontend.unproven_patience));
+                (limits::UNPROVEN_INPUT_BYTES, frontend.unproven_patience)
+            };
+            // What cannot be run yet need not be read as a whole.
+            let room = if full { limits::RESP_AHEAD_BYTES.min(room) } else { room };
+            let reading = !stopping && input.bytes.len() < room;
+            let waiting = match awaited {
+                Awaited::Nothing => false,
+                // Who has still to authenticate is told when that took too long.
+                Awaited::Request => prove_by.is_none(),
+                Awaited::Reader => held_until.is_none(),
+            };
+            tokio::select! {
+                biased;
+                ending = &mut let_go => return Ok(ending),
+                answer = pipeline.next(), if !full && !pipeline.is_empty() => connection.put(answer),
+                count = push(&mut self.writer, output), if unflushed || (!output.is_empty() && held_until.is_none()) => {
+                    self.wrote(count?, connection)?;
+                }
+                () = until(held_until), if held_until.is_some() => self.hold = Hold::Off,
+                () = frontend.pause.over(), if *paused => {}
+                () = std::future::ready(()), if turn == Turn::More => tokio::task::yield_now().await,
+                () = &mut shutdown, if !stopping => connection.stopping = Some(Ending::Shutdown),
+                count = receive(&mut self.reader, &mut input.bytes, missing), if reading => match count? {
+                    0 => connection.stopping = Some(Ending::Left),
+                    count => {
+                        self.timeout.moved(count);
+                        self.hold = Hold::after_read(idle && connection.outbox.output.is_empty());
+                        connection.received(count);
+                    }
+                },
+                () = until(prove_by), if prove_by.is_some() && !stopping && idle => connection.refuse_late(),
+                // Made when first polled: a timer costs nothing while the client is quick.
+                () = self.timeout.over(stall), if waiting => {
+                    return Ok(if awaited == Awaited::Reader { Ending::SlowReader } else { Ending::SlowRequest });
+                }
+                notice = present.notice(), if session.notifications.is_some() => connection.notice = Some(notice),
+                // Last, so that a flood of messages keeps no request from being read.
+                () = arrived(session.news.as_deref()), if session.news.is_some() => {}
+            }
+        }
+    }
+
+    /// Notes what the stream took, and flushes it if that was all.
+    fn wrote(&mut self, count: usize, connection: &mut Connection<'_>) -> io::Result<()> {
+        if connection.outbox.output.is_empty() {
+            self.unflushed = false;
+            return Ok(());
+        }
+        if count == 0 {
+            return Err(io::ErrorKind::WriteZero.into());
+        }
+        self.timeout.moved(count);
+        connection.work += count;
+        connection.frontend.counters.bytes_written.add(count as u64);
+        if connection.outbox.took(count) {
+            self.timeout.renew();
+            // At once, but for TLS that waits for its socket.
+            self.unflushed = self.writer.flush().now_or_never().transpose()?.is_none();
+        }
+        Ok(())
+    }
+}
+
+impl Connection<'_> {
+    /// Notes that so many bytes were added to the input.
+    fn received(&mut self, count: usize) {
+        self.work += count;
+        self.frontend.counters.bytes_read.add(count as u64);
+        self.prefetch();
+        // News that is older than a request precedes its answer.
+        self.tell_news();
+    }
+
+    /// What the client has to do next.
+    fn awaited(&self, unflushed: bool) -> Awaited {
+        match () {
+            () if unflushed || !self.outbox.output.is_empty() => Awaited::Reader,
+            () if !self.pipeline.is_empty() || self.waiting.is_some() => Awaited::Nothing,
+            () if self.input.parser.is_within() || !self.input.bytes.is_empty() => Awaited::Request,
+            () => Awaited::Nothing,
+        }
+    }
+
+    /// Whether the replies that are known may wait for those behind them.
+    fn may_hold_replies(&self) -> bool {
+        // A command that waits for the owners of earlier writes is as near as one that is under way.
+        let is_rest_near =
+            !self.pipeline.is_empty() && (!self.pipeline.is_about_all() || self.waiting.is_some());
+        is_rest_near && self.outbox.output.whole().is_some()
+    }
+}
+
+/// Gives the next bytes to the socket, or without any what TLS still holds. Returns how many it took.
+async fn push(writer: &mut (impl AsyncWrite + Unpin), output: &Output) -> io::Result<usize> {
+    match &output.next()[..] {
+        [] => writer.flush().await.map(|()| 0),
+        [piece] => writer.write(piece).await,
+        pieces => writer.write_vectored(pieces).await,
+    }
+}
+
+/// Until there is news for the client; forever if it wants none.
+async fn arrived(news: Option<&News>) {
+    match news {
+        Some(news) => news.arrived().await,
+        None => pending().await,
+    }
+}
+
+/// Until then; forever without an instant.
+pub(in crate::frontend::resp) async fn until(instant: Option<Instant>) {
+    match instant {
+        Some(instant) => tokio::time::sleep_until(instant).await,
+        None => pending().await,
+    }
+}
