@@ -74,7 +74,9 @@ impl Connection<'_> {
                 _ => (0, None),
             };
             received += begun;
-            self.pipeline.write_answered(&mut self.outbox.output);
+            if self.may_encode_directly() {
+                self.pipeline.write_answered(&mut self.outbox.output);
+            }
             if received == limits::RESP_BATCH {
                 break Turn::More;
             }

@@ -103,7 +103,12 @@ impl<'a> Connection<'a> {
             return (0, None);
         }
         let mut begun = 0;
-        while begun < most && !self.input.bytes.is_empty() && self.waiting.is_none() && !self.is_full() {
+        while begun < most
+            && !self.input.bytes.is_empty()
+            && self.waiting.is_none()
+            && !self.is_full()
+            && self.may_encode_directly()
+        {
             let short = Short::find(&self.input.bytes);
             let served = match &short {
                 Some(short) if let Some(lookup) = short.lookup() => {

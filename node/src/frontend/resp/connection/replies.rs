@@ -11,6 +11,9 @@ use crate::{
 };
 use futures::FutureExt as _;
 
+/// No batch encodes more than this at once: two chunks of values, and what frames them.
+const DIRECT_BYTES: usize = 3 * limits::RESP_CHUNK_BYTES;
+
 /// The replies that the socket has not taken yet.
 #[derive(Default)]
 pub(super) struct Outbox {
@@ -86,6 +89,14 @@ impl Connection<'_> {
             }
             answer => answer.write(&mut Writer::new(&mut self.outbox.output, self.session.protocol)),
         }
+    }
+
+    /// Whether the fast path and the batches may encode replies straight into the output. Near the limit, each reply has to pass
+    /// [`Self::write`], which can keep it.
+    #[inline]
+    pub(super) fn may_encode_directly(&self) -> bool {
+        !self.outbox.is_ahead
+            || self.outbox.output.unsent() + DIRECT_BYTES <= self.frontend.live.output_limit()
     }
 
     /// Whether the client must take replies before anything more is run.

@@ -1,17 +1,21 @@
 //! Clients that write more than is read of them before they read themselves.
 
 use crate::{
+    assembly::testing::TestNode,
     frontend::resp::{
         connection::Connection,
         session::Session,
         testing::{
             client::{Client, arrays, within},
-            frontend,
+            cluster::eventually,
+            frontend, frontend_of,
         },
     },
     limits,
+    metrics::{Ending, Operation},
 };
 use shoal_proto::types::MAX_VALUE_BYTES;
+use std::sync::Arc;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 /// What the socket takes at once.
@@ -101,4 +105,31 @@ async fn the_rest_of_a_large_input_holds_no_more_memory_than_is_counted() {
     let counted = connection.holding().input;
     connection.input.bytes.clear();
     assert!(!connection.input.bytes.try_reclaim(counted + limits::RESP_CHUNK_BYTES));
+}
+
+#[tokio::test]
+async fn a_reply_that_would_exceed_the_limit_waits_until_the_client_has_read() {
+    // Whole pages of the store, which the output shares. Together they stay just below the limit.
+    let (first, second) = (4 * 16_384, 57 * 16_384);
+    // A long value is then read in a batch, and a short one straight from the store.
+    for last in [200_000, 12_000] {
+        let node = TestNode::alone();
+        let frontend = Arc::new(frontend_of(&node, Arc::default()));
+        let mut client = Client::connect_by(&frontend, 4096);
+        client.ask("CONFIG SET client-output-buffer-limit 'normal 1000000 0 0'", "+OK\r\n").await;
+        let values = [("a", first), ("b", second), ("c", last)].map(|(key, len)| (key, "y".repeat(len)));
+        for (key, value) in &values {
+            client.send(set(key, value).as_bytes()).await;
+            client.expect("+OK\r\n").await;
+        }
+        client.request("GET a\r\nGET b\r\nGET c").await;
+        let sets = limits::RESP_AHEAD_BYTES / MAX_VALUE_BYTES;
+        client.send(set("l", &"z".repeat(MAX_VALUE_BYTES)).repeat(sets).as_bytes()).await;
+        eventually(|| node.backend().answered(Operation::Get) == 3).await;
+        assert_eq!(frontend.counters.connections.ended(Ending::OutputLimit), 0, "{last} bytes");
+        for (_, value) in &values {
+            client.expect(&format!("${}\r\n{value}\r\n", value.len())).await;
+        }
+        client.expect(&"+OK\r\n".repeat(sets)).await;
+    }
 }
