@@ -10,6 +10,7 @@ pub(super) const NONCE_BYTES: usize = 24;
 pub(super) const TAG_BYTES: usize = 16;
 
 /// A key.
+#[derive(Clone)]
 pub(super) struct Cipher(pub(super) [u8; 32]);
 
 impl Cipher {
