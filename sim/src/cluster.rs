@@ -537,7 +537,8 @@ impl Member {
         let mut threads = options.stream(&format!("threads of {name}"));
         start.own_threads = if threads.random_ratio(1, 6) { 127 } else { threads.random_range(0..10) };
         if let Some(plan) = options.flash() {
-            let device = Arc::new(SimulatedDisk::new(plan.disk, options.stream(&format!("disk of {name}"))));
+            let rng = options.stream(&format!("disk of {name}"));
+            let device = Arc::new(SimulatedDisk::new(plan.disk, name.to_string(), rng));
             start.flash = Some(FlashConfig { device, size: plan.disk.size(), write_rate: None });
             start.memory_policy = MemoryPolicy::named(plan.policy);
             let codec = ["lz4", "zstd"].get(node).filter(|_| plan.compresses);

@@ -1,10 +1,11 @@
 //! A simulated device for the log. It outlives the restarts of its node, and its faults go on after all others have healed.
 
-use crate::flash::Disk;
+use crate::{fault::Quirk, flash::Disk};
 use bytes::Bytes;
 use futures::{FutureExt as _, future::BoxFuture};
 use parking_lot::Mutex;
 use rand::{RngExt as _, rngs::StdRng};
+use shoal_membership::hooks::buggify;
 use shoal_node::store::FlashDevice;
 use std::{io, time::Duration};
 use tokio::time::{Instant, sleep};
@@ -12,6 +13,8 @@ use tokio::time::{Instant, sleep};
 #[derive(Debug)]
 pub(crate) struct SimulatedDisk {
     kind: Disk,
+    /// The name of its node.
+    node: String,
     state: Mutex<State>,
 }
 
@@ -41,8 +44,8 @@ enum Spell {
 }
 
 impl SimulatedDisk {
-    pub(crate) fn new(kind: Disk, rng: StdRng) -> Self {
-        Self { kind, state: Mutex::new(State { bytes: Vec::new(), rng, spell: None }) }
+    pub(crate) fn new(kind: Disk, node: String, rng: StdRng) -> Self {
+        Self { kind, node, state: Mutex::new(State { bytes: Vec::new(), rng, spell: None }) }
     }
 
     /// Lets the time of one call pass. Returns the spell under which the call began.
@@ -102,6 +105,7 @@ impl FlashDevice for SimulatedDisk {
         async move {
             let (spell, offset, bytes) =
                 (self.wait(Duration::from_millis(1)).await, offset as usize, parts.concat());
+            let spell = if buggify(Quirk::SlowDisk.place(), &self.node) { Spell::Full } else { spell };
             let mut state = self.state.lock();
             let len = match spell {
                 Spell::Full => return Err(io::ErrorKind::StorageFull.into()),

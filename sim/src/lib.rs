@@ -15,7 +15,7 @@
 //!   latter is there in plain builds, too, for whoever breaks real processes and has the same judges.
 //! - [`calls`] draws what clients ask for; [`atomic`] turns that into counters, locks, compare-and-set and collections.
 //!   [`transfers`] has the calls on several keys.
-//! - [`scenario`] fixes by hand what seeds leave to chance; [`scripts`] do so for deliberate bugs.
+//! - [`scenario`] fixes by hand what seeds leave to chance; [`scripts`] do so for deliberate bugs and rare situations.
 //! - `workload` and `nemesis` drive them through a [`SimCluster`]; `run` strings the phases together.
 //! - [`history`] and [`snapshot`] are the evidence, [`invariants`] judge it, [`report`] and [`timeline`] tell.
 //! - [`regions`] runs several clusters, with steps and promises of its own. [`full`] does so for nodes that are full.
@@ -72,14 +72,15 @@
 //!
 //! - **A fault**: see `sim/src/fault/mod.rs`.
 //! - **An invariant**: see `sim/src/invariants/mod.rs`.
-//! - **A situation**: `sometimes("name")` where it occurs, and the name in `SITUATIONS`.
+//! - **A situation**: `sometimes("name")` where it occurs, and the name in `SITUATIONS`. If few seeds meet it, add a script that
+//!   does with every seed, and name both in `SCRIPTED` of `sim/tests/simulation.rs`.
 //! - **A mutant**, a deliberate bug: `mutant::active("name")` for the wrong branch, the name in `LATER` of `sim/src/runner/mutants.rs`,
 //!   and a script in `sim/src/scripts.rs` that breaks a promise with the bug, whatever the seed, and none without.
 //! - **A regression**: a property test if possible. Otherwise pin the seed in `sim/tests/simulation.rs` with the reason, while
 //!   it still meets the situation.
 //!
-//! `cargo test` runs a set of seeds that must meet every rare situation of `hooks::SITUATIONS`, and `SHOAL_SIM_SEEDS=500` makes
-//! that set larger. `CARGO_PROFILE_SIM_OPT_LEVEL=2` speeds up long runs.
+//! `cargo test --workspace --test simulation -- --ignored` runs seeds and scripts that must meet every situation of `hooks::SITUATIONS`.
+//! `SHOAL_SIM_SEEDS=500` runs more seeds. `CARGO_PROFILE_SIM_OPT_LEVEL=2` speeds up long runs.
 
 pub mod atomic;
 pub mod calls;

@@ -1,4 +1,4 @@
-//! Runs that provoke deliberate bugs, each of which breaks a promise whatever the seed.
+//! Runs that provoke deliberate bugs, each of which breaks a promise whatever the seed. Some bring about a rare situation instead.
 //!
 //! Three nodes own every key, and nothing happens by chance: no node keeps hints, clocks agree, and packets are quick.
 //! A version stays on the owners that heard of it until a read or a round brings it to the others. Rounds leave out what
@@ -11,6 +11,7 @@ mod flash;
 mod hot;
 pub mod leases;
 pub mod regions;
+pub(crate) mod situations;
 mod transfers;
 
 use crate::{
@@ -396,6 +397,7 @@ pub fn all() -> impl Iterator<Item = &'static Script> {
         .chain(regions::SCRIPTS.iter().map(|(script, _)| script))
         .chain(hot::SCRIPTS)
         .chain(flash::SCRIPTS)
+        .chain(situations::SCRIPTS)
 }
 
 /// The script of this name.

@@ -53,6 +53,13 @@ fn run(words: impl Iterator<Item = String>) -> anyhow::Result<ExitCode> {
         outcome.report.mutant = active;
         return Ok(ending::tell(&outcome, None, &replay));
     }
+    if let Some(code) = script.and_then(|it| queues::run_script(it, seed, page.as_deref(), &replay)) {
+        return Ok(code);
+    }
+    if let Some(mut outcome) = script.and_then(|it| full::run_script(it, seed, log_to_stderr)) {
+        outcome.report.mutant = active;
+        return Ok(ending::tell(&outcome, None, &replay));
+    }
     let drawn = || (workload == Workload::Regions).then(|| regions::Plan::draw(seed));
     if let Some(plan) = script.map_or_else(drawn, scripts::regions::plan) {
         let options = script.map_or_else(|| Options::draw(seed, profile), |it| it.scenario(seed).options);

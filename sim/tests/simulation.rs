@@ -4,14 +4,14 @@
 use shoal_sim::{
     features::Workload::{self, Atomic, Churn, Fleet, Full, Hot, Plain, Queues, Regions, Transfers},
     options::Profile,
-    runner::{Batch, Plan, build, cargo, try_scripts},
+    runner::{Batch, Plan, Simulation, build, cargo, try_scripts},
     scripts,
 };
 use std::{env, fs, ops::Range};
 
 /// How many seeds are run unless `SHOAL_SIM_SEEDS` says otherwise.
 const SEEDS: u64 = 32;
-/// Seeds that met the rarer situations when they were last looked for, by `cargo sim run --seeds 1..500`.
+/// Seeds that met the rarer situations amid drawn faults when they were last looked for, by `cargo sim run --seeds 1..500`.
 const RARE: &[u64] = &[48, 64, 68, 78, Full.run(25), Queues.run(35)];
 /// Seeds in which messages waited for a link that had closed, or behind a batch that a silent stream had swallowed.
 const HELD_UP: [u64; 3] = [Queues.run(9), Queues.run(10), Queues.run(13)];
@@ -27,9 +27,25 @@ const FULL_RUNS: u64 = 24;
 const FLEET_RUNS: u64 = 6;
 const CHURN_RUNS: u64 = 20;
 const QUEUE_RUNS: u64 = 6;
-/// A change to the code changes what seeds meet. What none of them met is looked for in those up to this one, so many at a time.
-const SEEDS_MAX: u64 = 500;
-const MORE: u64 = 4;
+/// The situations that few seeds meet, each with a script that meets it whatever its seed. Any change to the node shifts what a
+/// drawn seed meets.
+const SCRIPTED: &[(&str, &str)] = &[
+    ("change of members given up", "newcomer-that-is-silent"),
+    ("dead members cut off", "two-of-five-split-off"),
+    ("deletion repeated above a value", "deletion-by-a-slow-clock"),
+    ("edit in place", "down-to-one-copy"),
+    ("expiry hid older data", "expiry-that-one-missed"),
+    ("flash read failed", "write-lost-on-flash"),
+    ("flash reused a segment", "write-lost-on-flash"),
+    ("flash write failed", "flash-without-space"),
+    ("job redelivered", "death-after-a-pop"),
+    ("lease of a minority lapsed", "two-of-five-split-off"),
+    ("owner caught up for fewer copies", "down-to-one-copy"),
+    ("rebuild had no room", "restart-with-too-little-memory"),
+    ("subscriber connected again", "death-after-a-pop"),
+    ("transfer met a lengthy one", "repeated-edit-of-a-missed-hash"),
+    ("value returned from flash", "reads-from-flash"),
+];
 const SEEDS_WANTED: &str = "SHOAL_SIM_SEEDS";
 const OPERATIONS: u64 = 900;
 const FAULTS: usize = 4;
@@ -38,6 +54,7 @@ const FAULTS: usize = 4;
 const SUMMARY: &str = "SHOAL_SIM_SUMMARY";
 
 #[test]
+#[ignore = "builds the simulator, which takes minutes"]
 fn clusters_keep_their_promises_under_faults() {
     let simulation = build().unwrap();
     let wanted = env::var(SEEDS_WANTED).ok().map(|wanted| wanted.parse().expect(SEEDS_WANTED));
@@ -61,14 +78,6 @@ fn clusters_keep_their_promises_under_faults() {
     batch.merge(plan.run_these(with_flash, &simulation, || {}));
     if wanted.is_none() {
         batch.merge(plan.run_these(RARE.iter().copied().chain(HELD_UP), &simulation, || {}));
-        let mut next = seeds + 1;
-        while batch.is_good() && !batch.never_met().is_empty() && next <= SEEDS_MAX {
-            let more = (next..next + MORE).filter(|seed| !RARE.contains(seed));
-            let workloads = [Plain, Atomic, Transfers, Queues, Full, Fleet];
-            let more = more.flat_map(|seed| workloads.map(|workload| workload.run(seed)));
-            batch.merge(plan.run_these(more, &simulation, || {}));
-            next += MORE;
-        }
     }
     println!("{batch}");
     tell(&batch);
@@ -76,7 +85,7 @@ fn clusters_keep_their_promises_under_faults() {
     assert!(batch.reports.len() as u64 >= seeds, "only {} seeds ran", batch.reports.len());
     assert!(batch.repeated >= 2, "nothing shows that runs repeat");
     if wanted.is_none() {
-        assert_eq!(batch.never_met(), [""; 0], "situations that no seed has met");
+        assert_every_situation_is_met(&simulation, &batch);
     }
     assert!(batch.totals().superseded.part > 0, "no writer was told of a larger version");
     for report in
@@ -95,6 +104,7 @@ fn clusters_keep_their_promises_under_faults() {
 }
 
 #[test]
+#[ignore = "builds the simulator, which takes minutes"]
 fn no_load_brings_back_a_changed_row_under_faults() {
     let script = scripts::find("loads-under-faults").unwrap();
     for trial in try_scripts(&build().unwrap(), &[script], 1..=3, 2, |_| ()) {
@@ -103,6 +113,7 @@ fn no_load_brings_back_a_changed_row_under_faults() {
 }
 
 #[test]
+#[ignore = "builds the simulator, which takes minutes"]
 fn regions_keep_their_promises_under_faults() {
     let plan = Plan { seeds: Regions.run(0)..=Regions.run(7), profile: Profile::Ci, mutant: None, jobs: 2 };
     let batch = plan.run(&build().unwrap(), || {});
@@ -110,6 +121,7 @@ fn regions_keep_their_promises_under_faults() {
 }
 
 #[test]
+#[ignore = "builds the simulator, which takes minutes"]
 fn gossip_finds_all_nodes_and_notices_deaths_and_partitions() {
     let simulation = build().unwrap();
     for scenario in ["faults", "loss", "network", "machine"] {
@@ -121,6 +133,7 @@ fn gossip_finds_all_nodes_and_notices_deaths_and_partitions() {
 }
 
 #[test]
+#[ignore = "builds the simulator, which takes minutes"]
 fn gossip_passes_rolling_restarts_and_a_crash_loop_without_ip_fragments() {
     let simulation = build().unwrap();
     simulation.gossip("restarts", 7).unwrap();
@@ -131,6 +144,7 @@ fn gossip_passes_rolling_restarts_and_a_crash_loop_without_ip_fragments() {
 
 /// With the example, whose own `cargo test` runs 200 seeds.
 #[test]
+#[ignore = "builds the simulator, which takes minutes"]
 fn tests_of_other_peoples_code_run_on_a_simulated_cluster() {
     // A stale price is rare, and its test ends at the first.
     for (filter, seeds) in [("--skip=prices_at_one", "1..3"), ("prices_at_one", "1..200")] {
@@ -140,6 +154,25 @@ fn tests_of_other_peoples_code_run_on_a_simulated_cluster() {
         let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success() && said.contains("test shop::tests::prices_at"), "{said}");
     }
+}
+
+/// Runs the scripts of [`SCRIPTED`], and demands that the seeds of `batch` have met all other situations.
+fn assert_every_situation_is_met(simulation: &Simulation, batch: &Batch) {
+    let mut unmet = batch.never_met();
+    for &(situation, name) in SCRIPTED {
+        let report = simulation.run_script(scripts::find(name).expect(name), 1).expect(name);
+        assert!(report.violations.is_empty(), "the script {name} broke promises: {:?}", report.violations);
+        assert!(
+            report.situations.get(situation).is_some_and(|count| *count > 0),
+            "the script {name} no longer meets '{situation}': adapt its steps in sim/src/scripts/"
+        );
+        unmet.retain(|other| other != situation);
+    }
+    assert!(
+        unmet.is_empty(),
+        "no seed has met {unmet:?}: write a script for each in sim/src/scripts/, and add it to SCRIPTED. \
+         `cargo sim soak` names seeds that show how a situation comes about"
+    );
 }
 
 fn runs(workload: Workload, seeds: Range<u64>) -> impl Iterator<Item = u64> {

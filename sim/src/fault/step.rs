@@ -35,7 +35,7 @@ pub enum Quirk {
     MinimalQuorum,
     /// It answers peers late.
     SlowOwner,
-    /// It saves votes and ring records late.
+    /// It saves votes and ring records late. With [`How::Percent`], its writes to flash fail instead.
     SlowDisk,
     /// It dies once it has stored what a peer sent, before it says so.
     DieBeforeAcknowledging,

@@ -39,4 +39,4 @@ pub(crate) mod promises;
 mod world;
 
 #[cfg(madsim)]
-pub use world::run;
+pub use world::{run, run_script};

@@ -1,6 +1,7 @@
 //! Pure: the cluster and the steps of a run, drawn from its seed.
 
 mod fleet;
+mod scripted;
 
 use crate::{features::Workload, options::Options, scripts::calm, skew::Skew};
 use rand::{

@@ -13,6 +13,7 @@ use crate::{
     journal::Journal,
     options::Options,
     run::{Outcome, simulate},
+    scripts::Script,
     workload::{
         self,
         resp::{Connections, Endpoint},
@@ -68,8 +69,19 @@ struct World {
 /// Makes the run of the seed of `drawn`. See [`run_scenario`](crate::run_scenario) for `prepare`.
 #[must_use]
 pub fn run(drawn: Options, prepare: impl FnOnce()) -> Outcome {
-    simulate(drawn.seed, prepare, async {
-        let world = World::boot(Plan::draw(drawn));
+    run_plan(Plan::draw(drawn), prepare)
+}
+
+/// Runs `script`, if it is one of this workload.
+#[doc(hidden)]
+#[must_use]
+pub fn run_script(script: &Script, seed: u64, prepare: impl FnOnce()) -> Option<Outcome> {
+    Plan::of_script(script, seed).map(|plan| run_plan(plan, prepare))
+}
+
+fn run_plan(plan: Plan, prepare: impl FnOnce()) -> Outcome {
+    simulate(plan.options.seed, prepare, async {
+        let world = World::boot(plan);
         workload::machine(0).spawn(world.play()).await.expect("nobody kills the clients")
     })
 }

@@ -6,6 +6,7 @@ use crate::{
     fault::FaultKind,
     invariants::Violation,
     options::Options,
+    scripts::{Script, situations::DEATH_AFTER_POP},
     workload::resp::{Connections, Endpoint, Failure, Subscription},
 };
 use futures::{
@@ -42,6 +43,15 @@ const PROMPT: Duration = Duration::from_millis(200);
 /// The lists of jobs, which lie in different slots.
 const LISTS: [&str; 2] = ["urgent", "later"];
 
+/// What happens in a run.
+#[derive(Clone, Copy)]
+enum Plan {
+    /// All clients work under drawn faults.
+    Drawn { redelivers: bool },
+    /// One job is popped, and the node of that client dies.
+    DeathAfterPop,
+}
+
 struct Run {
     cluster: SimCluster,
     rng: Mutex<StdRng>,
@@ -67,16 +77,40 @@ pub fn run(drawn: &Options, page: Option<&Path>, replay: &str) -> ExitCode {
     let redelivers = drawn.stream("redelivery").random_ratio(1, 3);
     let faults = drawn.faults.iter().copied().chain([FaultKind::Repeat]).filter(|_| !redelivers);
     let simulation = Simulation::with_nodes(drawn.nodes).faults(faults);
+    run_plan(Plan::Drawn { redelivers }, &simulation, drawn, page, replay)
+}
+
+/// Runs `script` and tells of it, if it is one of this workload.
+#[doc(hidden)]
+#[must_use]
+pub fn run_script(script: &Script, seed: u64, page: Option<&Path>, replay: &str) -> Option<ExitCode> {
+    (script.name == DEATH_AFTER_POP.name).then(|| {
+        let options = script.scenario(seed).options;
+        run_plan(Plan::DeathAfterPop, &Simulation::with_nodes(options.nodes), &options, page, replay)
+    })
+}
+
+fn run_plan(
+    plan: Plan,
+    simulation: &Simulation,
+    drawn: &Options,
+    page: Option<&Path>,
+    replay: &str,
+) -> ExitCode {
     let options = Options { old_nodes: drawn.old_nodes.clone(), ..simulation.options(drawn.clone()) };
     let rng = drawn.stream("queues").into();
     let (mut outcome, notes) = simulation.run_seed(options, async move |cluster| {
         let (numbers, is_over, stream, jobs, heard) = Default::default();
         let run = Arc::new(Run { cluster, rng, numbers, is_over, stream, jobs, heard });
         let subscribers = try_join_all((0..run.nodes()).map(|node| run.subscribe(node)));
+        let play = match plan {
+            Plan::Drawn { redelivers } => run.play(redelivers).boxed_local(),
+            Plan::DeathAfterPop => run.kill_after_a_pop().boxed_local(),
+        };
         tokio::select! {
             biased;
             Err(violation) = subscribers => Err(violation.into()),
-            verdict = Box::pin(run.play(redelivers)) => Ok(verdict?),
+            verdict = play => Ok(verdict?),
         }
     });
     outcome.report.operations = notes.len() as u64;
@@ -103,8 +137,7 @@ impl Run {
             self.cluster.recover().await;
         };
         if redelivers {
-            let set = self.cluster.client().await.set_setting("redeliver_pops", Some("true")).await;
-            set.map_err(|error| Violation::new("service", error.to_string()))?;
+            self.turn_on_redelivery().await?;
         }
         let pair =
             [0, 1].into_iter().flat_map(|it| [self.consume(it).boxed_local(), self.pop().boxed_local()]);
@@ -114,6 +147,30 @@ impl Run {
         self.audit_stream().await?;
         self.audit_jobs(redelivers).await?;
         self.check_promptness().await
+    }
+
+    /// Kills a node that has just delivered a job. Nobody knows that the job has arrived, so it returns to its list.
+    async fn kill_after_a_pop(&self) -> Result<(), Violation> {
+        let (mut client, job) = (self.client(), self.numbers.fetch_add(1, Relaxed));
+        self.turn_on_redelivery().await?;
+        // Every node hears of the setting meanwhile.
+        sleep(AFTERMATH).await;
+        client.expect(&format!("RPUSH {} {job}", LISTS[0])).await?;
+        self.jobs.lock().pushed.insert(job, Fate::Done);
+        let popped = client.expect(&format!("BLPOP {} 1", LISTS[0])).await?;
+        self.jobs.lock().popped.extend(numbers(&popped));
+        self.cluster.kill(client.node).await;
+        // Its subscriber finds it gone meanwhile.
+        sleep(2 * PROMPT).await;
+        self.cluster.recover().await;
+        sleep(AFTERMATH).await;
+        self.audit_jobs(true).await?;
+        self.check_promptness().await
+    }
+
+    async fn turn_on_redelivery(&self) -> Result<(), Violation> {
+        let set = self.cluster.client().await.set_setting("redeliver_pops", Some("true")).await;
+        set.map(drop).map_err(|error| Violation::new("service", error.to_string()))
     }
 
     async fn fail_one_at_a_time(&self) {

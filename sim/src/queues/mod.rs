@@ -9,4 +9,4 @@ mod clients;
 mod promises;
 
 #[cfg(madsim)]
-pub use clients::run;
+pub use clients::{run, run_script};

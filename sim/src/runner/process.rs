@@ -105,6 +105,15 @@ impl Simulation {
         command
     }
 
+    /// Runs a script without a deliberate bug.
+    ///
+    /// # Errors
+    /// When the run ends without a report.
+    #[doc(hidden)]
+    pub fn run_script(&self, script: &Script, seed: u64) -> Result<Report, String> {
+        report(self.script(script, seed, None))
+    }
+
     /// The command that runs gossip alone. `words` are the scenario, the seed, and what the scenario takes.
     #[doc(hidden)]
     pub fn gossip_command(&self, words: impl IntoIterator<Item = String>) -> Command {

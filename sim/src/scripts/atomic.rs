@@ -193,6 +193,13 @@ pub(super) const SCRIPTS: &[(Script, Moves)] = &[
             ]
         },
     ),
+    // C has missed all of a long hash. The next edits reach it twice, so two requests want to fetch the hash at once.
+    (script::<400>("repeated-edit-of-a-missed-hash", &[]), || {
+        let add = |member| call(A, Typed(LONG, Command::Add(member)));
+        let missed = losing(&[C], ALL, (0..12).flat_map(add).collect());
+        let edits = [add(0), add(1), ms(200)].concat();
+        vec![missed, losing(&[C], Quirk::RepeatRequests.place(), edits)]
+    }),
     // A has a hint of one edit for C, and then holds the next one alone.
     (
         Script { cluster: with_hints, ..script::<400>("hint-of-a-long-hash", &["transfer_newest_version"]) },

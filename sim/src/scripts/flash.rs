@@ -1,9 +1,11 @@
-//! Scripts that provoke the deliberate bugs of flash. A node's memory holds about a dozen large values.
+//! Scripts that provoke the deliberate bugs and the rare situations of flash. A node's memory holds about a dozen large values.
 
-use super::{REBUILD, Script, answered, begin, calm, large, ms, read, restart_empty, unheard_by, write};
+use super::{
+    REBUILD, Script, answered, begin, calm, large, meanwhile, ms, read, restart_empty, unheard_by, write,
+};
 use crate::{
     content::KeyId,
-    fault::Step,
+    fault::{Quirk, Step},
     flash::Disk,
     options::{FLASH_MEMORY, Options},
 };
@@ -68,6 +70,22 @@ pub(super) const SCRIPTS: &[Script] = &[
                 read(1),
             ]
         },
+    },
+    // The disk of node 0 takes no writes, so that node evicts what it has sent there.
+    Script {
+        name: "flash-without-space",
+        catches: &[],
+        cluster: |options| with(Disk::Sound, options),
+        steps: || {
+            let refused = meanwhile(&[0], Quirk::SlowDisk, [flood(0, 0), flood(0, 1), ms(200)].concat());
+            vec![large(KEY, write(0)), refused, read(0)]
+        },
+    },
+    Script {
+        name: "reads-from-flash",
+        catches: &[],
+        cluster: |options| with(Disk::Sound, options),
+        steps: || vec![large(KEY, write(0)), flood(0, 0), flood(0, 1), ms(200), read(0), read(0), read(0)],
     },
 ];
 

@@ -1,0 +1,47 @@
+//! Pure: the plans of scripts. The seed decides only which calls are made, and how long packets take.
+
+use super::{Outage, Plan, SETTLED_MS, Step, Work};
+use crate::{
+    options::Options,
+    scripts::{
+        Script,
+        situations::{LESS_MEMORY, ONE_COPY, SPLIT_PAIR},
+    },
+    skew::Skew,
+};
+use shoal_node::store::{EvictionPolicy, MemoryPolicy};
+use std::time::Duration;
+
+impl Plan {
+    /// Returns the plan of `script`, if it is one of this workload.
+    pub(in crate::full) fn of_script(script: &Script, seed: u64) -> Option<Self> {
+        let (nodes, vnodes, steps) = match script.name {
+            name if name == ONE_COPY.name => (3, 4, vec![Step::Replicas(1), Step::Work(Work::Calls(100))]),
+            name if name == LESS_MEMORY.name => {
+                (3, 4, vec![Step::Work(Work::Store(80)), Step::Memory(50), Step::Away(0, Outage::Killed)])
+            }
+            // With so many vnodes, the pair is a quorum of some.
+            name if name == SPLIT_PAIR.name => {
+                (5, 32, vec![Step::Quiet, Step::Wait(SETTLED_MS), Step::Split([0, 1]), Step::Heal])
+            }
+            _ => return None,
+        };
+        let options = Options {
+            nodes,
+            vnodes,
+            skews: vec![Skew::default(); nodes],
+            memory: 768 << 10,
+            gossip_interval: Duration::from_millis(500),
+            settle_step: Duration::from_secs(1),
+            rebuild_patience: Duration::from_secs(15),
+            ..script.scenario(seed).options
+        };
+        Some(Self {
+            options,
+            founders: nodes,
+            policy: MemoryPolicy::AllKeys(EvictionPolicy::NoEviction),
+            graces: vec![Duration::from_secs(3); nodes],
+            steps: [vec![Step::Work(Work::Populate)], steps, vec![Step::Recover]].concat(),
+        })
+    }
+}
