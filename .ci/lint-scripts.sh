@@ -34,14 +34,15 @@ language() {
     esac
 }
 
-# One file at a time, because several folders have modules of the same name.
-check_types() {
-    "$OUT/bin/mypy" --cache-dir "$OUT/cache" --no-error-summary --ignore-missing-imports --follow-imports silent "$1"
+# One folder at a time, because several folders have modules of the same name. Starting mypy takes longer than checking a file.
+lint_python() {
+    "$OUT/bin/ruff" check --quiet --no-cache "$@" &&
+        "$OUT/bin/mypy" --cache-dir "$OUT/cache" --no-error-summary --ignore-missing-imports --follow-imports silent \
+            --scripts-are-modules "$@"
 }
 
 lint() {
     case $2 in
-    py) "$OUT/bin/ruff" check --quiet --no-cache "$1" && check_types "$1" ;;
     sh) "$OUT/bin/shellcheck" --external-sources --source-path SCRIPTDIR "$1" ;;
     *js) node --check "$1" ;;
     esac
@@ -50,15 +51,24 @@ lint() {
 install_tools
 mapfile -t files < <(candidates)
 linted=0 failed=()
+declare -A python_by_folder
 for file in "${files[@]}"; do
     language=$(language "$file")
     if [[ -z $language ]] || grep -qxF "$(sha256sum "$file")" "$EXEMPT"; then continue; fi
     linted=$((linted + 1))
-    lint "$file" "$language" || failed+=("$file")
+    if [[ $language == py ]]; then
+        python_by_folder[$(dirname "$file")]+=$file$'\n'
+    else
+        lint "$file" "$language" || failed+=("$file")
+    fi
+done
+for folder in "${!python_by_folder[@]}"; do
+    mapfile -t files <<<"${python_by_folder[$folder]%$'\n'}"
+    lint_python "${files[@]}" || failed+=("$folder/")
 done
 if ! sha256sum --check --quiet "$EXEMPT"; then
     echo "error: these scripts have changed or moved: delete their lines from $EXEMPT" >&2
     failed+=("$EXEMPT")
 fi
-echo "${#failed[@]} of $linted scripts fail${failed[*]:+: ${failed[*]}}"
+echo "$linted scripts, ${#failed[@]} failures${failed[*]:+: ${failed[*]}}"
 [[ $linted -gt 0 && ${#failed[@]} -eq 0 ]]

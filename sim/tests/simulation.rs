@@ -54,7 +54,7 @@ const FAULTS: usize = 4;
 const SUMMARY: &str = "SHOAL_SIM_SUMMARY";
 
 #[test]
-#[ignore = "builds the simulator, which takes minutes"]
+#[ignore = "needs minutes to build the simulator"]
 fn clusters_keep_their_promises_under_faults() {
     let simulation = build().unwrap();
     let wanted = env::var(SEEDS_WANTED).ok().map(|wanted| wanted.parse().expect(SEEDS_WANTED));
@@ -104,7 +104,7 @@ fn clusters_keep_their_promises_under_faults() {
 }
 
 #[test]
-#[ignore = "builds the simulator, which takes minutes"]
+#[ignore = "needs minutes to build the simulator"]
 fn no_load_brings_back_a_changed_row_under_faults() {
     let script = scripts::find("loads-under-faults").unwrap();
     for trial in try_scripts(&build().unwrap(), &[script], 1..=3, 2, |_| ()) {
@@ -113,7 +113,7 @@ fn no_load_brings_back_a_changed_row_under_faults() {
 }
 
 #[test]
-#[ignore = "builds the simulator, which takes minutes"]
+#[ignore = "needs minutes to build the simulator"]
 fn regions_keep_their_promises_under_faults() {
     let plan = Plan { seeds: Regions.run(0)..=Regions.run(7), profile: Profile::Ci, mutant: None, jobs: 2 };
     let batch = plan.run(&build().unwrap(), || {});
@@ -121,7 +121,7 @@ fn regions_keep_their_promises_under_faults() {
 }
 
 #[test]
-#[ignore = "builds the simulator, which takes minutes"]
+#[ignore = "needs minutes to build the simulator"]
 fn gossip_finds_all_nodes_and_notices_deaths_and_partitions() {
     let simulation = build().unwrap();
     for scenario in ["faults", "loss", "network", "machine"] {
@@ -133,7 +133,7 @@ fn gossip_finds_all_nodes_and_notices_deaths_and_partitions() {
 }
 
 #[test]
-#[ignore = "builds the simulator, which takes minutes"]
+#[ignore = "needs minutes to build the simulator"]
 fn gossip_passes_rolling_restarts_and_a_crash_loop_without_ip_fragments() {
     let simulation = build().unwrap();
     simulation.gossip("restarts", 7).unwrap();
@@ -144,7 +144,7 @@ fn gossip_passes_rolling_restarts_and_a_crash_loop_without_ip_fragments() {
 
 /// With the example, whose own `cargo test` runs 200 seeds.
 #[test]
-#[ignore = "builds the simulator, which takes minutes"]
+#[ignore = "needs minutes to build the simulator"]
 fn tests_of_other_peoples_code_run_on_a_simulated_cluster() {
     // A stale price is rare, and its test ends at the first.
     for (filter, seeds) in [("--skip=prices_at_one", "1..3"), ("prices_at_one", "1..200")] {

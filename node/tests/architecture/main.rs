@@ -4,6 +4,7 @@
 //! does what they list and no source needs any more. Tests may name what they like.
 
 mod circles;
+mod features;
 mod paths;
 mod shapes;
 mod source;

@@ -74,10 +74,20 @@ fn defaults_are_those_of_a_node_on_a_local_network() {
 }
 
 #[test]
+fn a_file_may_spell_numbers_as_toml_does() {
+    let file =
+        file("vnodes = 0x40\ncapacity = 1_000\nreplicas = 3.0\nclient_memory = 18446744073709551615\n");
+    let flags = Flags { config: Some(file.path().into()), ..Flags::default() };
+    let layers = Layers::read(&flags, &BTreeMap::new()).unwrap();
+    let values = ["vnodes", "capacity", "replicas", "client_memory"].map(|name| layers.value(name));
+    assert_eq!(values, ["64", "1000", "3", "18446744073709551615"]);
+}
+
+#[test]
 fn the_example_file_holds_every_setting_at_its_default() {
     let text = std::fs::read_to_string(EXAMPLE).unwrap();
-    let values: toml::Table = toml::from_str(&text).unwrap();
-    let named: Vec<&String> = values.keys().collect();
+    let values = toml::de::DeTable::parse(&text).unwrap();
+    let named: Vec<&str> = values.get_ref().keys().map(|key| &**key.get_ref()).collect();
     let mut expected: Vec<&str> = SETTINGS.iter().map(|setting| setting.name).collect();
     expected.sort_unstable();
     assert_eq!(named, expected);
