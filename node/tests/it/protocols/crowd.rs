@@ -109,7 +109,7 @@ async fn a_crowd_of_bad_clients_neither_disturbs_good_ones_nor_fills_the_memory(
         assert_eq!(good.ask(&[b"GET", key.as_bytes()]).await, format!("${}", value.len()));
         assert_eq!(good.line().await, value);
         round += 1;
-        if round % 100 == 0 {
+        if round % 10 == 0 {
             let text = metrics().await;
             highest = highest.max(metric(&text, "process_resident_memory_bytes"));
             let (is_anybody_gone, elapsed) = (let_go(&text) > 0, begun.elapsed());
