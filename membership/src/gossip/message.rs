@@ -82,19 +82,24 @@ impl<'a> Entry<'a> {
         out.extend_from_slice(&(self.name.len() as u16).to_le_bytes());
         out.extend_from_slice(self.name.as_bytes());
         out.extend_from_slice(&self.start.number.to_le_bytes());
-        match self.start.address.ip() {
-            IpAddr::V4(ip) => {
-                out.push(4);
-                out.extend_from_slice(&ip.octets());
-            }
-            IpAddr::V6(ip) => {
-                out.push(6);
-                out.extend_from_slice(&ip.octets());
-            }
-        }
+        write_ip(out, self.start.address.ip());
         out.extend_from_slice(&self.start.address.port().to_le_bytes());
         for number in [self.heartbeat, self.collected, self.version] {
             out.extend_from_slice(&number.to_le_bytes());
+        }
+    }
+}
+
+/// Appends the family of an address, and its octets.
+pub(super) fn write_ip(out: &mut Vec<u8>, ip: IpAddr) {
+    match ip {
+        IpAddr::V4(ip) => {
+            out.push(4);
+            out.extend_from_slice(&ip.octets());
+        }
+        IpAddr::V6(ip) => {
+            out.push(6);
+            out.extend_from_slice(&ip.octets());
         }
     }
 }

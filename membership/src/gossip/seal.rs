@@ -10,7 +10,10 @@
 //! A recorded datagram can be sent again. Gossip survives that: its facts are numbered and never run backwards, and
 //! the answer goes to the authenticated sender rather than to whoever repeated it.
 
-use super::cipher::{Cipher, NONCE_BYTES, TAG_BYTES};
+use super::{
+    cipher::{Cipher, NONCE_BYTES, TAG_BYTES},
+    message::write_ip,
+};
 use hkdf::Hkdf;
 use rand::Rng;
 use sha2::Sha256;
@@ -160,16 +163,7 @@ fn cipher(cluster: &[u8], secret: &str) -> Cipher {
 }
 
 fn write_address(out: &mut Vec<u8>, address: SocketAddr) {
-    match address.ip() {
-        IpAddr::V4(ip) => {
-            out.push(4);
-            out.extend_from_slice(&ip.octets());
-        }
-        IpAddr::V6(ip) => {
-            out.push(6);
-            out.extend_from_slice(&ip.octets());
-        }
-    }
+    write_ip(out, address.ip());
     out.extend_from_slice(&address.port().to_be_bytes());
 }
 

@@ -106,7 +106,7 @@ impl TestNode {
             .with_coordinator(coordinator.clone())
     }
 
-    /// Has its store report changes to `tracker`.
+    /// Reports the changes of its store to `tracker`.
     pub(crate) fn report_changes(&self, tracker: Arc<Tracker>) {
         self.core.replicas.local.store.listen(Arc::new(Changes(tracker, self.core.coordinator.bus.clone())));
     }

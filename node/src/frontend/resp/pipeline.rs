@@ -405,7 +405,7 @@ impl<'a> Pipeline<'a> {
         None
     }
 
-    /// Has a sole owner run an atomic operation in place, or change the expiry of an edit, unless that would overtake earlier edits
+    /// Runs an atomic operation in place on a sole owner, or changes the expiry of an edit, unless that would overtake earlier edits
     /// of its slot.
     #[inline]
     fn try_edit(

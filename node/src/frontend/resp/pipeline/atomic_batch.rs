@@ -27,7 +27,7 @@ pub(super) struct AtomicBatch {
 }
 
 impl<'a> Pipeline<'a> {
-    /// Has the operations of the atomic batch wait for their leaders.
+    /// Starts waiting for the leaders of the atomic batch's operations.
     #[inline]
     pub(super) fn end_atomic_batch(&mut self, dispatcher: &'a Dispatcher) {
         if !self.atomic_batch.is_empty() {

@@ -171,7 +171,7 @@ impl<'a> Pipeline<'a> {
         }
     }
 
-    /// Has the batch wait for its owners.
+    /// Starts waiting for the owners of the batch.
     #[inline]
     pub(super) fn end_quorum_batch(&mut self) {
         let Some(batch) = self.quorum_batch.take() else { return };
@@ -181,7 +181,7 @@ impl<'a> Pipeline<'a> {
         self.running.push_back(batch.finish(self.frontend, self.client, share).boxed());
     }
 
-    /// Has `add` add the command `name` on `key` to the batch. Returns whether it has to wait.
+    /// Adds the command `name` on `key` to the batch by `add`. Returns whether it has to wait.
     #[inline]
     fn add(
         &mut self,

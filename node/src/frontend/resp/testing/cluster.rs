@@ -89,7 +89,7 @@ impl Cluster {
         self.nodes.iter().map(|node| node.coordinator().metrics().atomic_led.get()).sum()
     }
 
-    /// Has each peer stop at the next message about its key.
+    /// Stops each peer at the next message about its key.
     pub(in crate::frontend::resp) fn pause(&self) {
         self.gates.iter().for_each(|gate| _ = gate.state.send_replace(State::Closed));
     }
@@ -159,7 +159,7 @@ impl Gate {
         }
     }
 
-    /// Has `service` serve `socket` through this gate.
+    /// Connects `socket` to `service` through this gate.
     async fn serve(self, socket: TcpStream, service: ReplicaService) -> io::Result<()> {
         const PIPE_BYTES: usize = 256 * 1024;
         socket.set_nodelay(true)?;
