@@ -18,6 +18,15 @@ impl FakeCluster {
         cluster
     }
 
+    /// A cluster of node 0 alone. Thousands of calls hold up the test's thread, and the client would move the late ones to another node.
+    pub(crate) async fn start_alone() -> Self {
+        let cluster = Self::start().await;
+        let mut told = cluster.topology(1, &[0]);
+        told.nodes.truncate(1);
+        cluster.tell(&told);
+        cluster
+    }
+
     /// A ring of one vnode with these owners.
     pub(crate) fn topology(&self, epoch: u64, owners: &[u32]) -> kv::TopologyResponse {
         let node = |(i, node): (usize, &FakeNode)| kv::TopologyNode {

@@ -46,7 +46,7 @@ impl Backend {
 
 #[tokio::test]
 async fn a_thousand_callers_share_one_load() {
-    let (cluster, backend) = (FakeCluster::start().await, Backend::new(0));
+    let (cluster, backend) = (FakeCluster::start_alone().await, Backend::new(0));
     let client = cluster.connect().await;
     let callers: Vec<_> = (0..1_000)
         .map(|_| {

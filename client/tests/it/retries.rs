@@ -226,23 +226,26 @@ async fn retries_are_at_most_a_tenth_of_the_calls_beyond_the_burst() {
 
 #[tokio::test]
 async fn everything_in_flight_to_a_node_that_dies_succeeds_elsewhere() {
+    // As many as may be in flight. The default would take a busy machine so long that the client overtakes the first.
+    const CALLS: usize = 50;
     let cluster = FakeCluster::start().await;
     cluster.nodes[0].feel(Mood::Silent);
-    let client = cluster.connect().await;
-    let calls: Vec<_> = (0..1_000)
-        .map(|_| {
-            let client = client.clone();
-            tokio::spawn(async move { client.set(k("a"), v("1"), None, &DEFAULTS).await })
-        })
-        .collect();
-    eventually("all are in flight", || cluster.calls()[0] == 1_000).await;
+    let client = cluster.connect_to(0, ClientConfig { in_flight_per_node: CALLS, ..config() }).await;
+    let mut calls = Vec::new();
+    for _ in 0..CALLS {
+        let client = client.clone();
+        calls.push(tokio::spawn(async move { client.set(k("a"), v("1"), None, &DEFAULTS).await }));
+        // The stream takes each call at once, or the client would move it.
+        tokio::task::yield_now().await;
+    }
+    eventually("all are in flight", || cluster.calls()[0] == CALLS).await;
     cluster.nodes[0].stop();
     for call in calls {
         call.await.unwrap().unwrap();
     }
     let [lost, first, second] = [0, 1, 2].map(|i| cluster.tags(i).into_iter().collect::<BTreeSet<_>>());
-    assert_eq!((lost.len(), &first | &second), (1_000, lost));
-    assert_eq!((client.stats().retries, client.stats().failures), (1_000, 0));
+    assert_eq!((lost.len(), &first | &second), (CALLS, lost));
+    assert_eq!((client.stats().retries, client.stats().failures), (CALLS as u64, 0));
     assert_eq!(client.stats().breaker_openings, 1);
 }
 

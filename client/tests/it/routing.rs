@@ -118,7 +118,7 @@ async fn a_handle_has_a_level_of_its_own_which_a_call_may_override() {
 
 #[tokio::test]
 async fn many_keys_are_answered_each_for_itself_in_their_order() {
-    let cluster = FakeCluster::start().await;
+    let cluster = FakeCluster::start_alone().await;
     let client = cluster.connect().await;
     let keys: Vec<Key> = (0..3_000).map(|i| Key::new(format!("{i}")).unwrap()).collect();
     let entries = keys.iter().step_by(2).map(|key| (key.clone(), v("1")));
