@@ -123,8 +123,8 @@ async fn a_crowd_of_bad_clients_neither_disturbs_good_ones_nor_fills_the_memory(
         at_rest + MAX_MEMORY + MAX_MEMORY / 10 + CLIENT_MEMORY + MAX_CLIENTS * CONNECTION + IN_TRANSIT;
     eprintln!("{} MiB at rest, {} at most, {} allowed", at_rest / MIB, highest / MIB, bound / MIB);
     assert!(highest <= bound, "{highest} bytes, of {bound}");
+    crowd.iter().for_each(JoinHandle::abort);
     for client in &mut idle {
         assert_eq!(client.ask(&[b"PING"]).await, "+PONG", "an idle client holds nothing and stays");
     }
-    crowd.iter().for_each(JoinHandle::abort);
 }
