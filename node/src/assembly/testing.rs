@@ -60,6 +60,33 @@ impl TestNode {
         node
     }
 
+    /// Starts `count` nodes on loopback sockets, and waits for their links. The first `owners` of them own all keys.
+    #[cfg(test)]
+    pub(crate) async fn cluster(count: usize, owners: u16) -> Vec<Self> {
+        let (mut nodes, mut listeners) = (Vec::new(), Vec::new());
+        for number in 0..count {
+            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+            nodes.push(Self::new(number, &listener.local_addr().unwrap().to_string()));
+            listeners.push(listener);
+        }
+        let table = OwnerTable::new(owners.into(), (0..VNODES).flat_map(|_| 0..owners).collect());
+        Self::form_cluster(&nodes, table.unwrap());
+        for (node, listener) in nodes.iter().zip(listeners) {
+            let service = node.start();
+            tokio::spawn(async move {
+                while let Ok((socket, _)) = listener.accept().await {
+                    socket.set_nodelay(true).unwrap();
+                    tokio::spawn(service.clone().serve_frames(socket));
+                }
+            });
+        }
+        // Each peer has a stream for small operations, and one for large values.
+        while nodes.iter().any(|node| node.peers().links().len() < 2 * (count - 1)) {
+            tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+        }
+        nodes
+    }
+
     /// Makes it a cluster of one.
     pub(crate) fn own_all_keys(&self) {
         Self::form_cluster(std::slice::from_ref(self), OwnerTable::new(1, vec![0; VNODES.into()]).unwrap());
@@ -133,6 +160,11 @@ impl TestNode {
 
     pub(crate) fn coordinator(&self) -> &Coordinator {
         &self.core.coordinator
+    }
+
+    #[cfg(test)]
+    pub(crate) fn replicas(&self) -> &crate::replica::Replicas {
+        &self.core.replicas
     }
 
     pub(crate) fn peers(&self) -> &Peers {

@@ -111,7 +111,7 @@ impl Sources<'_> {
     ) -> Option<(Vec<(Key, Entry)>, usize)> {
         let hashes = wanted.iter().map(|listed| listed.hash).collect();
         let op = ReplicaOp::Fetch { vnode, hashes, max_bytes: limits::REBUILD_PAGE_BYTES };
-        let answer = self.ask(source, Some(self.fence(source, vnode)?), op).await?;
+        let answer = self.ask_fenced(source, vnode, op).await?;
         let ReplicaAnswer::Fetched { mut entries, answered } = answer else { return None };
         self.fill(source, &mut entries).await?;
         Some((entries, answered as usize))
@@ -121,7 +121,7 @@ impl Sources<'_> {
     pub(super) async fn transaction(self, source: &Source, vnode: Vnode) -> Option<Promise> {
         let (ballot, issued) = (EditBallot { tag: Tag::FIRST, floor: None }, UnixMillis(0));
         let inquiry = Prepare { vnode, ballot, keys: Vec::new(), operations: Vec::new(), issued };
-        let answer = self.ask(source, Some(self.fence(source, vnode)?), ReplicaOp::Prepare(inquiry.into()));
+        let answer = self.ask_fenced(source, vnode, ReplicaOp::Prepare(inquiry.into()));
         let ReplicaAnswer::Promise(told) = answer.await? else { return None };
         Some(told)
     }
@@ -135,7 +135,7 @@ impl Sources<'_> {
     ) -> Option<Changes> {
         let (through, limit) = (Tag::from_bits(u64::MAX)?, limits::ROUND_PAGE as u32);
         let op = op(Listing { vnode, above, through, after, limit });
-        let answer = self.ask(source, Some(self.fence(source, vnode)?), op).await?;
+        let answer = self.ask_fenced(source, vnode, op).await?;
         let ReplicaAnswer::Listed { page, more } = answer else { return None };
         Some(Changes { next: page.last().filter(|_| more).map(|listed| listed.hash), listed: page })
     }
@@ -153,11 +153,16 @@ impl Sources<'_> {
         Walk { generation, source_generation: source.generation, vnode, after }
     }
 
-    /// `None` once the source has begun another generation.
-    fn fence(self, source: &Source, vnode: Vnode) -> Option<Fence> {
+    /// Asks under the vnode's fence, unless the source has begun another generation.
+    async fn ask_fenced(self, source: &Source, vnode: Vnode, op: ReplicaOp) -> Option<ReplicaAnswer> {
         let view = self.0.local.cluster.view();
         let member = view.member(view.record()?.index_of(&source.node)?);
-        view.stamp(vnode).filter(|_| member.generation == source.generation)
+        let fence = view.stamp(vnode).filter(|_| member.generation == source.generation)?;
+        let answer = self.ask(source, Some(fence), op).await?;
+        let ReplicaAnswer::Refused(refusal) = answer else { return Some(answer) };
+        // An owner may have died before gossip spread its last generation. Then only its co-owners know it.
+        self.0.local.learn(&view, vnode, refusal);
+        None
     }
 
     async fn call<C: Call>(self, source: &Source, call: C) -> Result<C::Reply, PeerError> {
@@ -191,5 +196,25 @@ impl Sources<'_> {
             .peers
             .submit(&source.node, ReplicaRequest { stamp, op, deadline: Instant::now() + ANSWER, done });
         told.await.unwrap_or(Err(ReplicaError::Disconnected))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::assembly::testing::TestNode;
+
+    /// An owner may begin a generation, tell it to its co-owners, and die before gossip has spread it.
+    #[tokio::test]
+    async fn a_new_owner_adopts_the_generation_of_a_dead_owner_from_its_source() {
+        let nodes = TestNode::cluster(3, 3).await;
+        let [copier, source, dead] = [0, 1, 2].map(|it| &nodes[it].replicas().local.cluster);
+        assert!(source.observe_generation(&dead.me().node_id, dead.me().generation + 1));
+        let asked = Source::beside_own((source.me().node_id, source.me().generation));
+        let sources = Sources(nodes[0].replicas());
+
+        assert!(sources.transaction(&asked, Vnode(0)).await.is_none());
+        assert_eq!(copier.view().generations(Vnode(0)), source.view().generations(Vnode(0)));
+        assert!(sources.transaction(&asked, Vnode(0)).await.is_some());
     }
 }
