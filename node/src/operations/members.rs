@@ -199,11 +199,14 @@ impl Members {
         info.map(ring::member).ok_or_else(|| CoordinatorError::Invalid(format!("no node {node} is in sight")))
     }
 
-    /// Tells the living nodes that leave by `wishes` that this is meant.
-    async fn decommission(&self, wishes: &Wishes, epoch: u64) {
-        let view = self.cluster.view();
-        let leavers = wishes.leaving.difference(&wishes.absent);
-        let living = leavers.filter(|node| view.nodes().get(node).is_some_and(|it| it.live));
+    /// Tells the living members of `view` that leave by `wishes` that this is meant.
+    ///
+    /// A node that is no member there was removed by an earlier change, maybe for its absence. It may be back to join again.
+    async fn decommission(&self, view: &ClusterView, wishes: &Wishes, epoch: u64) {
+        let is_member = |node: &&NodeId| view.record().is_some_and(|it| it.index_of(node).is_some());
+        let leavers = wishes.leaving.difference(&wishes.absent).filter(is_member);
+        let newest = self.cluster.view();
+        let living = leavers.filter(|node| newest.nodes().get(node).is_some_and(|it| it.live));
         let tell = |node| self.planner.replicas.ask(node, Decommission { epoch }, DECOMMISSION);
         join_all(Vec::from_iter(living.map(tell))).await;
     }
@@ -224,13 +227,14 @@ impl Members {
         loop {
             views.borrow_and_update();
             let situation = self.planner.situation(wishes).await;
+            let before = self.cluster.view();
             let plan = |record: &RingRecord| ring::plan(record, wishes, &situation);
             let record = self.agreement.edit(|record| plan(record).ok().flatten(), began + limit).await?;
             let (wait, error) = match plan(&record) {
                 Ok(_) => {
                     sometimes("change of members begun");
                     let adopted = self.agreement.adopted(&record, began + limit);
-                    join(adopted, self.decommission(wishes, record.epoch())).await.0?;
+                    join(adopted, self.decommission(&before, wishes, record.epoch())).await.0?;
                     return Ok(MembersReply {
                         epoch: record.epoch(),
                         members: record.members().len() as u32,
@@ -254,5 +258,37 @@ impl Members {
                 return Err(error);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::assembly::testing::TestNode;
+    use shoal_peer::message::GetStartId;
+
+    /// The healer may replace a dead member before the newcomer with `--replace` asks for it. By then that member may be back.
+    #[tokio::test]
+    async fn a_late_replacement_does_not_decommission_a_node_that_has_returned() {
+        let nodes = TestNode::cluster(4, 3).await;
+        let (newcomer, returned) = (&nodes[2], &nodes[3]);
+        let record = newcomer.replicas().local.ring.record().unwrap();
+        let (members, table) = (record.members()[..3].to_vec(), record.table().clone());
+        let settings = record.settings().clone();
+        let healed =
+            RingRecord::new(record.cluster_id(), 2, record.phase(), members, table, settings).unwrap();
+        nodes.iter().for_each(|node| assert!(node.replicas().local.ring.learn(healed.clone()).unwrap()));
+        // Its links to the member close. A call to a node that is no member opens another one.
+        while newcomer.peers().is_up(returned.id()) {
+            tokio::task::yield_now().await;
+        }
+        while newcomer.peers().ask(returned.id(), GetStartId {}, DECOMMISSION).await.is_err() {}
+        let decommissioned = returned.replicas().local.vnodes.standing.lock().decommissioned.subscribe();
+
+        let (members, options) = (&newcomer.coordinator().operations().members, RequestOptions::default());
+        let reply = members.add(newcomer.id(), Some(returned.id()), &options).await.unwrap();
+
+        assert_eq!(reply, MembersReply { epoch: 2, members: 3 });
+        assert!(!decommissioned.has_changed().unwrap());
     }
 }

@@ -122,14 +122,19 @@ impl Members {
         views.wait_for(is_known).await.is_ok_and(|view| view.record().is_some_and(|it| own.are_met_by(it)))
     }
 
-    /// Waits for this node's turn, unless another one begins a change for `own`. A wish that outlived it could undo a later one.
+    /// Waits for this node's turn, unless another one begins a change for `own`.
     async fn rest(&self, length: Duration, own: &Wishes) {
-        let mut views = self.cluster.subscribe();
         tokio::select! {
             biased;
-            _ = views.wait_for(|view| view.record().is_some_and(|record| own.are_met_by(record))) => {}
+            () = self.await_change_for(own) => {}
             () = self.await_turn(length) => {}
         }
+    }
+
+    /// Waits until a change has begun that fulfils `own`. A wish that outlived that change could undo a later one.
+    async fn await_change_for(&self, own: &Wishes) {
+        let mut views = self.cluster.subscribe();
+        let _ = views.wait_for(|view| view.record().is_some_and(|record| own.are_met_by(record))).await;
     }
 
     /// Waits until the wishes of the nodes have not changed for so long, and those before this one have had their chance.
@@ -152,22 +157,29 @@ impl Members {
 
     /// Begins a change for the wishes of all, or else for this node's own.
     async fn attempt(&self, wish: &Wish, own: &Wishes) -> Result<(), CoordinatorError> {
-        let (began, options) = (Instant::now(), RequestOptions::default());
-        let all = loop {
-            if self.cluster.view().record().is_some_and(|record| own.are_met_by(record)) {
-                return Ok(());
-            }
-            let all = self.planner.wishes(Some(wish.clone())).await;
-            if began.elapsed() > VACANCY || !self.expects_vacancy(&all) {
-                break all;
-            }
-            sleep(RETRY).await;
+        let all = tokio::select! {
+            biased;
+            () = self.await_change_for(own) => return Ok(()),
+            all = self.gather_wishes(wish) => all,
         };
+        let options = RequestOptions::default();
         match self.change(&all, &options).await {
             Err(CoordinatorError::Invalid(_)) if all != *own => self.change(own, &options).await,
             result => result,
         }
         .map(drop)
+    }
+
+    /// Returns the wishes of all nodes. It waits a while for the members to agree on a vacancy that a newcomer can fill.
+    async fn gather_wishes(&self, wish: &Wish) -> Wishes {
+        let began = Instant::now();
+        loop {
+            let all = self.planner.wishes(Some(wish.clone())).await;
+            if began.elapsed() > VACANCY || !self.expects_vacancy(&all) {
+                return all;
+            }
+            sleep(RETRY).await;
+        }
     }
 
     /// Whether a zone has more newcomers than leavers, and a member that is down and stays.
