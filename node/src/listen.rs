@@ -259,6 +259,8 @@ impl Sockets {
         }
         let mut server = Server::builder()
             .max_concurrent_streams(limits::GRPC_STREAMS)
+            // During a pause of the node, every call of a client may reach its deadline and be cancelled.
+            .http2_max_pending_accept_reset_streams(Some(limits::GRPC_STREAMS as usize))
             .http2_keepalive_interval(Some(limits::GRPC_PING))
             .http2_keepalive_timeout(Some(limits::GRPC_PONG))
             .initial_stream_window_size(4 * 1024 * 1024)

@@ -11,6 +11,7 @@ mod embedding;
 mod frontends;
 pub(crate) mod grpc;
 mod grpc_bad_input;
+mod grpc_cancellation;
 mod http;
 mod keyspace;
 mod limits;
