@@ -2,7 +2,7 @@
 //!
 //! - `quorum` runs plain reads and writes over the owners of their keys, with read repair and hints. `plain` is its API, `expire`
 //!   decides changes of expiry, and `tags` makes the tags of writes.
-//! - `atomic` has one owner lead the operations that read and change keys in one step.
+//! - `atomic` has one owner lead the operations that read and change keys in one step. `leader_changes` tells when another one does.
 //! - `query` reads parts of values, and `cross_slot` combines keys of several slots.
 //! - `elements` fetches a long collection for a request that needs all of it.
 //! - `lease` lets one caller load a missing value.
@@ -26,6 +26,7 @@ mod elements;
 mod expire;
 mod hiccups;
 mod hot;
+mod leader_changes;
 mod lease;
 mod levels;
 mod plain;
@@ -49,6 +50,7 @@ pub(crate) use confirm::Confirmation;
 pub(crate) use elements::Elements;
 pub(crate) use expire::Expire;
 pub(crate) use hot::HotSpots;
+pub(crate) use leader_changes::LeaderChange;
 pub use lease::{LeaseCommand, LeaseReply, LeaseState, LeaseTerms};
 pub use query::QueryReply;
 pub(crate) use quorum::{Batch, Ending, Job, Kind, Located, OwnReads};

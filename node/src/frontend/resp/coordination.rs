@@ -7,11 +7,11 @@ use super::{
 };
 use crate::{
     auth::Identity,
-    coordinator::{Activity, Confirmation, Redelivery, RequestOptions},
+    coordinator::{Activity, Confirmation, LeaderChange, Redelivery, RequestOptions},
     frontend::{Command, Dispatcher},
     metrics::Operation,
 };
-use futures::{FutureExt as _, future::BoxFuture};
+use futures::{FutureExt as _, future::BoxFuture, stream::BoxStream};
 use shoal_proto::types::{Consistency, Key, Keyspace, Program};
 use std::time::Duration;
 
@@ -44,6 +44,9 @@ pub(super) trait Coordination: Sync {
 
     /// A checksum of the copies of each key; `None` where it cannot be told whether they have changed.
     fn checksums<'a>(&'a self, keys: &'a [Key]) -> BoxFuture<'a, Vec<Option<u64>>>;
+
+    /// Tells whenever keys get other leaders.
+    fn leader_changes(&self) -> BoxStream<'static, LeaderChange>;
 
     /// What undoes the pop of a client that never got its element, if that is possible.
     fn redelivery(&self) -> Option<Redelivery<'_>>;
@@ -89,6 +92,10 @@ impl Coordination for Dispatcher {
 
     fn checksums<'a>(&'a self, keys: &'a [Key]) -> BoxFuture<'a, Vec<Option<u64>>> {
         async move { Activity { coordinator: &self.coordinator }.checksums(keys).await }.boxed()
+    }
+
+    fn leader_changes(&self) -> BoxStream<'static, LeaderChange> {
+        Box::pin(self.coordinator.leader_changes())
     }
 
     fn redelivery(&self) -> Option<Redelivery<'_>> {

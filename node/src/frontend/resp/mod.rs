@@ -231,7 +231,7 @@ impl RespFrontend {
         self.backend.prefetch(&mut inputs.filter_map(wire::quick::only_key));
     }
 
-    /// Lets idle clients go as the settings say, forgets those that are gone, and checks the keys of blocked ones, until `shutdown` completes.
+    /// Lets idle clients go as the settings say, forgets those that are gone, and looks after blocked ones, until `shutdown` completes.
     pub async fn sweep(self: Arc<Self>, shutdown: impl Future<Output = ()>) {
         let began = tokio::time::Instant::now();
         let idle_clients = async {
@@ -254,7 +254,7 @@ impl RespFrontend {
             biased;
             () = shutdown => {}
             () = idle_clients => {}
-            () = blocked_clients => {}
+            _ = futures::future::join(blocked_clients, self.follow_leaders()) => {}
         }
     }
 

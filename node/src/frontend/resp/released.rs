@@ -12,13 +12,14 @@ use super::{
 };
 use crate::{
     auth::Identity,
-    coordinator::{GetReply, Redelivery, RequestOptions},
+    coordinator::{GetReply, LeaderChange, Redelivery, RequestOptions},
     frontend::{Command, Dispatcher, Reply},
     metrics::Operation,
 };
 use futures::{
     FutureExt as _,
     future::{BoxFuture, ready},
+    stream::{self, BoxStream},
 };
 use shoal_commands::{Item, program::evaluate};
 use shoal_proto::types::{Consistency, Key, Keyspace, Output, Program, UnixMillis};
@@ -96,6 +97,10 @@ impl Coordination for NoCoordinator {
     /// Tells nothing, so that blocked clients try again at every check.
     fn checksums<'a>(&'a self, keys: &'a [Key]) -> BoxFuture<'a, Vec<Option<u64>>> {
         ready(vec![None; keys.len()]).boxed()
+    }
+
+    fn leader_changes(&self) -> BoxStream<'static, LeaderChange> {
+        Box::pin(stream::empty())
     }
 
     fn redelivery(&self) -> Option<Redelivery<'_>> {

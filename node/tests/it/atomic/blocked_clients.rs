@@ -132,6 +132,21 @@ async fn a_client_is_woken_although_the_new_leader_does_not_know_of_it() {
     }
 }
 
+/// Otherwise the next push wakes nobody, and the client waits for the check of the copies.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_idle_client_registers_with_its_restarted_leader() {
+    let mut cluster = start().await;
+    let order = owners(&Vec::from_iter(cluster.nodes.iter().map(|node| node.config.listen)), "q").await;
+    let waiting = block_at(&cluster, order[1], "BLPOP q 0").await;
+    cluster.stop_node(order[0]).await;
+    cluster.start_node(order[0]).await;
+    cluster.wait_ready().await;
+    let led = || cluster.metric(order[0], "shoal_atomic_led_total");
+    eventually("the leader has seen an attempt", async || led() > 0).await;
+    check(&mut cluster.connect(order[2]).await, "RPUSH q x", "1").await;
+    assert_eq!(waiting.await.unwrap(), "[q x]");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_whose_wake_up_falls_into_a_pause_is_served_after_it() {
     let cluster = start().await;

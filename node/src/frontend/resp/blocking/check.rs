@@ -1,6 +1,8 @@
 //! Finds the changes whose wake-up was lost, or that send none: a plain `DEL`, an expiry, a write of another region.
 //!
 //! It compares checksums of the owners' copies. A decided edit is on a quorum, so it changes the checksum whichever node has led it.
+//!
+//! Only a key's leader knows who waits for it. So clients also try again when their key gets another leader, which registers them there.
 
 use crate::{frontend::resp::RespFrontend, limits};
 use futures::{StreamExt as _, stream};
@@ -22,5 +24,20 @@ impl RespFrontend {
             }
         });
         checks.await;
+    }
+
+    /// Makes blocked clients try again whenever their key gets another leader.
+    pub(in crate::frontend::resp) async fn follow_leaders(&self) {
+        let mut changes = self.coordination().leader_changes();
+        while let Some(change) = changes.next().await {
+            let databases = self.backend.databases();
+            for (name, (database, _)) in self.waiters.queues() {
+                if let Ok(key) = databases.keyspace(database).key(&name)
+                    && change.concerns(&key)
+                {
+                    self.waiters.wake(key.as_bytes());
+                }
+            }
+        }
     }
 }
