@@ -54,6 +54,7 @@ pub mod env;
 pub mod gossip;
 pub mod hooks;
 pub mod key_rates;
+mod lateness;
 mod log_gate;
 pub mod node_info;
 pub mod ring;
@@ -65,6 +66,8 @@ pub use budget::Budget;
 pub use clock::HybridClock;
 pub use cluster_time::ClusterTime;
 pub use env::{Clock, Env, Seed, StateError, StateFile};
+#[doc(hidden)]
+pub use lateness::Lateness;
 pub use log_gate::LogGate;
 pub use node_info::{Addresses, NodeInfo};
 pub use secrets::Secrets;

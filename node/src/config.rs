@@ -158,7 +158,7 @@ pub struct NodeConfig {
     pub write_consistency: Consistency,
     /// How long a request may take unless it says otherwise.
     pub request_timeout: Duration,
-    /// How long a read waits for the owners it asked before it asks another.
+    /// The longest that a read waits for an owner before it asks another. Above 50 ms, it also waits for owners that are late.
     pub read_patience: Duration,
     /// Of the reads that one owner answered, one in so many is compared with the other owners afterwards; 0 none.
     pub sampled_reads: u32,
@@ -222,7 +222,7 @@ impl NodeConfig {
             read_consistency: Consistency::One,
             write_consistency: Consistency::One,
             request_timeout: Duration::from_secs(1),
-            read_patience: Duration::from_millis(50),
+            read_patience: crate::limits::READ_PATIENCE,
             sampled_reads: 251,
             settle_step: Duration::from_secs(10),
             hint_window: limits::HINT_WINDOW,

@@ -399,6 +399,9 @@ pub const HOT_KEY_SHOWN_BYTES: usize = 256;
 /// The longest a request may ask to wait.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The default of `read_patience`.
+pub(crate) const READ_PATIENCE: Duration = Duration::from_millis(50);
+
 /// A node's hedges and repairs may be a tenth of its requests and so many more: enough to ask elsewhere for everything that
 /// was in flight to one peer when that falls silent.
 pub const EXTRA_BURST: usize = PEER_QUEUE;

@@ -53,6 +53,7 @@ pub const SITUATIONS: &[&str] = &[
     "pending entry claimed",
     "pipeline answered on a lasting connection",
     "quorum unavailable",
+    "read asked another in place of a late owner",
     "read confirmed in a batch",
     "read met an undecided edit",
     "read restarted under newer generations",

@@ -8,6 +8,7 @@
 //! - `lease` lets one caller load a missing value.
 //! - `confirm` counts the owners that hold all earlier writes. `activity` asks them when keys were changed and used.
 //! - `levels` chooses the level of a request that names none, and `hiccups` says when one tries again beyond its timeout.
+//! - `late_owners` tells reads and rounds which owners to pass over.
 //! - `hot` finds hot keys, and answers their reads from short-lived copies.
 //! - `released` keeps what only the programs of earlier releases call.
 //!
@@ -26,6 +27,7 @@ mod elements;
 mod expire;
 mod hiccups;
 mod hot;
+mod late_owners;
 mod leader_changes;
 mod lease;
 mod levels;
@@ -93,7 +95,7 @@ pub type DigestReads = BatchedReads;
 pub struct CoordinatorConfig {
     /// The levels of reads and of writes, deletes aside, and how long a request may take.
     pub live: Arc<RuntimeConfig>,
-    /// How long a read waits for the owners it asked before it asks another.
+    /// The longest that a read waits for an owner before it asks another. Above 50 ms, it also waits for owners that are late.
     pub read_patience: Duration,
     /// Owners that keys are to have, once there are as many members.
     pub replicas: usize,

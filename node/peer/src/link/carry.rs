@@ -38,6 +38,7 @@ impl Driver {
     /// Carries operations until the stream ends, or the last of those that took its place.
     pub(super) async fn carry(&mut self, stream: Stream) -> LinkError {
         *self.pulse.lock() = Pulse::default();
+        self.link.lateness.owes_nothing();
         *self.link.since.lock() = Instant::now();
         self.link.adopt(&stream);
         self.link.up.store(true, Ordering::Release);
@@ -212,12 +213,21 @@ async fn transmit(
         }
         link.take_message(&mut taken);
         let (now, before) = (Instant::now(), outgoing.last_id);
-        let (mut operations, mut bytes) = (0, 0);
+        let (mut operations, mut bytes, mut last_batch) = (0, 0, None);
         for queued in taken.drain(..) {
             let Some(sent) = outgoing.write(queued, writer, cluster, now) else { continue };
-            operations += if let Waiter::Batch(flight) = &sent.waiter { flight.ops.len() } else { 1 };
+            if let Waiter::Batch(flight) = &sent.waiter {
+                operations += flight.ops.len();
+                last_batch = Some(outgoing.last_id);
+            } else {
+                operations += 1;
+            }
             bytes += sent.slot.bytes;
             in_flight.lock().insert(outgoing.last_id, sent);
+        }
+        if let Some(id) = last_batch {
+            pulse.lock().last_batch = id;
+            link.lateness.asked(now - link.created);
         }
         if outgoing.last_id > before {
             pulse.lock().asked(now);
@@ -301,7 +311,7 @@ async fn receive(
     loop {
         let mut next = reader.next().await.map(Some);
         let (now, view) = (Instant::now(), cluster.glance());
-        let mut last_sent = None;
+        let (mut last_sent, mut last_batch) = (None, None);
         let mut take =
             |id: u64| in_flight.lock().remove(&id).inspect(|it| last_sent = last_sent.max(Some(it.sent)));
         loop {
@@ -320,6 +330,7 @@ async fn receive(
                 Ok(Some(Message::Batch(head, answers))) => {
                     witness(view.me().as_str(), &answers);
                     let waiting = take(head.id);
+                    last_batch = last_batch.max(Some(head.id));
                     if let Some(InFlight {
                         waiter: Waiter::Batch(mut flight), slot: _slot, deadline, ..
                     }) = waiting
@@ -350,7 +361,15 @@ async fn receive(
         let delay = last_sent.map_or(SILENCE, |sent| now.duration_since(sent).min(SILENCE));
         link.quickest.fetch_min(delay.as_micros() as u32, Ordering::Relaxed);
         let owes_more = !in_flight.lock().is_empty();
-        let silence = pulse.lock().heard(now, owes_more);
+        let (silence, sent_batch) = {
+            let mut pulse = pulse.lock();
+            (pulse.heard(now, owes_more), pulse.last_batch)
+        };
+        match last_batch {
+            Some(id) => link.lateness.answered(now - link.created, delay, owes_more && id < sent_batch),
+            None if !owes_more => link.lateness.owes_nothing(),
+            None => {}
+        }
         if silence > QUIET {
             link.spoken.notify_one();
         }

@@ -49,7 +49,7 @@ use parking_lot::Mutex;
 use pulse::Pulse;
 use queue::{Outstanding, Queue, Slot};
 use rand::rngs::StdRng;
-use shoal_membership::{Cluster, LogGate, hooks::mutant};
+use shoal_membership::{Cluster, Lateness, LogGate, hooks::mutant};
 use shoal_proto::types::NodeId;
 use std::{
     hash::{BuildHasherDefault, DefaultHasher},
@@ -116,6 +116,9 @@ pub struct Link {
     protocol: AtomicU32,
     /// The shortest time in microseconds that an answer took since [`Link::take_delay`].
     quickest: AtomicU32,
+    /// Goes by the answers to batches, because other requests may wait by design. Its times count from `created`.
+    lateness: Lateness,
+    created: Instant,
     // Touched when the stream begins and when an operator asks.
     since: Mutex<Instant>,
     /// Why the last call has failed, until a stream stands. Held for an instant.
@@ -180,6 +183,8 @@ impl Link {
             has_frames: AtomicBool::new(false),
             protocol: AtomicU32::new(0),
             quickest: AtomicU32::new(u32::MAX),
+            lateness: Lateness::default(),
+            created: Instant::now(),
             since: Mutex::new(Instant::now()),
             dial_error: Mutex::default(),
             broken: Notify::new(),
@@ -235,6 +240,20 @@ impl Link {
     pub fn take_delay(&self) -> Option<Duration> {
         let micros = self.quickest.swap(u32::MAX, Ordering::Relaxed);
         (micros != u32::MAX).then(|| Duration::from_micros(micros.into()))
+    }
+
+    /// How late the peer is with its answers at `now`; zero if it is prompt.
+    #[must_use]
+    #[inline]
+    pub fn lateness(&self, now: Instant) -> Duration {
+        self.lateness.at(now - self.created)
+    }
+
+    /// How long the answer to a batch may take before the peer is late.
+    #[must_use]
+    #[inline]
+    pub fn answer_timeout(&self) -> Duration {
+        self.lateness.timeout()
     }
 
     /// Requests and batches that wait for an answer or for the wire.

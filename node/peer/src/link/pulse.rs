@@ -21,6 +21,8 @@ pub(super) struct Pulse {
     has_missed: bool,
     /// The present stream took the place of a silent one, and nothing has been heard since.
     in_doubt: bool,
+    /// The id of the last batch that was sent.
+    pub(super) last_batch: u64,
 }
 
 impl Pulse {
@@ -32,7 +34,7 @@ impl Pulse {
     /// The peer has answered, and owes more or not. Returns for how long it had been silent.
     pub(super) fn heard(&mut self, now: Instant, owes_more: bool) -> Duration {
         let silence = self.silence(now);
-        *self = Self { owes_since: owes_more.then_some(now), ..Self::default() };
+        *self = Self { owes_since: owes_more.then_some(now), last_batch: self.last_batch, ..Self::default() };
         silence
     }
 

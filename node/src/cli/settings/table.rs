@@ -112,7 +112,7 @@ settings! {
     write_consistency: Consistency = "ONE", "LEVEL" => node.write_consistency;
     /// Default timeout of a request
     request_timeout: Duration = "1s", "TIME" => node.request_timeout;
-    /// How long a read waits for the owners it asked before it asks another
+    /// The longest that a read waits for an owner before it asks another
     read_patience: Duration = "50ms", "TIME" => node.read_patience;
     /// One read in N that one owner answered is compared with the others afterwards; 0 compares none
     sampled_reads: u32 = "251", "N" => node.sampled_reads;

@@ -19,6 +19,7 @@ use super::{
 use crate::{
     coordinator::{
         Plan,
+        late_owners::LateOwners,
         quorum::{Goal, read_first_by},
         regions::writer,
     },
@@ -447,7 +448,7 @@ impl Driver {
     ) -> Result<(Round, Instant, Option<Evidence>), Setback> {
         let (vnode, waiting) = (batch.vnode, &batch.waiting[..ids.len()]);
         let deadline = waiting.iter().map(|waiting| waiting.deadline).max().ok_or(Setback::Unavailable)?;
-        let terms = self.terms(batch, waiting, view, deadline).ok_or(Setback::Unavailable)?;
+        let terms = self.terms(batch, waiting, view, now, deadline).ok_or(Setback::Unavailable)?;
         let Leader { replicas: Replicas { local, .. }, regions, .. } = &*self.leader;
         let (ballot, me, check) = (terms.ballot, terms.me, FenceCheck::Hash(fence(view, vnode)));
         let operations = batch.operations(ids.len());
@@ -508,7 +509,8 @@ impl Driver {
         &mut self,
         batch: &Batch,
         waiting: &[Waiting],
-        view: &ClusterView,
+        view: &Arc<ClusterView>,
+        now: Duration,
         deadline: Instant,
     ) -> Option<Terms> {
         let plan = Plan::of_vnode(view, batch.vnode, Consistency::Quorum).ok()?;
@@ -525,11 +527,15 @@ impl Driver {
             }
         }
         let issued = waiting.iter().map(|it| it.operation.number.issued).max()?;
+        let (links, now) = (self.leader.replicas.peers.links_of(view), self.began + now);
+        let late = LateOwners::new(&links, batch.vnode, self.leader.hedge_after);
+        let mut slow = Owners::from_slice(&goal.targets);
+        slow.retain(|owner| view.is_slow(*owner) || late.is_late(*owner, now));
         Some(Terms {
             vnode: batch.vnode,
             ballot: self.ballot(view, batch.vnode, me, issued)?,
             dead,
-            slow: goal.targets.iter().copied().filter(|owner| view.is_slow(*owner)).collect(),
+            slow,
             goal,
             me,
             origins,

@@ -19,7 +19,7 @@ pub(super) struct Terms {
     pub(super) origins: Owners,
     /// The owners that count as dead.
     pub(super) dead: Owners,
-    /// Those that are asked last.
+    /// Those that are slow or late. They are asked last.
     pub(super) slow: Owners,
     /// The keys lie in a single-slot database, whose clients read through rounds.
     pub(super) is_single_slot: bool,

@@ -1,7 +1,7 @@
 //! Which owner a read at ONE asks first, so that a node's clients see their own atomic operations.
 //!
 //! An edit is answered before the third owner has it. So its round also waits for the owner that the coordinator [ranks](rank) first,
-//! and the coordinator keeps to that owner for a while. Other reads prefer, among equals, an owner to which a message is about to leave.
+//! and the coordinator keeps to that owner for a while, even if it is late. Other reads prefer, among equals, an owner to which a message is about to leave.
 
 use shoal_membership::{ClusterView, ring::SLOTS};
 use shoal_proto::types::{UnixMillis, Vnode};
@@ -15,8 +15,8 @@ const SPREAD: Duration = Duration::from_secs(2);
 
 /// The smallest is asked first, and of equals the first in the preference list.
 #[inline]
-pub(super) fn rank(view: &ClusterView, owner: u16, is_near: bool) -> impl Ord + use<> {
-    (!view.member(owner).live, !view.is_ready(owner), view.is_slow(owner), !is_near)
+pub(super) fn rank(view: &ClusterView, owner: u16, lateness: Duration, is_near: bool) -> impl Ord + use<> {
+    (!view.member(owner).live, !view.is_ready(owner), view.is_slow(owner), lateness, !is_near)
 }
 
 /// The owners that the reads of a coordinator may ask first: itself, and another unless it can always answer. A gateway is no `member`.
@@ -32,7 +32,10 @@ pub(in crate::coordinator) fn read_first_by(
         return [own, None];
     }
     let others = owners.iter().copied().filter(|owner| Some(*owner) != own);
-    [own, others.min_by_key(|owner| rank(view, *owner, member.and_then(zone) == zone(*owner)))]
+    [
+        own,
+        others.min_by_key(|owner| rank(view, *owner, Duration::ZERO, member.and_then(zone) == zone(*owner))),
+    ]
 }
 
 /// The second until which reads keep to the first owner: for each hash slot, and the latest of all.

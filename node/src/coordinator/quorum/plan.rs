@@ -1,9 +1,8 @@
 //! Pure: whom to ask for a key, in which order, and how many must answer.
 //!
-//! The coordinator asks as many owners as the level needs: itself, then living ones that are ready and not slow, first in its own
-//! zone, and among equals one to which a message is about to leave. If one fails or is silent for 50 ms, it asks another. One
-//! owner sends the value, or runs the query on it, and the others send versions. The largest version wins. If the versions of a
-//! query differ, the key's leader runs it, or the coordinator does after a read.
+//! The coordinator asks as many owners as the level needs; `batch/hedges.rs` says which. One owner sends the value, or runs the
+//! query on it, and the others send versions. The largest version wins. If the versions of a query differ, the key's leader runs it,
+//! or the coordinator does after a read.
 
 use super::Goal;
 use crate::{coordinator::CoordinatorError, mutant};

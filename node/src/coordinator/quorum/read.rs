@@ -276,6 +276,12 @@ impl Read {
         is_kept
     }
 
+    /// Returns the prompt owners of which one is worth asking, if it cannot end without one of the `late` ones.
+    pub(super) fn stand_ins(&self, late: Places) -> Places {
+        let lacking = self.needed().saturating_sub(self.answered()).max(self.wants_another().into());
+        if (self.unheard & !late).count_ones() < lacking.into() { self.candidates() & !late } else { 0 }
+    }
+
     /// The owners that it has asked are slow. Returns those of which one more is worth asking.
     pub(super) fn slow(&mut self) -> Places {
         self.is_slow |= self.answered() >= self.needed() && !self.lacks_payload();

@@ -4,13 +4,14 @@
 //! that the link to each needed owner sends at the end of the turn. The caller then waits once, under one timer.
 //!
 //! `jobs` says which reads and writes make up a request. `reads` and `writes` drive their state machines, `flash` loads this node's
-//! copies, `misses` confirms a miss while owners change, `order` keeps the reads of one key in order, and `replies` hands out the results.
+//! copies, `hedges` chooses whom a read asks and when, `misses` confirms a miss while owners change, `order` keeps the reads of one key in order, and `replies` hands out the results.
 //!
 //! What does not fit a message of the batch, such as a value above 64 KiB, travels as a request of its own, and counts in the
 //! same way. A query that scans more than 1 MiB runs on a further thread, and a long reply is encoded in slices. A value on flash
 //! is loaded while its request waits (`quorum/batch/flash.rs`, `replica/postponed.rs`).
 
 mod flash;
+mod hedges;
 mod jobs;
 mod misses;
 mod order;
@@ -90,6 +91,8 @@ struct Request {
     level: Consistency,
     timeout: Duration,
     wake: Duration,
+    /// Until then its read asks further owners only in place of late ones.
+    patient_until: Duration,
     /// Answers to an earlier attempt do not count.
     attempt: u16,
     paused: u8,
@@ -219,6 +222,7 @@ impl<'a> Batch<'a> {
             level: Consistency::One,
             timeout: self.shared.coordinator.timeout(options),
             wake: Duration::MAX,
+            patient_until: Duration::ZERO,
             attempt: 0,
             paused: 0,
             links: None,

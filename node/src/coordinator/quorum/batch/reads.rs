@@ -1,15 +1,13 @@
 //! Drives the [`Read`] of a request: asks the owners that it names, and counts their answers.
 
-use super::{Asked, Driver, Found, Job, Payload, Span, Stage, writes::Writing};
+use super::{Asked, Driver, Found, Job, Payload, Span, Stage, hedges::Choice, writes::Writing};
 use crate::{
     coordinator::{
-        CoordinatorError, Plan, floor, order_timeout,
+        CoordinatorError, Plan, floor,
         quorum::{
             Places, above_all,
             delivery::{in_batch, is_late},
-            each_place,
-            first_owner::rank,
-            mutants, places_of,
+            each_place, mutants, places_of,
             read::{Mode, Read, Step, Terms, Vote},
             write::Quorums,
         },
@@ -68,7 +66,7 @@ impl Driver<'_, '_> {
 
     /// Takes the steps of its read until that waits or ends.
     #[inline]
-    fn proceed_read(&mut self) {
+    pub(super) fn proceed_read(&mut self) {
         let now = mutant::judged_at(self.batch.now.millis());
         while let Stage::Reading(read) = &self.request.stage {
             match read.next(now) {
@@ -117,38 +115,16 @@ impl Driver<'_, '_> {
         self.wake_after(pause);
     }
 
-    /// Asks the best owner `among` these: this node unless it is behind, or else a living one that is ready and not slow, in its own zone,
-    /// to which a message is about to leave.
+    /// Asks the best owner `among` these.
     #[inline]
-    fn ask(&mut self, among: Places, is_hedge: bool) {
-        let links = self.links();
-        let (view, owners) = (links.view(), links.view().owners(self.request.vnode));
-        // The rounds of this node's edits wait only for the first owner.
-        let keeps_to_first = || {
-            matches!(self.request.job, Job::Query(_))
-                || (self.batch.coordinator.edited.has(view, self.key(), self.batch.now.millis())
-                    && !mutant::active("read_any_owner_after_edit"))
-        };
-        let best_other = || {
-            let may_choose = !keeps_to_first();
-            each_place(among).min_by_key(|place| {
-                let owner = owners[*place];
-                let is_leaving =
-                    may_choose && links.to(owner).is_some_and(|it| it.of(self.request.vnode).is_leaving());
-                (Some(owner) == view.my_index(), rank(view, owner, links.is_near(owner)), !is_leaving)
-            })
-        };
-        let own = each_place(among).find(|place| Some(owners[*place]) == view.my_index());
-        let own = own.filter(|_| !self.batch.coordinator.replicas.local.vnodes.is_behind());
-        let Some(place) = own.or_else(best_other) else { return };
-        let (owner, is_own) = (owners[place], Some(owners[place]) == view.my_index());
+    pub(super) fn ask(&mut self, among: Places, is_hedge: bool) {
+        let Some(Choice { place, owner, is_own, timeout }) = self.choose(among) else { return };
         let Stage::Reading(read) = &mut self.request.stage else { return };
         let with_payload = read.ask(place, is_hedge);
         let (mode, asks_more) = (read.mode, read.terms.also != 0);
         let with_hash = read.compares() || self.request.job.needs_hash();
-        let (asked, hedge_after) =
-            (self.asked(place, with_payload), self.batch.coordinator.config.read_patience);
-        self.wake_after(if asks_more { hedge_after.min(order_timeout(self.left())) } else { hedge_after });
+        let asked = self.asked(place, with_payload);
+        self.hedge_after(timeout, asks_more);
         match mode {
             Mode::Brief if is_own => self.ask_here(asked, with_hash),
             Mode::Brief if self.ask_in_batch(owner, asked, with_hash) => {}
@@ -336,29 +312,6 @@ impl Driver<'_, '_> {
             Payload::None | Payload::String(_) => 0,
         };
         self.request.payload = payload;
-    }
-
-    /// Hedges, gives up on owners that it can do without, or times out.
-    pub(super) fn on_read_timer(&mut self) {
-        let (coordinator, elapsed, timeout) =
-            (self.batch.coordinator, self.batch.elapsed, self.request.timeout);
-        let Stage::Reading(read) = &mut self.request.stage else { return };
-        let mut pause = coordinator.config.read_patience;
-        if elapsed >= timeout {
-            read.late();
-        } else if read.seeks_value() && elapsed < order_timeout(timeout) {
-            // A miss would drop the change, so it waits longer for one that may have the value.
-            pause = pause.min(order_timeout(timeout) - elapsed);
-        } else if let among @ 1.. = read.slow()
-            && coordinator.may_add()
-        {
-            sometimes("batched read hedged");
-            self.ask(among, true);
-        }
-        if matches!(self.request.stage, Stage::Reading(_)) {
-            self.wake_after(pause);
-        }
-        self.proceed_read();
     }
 
     #[inline]

@@ -47,6 +47,23 @@ fn end(terms: Terms, mode: Mode, votes: &[Vote]) -> (Step, u8) {
 }
 
 #[test]
+fn a_prompt_owner_stands_in_only_for_a_late_one_that_the_read_needs() {
+    let [second, third] = [0b010, 0b100];
+    for level in [Consistency::One, Consistency::Quorum] {
+        let (mut read, _) = run(at(level), Mode::Brief, &[nothing()]);
+        assert_eq!([0, second, third, second | third].map(|late| read.stand_ins(late)), [0, third, 0, 0]);
+        read.ask(2, true);
+        assert_eq!(read.next(NOW), Step::Wait, "a hedge must not end the check of a miss");
+        read.count(2, &nothing(), false);
+        assert_eq!(read.next(NOW), Step::Done);
+    }
+    let (read, _) = run(at(Consistency::One), Mode::Brief, &[]);
+    assert_eq!(read.stand_ins(0b001), second | third);
+    let (hedged, _) = run(Terms { required: 2, ..at(Consistency::One) }, Mode::Brief, &[]);
+    assert_eq!([hedged.stand_ins(0b001), hedged.stand_ins(0b101)], [third, 0]);
+}
+
+#[test]
 fn a_miss_at_one_is_checked_once() {
     let one = |votes: &[Vote]| end(at(Consistency::One), Mode::Brief, votes);
     assert_eq!(one(&[nothing(); 3]), (Step::Done, 2));

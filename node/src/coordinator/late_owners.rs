@@ -1,0 +1,61 @@
+//! Which owners are late with their answers, so that reads and rounds can ask others. `shoal_membership::Lateness` has the rule.
+//!
+//! Writes and pings keep going to a late owner. They tell when it is prompt again, so no client's read has to find that out.
+
+use super::Coordinator;
+use crate::{limits, mutant, replica::Links};
+use shoal_peer::Link;
+use shoal_proto::types::Vnode;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The links that carry one vnode's operations to its owners.
+#[derive(Clone, Copy)]
+pub(super) struct LateOwners<'a> {
+    /// `None` if no owner counts as late.
+    links: Option<&'a Links>,
+    vnode: Vnode,
+}
+
+impl Coordinator {
+    #[inline]
+    pub(super) fn late_owners<'a>(&self, links: &'a Links, vnode: Vnode) -> LateOwners<'a> {
+        LateOwners::new(links, vnode, self.config.read_patience)
+    }
+}
+
+impl<'a> LateOwners<'a> {
+    /// Whoever has raised `read_patience` wants reads to wait that long for the owners that they would ask anyway.
+    #[inline]
+    pub(super) fn new(links: &'a Links, vnode: Vnode, read_patience: Duration) -> Self {
+        let heeds_links = read_patience <= limits::READ_PATIENCE && !mutant::active("wait_for_late_owners");
+        Self { links: heeds_links.then_some(links), vnode }
+    }
+
+    /// Counts no owner as late if the request `is_bound` to the first one.
+    #[inline]
+    pub(super) fn unless(self, is_bound: bool) -> Self {
+        Self { links: self.links.filter(|_| !is_bound), ..self }
+    }
+
+    /// How late `owner` is; zero if it is prompt.
+    #[inline]
+    pub(super) fn lateness(self, owner: u16, now: Instant) -> Duration {
+        self.link(owner).map_or(Duration::ZERO, |link| link.lateness(now))
+    }
+
+    pub(super) fn is_late(self, owner: u16, now: Instant) -> bool {
+        !self.lateness(owner, now).is_zero()
+    }
+
+    /// How long an answer of `owner` may take before it is late; `None` if it never is.
+    #[inline]
+    pub(super) fn timeout(self, owner: u16) -> Option<Duration> {
+        self.link(owner).map(Link::answer_timeout)
+    }
+
+    #[inline]
+    fn link(self, owner: u16) -> Option<&'a Link> {
+        Some(self.links?.to(owner)?.of(self.vnode))
+    }
+}

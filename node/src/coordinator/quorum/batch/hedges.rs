@@ -1,0 +1,127 @@
+//! Chooses the owner that a read asks, and asks another if that one is late.
+//!
+//! A read asks this node first, unless it is behind. Then come the living owners that are ready and not slow: first the prompt ones,
+//! then those in its own zone, and among equals one to which a message is about to leave.
+//!
+//! It hedges as soon as an owner is late and another is prompt. If all are late, the cause is this node or the load, and a hedge would
+//! only add to it. After `read_patience` it asks another owner in any case. All hedges spend from the node's budget.
+
+use super::{Driver, Job, Stage};
+use crate::{
+    coordinator::{
+        late_owners::LateOwners,
+        order_timeout,
+        quorum::{Places, each_place, first_owner::rank, places_of},
+    },
+    mutant,
+};
+use shoal_membership::hooks::sometimes;
+use std::time::Duration;
+
+/// The owner that a read asks next.
+pub(super) struct Choice {
+    /// Its place among the owners of the key.
+    pub(super) place: usize,
+    pub(super) owner: u16,
+    pub(super) is_own: bool,
+    /// How long its answer may take before it is late; `None` if it never is.
+    pub(super) timeout: Option<Duration>,
+}
+
+impl Driver<'_, '_> {
+    /// Chooses the best owner `among` these.
+    #[inline]
+    pub(super) fn choose(&self, among: Places) -> Option<Choice> {
+        let (links, vnode) = (self.links(), self.request.vnode);
+        let (view, owners) = (links.view(), links.view().owners(vnode));
+        let is_own = |place: usize| Some(owners[place]) == view.my_index();
+        let own = each_place(among).find(|place| is_own(*place));
+        if let Some(place) = own.filter(|_| !self.batch.coordinator.replicas.local.vnodes.is_behind()) {
+            return Some(Choice { place, owner: owners[place], is_own: true, timeout: None });
+        }
+        let follows_edit = self.follows_edit();
+        let may_spread = !follows_edit && !matches!(self.request.job, Job::Query(_));
+        let (late, now) = (self.late_owners(follows_edit), self.batch.began + self.batch.elapsed);
+        let place = each_place(among).min_by_key(|place| {
+            let owner = owners[*place];
+            let is_leaving = may_spread && links.to(owner).is_some_and(|it| it.of(vnode).is_leaving());
+            (is_own(*place), rank(view, owner, late.lateness(owner, now), links.is_near(owner)), !is_leaving)
+        })?;
+        let owner = owners[place];
+        Some(Choice { place, owner, is_own: is_own(place), timeout: late.timeout(owner) })
+    }
+
+    /// Sets the timer after a question to an owner with this `timeout`. A read that `asks_more` owners than it needs waits less.
+    #[inline]
+    pub(super) fn hedge_after(&mut self, timeout: Option<Duration>, asks_more: bool) {
+        let mut patience = self.batch.coordinator.config.read_patience;
+        if asks_more {
+            patience = patience.min(order_timeout(self.left()));
+        }
+        self.request.patient_until = self.batch.elapsed.saturating_add(patience);
+        self.wake_after(timeout.map_or(patience, |timeout| timeout.min(patience)));
+    }
+
+    /// Hedges, gives up on owners that it can do without, or times out.
+    pub(super) fn on_read_timer(&mut self) {
+        if self.batch.elapsed < self.request.patient_until.min(self.request.timeout) {
+            self.replace_late_owner();
+        } else {
+            self.lose_patience();
+        }
+        self.proceed_read();
+    }
+
+    fn replace_late_owner(&mut self) {
+        let (Stage::Reading(read), elapsed) = (&self.request.stage, self.batch.elapsed) else { return };
+        let (late, now) = (self.late_owners(self.follows_edit()), self.batch.began + elapsed);
+        let late = places_of(self.view().owners(self.request.vnode), |owner| late.is_late(owner, now));
+        if let among @ 1.. = read.stand_ins(late)
+            && self.batch.coordinator.may_add()
+        {
+            sometimes("read asked another in place of a late owner");
+            self.ask(among, true);
+        } else {
+            // The pauses double, so that a long wait wakes the connection only a few times.
+            self.wake_after(elapsed.min(self.request.patient_until - elapsed));
+        }
+    }
+
+    fn lose_patience(&mut self) {
+        let (coordinator, elapsed, timeout) =
+            (self.batch.coordinator, self.batch.elapsed, self.request.timeout);
+        let Stage::Reading(read) = &mut self.request.stage else { return };
+        let mut pause = coordinator.config.read_patience;
+        if elapsed >= timeout {
+            read.late();
+        } else if read.seeks_value() && elapsed < order_timeout(timeout) {
+            // A miss would drop the change, so it waits longer for one that may have the value.
+            pause = pause.min(order_timeout(timeout) - elapsed);
+        } else if let among @ 1.. = read.slow()
+            && coordinator.may_add()
+        {
+            sometimes("batched read hedged");
+            self.ask(among, true);
+        }
+        if matches!(self.request.stage, Stage::Reading(_)) {
+            self.wake_after(pause);
+        }
+    }
+
+    /// Whether this node has lately coordinated an edit of the key. Its rounds have waited only for the first owner.
+    #[inline]
+    fn follows_edit(&self) -> bool {
+        self.batch.coordinator.edited.has(self.view(), self.key(), self.batch.now.millis())
+            && !mutant::active("read_any_owner_after_edit")
+    }
+
+    /// A read of one owner that `follows_edit` finds that edit only at the first owner. A quorum always has it.
+    #[inline]
+    fn late_owners(&self, follows_edit: bool) -> LateOwners<'_> {
+        let is_quorum = || matches!(&self.request.stage, Stage::Reading(read) if read.terms.is_binding);
+        self.batch
+            .coordinator
+            .late_owners(self.links(), self.request.vnode)
+            .unless(follows_edit && !is_quorum())
+    }
+}
