@@ -4,6 +4,7 @@ use crate::config::ClientConfig;
 use crate::heard::Heard;
 use crate::link::Manner;
 use crate::node::Node;
+use crate::recent_writes::RecentWrites;
 use crate::router::{Experience, Router};
 use crate::stats::Counters;
 use crate::topology::{News, Topologies, Topology, TopologyNode};
@@ -24,6 +25,7 @@ pub(crate) struct Cluster {
     pub(crate) counters: Arc<Counters>,
     /// The addresses it was given.
     pub(crate) seeds: Vec<String>,
+    pub(crate) recent_writes: RecentWrites,
     routes: ArcSwap<Routes>,
     turn: AtomicUsize,
     // Each is held for a few instructions; never across an await.
@@ -43,19 +45,28 @@ pub(crate) struct Routes {
 }
 
 impl Routes {
-    /// The best node for `slot` that is not among `tried`.
+    /// The best node for `slot` that is not among `tried`, whether or not it is late.
     pub(crate) fn next(&self, slot: u16, tried: &[u16]) -> Option<(u16, &Arc<Node>)> {
-        self.choose(&self.router, slot, tried)
+        self.choose(&self.router, slot, tried, None)
     }
 
-    /// The same for an atomic operation, which every node forwards to the first living owner.
+    /// The best node for `slot` that is not among `tried`. Owners that are late at `now` come after the others.
+    pub(crate) fn next_prompt(&self, slot: u16, tried: &[u16], now: Duration) -> Option<(u16, &Arc<Node>)> {
+        self.choose(&self.router, slot, tried, Some(now))
+    }
+
+    /// The best node for an atomic operation, which every node forwards to the first living owner.
     pub(crate) fn next_leader(&self, slot: u16, tried: &[u16]) -> Option<(u16, &Arc<Node>)> {
-        self.choose(&self.leaders, slot, tried)
+        self.choose(&self.leaders, slot, tried, None)
     }
 
     /// The node whose `turn` it is to answer a read of a hot key, unless its breaker is open.
     pub(crate) fn any(&self, turn: usize) -> Option<(u16, &Arc<Node>)> {
-        let index = self.router.any(turn)?;
+        self.sound(self.router.any(turn)?)
+    }
+
+    /// The node at `index`, unless its breaker is open.
+    pub(crate) fn sound(&self, index: u16) -> Option<(u16, &Arc<Node>)> {
         let node = self.nodes.get(usize::from(index))?.as_ref()?;
         (node.experience() != Experience::Bad).then_some((index, node))
     }
@@ -66,10 +77,17 @@ impl Routes {
         self.nodes.iter().position(is_it).map(|index| index as u16)
     }
 
-    fn choose(&self, router: &Router, slot: u16, tried: &[u16]) -> Option<(u16, &Arc<Node>)> {
+    fn choose(
+        &self,
+        router: &Router,
+        slot: u16,
+        tried: &[u16],
+        now: Option<Duration>,
+    ) -> Option<(u16, &Arc<Node>)> {
         let node = |index: u16| self.nodes.get(usize::from(index)).and_then(Option::as_ref);
         let experience = |index| node(index).map_or(Experience::None, |node| node.experience());
-        let index = router.next(slot, tried, experience)?;
+        let lateness = |index| node(index).zip(now).map_or(Duration::ZERO, |(node, now)| node.lateness(now));
+        let index = router.next(slot, tried, experience, lateness)?;
         Some((index, node(index)?))
     }
 }
@@ -93,6 +111,7 @@ impl Cluster {
             nodes: seeds.iter().map(node).collect(),
         };
         Self {
+            recent_writes: RecentWrites::default(),
             routes: ArcSwap::from_pointee(routes),
             turn: AtomicUsize::new(seed.derive("turn").0 as usize),
             budget: Mutex::new(Budget::new(config.in_flight())),
@@ -109,6 +128,11 @@ impl Cluster {
     /// How calls go at present.
     pub(crate) fn routes(&self) -> Arc<Routes> {
         self.routes.load_full()
+    }
+
+    /// Notes that the node at `index` has answered a write to `slot`.
+    pub(crate) fn note_write(&self, slot: u16, index: u16) {
+        self.recent_writes.note(slot, index, self.heard.now());
     }
 
     /// See [`Routes::any`].

@@ -6,6 +6,7 @@ use crate::cluster::{Cluster, Routes};
 use crate::config::{ROUND_PAUSE, SEND_PATIENCE};
 use crate::copies::Fetch;
 use crate::node::{Node, Room};
+use crate::recent_writes::Written;
 use crate::retry::{self, ATTEMPTS, Kind, Verdict};
 use crate::{ClientError, mutant};
 use shoal_membership::hooks::sometimes;
@@ -31,6 +32,8 @@ pub(crate) struct Course<'a> {
     fetch: Option<Arc<Fetch>>,
     /// The first attempt goes to any node in turn.
     turn: Option<usize>,
+    /// The first attempt of a read follows this write of the client.
+    written: Option<Written>,
     begun: Instant,
     deadline: Instant,
     /// Nodes this round has been to.
@@ -43,6 +46,8 @@ pub(crate) struct Course<'a> {
     /// Attempts that were sent.
     sent: u32,
     hedged: bool,
+    /// A read does not look before then whether its node is late.
+    patient_until: Instant,
     /// An attempt that failed may have taken effect, or may yet.
     maybe: bool,
     /// Nodes that could not be reached, and why.
@@ -63,6 +68,8 @@ enum Alarm {
     LookAfter,
     /// Ask a second node as well.
     Hedge,
+    /// Hedge if the node is late, and another is prompt.
+    HedgeIfLate,
     /// The newest attempt takes so long that another is made beside it.
     Slow,
     /// Ask every node again that is not silent.
@@ -81,11 +88,17 @@ impl<'a> Course<'a> {
         let begun = Instant::now();
         let patience =
             if mutant::active("wait_past_deadline") { patience + Duration::from_secs(5) } else { patience };
+        let follows_writes = kind == Kind::Read
+            && cluster.config.hedge_after.is_none()
+            && !mutant::active("read_any_owner_after_write");
+        let written =
+            follows_writes.then(|| cluster.recent_writes.of(slot, cluster.heard.time_at(begun))).flatten();
         Self {
             cluster,
             routes: cluster.routes(),
             fetch: None,
             turn: cluster.heard.copies.spreads(&op).then(|| cluster.next_turn()),
+            written,
             op,
             kind,
             slot,
@@ -97,6 +110,7 @@ impl<'a> Course<'a> {
             running: SmallVec::new(),
             sent: 0,
             hedged: false,
+            patient_until: begun + written.map_or(Duration::ZERO, |it| it.left),
             maybe: false,
             unreached: Vec::new(),
             cut_off: SmallVec::new(),
@@ -138,13 +152,19 @@ impl<'a> Course<'a> {
             match event {
                 Event::Answered(index, answer) => {
                     let attempt = self.running.remove(index);
+                    let node = attempt.index;
                     match self.settle(attempt, answer) {
-                        Ok(answer) => return Ok(answer),
+                        Ok(answer) if self.kind == Kind::Read => return Ok(answer),
+                        Ok(answer) => {
+                            self.cluster.note_write(self.slot, node);
+                            return Ok(answer);
+                        }
                         Err(error) => self.go_on(error).await?,
                     }
                 }
                 Event::Rang(Alarm::LookAfter) => self.look_after().await?,
                 Event::Rang(Alarm::Hedge) => self.hedge(),
+                Event::Rang(Alarm::HedgeIfLate) => self.hedge_if_late(),
                 Event::Rang(Alarm::Slow) => self.overtake(),
                 Event::Rang(Alarm::NextRound) => self.ask_again(),
                 Event::Rang(Alarm::Deadline) => return Err(self.time_is_up()),
@@ -165,11 +185,13 @@ impl<'a> Course<'a> {
             let left = self.deadline.saturating_duration_since(newest.begun);
             consider(newest.begun + (left / 2).min(SLOW), Alarm::Slow);
         }
-        if let Some(after) = self.cluster.config.hedge_after
-            && self.kind == Kind::Read
-            && !self.hedged
-        {
-            consider(newest.begun + after, Alarm::Hedge);
+        match self.cluster.config.hedge_after {
+            _ if self.kind != Kind::Read || self.hedged => {}
+            Some(after) => consider(newest.begun + after, Alarm::Hedge),
+            None => {
+                let due = newest.begun + newest.node.answer_timeout();
+                consider(due.max(self.patient_until), Alarm::HedgeIfLate);
+            }
         }
         if !newest.looked_after {
             consider(newest.begun + SEND_PATIENCE, Alarm::LookAfter);
@@ -213,8 +235,8 @@ impl<'a> Course<'a> {
     fn launch(&mut self) -> Launch {
         let mut crowded = None;
         let routes = self.routes.clone();
-        let mut any = self.turn.take().and_then(|turn| routes.any(turn));
-        while let Some((index, node)) = any.take().or_else(|| routes.next(self.slot, &self.tried)) {
+        let mut first = self.first_choice(&routes);
+        while let Some((index, node)) = first.take().or_else(|| self.best(&routes)) {
             self.tried.push(index);
             let Some(room) = node.try_room() else {
                 self.cluster.counters.crowded.count();
@@ -230,6 +252,28 @@ impl<'a> Course<'a> {
             crowded = crowded.or(Some((index, node.clone())));
         }
         crowded.map_or(Launch::NobodyLeft, |(index, node)| Launch::Crowded(index, node))
+    }
+
+    /// The node that only the first attempt of a read prefers: the next in turn for a hot key, or the one that has taken a write.
+    fn first_choice<'r>(&mut self, routes: &'r Routes) -> Option<(u16, &'r Arc<Node>)> {
+        let (turn, written) = (self.turn.take(), self.written.take());
+        let is_prompt = |node: &Node| self.now().is_none_or(|now| node.lateness(now).is_zero());
+        let in_turn = turn.and_then(|turn| routes.any(turn)).filter(|(_, node)| is_prompt(node));
+        in_turn.or_else(|| routes.sound(written?.node))
+    }
+
+    /// The best node that is left.
+    fn best<'r>(&self, routes: &'r Routes) -> Option<(u16, &'r Arc<Node>)> {
+        match self.now() {
+            Some(now) => routes.next_prompt(self.slot, &self.tried, now),
+            None => routes.next(self.slot, &self.tried),
+        }
+    }
+
+    /// The time by which nodes are late; `None` if the client hedges after a fixed time, and avoids nobody.
+    fn now(&self) -> Option<Duration> {
+        let avoids_late = self.cluster.config.hedge_after.is_none() && !mutant::active("call_late_owners");
+        avoids_late.then(|| self.cluster.heard.now())
     }
 
     fn attempt(&mut self, index: u16, node: Arc<Node>, room: Room) -> Job {
@@ -381,6 +425,18 @@ impl<'a> Course<'a> {
             self.cluster.counters.hedges.count();
             self.launch();
         }
+    }
+
+    /// If all nodes are late, the cause is this process or the load, and a hedge would only add to it.
+    fn hedge_if_late(&mut self) {
+        let is_late = |node: &Node| self.now().is_some_and(|now| !node.lateness(now).is_zero());
+        let has_prompt = self.best(&self.routes).is_some_and(|(_, node)| !is_late(node));
+        if has_prompt && self.running.iter().all(|attempt| is_late(&attempt.node)) {
+            return self.hedge();
+        }
+        // The pauses double, so that a long wait wakes the call only a few times.
+        let now = Instant::now();
+        self.patient_until = now + (now - self.begun);
     }
 
     /// Makes another attempt beside the newest one, which takes too long.

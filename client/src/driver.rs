@@ -6,6 +6,7 @@ use crate::config::{BATCH_BYTES, BATCH_CALLS, CALLS_IN_FLIGHT, PATIENCE};
 use crate::copies::{Pending, StreamCopies};
 use crate::heard::Heard;
 use crate::link::{Dialler, Link};
+use shoal_membership::Lateness;
 use shoal_proto::wire::kv::v1::{Operation, PipelineRequest, PipelineResponse, operation::Op};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,6 +21,7 @@ pub(crate) async fn run(
     mut link: Option<Link>,
     jobs: mpsc::Receiver<Job>,
     heard: Arc<Heard>,
+    lateness: Arc<Lateness>,
 ) {
     let mut queue = Queue { put_back: None, jobs };
     loop {
@@ -30,9 +32,11 @@ pub(crate) async fn run(
                 None => return,
             },
         };
-        if Conversation::new(open, heard.clone()).hold(&mut queue).await == End::NoMoreJobs {
+        if Conversation::new(open, heard.clone(), lateness.clone()).hold(&mut queue).await == End::NoMoreJobs
+        {
             return;
         }
+        lateness.owes_nothing();
     }
 }
 
@@ -97,6 +101,7 @@ struct Conversation {
     clock: NodeClock,
     copies: StreamCopies,
     heard: Arc<Heard>,
+    lateness: Arc<Lateness>,
 }
 
 /// A call that was sent.
@@ -108,7 +113,7 @@ struct Outstanding {
 }
 
 impl Conversation {
-    fn new(link: Link, heard: Arc<Heard>) -> Self {
+    fn new(link: Link, heard: Arc<Heard>, lateness: Arc<Lateness>) -> Self {
         let now = Instant::now();
         let clock = NodeClock { began: now, then_ms: 0 };
         Self {
@@ -120,6 +125,7 @@ impl Conversation {
             clock,
             copies: StreamCopies::default(),
             heard,
+            lateness,
         }
     }
 
@@ -156,7 +162,9 @@ impl Conversation {
                     Ok((place, Some(job))) => {
                         let operations = self.gather(job, queue);
                         if !operations.is_empty() {
-                            place.send(PipelineRequest { operations, sent_ms: self.clock.read(Instant::now()) });
+                            let now = Instant::now();
+                            self.lateness.asked(self.heard.time_at(now));
+                            place.send(PipelineRequest { operations, sent_ms: self.clock.read(now) });
                         }
                     }
                     Ok((_, None)) => closing = true,
@@ -232,6 +240,9 @@ impl Conversation {
                 drop(call.reply.send(answer));
             }
         }
+        if age < Duration::MAX {
+            self.lateness.answered(self.heard.time_at(self.heard_at), age, !self.outstanding.is_empty());
+        }
         // The node read its clock after the last of these calls had been sent.
         self.heard.clock(clock_ms, age);
         self.clock.hear(clock_ms, self.heard_at);
@@ -243,6 +254,9 @@ impl Conversation {
         self.checked_at = now;
         let sent = self.outstanding.len();
         self.outstanding.retain(|_, call| now < call.deadline + PATIENCE);
+        if self.outstanding.is_empty() {
+            self.lateness.owes_nothing();
+        }
         self.outstanding.len() < sent && now >= self.heard_at + PATIENCE
     }
 }

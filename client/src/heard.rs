@@ -38,6 +38,11 @@ impl Heard {
         self.began.elapsed()
     }
 
+    /// What [`Heard::now`] returns at `instant`.
+    pub(crate) fn time_at(&self, instant: Instant) -> Duration {
+        instant - self.began
+    }
+
     /// A node said, at most `age` ago, what the cluster's time is in Unix milliseconds.
     pub(crate) fn clock(&self, clock_ms: u64, age: Duration) {
         self.clock.lock().hear(UnixMillis(clock_ms), age, self.now());

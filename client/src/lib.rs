@@ -1,7 +1,7 @@
 //! The Rust client of Shoal.
 //!
 //! A [`Client`] is given the address of any node. It follows the cluster's topology, sends each call straight to an
-//! owner of its key, and to another node when that one fails. Concurrent calls to a node travel together. Every call
+//! owner of its key, and to another node when that one is late or fails. Concurrent calls to a node travel together. Every call
 //! ends by its timeout.
 //!
 //! ```text
@@ -71,6 +71,7 @@ mod members;
 mod mutant;
 mod node;
 mod outcome;
+mod recent_writes;
 mod recovery;
 mod regions;
 mod retry;

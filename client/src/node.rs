@@ -10,8 +10,10 @@ use crate::link::{Dialler, Manner};
 use crate::router::Experience;
 use crate::stats::Counters;
 use parking_lot::Mutex;
+use shoal_membership::Lateness;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tonic::transport::Channel;
 
@@ -19,7 +21,7 @@ use tonic::transport::Channel;
 /// what was sent is answered.
 pub(crate) struct Node {
     pub(crate) address: String,
-    streams: Vec<OnceLock<mpsc::Sender<Job>>>,
+    streams: Vec<Stream>,
     turn: AtomicUsize,
     room: Arc<Semaphore>,
     // Held for a few instructions; never across an await.
@@ -27,6 +29,12 @@ pub(crate) struct Node {
     manner: Manner,
     heard: Arc<Heard>,
     counters: Arc<Counters>,
+}
+
+#[derive(Default)]
+struct Stream {
+    jobs: OnceLock<mpsc::Sender<Job>>,
+    lateness: Arc<Lateness>,
 }
 
 /// The right to have one more call in flight to a node.
@@ -41,7 +49,7 @@ impl Node {
     ) -> Self {
         Self {
             address,
-            streams: (0..config.streams()).map(|_| OnceLock::new()).collect(),
+            streams: (0..config.streams()).map(|_| Stream::default()).collect(),
             turn: AtomicUsize::new(0),
             room: Arc::new(Semaphore::new(config.in_flight())),
             breaker: Mutex::default(),
@@ -85,11 +93,12 @@ impl Node {
     /// The next stream in turn. Its task is started by the first job.
     fn stream(&self) -> &mpsc::Sender<Job> {
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
-        self.streams[turn % self.streams.len()].get_or_init(|| {
+        let stream = &self.streams[turn % self.streams.len()];
+        stream.jobs.get_or_init(|| {
             let (jobs, queue) = mpsc::channel(QUEUED_CALLS);
             let dialler = Dialler::within(self.heard.clone(), self.address.clone(), self.manner.clone());
             self.counters.streams_opened.count();
-            tokio::spawn(driver::run(dialler, None, queue, self.heard.clone()));
+            tokio::spawn(driver::run(dialler, None, queue, self.heard.clone(), stream.lateness.clone()));
             jobs
         })
     }
@@ -104,6 +113,16 @@ impl Node {
         } else {
             Experience::None
         }
+    }
+
+    /// How late it is with its answers at `now`; zero if it is prompt.
+    pub(crate) fn lateness(&self, now: Duration) -> Duration {
+        self.streams.iter().map(|stream| stream.lateness.at(now)).max().unwrap_or_default()
+    }
+
+    /// How long an answer may take before it is late.
+    pub(crate) fn answer_timeout(&self) -> Duration {
+        self.streams.iter().map(|stream| stream.lateness.timeout()).min().unwrap_or_default()
     }
 
     pub(crate) fn on_call(&self) {

@@ -2,6 +2,7 @@
 
 use crate::topology::{Topology, TopologyNode};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// After so many nodes in vain it does not count any more which others are said to be dead: whoever says so may be on the
 /// wrong side of a split, together with all that it believes to be alive.
@@ -27,7 +28,7 @@ enum Trouble {
 }
 
 /// Orders the nodes for a slot: first by what speaks against them, then owners before others, then who is rebuilt, then
-/// who is in the caller's zone. Equal owners keep the order of the preference list, so that the reads of a key meet the
+/// who is prompt, then who is in the caller's zone. Equal owners keep the order of the preference list, so that the reads of a key meet the
 /// same copy; equal others are spread over the slots.
 #[derive(Debug, Default)]
 pub(crate) struct Router {
@@ -92,6 +93,7 @@ impl Router {
         slot: u16,
         tried: &[u16],
         experience: impl Fn(u16) -> Experience,
+        lateness: impl Fn(u16) -> Duration,
     ) -> Option<u16> {
         let owners = self.topology.as_ref().map_or(&[] as &[u16], |topology| topology.preference_list(slot));
         let doubted = tried.len() >= BELIEVED;
@@ -101,7 +103,7 @@ impl Router {
         };
         let rank = |(position, node): &(usize, u16)| {
             let place = &self.places[usize::from(*node)];
-            (trouble(*node), !place.ready, !place.near, place.standing, *position)
+            (trouble(*node), !place.ready, lateness(*node), !place.near, place.standing, *position)
         };
         // Most calls end here: an owner that nothing speaks against.
         let sound = owners.iter().copied().enumerate().filter(|(_, owner)| is_left(owner));
@@ -116,8 +118,8 @@ impl Router {
             (preferred.is_none(), preferred.unwrap_or(spread), node)
         });
         let best = others.min_by_key(|(is_other, position, node)| {
-            let (trouble, unready, far, standing, position) = rank(&(*position, *node));
-            (trouble, *is_other, standing, unready, far, position)
+            let (trouble, unready, lateness, far, standing, position) = rank(&(*position, *node));
+            (trouble, *is_other, standing, unready, lateness, far, position)
         });
         best.map(|(_, _, node)| node)
     }
@@ -173,12 +175,17 @@ mod tests {
         fn order(&self) -> Vec<u16> {
             let router = self.router();
             let mut tried = Vec::new();
-            while let Some(node) = router.next(self.slot, &tried, |node| self.experiences[usize::from(node)])
+            while let Some(node) =
+                router.next(self.slot, &tried, |node| self.experiences[usize::from(node)], prompt)
             {
                 tried.push(node);
             }
             tried
         }
+    }
+
+    fn prompt(_node: u16) -> Duration {
+        Duration::ZERO
     }
 
     fn case() -> impl Strategy<Value = Case> {
@@ -244,6 +251,18 @@ mod tests {
     }
 
     #[test]
+    fn late_owners_follow_prompt_ones_of_any_zone_and_precede_other_nodes() {
+        let topology = Arc::new(told(7, 1, 4, 3, vec![0, 1, 2]).try_into().unwrap());
+        let router = Router::new(topology, &[], Some("zone-0"));
+        let (mut tried, lateness) =
+            (Vec::new(), |node| Duration::from_millis([9, 2, 0, 0][usize::from(node)]));
+        while let Some(node) = router.next(0, &tried, |_| Experience::None, lateness) {
+            tried.push(node);
+        }
+        assert_eq!(tried, [2, 1, 0, 3]);
+    }
+
+    #[test]
     fn a_node_that_answers_is_not_dead_whatever_others_say() {
         assert_eq!(trouble(Experience::Good, false), Trouble::None);
         assert_eq!(trouble(Experience::None, false), Trouble::Dead);
@@ -259,7 +278,7 @@ mod tests {
         let router = Router::new(Arc::new(response.try_into().unwrap()), &[], None);
         let mut tried = Vec::new();
         for _ in 0..4 {
-            tried.extend(router.next(0, &tried, |_| Experience::None));
+            tried.extend(router.next(0, &tried, |_| Experience::None, prompt));
         }
         assert_eq!((tried[0], &tried[2..]), (0, &[1, 2][..]), "{tried:?}");
     }
@@ -269,10 +288,10 @@ mod tests {
         let router = Router::blind(3);
         let mut calls = [0; 3];
         for slot in 0..SLOTS {
-            calls[usize::from(router.next(slot, &[], |_| Experience::None).unwrap())] += 1;
+            calls[usize::from(router.next(slot, &[], |_| Experience::None, prompt).unwrap())] += 1;
         }
         assert!(calls.iter().all(|calls| (5_461..=5_462).contains(calls)), "{calls:?}");
-        assert_eq!(Router::default().next(0, &[], |_| Experience::None), None);
+        assert_eq!(Router::default().next(0, &[], |_| Experience::None, prompt), None);
     }
 
     #[test]
@@ -284,7 +303,7 @@ mod tests {
         let leaving = [topology.nodes[0].clone()];
         let router = Router::new(Arc::new(topology), &leaving, None);
         let (mut tried, mut order) = (Vec::new(), Vec::new());
-        while let Some(node) = router.next(5, &tried, |_| Experience::None) {
+        while let Some(node) = router.next(5, &tried, |_| Experience::None, prompt) {
             tried.push(node);
             order.push(node);
         }

@@ -12,7 +12,7 @@ pub struct Stats {
     pub copy_hits: u64,
     /// Attempts beyond the first of a call, sent because an earlier one had failed or was slow.
     pub retries: u64,
-    /// Reads sent to a second node after [`ClientConfig::hedge_after`](crate::ClientConfig::hedge_after).
+    /// Reads sent to a second node: see [`ClientConfig::hedge_after`](crate::ClientConfig::hedge_after).
     pub hedges: u64,
     /// Attempts that moved to another node before anything was sent.
     pub moves: u64,

@@ -125,7 +125,12 @@ impl<O: Operation> Attempts<'_, O> {
                 }
                 tried.push(index);
                 match self.attempt(node, routes.next_leader(slot, &tried).is_some()).await {
-                    ControlFlow::Break(answered) => return answered,
+                    ControlFlow::Break(answered) => {
+                        if self.call.operation.writes() {
+                            self.cluster.note_write(slot, index);
+                        }
+                        return answered;
+                    }
                     // What a node has said tells more.
                     ControlFlow::Continue(ClientError::Connect { .. }) if self.sent > 0 => {}
                     ControlFlow::Continue(error) => last = error,

@@ -86,7 +86,8 @@ impl FakeCluster {
 }
 
 pub(crate) fn config() -> ClientConfig {
-    ClientConfig { timeout: LONG, seed: Some(1), ..ClientConfig::default() }
+    // Tests count calls, so a busy machine must not make a node late.
+    ClientConfig { timeout: LONG, hedge_after: Some(LONG), seed: Some(1), ..ClientConfig::default() }
 }
 
 /// Waits for a condition.

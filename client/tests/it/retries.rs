@@ -197,6 +197,24 @@ async fn a_read_asks_a_second_node_after_a_while_if_it_is_told_to() {
 }
 
 #[tokio::test]
+async fn by_default_a_read_hedges_and_later_calls_avoid_the_silent_node() {
+    let cluster = FakeCluster::start().await;
+    cluster.nodes[0].feel(Mood::Silent);
+    let client = cluster.connect_to(0, ClientConfig { hedge_after: None, ..config() }).await;
+    // On a busy machine, a call may move on before the silent node has taken it.
+    while client.stats().hedges == 0 || cluster.calls()[0] == 0 {
+        client.get(k("a"), &DEFAULTS).await.unwrap();
+        assert!(client.stats().calls < 20, "{:?}", client.stats());
+    }
+    let before = cluster.calls()[0];
+    for _ in 0..10 {
+        client.set(k("a"), v("1"), None, &DEFAULTS).await.unwrap();
+        client.get(k("b"), &DEFAULTS).await.unwrap();
+    }
+    assert_eq!(cluster.calls()[0], before);
+}
+
+#[tokio::test]
 async fn a_node_without_a_quorum_is_asked_once_while_others_are_unreached_and_its_refusal_is_the_error() {
     let cluster = FakeCluster::start().await;
     cluster.nodes[0].feel(Mood::Fails(Kind::Unavailable, false));

@@ -228,7 +228,8 @@ pub(crate) async fn connect_by(url: &str) -> RedisResult<MultiplexedConnection> 
 /// A client that a slow machine does not make fail.
 pub(crate) fn patient() -> ClientConfig {
     let (timeout, connect_timeout) = (Duration::from_secs(10), Duration::from_secs(10));
-    ClientConfig { timeout, connect_timeout, ..ClientConfig::default() }
+    // A busy machine must not move a call to another owner.
+    ClientConfig { timeout, connect_timeout, hedge_after: Some(timeout), ..ClientConfig::default() }
 }
 
 /// Sends the words of `line`.
