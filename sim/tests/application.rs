@@ -1,6 +1,8 @@
 //! Tests of other people's code, as they write them. `simulation.rs` builds these for the simulator, and runs them.
 #![cfg(madsim)]
 
+#[path = "application/latency.rs"]
+mod latency;
 #[expect(unreachable_pub, reason = "it is the root of a crate")]
 #[path = "../examples/shop/src/lib.rs"]
 mod shop;

@@ -156,6 +156,25 @@ fn tests_of_other_peoples_code_run_on_a_simulated_cluster() {
     }
 }
 
+#[test]
+#[ignore = "needs minutes to build the simulator"]
+fn the_judges_of_stalls_catch_their_deliberate_bugs() {
+    for (mutant, test, complaint) in [
+        ("wait_for_late_owners", "the_clients_of_a_node_without_a_copy", "has risen"),
+        ("call_late_owners", "the_rust_client_does_not_wait", "has risen"),
+        ("read_any_owner_after_write", "the_rust_client_waits_a_moment", "has missed its write"),
+    ] {
+        let (mut cargo, _) = cargo("test").unwrap();
+        cargo
+            .args(["--test", "application", "--", test])
+            .env("SHOAL_MUTANT", mutant)
+            .env("SHOAL_SEEDS", "1..20");
+        let output = cargo.output().unwrap();
+        let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && said.contains(complaint), "{mutant} has passed: {said}");
+    }
+}
+
 /// Runs the scripts of [`SCRIPTED`], and demands that the seeds of `batch` have met all other situations.
 fn assert_every_situation_is_met(simulation: &Simulation, batch: &Batch) {
     let mut unmet = batch.never_met();
