@@ -16,7 +16,7 @@ install_tools() {
     fi
     if [[ -f $OUT/installed && $(<"$OUT/installed") == "${TOOLS[*]}" ]]; then return; fi
     python3 -m venv --clear "$OUT"
-    "$OUT/bin/pip" install --quiet --disable-pip-version-check "${TOOLS[@]}"
+    "$OUT/bin/pip" install --quiet --disable-pip-version-check --no-compile "${TOOLS[@]}"
     echo "${TOOLS[*]}" >"$OUT/installed"
 }
 

@@ -215,10 +215,10 @@ const LATER: &[Mutant] = &[
     under_churn("trust_old_snapshot", 27),
     under_churn("hear_other_clusters", 3),
     // A check tells what a request would meet.
-    under_churn("count_undialled_owners", 14),
+    under_churn("count_undialled_owners", 32),
     under_churn("check_one_owner_set", 54),
     // A connection sees its own atomic operations.
-    Mutant { name: "read_any_owner_after_edit", seed: Workload::Atomic.run(7) },
+    Mutant { name: "read_any_owner_after_edit", seed: Workload::Atomic.run(1) },
 ];
 
 /// Within how many seeds each must be caught that gets away with its script.
