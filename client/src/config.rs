@@ -93,7 +93,7 @@ pub struct ClientConfig {
     /// goes to the next node, else waits, else fails with [`ClientError::Overloaded`](crate::ClientError::Overloaded).
     pub in_flight_per_node: usize,
     /// How long a read waits before a second node is asked as well. With `None` this follows the round trips to each node: a read
-    /// asks a second owner as soon as the first is late, and all calls avoid a late owner. A fixed time turns both off.
+    /// or a small `set` asks a second owner as soon as the first is late, and all calls avoid a late owner. A fixed time turns both off.
     pub hedge_after: Option<Duration>,
     /// What all randomness of the client is drawn from; `None` draws it from the operating system. Clients of one cluster
     /// need different seeds, because the numbers of their atomic operations must differ.

@@ -28,7 +28,7 @@ impl Contact {
         let mut dialler = Dialler::new(addresses.to_vec(), config.into());
         let link = dialler.dial().await?;
         let (jobs, queue) = mpsc::channel(QUEUED_CALLS);
-        tokio::spawn(driver::run(dialler, Some(link), queue, heard, Arc::default()));
+        tokio::spawn(driver::run(dialler, Some(link), queue, heard, None));
         Ok(Self { jobs })
     }
 

@@ -22,6 +22,9 @@ pub(crate) const ROUNDS: u32 = 3;
 /// No attempt is waited for longer than this before another one is made beside it.
 pub(crate) const SLOW: Duration = Duration::from_secs(1);
 
+/// A write of a larger value is not hedged: its size may be what makes it late.
+const HEDGED_VALUE_BYTES: usize = 16 * 1024;
+
 /// A call under way.
 pub(crate) struct Course<'a> {
     cluster: &'a Cluster,
@@ -46,7 +49,7 @@ pub(crate) struct Course<'a> {
     /// Attempts that were sent.
     sent: u32,
     hedged: bool,
-    /// A read does not look before then whether its node is late.
+    /// The call does not look before then whether its node is late.
     patient_until: Instant,
     /// An attempt that failed may have taken effect, or may yet.
     maybe: bool,
@@ -186,12 +189,13 @@ impl<'a> Course<'a> {
             consider(newest.begun + (left / 2).min(SLOW), Alarm::Slow);
         }
         match self.cluster.config.hedge_after {
-            _ if self.kind != Kind::Read || self.hedged => {}
-            Some(after) => consider(newest.begun + after, Alarm::Hedge),
-            None => {
+            _ if self.hedged => {}
+            Some(after) if self.kind == Kind::Read => consider(newest.begun + after, Alarm::Hedge),
+            None if self.may_hedge() => {
                 let due = newest.begun + newest.node.answer_timeout();
                 consider(due.max(self.patient_until), Alarm::HedgeIfLate);
             }
+            _ => {}
         }
         if !newest.looked_after {
             consider(newest.begun + SEND_PATIENCE, Alarm::LookAfter);
@@ -200,6 +204,14 @@ impl<'a> Course<'a> {
             consider(at, Alarm::NextRound);
         }
         next
+    }
+
+    /// A write with a tag counts once however often it arrives. A second deletion would report that the key was missing.
+    fn may_hedge(&self) -> bool {
+        match (&self.op, self.kind) {
+            (Op::Set(set), Kind::Tagged(_)) => set.value.len() <= HEDGED_VALUE_BYTES,
+            (_, kind) => kind == Kind::Read,
+        }
     }
 
     /// Makes an attempt on the best node left; waits for room or for another round if it must.

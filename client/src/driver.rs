@@ -6,7 +6,9 @@ use crate::config::{BATCH_BYTES, BATCH_CALLS, CALLS_IN_FLIGHT, PATIENCE};
 use crate::copies::{Pending, StreamCopies};
 use crate::heard::Heard;
 use crate::link::{Dialler, Link};
+use crate::waits::Waits;
 use shoal_membership::Lateness;
+use shoal_proto::copies::ReadHints;
 use shoal_proto::wire::kv::v1::{Operation, PipelineRequest, PipelineResponse, operation::Op};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,40 +16,45 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
+/// How soon after its last answer a late node is probed.
+const PROBE_AFTER: Duration = Duration::from_millis(10);
+
 /// Serves `jobs` until every sender is dropped, and answers what was sent by then. A link is opened when a job comes and
-/// none is there, because there never was one or it broke.
+/// none is there, because there never was one or it broke. `lateness` is there if the client avoids late nodes.
 pub(crate) async fn run(
     mut dialler: Dialler,
     mut link: Option<Link>,
     jobs: mpsc::Receiver<Job>,
     heard: Arc<Heard>,
-    lateness: Arc<Lateness>,
+    lateness: Option<Arc<Lateness>>,
 ) {
-    let mut queue = Queue { put_back: None, jobs };
+    let (mut queue, waits) = (Queue { put_back: None, jobs }, Waits { lateness, heard: heard.clone() });
     loop {
         let open = match link.take() {
             Some(link) => link,
-            None => match dial(&mut dialler, &mut queue).await {
+            None => match dial(&mut dialler, &mut queue, &waits).await {
                 Some(link) => link,
                 None => return,
             },
         };
-        if Conversation::new(open, heard.clone(), lateness.clone()).hold(&mut queue).await == End::NoMoreJobs
-        {
+        if Conversation::new(open, heard.clone(), waits.clone()).hold(&mut queue).await == End::NoMoreJobs {
             return;
         }
-        lateness.owes_nothing();
+        waits.end(Instant::now());
     }
 }
 
 /// Opens a link for the next job; `None` when there is none any more. While nobody answers, jobs fail as they come.
-async fn dial(dialler: &mut Dialler, queue: &mut Queue) -> Option<Link> {
+async fn dial(dialler: &mut Dialler, queue: &mut Queue, waits: &Waits) -> Option<Link> {
     loop {
         let job = queue.next().await?;
         if job.is_abandoned() {
             continue;
         }
-        match dialler.dial().await {
+        waits.begin(Instant::now());
+        let dialled = dialler.dial().await;
+        waits.end(Instant::now());
+        match dialled {
             Ok(link) => {
                 queue.put_back = Some(job);
                 return Some(link);
@@ -77,9 +84,25 @@ impl Queue {
         }
     }
 
+    /// Loses nothing when dropped before it is done, either.
+    async fn next_until(&mut self, until: Option<Instant>) -> Next {
+        tokio::select! {
+            biased;
+            job = self.next() => job.map_or(Next::NoMoreJobs, Next::Job),
+            () = async { sleep_until(until.unwrap_or_else(Instant::now)).await }, if until.is_some() => Next::TimeIsUp,
+        }
+    }
+
     fn try_next(&mut self) -> Option<Job> {
         self.put_back.take().or_else(|| self.jobs.try_recv().ok())
     }
+}
+
+/// What a wait for the next job has come to.
+enum Next {
+    Job(Job),
+    TimeIsUp,
+    NoMoreJobs,
 }
 
 /// Why a conversation ended.
@@ -101,19 +124,20 @@ struct Conversation {
     clock: NodeClock,
     copies: StreamCopies,
     heard: Arc<Heard>,
-    lateness: Arc<Lateness>,
+    waits: Waits,
 }
 
 /// A call that was sent.
 struct Outstanding {
-    reply: oneshot::Sender<Result<Answer, ClientError>>,
+    /// `None` for a probe.
+    reply: Option<oneshot::Sender<Result<Answer, ClientError>>>,
     sent_at: Instant,
     fetch: Option<Box<Pending>>,
     deadline: Instant,
 }
 
 impl Conversation {
-    fn new(link: Link, heard: Arc<Heard>, lateness: Arc<Lateness>) -> Self {
+    fn new(link: Link, heard: Arc<Heard>, waits: Waits) -> Self {
         let now = Instant::now();
         let clock = NodeClock { began: now, then_ms: 0 };
         Self {
@@ -125,7 +149,7 @@ impl Conversation {
             clock,
             copies: StreamCopies::default(),
             heard,
-            lateness,
+            waits,
         }
     }
 
@@ -134,12 +158,13 @@ impl Conversation {
         let mut closing = false;
         loop {
             if closing {
-                self.outstanding.retain(|_, call| !call.reply.is_closed());
+                self.outstanding.retain(|_, call| call.reply.as_ref().is_some_and(|it| !it.is_closed()));
                 if self.outstanding.is_empty() {
                     return End::NoMoreJobs;
                 }
             }
             let has_room = !closing && self.outstanding.len() < CALLS_IN_FLIGHT;
+            let probe_at = Some(self.heard_at + PROBE_AFTER).filter(|at| self.needs_probe(*at));
             tokio::select! {
                 biased;
                 message = self.link.replies.message() => match message {
@@ -157,21 +182,43 @@ impl Conversation {
                     }
                 }
                 // The place in the outgoing stream comes first: calls gather while it is taken.
-                taken = async { Ok::<_, mpsc::error::SendError<()>>((requests.reserve().await?, queue.next().await)) },
+                taken = async { Ok::<_, mpsc::error::SendError<()>>((requests.reserve().await?, queue.next_until(probe_at).await)) },
                     if has_room => match taken {
-                    Ok((place, Some(job))) => {
+                    Ok((place, Next::Job(job))) => {
                         let operations = self.gather(job, queue);
                         if !operations.is_empty() {
-                            let now = Instant::now();
-                            self.lateness.asked(self.heard.time_at(now));
-                            place.send(PipelineRequest { operations, sent_ms: self.clock.read(now) });
+                            place.send(self.message(operations));
                         }
                     }
-                    Ok((_, None)) => closing = true,
+                    Ok((place, Next::TimeIsUp)) => {
+                        let probe = self.probe();
+                        place.send(self.message(vec![probe]));
+                    }
+                    Ok((_, Next::NoMoreJobs)) => closing = true,
                     Err(_) => return End::Broken,
                 },
             }
         }
+    }
+
+    fn message(&self, operations: Vec<Operation>) -> PipelineRequest {
+        let now = Instant::now();
+        self.waits.begin(now);
+        PipelineRequest { operations, sent_ms: self.clock.read(now) }
+    }
+
+    /// Calls avoid a late node, so only a probe can show that it has stalled again.
+    fn needs_probe(&self, at: Instant) -> bool {
+        self.outstanding.is_empty() && self.waits.is_late(at)
+    }
+
+    /// An operation that asks for nothing. Every release refuses it at once, and counts no request.
+    fn probe(&mut self) -> Operation {
+        let (id, now) = (ReadHints::default().id(self.next_id), Instant::now());
+        (self.next_id, self.checked_at) = (self.next_id + 1, now);
+        self.outstanding
+            .insert(id, Outstanding { reply: None, sent_at: now, fetch: None, deadline: now + PATIENCE });
+        Operation { id, op: None }
     }
 
     /// Everything that waits, as far as one message takes it.
@@ -212,7 +259,7 @@ impl Conversation {
             Op::Delete(delete) => delete.deadline_ms = deadline_ms,
             Op::Expire(expire) => expire.deadline_ms = deadline_ms,
         }
-        self.outstanding.insert(id, Outstanding { reply, sent_at: now, fetch, deadline });
+        self.outstanding.insert(id, Outstanding { reply: Some(reply), sent_at: now, fetch, deadline });
         Operation { id, op: Some(op) }
     }
 
@@ -225,23 +272,23 @@ impl Conversation {
                 fetch.grant = grant;
             }
         }
-        let mut age = Duration::MAX;
+        let (mut age, mut has_calls) = (Duration::MAX, false);
         let clock_ms = message.clock_ms;
         for result in message.into_results() {
             // An unknown id is an answer that came too late.
-            if let Some(call) = self.outstanding.remove(&result.id) {
-                age = age.min(self.heard_at.duration_since(call.sent_at));
-                if let (Some(fetch), Some(answer)) = (call.fetch, &result.result) {
-                    fetch.finish(&self.heard.copies, answer);
-                }
-                let answer =
-                    result.result.ok_or_else(|| ClientError::Protocol("answer without a kind".into()));
-                // Fails only when the caller has given up.
-                drop(call.reply.send(answer));
+            let Some(call) = self.outstanding.remove(&result.id) else { continue };
+            age = age.min(self.heard_at.duration_since(call.sent_at));
+            let Some(reply) = call.reply else { continue };
+            has_calls = true;
+            if let (Some(fetch), Some(answer)) = (call.fetch, &result.result) {
+                fetch.finish(&self.heard.copies, answer);
             }
+            let answer = result.result.ok_or_else(|| ClientError::Protocol("answer without a kind".into()));
+            // Fails only when the caller has given up.
+            drop(reply.send(answer));
         }
         if age < Duration::MAX {
-            self.lateness.answered(self.heard.time_at(self.heard_at), age, !self.outstanding.is_empty());
+            self.waits.answered(self.heard_at, has_calls.then_some(age), !self.outstanding.is_empty());
         }
         // The node read its clock after the last of these calls had been sent.
         self.heard.clock(clock_ms, age);
@@ -255,7 +302,7 @@ impl Conversation {
         let sent = self.outstanding.len();
         self.outstanding.retain(|_, call| now < call.deadline + PATIENCE);
         if self.outstanding.is_empty() {
-            self.lateness.owes_nothing();
+            self.waits.end(now);
         }
         self.outstanding.len() < sent && now >= self.heard_at + PATIENCE
     }

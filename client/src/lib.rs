@@ -87,6 +87,7 @@ mod tls;
 mod token;
 mod topology;
 mod trace;
+mod waits;
 
 pub use answers::{Deleted, Found, Stored, Touched};
 pub use atomic::{Admission, Expected, FencingToken, RateLimit, Revision, Versioned};

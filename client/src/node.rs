@@ -27,6 +27,8 @@ pub(crate) struct Node {
     // Held for a few instructions; never across an await.
     breaker: Mutex<Breaker>,
     manner: Manner,
+    /// A client that hedges after a fixed time avoids no node, and probes none.
+    tracks_lateness: bool,
     heard: Arc<Heard>,
     counters: Arc<Counters>,
 }
@@ -54,6 +56,7 @@ impl Node {
             room: Arc::new(Semaphore::new(config.in_flight())),
             breaker: Mutex::default(),
             manner: config.into(),
+            tracks_lateness: config.hedge_after.is_none(),
             heard,
             counters,
         }
@@ -98,7 +101,8 @@ impl Node {
             let (jobs, queue) = mpsc::channel(QUEUED_CALLS);
             let dialler = Dialler::within(self.heard.clone(), self.address.clone(), self.manner.clone());
             self.counters.streams_opened.count();
-            tokio::spawn(driver::run(dialler, None, queue, self.heard.clone(), stream.lateness.clone()));
+            let lateness = self.tracks_lateness.then(|| stream.lateness.clone());
+            tokio::spawn(driver::run(dialler, None, queue, self.heard.clone(), lateness));
             jobs
         })
     }

@@ -15,9 +15,9 @@ const LEAST_TIMEOUT: u64 = 500;
 /// The timeout before the first answer, and the longest one.
 const LONGEST_TIMEOUT: u64 = 50_000;
 /// Lateness takes so many times as long to fade as it took to grow.
-const FADING: u64 = 8;
+const FADING: u64 = 32;
 /// The longest time that it takes to fade.
-const LONGEST_FADING: u64 = 1_000_000;
+const LONGEST_FADING: u64 = 2_000_000;
 /// The value of `due` while no answer is owed.
 const NEVER: u64 = u64::MAX;
 
@@ -51,12 +51,17 @@ impl Lateness {
 
     /// Notes an answer that took `round_trip`. If the node `owes_more`, its time for the next answer begins now.
     pub fn answered(&self, now: Duration, round_trip: Duration, owes_more: bool) {
+        self.learn(micros(round_trip).max(1));
+        self.probed(now, owes_more);
+    }
+
+    /// Notes the answer to a probe. It tells nothing of the usual round trip, because a probe costs the node less than a request.
+    pub fn probed(&self, now: Duration, owes_more: bool) {
         let now = micros(now);
         let overdue = now.saturating_sub(self.due.load(Relaxed));
         if overdue > 0 {
             self.faded.fetch_max(now + (FADING * overdue).min(LONGEST_FADING), Relaxed);
         }
-        self.learn(micros(round_trip).max(1));
         self.due.store(if owes_more { now + self.timeout_micros() } else { NEVER }, Relaxed);
     }
 
@@ -162,14 +167,14 @@ mod tests {
             link.exchange(800, MS / 10);
             assert!(link.after(Duration::ZERO) > Duration::ZERO);
         }
-        assert_eq!(link.after(100 * MS), Duration::ZERO);
+        assert_eq!(link.after(600 * MS), Duration::ZERO);
     }
 
     #[test]
-    fn a_long_stall_fades_within_a_second_and_does_not_hide_the_next() {
+    fn a_long_stall_fades_within_two_seconds_and_does_not_hide_the_next() {
         let mut link = warm();
         link.exchange(1, 60_000 * MS);
-        assert!(link.after(990 * MS) > Duration::ZERO && link.after(1_000 * MS).is_zero());
+        assert!(link.after(1_990 * MS) > Duration::ZERO && link.after(2_000 * MS).is_zero());
         assert!(link.0.timeout() < 2 * MS);
     }
 

@@ -170,7 +170,11 @@ impl FakeNode {
             self.seen.lock().unwrap().messages.push(operations);
             let mut results = Vec::new();
             for operation in message.operations {
-                let op = operation.op.unwrap();
+                let Some(op) = operation.op else {
+                    let result = Some(Answer::Failure(kv::Failure::default()));
+                    results.push(kv::OperationResult { id: operation.id, result });
+                    continue;
+                };
                 let mood = self.mood();
                 let failure = match mood {
                     Mood::Willing => None,

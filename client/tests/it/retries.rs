@@ -1,7 +1,7 @@
 //! What a client repeats, how often, and under which tag.
 
 use crate::fake_cluster::{FakeCluster, config, eventually};
-use crate::fake_node::{DEFAULTS, FakeNode, Mood, k, v, within};
+use crate::fake_node::{DEFAULTS, FakeNode, Mood, PAUSE, k, v, within};
 use shoal_client::{CallOptions, Client, ClientConfig, ClientError, Tag};
 use shoal_proto::wire::kv::v1::failure::Kind;
 use shoal_proto::wire::kv::v1::operation::Op;
@@ -212,6 +212,26 @@ async fn by_default_a_read_hedges_and_later_calls_avoid_the_silent_node() {
         client.get(k("b"), &DEFAULTS).await.unwrap();
     }
     assert_eq!(cluster.calls()[0], before);
+}
+
+#[tokio::test]
+async fn by_default_a_write_hedges_under_its_tag_and_the_late_node_is_probed() {
+    let cluster = FakeCluster::start().await;
+    let client = cluster.connect_to(0, ClientConfig { hedge_after: None, ..config() }).await;
+    // On a busy machine, a call may move on before the first node has taken it.
+    while client.stats().hedges == 0 || cluster.calls()[0] == 0 {
+        cluster.nodes[1..].iter().for_each(FakeNode::resume);
+        client.set(k(PAUSE), v("1"), None, &DEFAULTS).await.unwrap();
+        assert!(client.stats().calls < 20, "{:?}", client.stats());
+    }
+    assert!([cluster.tags(1), cluster.tags(2)].concat().contains(&cluster.tags(0)[0]));
+    // The later its answer, the longer it counts as late.
+    tokio::time::sleep(Duration::from_millis(100)).await;
+    let is_probed = || {
+        cluster.nodes[0].resume();
+        cluster.nodes[0].seen(|seen| seen.messages.iter().any(Vec::is_empty))
+    };
+    eventually("a probe", is_probed).await;
 }
 
 #[tokio::test]

@@ -30,6 +30,14 @@ fn the_rust_client_does_not_wait_for_a_stalled_owner() {
     Simulation::with_nodes(3).run(async |cluster| judge(&cluster, cluster.client().await).await);
 }
 
+/// One stall of this seed is so long that the client gives up its link, and dials again.
+#[test]
+fn the_rust_client_does_not_wait_for_a_new_link_to_a_stalled_owner() {
+    Simulation::with_nodes(3)
+        .seeds(10..=10)
+        .run(async |cluster| judge(&cluster, cluster.client().await).await);
+}
+
 /// The client's own session does not know of this write, as it knows of no edit.
 #[test]
 fn the_rust_client_waits_a_moment_for_the_late_owner_that_has_its_write() {
