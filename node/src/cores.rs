@@ -3,14 +3,23 @@
 //! The vnodes are divided into *lanes*, three for eight cores, each with its own driver of rounds, locks and promises. Other
 //! cores wake a lane or a link once per turn (`node/peer/src/handover.rs`). Lanes are private to a node, so peers may have other
 //! numbers of threads. A peer's large batches spread over up to four cores.
+//!
+//! Requests come first on every core. Background work runs in the `slices` that its `budget` allows, and the `watchdog` names any task
+//! that still holds a core for long.
+
+mod budget;
+mod slices;
+mod watchdog;
 
 use crate::limits;
 use shoal_peer::in_batches;
 #[cfg(not(madsim))]
 pub(crate) use shoal_socket::Core;
+use slices::{CountRequests, Slices};
 use std::sync::Arc;
 use tokio::{sync::Semaphore, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
+use watchdog::{Stalls, Watchdog, Watched};
 
 /// A task that serves all callers runs on one of these, because the runtime of a caller may stop.
 #[derive(Clone)]
@@ -19,23 +28,28 @@ pub(crate) struct Cores {
     each: Arc<[Core]>,
     /// Places of the work that runs [aside](Self::run_aside).
     aside: Arc<Semaphore>,
+    slices: Arc<Slices>,
+    watchdog: Arc<Watchdog>,
 }
 
 impl Cores {
     /// The threads of the current runtime.
     pub(crate) fn here() -> Self {
-        Self::start(0, &CancellationToken::new())
+        Self::start(0, &CancellationToken::new(), Box::new(|| 0))
     }
 
-    /// The same, and so many more that run until `stop` is cancelled.
-    pub(crate) fn start(own_threads: usize, stop: &CancellationToken) -> Self {
+    /// The threads of the current runtime, and so many more that run until `stop` is cancelled. `count_requests` tells background work
+    /// whether the node has clients.
+    pub(crate) fn start(own_threads: usize, stop: &CancellationToken, count_requests: CountRequests) -> Self {
         let started = (0..own_threads).map_while(|started| {
             let core = Core::start(stop.clone().cancelled_owned());
             core.inspect_err(|error| tracing::warn!(%error, started, "cannot start more threads")).ok()
         });
         let here = tokio::runtime::Handle::try_current().map(|_| Core::here()).unwrap_or_default();
-        let each = here.into_iter().chain(started).collect();
-        Self { each, aside: Arc::new(Semaphore::new(limits::SLOW_PROGRAMS)) }
+        let each: Arc<[Core]> = here.into_iter().chain(started).collect();
+        let (aside, slices) =
+            (Semaphore::new(limits::SLOW_PROGRAMS), Slices::new(each.len().max(1), count_requests));
+        Self { each, aside: aside.into(), slices: slices.into(), watchdog: Arc::default() }
     }
 
     pub(crate) fn each(&self) -> &[Core] {
@@ -50,12 +64,40 @@ impl Cores {
     pub(crate) fn spawn(
         &self,
         number: usize,
+        name: &'static str,
         task: impl Future<Output = ()> + Send + 'static,
     ) -> JoinHandle<()> {
+        let task = self.watch(name, task);
         match self.each.get(number % self.count()) {
             Some(core) => core.spawn(task),
             None => tokio::spawn(task),
         }
+    }
+
+    /// Counts and logs under this `name` whenever `task` holds its core for long.
+    pub(crate) fn watch<F: Future + Send + 'static>(
+        &self,
+        name: &'static str,
+        task: F,
+    ) -> Watched<F::Output> {
+        Watched { watchdog: self.watchdog.clone(), name, task: Box::pin(task) }
+    }
+
+    /// The tasks that have held a core for long.
+    pub(crate) fn stalls(&self) -> Vec<(&'static str, Stalls)> {
+        self.watchdog.stalls()
+    }
+
+    /// Runs `job` in short slices, behind the requests of this core. The job has to yield at least every few hundred microseconds.
+    pub(crate) fn in_background<F: Future>(&self, job: F) -> impl Future<Output = F::Output> + use<'_, F> {
+        // Unboxed, the job would take its room twice.
+        self.slices.run(Box::pin(job))
+    }
+
+    /// Tells background work that this node serves the clients of other nodes.
+    #[inline]
+    pub(crate) fn count_peer_batch(&self) {
+        self.slices.count_peer_batch();
     }
 
     /// Drivers do three eighths of the work of edits. More lanes would only make their batches smaller.
@@ -73,8 +115,13 @@ impl Cores {
 
     /// Runs a task that takes work from all cores: a link, or a part of a lane. Numbers count from the last core, because the streams
     /// that peers dial begin at the first.
-    pub(crate) fn spawn_shared(&self, number: usize, task: impl Future<Output = ()> + Send + 'static) {
-        self.spawn(self.count() - 1 - number % self.count(), in_batches(task));
+    pub(crate) fn spawn_shared(
+        &self,
+        number: usize,
+        name: &'static str,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) {
+        self.spawn(self.count() - 1 - number % self.count(), name, in_batches(task));
     }
 
     /// Does slow `work` on a further thread, so that no core waits for it. `None` if it panics.
@@ -110,5 +157,24 @@ impl Core {
 
     pub(crate) fn take_over(&self, stream: tokio::net::TcpStream) -> std::io::Result<tokio::net::TcpStream> {
         Ok(stream)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+    use tokio::time::Instant;
+
+    #[tokio::test]
+    async fn the_watchdog_names_a_task_that_holds_its_core() {
+        let (cores, held) = (Cores::here(), Duration::from_millis(3));
+        let hog = async move {
+            let began = Instant::now();
+            while began.elapsed() < held {}
+        };
+        cores.spawn(0, "hog", hog).await.unwrap();
+        let [(name, stalls)] = cores.stalls()[..] else { panic!("{:?}", cores.stalls()) };
+        assert!(name == "hog" && stalls.count == 1 && stalls.time >= held, "{name}: {stalls:?}");
     }
 }

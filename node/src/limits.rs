@@ -444,10 +444,10 @@ pub const FORGET_AFTER: Duration = Duration::from_secs(3600);
 /// The part of the room for tombstones and eviction records that may be taken before they go on without it sooner.
 pub const FORGET_AT_PRESSURE: f64 = 0.5;
 
-/// Bytes, and entries, of one page that is looked through for what was flushed, before a pause.
-pub const FLUSH_PAGE_BYTES: usize = 256 * 1024;
-/// Entries that are looked through for what was flushed before a pause.
-pub const FLUSH_PAGE_ENTRIES: usize = 2_048;
+/// Bytes of one page that is looked through for what was flushed.
+pub const FLUSH_PAGE_BYTES: usize = 32 * 1024;
+/// Entries that are looked through for what was flushed in one step of background work.
+pub const FLUSH_PAGE_ENTRIES: usize = 128;
 /// How long a flush may take unless it says otherwise: every member writes to its disk three times.
 pub const FLUSH_PATIENCE: Duration = Duration::from_secs(5);
 /// Flushes that one node coordinates at once.
@@ -523,8 +523,10 @@ pub const IMPORT_HEARTBEAT: Duration = Duration::from_millis(500);
 /// How long an import tries to reach its source again.
 pub const IMPORT_RECONNECT_PATIENCE: Duration = Duration::from_secs(600);
 
-/// Bytes in one page of a rebuild. Whatever else the two nodes have to do waits for as long as it takes to read or write one.
+/// The most bytes in one page of entries. Snapshots and comparisons between regions use pages of this size.
 pub const REBUILD_PAGE_BYTES: u32 = 128 * 1024;
+/// Bytes in a page that a node asks of another owner. Both of them handle it in one step of background work.
+pub(crate) const STEP_PAGE_BYTES: u32 = 32 * 1024;
 /// Bytes in one chunk of a long collection, and one more element. The simulation's are small, so that most transfers take several.
 pub(crate) const CHUNK_BYTES: u32 = if cfg!(madsim) { 8 * 1024 } else { 64 * 1024 };
 /// The same between regions, where each takes a long trip.
@@ -551,13 +553,15 @@ pub(crate) const BYTES_IN_FLIGHT: usize = 2 * 1024 * 1024;
 #[deprecated(note = "a rebuild copies all co-owners at once")]
 pub const REBUILD_SOURCES: usize = 2;
 /// Entries among which a warm-up picks the most used ones at a time.
-pub const WARM_UP_SAMPLE: usize = 1_024;
-/// An entry that a warm-up only examines counts as so many bytes of its page.
-pub const WARM_UP_EXAMINED_BYTES: usize = 16;
+pub const WARM_UP_SAMPLE: usize = 256;
+/// An entry that a warm-up only examines counts as so many bytes of its page. It costs nearly as much time as one that is sent.
+pub const WARM_UP_EXAMINED_BYTES: usize = 128;
 /// Vnodes in one step of a pass of anti-entropy.
 pub const ROUND_VNODES: usize = 1_024;
-/// Keys in one page of a list, and in one question for entries.
+/// The most keys in one page of a list, and in one question for entries.
 pub const ROUND_PAGE: usize = 1_024;
+/// Keys in one page of a list that this node asks for or chooses. It is read in one step of background work.
+pub(crate) const LISTED_KEYS: usize = 256;
 /// Vnodes whose owners are brought together by one node at once.
 pub const ROUND_MENDS: usize = 16;
 /// Writes to one owner of what it lacks that are under way at once.

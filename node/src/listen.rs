@@ -23,7 +23,7 @@ use crate::frontend::{
 use crate::{
     admin::ClusterInfo,
     config::{FailoverConfig, ListenAddresses},
-    cores::Core,
+    cores::{Core, Cores},
     frontend::{
         Authorizer, Dispatcher,
         grpc::GrpcFrontend,
@@ -194,7 +194,7 @@ impl Sockets {
         self,
         services: Services,
         security: &Security,
-        cores: Vec<Core>,
+        cores: &Cores,
         tries_io_uring: bool,
         shutdown: &CancellationToken,
     ) -> Vec<JoinHandle<()>> {
@@ -210,9 +210,14 @@ impl Sockets {
             info,
         } = services;
         replica.use_cores(
-            cores.iter().cloned().map(|core| Box::new(move |task| drop(core.spawn(task))) as _).collect(),
+            cores
+                .each()
+                .iter()
+                .cloned()
+                .map(|core| Box::new(move |task| drop(core.spawn(task))) as _)
+                .collect(),
         );
-        let mut opening = Opening { security, shutdown, cores, tasks: Vec::new() };
+        let mut opening = Opening { security, shutdown, cores: cores.each(), tasks: Vec::new() };
         #[cfg(not(madsim))]
         let live = resp.live().clone();
         #[cfg(not(madsim))]
@@ -231,16 +236,23 @@ impl Sockets {
         for (listener, mode) in [(self.resp, Mode::Cluster)].into_iter().chain(standalone) {
             opening.open(SecuredFrontend::Resp, listener, adopter, |incoming| {
                 let resp = resp.clone();
-                serve_each(incoming, shutdown.clone(), move |(stream, peer), closing| {
-                    #[cfg(not(madsim))]
-                    let socket = stream.socket().stream();
-                    #[cfg(madsim)]
-                    let socket = stream.socket();
-                    #[cfg(not(madsim))]
-                    keep_alive(socket, resp.live().tcp_keepalive());
-                    let local = socket.local_addr().map_or_else(|_| String::new(), |local| local.to_string());
-                    serve_in(mode, stream, Ends { peer: peer.to_string(), local }, resp.clone(), closing)
-                })
+                serve_each(
+                    cores.clone(),
+                    "resp",
+                    incoming,
+                    shutdown.clone(),
+                    move |(stream, peer), closing| {
+                        #[cfg(not(madsim))]
+                        let socket = stream.socket().stream();
+                        #[cfg(madsim)]
+                        let socket = stream.socket();
+                        #[cfg(not(madsim))]
+                        keep_alive(socket, resp.live().tcp_keepalive());
+                        let local =
+                            socket.local_addr().map_or_else(|_| String::new(), |local| local.to_string());
+                        serve_in(mode, stream, Ends { peer: peer.to_string(), local }, resp.clone(), closing)
+                    },
+                )
             });
         }
         // Peers and clients of Sentinel do not wait for a turn of other clients.
@@ -250,11 +262,17 @@ impl Sockets {
                 let sentinel = sentinel.clone();
                 #[cfg(not(madsim))]
                 let live = live.clone();
-                serve_each(incoming, shutdown.clone(), move |(stream, peer), closing| {
-                    #[cfg(not(madsim))]
-                    keep_alive(stream.socket(), live.tcp_keepalive());
-                    sentinel.clone().serve(stream, peer.to_string(), closing)
-                })
+                serve_each(
+                    cores.clone(),
+                    "sentinel",
+                    incoming,
+                    shutdown.clone(),
+                    move |(stream, peer), closing| {
+                        #[cfg(not(madsim))]
+                        keep_alive(stream.socket(), live.tcp_keepalive());
+                        sentinel.clone().serve(stream, peer.to_string(), closing)
+                    },
+                )
             });
         }
         let mut server = Server::builder()
@@ -315,8 +333,13 @@ impl Sockets {
                 });
                 let (incoming, connections) = (frames::prefaced(incoming, waiting), grpc_connections.clone());
                 let (peers, cutoff) = (TaskTracker::new(), cutoff::Cutoff::default());
-                let incoming =
-                    frames::divert(incoming, connections, framed.clone(), peers.clone(), cutoff.clone());
+                let incoming = frames::divert(
+                    incoming,
+                    connections,
+                    (framed.clone(), cores.clone()),
+                    peers.clone(),
+                    cutoff.clone(),
+                );
                 let serving =
                     router.clone().serve_with_incoming_shutdown(incoming, shutdown.clone().cancelled_owned());
                 cutoff.drain(shutdown.clone(), async move {
@@ -339,10 +362,16 @@ impl Sockets {
                 ));
                 opening.open(SecuredFrontend::Memcached, listener, batcher, |incoming| {
                     let (frontend, live) = (frontend.clone(), live.clone());
-                    serve_each(incoming, shutdown.clone(), move |(stream, _), closing| {
-                        keep_alive(stream.socket().stream(), live.tcp_keepalive());
-                        memcached::serve(stream, frontend.clone(), closing)
-                    })
+                    serve_each(
+                        cores.clone(),
+                        "memcached",
+                        incoming,
+                        shutdown.clone(),
+                        move |(stream, _), closing| {
+                            keep_alive(stream.socket().stream(), live.tcp_keepalive());
+                            memcached::serve(stream, frontend.clone(), closing)
+                        },
+                    )
                 });
             }
             let router = http::router(rest.dispatcher.clone(), rest.gate, info);
@@ -350,7 +379,13 @@ impl Sockets {
             let batcher = |core: &Core| Batcher::start(core, tries_io_uring, Some(preview.clone()));
             opening.open(SecuredFrontend::Http, self.http, batcher, |incoming| {
                 let incoming = incoming.map(|(stream, _)| stream);
-                http::serve(incoming, router.clone(), rest.connections.clone(), shutdown.clone())
+                http::serve_on(
+                    cores.clone(),
+                    incoming,
+                    router.clone(),
+                    rest.connections.clone(),
+                    shutdown.clone(),
+                )
             });
         }
         #[cfg(madsim)]
@@ -375,7 +410,7 @@ impl Sockets {
             let address = self.grpc.local_addr().expect("a simulated listener knows its address");
             opening.open(SecuredFrontend::Grpc, self.grpc, direct, |incoming| {
                 let framed = framed.clone();
-                serve_each(incoming, shutdown.clone(), move |(stream, _), _| {
+                serve_each(cores.clone(), "peer", incoming, shutdown.clone(), move |(stream, _), _| {
                     futures::FutureExt::map(framed.clone().serve_frames(stream), Ok)
                 })
             });
@@ -394,7 +429,7 @@ impl Sockets {
 struct Opening<'a> {
     security: &'a Security,
     shutdown: &'a CancellationToken,
-    cores: Vec<Core>,
+    cores: &'a [Core],
     /// They end after shutdown, when their connections have.
     tasks: Vec<JoinHandle<()>>,
 }
@@ -409,7 +444,7 @@ impl Opening<'_> {
         serve: impl Fn(ReceiverStream<Accepted<A::Socket>>) -> F,
     ) {
         let mut branches = Vec::new();
-        for core in &self.cores {
+        for core in self.cores {
             let (accepted, incoming) = mpsc::channel(limits::ACCEPTED_AHEAD);
             self.tasks.push(core.spawn(serve(ReceiverStream::new(incoming))));
             branches.push(Branch { core: core.clone(), adopter: adopter(core), accepted });
@@ -494,6 +529,8 @@ impl tonic::transport::server::Connected for crate::tls::Stream<tokio::net::TcpS
 
 /// Has `serve` see to every connection until shutdown, and waits until each has ended or is cut off.
 async fn serve_each<S, F>(
+    cores: Cores,
+    name: &'static str,
     mut incoming: impl Stream<Item = Accepted<S>> + Unpin,
     shutdown: CancellationToken,
     serve: impl Fn(Accepted<S>, WaitForCancellationFutureOwned) -> F,
@@ -509,7 +546,7 @@ async fn serve_each<S, F>(
         };
         let Some((stream, peer)) = accepted else { break };
         let served = serve((stream, peer), shutdown.clone().cancelled_owned());
-        connections.spawn(async move {
+        connections.spawn(&cores, name, async move {
             if let Err(error) = served.await {
                 tracing::debug!(%peer, %error, "connection ended");
             }

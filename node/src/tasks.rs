@@ -1,6 +1,6 @@
 //! Tasks that must have ended before a node writes its snapshot.
 
-use crate::limits;
+use crate::{cores::Cores, limits};
 use std::time::Duration;
 use tokio::task::JoinHandle;
 
@@ -9,13 +9,19 @@ use tokio::task::JoinHandle;
 pub(crate) struct Tasks(Vec<JoinHandle<()>>);
 
 impl Tasks {
-    pub(crate) fn spawn(&mut self, task: impl Future<Output = ()> + Send + 'static) {
+    /// Runs a task on this core, [watched](Cores::watch) under its `name`.
+    pub(crate) fn spawn(
+        &mut self,
+        cores: &Cores,
+        name: &'static str,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) {
         if self.0.len() == self.0.capacity() {
             self.0.retain(|task| !task.is_finished());
             self.0.reserve(self.0.len());
         }
         // A handle keeps the memory of a finished task, but not what that has boxed.
-        self.0.push(tokio::spawn(Box::pin(task)));
+        self.0.push(tokio::spawn(cores.watch(name, task)));
     }
 
     /// Waits until all have ended, and aborts those that take longer than `patience`. Returns how many those were.

@@ -19,6 +19,16 @@ use shoal_proto::types::{
 use std::{sync::Arc, time::Duration};
 use tokio::sync::watch;
 
+/// Waits until `condition` holds, and fails if that takes a minute.
+pub(crate) async fn eventually(condition: impl Fn() -> bool) {
+    let waiting = async {
+        while !condition() {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), waiting).await.expect("the condition never held");
+}
+
 /// Of an answer at ONE that nothing is to be said of.
 pub(crate) fn outcome() -> Outcome {
     Outcome {

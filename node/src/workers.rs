@@ -17,11 +17,17 @@ pub(crate) struct Worker {
     name: &'static str,
     work: BoxFuture<'static, ()>,
     backlog: Option<Backlog>,
+    is_bulky: bool,
 }
 
 impl Worker {
     pub(crate) fn new(name: &'static str, work: impl Future<Output = ()> + Send + 'static) -> Self {
-        Self { name, work: Box::pin(work), backlog: None }
+        Self { name, work: Box::pin(work), backlog: None, is_bulky: false }
+    }
+
+    /// Runs all of its work [in the background](Cores::in_background), because there may be much and no request waits for it.
+    pub(crate) fn in_background(self) -> Self {
+        Self { is_bulky: true, ..self }
     }
 
     /// Reports what `count` finds in `source` as the work that is left.
@@ -48,12 +54,21 @@ struct Started {
 
 impl Workers {
     /// The `cores` get the workers in turn.
-    pub(crate) fn start(&self, Worker { name, mut work, backlog }: Worker, cores: &Cores) -> JoinHandle<()> {
+    pub(crate) fn start(
+        &self,
+        Worker { name, mut work, backlog, is_bulky }: Worker,
+        cores: &Cores,
+    ) -> JoinHandle<()> {
+        if is_bulky {
+            let cores = cores.clone();
+            work = Box::pin(async move { cores.in_background(work).await });
+        }
         let last_ran = Arc::new(Mutex::new(Instant::now()));
         let mut started = self.0.lock();
         started.push(Started { name, backlog, last_ran: Arc::downgrade(&last_ran) });
         cores.spawn(
             started.len(),
+            name,
             poll_fn(move |context| {
                 *last_ran.lock() = Instant::now();
                 work.as_mut().poll(context)

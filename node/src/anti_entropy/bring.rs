@@ -28,7 +28,7 @@ impl Bringing<'_> {
     pub(super) async fn mend(&self, above: Option<Tag>, through: Tag) -> Option<()> {
         let mut after = None;
         loop {
-            let (limit, admitted) = (limits::ROUND_PAGE as u32, self.admit().await);
+            let (limit, admitted) = (limits::LISTED_KEYS as u32, self.admit().await);
             let op = ReplicaOp::List(Listing { vnode: self.vnode, above, through, after, limit });
             let asked = self.group.owners.iter().map(|owner| (*owner, op.clone()));
             let mut pages = Vec::with_capacity(self.group.owners.len());
@@ -74,7 +74,7 @@ impl Bringing<'_> {
         while !held.is_empty() {
             let _admitted = self.admit().await;
             let hashes = held.iter().map(|missing| missing.hash).collect();
-            let max_bytes = limits::REBUILD_PAGE_BYTES;
+            let max_bytes = limits::STEP_PAGE_BYTES;
             let op = ReplicaOp::Fetch { vnode: self.vnode, hashes, max_bytes };
             let asked = [(self.group.owners[holder], op)];
             let answer = self.settle.ask(self.view, self.group, asked).await.pop().flatten();
@@ -174,20 +174,24 @@ impl Bringing<'_> {
         Some(())
     }
 
+    /// Whether tombstones displace values until this pass ends. Then it waits neither for requests nor for the network.
+    pub(super) fn is_urgent(&self) -> bool {
+        self.group.settles && self.settle.replicas.local.store.is_crowded()
+    }
+
     /// Waits for the turn of a page.
     async fn admit(&self) -> Option<SemaphorePermit<'_>> {
-        let AntiEntropy { pace, replicas, .. } = self.settle;
-        // Every moment costs values then.
-        if self.group.settles && replicas.local.store.is_crowded() {
+        let AntiEntropy { window, replicas, .. } = self.settle;
+        if self.is_urgent() {
             return None;
         }
         let other = self.group.owners.iter().find(|owner| Some(**owner) != self.view.my_index())?;
-        pace.admit(&replicas.peers, &self.view.member(*other).node_id).await
+        window.admit(&replicas.peers, &self.view.member(*other).node_id).await
     }
 
     fn count(&self, bytes: usize) {
         self.settle.metrics.rounds_bytes.inc_by(bytes as u64);
-        self.settle.pace.count(bytes);
+        self.settle.window.count(bytes);
     }
 }
 

@@ -41,7 +41,7 @@ use crate::{
     limits,
     metrics::Metrics,
     mutant,
-    replica::{Pace, Replicas, Trust},
+    replica::{PageWindow, Replicas, Trust},
     runtime_config::RuntimeConfig,
 };
 use bring::Bringing;
@@ -73,7 +73,7 @@ pub struct AntiEntropy {
     bucket: Duration,
     rng: StdRng,
     /// That of the present turn.
-    pace: Pace,
+    window: PageWindow,
     started: Instant,
     /// Up to where the living owners of a vnode have mended each other while it could not be settled.
     mended: BTreeMap<Vnode, Tag>,
@@ -118,7 +118,7 @@ impl AntiEntropy {
             metrics,
             bucket,
             rng,
-            pace: Pace::new(),
+            window: PageWindow::new(),
             started,
             mended,
             generation,
@@ -169,7 +169,7 @@ impl AntiEntropy {
         let me = self.cluster.me();
         let has_returned =
             me.ready && std::mem::replace(&mut self.generation, me.generation) != me.generation;
-        self.pace = Pace::new();
+        self.window = PageWindow::new();
         for group in self.due(&view, bound, has_returned) {
             for vnodes in group.vnodes.chunks(limits::ROUND_VNODES) {
                 let agreed = self.mend(&view, &group, vnodes, bound).await.unwrap_or_default();
@@ -247,7 +247,11 @@ impl AntiEntropy {
         self.metrics.rounds_differing.inc_by(differing.len() as u64);
         let mends = differing.into_iter().map(|(vnode, above)| async move {
             let bringing = Bringing { settle: self, view, group, vnode };
-            bringing.mend(above, bound).await.map(|()| vnode)
+            let mended = match bringing.is_urgent() {
+                true => bringing.mend(above, bound).await,
+                false => self.replicas.peers.cores.in_background(bringing.mend(above, bound)).await,
+            };
+            mended.map(|()| vnode)
         });
         let mended: Vec<Option<Vnode>> = stream::iter(mends).buffered(limits::ROUND_MENDS).collect().await;
         agreed.extend(mended.into_iter().flatten());

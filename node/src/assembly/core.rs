@@ -64,7 +64,9 @@ impl Core {
     pub(super) fn new(config: &NodeConfig, options: &StartOptions, env: &Env) -> Result<Self, NodeError> {
         let (shutdown, metrics) = (CancellationToken::new(), Arc::new(Metrics::default()));
         let (regions, threads) = (options.regions.as_ref(), CancellationToken::new().drop_guard());
-        let cores = Cores::start(options.own_threads, threads.token());
+        let requests = metrics.requests.clone();
+        let cores =
+            Cores::start(options.own_threads, threads.token(), Box::new(move || requests.of_clients()));
         let live = Arc::new(RuntimeConfig::new(config).with_memory_policy(options.memory_policy));
         let hints = Arc::new(Hints::new(
             limits::HINT_BYTES_PER_TARGET,
@@ -194,7 +196,8 @@ impl Core {
             Worker::new("absences", absences.run(shutdown.clone())),
             Worker::new("anti-entropy", anti_entropy.run(shutdown.clone())),
             Worker::new("hints", hints.clone().replay(replicas.clone(), cluster.clone(), shutdown.clone()))
-                .with_backlog(hints, |hints| hints.size().0),
+                .with_backlog(hints, |hints| hints.size().0)
+                .in_background(),
             Worker::new("read-sampling", coordinator.clone().follow_up(shutdown.clone())),
             Worker::new("pauses", coordinator.clone().watch_pauses(shutdown.clone())),
             Worker::new("replication", coordinator.clone().send_gathered_each(shutdown.clone())),
@@ -206,10 +209,11 @@ impl Core {
                     shutdown.clone(),
                 ),
             ),
-            Worker::new("expiry", expire(local.clone(), shutdown.clone())),
-            Worker::new("memory-limit", resize(local.clone(), live.clone(), quotas, shutdown.clone())),
+            Worker::new("expiry", expire(local.clone(), shutdown.clone())).in_background(),
+            Worker::new("memory-limit", resize(local.clone(), live.clone(), quotas, shutdown.clone()))
+                .in_background(),
             Worker::new("state-file", retry_saves(local.clone(), shutdown.clone())),
-            Worker::new("flush", local.clone().sweep(shutdown.clone())),
+            Worker::new("flush", local.clone().sweep(shutdown.clone())).in_background(),
         ];
         if local.store.has_flash() {
             workers.push(Worker::new("flash", write_flash(local.clone(), shutdown.clone())));

@@ -151,7 +151,8 @@ impl Node {
             let links =
                 regions.clone().keep_links(env.clone(), core.timekeeper.clone(), core.shutdown.clone());
             workers.push(Worker::new("region-links", links));
-            workers.push(Worker::new("region-comparisons", regions.clone().compare(core.shutdown.clone())));
+            let comparisons = regions.clone().compare(core.shutdown.clone());
+            workers.push(Worker::new("region-comparisons", comparisons).in_background());
         }
         let ended = || core.shutdown.clone().cancelled_owned();
         workers.extend([
@@ -170,8 +171,7 @@ impl Node {
         let resp = services.resp.clone();
         let workers = workers.into_iter().map(|worker| core.workers.start(worker, &core.cores)).collect();
         let security = Security { tls: config.tls, metrics: core.metrics.clone() };
-        let cores = core.cores.each().to_vec();
-        let frontends = sockets.open(services, &security, cores, has_io_uring, &closing);
+        let frontends = sockets.open(services, &security, &core.cores, has_io_uring, &closing);
         let (gossip, leave_on_stop, snapshot) = (Some(gossip), config.leave_on_stop, env.snapshot);
         Ok(RunningNode {
             auth,

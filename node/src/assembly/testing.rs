@@ -9,7 +9,7 @@ use crate::{
     metrics::FrontendName,
     replica::{Peers, ReplicaService},
     runtime_config::RuntimeConfig,
-    test_support::{config, node_id},
+    test_support::{config, eventually, node_id},
 };
 use shoal_membership::{
     Env, NodeInfo, Seed,
@@ -81,9 +81,7 @@ impl TestNode {
             });
         }
         // Each peer has a stream for small operations, and one for large values.
-        while nodes.iter().any(|node| node.peers().links().len() < 2 * (count - 1)) {
-            tokio::time::sleep(std::time::Duration::from_millis(1)).await;
-        }
+        eventually(|| nodes.iter().all(|node| node.peers().links().len() == 2 * (count - 1))).await;
         nodes
     }
 

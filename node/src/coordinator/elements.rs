@@ -88,6 +88,6 @@ impl Coordinator {
 
 /// Whether [`Coordinator::dump`] serves `program`.
 #[inline]
-pub(super) fn is_dump(program: &Program) -> bool {
+pub(crate) fn is_dump(program: &Program) -> bool {
     program.arguments.first().is_some_and(|name| name.eq_ignore_ascii_case(dump::WITH_EXPIRY.as_bytes()))
 }

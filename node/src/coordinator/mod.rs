@@ -49,7 +49,7 @@ pub(crate) use activity::Activity;
 pub use api::{ExistedReply, Expiry, ExpiryCondition, GetReply, Outcome, SetReply};
 pub(crate) use atomic::AtomicRequest;
 pub(crate) use confirm::Confirmation;
-pub(crate) use elements::Elements;
+pub(crate) use elements::{Elements, is_dump};
 pub(crate) use expire::Expire;
 pub(crate) use hot::HotSpots;
 pub(crate) use leader_changes::LeaderChange;
@@ -191,6 +191,10 @@ impl Coordinator {
     #[must_use]
     pub fn databases(&self) -> Databases {
         self.cluster.databases()
+    }
+
+    pub(crate) fn cores(&self) -> &crate::cores::Cores {
+        &self.replicas.peers.cores
     }
 
     /// The cluster's time: what TTLs count from and expiry is judged by.

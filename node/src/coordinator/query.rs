@@ -14,6 +14,7 @@ use shoal_commands::{
     Item, program,
     table::{self, Route},
 };
+use shoal_membership::ClusterView;
 use shoal_proto::types::{
     Consistency, Decision, Entry, Key, Output, Program, ReplicaAnswer, ReplicaOp, UnixMillis, Value,
 };
@@ -205,13 +206,22 @@ impl Coordinator {
             // A sole owner may hold an edit that its successor never gets.
             return None;
         }
-        let owner = plan.owners.iter().find(|owner| !is_owner && self.replicas.can_ask(&view, **owner))?;
-        let question = vec![(*owner, ReplicaOp::Query(program.clone(), self.seed(self.now())))];
+        let owner = self.least_late(&view, &plan, key).filter(|_| !is_owner)?;
+        let question = vec![(owner, ReplicaOp::Query(program.clone(), self.seed(self.now())))];
         let until = deadline.min(Instant::now() + self.config.read_patience);
         match self.replicas.ask_each(&view, Some(&plan.stamp), question, until).await.pop()?? {
             Ok(ReplicaAnswer::Decision(Decision::Done(output))) => Some(output),
             _ => None,
         }
+    }
+
+    /// The owner that is to run a query on `key`. Just after an edit, only the first one is sure to have that.
+    fn least_late(&self, view: &Arc<ClusterView>, plan: &Plan, key: &Key) -> Option<u16> {
+        let (links, now) = (self.replicas.peers.links_of(view), Instant::now());
+        let late =
+            self.late_owners(&links, plan.vnode).unless(self.edited.has(view, key.as_bytes(), self.now()));
+        let owners = plan.owners.iter().copied().filter(|owner| self.replicas.can_ask(view, *owner));
+        owners.min_by_key(|owner| late.lateness(*owner, now))
     }
 
     /// Differs from query to query.

@@ -9,6 +9,7 @@ use crate::{
         AtomicRequest, BatchedReads, Coordinator, CoordinatorError, Elements, Expiry, LeaseReply, Outcome,
         RequestOptions, ValueReader,
     },
+    cores::Cores,
     metrics::{FrontendRequests, Operation, Tally},
     operations::{ConfigEditor, Operations},
 };
@@ -22,7 +23,7 @@ use shoal_proto::types::{
     Consistency, Databases, Key, Keyspace, OperationNumber, Output, Program, UnixMicros, UnixMillis, Value,
 };
 use std::{sync::Arc, time::Duration};
-use tokio::time::Instant;
+use tokio::{task::JoinHandle, time::Instant};
 
 /// A command that others have to be asked for, with its place among those of its request.
 pub type Waiting = (usize, Command, RequestOptions);
@@ -61,6 +62,22 @@ impl Dispatcher {
     #[must_use]
     pub fn answered(&self, operation: Operation) -> u64 {
         self.requests.at_all_frontends(operation)
+    }
+
+    pub(super) fn cores(&self) -> &Cores {
+        self.coordinator.cores()
+    }
+
+    /// Runs a request in a task of its own, so that it ends even if its client leaves.
+    pub(super) fn spawn<F>(
+        &self,
+        name: &'static str,
+        request: impl FnOnce(Self) -> F,
+    ) -> JoinHandle<F::Output>
+    where
+        F: Future<Output: Send> + Send + 'static,
+    {
+        tokio::spawn(self.cores().watch(name, request(self.clone())))
     }
 
     pub(super) fn config_editor(&self) -> &ConfigEditor {
@@ -124,8 +141,11 @@ impl Dispatcher {
             Err(command) => command,
         };
         let (began, operation) = (Instant::now(), command.operation());
-        let level = self.level(&command, options);
+        let (level, is_dump) = (self.level(&command, options), command.is_dump());
         let answer = self.run(command, options).await;
+        if is_dump {
+            self.requests.read_for_backup();
+        }
         if let Some((operation, level)) = operation.zip(level) {
             self.note(operation, &answer);
             // Another caller's load is no latency of this node.
@@ -222,7 +242,13 @@ impl Dispatcher {
         let (coordinator, operation) = (&self.coordinator, command.operation()?);
         let answer = match command {
             Command::Get(key) => coordinator.try_get(key, options, now)?.map(Reply::Value),
-            Command::Query(program) => coordinator.try_query(program, options, now)?.map(Reply::Queried),
+            Command::Query(program) => {
+                let answer = coordinator.try_query(program, options, now)?;
+                if command.is_dump() {
+                    self.requests.read_for_backup();
+                }
+                answer.map(Reply::Queried)
+            }
             Command::Set(key, value, expiry) => {
                 coordinator.try_set_at((key, value, *expiry), options, known_time?)?.map(Reply::Stored)
             }

@@ -13,6 +13,7 @@ use std::sync::Arc;
 pub(super) fn families(parts: &Parts, stats: &NodeStats) -> Vec<Family> {
     [
         node(parts, stats),
+        stalls(parts),
         connections(parts, stats),
         store(parts, stats),
         evictions(&parts.local.store),
@@ -54,6 +55,17 @@ fn node(parts: &Parts, stats: &NodeStats) -> Vec<Family> {
         Family::counter("hot_keys_unkept", "Sampled requests whose keys are too long to be told as hot")
             .value(parts.metrics.requests.unkept_keys()),
     ]
+}
+
+fn stalls(parts: &Parts) -> Vec<Family> {
+    let mut counts = Family::counter("core_stalls", "Times that a task has held its core for more than 2 ms");
+    let mut times = Family::counter("core_stall_seconds", "The time that these stalls have taken");
+    for (task, stalls) in parts.peers.cores.stalls() {
+        let labels = vec![("task", task.to_owned())];
+        counts = counts.labelled(labels.clone(), stalls.count);
+        times = times.labelled(labels, Value::Real(stalls.time.as_secs_f64()));
+    }
+    vec![counts, times]
 }
 
 fn connections(parts: &Parts, stats: &NodeStats) -> Vec<Family> {

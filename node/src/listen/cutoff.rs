@@ -26,7 +26,7 @@ impl Cutoff {
     }
 
     pub(super) fn task<F: Future>(&self, task: F) -> impl Future<Output = Option<F::Output>> + use<F> {
-        self.0.clone().run_until_cancelled_owned(Box::pin(task))
+        self.0.clone().run_until_cancelled_owned(task)
     }
 
     /// Runs `serving` to its end, and cuts its connections off if they outlast `closing` for too long.

@@ -5,6 +5,7 @@
 
 use super::cutoff::{Cutoff, Severable};
 use crate::{
+    cores::Cores,
     frontend::places::Placed,
     limits,
     lobby::{Lobby, Ticket},
@@ -59,7 +60,7 @@ async fn read_preface(socket: &mut (impl AsyncRead + Unpin)) -> io::Result<Bytes
 pub(super) fn divert<S: Socket>(
     incoming: impl Stream<Item = (S, Bytes)>,
     connections: Arc<Connections>,
-    service: ReplicaService,
+    (service, cores): (ReplicaService, Cores),
     peers: TaskTracker,
     cutoff: Cutoff,
 ) -> impl Stream<Item = io::Result<Severable<Placed<S>>>> {
@@ -69,7 +70,8 @@ pub(super) fn divert<S: Socket>(
         let place = connections.admit(if is_peer { usize::MAX } else { limits::GRPC_CLIENTS });
         ready(match place.map(|place| Placed::new(socket, place).replaying(preface)) {
             Some(placed) if is_peer => {
-                peers.spawn(cutoff.task(service.clone().serve_frames(placed.writing_at_once())));
+                let serving = service.clone().serve_frames(placed.writing_at_once());
+                peers.spawn(cutoff.task(cores.watch("peer", serving)));
                 None
             }
             placed => placed.map(|placed| Ok(cutoff.socket(placed))),

@@ -98,6 +98,8 @@ struct Reads {
     /// Reads that are more than a `get`.
     other_hits: ThreadCounter,
     other_misses: ThreadCounter,
+    /// The reads of backups. They count as `get`s, too.
+    of_backups: ThreadCounter,
     /// The most hits that were told.
     told_hits: AtomicU64,
 }
@@ -168,6 +170,11 @@ impl Requests {
     #[must_use]
     pub fn total(&self) -> u64 {
         self.0.durations.iter().map(|(_, histogram)| histogram.count()).sum()
+    }
+
+    /// How many were answered, apart from the reads of backups.
+    pub(crate) fn of_clients(&self) -> u64 {
+        self.total().saturating_sub(self.0.reads.of_backups.sum())
     }
 
     /// Reads that found a value.
@@ -321,6 +328,11 @@ impl FrontendRequests {
             let kind = operation as usize * LEVELS + level;
             self.counts.durations.at(self.frontend * KINDS + kind).observe_many(took, times);
         }
+    }
+
+    /// Notes that a request which is counted now was the read of a backup.
+    pub(crate) fn read_for_backup(&self) {
+        self.counts.reads.of_backups.add(1);
     }
 
     /// Notes an error, before its request is counted.

@@ -279,10 +279,11 @@ mod tests {
             RingRecord::new(record.cluster_id(), 2, record.phase(), members, table, settings).unwrap();
         nodes.iter().for_each(|node| assert!(node.replicas().local.ring.learn(healed.clone()).unwrap()));
         // Its links to the member close. A call to a node that is no member opens another one.
-        while newcomer.peers().is_up(returned.id()) {
-            tokio::task::yield_now().await;
-        }
-        while newcomer.peers().ask(returned.id(), GetStartId {}, DECOMMISSION).await.is_err() {}
+        crate::test_support::eventually(|| !newcomer.peers().is_up(returned.id())).await;
+        let called = async {
+            while newcomer.peers().ask(returned.id(), GetStartId {}, DECOMMISSION).await.is_err() {}
+        };
+        tokio::time::timeout(std::time::Duration::from_secs(60), called).await.unwrap();
         let decommissioned = returned.replicas().local.vnodes.standing.lock().decommissioned.subscribe();
 
         let (members, options) = (&newcomer.coordinator().operations().members, RequestOptions::default());

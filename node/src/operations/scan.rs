@@ -166,7 +166,8 @@ impl Scanner {
                 Some(vnode) => cursor = Cursor::at(vnode),
                 None => return Ok(ScanReply { keys, cursor: 0 }),
             }
-            let listed = Listed { keyspace, value_type, slots, limit: count - looked_at, deadline };
+            let limit = (count - looked_at).min(limits::LISTED_KEYS as u32);
+            let listed = Listed { keyspace, value_type, slots, limit, deadline };
             let (page, next) = self.scan_page(&view, listed, cursor, level).await?;
             looked_at += page.len() as u32;
             bytes += page.iter().map(|key| key.as_bytes().len()).sum::<usize>();
@@ -395,9 +396,9 @@ impl Scanner {
         let (outcomes, mut heard) = mpsc::channel(1);
         let done = Done::new(move |outcome| drop(outcomes.try_send(outcome)));
         let (keyspace, op) = (listing.keyspace, ReplicaOp::ListKeys(listing));
-        // A page of this node's own costs time, and there may be many.
-        tokio::task::yield_now().await;
-        self.replicas.submit(view, owner, ReplicaRequest { stamp: None, op, deadline, done });
+        let request = ReplicaRequest { stamp: None, op, deadline, done };
+        // A page of this node's own is listed at once, and there may be many.
+        self.replicas.peers.cores.in_background(async { self.replicas.submit(view, owner, request) }).await;
         match heard.recv().await? {
             Ok(ReplicaAnswer::Keys(KeysPage { keys, next })) => {
                 Some(KeysPage { keys: keys.into_iter().filter_map(|key| keyspace.name(key)).collect(), next })

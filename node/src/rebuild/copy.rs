@@ -102,10 +102,10 @@ impl Copying<'_> {
     }
 
     async fn take_all(&mut self, source: &Source) -> Option<Base> {
-        let (Rebuild { pace, replicas, awaited, .. }, vnode) = (self.rebuild, self.done.vnode);
+        let (Rebuild { window, replicas, awaited, .. }, vnode) = (self.rebuild, self.done.vnode);
         let mut after = None;
         loop {
-            let admitted = pace.admit(&replicas.peers, &source.node).await;
+            let admitted = window.admit(&replicas.peers, &source.node).await;
             let Entries { entries, uses, next, is_whole } =
                 self.sources.entries(source, vnode, after).await?;
             awaited.count(&replicas.local, vnode, &source.node, &entries);
@@ -122,12 +122,12 @@ impl Copying<'_> {
     }
 
     async fn take_eviction_records(&self, source: &Source) -> Option<()> {
-        let (Rebuild { pace, replicas, .. }, vnode) = (self.rebuild, self.done.vnode);
+        let (Rebuild { window, replicas, .. }, vnode) = (self.rebuild, self.done.vnode);
         let mut after = None;
         loop {
-            let _admitted = pace.admit(&replicas.peers, &source.node).await;
+            let _admitted = window.admit(&replicas.peers, &source.node).await;
             let Changes { listed, next } = self.sources.eviction_records(source, vnode, after).await?;
-            pace.count(listed.len() * LISTED_BYTES);
+            window.count(listed.len() * LISTED_BYTES);
             self.store_eviction_records(&listed)?;
             after = next;
             if after.is_none() {
@@ -137,13 +137,13 @@ impl Copying<'_> {
     }
 
     async fn take_missing(&mut self, source: &Source, above: Option<Tag>) -> Option<()> {
-        let (Rebuild { pace, replicas, .. }, vnode, base) = (self.rebuild, self.done.vnode, self.done.base);
+        let (Rebuild { window, replicas, .. }, vnode, base) = (self.rebuild, self.done.vnode, self.done.base);
         let (local, mut after) = (&replicas.local, None);
         loop {
-            let admitted = pace.admit(&replicas.peers, &source.node).await;
+            let admitted = window.admit(&replicas.peers, &source.node).await;
             let Changes { mut listed, next } =
                 self.sources.changes(source, vnode, (above, after), base != Base::Voting).await?;
-            pace.count(listed.len() * LISTED_BYTES);
+            window.count(listed.len() * LISTED_BYTES);
             // A value is kept even if another owner has evicted it.
             let (wants_evicted, now) = (base == Base::WithGaps || local.store.can_fill_up(), local.now());
             listed.retain(|it| local.store.lacks(vnode, it, wants_evicted && !it.ghost, now));
@@ -159,10 +159,10 @@ impl Copying<'_> {
     }
 
     async fn fetch(&mut self, source: &Source, mut wanted: &[Listed]) -> Option<()> {
-        let Rebuild { pace, replicas, .. } = self.rebuild;
+        let Rebuild { window, replicas, .. } = self.rebuild;
         while !wanted.is_empty() {
             sometimes("copy fetched what it lacked");
-            let _admitted = pace.admit(&replicas.peers, &source.node).await;
+            let _admitted = window.admit(&replicas.peers, &source.node).await;
             let (entries, answered) = self.sources.fetch(source, self.done.vnode, wanted).await?;
             let (asked, later) = wanted.split_at_checked(answered).filter(|(asked, _)| !asked.is_empty())?;
             self.store(&entries, &[]).await?;
@@ -178,10 +178,10 @@ impl Copying<'_> {
     }
 
     async fn store(&mut self, entries: &[(Key, Entry)], uses: &[u8]) -> Option<()> {
-        let Rebuild { pace, replicas, metrics, .. } = self.rebuild;
+        let Rebuild { window, replicas, metrics, .. } = self.rebuild;
         replicas.local.store.await_flash().await;
         self.is_current().then_some(())?;
-        pace.count(bytes_of(entries));
+        window.count(bytes_of(entries));
         metrics.rebuild_entries.inc_by(entries.len() as u64);
         self.done.refused += replicas.local.repair_target().take_over_page(entries, uses);
         Some(())

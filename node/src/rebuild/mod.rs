@@ -9,8 +9,8 @@
 //! co-owners are empty too, they found the vnode anew. If too few are Ready, the node waits. A vnode stays Rebuilding while one
 //! of its spared values has no room. Any other value without room counts as evicted.
 //!
-//! Each entry travels once: one source sends all, and the others list their versions (`rebuild/copy.rs`). A rebuild slows down
-//! when it delays clients (`replica/repair/pace.rs`).
+//! Each entry travels once: one source sends all, and the others list their versions (`rebuild/copy.rs`). It runs
+//! in the background (`cores/slices.rs`), and asks for fewer pages when they fill the network (`replica/repair/window.rs`).
 //!
 //! Under `wtinylfu` and `lfu`, a restarted node copies the most used tenth of its entries first, and inherits their use counts.
 
@@ -33,7 +33,7 @@ use crate::{
     limits,
     metrics::Metrics,
     mutant,
-    replica::{Done, Pace, ReplicaRequest, Replicas, Trust},
+    replica::{Done, PageWindow, ReplicaRequest, Replicas, Trust},
 };
 use awaited::Awaited;
 use catch_up::CatchUp;
@@ -90,7 +90,7 @@ pub struct Rebuild {
     pulled: BTreeMap<Vnode, Pulled>,
     /// Where the next step begins to copy, so that vnodes that fail keep no others waiting.
     next: Vnode,
-    pace: Pace,
+    window: PageWindow,
     /// The sources that have sent their most used entries.
     warmed: BTreeSet<NodeId>,
     /// When there last were enough co-owners that hold memory of a vnode; its beginning if there never were.
@@ -121,7 +121,7 @@ impl Rebuild {
             config,
             pulled: BTreeMap::new(),
             next: Vnode(0),
-            pace: Pace::new(),
+            window: PageWindow::new(),
             warmed: BTreeSet::new(),
             hopeful: BTreeMap::new(),
             covered: BTreeSet::new(),
@@ -175,7 +175,7 @@ impl Rebuild {
                     changed = views.changed() => if changed.is_err() { return },
                     () = tokio::time::sleep(ANSWER), if !self.resumed.is_checked() => {}
                 }
-                (self.pace, self.warmed) = (Pace::new(), BTreeSet::new());
+                (self.window, self.warmed) = (PageWindow::new(), BTreeSet::new());
             } else if !self.step(&view, open, behind, &missed).await {
                 tokio::time::sleep(RETRY).await;
             }
@@ -207,14 +207,14 @@ impl Rebuild {
     async fn forget_disowned(&mut self) {
         for vnode in self.replicas.local.vnodes.take_disowned() {
             if !mutant::active("keep_what_others_forgot") {
-                self.replicas.local.store.clear_vnode(vnode);
+                let Replicas { local, peers } = &self.replicas;
+                while !peers.cores.in_background(async { local.store.clear_some(vnode) }).await {}
             }
             self.replicas.local.acceptor().forget_transaction(vnode);
             self.pulled.remove(&vnode);
             self.hopeful.remove(&vnode);
             self.covered.remove(&vnode);
             self.resumed.forget(vnode);
-            tokio::task::yield_now().await;
         }
     }
 
@@ -316,7 +316,7 @@ impl Rebuild {
         let each = jobs
             .into_iter()
             .take_while(|_| Instant::now() < until)
-            .map(|job| self.copy(job, change_of(view)));
+            .map(|job| self.replicas.peers.cores.in_background(self.copy(job, change_of(view))));
         let copied: Vec<Copied> = stream::iter(each).buffer_unordered(limits::REBUILD_VNODES).collect().await;
         self.next = order.get(copied.len()).copied().unwrap_or(Vnode(0));
         copied

@@ -139,7 +139,7 @@ impl Rebuild {
             self.pulled.remove(&vnode);
             if let (Some(through), Some(own)) = (ahead, self.resumed.unchecked.get_mut(&vnode)) {
                 (own.sealed, own.confirmed) = (own.sealed.max(ahead), ahead);
-                drop_through(&local, vnode, through).await;
+                self.replicas.peers.cores.in_background(drop_through(&local, vnode, through)).await;
             }
         }
         for (node, (vnodes, _)) in answers {

@@ -68,7 +68,7 @@ impl Sources<'_> {
             generation: me.generation,
             vnodes: vnodes.to_vec(),
             after,
-            max_bytes: limits::REBUILD_PAGE_BYTES,
+            max_bytes: limits::STEP_PAGE_BYTES,
             source_generation: source.generation,
             popular: true,
         };
@@ -110,7 +110,7 @@ impl Sources<'_> {
         wanted: &[Listed],
     ) -> Option<(Vec<(Key, Entry)>, usize)> {
         let hashes = wanted.iter().map(|listed| listed.hash).collect();
-        let op = ReplicaOp::Fetch { vnode, hashes, max_bytes: limits::REBUILD_PAGE_BYTES };
+        let op = ReplicaOp::Fetch { vnode, hashes, max_bytes: limits::STEP_PAGE_BYTES };
         let answer = self.ask_fenced(source, vnode, op).await?;
         let ReplicaAnswer::Fetched { mut entries, answered } = answer else { return None };
         self.fill(source, &mut entries).await?;
@@ -133,7 +133,7 @@ impl Sources<'_> {
         vnode: Vnode,
         (above, after): (Option<Tag>, Option<u64>),
     ) -> Option<Changes> {
-        let (through, limit) = (Tag::from_bits(u64::MAX)?, limits::ROUND_PAGE as u32);
+        let (through, limit) = (Tag::from_bits(u64::MAX)?, limits::LISTED_KEYS as u32);
         let op = op(Listing { vnode, above, through, after, limit });
         let answer = self.ask_fenced(source, vnode, op).await?;
         let ReplicaAnswer::Listed { page, more } = answer else { return None };

@@ -22,7 +22,10 @@ impl Rebuild {
                 shared.entry(&source.node).or_insert((source, Vec::new())).1.push(job.vnode);
             }
         }
-        let each = Vec::from_iter(shared.values().map(|(source, vnodes)| self.warm_up_from(source, vnodes)));
+        let cores = &self.replicas.peers.cores;
+        let each =
+            shared.values().map(|(source, vnodes)| cores.in_background(self.warm_up_from(source, vnodes)));
+        let each = Vec::from_iter(each);
         let answered = join_all(each).await;
         self.warmed.extend(answered.into_iter().flatten());
     }
@@ -31,12 +34,12 @@ impl Rebuild {
     async fn warm_up_from(&self, source: &Source, vnodes: &[Vnode]) -> Option<NodeId> {
         let (local, mut after) = (&self.replicas.local, None);
         loop {
-            let _admitted = self.pace.admit(&self.replicas.peers, &source.node).await;
+            let _admitted = self.window.admit(&self.replicas.peers, &source.node).await;
             let Some(page) = Sources(&self.replicas).popular(source, vnodes, after).await else {
                 return after.map(|_| source.node.clone());
             };
             self.metrics.rebuild_warm_entries.inc_by(page.entries.len() as u64);
-            self.pace.count(copy::bytes_of(&page.entries));
+            self.window.count(copy::bytes_of(&page.entries));
             local.store.await_flash().await;
             after = page.next;
             // A source that keeps no counts has no most used keys.

@@ -10,11 +10,8 @@ use crate::{
 };
 use shoal_membership::ClusterView;
 use shoal_proto::types::{ClockReading, Entry, Key, Tag, UnixMillis, Version, Vnode};
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
-
-/// The pause after every page of entries that was looked through.
-const PAUSE: Duration = Duration::from_millis(1);
 
 impl LocalReplica {
     /// Whether the version of `key` with this tag is gone by the record of `view`.
@@ -148,7 +145,7 @@ impl LocalReplica {
                 looked_through += 1 + page.len();
                 if looked_through >= limits::FLUSH_PAGE_ENTRIES {
                     looked_through = 0;
-                    tokio::time::sleep(PAUSE).await;
+                    tokio::task::yield_now().await;
                 }
                 after = next;
                 if after.is_none() {

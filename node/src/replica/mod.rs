@@ -52,7 +52,7 @@ pub use peers::{Peers, PeersConfig};
 pub use plain_writes::add_write;
 pub(crate) use query::{inspect_one, item};
 pub(crate) use regions::vnode_of_change;
-pub(crate) use repair::{Pace, digest_seed, walks};
+pub(crate) use repair::{PageWindow, digest_seed, walks};
 pub(crate) use room::{Room, Shortage};
 pub use server::ReplicaService;
 pub(crate) use server::{Coordinates, Delivers, Forwarded, Leads};

@@ -261,13 +261,17 @@ impl Peers {
         let rng = self.env.rng(&format!("link {node} {kind:?}"));
         let is_bulk = kind == LinkKind::Bulk;
         let (link, driver) = Link::new(node.clone(), is_bulk, self.parts.clone(), rng);
-        self.cores.spawn_shared(self.opened[usize::from(is_bulk)].fetch_add(1, Relaxed), async move {
-            tokio::select! {
-                biased;
-                () = closed.cancelled() => {}
-                () = driver => {}
-            }
-        });
+        self.cores.spawn_shared(
+            self.opened[usize::from(is_bulk)].fetch_add(1, Relaxed),
+            "link",
+            async move {
+                tokio::select! {
+                    biased;
+                    () = closed.cancelled() => {}
+                    () = driver => {}
+                }
+            },
+        );
         link
     }
 }

@@ -174,6 +174,36 @@ impl Parts {
         None
     }
 
+    /// Answers a request for a page in the background, unless its coordinator has given up by then.
+    fn answer_page(
+        &self,
+        stamp: Option<&Fence>,
+        op: ReplicaOp,
+        received: &Received<'_>,
+    ) -> Option<ReplicaAnswer> {
+        let Some(done) = received.answer_later() else {
+            return Some(ReplicaAnswer::Refused(Refusal::Overloaded));
+        };
+        let (parts, stamp) = (self.clone(), stamp.cloned());
+        let answered = self.in_background(async move {
+            match parts.handle(stamp.as_ref(), op) {
+                Ok(answer) => done.call(Ok(answer)),
+                Err((asked, postponed)) => parts.local.finish(postponed, parts.shortening(done, asked)),
+            }
+        });
+        tokio::spawn(tokio::time::timeout(received.timeout, answered));
+        None
+    }
+
+    /// Reads a page for a peer, behind the requests of this core.
+    fn in_background<T: Send + 'static>(
+        &self,
+        page: impl Future<Output = T> + Send + 'static,
+    ) -> BoxFuture<'static, T> {
+        let cores = self.peers.cores.clone();
+        self.peers.cores.watch("page", async move { cores.in_background(page).await }).boxed()
+    }
+
     /// Answers a request once a disk has done its part.
     fn answer_postponed(
         &self,
@@ -247,6 +277,7 @@ impl Handler for Parts {
                 Ok(None) => self.answer_aside(stamp, ReplicaOp::Query(program, seed), received),
                 Err(refusal) => refuse(refusal),
             },
+            (op, _) if is_page(&op) => self.answer_page(stamp, op, received),
             (op, _) if has_references(&op) => self.answer_filled(stamp, op, received),
             (op, _) => self.handle(stamp, op).map_or_else(|it| self.answer_postponed(it, received), Some),
         }
@@ -269,9 +300,15 @@ impl Handler for Parts {
             }
             (GetStartId(_), Some(coordinator)) => Some(Reply::GetStartId(coordinator.start_id())),
             (Dial(call), _) => Some(Reply::Dial(self.peers.dial(&call.node))),
-            (GetEntries(call), _) => return walks::serve_entries(&self.local, peer, call.walk),
+            (GetEntries(call), _) => {
+                let page = walks::get_entries(self.local.clone(), peer.clone(), call.walk);
+                return Served::Later(self.in_background(page));
+            }
             (ListChanges(call), _) => {
-                Some(Reply::ListChanges(self.local.repair_source().list_changes(peer, &call)))
+                let (local, peer) = (self.local.clone(), peer.clone());
+                let page =
+                    async move { Reply::ListChanges(local.repair_source().list_changes(&peer, &call)) };
+                return Served::Later(self.in_background(page));
             }
             (request, _) => {
                 self.local.answer_call(&request).or_else(|| self.bus.as_ref()?.answer(peer, &request))
@@ -281,12 +318,19 @@ impl Handler for Parts {
 
     fn answer_batch(&self, ops: &Ops, answers: &mut AnswersMut) {
         let me = self.me.as_str();
+        self.peers.cores.count_peer_batch();
         self.local.answer_batch(ops, answers, |phase| match phase {
             Phase::Prepare => !buggify("prepare lost", me),
             Phase::Accept => !buggify("accept lost", me),
             Phase::Guess => !buggify("prepare lost", me) && !buggify("accept lost", me),
         });
     }
+}
+
+/// Whether `op` reads a page of a rebuild, of anti-entropy or of a scan.
+fn is_page(op: &ReplicaOp) -> bool {
+    use ReplicaOp::{Fetch, List, ListEvictionRecords, ListKeys, RebuildPull};
+    matches!(op, RebuildPull { .. } | List(_) | ListEvictionRecords(_) | Fetch { .. } | ListKeys(_))
 }
 
 /// Whether the simulation has this node lose `op`.

@@ -460,15 +460,15 @@ impl Shard {
         found.is_some()
     }
 
-    /// Forgets entries of `vnode`, at most `budget` of them; says whether that were all.
-    pub(super) fn clear_vnode(&mut self, vnode: Vnode, budget: usize) -> bool {
+    /// Forgets entries of `vnode`, at most `budget` of them. Returns how many.
+    pub(super) fn clear_vnode(&mut self, vnode: Vnode, budget: usize) -> usize {
         let mut from = 0;
-        for _ in 0..budget {
-            let Some((_, at)) = self.entries.walk(vnode, from).next() else { return true };
+        for forgotten in 0..budget {
+            let Some((_, at)) = self.entries.walk(vnode, from).next() else { return forgotten };
             from = self.entries.hash(at);
             self.remove(at);
         }
-        false
+        budget
     }
 
     /// Hashes keys by another seed from now on; only while there are none.

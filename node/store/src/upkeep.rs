@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 /// Steps of expiry under one hold of a shard's lock. Requests wait meanwhile.
 const STEPS_AT_ONCE: usize = 32;
 
-/// Entries forgotten under one hold of a shard's lock.
+/// Entries forgotten in one step.
 const CLEARED_AT_ONCE: usize = 256;
 
 impl Store {
@@ -34,11 +34,22 @@ impl Store {
 
     /// Forgets the entries, eviction records and watermarks of `vnode`. Nobody may use it meanwhile.
     pub fn clear_vnode(&self, vnode: Vnode) {
+        while !self.clear_some(vnode) {}
+    }
+
+    /// Takes one short step of [`Store::clear_vnode`]. Returns whether it was the last.
+    #[doc(hidden)]
+    pub fn clear_some(&self, vnode: Vnode) -> bool {
+        let mut budget = CLEARED_AT_ONCE;
         for shard in &self.shards {
-            while !shard.lock().clear_vnode(vnode, CLEARED_AT_ONCE) {}
+            budget -= shard.lock().clear_vnode(vnode, budget);
+            if budget == 0 {
+                return false;
+            }
         }
         self.agreement.marks.reset(vnode);
         self.agreement.digests.reset(vnode);
         self.agreement.reset_regions(vnode);
+        true
     }
 }

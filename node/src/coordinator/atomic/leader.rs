@@ -145,7 +145,7 @@ impl Leads for Leader {
         wake(inbox);
         if let Some(leader) = (!has_driver).then(|| self.itself.upgrade()).flatten() {
             let number = self.replicas.local.lanes().of(vnode);
-            self.replicas.peers.cores.spawn_shared(number, Driver::new(leader, number).run());
+            self.replicas.peers.cores.spawn_shared(number, "lane", Driver::new(leader, number).run());
         }
     }
 }

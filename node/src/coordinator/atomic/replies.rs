@@ -60,7 +60,7 @@ impl Replies {
         let mut waits = self.waits.lock();
         waits.fresh.push((until, Arc::downgrade(reply)));
         if !mem::replace(&mut waits.has_timer, true) {
-            self.cores.spawn_shared(self.lane, self.clone().time_out());
+            self.cores.spawn_shared(self.lane, "lane", self.clone().time_out());
         }
     }
 

@@ -72,7 +72,7 @@ impl EditedSlots {
 
     /// Whether some owner of `key` may still lack an edit that this node has coordinated.
     #[inline]
-    pub(super) fn has(&self, view: &ClusterView, key: &[u8], now: UnixMillis) -> bool {
+    pub(in crate::coordinator) fn has(&self, view: &ClusterView, key: &[u8], now: UnixMillis) -> bool {
         let now = second(now);
         now < self.latest.load(Relaxed) && now < self.until[usize::from(view.slot_of(key))].load(Relaxed)
     }

@@ -39,6 +39,8 @@ const ROUND: Duration = Duration::from_millis(100);
 const REPLAY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Batches of which nothing was answered before a target is left alone for this round.
 const UNANSWERED_BATCHES: u32 = 3;
+/// Hints that one step of a sweep looks at.
+const SWEPT_AT_ONCE: usize = 512;
 /// What a hint costs beside its key and value.
 const OVERHEAD: usize = 128;
 
@@ -59,6 +61,8 @@ pub struct Hints {
 struct Target {
     hints: BTreeMap<Key, Hint>,
     bytes: usize,
+    /// The key at which the sweep goes on.
+    unswept: Option<Key>,
 }
 
 struct Hint {
@@ -146,8 +150,9 @@ impl Hints {
             let waiting = self.targets();
             let view = cluster.view();
             for target in &waiting {
-                self.drop_pointless(target, &view);
-                self.drop_old(target);
+                while self.sweep(target, &view) {
+                    tokio::task::yield_now().await;
+                }
             }
             for target in waiting.into_iter().filter(|target| replicas.peers.is_up(target)) {
                 self.replay_to(&target, &replicas, &cluster).await;
@@ -185,39 +190,40 @@ impl Hints {
         targets.get(target).and_then(|kept| kept.hints.get(key)).is_some_and(|it| it.stored.elapsed() < ROUND)
     }
 
-    /// Past the window a hint is not worth its memory.
-    fn drop_old(&self, target: &NodeId) {
-        let (dropped, bytes) = self.keep_only(target, |_, hint| hint.stored.elapsed() < self.window);
-        if dropped > 0 {
-            sometimes("hint expired");
-            self.log.note(target, Fate::Dropped("the member was away for too long"), dropped, bytes);
-        }
-        self.metrics.hints_expired.inc_by(dropped);
-    }
-
-    /// What is gone need not be kept for anyone, and nothing for who is no member any more: whoever owns its keys now has had
-    /// them from the handover, and should it join again, so has it.
-    fn drop_pointless(&self, target: &NodeId, view: &ClusterView) {
-        let is_member = view.members().iter().any(|member| member.node_id == *target);
-        self.keep_only(target, |key, hint| is_member && !view.flushes(key.as_bytes(), hint.entry.rank().tag));
-    }
-
-    /// Drops the hints for `target` that are not worth keeping; returns how many, and their bytes.
-    fn keep_only(&self, target: &NodeId, worth_keeping: impl Fn(&Key, &Hint) -> bool) -> (u64, usize) {
+    /// Looks at the next few hints for `target`, and drops those that are not worth their memory. Returns whether there were any.
+    ///
+    /// These are the hints past the window, those that a flush has deleted, and all for a former member: the handover has given its
+    /// keys to their owners. A dead member collects so many hints that a look at all of them would stall the core.
+    fn sweep(&self, target: &NodeId, view: &ClusterView) -> bool {
+        let (is_member, now) =
+            (view.members().iter().any(|member| member.node_id == *target), Instant::now());
+        let is_old = |hint: &Hint| now.saturating_duration_since(hint.stored) >= self.window;
+        let is_gone =
+            |key: &Key, hint: &Hint| !is_member || view.flushes(key.as_bytes(), hint.entry.rank().tag);
         let mut targets = self.targets.lock();
-        let Some(kept) = targets.get_mut(target) else { return (0, 0) };
-        let (before, bytes_before) = (kept.hints.len(), kept.bytes);
-        let bytes = &mut kept.bytes;
-        kept.hints.retain(|key, hint| {
-            let keep = worth_keeping(key, hint);
-            *bytes -= if keep { 0 } else { hint.bytes(key) };
-            keep
-        });
-        let dropped = ((before - kept.hints.len()) as u64, bytes_before - kept.bytes);
+        let Some(kept) = targets.get_mut(target) else { return false };
+        let from = kept.unswept.take().map_or(Bound::Unbounded, Bound::Included);
+        let mut rest = kept.hints.range((from, Bound::Unbounded));
+        let looked_at = rest.by_ref().take(SWEPT_AT_ONCE);
+        let useless = looked_at.filter(|(key, hint)| is_old(hint) || is_gone(key, hint));
+        let useless = Vec::from_iter(useless.map(|(key, _)| key.clone()));
+        kept.unswept = rest.next().map(|(key, _)| key.clone());
+        let (mut expired, mut expired_bytes) = (0, 0);
+        for (key, hint) in useless.iter().filter_map(|key| kept.hints.remove_entry(key)) {
+            kept.bytes -= hint.bytes(&key);
+            if !is_gone(&key, &hint) {
+                (expired, expired_bytes) = (expired + 1, expired_bytes + hint.bytes(&key));
+            }
+        }
         if kept.hints.is_empty() {
             targets.remove(target);
         }
-        dropped
+        if expired > 0 {
+            sometimes("hint expired");
+            self.log.note(target, Fate::Dropped("the member was away for too long"), expired, expired_bytes);
+            self.metrics.hints_expired.inc_by(expired);
+        }
+        !useless.is_empty()
     }
 
     fn next_batch(&self, target: &NodeId, after: Option<&Key>, now: UnixMillis) -> Vec<(Key, Entry)> {
@@ -328,7 +334,7 @@ fn retagged(entry: Entry, replicas: &Replicas) -> Entry {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::test_support::node_id;
+    use crate::test_support::{cluster_of, node_id};
     use proptest::prelude::*;
     use shoal_proto::types::Tag;
     use shoal_proto::types::Value;
@@ -368,6 +374,26 @@ mod tests {
                 prop_assert!(exact <= BOUND);
             }
         }
+    }
+
+    #[tokio::test]
+    async fn a_sweep_takes_bounded_steps_and_reaches_every_hint() {
+        let (view, member) = (cluster_of(3, 3, 4).view(), node_id(1));
+        let hints = Hints::new(usize::MAX, usize::MAX, Duration::from_secs(1), Arc::default());
+        for number in 0..3 * SWEPT_AT_ONCE {
+            hints.store(&member, &Key::new(format!("{number:05}")).unwrap(), &entry(5, 1));
+        }
+        let date = |hint: &mut Hint, is_old| match is_old {
+            true => hint.stored -= Duration::from_secs(2),
+            false => hint.stored += Duration::from_secs(3_600),
+        };
+        let each = |kept: &mut Target| {
+            kept.hints.values_mut().enumerate().for_each(|(place, hint)| date(hint, place >= SWEPT_AT_ONCE));
+        };
+        hints.targets.lock().values_mut().for_each(each);
+        let steps = [(); 4].map(|()| (hints.sweep(&member, &view), hints.size().0 as usize / SWEPT_AT_ONCE));
+        assert_eq!(steps, [(false, 3), (true, 2), (true, 1), (false, 1)]);
+        assert_eq!(hints.metrics.hints_expired.get() as usize, 2 * SWEPT_AT_ONCE);
     }
 
     #[test]

@@ -79,7 +79,11 @@ impl Redelivery<'_> {
     fn with_pops<T>(&self, work: impl FnOnce(&mut Pops, Duration) -> T) -> T {
         let mut keeper = self.coordinator.keeper.0.lock();
         let (pops, began) = keeper.get_or_insert_with(|| {
-            self.coordinator.replicas.peers.cores.spawn(0, watch(Arc::downgrade(self.coordinator)));
+            self.coordinator.replicas.peers.cores.spawn(
+                0,
+                "redelivery",
+                watch(Arc::downgrade(self.coordinator)),
+            );
             (Pops::default(), Instant::now())
         });
         work(pops, began.elapsed())

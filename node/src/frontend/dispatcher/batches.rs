@@ -2,7 +2,7 @@
 
 use super::{Answered, Dispatcher, Waiting};
 use crate::{
-    coordinator::{Batch, CoordinatorError, Expire, Job, Kind, RequestOptions, SetReply},
+    coordinator::{Batch, CoordinatorError, Expire, Job, Kind, RequestOptions, SetReply, is_dump},
     frontend::{Command, Reply, error_map::failure_label},
     limits,
     metrics::Operation,
@@ -20,6 +20,12 @@ impl Command {
             Self::Expire(..) | Self::ExpireIf(..) | Self::GetAndExpire(..) => true,
             _ => false,
         }
+    }
+
+    /// Whether it is `SHOAL.DUMP`, by which backups read.
+    #[inline]
+    pub(in crate::frontend) fn is_dump(&self) -> bool {
+        matches!(self, Self::Query(program) if is_dump(program))
     }
 }
 

@@ -125,8 +125,8 @@ impl GrpcFrontend {
         match self.dispatcher.try_execute_one(command, &options) {
             Ok(answer) => Ok(answer),
             Err(command) => {
-                let dispatcher = self.dispatcher.clone();
-                let running = tokio::spawn(async move { dispatcher.execute(command, &options).await });
+                let running =
+                    self.dispatcher.spawn("grpc", async move |it| it.execute(command, &options).await);
                 running.await.map_err(|_| Status::internal("the request was aborted"))
             }
         }
@@ -144,8 +144,7 @@ impl GrpcFrontend {
             (command, deadline::within(options, patience))
         };
         let operations = operations.into_iter().map(|operation| operation.map(within)).collect();
-        let dispatcher = self.dispatcher.clone();
-        let running = tokio::spawn(async move {
+        let running = self.dispatcher.spawn("grpc", async move |dispatcher| {
             execute_all(&dispatcher, operations, limits::BATCH_VALUE_BYTES, &mut dispatcher.tally()).await
         });
         running.await.map_err(|_| Status::internal("the request was aborted"))
@@ -291,7 +290,8 @@ impl Kv for GrpcFrontend {
         let tracker =
             self.tracker.clone().filter(|_| request.metadata().contains_key(shoal_proto::copies::HEADER));
         let worker = Granting::new(worker, self.dispatcher.coordinator.clone(), tracker);
-        tokio::spawn(pipeline::run(request.into_inner(), replies, self.closing.clone(), worker));
+        let running = pipeline::run(request.into_inner(), replies, self.closing.clone(), worker);
+        tokio::spawn(self.dispatcher.cores().watch("grpc", running));
         Ok(Response::new(ReceiverStream::new(stream)))
     }
 

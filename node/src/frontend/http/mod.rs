@@ -27,6 +27,7 @@ mod server;
 mod testing;
 
 pub use server::serve;
+pub(crate) use server::serve_on;
 
 #[cfg(any(test, fuzzing))]
 pub(crate) use cache::fuzzing;

@@ -3,6 +3,7 @@
 mod leftover;
 
 use crate::{
+    cores::Cores,
     limits,
     lobby::{Lobby, Ticket},
     metrics::{Connections, Ending},
@@ -63,16 +64,28 @@ pub async fn serve<S: Connection>(
     connections: Arc<Connections>,
     closing: CancellationToken,
 ) {
+    serve_on(Cores::here(), incoming, router, connections, closing).await;
+}
+
+/// [`serve`] on one of the `cores` of a node.
+pub(crate) async fn serve_on<S: Connection>(
+    cores: Cores,
+    incoming: impl Stream<Item = S> + Unpin,
+    router: Router,
+    connections: Arc<Connections>,
+    closing: CancellationToken,
+) {
     let grants = Grants {
         clients: limits::HTTP_CLIENTS,
         head_patience: limits::HTTP_HEAD_PATIENCE,
         stall: limits::HTTP_STALL,
     };
-    serve_with(grants, incoming, router, connections, closing).await;
+    serve_with(grants, cores, incoming, router, connections, closing).await;
 }
 
 async fn serve_with<S: Connection>(
     grants: Grants,
+    cores: Cores,
     mut incoming: impl Stream<Item = S> + Unpin,
     router: Router,
     connections: Arc<Connections>,
@@ -93,7 +106,7 @@ async fn serve_with<S: Connection>(
             continue;
         };
         let (router, closing, ticket) = (router.clone(), closing.clone(), silent.enter());
-        tasks.spawn(async move {
+        tasks.spawn(&cores, "http", async move {
             let (mut place, stopping) = (place, closing.clone());
             let ended = serve_one(grants, stream, ticket, router, closing).await;
             place.ending = match &ended {
@@ -219,7 +232,14 @@ mod tests {
             let address = listener.local_addr().unwrap();
             let incoming = TcpListenerStream::new(listener).map(Result::unwrap);
             let closing = CancellationToken::new();
-            let serving = tokio::spawn(serve_with(grants, incoming, router, Arc::default(), closing.clone()));
+            let serving = tokio::spawn(serve_with(
+                grants,
+                Cores::here(),
+                incoming,
+                router,
+                Arc::default(),
+                closing.clone(),
+            ));
             Self { address, closing, serving }
         }
 

@@ -36,7 +36,11 @@ use replies::Outbox;
 use shoal_commands::program;
 use shoal_proto::types::{Databases, UnixMillis};
 use socket::Socket;
-use std::{io, sync::Arc};
+use std::{
+    io,
+    pin::{Pin, pin},
+    sync::Arc,
+};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 /// Both ends of a connection, for `CLIENT LIST`.
@@ -91,7 +95,7 @@ pub(crate) async fn serve_in(
         return Ok(());
     }
     let mut connection = Connection::new(&frontend, &present, session);
-    let ended = socket.serve(&mut connection, shutdown).await;
+    let ended = serve_client(&mut socket, &mut connection, pin!(shutdown)).await;
     if ended.is_err() {
         Box::pin(connection.finish()).await;
     } else if matches!(connection.session.transaction, Phase::Asking | Phase::Running) {
@@ -112,6 +116,26 @@ pub(crate) async fn serve_in(
         _ => tracing::debug!(%peer, ending, "RESP connection ended"),
     }
     ended.map(drop)
+}
+
+/// Serves a connection until it ends. Once it turns out to be that of a backup, it goes on in the background.
+async fn serve_client(
+    socket: &mut Socket<impl AsyncRead + AsyncWrite>,
+    connection: &mut Connection<'_>,
+    mut shutdown: Pin<&mut impl Future<Output = ()>>,
+) -> io::Result<Ending> {
+    loop {
+        let background = connection.dispatcher.filter(|_| connection.is_backup);
+        let ending = match background {
+            Some(dispatcher) => {
+                dispatcher.cores().in_background(socket.serve(connection, shutdown.as_mut())).await
+            }
+            None => socket.serve(connection, shutdown.as_mut()).await,
+        };
+        if let Some(ending) = ending? {
+            return Ok(ending);
+        }
+    }
 }
 
 /// A connection without its socket.
@@ -144,6 +168,8 @@ struct Connection<'a> {
     meter: Option<Box<Meter<'a>>>,
     /// Bytes that came and went since others had their turn. A slow program counts as bytes, too.
     work: usize,
+    /// It has sent `SHOAL.DUMP`.
+    is_backup: bool,
     /// Nothing more is read; what was is still answered.
     stopping: Option<Ending>,
     /// How often the client was wrong about its password.
@@ -179,6 +205,7 @@ impl<'a> Connection<'a> {
             watch: Watch::default(),
             meter: None,
             work: 0,
+            is_backup: false,
             stopping: None,
             wrong_passwords: 0,
         }

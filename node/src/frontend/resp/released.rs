@@ -112,11 +112,8 @@ impl Coordination for NoCoordinator {
 mod tests {
     use crate::{
         assembly::testing::TestNode,
-        frontend::resp::testing::{
-            client::Client,
-            cluster::{Cluster, eventually},
-            foreign,
-        },
+        frontend::resp::testing::{client::Client, cluster::Cluster, foreign},
+        test_support::eventually,
     };
 
     #[tokio::test]

@@ -1,5 +1,5 @@
-//! This node's part in making owners equal. `crate::anti_entropy` and `crate::rebuild` drive that work, and `pace` keeps it
-//! from delaying clients.
+//! This node's part in making owners equal. `crate::anti_entropy` and `crate::rebuild` drive that work, and `window` bounds
+//! the pages that it has under way.
 //!
 //! [`RepairSource`] answers another owner:
 //!
@@ -11,15 +11,15 @@
 
 mod anti_entropy;
 mod digests;
-mod pace;
 mod rebuild;
 mod released;
 mod take_over;
 pub(crate) mod walks;
 mod warm_up;
+mod window;
 
 pub(crate) use digests::seed as digest_seed;
-pub(crate) use pace::Pace;
+pub(crate) use window::PageWindow;
 
 use super::{LocalReplica, VnodeStates, paxos::Lanes};
 use crate::store::Store;

@@ -5,8 +5,7 @@ use crate::{
     limits,
     replica::{LocalReplica, transfer::Asked},
 };
-use futures::FutureExt as _;
-use shoal_peer::message::{Changes, Entries, ListChanges, Reply, Served, Walk};
+use shoal_peer::message::{Changes, Entries, ListChanges, Reply, Walk};
 use shoal_proto::types::{NodeId, PullCursor, RebuildPage, ReplicaAnswer, ReplicaOp};
 use std::sync::Arc;
 
@@ -19,23 +18,17 @@ impl RepairSource<'_> {
         (self.local.is_swept() && self.local.time.is_trusted()).then_some(())?;
         self.cluster.observe_generation(peer, generation);
         let (listed, next) =
-            self.store.changes(vnode, call.above, after, limits::ROUND_PAGE, self.local.now());
+            self.store.changes(vnode, call.above, after, limits::LISTED_KEYS, self.local.now());
         Some(Changes { listed, next })
     }
 }
 
-/// Replies to a call with the page that a `RebuildPull` would get. It keeps `local` while values load from flash.
-pub(in crate::replica) fn serve_entries(local: &Arc<LocalReplica>, peer: &NodeId, walk: Walk) -> Served {
-    match local.try_handle(None, pull(peer.clone(), walk)) {
-        Ok(answer) => Served::Now(Some(entries_reply(local, answer))),
-        Err(postponed) => {
-            let local = local.clone();
-            Served::Later(async move { entries_reply(&local, local.wait_for_disk(postponed).await) }.boxed())
-        }
-    }
-}
-
-fn entries_reply(local: &LocalReplica, mut answer: ReplicaAnswer) -> Reply {
+/// Replies to a call with the page that a `RebuildPull` would get.
+pub(in crate::replica) async fn get_entries(local: Arc<LocalReplica>, peer: NodeId, walk: Walk) -> Reply {
+    let mut answer = match local.try_handle(None, pull(peer, walk)) {
+        Ok(answer) => answer,
+        Err(postponed) => local.wait_for_disk(postponed).await,
+    };
     local.shorten_answer(&Asked::Other, &mut answer);
     Reply::GetEntries(entries_of(answer, local.store.is_whole()))
 }
@@ -47,7 +40,7 @@ pub(crate) fn pull(node: NodeId, Walk { generation, source_generation, vnode, af
         generation,
         vnodes: vec![vnode],
         after: after.map(|hash| PullCursor { vnode, hash }),
-        max_bytes: limits::REBUILD_PAGE_BYTES,
+        max_bytes: limits::STEP_PAGE_BYTES,
         source_generation,
         popular: false,
     }

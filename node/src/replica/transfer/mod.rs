@@ -18,7 +18,6 @@
 //! without regions keeps none. During a transfer above 8 MiB, the receiver refuses edits of the key and does not lead its vnode.
 
 mod messages;
-mod rests;
 mod sources;
 
 pub(super) use messages::{Asked, has_references};
@@ -27,7 +26,6 @@ pub(crate) use sources::{Nearby, Source};
 use super::{Peers, Replicas};
 use crate::{limits, mutant};
 use parking_lot::Mutex;
-use rests::Rests;
 use shoal_membership::hooks::sometimes;
 use shoal_peer::transfer::{Chunk, Wanted};
 use shoal_proto::types::{Collection, Entry, Key, Refusal, Value, Vnode};
@@ -120,16 +118,15 @@ impl Transfers {
         Some(Claim(self, key))
     }
 
-    /// Adds `chunk` and all that follow it to `collection`. A lengthy transfer leaves half of the time to clients.
+    /// Adds `chunk` and all that follow it to `collection`.
     async fn complete(
         &self,
         mut collection: Collection,
         mut chunk: Chunk,
         mut wanted: Wanted,
         source: &dyn Source,
-        is_lengthy: bool,
     ) -> Option<Collection> {
-        let (mut gaps, mut rests) = (VecDeque::new(), Rests::new());
+        let mut gaps = VecDeque::new();
         loop {
             collection = collection.patched(&chunk.splices)?;
             self.bytes.fetch_add(chunk.splices.iter().map(|it| it.inserted.len() as u64).sum(), Relaxed);
@@ -140,9 +137,6 @@ impl Transfers {
             // A source that sends nothing, or without end, must not hold this node.
             (!chunk.splices.is_empty() && collection.size() <= limits::TRANSFERRED_BYTES).then_some(())?;
             sometimes("collection took several chunks");
-            if is_lengthy {
-                rests.rest().await;
-            }
             wanted.gaps = gaps.drain(..gaps.len().min(ASKED_GAPS)).collect();
             chunk = insist(source, &wanted).await?;
         }
@@ -259,10 +253,8 @@ impl Replicas {
         };
         drop(bases);
         let wanted = Wanted { bases: Vec::new(), ..wanted };
-        let filled = peers
-            .transfers
-            .complete(base.ok_or(Refusal::LacksBase)?, first, wanted, source, claim.is_some())
-            .await;
+        let filling = peers.transfers.complete(base.ok_or(Refusal::LacksBase)?, first, wanted, source);
+        let filled = if claim.is_some() { peers.cores.in_background(filling).await } else { filling.await };
         filled.map(Some).ok_or(Refusal::LacksBase)
     }
 }

@@ -106,8 +106,8 @@ impl Cache {
         let answer = match self.dispatcher.try_execute_one(command, &options) {
             Ok(answer) => answer,
             Err(command) => {
-                let dispatcher = self.dispatcher.clone();
-                let running = tokio::spawn(async move { dispatcher.execute(command, &options).await });
+                let running =
+                    self.dispatcher.spawn("http", async move |it| it.execute(command, &options).await);
                 running.await.map_err(|_| aborted())?
             }
         };
@@ -136,7 +136,6 @@ impl Cache {
         session: &mut Visit,
     ) -> Result<Vec<(Key, Result<Reply, CoordinatorError>)>, Problem> {
         self.admit(commands.iter().map(|(_, command)| command))?;
-        let dispatcher = self.dispatcher.clone();
         let commands = commands
             .into_iter()
             .map(|(key, command)| {
@@ -144,7 +143,7 @@ impl Cache {
                 (key, command, options)
             })
             .collect();
-        let running = tokio::spawn(async move { many::run(&dispatcher, commands).await });
+        let running = self.dispatcher.spawn("http", async move |it| many::run(&it, commands).await);
         let answers = running.await.map_err(|_| aborted())?;
         answers.iter().for_each(|(key, answer)| session.note(key, answer));
         Ok(answers)

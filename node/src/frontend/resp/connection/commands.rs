@@ -21,7 +21,11 @@ use crate::{
     metrics::{Ending, Refused},
 };
 use futures::{FutureExt as _, TryFutureExt as _};
+use shoal_commands::dump::WITH_EXPIRY;
 use shoal_proto::types::{Output, UnixMicros, UnixMillis};
+
+/// A backup's read counts as so many bytes of a turn, and so does its answer. That keeps each step to some 200 microseconds.
+pub(super) const DUMP_WORK: usize = limits::RESP_TURN_BYTES / 32;
 
 /// What a turn came to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -119,12 +123,15 @@ impl Connection<'_> {
                     break Turn::Wait;
                 }
                 Prepared::Plan(plan) if self.admits(&plan) => {
-                    let is_slow = plan.terms.is_slow;
+                    let (is_slow, is_dump) = (plan.terms.is_slow, plan.terms.name == WITH_EXPIRY);
                     if let Some(answer) = self.start(plan, now) {
                         self.write(answer);
                         if is_slow && self.has_computed_enough() {
                             break Turn::More;
                         }
+                    }
+                    if is_dump && self.has_dumped_enough() {
+                        break Turn::More;
                     }
                 }
                 prepared if self.pipeline.is_empty() => self.answer(prepared),
@@ -273,6 +280,13 @@ impl Connection<'_> {
     /// Counts a slow program that has run in place. Returns whether others must have their turn.
     fn has_computed_enough(&mut self) -> bool {
         self.work += limits::RESP_TURN_BYTES / limits::RESP_TURN_SCRIPTS;
+        self.work >= limits::RESP_TURN_BYTES && !self.input.bytes.is_empty()
+    }
+
+    /// Counts a read of a backup. Returns whether others must have their turn.
+    fn has_dumped_enough(&mut self) -> bool {
+        self.is_backup = true;
+        self.work += DUMP_WORK;
         self.work >= limits::RESP_TURN_BYTES && !self.input.bytes.is_empty()
     }
 

@@ -2,7 +2,7 @@
 
 use super::{
     Connection,
-    commands::Turn,
+    commands::{DUMP_WORK, Turn},
     timeout::{Awaited, ClientTimeout},
 };
 use crate::{
@@ -44,17 +44,21 @@ impl<S: AsyncRead + AsyncWrite> Socket<S> {
         self.writer.shutdown().await
     }
 
-    /// Moves bytes and gives `connection` its turns until it is over. Says why it is.
+    /// Moves bytes and gives `connection` its turns until it is over, and says why it is. Returns `None` as soon as it turns out to be
+    /// the connection of a backup.
     pub(super) async fn serve(
         &mut self,
         connection: &mut Connection<'_>,
         shutdown: impl Future<Output = ()>,
-    ) -> io::Result<Ending> {
-        let (frontend, present) = (connection.frontend, connection.present);
+    ) -> io::Result<Option<Ending>> {
+        let (frontend, present, was_backup) = (connection.frontend, connection.present, connection.is_backup);
         let (shutdown, let_go) = (pin!(shutdown), pin!(present.ended()));
         let (mut shutdown, mut let_go) = (rare(shutdown), rare(let_go));
         let mut prove_by = None;
         loop {
+            if connection.is_backup != was_backup {
+                return Ok(None);
+            }
             if connection.work >= limits::RESP_TURN_BYTES {
                 connection.work = 0;
                 tokio::task::yield_now().await;
@@ -65,11 +69,11 @@ impl<S: AsyncRead + AsyncWrite> Socket<S> {
                 turn = Turn::More;
             }
             if connection.outbox.output.unsent() > frontend.live.output_limit() {
-                return Ok(Ending::OutputLimit);
+                return Ok(Some(Ending::OutputLimit));
             }
             if turn == Turn::Over && connection.outbox.output.is_empty() {
                 timeout(frontend.stall, self.writer.shutdown()).await??;
-                return Ok(connection.stopping.unwrap_or_default());
+                return Ok(Some(connection.stopping.unwrap_or_default()));
             }
             // The socket nearly always has room. That spares a pass through `select!`, and a turn.
             if turn == Turn::Wait
@@ -110,8 +114,11 @@ impl<S: AsyncRead + AsyncWrite> Socket<S> {
             };
             tokio::select! {
                 biased;
-                ending = &mut let_go => return Ok(ending),
-                answer = pipeline.next(), if !full && !pipeline.is_empty() => connection.put(answer),
+                ending = &mut let_go => return Ok(Some(ending)),
+                answer = pipeline.next(), if !full && !pipeline.is_empty() => {
+                    connection.work += if was_backup { DUMP_WORK } else { 0 };
+                    connection.put(answer);
+                }
                 count = push(&mut self.writer, output), if unflushed || (!output.is_empty() && held_until.is_none()) => {
                     self.wrote(count?, connection)?;
                 }
@@ -130,7 +137,7 @@ impl<S: AsyncRead + AsyncWrite> Socket<S> {
                 () = until(prove_by), if prove_by.is_some() && !stopping && idle => connection.refuse_late(),
                 // Made when first polled: a timer costs nothing while the client is quick.
                 () = self.timeout.over(stall), if waiting => {
-                    return Ok(if awaited == Awaited::Reader { Ending::SlowReader } else { Ending::SlowRequest });
+                    return Ok(Some(if awaited == Awaited::Reader { Ending::SlowReader } else { Ending::SlowRequest }));
                 }
                 notice = present.notice(), if session.notifications.is_some() => connection.notice = Some(notice),
                 // Last, so that a flood of messages keeps no request from being read.

@@ -2,6 +2,7 @@
 
 mod ahead;
 mod auth;
+mod backup;
 mod fast_path;
 mod hold;
 mod order;

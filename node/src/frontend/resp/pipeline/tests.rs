@@ -6,13 +6,10 @@ use crate::{
     coordinator::{CoordinatorError, Expiry},
     frontend::resp::{
         Output, Protocol, Writer,
-        testing::{
-            client::within,
-            cluster::{Cluster, eventually},
-            frontend, value,
-        },
+        testing::{client::within, cluster::Cluster, frontend, value},
     },
     metrics::Operation,
+    test_support::eventually,
 };
 use shoal_commands::table;
 use shoal_proto::types::{Key, Program};

@@ -6,17 +6,17 @@ use crate::{
     frontend::resp::RespFrontend,
     limits,
     replica::ReplicaService,
+    test_support::eventually,
 };
 use futures::{FutureExt as _, future::join_all};
 use shoal_membership::ring::vnode_of;
 use shoal_peer::message::GetStartId;
 use shoal_proto::types::{OwnerTable, Vnode};
-use std::{io, sync::Arc, time::Duration};
+use std::{io, sync::Arc};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},
     sync::watch,
-    time::sleep,
 };
 
 /// A key of the first node. Its other owners can be paused.
@@ -178,14 +178,4 @@ impl Gate {
         }
         Ok(())
     }
-}
-
-/// Waits until `condition` holds.
-pub(in crate::frontend::resp) async fn eventually(condition: impl Fn() -> bool) {
-    within(async {
-        while !condition() {
-            sleep(Duration::from_millis(1)).await;
-        }
-    })
-    .await;
 }

@@ -7,12 +7,12 @@ use crate::{
         session::Session,
         testing::{
             client::{Client, arrays, within},
-            cluster::eventually,
             frontend, frontend_of,
         },
     },
     limits,
     metrics::{Ending, Operation},
+    test_support::eventually,
 };
 use shoal_proto::types::MAX_VALUE_BYTES;
 use std::sync::Arc;

@@ -1,9 +1,9 @@
-//! Keeps rebuilds and anti-entropy from delaying clients.
+//! Keeps the pages of rebuilds and anti-entropy from filling the network. Their processor time is the matter of `cores/slices.rs`.
 //!
-//! A ping on the stream of the clients' operations waits for the same threads and wires as they do. While it returns nearly as
-//! soon as it ever has, more pages may be under way; otherwise fewer. At one page, the work rests for half of the time.
+//! A ping on the stream of the clients' operations waits for the same wires as they do. While it returns nearly as soon as it ever
+//! has, more pages may be under way; otherwise fewer.
 //!
-//! Up to 32 pages of 128 KiB are under way, and a ping follows each MiB. One that takes 4 ms longer than the quickest halves the
+//! Up to 32 pages of 32 KiB are under way, and a ping follows each MiB. One that takes 4 ms longer than the quickest halves the
 //! pages, and any other adds one.
 
 use crate::{limits, replica::Peers};
@@ -22,25 +22,25 @@ use tokio::{
 const TOLERATED: Duration = Duration::from_millis(4);
 /// The delay is measured after so many bytes.
 const PROBED_BYTES: usize = 1024 * 1024;
-/// The longest wait for a ping, and the longest rest.
+/// The longest wait for a ping.
 const LONGEST: Duration = Duration::from_millis(500);
 /// Each page takes its share of these.
 const PLACES: u32 = 16 * limits::PAGES_IN_FLIGHT;
 
-/// The pace of one job, such as a rebuild.
-pub(crate) struct Pace {
+/// The pages that one job, such as a rebuild, has under way.
+pub(crate) struct PageWindow {
     /// Held by the next page to begin.
-    window: Mutex<(Window, Instant)>,
+    window: Mutex<Window>,
     places: Semaphore,
     /// The bytes since the last ping, and the largest page among them.
     bytes: AtomicUsize,
     largest: AtomicUsize,
 }
 
-impl Pace {
+impl PageWindow {
     pub(crate) fn new() -> Self {
         Self {
-            window: Mutex::new((Window { pages: limits::PAGES_IN_FLIGHT, quickest: None }, Instant::now())),
+            window: Mutex::new(Window { pages: limits::PAGES_IN_FLIGHT, quickest: None }),
             places: Semaphore::new(PLACES as usize),
             // The first ping precedes the work, and shows how long the way is.
             bytes: AtomicUsize::new(PROBED_BYTES),
@@ -50,17 +50,13 @@ impl Pace {
 
     /// Waits until a page may travel between this node and `peer`. It counts as under way until the result is dropped.
     pub(crate) async fn admit(&self, peers: &Peers, peer: &NodeId) -> Option<SemaphorePermit<'_>> {
-        let (window, working_since) = &mut *self.window.lock().await;
-        // Pages that have arrived together must not hold the thread together.
-        tokio::task::yield_now().await;
+        let mut window = self.window.lock().await;
         if self.bytes.load(Relaxed) >= PROBED_BYTES {
             self.bytes.store(0, Relaxed);
-            let (worked, asked) = (working_since.elapsed(), Instant::now());
-            let took = peers.ask(peer, Ping, LONGEST).await.ok().map(|()| asked.elapsed());
-            if window.follow(took, self.largest.swap(0, Relaxed)) == Verdict::Rest {
-                tokio::time::sleep(worked.min(LONGEST)).await;
-            }
-            *working_since = Instant::now();
+            let (asked, ping) = (Instant::now(), peers.ask(peer, Ping, LONGEST));
+            // In a task of its own, or the wait for this job's next slice would count as delay.
+            let took = tokio::spawn(async move { ping.await.ok().map(|()| asked.elapsed()) });
+            window.follow(took.await.ok().flatten(), self.largest.swap(0, Relaxed));
         }
         self.places.acquire_many(PLACES / window.pages).await.ok()
     }
@@ -78,22 +74,14 @@ struct Window {
     quickest: Option<Duration>,
 }
 
-#[derive(Debug, PartialEq, Eq)]
-enum Verdict {
-    GoOn,
-    Rest,
-}
-
 impl Window {
     /// Follows the time that a ping `took`, if it has returned. A large value makes a page of any size.
-    fn follow(&mut self, took: Option<Duration>, largest_page: usize) -> Verdict {
+    fn follow(&mut self, took: Option<Duration>, largest_page: usize) {
         self.quickest = self.quickest.into_iter().chain(took).min();
         let is_delayed = took.zip(self.quickest).is_none_or(|(took, quickest)| took > quickest + TOLERATED);
-        let verdict = if is_delayed && self.pages == 1 { Verdict::Rest } else { Verdict::GoOn };
         let fitting = (limits::BYTES_IN_FLIGHT / largest_page.max(1)) as u32;
         let pages = if is_delayed { self.pages / 2 } else { self.pages + 1 };
         self.pages = pages.min(fitting).clamp(1, limits::PAGES_IN_FLIGHT);
-        verdict
     }
 }
 
@@ -105,14 +93,12 @@ mod tests {
     fn the_window_follows_the_delay_and_not_the_distance() {
         let mut window = Window { pages: 3, quickest: None };
         let mut after = |ms: Option<u64>, largest_page| {
-            (window.follow(ms.map(Duration::from_millis), largest_page) == Verdict::Rest, window.pages)
+            window.follow(ms.map(Duration::from_millis), largest_page);
+            window.pages
         };
-        assert_eq!([after(Some(30), 1), after(Some(33), 1)], [(false, 4), (false, 5)]);
-        assert_eq!(
-            [after(Some(40), 1), after(None, 1), after(Some(40), 1)],
-            [(false, 2), (false, 1), (true, 1)]
-        );
-        assert_eq!([after(Some(30), 1), after(Some(30), limits::BYTES_IN_FLIGHT)], [(false, 2), (false, 1)]);
-        assert_eq!((0..100).map(|_| after(Some(30), 1).1).max(), Some(limits::PAGES_IN_FLIGHT));
+        assert_eq!([after(Some(30), 1), after(Some(33), 1)], [4, 5]);
+        assert_eq!([after(Some(40), 1), after(None, 1), after(Some(40), 1)], [2, 1, 1]);
+        assert_eq!([after(Some(30), 1), after(Some(30), limits::BYTES_IN_FLIGHT)], [2, 1]);
+        assert_eq!((0..100).map(|_| after(Some(30), 1)).max(), Some(limits::PAGES_IN_FLIGHT));
     }
 }
