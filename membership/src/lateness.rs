@@ -79,6 +79,12 @@ impl Lateness {
         Duration::from_micros(now.saturating_sub(self.due.load(Relaxed)).max(fading))
     }
 
+    /// For how long the answer that the node owes at `now` has been late. Past stalls do not count.
+    #[must_use]
+    pub fn overdue(&self, now: Duration) -> Duration {
+        Duration::from_micros(micros(now).saturating_sub(self.due.load(Relaxed)))
+    }
+
     /// How long an answer may take before it is late.
     #[inline]
     #[must_use]
@@ -175,7 +181,7 @@ mod tests {
         let mut link = warm();
         link.exchange(1, 60_000 * MS);
         assert!(link.after(1_990 * MS) > Duration::ZERO && link.after(2_000 * MS).is_zero());
-        assert!(link.0.timeout() < 2 * MS);
+        assert!(link.0.timeout() < 2 * MS && link.0.overdue(link.1).is_zero());
     }
 
     #[test]

@@ -161,6 +161,8 @@ fn tests_of_other_peoples_code_run_on_a_simulated_cluster() {
 fn the_judges_of_stalls_catch_their_deliberate_bugs() {
     for (mutant, test, complaint) in [
         ("wait_for_late_owners", "the_clients_of_a_node_without_a_copy", "has risen"),
+        ("wait_for_late_owners", "the_first_edit_of_a_stall", "has waited"),
+        ("wait_for_late_owners", "deletions_and_changes_of_expiry", "has waited"),
         ("call_late_owners", "the_rust_client_does_not_wait", "has risen"),
         ("read_any_owner_after_write", "the_rust_client_waits_a_moment", "has missed its write"),
     ] {

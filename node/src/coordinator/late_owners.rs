@@ -48,6 +48,15 @@ impl<'a> LateOwners<'a> {
         !self.lateness(owner, now).is_zero()
     }
 
+    /// For how long all these `owners` have been stalled; zero if one is not.
+    ///
+    /// A request that waits for more owners than its level needs counts this as time waited. So it sits out a short stall, and a long one
+    /// holds up only the requests of its beginning.
+    pub(super) fn stalled_for(self, owners: impl Iterator<Item = u16>, now: Instant) -> Duration {
+        let overdue = |owner| self.link(owner).map_or(Duration::ZERO, |link| link.overdue(now));
+        owners.map(overdue).min().unwrap_or_default()
+    }
+
     /// How long an answer of `owner` may take before it is late; `None` if it never is.
     #[inline]
     pub(super) fn timeout(self, owner: u16) -> Option<Duration> {

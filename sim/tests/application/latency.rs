@@ -1,6 +1,6 @@
 //! A node that stalls does not show in the p99 of the others' clients. Simulated time has no noise, so this is a judge and no benchmark.
 
-use futures::future::{join, join_all};
+use futures::future::{join, join_all, try_join3};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use shoal_client::{CallOptions, Client, Consistency, Key, Session, Value};
 use shoal_sim::{SimCluster, Simulation};
@@ -14,6 +14,8 @@ const REQUESTS: u32 = 2_000;
 const PACE: Duration = Duration::from_millis(2);
 /// The p99 beside stalls may be so many times that at rest.
 const TOLERATED: u32 = 2;
+/// How long requests wait for an owner that they do not know to be late.
+const READ_PATIENCE: Duration = Duration::from_millis(50);
 
 #[test]
 fn the_clients_of_an_owner_do_not_wait_for_a_stalled_one() {
@@ -58,6 +60,52 @@ fn the_rust_client_waits_a_moment_for_the_late_owner_that_has_its_write() {
         };
         let (found, ()) = join(client.get(key(0), &options), resumed).await;
         assert_eq!(found?.value, Some(Value::new("new")?), "a read has missed its write");
+        Ok(())
+    });
+}
+
+#[test]
+fn the_first_edit_of_a_stall_asks_another_witness() {
+    Simulation::with_nodes(3).run(async |cluster| {
+        let leader = STALLED - 1;
+        let (client, options) = (cluster.client_of(leader).await, CallOptions::default());
+        let key = (0..KEYS).map(key).find(|key| cluster.owners(key)[0] == leader).unwrap();
+        let mut quickest = Duration::MAX;
+        // The simulated network now and then holds a message up.
+        for _ in 0..3 {
+            for _ in 0..30 {
+                client.increment(key.clone(), 1, None, &options).await?;
+            }
+            // No owner counts as late after this.
+            sleep(Duration::from_secs(2)).await;
+            cluster.pause(STALLED).await;
+            let began = Instant::now();
+            client.increment(key.clone(), 1, None, &options).await?;
+            quickest = quickest.min(began.elapsed());
+            cluster.resume(STALLED).await;
+        }
+        assert!(quickest < READ_PATIENCE, "an edit has waited {quickest:?}");
+        assert_eq!(client.increment(key, 0, None, &options).await?, 93);
+        Ok(())
+    });
+}
+
+#[test]
+fn deletions_and_changes_of_expiry_wait_only_at_the_beginning_of_a_stall() {
+    Simulation::with_nodes(3).run(async |cluster| {
+        let (client, options) = (cluster.client_of(0).await, CallOptions::default());
+        client.with_consistency(Consistency::All).set(key(0), Value::new("v")?, None, &options).await?;
+        let expire = |key| client.expire(key, Some(Duration::from_secs(60)), &options);
+        let change_all = || try_join3(expire(key(0)), expire(key(1)), client.delete(key(2), &options));
+        for _ in 0..20 {
+            change_all().await?;
+        }
+        cluster.pause(STALLED).await;
+        change_all().await?;
+        sleep(READ_PATIENCE).await;
+        let began = Instant::now();
+        change_all().await?;
+        assert!(began.elapsed() < READ_PATIENCE, "a request has waited {:?}", began.elapsed());
         Ok(())
     });
 }

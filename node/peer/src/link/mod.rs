@@ -249,6 +249,12 @@ impl Link {
         self.lateness.at(now - self.created)
     }
 
+    /// For how long the answer that the peer owes at `now` has been late.
+    #[must_use]
+    pub fn overdue(&self, now: Instant) -> Duration {
+        self.lateness.overdue(now - self.created)
+    }
+
     /// How long the answer to a batch may take before the peer is late.
     #[must_use]
     #[inline]

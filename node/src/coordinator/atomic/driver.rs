@@ -54,6 +54,8 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 /// How often a driver without rounds looks whether it can end.
 const IDLE: Duration = Duration::from_millis(100);
+/// How often it looks for late owners while rounds could ask others. One timer serves all of them.
+const HEDGE_EVERY: Duration = Duration::from_millis(2);
 /// How long the scripts of one turn may run on the driver's thread. Further ones get other threads.
 const TURN: Duration = Duration::from_millis(4);
 
@@ -71,6 +73,8 @@ pub(super) struct Driver {
     now: Now,
     /// No round has to be woken before then.
     wake: Duration,
+    /// When it next looks for late owners.
+    hedge: Option<Duration>,
     /// The time that this turn has for scripts, once it has one.
     turn: Option<Arc<dyn TimeLimit>>,
     /// The ballot that the rounds of this turn share.
@@ -101,6 +105,7 @@ impl Driver {
             began: now.instant,
             now,
             wake: IDLE,
+            hedge: None,
             turn: None,
             ballot: None,
             open: VecDeque::new(),
@@ -122,6 +127,9 @@ impl Driver {
             self.turn = None;
             self.read_clocks();
             self.hear_all();
+            if self.hedge.is_some_and(|hedge| self.elapsed() >= hedge) {
+                self.hedge_rounds();
+            }
             let is_idle = self.elapsed() >= self.wake && self.wake_rounds();
             if self.ended.iter().any(|(_, result)| result.as_ref().is_ok_and(|it| it.edits.is_some())) {
                 crash_point("decided, not answered", self.leader.replicas.local.cluster.view().me().as_str())
@@ -145,8 +153,9 @@ impl Driver {
 
     /// Lets other tasks run after every turn, and has this one woken when there is work.
     fn pause(&mut self, mut timer: Pin<&mut Sleep>, context: &mut Context<'_>) -> Poll<()> {
-        if timer.deadline() != self.began + self.wake {
-            timer.as_mut().reset(self.began + self.wake);
+        let wake = self.began + self.hedge.map_or(self.wake, |hedge| hedge.min(self.wake));
+        if timer.deadline() != wake {
+            timer.as_mut().reset(wake);
         }
         let mut inbox = self.leader.lanes[self.lane].inbox.lock();
         let has_work = inbox.queue.is_due() || !inbox.news.is_empty() || !self.ended.is_empty();
@@ -190,6 +199,19 @@ impl Driver {
             }
         }
         is_idle
+    }
+
+    /// Moves the rounds whose owners are late.
+    fn hedge_rounds(&mut self) {
+        self.hedge = None;
+        for number in 0..self.flights.len() {
+            if let Some(mut flight) = self.flights[number].take_if(|it| it.round.can_hedge()) {
+                let links = self.leader.replicas.peers.links_of(&flight.envelope.view);
+                let late = LateOwners::new(&links, flight.round.terms.vnode, self.leader.hedge_after);
+                flight.round.hedge(|owner| late.is_late(owner, self.now.instant));
+                self.advance(flight, self.elapsed());
+            }
+        }
     }
 
     fn hear_all(&mut self) {
@@ -330,6 +352,9 @@ impl Driver {
     /// Keeps a round that waits.
     fn keep(&mut self, flight: Box<Flight>) {
         self.wake = flight.round.wake().map_or(self.wake, |wake| wake.min(self.wake));
+        if self.hedge.is_none() && flight.round.can_hedge() {
+            self.hedge = Some(self.elapsed() + HEDGE_EVERY);
+        }
         let vnode = flight.round.terms.vnode;
         *self.flight(vnode) = Some(flight);
     }

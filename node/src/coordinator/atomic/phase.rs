@@ -41,6 +41,8 @@ pub(super) struct Phase {
     /// When the awaited owners count as silent.
     pub(super) wake: Duration,
     pub(super) is_silent: bool,
+    /// The awaited owners are late, so it asks the others too.
+    pub(super) is_hedged: bool,
     /// What it fails with if too few owners agree.
     pub(super) setback: Setback,
 }
@@ -93,6 +95,7 @@ impl Phase {
             courtesy: now + terms.deadline.saturating_sub(now) / COURTESY,
             wake: terms.wake(now),
             is_silent: false,
+            is_hedged: false,
             setback: Setback::Unavailable,
         }
     }

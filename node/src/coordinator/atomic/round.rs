@@ -214,6 +214,20 @@ impl Round {
         (!matches!(self.stage, Stage::Run(_))).then_some(self.phase.wake)
     }
 
+    /// Whether it could ask further owners in place of those that it waits for.
+    pub(super) fn can_hedge(&self) -> bool {
+        matches!(self.stage, Stage::Prepare(..) | Stage::Guess(..))
+            && self.phase.accepted.is_empty()
+            && !self.phase.unasked.is_empty()
+    }
+
+    /// Makes its next steps ask the other owners, if it waits for a late one and another is prompt. They would get its edits anyway,
+    /// so this needs no budget.
+    pub(super) fn hedge(&mut self, is_late: impl Fn(u16) -> bool) {
+        let Phase { awaited, unasked, is_hedged, .. } = &mut self.phase;
+        *is_hedged |= awaited.iter().any(|it| is_late(*it)) && unasked.iter().any(|it| !is_late(*it));
+    }
+
     /// Whether `message` belongs to the present phase, and `owner` has not answered it.
     pub(super) fn awaits(&self, owner: u16, message: &Message) -> bool {
         self.phase.awaited.contains(&owner)
@@ -356,7 +370,7 @@ impl Round {
         let is_in_doubt = has_quorum && repeats.iter().any(has_no_answer);
         let lacks_key = (0..evidence.keys.len()).any(|place| evidence.may_be_elsewhere(place));
         // A repeat may come from a silent leader, which is the first owner that this one would ask.
-        let asks_all = phase.is_silent || !repeats.is_empty() || lacks_key;
+        let asks_all = phase.is_silent || phase.is_hedged || !repeats.is_empty() || lacks_key;
         let is_possible = evidence.suffices(&phase.awaited);
         if let Some(owner) = phase.ask_if(|owner| asks_all || !is_possible || terms.origins.contains(&owner))
         {
@@ -398,7 +412,7 @@ impl Round {
     fn ask_witnesses(&mut self, now: Duration) -> Option<Step> {
         let Self { terms, phase, stage: Stage::Guess(guess, offer), .. } = self else { return None };
         let has_witness = !phase.accepted.is_empty();
-        let asks_more = !has_witness && (phase.awaited.is_empty() || phase.is_silent);
+        let asks_more = !has_witness && (phase.awaited.is_empty() || phase.is_silent || phase.is_hedged);
         if let Some(owner) = phase.ask_if(|owner| asks_more || terms.origins.contains(&owner)) {
             return Some(Step::Send(owner, Message::Guess(guess.clone())));
         }

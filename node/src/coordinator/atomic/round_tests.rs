@@ -147,6 +147,19 @@ fn two_phases_ask_one_owner_for_a_promise_and_another_when_that_is_silent() {
 }
 
 #[test]
+fn a_round_hedges_only_if_its_owner_is_late_and_another_is_prompt() {
+    for (mut play, hedge) in [(Play::two_phases(), "prepare C"), (Play::guess(&[]), "guess C")] {
+        play.steps();
+        for (late, steps) in [(&[][..], ""), (&[C], ""), (&[B, C], ""), (&[B], hedge)] {
+            assert!(play.0.can_hedge());
+            play.0.hedge(|owner| late.contains(&owner));
+            assert_eq!(play.steps(), steps, "{late:?}");
+        }
+        assert!(!play.0.can_hedge());
+    }
+}
+
+#[test]
 fn a_round_without_promises_has_done_nothing() {
     let mut play = Play::two_phases();
     assert_eq!(play.steps(), "prepare B");

@@ -321,6 +321,12 @@ impl Read {
         self.terms.required > 1 || self.terms.also != 0
     }
 
+    /// The owners that it still waits for, if it could do without them all.
+    pub(super) fn dispensable(&self) -> Places {
+        let has_enough = self.answered() >= self.needed() && !self.lacks_payload();
+        if self.terms.also != 0 && has_enough { self.unheard } else { 0 }
+    }
+
     /// Whether it waits only for owners that it could do without, and has found no value.
     pub(super) fn seeks_value(&self) -> bool {
         self.terms.also != 0 && self.answered() >= self.needed() && self.found().is_none_or(|it| it.dead)

@@ -64,12 +64,20 @@ impl Driver<'_, '_> {
 
     /// Hedges, gives up on owners that it can do without, or times out.
     pub(super) fn on_read_timer(&mut self) {
-        if self.batch.elapsed < self.request.patient_until.min(self.request.timeout) {
+        let waited = self.batch.elapsed.max(self.stall_of_dispensable_owners());
+        if waited < self.request.patient_until.min(self.request.timeout) {
             self.replace_late_owner();
         } else {
-            self.lose_patience();
+            self.lose_patience(waited);
         }
         self.proceed_read();
+    }
+
+    fn stall_of_dispensable_owners(&self) -> Duration {
+        let Stage::Reading(read) = &self.request.stage else { return Duration::ZERO };
+        let owners = self.view().owners(self.request.vnode);
+        let dispensable = each_place(read.dispensable()).map(|place| owners[place]);
+        self.late_owners(self.follows_edit()).stalled_for(dispensable, self.batch.began + self.batch.elapsed)
     }
 
     fn replace_late_owner(&mut self) {
@@ -87,16 +95,16 @@ impl Driver<'_, '_> {
         }
     }
 
-    fn lose_patience(&mut self) {
+    fn lose_patience(&mut self, waited: Duration) {
         let (coordinator, elapsed, timeout) =
             (self.batch.coordinator, self.batch.elapsed, self.request.timeout);
         let Stage::Reading(read) = &mut self.request.stage else { return };
         let mut pause = coordinator.config.read_patience;
         if elapsed >= timeout {
             read.late();
-        } else if read.seeks_value() && elapsed < order_timeout(timeout) {
+        } else if read.seeks_value() && waited < order_timeout(timeout) {
             // A miss would drop the change, so it waits longer for one that may have the value.
-            pause = pause.min(order_timeout(timeout) - elapsed);
+            pause = pause.min(order_timeout(timeout) - waited);
         } else if let among @ 1.. = read.slow()
             && coordinator.may_add()
         {

@@ -274,15 +274,22 @@ impl Driver<'_, '_> {
     fn linger(&mut self, unheard: Places) {
         let (coordinator, view) = (self.batch.coordinator, self.view());
         let holders = view.holders(self.request.vnode);
-        let may_answer = each_place(unheard).any(|place| coordinator.replicas.lives(view, holders[place]));
-        let pause = order_timeout(self.left());
+        let unheard = each_place(unheard).map(|place| holders[place]);
+        let mut living = unheard.filter(|owner| coordinator.replicas.lives(view, *owner)).peekable();
+        let may_answer = living.peek().is_some();
+        let late = coordinator.late_owners(self.links(), self.request.vnode);
+        let stalled = late.stalled_for(living, self.batch.began + self.batch.elapsed);
+        let mut patience = order_timeout(self.left());
         let Stage::Writing(writing) = &mut self.request.stage else { return };
-        if !may_answer {
+        let is_deletion = writing.attempt.answered() > 0;
+        if is_deletion {
+            patience = patience.min(coordinator.config.read_patience);
+        }
+        if !may_answer || stalled >= patience {
             writing.attempt.conclude();
             self.proceed_write(false);
         } else if !std::mem::replace(&mut writing.lingers, true) {
-            let is_deletion = writing.attempt.answered() > 0;
-            self.wake_after(if is_deletion { pause.min(coordinator.config.read_patience) } else { pause });
+            self.wake_after(patience - stalled);
         }
     }
 
