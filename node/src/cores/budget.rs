@@ -50,11 +50,11 @@ impl Budget {
     pub(super) fn spend(&mut self, began: Duration, ended: Duration) {
         let took = ended.saturating_sub(began).max(SHORTEST_STEP);
         self.left = self.left.saturating_sub(took);
-        self.owed = (self.owed_at(began) + 2 * took / self.cores).min(LONGEST_REST);
+        self.owed = (self.owed_at(began) + 4 * took / self.cores).min(LONGEST_REST);
         self.counted_at = ended;
     }
 
-    /// How long to rest before the next slice. That leaves background work a third of the only core, half of one of two, and four fifths of
+    /// How long to rest before the next slice. That leaves background work a fifth of the only core, a third of one of two, and two thirds of
     /// one of eight.
     pub(super) fn rest(&self, now: Duration) -> Option<Duration> {
         Some(self.owed_at(now)).filter(|owed| *owed >= SHORTEST_REST)
@@ -97,7 +97,7 @@ mod tests {
         #[test]
         fn background_work_gets_a_fifth_and_no_more_than_its_share(cores in 1..9u32, step in 5..2_000u64, busy in 0..4_000u64) {
             let share = share(cores, Duration::from_micros(step), Duration::from_micros(busy));
-            let most = f64::from(cores) / f64::from(cores + 2);
+            let most = f64::from(cores) / f64::from(cores + 4);
             prop_assert!((0.199..most + 0.02).contains(&share), "{share}");
         }
     }

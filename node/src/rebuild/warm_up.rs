@@ -9,6 +9,9 @@ use shoal_membership::ClusterView;
 use shoal_proto::types::{NodeId, Vnode};
 use std::collections::BTreeMap;
 
+/// How many pages it asks of one source at once. Pages are short, so a single walk would mostly wait for round trips.
+const WALKS: usize = 8;
+
 impl Rebuild {
     /// Asks each source once, about the vnodes whose reads prefer it: it counts only those that it has served. The full copy makes
     /// up for any failure.
@@ -23,9 +26,11 @@ impl Rebuild {
             }
         }
         let cores = &self.replicas.peers.cores;
-        let each =
-            shared.values().map(|(source, vnodes)| cores.in_background(self.warm_up_from(source, vnodes)));
-        let each = Vec::from_iter(each);
+        let mut each = Vec::new();
+        for (source, vnodes) in shared.values() {
+            let walks = vnodes.chunks(vnodes.len().div_ceil(WALKS));
+            each.extend(walks.map(|vnodes| cores.in_background(self.warm_up_from(source, vnodes))));
+        }
         let answered = join_all(each).await;
         self.warmed.extend(answered.into_iter().flatten());
     }
