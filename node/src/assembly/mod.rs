@@ -22,6 +22,7 @@ use crate::{
     store::{FlashConfig, MemoryPolicy},
     workers::Worker,
 };
+use futures::future::BoxFuture;
 use shoal_membership::{
     Env,
     gossip::{Gossip, GossipSettings},
@@ -118,6 +119,25 @@ impl Node {
     /// # Errors
     /// As [`Node::start`].
     pub async fn start_with(
+        options: StartOptions,
+        config: NodeConfig,
+        env: Env,
+        sockets: Sockets,
+    ) -> Result<RunningNode, NodeError> {
+        Self::start_boxed(options, config, env, sockets).await
+    }
+
+    /// Each crate that awaits an unboxed future compiles it again, with all the tasks that it starts.
+    fn start_boxed(
+        options: StartOptions,
+        config: NodeConfig,
+        env: Env,
+        sockets: Sockets,
+    ) -> BoxFuture<'static, Result<RunningNode, NodeError>> {
+        Box::pin(Self::assemble(options, config, env, sockets))
+    }
+
+    async fn assemble(
         options: StartOptions,
         config: NodeConfig,
         env: Env,
