@@ -22,6 +22,8 @@ pub(crate) struct Latencies {
     pub(crate) writes: Vec<Duration>,
     /// How late each pipeline was sent.
     pub(crate) sends: Vec<Duration>,
+    /// How many hits there were at the beginning of each tenth of a second.
+    pub(crate) tenths: Vec<usize>,
 }
 
 pub(crate) struct Connection {

@@ -10,6 +10,8 @@
 //! | 3, 4 | percent of a core that the servers took, and the generator |
 //! | 5 to 7, 8 to 10, 11 to 13 | with `--rate` or `--latency`: p50, p99 and p99.9 in microseconds of hits, of misses and of writes |
 //! | 14 | with `--rate`: p99 of how late the generator sent, in microseconds |
+//!
+//! With `--timeline`, a second line has the p99 of the hits of each tenth of a second.
 
 #![expect(clippy::disallowed_methods, reason = "it measures real time, and is never simulated")]
 
@@ -63,6 +65,9 @@ struct Options {
     /// Count latency from when a request is sent, which leaves out the generator's timer
     #[arg(long, requires = "rate")]
     from_send: bool,
+    /// Also print the p99 of hits over time
+    #[arg(long, requires = "rate")]
+    timeline: bool,
     /// Measure latency without a rate too
     #[arg(long)]
     latency: bool,
@@ -98,13 +103,18 @@ fn main() -> anyhow::Result<()> {
     let requests = turn.requests as f64;
     print!("{:.3} {:.0}", servers * 1e6 / requests, requests / seconds);
     print!(" {:.1} {:.1}", 100.0 * servers / seconds, 100.0 * own / seconds);
-    let Latencies { hits, misses, writes, mut sends } = turn.latencies.unwrap_or_default();
+    let Latencies { mut hits, misses, writes, mut sends, tenths } = turn.latencies.unwrap_or_default();
+    let timeline =
+        Vec::from_iter(tenths.windows(2).map(|it| percentile(&mut hits[it[0]..it[1]], 990).to_string()));
     for mut samples in [hits, misses, writes] {
         for permille in [500, 990, 999] {
             print!(" {}", percentile(&mut samples, permille));
         }
     }
     println!(" {}", percentile(&mut sends, 990));
+    if options.timeline {
+        println!("{}", timeline.join(" "));
+    }
     Ok(())
 }
 

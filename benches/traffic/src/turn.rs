@@ -75,9 +75,14 @@ impl Turn {
 
         let interval = (Duration::from_secs(self.pipeline.into()) / rate).max(Duration::from_nanos(1));
         let (mut due, mut next) = (Instant::now(), 0);
-        let end = due + length;
+        let (end, mut next_tenth) = (due + length, due);
         while due < end {
             let (now, first) = (Instant::now(), next);
+            while next_tenth <= now {
+                let Latencies { hits, tenths, .. } = self.latencies.get_or_insert_default();
+                tenths.push(hits.len());
+                next_tenth += Duration::from_millis(100);
+            }
             while due <= now && due < end {
                 self.queue_pipeline(next % count, if from_send { now } else { due });
                 self.latencies.get_or_insert_default().sends.push(now - due);
