@@ -109,12 +109,12 @@ impl Manner {
     /// Puts what is behind an error of the transport into words, where that is known.
     fn explain(&self, why: String, is_broken: bool) -> String {
         let known = match &self.tls {
-            // An alert of TLS, read as the head of a frame.
-            None if why.contains("frame with invalid size") => {
-                "the node speaks TLS, and this client does not"
+            // An alert of TLS or an error of RESP or HTTP, read as the head of a frame. Whether that arrives before the connection
+            // is gone is a matter of luck.
+            None if is_broken || why.contains("frame with invalid size") => {
+                "the node gave no gRPC answer: perhaps this is not its gRPC port (by default 7381), or it speaks TLS and this \
+                 client does not"
             }
-            // Whether that arrives before the connection is gone is a matter of luck.
-            None if is_broken => "the node hung up, perhaps because it speaks TLS, and this client does not",
             Some(_) if why.contains("InvalidContentType") => {
                 "the node does not speak TLS, and this client does"
             }

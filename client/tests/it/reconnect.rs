@@ -1,5 +1,6 @@
 use crate::fake_node::{DEFAULTS, FakeNode, HANG_UP, IGNORED, LONG, k, v};
 use shoal_client::{Client, ClientConfig, ClientError, Routing};
+use tokio::io::AsyncWriteExt as _;
 
 fn config() -> ClientConfig {
     ClientConfig { timeout: LONG, routing: Routing::Contact, ..ClientConfig::default() }
@@ -76,4 +77,19 @@ async fn with_no_node_left_calls_fail_unsent_until_one_is_back() {
     }
     node.restart().await;
     client.set(k("a"), v("1"), None, &DEFAULTS).await.unwrap();
+}
+
+#[tokio::test]
+async fn the_port_of_another_protocol_is_named_as_a_cause() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let resp = async {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        stream.write_all(b"-ERR unknown command 'PRI'\r\n").await.unwrap();
+        stream
+    };
+    let config = ClientConfig { connect_timeout: LONG, ..ClientConfig::default() };
+    let (connected, _stream) = tokio::join!(Client::connect(std::slice::from_ref(&address), config), resp);
+    let error = connected.unwrap_err().to_string();
+    assert!(error.contains("this is not its gRPC port"), "{error}");
 }
