@@ -68,6 +68,12 @@ pub(crate) const BATCH_IN_FLIGHT: usize = 1_024;
 pub(crate) const LOADS: usize = 10_000;
 /// Of them, those that ask for their lease at the same time. More would slow down the fills that they wait for.
 pub(crate) const LEASE_QUESTIONS: usize = 32;
+/// Loaders that run at the same time without a lease, unless the program sets a limit: a usual pool of database connections.
+pub(crate) const UNLEASED_LOADS: usize = 10;
+/// Keys that one call of a loader is given.
+pub(crate) const LOADED_TOGETHER: usize = 1_000;
+/// Keys whose load time is remembered.
+pub(crate) const TIMED_KEYS: usize = 16_384;
 /// How long a load keeps its lease, so that one that hangs does not hold up other processes for ever.
 pub(crate) const LONGEST_LEASE: Duration = Duration::from_secs(60);
 

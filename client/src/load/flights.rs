@@ -1,19 +1,21 @@
 //! Loads under way: at most one per key.
 
-use super::refresh::{self, LoadTime};
+use super::limit::Limit;
+use super::refresh::{self, LoadTimes};
 use crate::config::{LEASE_QUESTIONS, LOADS};
+use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use rand::{RngExt as _, rngs::StdRng};
 use shoal_membership::Seed;
 use shoal_proto::types::{Key, Value};
+use std::any::Any;
 use std::collections::BTreeMap;
-use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
 
-/// What a load came to.
-pub(crate) type Landed = Result<Value, Arc<dyn Error + Send + Sync>>;
+/// What a load came to: a value, that the source has none, or the error of its `Loader`.
+pub(crate) type Landed = Result<Option<Value>, Arc<dyn Any + Send + Sync>>;
 
 /// All loads of a client.
 pub(crate) struct Loads {
@@ -21,13 +23,14 @@ pub(crate) struct Loads {
     state: Arc<Mutex<State>>,
     /// Places of those who ask for a lease.
     pub(super) questions: Semaphore,
+    pub(super) limit: ArcSwap<Limit>,
 }
 
 struct State {
     flights: BTreeMap<Key, watch::Receiver<Option<Landed>>>,
     /// How many have ended.
     ended: u64,
-    took: LoadTime,
+    took: LoadTimes,
     rng: StdRng,
 }
 
@@ -46,6 +49,7 @@ pub(crate) struct Flight {
     key: Key,
     state: Arc<Mutex<State>>,
     landed: watch::Sender<Option<Landed>>,
+    is_shared: bool,
 }
 
 /// A place among those who wait for a load.
@@ -53,10 +57,11 @@ pub(crate) struct Passage(watch::Receiver<Option<Landed>>);
 
 impl Loads {
     pub(crate) fn new(seed: Seed) -> Self {
-        let (flights, took, rng) = (BTreeMap::new(), LoadTime::default(), seed.stream("early loads"));
+        let (flights, took, rng) = (BTreeMap::new(), LoadTimes::default(), seed.stream("early loads"));
         Self {
             state: Arc::new(Mutex::new(State { flights, ended: 0, took, rng })),
             questions: Semaphore::new(LEASE_QUESTIONS),
+            limit: ArcSwap::default(),
         }
     }
 
@@ -71,7 +76,17 @@ impl Loads {
         }
         let (landed, flight) = watch::channel(None);
         state.flights.insert(key.clone(), flight);
-        Boarding::Lead(Flight { key: key.clone(), state: self.state.clone(), landed })
+        Boarding::Lead(Flight { key: key.clone(), state: self.state.clone(), landed, is_shared: true })
+    }
+
+    /// Begins a second load of a key, which nobody can join.
+    pub(crate) fn unshared(&self, key: &Key) -> Flight {
+        Flight {
+            key: key.clone(),
+            state: self.state.clone(),
+            landed: watch::channel(None).0,
+            is_shared: false,
+        }
     }
 
     /// How many loads have ended so far.
@@ -80,43 +95,46 @@ impl Loads {
     }
 
     /// Whether a value that is good for `left` should be loaded anew now.
-    pub(crate) fn is_due(&self, left: Duration) -> bool {
+    pub(crate) fn is_due(&self, key: &Key, left: Duration) -> bool {
         let mut state = self.state.lock();
         let draw = 1.0 - state.rng.random::<f64>();
-        refresh::is_due(left, state.took.get(), draw)
+        refresh::is_due(left, state.took.estimate(key.as_bytes()), draw)
     }
 }
 
 impl Flight {
     /// Tells everybody who waits what the load came to, and how long it took.
     pub(crate) fn land(&self, landed: Landed, took: Duration) {
-        self.state.lock().took.observe(took);
+        self.state.lock().took.observe(self.key.as_bytes(), took);
         self.landed.send_replace(Some(landed));
     }
 
     /// Gives everybody who waits the value that another process has loaded.
     pub(crate) fn share(self, value: Value) {
-        self.landed.send_replace(Some(Ok(value)));
-    }
-
-    pub(crate) fn key(&self) -> &Key {
-        &self.key
+        self.landed.send_replace(Some(Ok(Some(value))));
     }
 }
 
 impl Drop for Flight {
     fn drop(&mut self) {
         let mut state = self.state.lock();
-        state.flights.remove(&self.key);
+        if self.is_shared {
+            state.flights.remove(&self.key);
+        }
         state.ended += 1;
     }
 }
 
 impl Passage {
     /// Waits for the load; `None` when whoever did it has given it up.
-    pub(crate) async fn landed(mut self) -> Option<Landed> {
+    pub(crate) async fn landed(&mut self) -> Option<Landed> {
         let landed = self.0.wait_for(Option::is_some).await;
         landed.ok().and_then(|landed| landed.clone())
+    }
+
+    /// Waits until the next caller may load the key.
+    pub(crate) async fn ended(mut self) {
+        while self.0.changed().await.is_ok() {}
     }
 }
 
@@ -132,14 +150,14 @@ mod tests {
     async fn one_leads_and_the_others_are_told() {
         let loads = Loads::new(Seed(1));
         let Boarding::Lead(flight) = loads.board(&key(1)) else { panic!("nobody leads") };
-        let Boarding::Join(passage) = loads.board(&key(1)) else { panic!("two lead") };
+        let Boarding::Join(mut passage) = loads.board(&key(1)) else { panic!("two lead") };
         assert!(matches!(loads.board(&key(2)), Boarding::Lead(_)), "another key is another load");
-        let value = Value::new("v").unwrap();
+        let value = Some(Value::new("v").unwrap());
         flight.land(Ok(value.clone()), Duration::from_millis(1));
         let late = loads.board(&key(1));
         drop(flight);
         assert_eq!(passage.landed().await.unwrap().unwrap(), value);
-        let Boarding::Join(late) = late else { panic!("the flight had not ended") };
+        let Boarding::Join(mut late) = late else { panic!("the flight had not ended") };
         assert_eq!(late.landed().await.unwrap().unwrap(), value);
         assert!(matches!(loads.board(&key(1)), Boarding::Lead(_)));
     }
@@ -148,7 +166,7 @@ mod tests {
     async fn a_load_that_is_given_up_makes_room_for_the_next() {
         let loads = Loads::new(Seed(1));
         let Boarding::Lead(flight) = loads.board(&key(1)) else { panic!("nobody leads") };
-        let Boarding::Join(passage) = loads.board(&key(1)) else { panic!("two lead") };
+        let Boarding::Join(mut passage) = loads.board(&key(1)) else { panic!("two lead") };
         drop(flight);
         assert!(passage.landed().await.is_none());
         assert_eq!(loads.ended(), 1);

@@ -10,17 +10,11 @@ use shoal_proto::wire::leases::v1::{
 };
 use std::time::Duration;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 use tonic::{Code, transport::Channel};
 
 /// How often a holder extends its lease, which lasts five times as long.
 const EXTEND: Duration = Duration::from_secs(1);
-/// The shortest and the longest pause between two questions.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(500));
-/// A wait outlasts the lease of a loader that hangs.
-const PATIENCE: Duration = LONGEST_LEASE.saturating_add(Duration::from_secs(10));
-/// Questions that a cluster under load may fail in a row before the caller loads without a lease.
-const FAILURES: u32 = 3;
 
 /// What a caller does about a key.
 pub(super) enum Turn {
@@ -41,30 +35,25 @@ pub(super) struct Lease {
 }
 
 impl Client {
-    /// Asks until the caller that began at `began` may load or has the value, or has waited too long.
-    pub(super) async fn await_turn(&self, key: &Key, options: &CallOptions, began: Instant) -> Turn {
-        let (mut failures, mut was_held_back) = (0, false);
-        loop {
-            let left = PATIENCE.saturating_sub(began.elapsed());
-            let Ok(place) = timeout(left, self.shared.loads.questions.acquire()).await else {
-                return Turn::Busy;
-            };
-            let turn = self.ask_turn(key, Duration::ZERO, options).await;
-            drop(place);
-            // Pauses grow with the wait: faster while the cluster is busy, since many keys wait then.
-            let share = if matches!(turn, Ok(Turn::Taken)) { 16 } else { 2 };
-            let is_overloaded = matches!(turn, Err(ClientError::Timeout { .. } | ClientError::Overloaded(_)));
-            match turn {
-                Ok(Turn::Taken | Turn::Busy) if !left.is_zero() => (failures, was_held_back) = (0, true),
-                Ok(turn) => return turn,
-                Err(_) if (is_overloaded || was_held_back) && failures < FAILURES => failures += 1,
-                Err(error) => {
-                    tracing::debug!(%error, "loading without a lease");
-                    return Turn::Load(None);
-                }
-            }
-            sleep((began.elapsed() / share).clamp(PAUSE.0, PAUSE.1)).await;
+    /// Asks for the lease of a key that has no value that the caller `accepts`.
+    pub(super) async fn ask_turn_on_miss(
+        &self,
+        key: &Key,
+        accepts: fn(Option<&Value>) -> bool,
+        options: &CallOptions,
+    ) -> Result<Turn, ClientError> {
+        let is_usable = |turn: &Turn| !matches!(turn, Turn::Found(value, _) if !accepts(Some(value)));
+        let turn = self.ask_turn(key, Duration::ZERO, options).await?;
+        if is_usable(&turn) {
+            return Ok(turn);
         }
+        // A key with a value gets no lease. A plain delete could remove what another process has loaded meanwhile.
+        let present = self.get_with_revision(key.clone(), options).await?;
+        if present.value.is_some_and(|value| !accepts(Some(&value))) {
+            self.compare_and_delete(key.clone(), present.revision, options).await?;
+        }
+        let turn = self.ask_turn(key, Duration::ZERO, options).await?;
+        Ok(if is_usable(&turn) { turn } else { Turn::Load(None) })
     }
 
     /// Asks once. A value that lives for at most `early` needs a load.

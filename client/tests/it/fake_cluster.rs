@@ -27,6 +27,13 @@ impl FakeCluster {
         cluster
     }
 
+    /// A cluster of node 0 alone, which grants so many leases at once.
+    pub(crate) async fn start_with_leases(source_loads: usize) -> Self {
+        let cluster = Self::start_alone().await;
+        cluster.nodes[0].change(|seen| seen.source_loads = source_loads);
+        cluster
+    }
+
     /// A ring of one vnode with these owners.
     pub(crate) fn topology(&self, epoch: u64, owners: &[u32]) -> kv::TopologyResponse {
         let node = |(i, node): (usize, &FakeNode)| kv::TopologyNode {

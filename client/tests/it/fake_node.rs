@@ -14,9 +14,10 @@ use shoal_proto::wire::atomic::v1::{self as atomic, atomic_server::AtomicServer}
 use shoal_proto::wire::kv::v1 as kv;
 use shoal_proto::wire::kv::v1::kv_server::{Kv, KvServer};
 use shoal_proto::wire::kv::v1::{operation::Op, operation_result::Result as Answer};
-use std::collections::BTreeMap;
+use shoal_proto::wire::leases::v1::leases_server::LeasesServer;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{SocketAddr, TcpListener};
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc, watch};
@@ -74,6 +75,9 @@ pub(crate) struct FakeState {
     pub(crate) messages: Vec<Vec<Op>>,
     /// The number of every atomic operation.
     pub(crate) numbers: Vec<Option<atomic::OperationNumber>>,
+    /// How many leases it grants at once. With 0 it is a release without leases.
+    pub(crate) source_loads: usize,
+    pub(crate) leases: BTreeSet<Bytes>,
     pub(crate) streams: usize,
     pub(crate) topology_streams: usize,
 }
@@ -90,8 +94,9 @@ impl FakeNode {
 
     /// A node with an address of its own.
     fn new() -> Self {
-        static HOSTS: AtomicU8 = AtomicU8::new(1);
-        let host = [127, 7, 3, HOSTS.fetch_add(1, Ordering::SeqCst)];
+        static HOSTS: AtomicU16 = AtomicU16::new(0x301);
+        let [high, low] = HOSTS.fetch_add(1, Ordering::SeqCst).to_be_bytes();
+        let host = [127, 7, high, low];
         let free = TcpListener::bind(SocketAddr::from((host, 0))).unwrap().local_addr().unwrap();
         Self {
             address: free.to_string(),
@@ -131,6 +136,7 @@ impl FakeNode {
             KvServer::new(self.clone()).max_decoding_message_size(limit).max_encoding_message_size(limit);
         let server = tonic::transport::Server::builder()
             .add_service(kv)
+            .add_service(LeasesServer::new(self.clone()))
             .add_service(AtomicServer::new(self.clone()))
             .add_service(AdminServer::new(self));
         tokio::spawn(

@@ -1,9 +1,9 @@
 //! Values that are loaded when they are missing.
 
 use crate::fake_cluster::{FakeCluster, config, eventually};
-use crate::fake_node::{DEFAULTS, LONG, Mood, k, v};
+use crate::fake_node::{DEFAULTS, LONG, Mood, k, v, within};
 use futures::future::join_all;
-use shoal_client::{Client, ClientConfig, ClientError, LoadError, Loaded, Source, Value};
+use shoal_client::{Client, ClientConfig, ClientError, Key, LoadError, Loaded, Source, Value};
 use shoal_proto::wire::kv::v1::{self as kv, failure::Kind, operation::Op};
 use std::io;
 use std::sync::Arc;
@@ -239,4 +239,112 @@ async fn a_value_that_is_loaded_early_replaces_the_present_one_and_no_later_one(
     eventually("it is stored", || early().is_some()).await;
     let (early, later) = (early().unwrap(), later.outcome.tag.unwrap().to_bits());
     assert!(present < early && early < later, "{present} {early} {later}");
+}
+
+/// Loads 30 keys side by side, and expects `limit` loads at once.
+async fn check_limit(client: &Client, limit: usize) {
+    let backend = Backend::new(0);
+    let calls = join_all((0..30).map(|number| {
+        let (key, backend) = (Key::new(number.to_string()).unwrap(), backend.clone());
+        client.get_or_load(key, TTL, &DEFAULTS, move || backend.answer(Ok(v("1"))))
+    }));
+    let release = async {
+        for done in 0..=30 - limit {
+            eventually("the next load begins", || backend.asked() >= done + limit).await;
+            assert_eq!(backend.asked(), done + limit);
+            backend.gate.add_permits(1);
+        }
+        backend.gate.add_permits(limit);
+    };
+    assert!(tokio::join!(calls, release).0.iter().all(Result::is_ok));
+}
+
+#[tokio::test]
+async fn by_default_only_loads_without_a_lease_are_limited() {
+    let cluster = FakeCluster::start_with_leases(100).await;
+    let client = cluster.connect().await;
+    check_limit(&client, 30).await;
+    cluster.feel(Mood::Fails(Kind::Unavailable, false));
+    check_limit(&client, 10).await;
+}
+
+#[tokio::test]
+async fn the_timeout_of_a_call_bounds_its_wait_for_another_load() {
+    let (cluster, backend) = (FakeCluster::start_with_leases(100).await, Backend::new(0));
+    let (client, other) = (cluster.connect().await, cluster.connect().await);
+    let waiters = async {
+        eventually("the load begins", || backend.asked() == 1).await;
+        for waiter in [&client, &other] {
+            let (options, fail) = (within(10 * LOAD), || async { Err("the node was too slow to be asked") });
+            let mut answer = waiter.get_or_load(k("a"), TTL, &options, fail).await;
+            while let Err(LoadError::Loader(_)) = answer {
+                answer = waiter.get_or_load(k("a"), TTL, &options, fail).await;
+            }
+            assert!(matches!(answer, Err(LoadError::Call(ClientError::Timeout { maybe: false, .. }))));
+        }
+        backend.gate.add_permits(1);
+    };
+    let both = async { tokio::join!(backend.load(&client, Ok(v("1"))), waiters).0 };
+    assert_eq!(tokio::time::timeout(LONG, both).await.unwrap().unwrap().value, v("1"));
+}
+
+#[tokio::test]
+async fn the_timeout_of_a_call_does_not_cancel_its_own_load() {
+    let (cluster, backend) = (FakeCluster::start().await, Backend::new(1));
+    let (client, options) = (cluster.connect().await, within(LOAD / 10));
+    cluster.feel(Mood::Silent);
+    let loaded = client.get_or_load(k("a"), TTL, &options, || backend.answer(Ok(v("1")))).await;
+    assert_eq!(loaded.unwrap().value, v("1"));
+}
+
+#[tokio::test]
+async fn quick_loads_of_other_keys_do_not_delay_the_refresh_of_a_slow_one() {
+    let (cluster, backend) = (FakeCluster::start_alone().await, Backend::new(2));
+    let client = cluster.connect().await;
+    backend.load(&client, Ok(v("1"))).await.unwrap();
+    for number in 0..50 {
+        let key = Key::new(number.to_string()).unwrap();
+        client.get_or_load(key, TTL, &DEFAULTS, || async { Value::new("row") }).await.unwrap();
+    }
+    cluster.nodes[0].change(|seen| seen.ttl_ms = 5);
+    for _ in 0..30 {
+        backend.load(&client, Ok(v("2"))).await.unwrap();
+    }
+    eventually("it is loaded early", || client.stats().early_loads > 0).await;
+}
+
+#[tokio::test]
+async fn a_chosen_limit_holds_with_leases_and_without_a_cluster() {
+    let cluster = FakeCluster::start_with_leases(100).await;
+    let client = cluster.connect().await;
+    assert!(matches!(client.limit_loads(0), Err(ClientError::Invalid(_))));
+    client.limit_loads(12).unwrap();
+    check_limit(&client, 12).await;
+    cluster.feel(Mood::Fails(Kind::Unavailable, false));
+    check_limit(&client, 12).await;
+}
+
+#[tokio::test]
+async fn a_loader_may_load_a_key_whose_other_caller_waits_for_its_permit() {
+    let (cluster, backend) = (FakeCluster::start_with_leases(100).await, Backend::new(0));
+    let client = cluster.connect().await;
+    client.limit_loads(1).unwrap();
+    let part = async |client: Client| {
+        let loaded = client.get_or_load(k("part"), TTL, &DEFAULTS, || async { Value::new("1") }).await;
+        loaded.map(|loaded| loaded.value)
+    };
+    let (query, nested) = (backend.clone().answer(Ok(v("0"))), part(client.clone()));
+    let page = client.get_or_load(k("page"), TTL, &DEFAULTS, || async {
+        query.await.unwrap();
+        nested.await
+    });
+    let other = async {
+        eventually("the page is being loaded", || backend.asked() == 1).await;
+        let waiting = tokio::spawn(part(client.clone()));
+        eventually("the part was missed", || cluster.calls()[0] == 2).await;
+        backend.gate.add_permits(1);
+        waiting.await.unwrap()
+    };
+    let (page, other) = tokio::time::timeout(LONG, async { tokio::join!(page, other) }).await.unwrap();
+    assert_eq!([page.unwrap().value, other.unwrap()], [v("1"), v("1")]);
 }

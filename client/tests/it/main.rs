@@ -2,6 +2,7 @@
 
 mod atomic;
 mod fake_cluster;
+mod fake_leases;
 mod fake_node;
 mod load;
 mod pipeline;
