@@ -1,5 +1,6 @@
 use crate::link::describe;
 use shoal_proto::ERROR_DOMAIN;
+use shoal_proto::types::{KeyTooLong, ValueTooLong};
 use shoal_proto::wire::kv::v1::{Failure, failure::Kind};
 use std::{error::Error, fmt, io, iter};
 use tonic::Code;
@@ -153,6 +154,22 @@ impl ClientError {
         }
     }
 
+    /// Whether making the same call again is safe, and may succeed: nothing was done, and the cause may pass.
+    #[must_use]
+    pub fn is_retryable(&self) -> bool {
+        let may_pass = matches!(
+            self,
+            Self::Connect { .. }
+                | Self::Unavailable { .. }
+                | Self::Timeout { .. }
+                | Self::Overloaded(_)
+                | Self::NotReady(_)
+                | Self::SessionUnmet(_)
+                | Self::Disconnected { .. }
+        );
+        may_pass && !self.maybe()
+    }
+
     /// No address was of use. That one was, but for the token, says more than that others were not.
     pub(crate) fn unreached(attempts: Vec<(String, Unreached)>) -> Self {
         let mut tried = Vec::new();
@@ -211,6 +228,18 @@ impl From<Failure> for ClientError {
                 Self::Protocol(format!("failure of kind {}: {message}", failure.kind))
             }
         }
+    }
+}
+
+impl From<KeyTooLong> for ClientError {
+    fn from(error: KeyTooLong) -> Self {
+        Self::Invalid(error.to_string())
+    }
+}
+
+impl From<ValueTooLong> for ClientError {
+    fn from(error: ValueTooLong) -> Self {
+        Self::Invalid(error.to_string())
     }
 }
 

@@ -48,6 +48,7 @@ mod atomic;
 mod attempt;
 mod batch;
 mod breaker;
+mod cache;
 mod call;
 pub mod cells;
 mod client;
@@ -91,6 +92,10 @@ mod waits;
 
 pub use answers::{Deleted, Found, Stored, Touched};
 pub use atomic::{Admission, Expected, FencingToken, RateLimit, Revision, Versioned};
+pub use bytes::Bytes;
+#[cfg(feature = "serde")]
+pub use cache::Typed;
+pub use cache::{Cache, Call, Error, LockGuard, NoLoader, ToKey, codec};
 pub use cells::Cells;
 pub use client::Client;
 pub use cluster_config::{Configuration, Configured, QuotaUsage, Setting, SingleSlotDatabase};
@@ -106,9 +111,9 @@ pub use session::Session;
 pub use sharded::Sharded;
 pub use shoal_proto::types::TierStats;
 pub use shoal_proto::types::{
-    Consistency, CopyState, HotKey, HotSpot, InvalidSession, Key, Namespace, NamespaceLevels, NodeId,
-    NodeReport, NodeStats, OwnerTable, Phase, Quota, RegionStatus, Tag, Trust, UnixMillis, Value, ValueType,
-    WorkerStatus,
+    Consistency, CopyState, HotKey, HotSpot, InvalidSession, Key, KeyTooLong, Namespace, NamespaceLevels,
+    NodeId, NodeReport, NodeStats, OwnerTable, Phase, Quota, RegionStatus, Tag, Trust, UnixMillis, Value,
+    ValueTooLong, ValueType, WorkerStatus,
 };
 #[doc(hidden)]
 pub use shoal_proto::wire::admin::v1::{ChangeProgress, PlanRequest, PlanResponse};

@@ -1,3 +1,4 @@
+use base64::{Engine as _, prelude::BASE64_STANDARD};
 use std::{fmt, str::FromStr};
 use tonic::{Request, metadata::AsciiMetadataValue};
 
@@ -20,8 +21,18 @@ impl FromStr for Token {
         {
             return Err(InvalidToken);
         }
-        let mut header =
-            AsciiMetadataValue::try_from(format!("Bearer {secret}")).map_err(|_| InvalidToken)?;
+        Self::from_header(format!("Bearer {secret}"))
+    }
+}
+
+impl Token {
+    /// Names the user as well, because several may have one password. An empty name is the default user.
+    pub(crate) fn of_user(name: &str, password: &str) -> Result<Self, InvalidToken> {
+        Self::from_header(format!("Basic {}", BASE64_STANDARD.encode(format!("{name}:{password}"))))
+    }
+
+    fn from_header(header: String) -> Result<Self, InvalidToken> {
+        let mut header = AsciiMetadataValue::try_from(header).map_err(|_| InvalidToken)?;
         // Kept out of what compresses headers by repeating them.
         header.set_sensitive(true);
         Ok(Self(header))

@@ -1,10 +1,11 @@
 //! Where atomic operations go, and under which numbers.
 
 use crate::fake_cluster::{FakeCluster, config};
-use crate::fake_node::{FakeNode, Mood};
+use crate::fake_node::{FakeNode, FakeState, Mood};
 use shoal_client::{CallOptions, Client, ClientConfig, ClientError, Key};
 use shoal_proto::wire::atomic::v1::{
-    OperationNumber, PerformRequest, PerformResponse, atomic_server::Atomic, perform_response::Answer,
+    OperationNumber, PerformRequest, PerformResponse, atomic_server::Atomic, perform_request::Operation,
+    perform_response::Answer,
 };
 use shoal_proto::{ERROR_DOMAIN, NUMBER_TOO_OLD};
 use tonic::{Code, Request, Response, Status};
@@ -13,7 +14,7 @@ use tonic_types::{ErrorDetails, StatusExt as _};
 #[tonic::async_trait]
 impl Atomic for FakeNode {
     async fn perform(&self, request: Request<PerformRequest>) -> Result<Response<PerformResponse>, Status> {
-        let number = request.into_inner().number;
+        let PerformRequest { number, operation, .. } = request.into_inner();
         self.change(|seen| seen.numbers.push(number.clone()));
         match (self.mood(), number) {
             (Mood::Silent, _) => std::future::pending().await,
@@ -23,8 +24,23 @@ impl Atomic for FakeNode {
                 let details = ErrorDetails::with_error_info(NUMBER_TOO_OLD, ERROR_DOMAIN, maybe);
                 Err(Status::with_error_details(Code::FailedPrecondition, "too old", details))
             }
-            _ => Ok(Response::new(PerformResponse { clock_ms: 0, answer: Some(Answer::Count(1)) })),
+            _ => Ok(Response::new(PerformResponse {
+                clock_ms: 0,
+                answer: operation.map(|it| self.change(|seen| apply(seen, it))),
+            })),
         }
+    }
+}
+
+fn apply(seen: &mut FakeState, operation: Operation) -> Answer {
+    match operation {
+        Operation::Lock(_) if seen.lock.is_some() => Answer::Token(0),
+        Operation::Lock(_) => Answer::Token(*seen.lock.insert(seen.numbers.len() as u64)),
+        Operation::Renew(renew) => Answer::Held(seen.lock == Some(renew.token)),
+        Operation::Unlock(unlock) => {
+            Answer::Held(seen.lock.take_if(|token| *token == unlock.token).is_some())
+        }
+        _ => Answer::Count(1),
     }
 }
 

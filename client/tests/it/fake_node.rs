@@ -78,6 +78,8 @@ pub(crate) struct FakeState {
     /// How many leases it grants at once. With 0 it is a release without leases.
     pub(crate) source_loads: usize,
     pub(crate) leases: BTreeSet<Bytes>,
+    /// The token that holds its one lock, which never expires.
+    pub(crate) lock: Option<u64>,
     pub(crate) streams: usize,
     pub(crate) topology_streams: usize,
 }
@@ -166,8 +168,8 @@ impl FakeNode {
         look(&self.seen.lock().unwrap())
     }
 
-    pub(crate) fn change(&self, change: impl FnOnce(&mut FakeState)) {
-        change(&mut self.seen.lock().unwrap());
+    pub(crate) fn change<T>(&self, change: impl FnOnce(&mut FakeState) -> T) -> T {
+        change(&mut self.seen.lock().unwrap())
     }
 
     async fn converse(self, mut requests: Streaming<kv::PipelineRequest>, replies: mpsc::Sender<Reply>) {

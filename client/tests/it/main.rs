@@ -1,6 +1,9 @@
 //! The client's own behaviour against nodes that misbehave on request.
 
 mod atomic;
+mod cache;
+mod cache_load;
+mod cache_lock;
 mod fake_cluster;
 mod fake_leases;
 mod fake_node;

@@ -209,6 +209,7 @@ const KEPT: &Edges = &[
         "std::fs",
         &[
             "shoal::cli",
+            "shoal_client::cache::url",
             "shoal_membership::env::snapshot_file",
             "shoal_membership::env::state_file",
             "shoal_sim::application::processes",
