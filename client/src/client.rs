@@ -8,6 +8,7 @@ use crate::heard::Heard;
 use crate::link::Watch;
 use crate::load::Loads;
 use crate::retry::{Kind, TagOrigin};
+use crate::span::CallSpan;
 use crate::stats::Counters;
 use crate::topology::{Topologies, Topology};
 use crate::{
@@ -103,6 +104,14 @@ impl Client {
     /// # Errors
     /// See [`ClientError`]; a collection is [`ClientError::Invalid`].
     pub async fn get(&self, key: Key, options: &CallOptions) -> Result<Found, ClientError> {
+        let (found, counters) = (self.read(key, options).await?, &self.shared.counters);
+        let counter = if found.value.is_some() { &counters.hits } else { &counters.misses };
+        counter.count();
+        Ok(found)
+    }
+
+    /// Reads a key without counting a hit or a miss, so that a load that looks twice has missed once.
+    pub(crate) async fn read(&self, key: Key, options: &CallOptions) -> Result<Found, ClientError> {
         let mut options = *options;
         let fetching = match self.read_copy(&key, &mut options).await {
             Ok(found) => {
@@ -110,6 +119,7 @@ impl Client {
                     format_args!("get {}", key.as_bytes().escape_ascii()),
                     Ok("the client's own copy"),
                 );
+                CallSpan::begin("get", self.level(&options)).end(Ok("copy"));
                 self.count_hit().await;
                 return Ok(found);
             }
@@ -322,12 +332,14 @@ impl Client {
         let mut writing = (!matches!(op, Op::Get(_))).then(|| self.shared.heard.copies.writing(Some(&about)));
         counters.calls.count();
         let request = crate::trace::request(&op);
+        let (name, _, level) = crate::trace::describe(&op);
+        let (mut span, begun) = (CallSpan::begin(name, level), Instant::now());
         let answer = match way {
             Way::Contact(contact) => contact.call(op, patience, fetch).await,
             Way::Owners { cluster, .. } => {
                 let (op, kind) = tagged(op, cluster, seen);
                 let slot = ring::slot(key(&op));
-                let course = Course::new(cluster, op, kind, slot, patience).fetching(fetch);
+                let course = Course::new(cluster, op, kind, slot, patience, &mut span).fetching(fetch);
                 let answer = course.with_fallback(self.session.is_none()).run().await;
                 if let Ok(answer) = &answer {
                     tags(answer).into_iter().flatten().for_each(|tag| cluster.heard.tag(tag));
@@ -338,6 +350,8 @@ impl Client {
         if let (Some(writing), Ok(answer @ (Answer::Set(_) | Answer::Delete(_)))) = (&mut writing, &answer) {
             writing.tag = tags(answer)[0];
         }
+        counters.latency.record(begun.elapsed());
+        span.end(answer.as_ref().map(crate::trace::summary));
         request.iter().for_each(|request| crate::trace::answer(request, &answer));
         match &answer {
             Ok(answer) => self.session.as_ref().unwrap_or(&self.shared.session).note(&about, answer),

@@ -8,6 +8,7 @@ use crate::copies::Fetch;
 use crate::node::{Node, Room};
 use crate::recent_writes::Written;
 use crate::retry::{self, ATTEMPTS, Kind, Verdict};
+use crate::span::CallSpan;
 use crate::{ClientError, mutant};
 use shoal_membership::hooks::sometimes;
 use shoal_proto::types::Tag;
@@ -28,6 +29,7 @@ const HEDGED_VALUE_BYTES: usize = 16 * 1024;
 /// A call under way.
 pub(crate) struct Course<'a> {
     cluster: &'a Cluster,
+    span: &'a mut CallSpan,
     routes: Arc<Routes>,
     op: Op,
     kind: Kind,
@@ -87,7 +89,14 @@ enum Event {
 }
 
 impl<'a> Course<'a> {
-    pub(crate) fn new(cluster: &'a Cluster, op: Op, kind: Kind, slot: u16, patience: Duration) -> Self {
+    pub(crate) fn new(
+        cluster: &'a Cluster,
+        op: Op,
+        kind: Kind,
+        slot: u16,
+        patience: Duration,
+        span: &'a mut CallSpan,
+    ) -> Self {
         let begun = Instant::now();
         let patience =
             if mutant::active("wait_past_deadline") { patience + Duration::from_secs(5) } else { patience };
@@ -98,6 +107,7 @@ impl<'a> Course<'a> {
             follows_writes.then(|| cluster.recent_writes.of(slot, cluster.heard.time_at(begun))).flatten();
         Self {
             cluster,
+            span,
             routes: cluster.routes(),
             fetch: None,
             turn: cluster.heard.copies.spreads(&op).then(|| cluster.next_turn()),
@@ -290,6 +300,7 @@ impl<'a> Course<'a> {
 
     fn attempt(&mut self, index: u16, node: Arc<Node>, room: Room) -> Job {
         node.on_call();
+        self.span.attempt(&node.address);
         if mutant::active("retry_new_tag")
             && self.kind != Kind::Untagged
             && self.cluster.heard.cluster_time().is_some()
@@ -332,6 +343,7 @@ impl<'a> Course<'a> {
 
     /// What an attempt came to. Tells its node's breaker.
     fn settle(&mut self, attempt: Attempt, answer: Reply) -> Result<Answer, Failed> {
+        self.span.node(&attempt.node.address);
         let was_sent = attempt.ticket.give_up();
         let answer = match answer {
             Ok(Ok(Answer::Failure(failure))) => Err(ClientError::from(failure)),

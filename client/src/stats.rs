@@ -1,4 +1,6 @@
+use crate::latency::Latency;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
 
 /// What a client has done so far. Counters only grow, over all clones of a client.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -8,6 +10,16 @@ pub struct Stats {
     pub calls: u64,
     /// Calls that failed.
     pub failures: u64,
+    /// Reads of `get` and `get_or_load` that found a value, also in a copy. A batch counts each key.
+    pub hits: u64,
+    /// Such reads that found none.
+    pub misses: u64,
+    /// The median time of recent calls to nodes, with their retries and failures. It is up to an eighth too high, and zero at first.
+    pub latency_p50: Duration,
+    /// The 99th percentile of that time.
+    pub latency_p99: Duration,
+    /// The 99.9th percentile of that time.
+    pub latency_p999: Duration,
     /// Reads that the client answered itself, from a copy of a hot key or from its near cache.
     pub copy_hits: u64,
     /// Attempts beyond the first of a call, sent because an earlier one had failed or was slow.
@@ -47,6 +59,9 @@ pub struct Stats {
 pub(crate) struct Counters {
     pub(crate) calls: Counter,
     pub(crate) failures: Counter,
+    pub(crate) hits: Counter,
+    pub(crate) misses: Counter,
+    pub(crate) latency: Latency,
     pub(crate) copy_hits: Counter,
     pub(crate) retries: Counter,
     pub(crate) hedges: Counter,
@@ -79,9 +94,15 @@ impl Counter {
 
 impl Counters {
     pub(crate) fn read(&self, epoch: u64, phase: u32) -> Stats {
+        let [latency_p50, latency_p99, latency_p999] = self.latency.per_mille([500, 990, 999]);
         Stats {
             calls: self.calls.read(),
             failures: self.failures.read(),
+            hits: self.hits.read(),
+            misses: self.misses.read(),
+            latency_p50,
+            latency_p99,
+            latency_p999,
             copy_hits: self.copy_hits.read(),
             retries: self.retries.read(),
             hedges: self.hedges.read(),

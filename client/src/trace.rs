@@ -9,16 +9,30 @@ use std::fmt::Display;
 
 const TARGET: &str = "shoal_client::calls";
 
+/// The name, the key and the level of a call.
+pub(crate) fn describe(op: &Op) -> (&'static str, &[u8], i32) {
+    match op {
+        Op::Get(it) => ("get", &it.key, it.consistency),
+        Op::Set(it) => ("set", &it.key, it.consistency),
+        Op::Delete(it) => ("delete", &it.key, it.consistency),
+        Op::Expire(it) => ("expire", &it.key, it.consistency),
+    }
+}
+
+/// An answer in one word.
+pub(crate) fn summary(answer: &Answer) -> &'static str {
+    match answer {
+        Answer::Get(found) if found.value.is_some() => "hit",
+        Answer::Get(_) => "miss",
+        _ => "ok",
+    }
+}
+
 /// What a call asks for, if calls are logged.
 #[inline]
 pub(crate) fn request(op: &Op) -> Option<Box<str>> {
     tracing::enabled!(target: TARGET, tracing::Level::TRACE).then(|| {
-        let (verb, key, level) = match op {
-            Op::Get(it) => ("get", &it.key, it.consistency()),
-            Op::Set(it) => ("set", &it.key, it.consistency()),
-            Op::Delete(it) => ("delete", &it.key, it.consistency()),
-            Op::Expire(it) => ("expire", &it.key, it.consistency()),
-        };
+        let (verb, key, level) = describe(op);
         format!("{verb} {}{}", key.escape_ascii(), at(level)).into()
     })
 }
@@ -28,11 +42,7 @@ pub(crate) fn request(op: &Op) -> Option<Box<str>> {
 pub(crate) fn answer(request: &str, answer: &Result<Answer, ClientError>) {
     let result = answer.as_ref().map(|answer| {
         let outcome = crate::call::outcome(answer).unwrap_or_default();
-        let found = match answer {
-            Answer::Get(found) if found.value.is_some() => "hit",
-            Answer::Get(_) => "miss",
-            _ => "ok",
-        };
+        let found = summary(answer);
         let tag = Tag::from_bits(outcome.tag).map(|tag| format!(", version {tag:?}"));
         let flags = [
             (outcome.hinted, ", hinted"),
@@ -53,10 +63,6 @@ pub(crate) fn call(request: impl Display, result: Result<impl Display, &ClientEr
     }
 }
 
-fn at(level: kv::Consistency) -> String {
-    kv::Consistency::level(level.into())
-        .ok()
-        .flatten()
-        .map(|level| format!(" at {level}"))
-        .unwrap_or_default()
+fn at(level: i32) -> String {
+    kv::Consistency::level(level).ok().flatten().map(|level| format!(" at {level}")).unwrap_or_default()
 }

@@ -10,6 +10,7 @@ use crate::course::{ROUNDS, SLOW};
 use crate::keyspace::shortly_before;
 use crate::node::Node;
 use crate::retry::{self, ATTEMPTS};
+use crate::span::CallSpan;
 use crate::{Client, ClientError};
 use shoal_membership::{hooks::sometimes, ring};
 use shoal_proto::NUMBER_TOO_OLD;
@@ -31,6 +32,7 @@ pub(super) async fn run<O: Operation>(
     key: Key,
     operation: O,
     patience: Duration,
+    span: &mut CallSpan,
 ) -> Answered<O> {
     let call = Call { client, key, operation, patience, begun: Instant::now() };
     let Some(cluster) = client.cluster() else {
@@ -38,7 +40,7 @@ pub(super) async fn run<O: Operation>(
         return call.send(channel, None, call.left()).await;
     };
     cluster.earn();
-    let mut attempts = Attempts { call, cluster, numbering: Numbering::default(), sent: 0 };
+    let mut attempts = Attempts { call, cluster, span, numbering: Numbering::default(), sent: 0 };
     attempts.run().await.map_err(|error| retry::last(error, attempts.numbering.maybe))
 }
 
@@ -108,6 +110,7 @@ impl<O: Operation> Call<'_, O> {
 struct Attempts<'a, O> {
     call: Call<'a, O>,
     cluster: &'a Cluster,
+    span: &'a mut CallSpan,
     numbering: Numbering,
     /// Nodes that were sent the operation.
     sent: u32,
@@ -145,6 +148,7 @@ impl<O: Operation> Attempts<'_, O> {
 
     async fn attempt(&mut self, node: &Node, has_successor: bool) -> ControlFlow<Answered<O>, ClientError> {
         node.on_call();
+        self.span.attempt(&node.address);
         let patience = if has_successor { SEND_PATIENCE } else { self.call.patience / SHARE };
         let reached =
             timeout(patience.min(self.call.left()), async { (node.room().await, node.channel().await) });

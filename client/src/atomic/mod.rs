@@ -7,12 +7,13 @@ mod types;
 
 pub use types::{Admission, Expected, FencingToken, RateLimit, Revision, Versioned};
 
-use crate::{CallOptions, Client, ClientError, Outcome, client::ttl_ms};
+use crate::{CallOptions, Client, ClientError, Outcome, client::ttl_ms, span::CallSpan};
 use shoal_proto::types::{Key, Value};
 use shoal_proto::wire::atomic::v1::{
     self as wire, compare_and_set, perform_request::Operation, perform_response::Answer,
 };
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// Atomic operations. Each takes effect once, at a quorum, at one moment between its call and its answer. Of [`CallOptions`]
 /// only the timeout applies, and sessions do not.
@@ -180,12 +181,15 @@ impl Client {
     ) -> Result<O::Answer, ClientError> {
         self.shared.counters.calls.count();
         let _writing = operation.writes().then(|| self.shared.heard.copies.writing(Some(key.as_bytes())));
+        let (name, level) = operation.describe();
+        let (mut span, begun) = (CallSpan::begin(name, level), Instant::now());
         // Too large to lie in the future of every caller.
-        let answer = Box::pin(attempts::run(self, key.clone(), operation, self.patience(options))).await;
-        crate::trace::call(
-            format_args!("{} on {}", O::FEATURE, key.as_bytes().escape_ascii()),
-            answer.as_ref().map(|_| "ok"),
-        );
+        let answer =
+            Box::pin(attempts::run(self, key.clone(), operation, self.patience(options), &mut span)).await;
+        self.shared.counters.latency.record(begun.elapsed());
+        let outcome = answer.as_ref().map(O::outcome);
+        span.end(outcome);
+        crate::trace::call(format_args!("{name} {}", key.as_bytes().escape_ascii()), outcome);
         answer.inspect_err(|_| self.shared.counters.failures.count())
     }
 }

@@ -2,7 +2,9 @@
 
 use crate::{Client, config::MAX_MESSAGE_BYTES};
 use bytes::Bytes;
-use shoal_proto::wire::atomic::v1::{self as atomic, atomic_client::AtomicClient, perform_request};
+use shoal_proto::wire::atomic::v1::{
+    self as atomic, atomic_client::AtomicClient, perform_request, perform_response::Answer,
+};
 use shoal_proto::wire::collections::v1::{
     EditRequest, ReadRequest, Reply, collections_client::CollectionsClient,
 };
@@ -26,6 +28,14 @@ pub(crate) trait Operation: Clone {
 
     fn writes(&self) -> bool;
 
+    /// Its name in traces, and the level that it asks for, as on the wire.
+    fn describe(&self) -> (&'static str, i32);
+
+    /// An answer in one word, for traces.
+    fn outcome(_: &Self::Answer) -> &'static str {
+        "ok"
+    }
+
     fn send(
         self,
         client: &Client,
@@ -35,11 +45,34 @@ pub(crate) trait Operation: Clone {
 }
 
 impl Operation for perform_request::Operation {
-    type Answer = Option<atomic::perform_response::Answer>;
+    type Answer = Option<Answer>;
     const FEATURE: &'static str = "atomic operations";
 
     fn writes(&self) -> bool {
         !matches!(self, Self::Read(_))
+    }
+
+    fn describe(&self) -> (&'static str, i32) {
+        match self {
+            Self::Read(read) => ("get_with_revision", read.consistency),
+            Self::CompareAndSet(_) => ("compare_and_set", 0),
+            Self::Increment(_) => ("increment", 0),
+            Self::Lock(_) => ("lock", 0),
+            Self::Renew(_) => ("renew", 0),
+            Self::Unlock(_) => ("unlock", 0),
+            Self::RateLimit(_) => ("rate_limit", 0),
+        }
+    }
+
+    fn outcome(answer: &Self::Answer) -> &'static str {
+        match answer {
+            Some(Answer::Found(found)) if found.value.is_some() => "hit",
+            Some(Answer::Found(_)) => "miss",
+            Some(Answer::Token(0) | Answer::Held(false)) => "refused",
+            Some(Answer::Swap(swap)) if !swap.swapped => "refused",
+            Some(Answer::Admission(admission)) if !admission.allowed => "refused",
+            _ => "ok",
+        }
     }
 
     async fn send(self, client: &Client, channel: Channel, head: Head) -> Sent<Self::Answer> {
@@ -60,6 +93,10 @@ impl Operation for ReadRequest {
         false
     }
 
+    fn describe(&self) -> (&'static str, i32) {
+        ("read_collection", self.consistency)
+    }
+
     async fn send(self, client: &Client, channel: Channel, head: Head) -> Sent<Reply> {
         let request = client.request(Self { key: head.key, deadline_ms: head.deadline_ms, ..self });
         let mut service = CollectionsClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
@@ -74,6 +111,10 @@ impl Operation for EditRequest {
 
     fn writes(&self) -> bool {
         true
+    }
+
+    fn describe(&self) -> (&'static str, i32) {
+        ("edit_collection", 0)
     }
 
     async fn send(self, client: &Client, channel: Channel, head: Head) -> Sent<Reply> {

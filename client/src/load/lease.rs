@@ -145,6 +145,22 @@ impl Operation for Call {
         matches!(self, Self::Fill(_))
     }
 
+    fn describe(&self) -> (&'static str, i32) {
+        match self {
+            Self::Acquire(request) => ("acquire_lease", request.consistency),
+            Self::Fill(request) => ("fill_lease", request.consistency),
+            Self::Extend(_) => ("extend_lease", 0),
+            Self::Release(_) => ("release_lease", 0),
+        }
+    }
+
+    fn outcome(answer: &Self::Answer) -> &'static str {
+        match answer.as_ref().map(AcquireResponse::state) {
+            Some(State::Hit | State::Granted) => "ok",
+            Some(State::Taken | State::Busy) | None => "refused",
+        }
+    }
+
     async fn send(self, client: &Client, channel: Channel, head: Head) -> Sent<Self::Answer> {
         let (Head { key, deadline_ms, .. }, empty) = (head, AcquireResponse::default());
         let mut service = LeasesClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);

@@ -175,7 +175,7 @@ impl Loading {
     async fn read_again<L: Loader>(&self, claims: Vec<Claim>, answers: &mut Answers) -> Vec<Claim> {
         let (claims, mut missing): (Vec<_>, Vec<_>) = claims.into_iter().partition(|it| it.miss.read.is_ok());
         let reads =
-            join_all(claims.iter().map(|it| self.client.get(it.miss.key.clone(), &self.options))).await;
+            join_all(claims.iter().map(|it| self.client.read(it.miss.key.clone(), &self.options))).await;
         for (mut claim, read) in claims.into_iter().zip(reads) {
             match read {
                 Ok(Found { value: Some(value), outcome }) if L::accepts(Some(&value)) => {

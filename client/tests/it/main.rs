@@ -15,3 +15,4 @@ mod retries;
 mod routing;
 mod sessions;
 mod timeout;
+mod watching;
