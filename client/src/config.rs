@@ -68,6 +68,8 @@ pub(crate) const BATCH_IN_FLIGHT: usize = 1_024;
 pub(crate) const LOADS: usize = 10_000;
 /// Of them, those that ask for their lease at the same time. More would slow down the fills that they wait for.
 pub(crate) const LEASE_QUESTIONS: usize = 32;
+/// Calls that fill, extend or release a lease at the same time. A large batch at once would make healthy nodes seem unreachable.
+pub(crate) const LEASE_UPDATES: usize = 64;
 /// Loaders that run at the same time without a lease, unless the program sets a limit: a usual pool of database connections.
 pub(crate) const UNLEASED_LOADS: usize = 10;
 /// Keys that one call of a loader is given.

@@ -34,6 +34,6 @@ macro_rules! to_key {
 }
 
 to_key!(str, String, Key => |key| key.as_bytes());
-to_key!([u8], Vec<u8>, Bytes => |key| &key[..]);
+to_key!([u8], Vec<u8>, Bytes => |key| AsRef::<[u8]>::as_ref(key));
 // Without `u8`, or the bytes of one key would pass for a batch of keys.
 to_key!(u16, u32, u64, u128, usize, i16, i32, i64, i128, isize => |key| key.to_string().into_bytes());

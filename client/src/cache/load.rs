@@ -37,7 +37,8 @@ impl<C: Codec> Cache<C> {
     /// Does [`Cache::get_or_load`] for many keys, and returns the values in their order.
     ///
     /// The loader gets the missing keys that nobody else is loading, and returns pairs of key and value in any order, such as a map.
-    /// A key that it leaves out is `None`, and is not cached.
+    /// A key that it leaves out is `None`, and is not cached. It must not load keys of its own batch through the cache, or it
+    /// would wait for itself.
     ///
     /// Usually the loader is called once. It is called again for the rest if more than 1,000 keys are missing, if the cluster's
     /// `source_loads` grants only some of the leases, or if another caller gives up a load.
@@ -67,7 +68,7 @@ impl<C: Codec> Cache<C> {
     ) -> Result<Vec<Option<C::Value>>, Error<E>> {
         // A fill reports no error, so with a bad TTL every call would load unnoticed.
         options.ttl.map(ttl_ms).transpose()?;
-        let loading = Loading::begin(&self.client, options.ttl, options.call);
+        let mut loading = Loading::begin(&self.client, options.ttl, options.call);
         let reads = self.client.get_many(keys.clone(), &options.call).await;
         let (mut values, mut misses, mut due) = (Vec::new(), Vec::new(), Vec::new());
         for (index, read) in reads.into_iter().enumerate() {

@@ -26,7 +26,7 @@ pub struct LockGuard {
 impl<C> Cache<C> {
     /// Takes a lock, and waits for it until the call's timeout. It then fails with [`Error::Locked`]. Waiters form no queue.
     ///
-    /// If this process dies, the lock expires after `ttl`.
+    /// If this process dies, or the answer is lost, the lock expires after `ttl`.
     pub fn lock(&self, key: impl ToKey, ttl: Duration) -> Call<'_, LockGuard> {
         let key = self.key(key);
         Call::new(self.defaults, async move |options| {

@@ -2,7 +2,7 @@
 
 use super::limit::Limit;
 use super::refresh::{self, LoadTimes};
-use crate::config::{LEASE_QUESTIONS, LOADS};
+use crate::config::{LEASE_QUESTIONS, LEASE_UPDATES, LOADS};
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use rand::{RngExt as _, rngs::StdRng};
@@ -23,6 +23,8 @@ pub(crate) struct Loads {
     state: Arc<Mutex<State>>,
     /// Places of those who ask for a lease.
     pub(super) questions: Semaphore,
+    /// Places of those who fill, extend or release one.
+    pub(super) updates: Semaphore,
     pub(super) limit: ArcSwap<Limit>,
 }
 
@@ -61,6 +63,7 @@ impl Loads {
         Self {
             state: Arc::new(Mutex::new(State { flights, ended: 0, took, rng })),
             questions: Semaphore::new(LEASE_QUESTIONS),
+            updates: Semaphore::new(LEASE_UPDATES),
             limit: ArcSwap::default(),
         }
     }
@@ -94,10 +97,11 @@ impl Loads {
         self.state.lock().ended
     }
 
-    /// Whether a value that is good for `left` should be loaded anew now.
-    pub(crate) fn is_due(&self, key: &Key, left: Duration) -> bool {
+    /// Whether a value that is good for `left` should be loaded anew now. All keys of a call share one `draw`, so that what was loaded
+    /// in one query is refreshed in one.
+    pub(crate) fn is_due(&self, key: &Key, left: Duration, draw: &mut Option<f64>) -> bool {
         let mut state = self.state.lock();
-        let draw = 1.0 - state.rng.random::<f64>();
+        let draw = *draw.get_or_insert_with(|| 1.0 - state.rng.random::<f64>());
         refresh::is_due(left, state.took.estimate(key.as_bytes()), draw)
     }
 }
@@ -171,6 +175,14 @@ mod tests {
         assert!(passage.landed().await.is_none());
         assert_eq!(loads.ended(), 1);
         assert!(matches!(loads.board(&key(1)), Boarding::Lead(_)));
+    }
+
+    #[test]
+    fn keys_that_were_loaded_together_are_due_together() {
+        let (loads, took) = (Loads::new(Seed(1)), Duration::from_millis(10));
+        (0..20).for_each(|number| loads.unshared(&key(number)).land(Ok(None), took));
+        let call = |mut draw| (0..20).filter(|number| loads.is_due(&key(*number), took, &mut draw)).count();
+        assert_eq!(std::collections::BTreeSet::from([None; 30].map(call)), [0, 20].into());
     }
 
     #[test]

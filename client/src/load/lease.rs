@@ -105,12 +105,23 @@ impl Client {
             ttl_ms: ttl.map_or(Ok(0), ttl_ms)?,
             ..FillRequest::default()
         };
-        let answer = self.attempt(key.clone(), Call::Fill(request), options).await?;
+        let answer = self.update_lease(key.clone(), Call::Fill(request), options).await?;
         let outcome = Outcome::try_from(answer.and_then(|answer| answer.outcome))?;
         self.note_outcome(key, &outcome);
         // Nobody listens after `LONGEST_LEASE`.
         let _ = lease.used.send(());
         Ok(outcome)
+    }
+
+    async fn update_lease(
+        &self,
+        key: Key,
+        call: Call,
+        options: &CallOptions,
+    ) -> Result<Option<AcquireResponse>, ClientError> {
+        // The call goes on without a place if a frozen node takes them all, or the leases of other nodes would expire.
+        let _place = timeout(EXTEND, self.shared.loads.updates.acquire()).await;
+        self.attempt(key, call, options).await
     }
 
     /// Extends a lease until it is used, or releases it. Errors change nothing: the lease expires.
@@ -120,10 +131,10 @@ impl Client {
             match timeout(EXTEND, &mut is_used).await {
                 Ok(Ok(())) => return,
                 Ok(Err(_)) => break,
-                Err(_) => drop(self.attempt(key.clone(), Call::Extend(token), &options).await),
+                Err(_) => drop(self.update_lease(key.clone(), Call::Extend(token), &options).await),
             }
         }
-        let _ = self.attempt(key, Call::Release(token), &options).await;
+        let _ = self.update_lease(key, Call::Release(token), &options).await;
     }
 }
 

@@ -8,9 +8,9 @@ use super::lease::{Lease, Turn};
 use super::limit::{self, Permit};
 use super::wait::Wait;
 use super::{Loaded, Source};
-use crate::config::LOADED_TOGETHER;
+use crate::config::{LEASE_QUESTIONS, LOADED_TOGETHER};
 use crate::{CallOptions, Client, ClientError, Found, Outcome};
-use futures::future::join_all;
+use futures::{StreamExt as _, future::join_all, stream};
 use shoal_proto::types::{Key, Tag, Value};
 use std::{any::Any, mem, sync::Arc, time::Duration};
 use tokio::time::Instant;
@@ -62,6 +62,7 @@ pub(crate) struct Loading {
     options: CallOptions,
     /// How many loads of the client had ended before the call read.
     ended: u64,
+    draw: Option<f64>,
 }
 
 impl Miss {
@@ -88,7 +89,7 @@ impl Claim {
 impl Loading {
     /// Comes before the reads of the call.
     pub(crate) fn begin(client: &Client, ttl: Option<Duration>, options: CallOptions) -> Self {
-        Self { client: client.clone(), ttl, options, ended: client.shared.loads.ended() }
+        Self { client: client.clone(), ttl, options, ended: client.shared.loads.ended(), draw: None }
     }
 
     /// Loads each key, or waits until somebody else has.
@@ -140,9 +141,9 @@ impl Loading {
     }
 
     /// Draws whether this call refreshes a value that it has found. It does not if another one is loading the key.
-    pub(crate) fn claim_if_due(&self, index: usize, key: &Key, present: &Outcome) -> Option<Claim> {
+    pub(crate) fn claim_if_due(&mut self, index: usize, key: &Key, present: &Outcome) -> Option<Claim> {
         let loads = &self.client.shared.loads;
-        let left = present.ttl.filter(|left| loads.is_due(key, *left))?;
+        let left = present.ttl.filter(|left| loads.is_due(key, *left, &mut self.draw))?;
         let Boarding::Lead(flight) = loads.board(key) else { return None };
         Some(Claim { left, ..Claim::new(Miss { index, key: key.clone(), read: Ok(present.tag) }, flight) })
     }
@@ -155,7 +156,8 @@ impl Loading {
         }
         let asking =
             claims.iter().map(|claim| self.client.ask_turn(&claim.miss.key, claim.left, &self.options));
-        let (turns, mut granted) = (join_all(asking).await, Vec::new());
+        let turns: Vec<_> = stream::iter(Vec::from_iter(asking)).buffered(LEASE_QUESTIONS).collect().await;
+        let mut granted = Vec::new();
         for (claim, turn) in claims.into_iter().zip(turns) {
             if let Ok(Turn::Load(lease)) = turn
                 && limit.try_admit(&mut permit, lease.is_some())

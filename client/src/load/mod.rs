@@ -101,7 +101,7 @@ impl Client {
         L: Future<Output = Result<Value, E>> + Send + 'static,
         E: Into<Box<dyn Error + Send + Sync>> + 'static,
     {
-        let (loading, loader) = (Loading::begin(self, ttl, *options), Once(Some(loader)));
+        let (mut loading, loader) = (Loading::begin(self, ttl, *options), Once(Some(loader)));
         let miss = match self.get(key.clone(), options).await {
             Ok(Found { value: Some(value), outcome }) => {
                 if let Some(claim) = loading.claim_if_due(0, &key, &outcome) {
