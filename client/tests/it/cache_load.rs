@@ -117,7 +117,7 @@ async fn a_batch_is_split_where_the_cluster_grants_fewer_leases() {
 
 #[tokio::test]
 async fn the_caller_that_refreshes_gets_the_new_value_or_else_the_present_one() {
-    let cluster = FakeCluster::start().await;
+    let cluster = FakeCluster::start_alone().await;
     let cache = Cache::from(cluster.connect().await);
     let read = async |row: Result<&'static str, NoRow>| {
         let load = async || {

@@ -45,7 +45,7 @@ async fn a_cancelled_call_leaves_no_lock_behind() {
 #[tokio::test]
 async fn a_guard_outlives_its_ttl_until_a_renewal_is_refused() {
     // A busy machine may miss the renewals of a short TTL.
-    for ttl in [SHORT, 10 * SHORT, LONG] {
+    for ttl in (0..8).map(|doublings| SHORT * (1 << doublings)) {
         let (node, cache) = start().await;
         let guard = cache.lock("job", ttl).await.unwrap();
         if timeout(2 * ttl, guard.lost()).await.is_err() {

@@ -70,7 +70,7 @@ async fn a_thousand_callers_share_one_load() {
 
 #[tokio::test]
 async fn a_failed_load_is_told_to_all_who_wait_and_the_next_call_tries_again() {
-    let (cluster, backend) = (FakeCluster::start().await, Backend::new(0));
+    let (cluster, backend) = (FakeCluster::start_alone().await, Backend::new(0));
     let client = cluster.connect().await;
     let callers = join_all((0..10).map(|_| backend.load(&client, Err("no such row"))));
     let release = async {
@@ -89,7 +89,7 @@ async fn a_failed_load_is_told_to_all_who_wait_and_the_next_call_tries_again() {
 
 #[tokio::test]
 async fn when_the_caller_who_loads_is_dropped_another_one_loads() {
-    let (cluster, backend) = (FakeCluster::start().await, Backend::new(0));
+    let (cluster, backend) = (FakeCluster::start_alone().await, Backend::new(0));
     let client = cluster.connect().await;
     let start = || {
         let (client, backend) = (client.clone(), backend.clone());
@@ -133,7 +133,7 @@ async fn what_can_never_succeed_is_not_loaded() {
 
 #[tokio::test]
 async fn a_value_that_is_about_to_expire_is_loaded_anew_in_the_background() {
-    let (cluster, backend) = (FakeCluster::start().await, Backend::new(1));
+    let (cluster, backend) = (FakeCluster::start_alone().await, Backend::new(1));
     let client = cluster.connect_to(0, ClientConfig { timeout: LONG, ..config() }).await;
     backend.load(&client, Ok(v("1"))).await.unwrap();
     // A millisecond is left, much less than a load takes.
@@ -213,7 +213,7 @@ async fn at_linearizable_what_was_loaded_keeps_its_tag() {
 
 #[tokio::test]
 async fn a_value_that_is_loaded_early_replaces_the_present_one_and_no_later_one() {
-    let (cluster, backend) = (FakeCluster::start().await, Backend::new(1));
+    let (cluster, backend) = (FakeCluster::start_alone().await, Backend::new(1));
     let client = cluster.connect().await;
     let present = client.set(k("a"), v("0"), None, &DEFAULTS).await.unwrap().outcome.tag.unwrap().to_bits();
     // The first load tells how long loads take.
@@ -345,6 +345,7 @@ async fn a_loader_may_load_a_key_whose_other_caller_waits_for_its_permit() {
         backend.gate.add_permits(1);
         waiting.await.unwrap()
     };
-    let (page, other) = tokio::time::timeout(LONG, async { tokio::join!(page, other) }).await.unwrap();
+    let both = Box::pin(async { tokio::join!(page, other) });
+    let (page, other) = tokio::time::timeout(LONG, both).await.unwrap();
     assert_eq!([page.unwrap().value, other.unwrap()], [v("1"), v("1")]);
 }

@@ -4,6 +4,7 @@ mod anti_entropy;
 mod batched_reads;
 mod batched_writes;
 mod batches;
+mod cache;
 mod client_tags;
 mod clocks;
 mod default_levels;
