@@ -1,3 +1,19 @@
+//! The calls on a cluster, and their way to a node.
+//!
+//! ```text
+//!             call ──> course: attempts, one after another or side by side
+//!                        |  router: which node      retry: is a repeat the same call?
+//!                        |  breaker: is it worth it  budget: not too many
+//!                        v
+//!   topology ──> routes ──> node ──> driver: a stream, many calls in one message ══> any node
+//!      ^                                                                               |
+//!      └── follow: told when the ring or who lives changes <═══════════════════════════╡
+//!   heard: the cluster's time, from which tags are made <══════════════════════════════╛
+//! ```
+//!
+//! What decides is pure (`router`, `retry`, `breaker`, `budget`, `clock`, `topology`, `load::refresh`): time and
+//! randomness are its arguments.
+
 use crate::call::{Answer, Job, outcome};
 use crate::cluster::Cluster;
 use crate::config::{CallOptions, ClientConfig, MAX_MESSAGE_BYTES, MAX_TIMEOUT, Routing};

@@ -1,47 +1,33 @@
 //! The Rust client of Shoal.
 //!
-//! A [`Client`] is given the address of any node. It follows the cluster's topology, sends each call straight to an
-//! owner of its key, and to another node when that one is late or fails. Concurrent calls to a node travel together. Every call
-//! ends by its timeout.
+//! A [`Cache`] is given the address of any node. It follows the cluster's topology, sends each call straight to an owner of its key,
+//! and to another node when that one is late or fails. Concurrent calls to a node travel together. Every request ends by its timeout.
 //!
-//! ```text
-//!             call ──> course: attempts, one after another or side by side
-//!                        |  router: which node      retry: is a repeat the same call?
-//!                        |  breaker: is it worth it  budget: not too many
-//!                        v
-//!   topology ──> routes ──> node ──> driver: a stream, many calls in one message ══> any node
-//!      ^                                                                               |
-//!      └── follow: told when the ring or who lives changes <═══════════════════════════╡
-//!   heard: the cluster's time, from which tags are made <══════════════════════════════╛
 //! ```
+//! use shoal_client::Cache;
+//! use std::{error::Error, time::Duration};
 //!
-//! ```no_run
-//! use shoal_client::{CallOptions, Client, ClientConfig, ClientError, Consistency, Key, Value};
-//! use std::time::Duration;
+//! async fn greet() -> Result<(), Box<dyn Error>> {
+//!     let cache = Cache::open("shoal://127.0.0.1:7381").await?;
+//!     cache.set("greeting", "hello").ttl(Duration::from_secs(60)).await?;
+//!     println!("{:?}", cache.get("greeting").quorum().await?);
 //!
-//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! let seeds = ["127.0.0.1:7381".to_owned()];
-//! let client = Client::connect(&seeds, ClientConfig::default()).await?;
-//! let (key, value, options) = (Key::new("greeting")?, Value::new("hello")?, CallOptions::default());
+//!     let pages = cache.typed::<String>("page:").with_ttl(Duration::from_secs(300));
+//!     println!("{}", pages.get_or_load("home", || tokio::fs::read_to_string("home.html")).await?);
 //!
-//! let stored = client.set(key.clone(), value, Some(Duration::from_secs(60)), &options).await?;
-//! println!("{} of {} owners had answered", stored.outcome.answered, stored.outcome.asked);
-//!
-//! let careful = client.with_consistency(Consistency::Quorum);
-//! match careful.get(key.clone(), &options).await {
-//!     Ok(found) => println!("{:?}", found.value),
-//!     Err(ClientError::Unavailable { message, .. }) => println!("not now: {message}"),
-//!     Err(other) => return Err(other.into()),
+//!     let guard = cache.lock("reindex", Duration::from_secs(5)).await?; // renews itself until it is dropped
+//!     println!("{:?}", guard.token());
+//!     Ok(())
 //! }
-//! println!("{:?}", client.stats());
-//! # Ok(())
-//! # }
 //! ```
+//!
+//! - [`Cache::open`] explains the URL, [`Call`] the options of a call, and [`Error`] whether a retry is safe.
+//! - [`Cache::get_or_load`] and [`Cache::get_or_load_many`] load a missing value once for the whole cluster.
+//! - `Cache::typed` needs the feature `serde`, which is on by default. [`codec`] allows other formats.
+//! - [`Stats`] has hits, misses and percentiles. Requests are `tracing` spans of the target `shoal_client::spans`, at the level `debug`.
+//! - The [`Client`] below a cache has [`collections`], compare-and-set, rate limits, administration, and each answer's [`Outcome`].
 //!
 //! [`Regions`] fails over between clusters, [`Cells`] divides users among them, and [`Sharded`] spreads a list over nodes.
-//!
-//! What decides is pure (`router`, `retry`, `breaker`, `budget`, `clock`, `topology`, `load::refresh`): time and
-//! randomness are its arguments.
 
 mod answers;
 mod atomic;
@@ -134,3 +120,8 @@ struct Readme;
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/ATOMIC.md")]
 struct Atomic;
+
+/// Likewise.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/RUST.md")]
+struct Manual;
