@@ -71,7 +71,12 @@ impl Histogram {
 
     fn counts(&self) -> [u64; BOUNDS.len() + 1] {
         let mut counts = [0; _];
-        for part in &self.0 {
+        let parts = self.0.iter();
+        // Most histograms are never used, and even an empty walk looks at every group of threads.
+        if parts.size_hint().0 == 0 {
+            return counts;
+        }
+        for part in parts {
             counts.iter_mut().zip(&part.counts).for_each(|(sum, count)| *sum += count.load(Relaxed));
         }
         counts
