@@ -6,6 +6,7 @@ pub use shoal_proto::types::{
     TierStats, WorkerStatus,
 };
 
+use crate::diagnosis::Diagnosis;
 use futures::{future::BoxFuture, stream::BoxStream};
 use shoal_proto::types::{Database, Namespace, NodeId, OwnerTable};
 use std::collections::BTreeMap;
@@ -183,6 +184,16 @@ pub trait ClusterInfo: Send + Sync + 'static {
     /// What every node that answers in time says of itself, this one included. However many ask, the other nodes are
     /// asked once for all within a second.
     fn survey(&self) -> BoxFuture<'_, BTreeMap<NodeId, NodeReport>>;
+    /// A survey that also opens streams to the gateways, for operators.
+    #[doc(hidden)]
+    fn survey_with_gateways(&self) -> BoxFuture<'_, BTreeMap<NodeId, NodeReport>> {
+        self.survey()
+    }
+    /// The verdict on the cluster, with its causes; `None` from an implementation that makes none.
+    #[doc(hidden)]
+    fn diagnosis(&self) -> BoxFuture<'_, Option<Diagnosis>> {
+        Box::pin(async { None })
+    }
     /// The streams to and from other nodes that stand.
     fn links(&self) -> Vec<PeerLink>;
     /// Who owns which keys: as it is now, and again whenever it changes.

@@ -65,6 +65,8 @@ pub mod auth;
 pub mod config;
 pub mod coordinator;
 mod cores;
+#[doc(hidden)]
+pub mod diagnosis;
 mod failover;
 pub mod frontend;
 #[cfg(any(test, fuzzing))]

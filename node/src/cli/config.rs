@@ -1,6 +1,6 @@
 //! `shoal config`.
 
-use super::{key_commands::Target, output, remote::Remote};
+use super::{diagnosis::explained, key_commands::Target, output, remote::Remote};
 use clap::Subcommand;
 use serde_json::json;
 use shoal_client::{Configured, Setting};
@@ -38,8 +38,12 @@ impl ConfigCommand {
         let (Self::Set { target, .. } | Self::Get { target, .. } | Self::Unset { target, .. }) = &self;
         let client = Remote::connect(target, None).await?.into_client();
         match &self {
-            Self::Set { name, value, .. } => report(target, client.set_setting(name, Some(value)).await?)?,
-            Self::Unset { name, .. } => report(target, client.set_setting(name, None).await?)?,
+            Self::Set { name, value, .. } => {
+                report(target, explained(&client, client.set_setting(name, Some(value)).await).await?)?
+            }
+            Self::Unset { name, .. } => {
+                report(target, explained(&client, client.set_setting(name, None).await).await?)?
+            }
             Self::Get { name, .. } => show(target, &client.configuration(name.as_deref()).await?.settings)?,
         }
         Ok(ExitCode::SUCCESS)

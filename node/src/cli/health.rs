@@ -3,12 +3,14 @@
 use super::{
     http_client::Http,
     output,
+    remote::SECURED,
     settings::{self, HostPort},
     tls_options::TlsOptions,
 };
 use anyhow::ensure;
 use clap::Args;
 use http::StatusCode;
+use hyper_util::client::legacy;
 use std::process::ExitCode;
 
 /// `shoal health`.
@@ -36,7 +38,7 @@ impl Health {
                 is_healthy
             }
             Err(error) => {
-                output::complain(&output::one_line(&error));
+                output::complain(&explain(&client, &error));
                 false
             }
         };
@@ -49,5 +51,17 @@ impl Health {
         let is_verdict = [StatusCode::OK, StatusCode::SERVICE_UNAVAILABLE].contains(&status);
         ensure!(is_verdict, "{} answers {status} for {path}: is it the HTTP address of a node?", self.http);
         Ok((status.is_success(), output::printable(body.trim_ascii()).into_owned()))
+    }
+}
+
+/// A port with TLS answers plain HTTP with an alert, or hangs up.
+fn explain(client: &Http, error: &anyhow::Error) -> String {
+    let why = output::one_line(error);
+    let has_connected = error.downcast_ref::<legacy::Error>().is_some_and(|error| !error.is_connect());
+    match client {
+        Http::Plain(_) if has_connected => {
+            format!("the port does not answer in plain HTTP ({why}); {SECURED}")
+        }
+        _ => why,
     }
 }

@@ -7,6 +7,7 @@ mod config;
 mod content;
 mod database;
 mod dev;
+mod diagnosis;
 mod explain;
 mod flush;
 mod health;
@@ -122,7 +123,7 @@ enum Command {
     Plan(plan::Plan),
     /// Show or change how users are divided among several clusters
     Cells(cells::CellsCommand),
-    /// Show the nodes of a cluster
+    /// Show how a cluster is, what mends it, and its nodes
     Status(status::Status),
     /// Ask a node whether it is live, ready or safe to stop; exit code 1 when it is not
     Health(health::Health),

@@ -1,6 +1,6 @@
 //! `shoal plan`.
 
-use super::{key_commands::Target, members, output, remote::Remote, status::about};
+use super::{diagnosis, key_commands::Target, members, output, remote::Remote, status::about};
 use anyhow::bail;
 use clap::Args;
 use serde::Serialize;
@@ -58,7 +58,11 @@ impl Plan {
             accept_loss: self.accept_loss,
             deadline_ms: 0,
         };
-        let report = Report::from(remote.client().plan(request.clone()).await?);
+        let client = remote.client();
+        let mut report = Report::from(client.plan(request.clone()).await?);
+        if report.obstacle.is_some() || !report.changes {
+            report.obstacle = diagnosis::lost_majority(client).await.or(report.obstacle);
+        }
         if self.target.json {
             output::json(&report)?
         } else {
@@ -68,7 +72,8 @@ impl Plan {
             return Ok(ExitCode::FAILURE);
         }
         if self.apply && report.changes {
-            let status = members::finished(&remote, remote.client().apply_plan(request).await?.epoch).await?;
+            let begun = diagnosis::explained(client, client.apply_plan(request).await).await?;
+            let status = members::finished(&remote, begun.epoch).await?;
             let is_member = |node| members::is_member(&status, node);
             if !self.join.iter().all(is_member)
                 || self.leave.iter().any(is_member)

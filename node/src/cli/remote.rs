@@ -1,6 +1,6 @@
 //! The one place where a command talks to a cluster.
 
-use super::{key_commands::Target, token};
+use super::{diagnosis::explained, key_commands::Target, token};
 use serde::Serialize;
 use shoal_client::{
     CallOptions, Client, ClientConfig, ClientError, Consistency, Deleted, Explanation, Flushed, Found, Key,
@@ -12,11 +12,12 @@ use std::time::Duration;
 /// Longer than nodes take by default, so that a node's own reason arrives before we give up.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Said before the reasons why no node was reached.
+/// Said after the reasons why no node was reached.
 const UNREACHED: &str = "is a node running there, and is this its gRPC address (by default port 7381)?";
 
-/// Said before them when a node wants to hear TLS.
-const SECURED: &str = "does the node speak TLS? then give --tls-ca (or SHOAL_TLS_CA) with the CA to trust";
+/// Said after them when a node wants to hear TLS.
+pub(super) const SECURED: &str =
+    "does the node speak TLS? then give --tls-ca (or SHOAL_TLS_CA) with the CA to trust";
 
 /// A cluster, through one of its nodes.
 pub(crate) struct Remote {
@@ -78,7 +79,7 @@ impl Remote {
         database: shoal_proto::types::Database,
         single_slot: bool,
     ) -> anyhow::Result<shoal_client::Configured> {
-        Ok(self.client.set_single_slot(database, single_slot).await?)
+        explained(&self.client, self.client.set_single_slot(database, single_slot).await).await
     }
 
     /// Reads a value of any type.
@@ -140,7 +141,7 @@ impl Remote {
     /// # Errors
     /// How far that got.
     pub(crate) async fn flush(&self, prefix: &[u8]) -> anyhow::Result<Flushed> {
-        Ok(self.client.flush_prefix(prefix).await?)
+        explained(&self.client, self.client.flush_prefix(prefix).await).await
     }
 
     /// Changes the levels of requests that name none, on keys that begin so.
@@ -152,7 +153,7 @@ impl Remote {
         prefix: &[u8],
         levels: NamespaceLevels,
     ) -> anyhow::Result<NamespaceSet> {
-        Ok(self.client.set_namespace(prefix, levels).await?)
+        explained(&self.client, self.client.set_namespace(prefix, levels).await).await
     }
 
     /// The client, for calls that need nothing added.
@@ -178,7 +179,7 @@ impl Remote {
             Some(old) => self.client.replace_member(old, node).await,
             None => self.client.add_member(node).await,
         };
-        Ok(changed?)
+        explained(&self.client, changed).await
     }
 
     /// Has a member leave.
@@ -190,7 +191,7 @@ impl Remote {
         node: &NodeId,
         accept_loss: bool,
     ) -> anyhow::Result<MembersChanged> {
-        Ok(self.client.remove_member(node, accept_loss).await?)
+        explained(&self.client, self.client.remove_member(node, accept_loss).await).await
     }
 
     /// Has keys have another number of owners.
@@ -198,7 +199,7 @@ impl Remote {
     /// # Errors
     /// Why not.
     pub(crate) async fn set_replicas(&self, replicas: u32) -> anyhow::Result<MembersChanged> {
-        Ok(self.client.set_replicas(replicas).await?)
+        explained(&self.client, self.client.set_replicas(replicas).await).await
     }
 
     /// Takes a step of a walk over all keys.
@@ -278,7 +279,7 @@ fn unreached(error: ClientError, is_plain: bool) -> anyhow::Error {
         error if is_plain && error.to_string().contains("speaks TLS") => SECURED,
         _ => UNREACHED,
     };
-    anyhow::Error::from(error).context(what)
+    anyhow::anyhow!("{error}; {what}")
 }
 
 fn write_failed(error: ClientError) -> anyhow::Error {

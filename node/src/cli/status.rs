@@ -1,5 +1,5 @@
 use super::{
-    database,
+    database, diagnosis,
     key_commands::Target,
     namespace, output,
     regions::{self, Region},
@@ -10,9 +10,9 @@ use super::{
 };
 use clap::Args;
 use serde::Serialize;
-use shoal_client::{LocalStatus, NodeReport, NodeStatus, Topology};
+use shoal_client::{LocalStatus, NodeReport, NodeStatus};
 use shoal_membership::cluster_time::DISAGREEMENT;
-use shoal_node::admin::share_without_quorum;
+use shoal_node::diagnosis::{Diagnosis, names};
 use std::{process::ExitCode, time::Duration};
 
 /// `shoal status`.
@@ -37,6 +37,7 @@ struct Cluster<'a> {
     vnodes: u32,
     replicas: u32,
     answered_by: &'a str,
+    diagnosis: Option<Diagnosis>,
     nodes: Vec<Node<'a>>,
     /// The members that are dead, or out of the answering node's reach.
     members_down: Vec<&'a str>,
@@ -127,13 +128,11 @@ impl Status {
         let single_slot_databases = database::list(&remote).await?;
         let client = remote.client();
         let (tiers, codecs) = (tiers::describe(client.tiers().await?), namespace::codecs(client).await?);
-        let keys_without_quorum_ratio = match activity.keys_without_quorum() {
-            Some(share) => share,
-            None => keys_without_quorum(&remote.ring().await?),
-        };
+        let keys_without_quorum_ratio = diagnosis::keys_without_quorum(client, &activity).await?;
         let workers = activity.workers.into_iter().map(Worker::from).collect();
         let regions = activity.regions.into_iter().map(Region::from).collect();
         let cluster = Cluster {
+            diagnosis: Some(diagnosis::fetch(client).await?),
             keys_without_quorum_ratio,
             change: client.change_progress().await?.map(Into::into),
             notice: activity.notice,
@@ -171,6 +170,7 @@ impl<'a> From<&'a shoal_client::Status> for Cluster<'a> {
             nodes: status.nodes.iter().map(Node::from).collect(),
             members_down: down.map(|node| node.node_id.as_str()).collect(),
             members_slow: Vec::new(),
+            diagnosis: None,
             keys_without_quorum_ratio: 0.0,
             local: status.local.into(),
             namespaces: Vec::new(),
@@ -182,12 +182,6 @@ impl<'a> From<&'a shoal_client::Status> for Cluster<'a> {
             change: None,
         }
     }
-}
-
-/// For a node of an older release, which does not tell.
-fn keys_without_quorum(ring: &Topology) -> f64 {
-    let votes = |owner: u16| ring.nodes.get(usize::from(owner)).is_some_and(|node| node.live && node.ready);
-    ring.table.as_ref().map_or(0.0, |table| share_without_quorum(table, votes))
 }
 
 /// How a node is, in a word.
@@ -263,13 +257,12 @@ impl From<LocalStatus> for LocalReport {
 
 impl Cluster<'_> {
     fn print(&self) -> anyhow::Result<()> {
+        if let Some(diagnosis) = &self.diagnosis {
+            output::line(diagnosis::text(diagnosis))?;
+        }
         output::line(self.summary())?;
-        self.print_outage()?;
         if let Some(change) = &self.change {
             output::line(format!("the members are changing: {change}"))?;
-        }
-        if let Some(notice) = &self.notice {
-            output::line(format!("this node {notice}"))?;
         }
         if !self.workers.is_empty() {
             output::line(workers::summary(&self.workers))?;
@@ -289,32 +282,20 @@ impl Cluster<'_> {
             "settled",
             "RESP",
         ];
-        output::table(&headings, &self.nodes.iter().map(Node::row).collect::<Vec<_>>())?;
+        output::table(&headings, &self.rows())?;
+        let gone =
+            Vec::from_iter(self.nodes.iter().filter(|it| it.is_gone()).map(|it| it.node_id.to_owned()));
+        if !gone.is_empty() {
+            output::line(format!("gone, and owning no keys: {}", names(&gone)))?;
+        }
         tiers::print(&self.tiers)?;
         database::print(&self.single_slot_databases)?;
         regions::print(&self.regions)?;
         namespace::print(&self.namespaces)
     }
 
-    fn print_outage(&self) -> anyhow::Result<()> {
-        let (down, share) = (self.members_down.len(), self.keys_without_quorum_ratio);
-        if down > 0 {
-            let members = self.nodes.iter().filter(|node| node.role == "member").count();
-            let are = if down == 1 { "is" } else { "are" };
-            output::line(format!(
-                "{down} of {members} members {are} down: {}",
-                self.members_down.join(", ")
-            ))?;
-        }
-        if !self.members_slow.is_empty() {
-            output::line(format!("slow, and avoided by requests: {}", self.members_slow.join(", ")))?;
-        }
-        if share > 0.0 {
-            output::line(format!("{} of the keys have no quorum", percent(share.max(0.001))))?;
-        } else if down > 0 {
-            output::line("all keys have a quorum")?;
-        }
-        Ok(())
+    fn rows(&self) -> Vec<Vec<String>> {
+        self.nodes.iter().filter(|node| !node.is_gone()).map(|node| node.row(self.epoch > 0)).collect()
     }
 
     fn summary(&self) -> String {
@@ -343,8 +324,14 @@ impl Cluster<'_> {
 }
 
 impl Node<'_> {
-    /// What a node did not tell is left blank.
-    fn row(&self) -> Vec<String> {
+    /// Gossip remembers a node that has left for a while.
+    fn is_gone(&self) -> bool {
+        (self.state, self.role) == ("down", "gateway")
+    }
+
+    /// What a node did not tell is left blank. Only the ring gives it a role.
+    fn row(&self, has_ring: bool) -> Vec<String> {
+        let (state, role) = if has_ring { (self.state, self.role) } else { ("waiting", "-") };
         let told = |tell: fn(&Report) -> String| self.report.as_ref().map_or_else(|| "-".into(), tell);
         let vnodes = self.report.as_ref().map_or_else(
             || self.owned_vnodes.to_string(),
@@ -352,8 +339,8 @@ impl Node<'_> {
         );
         vec![
             self.node_id.to_owned(),
-            self.state.to_owned(),
-            self.role.to_owned(),
+            state.to_owned(),
+            role.to_owned(),
             self.zone.to_owned(),
             told(|report| format!("{:.0}", report.requests_per_second)),
             told(|report| report.hit_ratio.map_or_else(|| "-".into(), percent)),
@@ -422,7 +409,7 @@ mod tests {
     }
 
     fn row(node: &NodeStatus) -> String {
-        Node::from(node).row().join(" | ")
+        Node::from(node).row(true).join(" | ")
     }
 
     #[test]
@@ -432,7 +419,12 @@ mod tests {
             "n1 | up | member | a | - | - | - | - | - | 7 | - | - | h:1"
         );
         assert!(row(&node(true, false, true)).starts_with("n1 | rebuilding | member | a"));
-        assert!(row(&node(false, true, false)).starts_with("n1 | down | gateway | a"));
+        assert!(row(&node(false, true, true)).starts_with("n1 | down | member | a"));
+        assert_eq!(
+            [true, false].map(|member| Node::from(&node(false, true, member)).is_gone()),
+            [false, true]
+        );
+        assert_eq!(Node::from(&node(true, false, false)).row(false)[1..3], ["waiting", "-"]);
     }
 
     #[test]

@@ -183,6 +183,17 @@ impl Coordinator {
         &self.operations
     }
 
+    /// The holders of `key`, or else all members, that are down or not ready.
+    pub(crate) fn missing_members(&self, key: Option<&Key>) -> Vec<String> {
+        let view = self.cluster.view();
+        let holders = key.and_then(|key| view.vnode_of(key.as_bytes())).map(|vnode| view.holders(vnode));
+        let meant = (0..)
+            .zip(view.members())
+            .filter(|(index, _)| holders.as_ref().is_none_or(|it| it.contains(index)));
+        let missing = meant.filter(|(index, member)| !member.live || !view.is_ready(*index));
+        missing.map(|(_, member)| member.node_id.to_string()).collect()
+    }
+
     pub(crate) fn metrics(&self) -> &Metrics {
         &self.metrics
     }

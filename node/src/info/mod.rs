@@ -5,8 +5,10 @@ mod checks;
 mod databases;
 mod notices;
 mod outages;
+mod recent;
 mod scrape;
 mod survey;
+mod symptoms;
 mod tiers;
 
 use crate::{
@@ -16,6 +18,7 @@ use crate::{
         WorkerStatus,
     },
     coordinator::{Hints, HotSpots},
+    diagnosis::Diagnosis,
     failover::Failover,
     frontend::resp::RespCounters,
     limits,
@@ -30,7 +33,7 @@ use crate::{
 use checks::stop_risk;
 use futures::{
     FutureExt as _, StreamExt as _,
-    future::{BoxFuture, ready},
+    future::{BoxFuture, join, ready},
     stream::BoxStream,
 };
 use parking_lot::Mutex;
@@ -42,6 +45,7 @@ use shoal_membership::{
         table::{self, OwnedSlots},
     },
 };
+use shoal_peer::message::Symptoms;
 use shoal_proto::types::{DATABASES, KeyspaceSize, Member, NodeId, Vnode};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -68,8 +72,10 @@ pub(crate) struct NodeFacts {
     pulse: Mutex<Pulse>,
     /// Why a member cannot dial this node. Held for an instant.
     undialled: Mutex<Option<String>>,
-    survey: Survey<NodeReport>,
-    tiers: Survey<TierStats>,
+    survey: Survey<BTreeMap<NodeId, NodeReport>>,
+    gateways: Survey<BTreeMap<NodeId, NodeReport>>,
+    tiers: Survey<BTreeMap<NodeId, TierStats>>,
+    symptoms: Survey<Vec<(NodeId, Symptoms)>>,
 }
 
 /// What there is to read of a node.
@@ -95,11 +101,13 @@ pub(crate) struct Parts {
     pub(crate) workers: Arc<Workers>,
 }
 
-/// How busy the node has been, as of the last second.
+/// How the node has been, as of the last second.
 #[derive(Default)]
 struct Pulse {
     load: Load,
     hot_keys: Vec<HotKey>,
+    recent: recent::Recent,
+    down_since: Vec<(NodeId, Duration)>,
 }
 
 impl NodeFacts {
@@ -111,13 +119,21 @@ impl NodeFacts {
             pulse: Mutex::default(),
             undialled: Mutex::default(),
             survey: Survey::default(),
+            gateways: Survey::default(),
             tiers: Survey::default(),
+            symptoms: Survey::default(),
         }
     }
 
     fn me_and_others(&self) -> (NodeId, Vec<NodeId>) {
         let view = self.parts.cluster.view();
         (view.me().clone(), view.nodes().keys().filter(|node| *node != view.me()).cloned().collect())
+    }
+
+    fn living_others(&self, is_meant: fn(&NodeStatus) -> bool) -> Vec<NodeId> {
+        let ClusterStatus { me, nodes, .. } = self.status();
+        let others = nodes.into_iter().filter(|node| node.live && node.info.node_id != me && is_meant(node));
+        others.map(|node| node.info.node_id).collect()
     }
 
     /// Zero for a node that owns nothing. What was never settled has lagged since the start.
@@ -154,7 +170,10 @@ impl NodeFacts {
                     hot_keys.push(HotKey { key, per_second: 0.0 });
                 }
             }
+            let counts = self.counts();
             let mut pulse = self.pulse.lock();
+            pulse.recent.note(counts);
+            pulse.down_since = outages.down_since();
             pulse.load.note(now.duration_since(self.started), requests.total());
             pulse.hot_keys = hot_keys;
             before = now;
@@ -168,6 +187,10 @@ impl NodeFacts {
 }
 
 impl Reporter for NodeFacts {
+    fn symptoms(&self) -> Symptoms {
+        self.own_symptoms()
+    }
+
     fn report(&self) -> NodeReport {
         let pulse = self.pulse.lock();
         NodeReport {
@@ -304,6 +327,19 @@ impl ClusterInfo for NodeFacts {
             reports
         }
         .boxed()
+    }
+
+    fn survey_with_gateways(&self) -> BoxFuture<'_, BTreeMap<NodeId, NodeReport>> {
+        let ask = survey::ask_gateways(self.parts.peers.clone(), self.living_others(|node| !node.member));
+        Box::pin(async {
+            let (mut reports, gateways) = join(self.survey(), self.gateways.answers(ask)).await;
+            reports.extend(gateways);
+            reports
+        })
+    }
+
+    fn diagnosis(&self) -> BoxFuture<'_, Option<Diagnosis>> {
+        Box::pin(async { Some(Diagnosis::of(&self.facts().await)) })
     }
 
     fn tiers(&self) -> BoxFuture<'_, BTreeMap<NodeId, TierStats>> {

@@ -26,6 +26,16 @@ impl NodeFacts {
             .or_else(|| self.future_flush(&cluster.view()))
     }
 
+    /// The gravest of those that a diagnosis cannot derive from other facts.
+    pub(super) fn inner_notice(&self) -> Option<String> {
+        let Parts { local, cluster, .. } = &self.parts;
+        local
+            .shortage_notice()
+            .or_else(|| local.ring.notice())
+            .or_else(|| self.undialled.lock().clone())
+            .or_else(|| self.future_flush(&cluster.view()))
+    }
+
     fn undialled_member(&self, view: &ClusterView) -> Option<String> {
         let (member, by) =
             (0..).zip(view.members()).find_map(|(index, it)| Some((it, view.undialled_by(index)?)))?;

@@ -74,6 +74,15 @@ impl Outages {
         }
     }
 
+    /// The members that are down, each with this node's uptime when it noticed.
+    pub(super) fn down_since(&self) -> Vec<(NodeId, Duration)> {
+        let since = |(member, seen): (&NodeId, &Seen)| match seen {
+            Seen::Down { since } => Some((member.clone(), *since)),
+            Seen::Up { .. } => None,
+        };
+        self.members.iter().filter_map(since).collect()
+    }
+
     /// The share of the keys that an outage leaves without a quorum. The members of a new cluster are not ready either, which is none.
     fn outage(&mut self, view: &ClusterView, members_down: usize) -> f64 {
         let share = keys_without_quorum(view);

@@ -6,7 +6,7 @@ use crate::{
 };
 use futures::{
     FutureExt as _,
-    future::{BoxFuture, Shared},
+    future::{BoxFuture, Shared, join_all},
 };
 use parking_lot::Mutex;
 use shoal_proto::types::{NodeId, NodeReport, ReplicaAnswer, ReplicaOp};
@@ -14,7 +14,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use tokio::{sync::mpsc, time::Instant};
 
 /// Answers that are, or will be, the same for everyone who waits.
-type Answers<T> = Shared<BoxFuture<'static, BTreeMap<NodeId, T>>>;
+type Answers<T> = Shared<BoxFuture<'static, T>>;
 
 /// One survey at a time, whose outcome all who ask share while it is fresh.
 #[derive(Default)]
@@ -24,10 +24,7 @@ pub(super) struct Survey<T> {
 
 impl<T: Clone> Survey<T> {
     /// The answers of the latest survey, or else of `ask`.
-    pub(super) fn answers(
-        &self,
-        ask: impl Future<Output = BTreeMap<NodeId, T>> + Send + 'static,
-    ) -> Answers<T> {
+    pub(super) fn answers(&self, ask: impl Future<Output = T> + Send + 'static) -> Answers<T> {
         let mut latest = self.latest.lock();
         latest.take_if(|(began, _)| began.elapsed() >= limits::REPORT_LIFE);
         latest.get_or_insert_with(|| (Instant::now(), ask.boxed().shared())).1.clone()
@@ -52,5 +49,14 @@ pub(super) async fn ask(peers: Arc<Peers>, nodes: Vec<NodeId>) -> BTreeMap<NodeI
             reports.insert(from, *report);
         }
     }
+    reports
+}
+
+/// What those of `gateways` report that answer in time. Their streams are opened on demand.
+pub(super) async fn ask_gateways(peers: Arc<Peers>, gateways: Vec<NodeId>) -> BTreeMap<NodeId, NodeReport> {
+    let deadline = Instant::now() + limits::REPORT_TIMEOUT;
+    let ask = async |node: NodeId| peers.fetch_report(&node, deadline).await.map(|report| (node, report));
+    let mut reports = BTreeMap::new();
+    reports.extend(join_all(gateways.into_iter().map(ask)).await.into_iter().flatten());
     reports
 }

@@ -172,6 +172,15 @@ impl Requests {
         self.0.durations.iter().map(|(_, histogram)| histogram.count()).sum()
     }
 
+    /// How many have failed through no fault of their client.
+    pub(crate) fn failed(&self) -> u64 {
+        let of_clients = [Failure::TagAhead as usize, Failure::Invalid as usize];
+        let rows = self.0.failures.iter().enumerate();
+        rows.filter(|(row, _)| !of_clients.contains(&(row % FAILURES.len())))
+            .map(|(_, (_, it))| it.get())
+            .sum()
+    }
+
     /// How many were answered, apart from the reads of backups.
     pub(crate) fn of_clients(&self) -> u64 {
         self.total().saturating_sub(self.0.reads.of_backups.sum())
@@ -494,6 +503,7 @@ mod tests {
         let requests = Requests::new(&mut registry);
         requests.frontend(FrontendName::Rest).failed(Operation::Expire, Failure::Invalid);
         requests.frontend(FrontendName::Resp).failed(Operation::Get, Failure::NotReady);
+        assert_eq!(requests.failed(), 1, "an invalid request is the fault of its client");
         let text = text(&registry);
         let counted: Vec<&str> =
             text.lines().filter(|l| l.starts_with("request_errors_total") && l.ends_with(" 1")).collect();

@@ -174,6 +174,7 @@ impl LocalReplica {
             Request::NoteResume(call) => {
                 Reply::NoteResume(self.vnodes.standing.lock().starts.note(&self.cluster.view(), call))
             }
+            Request::GetSymptoms(_) => Reply::GetSymptoms(self.reporter.get()?.upgrade()?.symptoms()),
             Request::GetUnsaved(_) => Reply::GetUnsaved(
                 self.ring.save_error().map(|cause| (self.ring.record().map_or(0, |it| it.epoch()), cause)),
             ),

@@ -14,6 +14,7 @@ use crate::{
 };
 use parking_lot::Mutex;
 use shoal_membership::{Cluster, ClusterTime, ClusterView, HybridClock, hooks::sometimes};
+use shoal_peer::message::Symptoms;
 use shoal_proto::types::{
     Cause, Entry, Fence, Inspection, Key, NodeId, NodeReport, ReadAnswer, Refusal, ReplicaAnswer, Tag, Trust,
     UnixMicros, UnixMillis, Value, Version, Vnode, WriteAnswer,
@@ -25,6 +26,12 @@ use tokio::sync::watch;
 pub trait Reporter: Send + Sync {
     /// What the node says of itself.
     fn report(&self) -> NodeReport;
+
+    /// What is wrong with it.
+    #[doc(hidden)]
+    fn symptoms(&self) -> Symptoms {
+        Symptoms::default()
+    }
 }
 
 /// The writes a node keeps for others. They lie with its coordinator, of which a replica knows no more than this.

@@ -304,7 +304,12 @@ impl fmt::Display for Wait {
                 write!(f, "the seeds stand for {found} first members, first_members says {told}")
             }
             Self::Outside(founders) => {
-                write!(f, "sees no cluster, and is none of the first members: {}", founders.join(", "))
+                write!(
+                    f,
+                    "sees no cluster, and is none of the first members: {}; if they run, `shoal status` there tells \
+                     whether its secret or its cluster name differs",
+                    founders.join(", ")
+                )
             }
         }
     }

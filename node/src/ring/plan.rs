@@ -44,7 +44,9 @@ pub(crate) struct Situation {
 pub(crate) enum Obstacle {
     #[error(transparent)]
     Change(#[from] ChangeError),
-    #[error("keys would have {0} owners instead of {1}; add another node first, or accept that")]
+    #[error(
+        "keys would have {0} owners instead of {1}; add another node first, or accept that with --accept-loss"
+    )]
     FewerCopies(usize, usize),
     #[error("{0}")]
     OutOfReach(OutOfReach),

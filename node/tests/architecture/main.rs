@@ -43,7 +43,7 @@ const CRATES: &Edges = &[
 
 /// Which modules of its crate each module of the node names. `assembly`, which knows them all, is not listed.
 const NODE: &Edges = &[
-    ("shoal_node::admin", &[]),
+    ("shoal_node::admin", &["diagnosis"]),
     ("shoal_node::auth", &["limits", "quota"]),
     ("shoal_node::config", &["auth", "limits", "store", "tls"]),
     (
@@ -65,6 +65,7 @@ const NODE: &Edges = &[
         ],
     ),
     ("shoal_node::cores", &["limits"]),
+    ("shoal_node::diagnosis", &[]),
     ("shoal_node::failover", &["config", "replica"]),
     (
         "shoal_node::frontend",
@@ -73,6 +74,7 @@ const NODE: &Edges = &[
             "auth",
             "coordinator",
             "cores",
+            "diagnosis",
             "failover",
             "limits",
             "lobby",
@@ -91,6 +93,7 @@ const NODE: &Edges = &[
         &[
             "admin",
             "coordinator",
+            "diagnosis",
             "failover",
             "frontend",
             "limits",

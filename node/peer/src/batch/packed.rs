@@ -8,7 +8,7 @@ use super::{
     expiry_bytes, tag_bytes,
 };
 use crate::{
-    message::{Absent, Capacity, Changes, Entries, LastUse, OldValue, Progress, Standing, Walk},
+    message::{Absent, Capacity, Changes, Entries, LastUse, OldValue, Progress, Standing, Symptoms, Walk},
     round::{AcceptKind, Intent, Promise, TransactionState},
     transfer::{Chunk, Wanted},
 };
@@ -192,6 +192,7 @@ structs! {
     OldValue { key, part, is_collection, expires_at }
     LastUse { tag, stamp, is_dead, at }
     Standing { takes_clients, standalone, sentinel }
+    Symptoms { unsaved, notice, requests, failed_requests, refused_writes, other_secret, other_cluster }
 }
 
 packed!(for bool, |it, bytes| bytes.push(u8::from(*it)), |source| Some(source.unread.byte()? != 0));

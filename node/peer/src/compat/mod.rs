@@ -81,6 +81,7 @@ mod tests {
                     | Request::Dial(_)
                     | Request::NoteResume(_)
                     | Request::GetUnsaved(_)
+                    | Request::GetSymptoms(_)
             ) {
                 assert_eq!(from_answer(&request, to_answer(None)), Err(PeerError::UnknownCall));
             } else {

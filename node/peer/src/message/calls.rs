@@ -1,6 +1,8 @@
 //! The table of calls. A number is never used again, and neither fields nor replies change once they are released.
 
-use super::{Absent, Call, Capacity, Changes, Entries, LastUse, OldValue, Progress, Standing, Walk};
+use super::{
+    Absent, Call, Capacity, Changes, Entries, LastUse, OldValue, Progress, Standing, Symptoms, Walk,
+};
 use crate::{
     batch::{Packed, Source},
     transfer::{Chunk, Wanted},
@@ -167,6 +169,8 @@ calls! {
     81 NoteResume { node: NodeId, previous: u64, start: u64 } -> bool;
     /// If the node cannot write its state file: the epoch that it has adopted all the same, and the cause.
     82 GetUnsaved -> Option<(u64, String)>;
+    /// What is wrong with the node, for an operator who asks another one.
+    83 GetSymptoms -> Symptoms;
 }
 
 /// What clients subscribe to.

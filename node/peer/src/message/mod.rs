@@ -10,7 +10,7 @@ mod replies;
 mod walks;
 
 pub use calls::*;
-pub use replies::{Absent, Capacity, LastUse, OldValue, Progress, Standing};
+pub use replies::{Absent, Capacity, LastUse, OldValue, Progress, Standing, Symptoms};
 pub use walks::{Changes, Entries, Walk};
 
 use crate::batch::Packed;

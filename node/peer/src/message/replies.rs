@@ -80,3 +80,22 @@ pub struct OldValue {
     /// When it expires.
     pub expires_at: Option<UnixMillis>,
 }
+
+/// What only a node itself knows of its trouble. The counts cover the last half minute.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Symptoms {
+    /// Why it cannot write its state file.
+    pub unsaved: Option<String>,
+    /// What it waits for, with the node as the subject.
+    pub notice: Option<String>,
+    /// The requests of clients that it has coordinated.
+    pub requests: u64,
+    /// Those that have failed through no fault of the client.
+    pub failed_requests: u64,
+    /// The writes that its memory had no room for.
+    pub refused_writes: u64,
+    /// The datagrams of gossip that it has refused for their secret.
+    pub other_secret: u64,
+    /// Those that it has refused for their cluster.
+    pub other_cluster: u64,
+}

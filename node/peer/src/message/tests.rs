@@ -77,6 +77,10 @@ pub(crate) fn samples() -> Vec<(Request, Reply)> {
             Reply::NoteResume(true),
         ),
         (GetUnsaved.into(), Reply::GetUnsaved(Some((2, "full".into())))),
+        (
+            GetSymptoms.into(),
+            Reply::GetSymptoms(Symptoms { notice: Some("waits".into()), requests: 1, ..Symptoms::default() }),
+        ),
         (GetStanding.into(), Reply::GetStanding(standing)),
         (GetEntries { walk }.into(), Reply::GetEntries(Some(entries))),
         (ListChanges { walk, above: Some(Tag::FIRST) }.into(), Reply::ListChanges(Some(changes))),

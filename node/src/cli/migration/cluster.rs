@@ -2,6 +2,7 @@
 
 use super::connection::{Access, Connection, Interrupted, Reply, command};
 use crate::cli::{
+    diagnosis,
     key_commands::Target,
     output,
     remote::Remote,
@@ -38,6 +39,10 @@ impl ClusterOptions {
         let remote = Remote::connect(&self.target, None).await?;
         let status = remote.status().await?;
         ensure!(status.vnodes > 0, "the node has not joined a cluster yet");
+        if level.required(status.replicas as usize) > 1 && status.nodes.iter().any(|it| it.member && !it.live)
+        {
+            Box::pin(diagnosis::check_quorum(remote.client())).await?;
+        }
         let mut addresses: VecDeque<_> = self.resp.iter().map(HostPort::to_string).collect();
         if addresses.is_empty() {
             let (asked, others): (Vec<_>, Vec<_>) =

@@ -13,3 +13,4 @@ pub use http::{HttpError, Kind, http_error};
 pub use memcached::{memcached_error, memcached_status};
 pub(in crate::frontend) use metrics::failure_label;
 pub use resp::resp_error;
+pub(in crate::frontend) use resp::resp_error_with_names;

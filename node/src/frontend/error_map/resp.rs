@@ -1,6 +1,10 @@
 //! What each protocol says for what the coordinator could not do.
 
-use crate::coordinator::CoordinatorError;
+use crate::{
+    coordinator::{Coordinator, CoordinatorError},
+    diagnosis::names,
+};
+use shoal_proto::types::Key;
 
 /// Added where a write was sent to some owners but its level was not met.
 const MAYBE: &str = "; the write may still take effect";
@@ -48,6 +52,23 @@ pub fn resp_error(error: &CoordinatorError) -> String {
         | CoordinatorError::TagUnusable { .. }
         | CoordinatorError::Invalid(_) => format!("ERR {error}"),
     }
+}
+
+/// [`resp_error`], where `NOQUORUM` names the missing owners of `key`, or without one all missing members. The released error
+/// has no field for them.
+#[cold]
+pub(in crate::frontend) fn resp_error_with_names(
+    error: &CoordinatorError,
+    coordinator: &Coordinator,
+    key: Option<&Key>,
+) -> String {
+    let CoordinatorError::Unavailable { maybe, .. } = error else { return resp_error(error) };
+    let missing = coordinator.missing_members(key);
+    if missing.is_empty() {
+        return resp_error(error);
+    }
+    let who = if key.is_some() { "owners" } else { "members" };
+    format!("NOQUORUM {error}; missing {who}: {}{}", names(&missing), if *maybe { MAYBE } else { "" })
 }
 
 #[cfg(test)]

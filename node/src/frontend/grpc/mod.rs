@@ -322,7 +322,7 @@ fn mismatch() -> Status {
 impl Admin for GrpcFrontend {
     async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
         self.caller(&request, Scope::Read)?;
-        let reports = self.info.survey().await;
+        let reports = self.info.survey_with_gateways().await;
         let slow_members = self.info.slow_members().iter().map(ToString::to_string).collect();
         let status = translate::status(
             self.info.status(),

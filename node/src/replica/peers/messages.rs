@@ -11,7 +11,7 @@ use shoal_peer::{
     Link,
     message::{Call, PeerError, Request, packed},
 };
-use shoal_proto::types::{MessageBatch, NodeId, ReplicaAnswer, ReplicaOp};
+use shoal_proto::types::{MessageBatch, NodeId, NodeReport, ReplicaAnswer, ReplicaOp};
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::oneshot, time::Instant};
 
@@ -81,6 +81,17 @@ impl Peers {
         let done = Done::new(move |outcome| drop(tell.send(outcome)));
         link.submit(ReplicaRequest { stamp: None, op: ReplicaOp::RingFetch, deadline, done });
         told.await.ok()?.ok()
+    }
+
+    /// Asks any node for its report, as soon as a stream stands.
+    pub(crate) async fn fetch_report(&self, target: &NodeId, deadline: Instant) -> Option<NodeReport> {
+        let (link, (tell, told)) = (self.standing_link(target, 0, deadline).await, oneshot::channel());
+        let done = Done::new(move |outcome| drop(tell.send(outcome)));
+        link.submit(ReplicaRequest { stamp: None, op: ReplicaOp::Report, deadline, done });
+        match tokio::time::timeout(deadline.saturating_duration_since(Instant::now()), told).await {
+            Ok(Ok(Ok(ReplicaAnswer::Report(report)))) => Some(*report),
+            _ => None,
+        }
     }
 
     /// The link for so many `bytes`, once its stream stands or at the `deadline`.

@@ -230,12 +230,16 @@ async fn hot_keys_are_told_once_there_are_some() {
 async fn what_cannot_be_done_is_told_on_standard_error() {
     let cluster = TestCluster::start(1).await;
     let shoal = At::node(&cluster, 0);
-    let hint = "error: is a node running there, and is this its gRPC address (by default port 7381)?: \
-                no node could be reached; ";
+    let hint = "; is a node running there, and is this its gRPC address (by default port 7381)?\n";
     let nobody = free_addresses().grpc;
     let said = At(nobody).run(&["get", "k"]).await;
     assert_eq!((said.code, said.text()), (Some(2), ""));
-    assert!(said.stderr.starts_with(&format!("{hint}{nobody}: ")), "{}", said.stderr);
+    assert!(
+        said.stderr.starts_with(&format!("error: no node could be reached; {nobody}: "))
+            && said.stderr.ends_with(hint),
+        "{}",
+        said.stderr
+    );
     assert!(
         said.stderr.contains("Connection refused") && said.stderr.lines().count() == 1,
         "{}",

@@ -1,6 +1,7 @@
 //! Nodes that do not belong, and nodes that cannot start.
 
 use crate::support::{
+    child::{diagnosed, run},
     cluster::{TestCluster, config, eventually, start},
     ports::free_addresses,
     raw::metric,
@@ -49,6 +50,12 @@ async fn a_node_beside_the_first_members_is_a_gateway() {
     let _: () = client.set("k", "v").await.unwrap();
     assert_eq!(client.get::<_, String>("k").await.unwrap(), "v");
     assert!(gateway.dump().is_empty());
+    let member = cluster.nodes[0].config.listen.grpc.to_string();
+    eventually("a member has its hot keys", async || {
+        let report = run(&["hotkeys", "--json", "--node", &member], b"").await.json();
+        report["answered"].as_array().unwrap().contains(&config.node_id.as_str().into())
+    })
+    .await;
     gateway.shutdown().await;
 }
 
@@ -80,6 +87,8 @@ async fn strangers_are_refused_counted_and_change_nothing() {
             assert!(!knows(&stranger, &cluster.nodes[i].config.node_id), "{counter}");
         }
         assert!(!stranger.info().is_ready());
+        let cause = if counter.contains("other_cluster") { "another cluster" } else { "another secret" };
+        diagnosed(cluster.nodes[0].config.listen.grpc, cause, "The log names the sender").await;
         stranger.shutdown().await;
     }
 }

@@ -3,6 +3,7 @@
 use crate::{
     members::processes::Processes,
     support::{
+        child::diagnosed,
         cluster::{ask, connect, eventually},
         raw::http_get,
     },
@@ -24,6 +25,7 @@ async fn a_full_disk_holds_up_no_flush_and_is_named_until_there_is_room() {
     ask::<()>(&client, "SET k v").await.unwrap();
     ask::<()>(&client, "FLUSHALL").await.unwrap();
     eventually("its notice names the cause", names_it).await;
+    diagnosed(processes.listen[0].grpc, "No space", "Free space").await;
 
     symlink("/dev/full", draft(1)).unwrap();
     ask::<()>(&client, "SET k v").await.unwrap();

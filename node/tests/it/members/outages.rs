@@ -1,10 +1,10 @@
 //! What a survivor tells its operator when members die and return.
 
 use crate::{
-    members::processes::Processes,
+    members::processes::{Processes, serve},
     protocols::databases::{ask, check},
     support::{
-        child::run,
+        child::{Process, diagnosed, run},
         cluster::{connect, eventually},
         raw::{http_get, metric},
     },
@@ -34,6 +34,7 @@ async fn shows(processes: &Processes, down: usize, share: f64) -> String {
         [page, run(&["status", "--json", "--node", &grpc], b"").await.json()].iter().all(|it| {
             it["members_down"].as_array().unwrap().len() == down
                 && it["keys_without_quorum_ratio"] == json!(share)
+                && (it["diagnosis"]["verdict"] == "UNAVAILABLE") == (share > 0.0)
         })
     })
     .await;
@@ -46,10 +47,13 @@ async fn dead_members_and_keys_without_a_quorum_are_logged_and_shown() {
     processes.all_ready().await;
     let [second, third] = [1, 2].map(|node| processes.listen[node].gossip.to_string());
     shows(&processes, 0, 0.0).await;
+    let grpc = processes.listen[0].grpc;
+    diagnosed(grpc, "OK: ", "all keys have a quorum").await;
 
     processes.running[2].kill();
     logs(&processes, &["WARN", "member is down", &third]).await;
     shows(&processes, 1, 0.0).await;
+    diagnosed(grpc, "nothing listens", &format!("`shoal serve --replace {third}`")).await;
 
     processes.running[1].signal("STOP");
     logs(&processes, &["ERROR", "keys have no quorum", "percent=100"]).await;
@@ -58,10 +62,25 @@ async fn dead_members_and_keys_without_a_quorum_are_logged_and_shown() {
         text.contains("2 of 3 members are down: ") && text.contains("100.0 % of the keys have no quorum"),
         "{text}"
     );
+    diagnosed(grpc, "may be frozen", "resume or restart it").await;
+    diagnosed(grpc, "no majority", "`shoal recover`").await;
+    let refused = async |words: &str, code| {
+        let said = run(&Vec::from_iter(words.split(' ').chain(["--node", &grpc.to_string()])), b"").await;
+        let text = format!("{}{}", said.text(), said.stderr);
+        assert!(text.contains("no majority") && text.contains("`shoal recover`"), "{words}: {text}");
+        assert_eq!(said.code, Some(code), "{words}: {text}");
+    };
+    let remove = format!("remove {third}");
+    tokio::join!(refused("plan", 1), refused(&remove, 2), refused("backup -", 2));
 
     processes.running[1].signal("CONT");
     logs(&processes, &["member is up", &second]).await;
     logs(&processes, &["all keys have a quorum again"]).await;
+
+    let mut command = serve(&processes.listen, processes.listen[2], &processes.state_dir(2));
+    processes.running[2] =
+        Process::start("node 2", command.arg("--vnodes=16").env("SHOAL_SECRET", "not the secret at all"));
+    diagnosed(grpc, &format!("{third} runs with another secret"), "secret_file").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,7 +1,7 @@
 //! A node that gossips, and that no peer can dial.
 
 use crate::support::{
-    child::run,
+    child::{diagnosed, run},
     cluster::{TestCluster, eventually},
     ports::free,
 };
@@ -41,6 +41,7 @@ async fn no_check_counts_such_a_member_not_even_its_own() {
     let mut cluster = start(4).await;
     notices(&cluster, 0, "cannot dial its gRPC port: connect: ").await;
     notices(&cluster, 3, "cannot be dialled by").await;
+    diagnosed(cluster.nodes[0].config.listen.grpc, "cannot dial its gRPC port", "advertise_grpc").await;
     assert!(cluster.info(1).stop_risk().is_some() && cluster.info(1).zone_stop_risk().is_some());
     eventually("it alone is down", async || cluster.metric(0, "shoal_members_down") == 1).await;
 

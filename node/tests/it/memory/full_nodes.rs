@@ -4,7 +4,7 @@ use crate::{
     protocols::databases::{ask, check, connect_at_all},
     security::users::refused,
     support::{
-        child::run,
+        child::{diagnosed, run},
         cluster::{TestCluster, eventually, patient},
         raw::Raw,
     },
@@ -128,6 +128,7 @@ async fn full_nodes_move_data_between_slots_and_refuse_to_copy_it() {
     let member = "m".repeat(200_000);
     check(client, &format!("SADD set {member} small"), "2").await;
     fill(client).await;
+    diagnosed(cluster.nodes[1].config.listen.grpc, "memory is full", "`shoal config set max_memory").await;
     check(client, "SUNIONSTORE copy set; EXISTS copy", &format!("{FULL}; 0")).await;
     check(client, &format!("RENAME set renamed; SMOVE renamed moved {member}"), "OK; 1").await;
     check(client, "EXISTS set; SMEMBERS renamed; SCARD moved", "0; [small]; 1").await;

@@ -96,14 +96,19 @@ async fn a_level_out_of_reach_says_how_many_owners_are_there() {
     assert_eq!(client.ask(&[b"SET", b"k", b"v"]).await, "+OK");
     cluster.stop_node(1).await;
     cluster.stop_node(2).await;
-    let lonely = "-NOQUORUM QUORUM needs 2 of 3 owners, 1 can be asked";
+    let mut gone = [1, 2].map(|node| cluster.nodes[node].config.node_id.as_str());
+    gone.sort_unstable();
+    let refusal = |needs: &str| {
+        format!("-NOQUORUM {needs} of 3 owners, 1 can be asked; missing owners: {}", gone.join(", "))
+    };
+    let lonely = refusal("QUORUM needs 2");
     eventually("the others are known to be gone", async || {
         client.ask(&[b"CL", b"QUORUM", b"EXISTS", b"k"]).await == lonely
     })
     .await;
     assert_eq!(client.ask(&[b"CL", b"QUORUM", b"SET", b"k", b"w"]).await, lonely);
-    let all = "-NOQUORUM ALL needs 3 of 3 owners, 1 can be asked";
-    assert_eq!(client.ask(&[b"CL", b"ALL", b"SET", b"k", b"w"]).await, all);
+    assert_eq!(client.ask(&[b"CL", b"ALL", b"SET", b"k", b"w"]).await, refusal("ALL needs 3"));
+    assert_eq!(client.ask(&[b"INCR", b"n"]).await, lonely.replace("missing owners", "missing members"));
     assert!(cluster.metric(0, r#"shoal_coordinator_unavailable_total{level="QUORUM"}"#) >= 2);
     // One owner is enough for the rest.
     assert_eq!(client.ask(&[b"STRLEN", b"k"]).await, ":1");

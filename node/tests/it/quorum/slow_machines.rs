@@ -3,7 +3,7 @@
 use crate::{
     protocols::databases::{ask, check},
     support::{
-        child::run,
+        child::{diagnosed, run},
         cluster::{PATIENCE, TestCluster, connect, eventually, for_edits, start},
         raw::http_get,
     },
@@ -123,6 +123,7 @@ async fn a_slow_member_is_shown_and_neither_leads_nor_is_read() {
             && cluster.metric(0, "shoal_members_slow") == 1
     })
     .await;
+    diagnosed(cluster.nodes[0].config.listen.grpc, "is slow", &format!("--replace {slow}")).await;
     eventually("requests avoid it", async || {
         let led = cluster.metric(2, "shoal_atomic_led_total");
         is_read.store(false, SeqCst);

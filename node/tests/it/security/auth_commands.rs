@@ -11,7 +11,7 @@ use crate::{
 };
 use std::{fs, process::Command};
 
-const HINT: &str = "error: the cluster asks for a token or its password: set SHOAL_TOKEN or --token-file: ";
+const HINT: &str = "; the cluster asks for a token or its password: set SHOAL_TOKEN or --token-file\n";
 
 /// Runs a command; what it exits with and all it says.
 async fn run(command: &mut Command) -> (Option<i32>, String) {
@@ -48,11 +48,11 @@ async fn commands_show_a_token_and_say_where_to_put_it() {
         &["del", "k"],
     ] {
         let (code, said) = run(&mut command(arguments)).await;
-        assert!(code == Some(2) && said.starts_with(HINT), "{arguments:?}: {said}");
+        assert!(code == Some(2) && said.ends_with(HINT), "{arguments:?}: {said}");
         let (code, said) = run(command(arguments).env("SHOAL_TOKEN", "wrong")).await;
         assert_eq!(
             (code, said),
-            (Some(2), format!("{HINT}not authenticated: the token or the password is wrong\n"))
+            (Some(2), format!("error: not authenticated: the token or the password is wrong{HINT}"))
         );
         let (code, said) = run(command(arguments).args(["--token-file", file])).await;
         // There are no hot keys.

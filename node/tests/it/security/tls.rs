@@ -197,6 +197,8 @@ async fn who_cannot_be_trusted_is_told_apart_by_clients() {
     let said = child::run(&["status", "--node", &node], b"").await;
     assert_eq!(said.code, Some(2));
     assert!(said.stderr.contains("does the node speak TLS? then give --tls-ca"), "{}", said.stderr);
+    let said = child::run(&["health", "--http", &cluster.http(0).to_string()], b"").await;
+    assert!(said.code == Some(1) && said.stderr.contains("then give --tls-ca"), "{}", said.stderr);
     let said = child::run(&["status", "--node", &node, "--tls-ca", &theirs], b"").await;
     assert!(said.stderr.contains("not signed by"), "{}", said.stderr);
     let resp = cluster.nodes[0].config.listen.resp.to_string();

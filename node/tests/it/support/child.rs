@@ -5,6 +5,7 @@ use std::{
     ffi::OsStr,
     fs::{self, File},
     io::{self, PipeReader, PipeWriter, Write as _},
+    net::SocketAddr,
     os::fd::AsFd,
     path::PathBuf,
     process::{Child, Command, ExitStatus, Stdio},
@@ -150,6 +151,15 @@ pub(crate) async fn run<A: AsRef<OsStr>>(arguments: &[A], input: &[u8]) -> Said 
     let mut process = Process::fed("shoal", shoal().args(arguments), input);
     let code = process.ended().await.code();
     Said { code, stdout: process.stdout_bytes(), stderr: process.stderr() }
+}
+
+/// Waits until one of the first five lines of `shoal status` has both the `cause` and the `remedy`.
+pub(crate) async fn diagnosed(grpc: SocketAddr, cause: &str, remedy: &str) {
+    eventually(&format!("the status begins with '{cause}' and '{remedy}'"), async || {
+        let said = run(&["status", "--node", &grpc.to_string()], b"").await;
+        said.text().lines().take(5).any(|line| line.contains(cause) && line.contains(remedy))
+    })
+    .await;
 }
 
 /// The `shoal` command, with nothing of this process's environment.

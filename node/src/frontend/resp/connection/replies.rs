@@ -2,10 +2,14 @@
 
 use super::Connection;
 use crate::{
-    frontend::resp::{
-        plan::{answer::Answer, slices},
-        transaction::Phase,
-        wire::{output::Output, writer::Writer},
+    coordinator::CoordinatorError,
+    frontend::{
+        error_map::{resp_error, resp_error_with_names},
+        resp::{
+            plan::{answer::Answer, slices},
+            transaction::Phase,
+            wire::{output::Output, writer::Writer},
+        },
     },
     limits,
 };
@@ -87,8 +91,18 @@ impl Connection<'_> {
             Answer::Encoded(replies) if self.outbox.output.is_empty() => {
                 self.outbox.output.encoded = replies.into()
             }
+            Answer::Error(error) => self.write_failure(&error),
             answer => answer.write(&mut Writer::new(&mut self.outbox.output, self.session.protocol)),
         }
+    }
+
+    #[cold]
+    fn write_failure(&mut self, error: &CoordinatorError) {
+        let text = match &self.frontend.dispatcher {
+            Some(dispatcher) => resp_error_with_names(error, &dispatcher.coordinator, None),
+            None => resp_error(error),
+        };
+        Writer::new(&mut self.outbox.output, self.session.protocol).error(&text);
     }
 
     /// Whether the fast path and the batches may encode replies straight into the output. Near the limit, each reply has to pass

@@ -9,10 +9,10 @@ use super::{
     overlap::Overlap,
 };
 use crate::{
-    coordinator::{Batch, Elements, Ending, Job, Kind, Located, RequestOptions},
+    coordinator::{Batch, CoordinatorError, Elements, Ending, Job, Kind, Located, RequestOptions},
     frontend::{
         Command, Dispatcher,
-        error_map::resp_error,
+        error_map::resp_error_with_names,
         resp::{
             RespFrontend,
             plan::{
@@ -291,8 +291,8 @@ impl QuorumBatch<'_> {
         output.reserve(self.bytes() + 2 * HEADER_BYTES);
         let mut writer = Writer::new(output, self.protocol);
         if self.is_mget() {
-            match (0..self.requests.len()).find_map(|number| self.requests.error(number)) {
-                Some(error) => return writer.error(&resp_error(error)),
+            match (0..self.requests.len()).find_map(|number| Some((number, self.requests.error(number)?))) {
+                Some((number, error)) => return writer.error(&self.error_text(number, error)),
                 None => writer.array(self.requests.len()),
             }
         }
@@ -305,12 +305,17 @@ impl QuorumBatch<'_> {
                 Ending::Existed(existed) => writer.integer(existed.into()),
                 Ending::Output(output) => write_output(output, &mut writer),
                 Ending::Stored => writer.ok(),
-                Ending::Failed(error) => writer.error(&resp_error(error)),
+                Ending::Failed(error) => writer.error(&self.error_text(number, error)),
             }
             if let Some((_, hits)) = stretches.next_if(|(follows, _)| *follows == number) {
                 writer.encoded(&self.hits.replies.encoded[hits]);
             }
         }
+    }
+
+    #[cold]
+    fn error_text(&self, number: usize, error: &CoordinatorError) -> String {
+        resp_error_with_names(error, &self.dispatcher.coordinator, Some(&self.requests.key(number)))
     }
 
     /// Waits for the owners. Values take their share of the connection's budget.

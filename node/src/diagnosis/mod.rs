@@ -1,0 +1,200 @@
+//! Pure: the verdict on a cluster, its causes, and what mends each. `shoal status`, the page and refused commands show it.
+//!
+//! It is public only for the `shoal` command, and no part of the supported API.
+
+mod findings;
+#[cfg(test)]
+mod tests;
+
+use findings::Finding;
+use serde::{Deserialize, Serialize};
+use shoal_peer::message::Symptoms;
+use std::{fmt, time::Duration};
+
+/// The name under which `GetConfig` returns a node's diagnosis as JSON. Older releases refuse it as an unknown setting.
+pub const SETTING: &str = "diagnosis";
+/// The most causes that are told, and the most nodes that one sentence names.
+const CAUSES: usize = 12;
+const NAMES: usize = 5;
+
+const RECOVER: &str = "Start the others, or repair the network. If they are lost for good, run \
+                       `shoal backup FILE --consistency ONE`, and then `shoal recover`";
+
+/// What the answering node knows.
+#[derive(Debug, Default)]
+pub struct Facts {
+    /// Members and gateways. None is a member before there is a ring record.
+    pub nodes: Vec<Node>,
+    /// The share of the keys, from 0 to 1.
+    pub keys_without_quorum: f64,
+}
+
+/// What it knows of one node.
+#[derive(Debug, Default)]
+pub struct Node {
+    /// Its name.
+    pub id: String,
+    /// It is in the ring record.
+    pub is_member: bool,
+    /// It owns vnodes, and so counts for the majority.
+    pub is_voter: bool,
+    /// The answering node reaches it.
+    pub is_live: bool,
+    /// All its vnodes are rebuilt.
+    pub is_ready: bool,
+    /// Requests avoid it.
+    pub is_slow: bool,
+    /// For how long the answering node has missed it.
+    pub down_for: Option<Duration>,
+    /// Why the answering node's last call to it has failed.
+    pub dial_error: Option<String>,
+    /// A member that hears its gossip, and cannot dial it.
+    pub undialled_by: Option<String>,
+    /// Empty if it does not tell.
+    pub symptoms: Symptoms,
+}
+
+/// How a cluster is, and why. Verdicts and kinds are text, so that a command can show those of a later release.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Diagnosis {
+    /// `OK`, `DEGRADED`, `UNAVAILABLE` or `WAITING`.
+    pub verdict: String,
+    /// What that means for requests.
+    pub summary: String,
+    /// The gravest first.
+    pub causes: Vec<Cause>,
+    /// The share of the recent requests that have failed, from 0 to 1.
+    pub failed_requests_ratio: f64,
+}
+
+/// One thing that is wrong.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Cause {
+    /// A word for programs, such as `dead`.
+    pub kind: String,
+    /// The nodes that it concerns.
+    pub nodes: Vec<String>,
+    /// What is wrong.
+    pub problem: String,
+    /// What mends it; `None` if the problem says so itself.
+    pub remedy: Option<String>,
+}
+
+impl Facts {
+    fn members(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.iter().filter(|node| node.is_member)
+    }
+
+    fn has_ring(&self) -> bool {
+        self.members().next().is_some()
+    }
+
+    fn lost_majority(&self) -> Option<Cause> {
+        let voters = || self.members().filter(|node| node.is_voter);
+        let nodes = Vec::from_iter(voters().filter(|node| !node.is_live).map(|node| node.id.clone()));
+        let (all, reached) = (voters().count(), voters().count() - nodes.len());
+        (all > 0 && 2 * reached <= all).then(|| Cause {
+            kind: "lost_majority".into(),
+            problem: format!("this node reaches {reached} of {all} members, which is no majority"),
+            remedy: Some(RECOVER.into()),
+            nodes,
+        })
+    }
+
+    fn failed_requests_ratio(&self) -> f64 {
+        let all: f64 = self.nodes.iter().map(|node| node.symptoms.requests as f64).sum();
+        let failed: f64 = self.nodes.iter().map(|node| node.symptoms.failed_requests as f64).sum();
+        // A failure is counted before its request is.
+        failed / all.max(failed).max(1.0)
+    }
+}
+
+impl Diagnosis {
+    /// Judges a cluster.
+    #[must_use]
+    pub fn of(facts: &Facts) -> Self {
+        let lost_majority = facts.lost_majority();
+        let is_available = lost_majority.is_none() && facts.keys_without_quorum == 0.0;
+        let findings = findings::all(facts, is_available);
+        let verdict = if !facts.has_ring() {
+            "WAITING"
+        } else if !is_available {
+            "UNAVAILABLE"
+        } else if findings.iter().any(Finding::degrades) {
+            "DEGRADED"
+        } else {
+            "OK"
+        };
+        let causes = findings.chunk_by(Finding::is_like).map(merged);
+        Self {
+            verdict: verdict.into(),
+            summary: summary(facts),
+            causes: lost_majority.into_iter().chain(causes).take(CAUSES).collect(),
+            failed_requests_ratio: facts.failed_requests_ratio(),
+        }
+    }
+
+    /// Whether keys lack a quorum, or the members a majority.
+    #[must_use]
+    pub fn is_unavailable(&self) -> bool {
+        self.verdict == "UNAVAILABLE"
+    }
+
+    /// The cause that keeps the members from agreeing on any change.
+    #[must_use]
+    pub fn lost_majority(&self) -> Option<&Cause> {
+        self.causes.iter().find(|cause| cause.kind == "lost_majority")
+    }
+
+    /// The verdict, and then a line for each cause. They may hold any text that a node has sent.
+    #[must_use]
+    pub fn lines(&self) -> Vec<String> {
+        let causes = self.causes.iter().map(|cause| format!("  {cause}"));
+        [format!("{}: {}", self.verdict, self.summary)].into_iter().chain(causes).collect()
+    }
+}
+
+impl fmt::Display for Cause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.remedy {
+            Some(remedy) => write!(f, "{}. {remedy}.", self.problem),
+            None => write!(f, "{}.", self.problem),
+        }
+    }
+}
+
+fn summary(facts: &Facts) -> String {
+    if !facts.has_ring() {
+        return "this node is in no cluster yet".into();
+    }
+    let quorum = match facts.keys_without_quorum {
+        0.0 => "all keys have a quorum".into(),
+        share => format!("{:.1} % of the keys have no quorum", 100.0 * share.max(0.001)),
+    };
+    let down = Vec::from_iter(facts.members().filter(|node| !node.is_live).map(|node| node.id.clone()));
+    if down.is_empty() {
+        return quorum;
+    }
+    let are = if down.len() == 1 { "is" } else { "are" };
+    format!("{quorum}; {} of {} members {are} down: {}", down.len(), facts.members().count(), names(&down))
+}
+
+/// One cause for like findings, so that a lost zone does not push all others off the screen.
+fn merged(like: &[Finding<'_>]) -> Cause {
+    let nodes = Vec::from_iter(like.iter().map(|finding| finding.node.id.clone()));
+    let Finding { kind, node, problem, remedy } = &like[0];
+    let problem = match &nodes[1..] {
+        [] => format!("{} {problem}", node.id),
+        others => format!("{} {problem}; likewise {}", node.id, names(others)),
+    };
+    Cause { kind: kind.name().into(), nodes, problem, remedy: remedy.clone() }
+}
+
+/// Names the first few nodes, and counts the others.
+#[must_use]
+pub fn names(nodes: &[String]) -> String {
+    match nodes.split_at_checked(NAMES) {
+        Some((first, more @ [_, ..])) => format!("{} and {} more", first.join(", "), more.len()),
+        _ => nodes.join(", "),
+    }
+}

@@ -1,0 +1,89 @@
+use super::*;
+
+fn healthy(members: usize) -> Facts {
+    let member = |number| Node {
+        id: format!("n{number}"),
+        is_member: true,
+        is_voter: true,
+        is_live: true,
+        is_ready: true,
+        ..Node::default()
+    };
+    Facts { nodes: (0..members).map(member).collect(), keys_without_quorum: 0.0 }
+}
+
+fn kill(node: &mut Node) {
+    node.is_live = false;
+    node.down_for = Some(Duration::from_millis(61_500));
+    node.dial_error = Some("connect: Connection refused (os error 111)".into());
+}
+
+#[test]
+fn each_fault_of_a_member_has_one_cause_with_its_remedy() {
+    type Fault = fn(&mut Node);
+    let cases: [(Fault, &str, &str); 9] = [
+        (kill, "n1 has been down for 1m 1s: nothing listens", "`shoal serve --replace n1`"),
+        (|it| it.is_live = false, "may be frozen", "resume or restart"),
+        (|it| it.is_slow = true, "n1 is slow", "`shoal serve --replace n1`"),
+        (|it| it.is_ready = false, "n1 is copying", "`shoal health ready`"),
+        (|it| it.undialled_by = Some("n2".into()), "n1 runs, but n2 cannot dial", "advertise_grpc"),
+        (|it| it.symptoms.unsaved = Some("No space".into()), "No space", "Free space"),
+        (|it| it.symptoms.refused_writes = 1, "memory is full", "`shoal config set max_memory"),
+        (|it| it.symptoms.failed_requests = 2, "2 of its last 2", "shoal_request_errors_total"),
+        (
+            |it| {
+                (it.is_live, it.dial_error) = (false, Some("peer does not know this cluster's secret".into()))
+            },
+            "another secret",
+            "secret_file",
+        ),
+    ];
+    for (fault, problem, remedy) in cases {
+        let mut facts = healthy(3);
+        fault(&mut facts.nodes[1]);
+        let lines = Diagnosis::of(&facts).lines();
+        let [verdict, cause] = &lines[..] else { panic!("{lines:?}") };
+        assert!(verdict.starts_with("DEGRADED: all keys have a quorum"), "{verdict}");
+        assert!(cause.contains(problem) && cause.contains(remedy), "{cause}");
+    }
+}
+
+#[test]
+fn a_node_that_has_left_a_rare_failure_and_a_stranger_degrade_nothing() {
+    let mut facts = healthy(3);
+    facts.nodes.push(Node { id: "left".into(), ..Node::default() });
+    facts.nodes[0].symptoms = Symptoms { requests: 200, failed_requests: 1, ..Symptoms::default() };
+    assert_eq!(Diagnosis::of(&facts).lines(), ["OK: all keys have a quorum"]);
+    facts.nodes[0].symptoms.other_secret = 1;
+    let Diagnosis { verdict, causes, failed_requests_ratio, .. } = Diagnosis::of(&facts);
+    assert_eq!((&*verdict, &*causes[0].kind, failed_requests_ratio), ("OK", "refused_secret", 0.005));
+}
+
+#[test]
+fn half_of_a_large_cluster_is_no_majority_and_takes_three_lines() {
+    let mut facts = Facts { keys_without_quorum: 0.5, ..healthy(100) };
+    facts.nodes[51..].iter_mut().for_each(kill);
+    assert!(Diagnosis::of(&facts).is_unavailable() && Diagnosis::of(&facts).lost_majority().is_none());
+    kill(&mut facts.nodes[50]);
+    let lines = Diagnosis::of(&facts).lines();
+    let [verdict, majority, dead] = &lines[..] else { panic!("{lines:?}") };
+    assert!(verdict.starts_with("UNAVAILABLE: 50.0 % of the keys have no quorum; 50 of 100"), "{verdict}");
+    assert!(majority.ends_with("`shoal recover`."), "{majority}");
+    assert!(dead.ends_with("likewise n51, n52, n53, n54, n55 and 44 more. Start it again."), "{dead}");
+}
+
+#[test]
+fn a_node_without_a_ring_waits_and_is_not_rebuilding() {
+    let symptoms = Symptoms { notice: Some("waits for b".into()), ..Symptoms::default() };
+    let nodes = vec![Node { id: "a".into(), is_live: true, symptoms, ..Node::default() }];
+    let lines = Diagnosis::of(&Facts { nodes, ..Facts::default() }).lines();
+    assert_eq!((&*lines[0], lines.len()), ("WAITING: this node is in no cluster yet", 2));
+    assert!(lines[1].starts_with("  a waits for b. Start the seed nodes."), "{lines:?}");
+}
+
+#[test]
+fn different_notices_stay_apart_up_to_a_bound() {
+    let mut facts = healthy(2 * CAUSES);
+    facts.nodes.iter_mut().for_each(|node| node.symptoms.notice = Some(format!("is {}", node.id)));
+    assert_eq!(Diagnosis::of(&facts).causes.len(), CAUSES);
+}

@@ -1,0 +1,44 @@
+//! Pure: how much a node's counters of trouble have grown lately.
+
+use std::collections::VecDeque;
+
+/// At one sample a second: long enough for an operator to ask after an error, and short enough to show that a remedy works.
+const SAMPLES: usize = 30;
+
+/// Requests, failed requests, refused writes, and datagrams with another secret and of another cluster.
+pub(super) type Counts = [u64; 5];
+
+#[derive(Default)]
+pub(super) struct Recent {
+    samples: VecDeque<Counts>,
+    /// The last sample that was dropped.
+    base: Counts,
+}
+
+impl Recent {
+    pub(super) fn note(&mut self, counts: Counts) {
+        if self.samples.len() == SAMPLES {
+            self.base = self.samples.pop_front().unwrap_or_default();
+        }
+        self.samples.push_back(counts);
+    }
+
+    pub(super) fn growth(&self, now: Counts) -> Counts {
+        std::array::from_fn(|at| now[at].saturating_sub(self.base[at]))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn trouble_shows_at_once_and_is_forgotten_later() {
+        let mut recent = Recent::default();
+        for _ in 0..=SAMPLES {
+            assert_eq!(recent.growth([7; 5]), [7; 5]);
+            recent.note([7; 5]);
+        }
+        assert_eq!(recent.growth([9, 7, 7, 7, 7]), [2, 0, 0, 0, 0]);
+    }
+}

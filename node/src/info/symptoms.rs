@@ -1,0 +1,77 @@
+//! Gathers the facts of a diagnosis. Other nodes are asked only when an operator asks this one.
+
+use super::{NodeFacts, Parts, recent::Counts};
+use crate::{
+    admin::{ClusterInfo as _, NodeStatus},
+    diagnosis::{Facts, Node},
+    limits,
+    replica::Peers,
+};
+use futures::future::join_all;
+use shoal_peer::message::{GetSymptoms, Symptoms};
+use shoal_proto::types::NodeId;
+use std::sync::Arc;
+
+impl NodeFacts {
+    pub(super) fn counts(&self) -> Counts {
+        let Parts { metrics, local, gossip, .. } = &self.parts;
+        let gossip = gossip.snapshot();
+        [
+            metrics.requests.total(),
+            metrics.requests.failed(),
+            local.store.stats().refused.full,
+            gossip.refused_bad_seal + gossip.refused_unsealed,
+            gossip.refused_other_cluster,
+        ]
+    }
+
+    pub(super) fn own_symptoms(&self) -> Symptoms {
+        let (counts, unsaved, notice) =
+            (self.counts(), self.parts.local.ring.save_error(), self.inner_notice());
+        let [requests, failed_requests, refused_writes, other_secret, other_cluster] =
+            self.pulse.lock().recent.growth(counts);
+        Symptoms { unsaved, notice, requests, failed_requests, refused_writes, other_secret, other_cluster }
+    }
+
+    pub(super) async fn facts(&self) -> Facts {
+        let Parts { cluster, peers, .. } = &self.parts;
+        let mut told = self.symptoms.answers(ask(peers.clone(), self.living_others(|_| true))).await;
+        let (view, down_since) = (cluster.view(), self.pulse.lock().down_since.clone());
+        told.push((view.me().clone(), self.own_symptoms()));
+        let node = |NodeStatus { info, member, live, owned_vnodes }| {
+            let id = &info.node_id;
+            let index = view.record().and_then(|record| record.index_of(id));
+            let since = down_since.iter().find(|(node, _)| node == id);
+            let undialled_by = index.and_then(|index| view.undialled_by(index));
+            Node {
+                id: id.to_string(),
+                is_member: member,
+                is_voter: owned_vnodes > 0,
+                is_live: live,
+                is_ready: info.ready,
+                is_slow: index.is_some_and(|index| view.is_slow(index)),
+                down_for: since.map(|(_, since)| self.started.elapsed().saturating_sub(*since)),
+                dial_error: peers.dial_error(id),
+                undialled_by: undialled_by.map(|by| view.member(by).node_id.to_string()),
+                symptoms: told
+                    .iter()
+                    .find(|(node, _)| node == id)
+                    .map(|(_, it)| it.clone())
+                    .unwrap_or_default(),
+            }
+        };
+        Facts {
+            nodes: self.status().nodes.into_iter().map(node).collect(),
+            keys_without_quorum: self.keys_without_quorum(),
+        }
+    }
+}
+
+/// Those of `nodes` that know the call, and answer in time.
+async fn ask(peers: Arc<Peers>, nodes: Vec<NodeId>) -> Vec<(NodeId, Symptoms)> {
+    let ask = async |node: NodeId| {
+        let symptoms = peers.ask(&node, GetSymptoms, limits::REPORT_TIMEOUT).await.ok()?;
+        Some((node, symptoms))
+    };
+    join_all(nodes.into_iter().map(ask)).await.into_iter().flatten().collect()
+}
