@@ -80,7 +80,7 @@ impl Dev {
             return action.send(node).await.map(|()| ExitCode::SUCCESS);
         }
         let (started, mut signals) = (Instant::now(), Signals::install()?);
-        let set_log_level = run::start_logs(self.log.filter());
+        let set_log_level = run::start_logs(self.log.filter(), settings::LogFormat::Text);
         // To try things out, whatever there is will do.
         let _ = run::raise_open_files();
         // Removed when it goes out of scope, after the nodes have stopped.

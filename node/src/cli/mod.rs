@@ -18,6 +18,7 @@ mod key_argument;
 mod key_commands;
 mod kubernetes;
 mod level;
+mod log_format;
 mod manuals;
 mod members;
 mod mget;

@@ -19,6 +19,7 @@ const FLUSH_PATIENCE: Duration = Duration::from_secs(2);
 
 static STDOUT: OnceLock<Arc<Spool>> = OnceLock::new();
 static STDERR: OnceLock<Arc<Spool>> = OnceLock::new();
+static WRAP_NOTE: OnceLock<fn(&str) -> String> = OnceLock::new();
 
 /// From now on no output and no panic waits for a reader, or fails. For commands that run until they are stopped.
 pub(crate) fn never_block() {
@@ -144,8 +145,14 @@ fn format_table(headings: &[&str], rows: &[Vec<String>], terminal: bool) -> Stri
     table.trim_fmt()
 }
 
+/// From now on notes take the form of the log, whose reader must understand a panic and the last error too.
+pub(crate) fn wrap_notes(wrap: fn(&str) -> String) {
+    let _ = WRAP_NOTE.set(wrap);
+}
+
 /// Writes a line to standard error.
 pub(crate) fn note(text: &str) {
+    let text = WRAP_NOTE.get().map_or_else(|| text.to_owned(), |wrap| wrap(text));
     let _ = Stderr.write_all(format!("{text}\n").as_bytes());
 }
 

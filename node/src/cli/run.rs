@@ -1,4 +1,10 @@
-use super::{heap, node_start::Bound, output, reload, settings::Setup, snapshot_space};
+use super::{
+    heap, log_format,
+    node_start::Bound,
+    output, reload,
+    settings::{LogFormat, Setup},
+    snapshot_space,
+};
 use anyhow::{Context as _, anyhow};
 use futures::{
     StreamExt as _,
@@ -58,8 +64,11 @@ fn files_needed(Setup { node, options, .. }: &Setup) -> u64 {
 pub(crate) type SetLogLevel = Box<dyn Fn(Option<&str>)>;
 
 /// Writes logs to standard error. Lines that its reader does not take in time are dropped.
-pub(crate) fn start_logs(filter: EnvFilter) -> SetLogLevel {
+pub(crate) fn start_logs(filter: EnvFilter, format: LogFormat) -> SetLogLevel {
     output::never_block();
+    if format == LogFormat::Json {
+        output::wrap_notes(log_format::json_error);
+    }
     let first = filter.to_string();
     let colours = io::stderr().is_terminal();
     let logs = tracing_subscriber::fmt()
@@ -67,6 +76,7 @@ pub(crate) fn start_logs(filter: EnvFilter) -> SetLogLevel {
         .with_ansi(colours)
         .with_writer(|| output::Stderr)
         .log_internal_errors(false)
+        .event_format(format)
         .with_filter_reloading();
     let handle = logs.reload_handle();
     logs.init();

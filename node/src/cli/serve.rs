@@ -45,7 +45,7 @@ impl Serve {
         let mut setup = Setup::new(&layers, &environment)?;
         setup.options.own_threads = threads.get() - 1;
         heap::fit_to_threads(threads.get(), setup.node.max_memory);
-        let set_log_level = run::start_logs(setup.log.filter());
+        let set_log_level = run::start_logs(setup.log.filter(), setup.log_format);
         run::allow_open_files(&setup);
         for variable in settings::unknown_variables(&environment) {
             warn!(variable, "this variable is no setting and was not used");

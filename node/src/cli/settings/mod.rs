@@ -34,7 +34,7 @@ pub(crate) use setup::{Files, Setup};
 pub(crate) use table::SETTINGS;
 pub(crate) use text::read;
 pub(crate) use tls::complaint as tls_complaint;
-pub(crate) use units::{ByteSize, HostPort, LogFilter};
+pub(crate) use units::{ByteSize, HostPort, LogFilter, LogFormat};
 
 use std::collections::BTreeMap;
 use table::Settings;

@@ -1,5 +1,5 @@
 use super::{
-    Layers, LogFilter, Settings,
+    Layers, LogFilter, LogFormat, Settings,
     declare::Derived,
     failover,
     fault::SettingsError,
@@ -39,6 +39,8 @@ pub(crate) struct Setup {
     pub(crate) flash: Option<FlashSetup>,
     /// What is logged.
     pub(crate) log: LogFilter,
+    /// How it is written.
+    pub(crate) log_format: LogFormat,
     /// Files that are read again while it runs.
     pub(crate) files: Files,
 }
@@ -190,6 +192,7 @@ impl Setup {
             snapshot_dir: settings.snapshot_dir.0.clone(),
             flash: None,
             log: settings.log.0.clone(),
+            log_format: settings.log_format.0,
             files,
             node: settings.node_config(derived),
         }

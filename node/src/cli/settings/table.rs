@@ -4,7 +4,7 @@ use super::{
     declare::{Derived, Setting, settings},
     regions::{Prefixes, RegionList},
     text::{Reader, Text},
-    units::{ByteSize, HostName, HostPort, LogFilter, Name},
+    units::{ByteSize, HostName, HostPort, LogFilter, LogFormat, Name},
 };
 use shoal_membership::config::GossipConfig;
 use shoal_node::{
@@ -208,4 +208,6 @@ settings! {
     ["Logging"]
     /// What to log: error, warn, info, debug, trace, or a filter such as warn,shoal_node=debug
     log: LogFilter = "info", "LEVEL";
+    /// Write the log as text, or as one JSON object a line
+    log_format: LogFormat = "text", "text|json";
 }

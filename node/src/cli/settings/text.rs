@@ -1,4 +1,4 @@
-use super::units::{ByteSize, HostName, HostPort, LogFilter, Name};
+use super::units::{ByteSize, HostName, HostPort, LogFilter, LogFormat, Name};
 use shoal_node::{
     config::OnLoss,
     rdb::Format,
@@ -123,6 +123,7 @@ from_str! {
     SocketAddr: "expected an IP address and a port, such as 127.0.0.1:7379",
     ByteSize: "expected a size such as 512MiB or 4GiB",
     LogFilter: "expected error, warn, info, debug, trace, or a filter such as warn,shoal_node=debug",
+    LogFormat: "expected text or json",
     Consistency: Consistency::EXPECTED,
     EventClasses: "expected letters out of Ag$lshzxetdKE",
     Format: "expected valkey, redis or portable",

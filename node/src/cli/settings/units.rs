@@ -10,6 +10,25 @@ use tracing_subscriber::{EnvFilter, filter::LevelFilter};
 #[error("malformed")]
 pub(crate) struct Malformed;
 
+/// How lines of the log are written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LogFormat {
+    Text,
+    Json,
+}
+
+impl FromStr for LogFormat {
+    type Err = Malformed;
+
+    fn from_str(text: &str) -> Result<Self, Malformed> {
+        match text.to_ascii_lowercase().as_str() {
+            "text" => Ok(Self::Text),
+            "json" => Ok(Self::Json),
+            _ => Err(Malformed),
+        }
+    }
+}
+
 /// A short name without blanks, under the rules of node ids: it travels in every round of gossip.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Name(String);

@@ -161,3 +161,21 @@ async fn a_file_may_use_the_types_of_toml() {
         assert!(told.lines().any(shows), "{line}: {told}");
     }
 }
+
+#[tokio::test]
+async fn a_log_in_json_has_one_object_a_line_up_to_the_last_error() {
+    let (taken, folder) = (TcpListener::bind("127.0.0.1:0").unwrap(), tempfile::tempdir().unwrap());
+    let state = format!("{}/\"\n\x1b[2J", folder.path().display());
+    let (resp, listen) = (taken.local_addr().unwrap(), free_addresses());
+    let ports =
+        format!("--resp={resp} --http={} --grpc={} --gossip={}", listen.http, listen.grpc, listen.gossip);
+    let flags = ports.split(' ').chain(["--bootstrap", "--log-format=json", "--state-dir", &state]);
+    let log = complaint(&Vec::from_iter(flags), &[]).await;
+    let lines: Vec<serde_json::Value> =
+        log.lines().map(|line| serde_json::from_str(line).expect(line)).collect();
+    let start = lines.iter().find(|line| line["fields"]["message"] == "starting").unwrap();
+    assert!(start["level"] == "INFO" && start["fields"]["state_dir"] == state, "{log}");
+    assert!(humantime::parse_rfc3339(start["timestamp"].as_str().unwrap()).is_ok(), "{log}");
+    let last = lines.last().unwrap();
+    assert!(last["level"] == "ERROR" && last.to_string().contains(&resp.to_string()), "{log}");
+}
