@@ -1,6 +1,7 @@
 //! `shoal cells`.
 
 use super::{
+    contact::Contact,
     key_commands::{Target, address, positive_time},
     output, remote,
 };
@@ -67,13 +68,14 @@ enum Action {
 impl CellsCommand {
     pub(crate) async fn run(self) -> anyhow::Result<ExitCode> {
         let (action, json) = (self.action.unwrap_or(Action::Show), self.target.json);
-        let config = ClientConfig { routing: Routing::Owners, ..remote::config(&self.target)? };
+        let contact = Contact::of(&self.target)?;
+        let config = ClientConfig { routing: Routing::Owners, ..remote::config(&contact)? };
         let cells = if let Action::Init { cells, lease } = &action {
             let layout = Layout { cells: cells.iter().cloned().collect(), ..Layout::default() };
             ensure!(layout.cells.len() == cells.len(), "two cells have the same name");
             Cells::create(layout, *lease, config).await?
         } else {
-            Cells::connect(&self.target.node, config).await?
+            Cells::connect(&contact.nodes, config).await?
         };
         let dead = if self.accept_loss { DeadCells::Skip } else { DeadCells::Fail };
         match action {

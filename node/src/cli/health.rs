@@ -1,6 +1,7 @@
 //! `shoal health`: the health checks of a node, for places without curl.
 
 use super::{
+    contact::SettingsFile,
     http_client::Http,
     output,
     remote::SECURED,
@@ -19,19 +20,25 @@ pub(crate) struct Health {
     /// The check to ask for
     #[arg(default_value = "ready", value_parser = ["live", "ready", "quorum", "safe-to-stop", "zone-safe-to-stop"])]
     check: String,
-    /// HTTP address of the node
-    #[arg(long, value_name = "HOST:PORT", env = "SHOAL_HTTP", default_value = "127.0.0.1:7380",
-        value_parser = settings::read::<HostPort>)]
-    http: HostPort,
+    /// HTTP address of the node [default: the setting http, or 127.0.0.1:7380]
+    #[arg(long, value_name = "HOST:PORT", env = "SHOAL_HTTP", value_parser = settings::read::<HostPort>)]
+    http: Option<HostPort>,
+    #[command(flatten)]
+    settings: SettingsFile,
     #[command(flatten)]
     tls: TlsOptions,
 }
 
 impl Health {
     pub(crate) async fn run(self) -> anyhow::Result<ExitCode> {
-        let client = Http::new(self.tls.connector()?)?;
+        let settings = self.settings.read(self.http.is_some())?;
+        let address = match &self.http {
+            Some(address) => address.to_string(),
+            None => settings.address("http")?,
+        };
+        let client = Http::new(settings.tls(&self.tls).connector()?)?;
         // A node that does not answer fails the check: Docker reserves exit code 2.
-        let is_healthy = match self.ask(&client).await {
+        let is_healthy = match self.ask(&client, &address).await {
             Ok((is_healthy, answer)) => {
                 // The exit code is the result, also if nobody reads the output.
                 let _ = output::line(answer);
@@ -45,11 +52,11 @@ impl Health {
         Ok(if is_healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })
     }
 
-    async fn ask(&self, client: &Http) -> anyhow::Result<(bool, String)> {
+    async fn ask(&self, client: &Http, address: &str) -> anyhow::Result<(bool, String)> {
         let path = format!("/health/{}", self.check);
-        let (status, body) = client.fetch(&self.http.to_string(), &path, None).await?;
+        let (status, body) = client.fetch(address, &path, None).await?;
         let is_verdict = [StatusCode::OK, StatusCode::SERVICE_UNAVAILABLE].contains(&status);
-        ensure!(is_verdict, "{} answers {status} for {path}: is it the HTTP address of a node?", self.http);
+        ensure!(is_verdict, "{address} answers {status} for {path}: is it the HTTP address of a node?");
         Ok((status.is_success(), output::printable(body.trim_ascii()).into_owned()))
     }
 }

@@ -1,7 +1,9 @@
 //! `shoal get`, `set` and `del`.
 
 use super::{
-    NOTHING, content,
+    NOTHING,
+    contact::SettingsFile,
+    content,
     key_argument::{KeyArgument, Named},
     output,
     remote::{Outcome, Remote},
@@ -24,10 +26,11 @@ use std::{
 /// Which cluster, and how to answer.
 #[derive(Debug, Args)]
 pub(crate) struct Target {
-    /// gRPC addresses of nodes; the first that answers is asked
-    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', default_value = "127.0.0.1:7381",
-        value_parser = address)]
+    /// gRPC addresses of nodes; the first that answers is asked [default: the setting grpc, or 127.0.0.1:7381]
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', env = "SHOAL_NODE", value_parser = address)]
     pub(crate) node: Vec<String>,
+    #[command(flatten)]
+    pub(crate) settings: SettingsFile,
     #[command(flatten)]
     pub(crate) tls: TlsOptions,
     #[command(flatten)]

@@ -68,7 +68,7 @@ struct Report<'a> {
 impl Join {
     pub(crate) async fn run(self) -> anyhow::Result<ExitCode> {
         ensure!(
-            self.node_id.is_some() || self.target.node.len() == 1,
+            self.node_id.is_some() || self.target.node.len() <= 1,
             "--node must name only the node that is to join; with several, name it as in `shoal join NODE_ID`"
         );
         let remote = Remote::connect(&self.target, None).await?;
@@ -88,7 +88,7 @@ impl Join {
 impl Leave {
     pub(crate) async fn run(self) -> anyhow::Result<ExitCode> {
         ensure!(
-            self.target.node.len() == 1,
+            self.target.node.len() <= 1,
             "--node must name only the node that is to leave; with several, name it as in `shoal remove NODE_ID`"
         );
         let remote = Remote::connect(&self.target, None).await?;

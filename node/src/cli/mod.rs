@@ -4,6 +4,7 @@ mod bench;
 mod cells;
 mod check_config;
 mod config;
+mod contact;
 mod content;
 mod database;
 mod dev;

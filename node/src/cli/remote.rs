@@ -1,6 +1,6 @@
 //! The one place where a command talks to a cluster.
 
-use super::{diagnosis::explained, key_commands::Target, token};
+use super::{contact::Contact, diagnosis::explained, key_commands::Target, token};
 use serde::Serialize;
 use shoal_client::{
     CallOptions, Client, ClientConfig, ClientError, Consistency, Deleted, Explanation, Flushed, Found, Key,
@@ -47,22 +47,24 @@ impl Remote {
     /// # Errors
     /// When none does; tells why of each. When the one that does asks for another token.
     pub(crate) async fn connect(target: &Target, consistency: Option<Consistency>) -> anyhow::Result<Self> {
-        Self::open(target, config(target)?, consistency).await
+        Self::open(target, PATIENCE, consistency).await
     }
 
     /// The same for calls that may take up to `timeout`.
     pub(crate) async fn connect_within(target: &Target, timeout: Duration) -> anyhow::Result<Self> {
-        Self::open(target, ClientConfig { timeout, ..config(target)? }, None).await
+        Self::open(target, timeout, None).await
     }
 
     async fn open(
         target: &Target,
-        config: ClientConfig,
+        timeout: Duration,
         consistency: Option<Consistency>,
     ) -> anyhow::Result<Self> {
+        let contact = Contact::of(target)?;
+        let config = ClientConfig { timeout, ..config(&contact)? };
         let is_plain = config.tls.is_none();
         let client =
-            Client::connect(&target.node, config).await.map_err(|error| unreached(error, is_plain))?;
+            Client::connect(&contact.nodes, config).await.map_err(|error| unreached(error, is_plain))?;
         Ok(Self { client, options: CallOptions { consistency, ..CallOptions::default() } })
     }
 
@@ -260,13 +262,13 @@ impl From<shoal_client::Outcome> for Outcome {
     }
 }
 
-/// How commands connect to `target`.
-pub(crate) fn config(target: &Target) -> anyhow::Result<ClientConfig> {
+/// How commands connect.
+pub(super) fn config(contact: &Contact) -> anyhow::Result<ClientConfig> {
     Ok(ClientConfig {
         timeout: PATIENCE,
         connect_timeout: PATIENCE,
-        tls: target.tls.config()?,
-        token: target.token.token()?,
+        tls: contact.tls.config()?,
+        token: contact.secret.as_ref().map(token::Secret::token).transpose()?,
         // Whoever names a node wants that one to answer, and may not reach the others.
         routing: Routing::Contact,
         ..ClientConfig::default()

@@ -1,6 +1,6 @@
 //! What a command proves to a cluster that asks for it.
 
-use super::settings::{TOKEN_VARIABLE, text_file};
+use super::settings::{PASSWORD, TOKEN_VARIABLE, text_file};
 use anyhow::{Context as _, ensure};
 use clap::Args;
 use shoal_client::Token;
@@ -12,7 +12,7 @@ pub(crate) const HINT: &str = "the cluster asks for a token or its password: set
 /// Where the token is kept.
 #[derive(Debug, Args)]
 pub(crate) struct TokenArgument {
-    /// File with the token or the password that the cluster asks for [default: the variable SHOAL_TOKEN]
+    /// File with the token or the password that the cluster asks for [default: the variable SHOAL_TOKEN, or SHOAL_PASSWORD]
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
 }
@@ -22,14 +22,15 @@ pub(crate) struct TokenArgument {
 pub(crate) struct Secret(String);
 
 impl TokenArgument {
-    /// Reads it. The file goes before the variable; blanks around it do not count.
+    /// Reads it. The file goes before the variables; blanks around it do not count.
     ///
     /// # Errors
     /// When the file cannot be read or is empty.
     pub(crate) fn read(&self) -> anyhow::Result<Option<Secret>> {
         let Some(path) = &self.token_file else {
-            let told = env::var(TOKEN_VARIABLE).ok().map(|text| text.trim().to_owned());
-            return Ok(told.filter(|text| !text.is_empty()).map(Secret));
+            let mut told =
+                [TOKEN_VARIABLE, PASSWORD.variable].into_iter().filter_map(|name| env::var(name).ok());
+            return Ok(told.find(|text| !text.trim().is_empty()).map(|text| Secret(text.trim().to_owned())));
         };
         let place = || format!("token file {}", path.display());
         let text = text_file::read(path).with_context(place)?.trim().to_owned();
@@ -37,12 +38,12 @@ impl TokenArgument {
         Ok(Some(Secret(text)))
     }
 
-    /// The same for the Rust client.
-    ///
-    /// # Errors
-    /// The same, and when it cannot be sent.
-    pub(crate) fn token(&self) -> anyhow::Result<Option<Token>> {
-        self.read()?.map(|secret| secret.token()).transpose()
+    /// Reads it, or else a node's `password_file`.
+    pub(crate) fn read_or(&self, password_file: Option<PathBuf>) -> anyhow::Result<Option<Secret>> {
+        match self.read()? {
+            None => Self { token_file: password_file }.read(),
+            secret => Ok(secret),
+        }
     }
 }
 
@@ -81,6 +82,6 @@ mod tests {
         let secret = argument.read().unwrap().unwrap();
         assert_eq!((secret.reveal(), format!("{secret:?}").as_str()), ("hunter2", "Secret"));
         let nowhere = TokenArgument { token_file: Some("/nowhere".into()) };
-        assert!(nowhere.token().unwrap_err().to_string().contains("token file /nowhere"));
+        assert!(nowhere.read().unwrap_err().to_string().contains("token file /nowhere"));
     }
 }

@@ -2,6 +2,7 @@
 
 use super::connection::{Access, Connection, Interrupted, Reply, command};
 use crate::cli::{
+    contact::Contact,
     diagnosis,
     key_commands::Target,
     output,
@@ -49,8 +50,9 @@ impl ClusterOptions {
                 status.nodes.iter().partition(|node| node.node_id == status.node_id);
             addresses.extend(asked.iter().chain(&others).map(|node| node.resp_address.clone()));
         }
-        let password = self.target.token.read()?.map(|secret| secret.reveal().into());
-        let access = Access { tls: self.target.tls.connector()?, user: self.user.clone().into(), password };
+        let Contact { tls, secret, .. } = Contact::of(&self.target)?;
+        let password = secret.map(|secret| secret.reveal().into());
+        let access = Access { tls: tls.connector()?, user: self.user.clone().into(), password };
         let mut cluster = Cluster { addresses, access, level, connection: None, window: limits::RESP_BATCH };
         cluster.connection = Some(cluster.dial().await?);
         Ok((remote, status, cluster))

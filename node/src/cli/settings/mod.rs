@@ -29,7 +29,7 @@ mod units;
 pub(crate) use fault::SettingsError;
 pub(crate) use flags::Flags;
 pub(crate) use layers::Layers;
-pub(crate) use secret::{CLUSTER as CLUSTER_SECRET, REGION as REGION_SECRET};
+pub(crate) use secret::{CLUSTER as CLUSTER_SECRET, PASSWORD, REGION as REGION_SECRET};
 pub(crate) use setup::{Files, Setup};
 pub(crate) use table::SETTINGS;
 pub(crate) use text::read;
@@ -57,6 +57,7 @@ pub(crate) fn unknown_variables(environment: &BTreeMap<String, String>) -> Vec<&
     let is_known = |name: &str| {
         [
             "SHOAL_CONFIG",
+            "SHOAL_NODE",
             TOKEN_VARIABLE,
             // For commands that run beside the node, such as the probes of a pod.
             "SHOAL_TLS_CA",

@@ -64,6 +64,26 @@ async fn commands_show_a_token_and_say_where_to_put_it() {
     }
     let (code, said) = run(command(&["set", "k", "v"]).env("SHOAL_TOKEN", PASSWORD)).await;
     assert_eq!((code, said.as_str()), (Some(0), "stored\n"));
+
+    let (config, http) = (directory.path().join("shoal.toml"), cluster.http(0));
+    fs::write(
+        &config,
+        format!("grpc = '{node}'\nhttp = '{http}'\npassword_file = '{file}'\nsecret_file = 'unread'"),
+    )
+    .unwrap();
+    let config = config.to_str().unwrap();
+    for (arguments, variables, expected) in [
+        (&["get", "k", "--config", config][..], &[][..], 0),
+        (&["health", "--config", config], &[], 0),
+        (&["get", "k"], &[("SHOAL_CONFIG", config)], 0),
+        (&["get", "k"], &[("SHOAL_GRPC", &node), ("SHOAL_PASSWORD_FILE", file)], 0),
+        (&["get", "k"], &[("SHOAL_NODE", &node), ("SHOAL_PASSWORD", PASSWORD)], 0),
+        (&["get", "k"], &[("SHOAL_CONFIG", config), ("SHOAL_TOKEN", "wrong")], 2),
+        (&["get", "k", "--node", &node], &[("SHOAL_CONFIG", config)], 2),
+    ] {
+        let (code, said) = run(shoal().args(arguments).envs(variables.iter().copied())).await;
+        assert_eq!(code, Some(expected), "{arguments:?} {variables:?}: {said}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
