@@ -21,7 +21,7 @@ use shoal_membership::{Cluster, ClusterView, ring};
 use shoal_peer::message::{GetStanding, PeerError, Standing};
 use shoal_proto::types::{Database, NodeId};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, VecDeque},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -30,7 +30,7 @@ use std::{
 };
 use tokio::{
     sync::watch,
-    time::{MissedTickBehavior, interval},
+    time::{Instant, MissedTickBehavior, interval},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -42,6 +42,9 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 const SILENT: u32 = 17;
 /// A member counts as out of reach one heartbeat later: when a node closes its clients, the others already name another.
 const UNREACHED: u32 = SILENT + 1;
+/// How many replaced rosters are remembered, and for how long. Lettuce pauses for up to 30 s before it reconnects.
+const FORMER_ROSTERS: usize = 16;
+const FORMER_LIFE: Duration = Duration::from_secs(60);
 
 /// What this node knows of the nodes that take clients.
 pub(crate) struct Failover {
@@ -53,6 +56,8 @@ pub(crate) struct Failover {
     is_stopping: AtomicBool,
     /// As of the last heartbeat. Without heartbeats it stays empty.
     rosters: watch::Sender<Arc<Roster>>,
+    /// Each with the time of its replacement, the latest first. Held for an instant.
+    former: Mutex<VecDeque<(Instant, Arc<Roster>)>>,
 }
 
 /// What the heartbeats have found of a member.
@@ -65,7 +70,15 @@ struct Heard {
 impl Failover {
     pub(crate) fn new(config: FailoverConfig, cluster: Arc<Cluster>, peers: Arc<Peers>) -> Self {
         let rosters = watch::Sender::new(Arc::default());
-        Self { config, cluster, peers, heard: Mutex::default(), is_stopping: false.into(), rosters }
+        Self {
+            config,
+            cluster,
+            peers,
+            heard: Mutex::default(),
+            is_stopping: false.into(),
+            rosters,
+            former: Mutex::default(),
+        }
     }
 
     /// Whether the settings need [heartbeats](Self::send_heartbeats).
@@ -76,6 +89,12 @@ impl Failover {
     /// Follows the roster of a node that has heartbeats.
     pub(crate) fn subscribe(&self) -> watch::Receiver<Arc<Roster>> {
         self.rosters.subscribe()
+    }
+
+    /// The rosters that were replaced lately, the latest first.
+    pub(crate) fn former_rosters(&self) -> Vec<Arc<Roster>> {
+        let former = self.former.lock();
+        former.iter().take_while(|(at, _)| at.elapsed() < FORMER_LIFE).map(|(_, it)| it.clone()).collect()
     }
 
     /// Whether the heartbeats show this node to be cut off.
@@ -198,7 +217,15 @@ impl Failover {
             (true, false) => tracing::info!(reached, members, "this node is no longer cut off"),
             _ => {}
         }
-        self.rosters.send_if_modified(|last| std::mem::replace(last, roster.clone()) != roster);
+        self.rosters.send_if_modified(|last| {
+            let is_new = *last != roster;
+            if is_new {
+                let mut former = self.former.lock();
+                former.push_front((Instant::now(), std::mem::replace(last, roster)));
+                former.truncate(FORMER_ROSTERS);
+            }
+            is_new
+        });
     }
 }
 

@@ -91,6 +91,14 @@ impl Watched {
         subscriber
     }
 
+    /// Subscribes at sentinel `by` as Lettuce does.
+    async fn hear_everything(&self, by: usize) -> Raw {
+        let mut subscriber = Raw::connect(self.sentinel[by]).await;
+        subscriber.send(b"PSUBSCRIBE *\r\n").await;
+        subscriber.until(":1").await;
+        subscriber
+    }
+
     fn switch(&self, name: &str, from: usize, to: usize) -> String {
         format!("{name} 127.0.0.1 {} 127.0.0.1 {}", self.standalone[from].port(), self.standalone[to].port())
     }
@@ -148,6 +156,34 @@ async fn sentinel_names_the_leader_and_announces_death_silence_and_stops() {
     own.until(&nodes.switch("mymaster", leader, second)).await;
     assert!(nodes.running[leader].ended().await.success());
     nodes.until_named(third, second).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_that_rely_on_events_or_roles_follow_an_ordinary_database() {
+    const QUESTION: &str = "SENTINEL GET-MASTER-ADDR-BY-NAME db3";
+    let mut nodes = Watched::start(&[]).await;
+    let named = async |nodes: &Watched, by: usize| {
+        let answer = reply(nodes.sentinel[by], QUESTION).await;
+        nodes.standalone.iter().position(|it| answer.ends_with(&format!("\n{}\r\n", it.port())))
+    };
+    // Ordinary databases share their master, and nobody asks for db2.
+    let (mut master, mut heir) = (0, 0);
+    eventually("all name one master", async || {
+        let all = [named(&nodes, 0).await, named(&nodes, 1).await, named(&nodes, 2).await];
+        master = all[0].unwrap_or_default();
+        all == [Some(master); 3]
+    })
+    .await;
+    let other = (master + 1) % 3;
+    let mut early = nodes.hear_everything(other).await;
+    nodes.running[master].kill();
+    eventually("another is named", async || {
+        heir = named(&nodes, other).await.unwrap_or(master);
+        heir != master
+    })
+    .await;
+    early.until(&nodes.switch("db2", master, heir)).await;
+    nodes.hear_everything(other).await.until(&nodes.switch("db2", master, heir)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -104,7 +104,7 @@ impl Connection<'_> {
     }
 
     /// redis-py looks for its name among these.
-    fn listed_names(&self) -> Vec<String> {
+    pub(super) fn listed_names(&self) -> Vec<String> {
         let named = &self.frontend.failover.config.sentinel_names;
         let numbered = Database::all().map(masters::name_of).filter(|name| !named.contains(name));
         named.iter().cloned().chain(numbered).collect()
@@ -186,6 +186,7 @@ impl Connection<'_> {
     }
 
     fn subscribe(&mut self, request: &Request, is_pattern: bool, writer: &mut Writer<'_>) -> Answered {
+        let heard_everything = self.hears_everything();
         for topic in request.arguments().skip(1) {
             let has_room = self.subscriptions() < limits::SENTINEL_SUBSCRIPTIONS;
             if topic.len() > limits::SENTINEL_NAME_BYTES
@@ -195,6 +196,9 @@ impl Connection<'_> {
             }
             self.topics(is_pattern).insert(Bytes::copy_from_slice(topic));
             self.confirm(request, Some(topic), writer);
+        }
+        if self.hears_everything() && !heard_everything {
+            self.announce_recent(writer);
         }
         Ok(())
     }

@@ -31,7 +31,7 @@ use crate::{
     runtime_config::RuntimeConfig,
 };
 use bytes::{Bytes, BytesMut};
-use masters::Asker;
+use masters::{Asker, Event};
 use parking_lot::Mutex;
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -149,19 +149,6 @@ impl SentinelFrontend {
         }
         asked.push_back(name.to_owned());
     }
-
-    /// The names that events are published for, those of the settings first. ioredis reconnects upon any event, so names that
-    /// nobody seems to use get none.
-    fn followed_names(&self, roster: &Roster) -> Vec<String> {
-        let mut names = self.failover.config.sentinel_names.clone();
-        let single_slots = roster.owners.keys().copied().map(masters::name_of);
-        for name in self.asked.lock().iter().cloned().chain(single_slots) {
-            if !names.contains(&name) {
-                names.push(name);
-            }
-        }
-        names
-    }
 }
 
 impl<'a> Connection<'a> {
@@ -194,6 +181,36 @@ impl<'a> Connection<'a> {
         self.library.starts_with(b"redis-py") && self.subscriptions() == 0
     }
 
+    /// Lettuce subscribes so at every sentinel, asks only one, picks its name from the events, and moves only upon one.
+    fn hears_everything(&self) -> bool {
+        self.patterns.contains(&b"*"[..])
+    }
+
+    /// The names that events are published for, those of the settings first. ioredis reconnects upon any event, so names that
+    /// nobody seems to use go only to those who hear everything.
+    fn followed_names(&self, roster: &Roster) -> Vec<String> {
+        let mut names = match self.hears_everything() {
+            true => self.listed_names(),
+            false => self.frontend.failover.config.sentinel_names.clone(),
+        };
+        let single_slots = roster.owners.keys().copied().map(masters::name_of);
+        for name in self.frontend.asked.lock().iter().cloned().chain(single_slots) {
+            if !names.contains(&name) {
+                names.push(name);
+            }
+        }
+        names
+    }
+
+    /// Repeats the latest switch of each name. The client's earlier subscription may have died with its master.
+    fn announce_recent(&self, writer: &mut Writer<'_>) {
+        let former = self.frontend.failover.former_rosters();
+        for name in self.followed_names(&self.told) {
+            let events = former.iter().find_map(|before| self.asker().events(before, &self.told, &name));
+            self.send(events, writer);
+        }
+    }
+
     /// Tells a subscriber which masters have changed since it was last told.
     fn announce(&mut self, roster: &Arc<Roster>, writer: &mut Writer<'_>) {
         if !roster.targets.iter().any(masters::has_port) {
@@ -203,9 +220,13 @@ impl<'a> Connection<'a> {
         if self.subscriptions() == 0 || before == *roster {
             return;
         }
-        let names = self.frontend.followed_names(roster);
-        let events = names.iter().filter_map(|name| self.asker().events(&before, roster, name));
-        for (channel, text) in events.flatten() {
+        for name in self.followed_names(roster) {
+            self.send(self.asker().events(&before, roster, &name), writer);
+        }
+    }
+
+    fn send(&self, events: Option<[Event; 2]>, writer: &mut Writer<'_>) {
+        for (channel, text) in events.into_iter().flatten() {
             let (channel, text) = (channel.as_bytes(), text.as_bytes());
             let mut message = |parts: &[&[u8]]| {
                 writer.message(parts.len());
