@@ -185,7 +185,7 @@ impl Node {
         if core.failover.has_heartbeats() {
             workers.extend([
                 Worker::new("heartbeats", core.failover.clone().send_heartbeats(core.shutdown.clone())),
-                Worker::new("cut-off", services.resp.clone().close_when_cut_off(ended())),
+                Worker::new("cut-off", services.resp.clone().close_misplaced(ended())),
             ]);
         }
         let resp = services.resp.clone();

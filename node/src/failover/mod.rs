@@ -7,8 +7,10 @@
 //!
 //! **Cost:** ten calls a second to every member. Other nodes send none, and go by their view of the cluster.
 
+mod followers;
 mod roster;
 
+pub(crate) use followers::Followers;
 pub(crate) use roster::{Reach, Roster, Target};
 
 use crate::{
@@ -49,6 +51,7 @@ const FORMER_LIFE: Duration = Duration::from_secs(60);
 /// What this node knows of the nodes that take clients.
 pub(crate) struct Failover {
     pub(crate) config: FailoverConfig,
+    pub(crate) followers: Followers,
     cluster: Arc<Cluster>,
     peers: Arc<Peers>,
     // Held for an instant.
@@ -78,6 +81,7 @@ impl Failover {
             is_stopping: false.into(),
             rosters,
             former: Mutex::default(),
+            followers: Followers::default(),
         }
     }
 
@@ -95,6 +99,12 @@ impl Failover {
     pub(crate) fn former_rosters(&self) -> Vec<Arc<Roster>> {
         let former = self.former.lock();
         former.iter().take_while(|(at, _)| at.elapsed() < FORMER_LIFE).map(|(_, it)| it.clone()).collect()
+    }
+
+    /// The standalone address of the node that the [`Followers`] on `host` should use instead of this one.
+    pub(crate) fn other_master(&self, host: &str) -> Option<String> {
+        let roster = self.rosters.borrow().clone();
+        Some(self.followers.other_master(&roster, host, self.cluster.glance().me())?.standalone.clone())
     }
 
     /// Whether the heartbeats show this node to be cut off.

@@ -184,6 +184,24 @@ async fn clients_that_rely_on_events_or_roles_follow_an_ordinary_database() {
     .await;
     early.until(&nodes.switch("db2", master, heir)).await;
     nodes.hear_everything(other).await.until(&nodes.switch("db2", master, heir)).await;
+
+    const LIBRARY: &str = "CLIENT SETINFO lib-name SE.Redis";
+    let (mut follower, port) = (Raw::connect(nodes.sentinel[heir]).await, nodes.standalone[heir]);
+    follower.send(format!("{LIBRARY}\r\n{QUESTION}\r\nPING\r\n").as_bytes()).await;
+    follower.until("+PONG").await;
+    let handshake = format!("{LIBRARY}\r\nINFO replication\r\n");
+    let has_role =
+        async |role: &str| eventually(role, async || reply(port, &handshake).await.contains(role)).await;
+    has_role("role:master").await;
+    let mut client = Raw::connect(port).await;
+    client.send(format!("{handshake}PING\r\n").as_bytes()).await;
+    client.until("+PONG").await;
+    nodes.running[master] = nodes.serve(master, &[]);
+    assert_eq!(client.rest().await, "", "the former master hangs up");
+    has_role("role:slave").await;
+    assert!(reply(port, "INFO replication").await.contains("role:master"), "to other libraries");
+    drop(follower);
+    has_role("role:master").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -4,7 +4,8 @@ use super::{Caller, Context, error::CommandError, is, number::integer, slots};
 use crate::{
     admin::{ClusterStatus, NodeStats},
     frontend::resp::{
-        RespFrontend, plan::answer::Answer, push::subscriptions::Kind, session::Mode, wire::request::Request,
+        RespFrontend, plan::answer::Answer, push::subscriptions::Kind, sentinel::split, session::Mode,
+        wire::request::Request,
     },
     limits,
 };
@@ -55,8 +56,17 @@ pub(super) fn info(context: &mut Context<'_>, request: &Request) -> Result<(), C
     };
     context.session.has_asked_role |= request.len() == 2 && is(request.argument(1), "replication");
     let (stats, status) = (context.frontend.info.stats(), context.frontend.info.status());
-    let facts =
-        Facts { frontend: context.frontend, mode: context.session.mode, stats: &stats, status: &status };
+    let master = context.frontend.other_master(context.session);
+    if asked("replication") {
+        context.session.sees_replica = master.is_some();
+    }
+    let facts = Facts {
+        frontend: context.frontend,
+        mode: context.session.mode,
+        stats: &stats,
+        status: &status,
+        master,
+    };
     let mut text = String::new();
     for (name, lines) in SECTIONS {
         if asked(name) {
@@ -94,6 +104,8 @@ struct Facts<'a> {
     mode: Mode,
     stats: &'a NodeStats,
     status: &'a ClusterStatus,
+    /// The address of the node that this client should use instead.
+    master: Option<String>,
 }
 
 type Lines = Vec<(&'static str, String)>;
@@ -111,7 +123,7 @@ const SECTIONS: [Section; 9] = [
     ("keyspace", keyspace_lines),
 ];
 
-fn server_lines(Facts { frontend, mode, stats, status }: &Facts<'_>) -> Lines {
+fn server_lines(Facts { frontend, mode, stats, status, .. }: &Facts<'_>) -> Lines {
     vec![
         ("redis_version", REDIS_VERSION.into()),
         ("redis_mode", mode.name().into()),
@@ -206,8 +218,18 @@ fn stats_lines(Facts { frontend, stats, .. }: &Facts<'_>) -> Lines {
     ]
 }
 
-fn replication_lines(_: &Facts<'_>) -> Lines {
-    vec![("role", "master".into()), ("connected_slaves", "0".into())]
+fn replication_lines(facts: &Facts<'_>) -> Lines {
+    let mut lines = match facts.master.as_deref().map(split) {
+        None => vec![("role", "master".into())],
+        Some((host, port)) => vec![
+            ("role", "slave".into()),
+            ("master_host", host.into()),
+            ("master_port", port.into()),
+            ("master_link_status", "up".into()),
+        ],
+    };
+    lines.push(("connected_slaves", "0".into()));
+    lines
 }
 
 fn cluster_lines(Facts { mode, stats, status, .. }: &Facts<'_>) -> Lines {

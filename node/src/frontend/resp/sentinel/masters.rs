@@ -28,7 +28,7 @@ pub(super) fn name_of(database: Database) -> String {
 }
 
 /// The host, without brackets, and the port of an address.
-pub(super) fn split(address: &str) -> (&str, &str) {
+pub(in crate::frontend::resp) fn split(address: &str) -> (&str, &str) {
     let (host, port) = address.rsplit_once(':').unwrap_or((address, ""));
     (host.trim_matches(['[', ']']), port)
 }
