@@ -103,7 +103,7 @@ enum Command {
     /// Show or set limits of memory and requests per key prefix
     #[command(subcommand)]
     Quota(quota::QuotaCommand),
-    /// Copy the keys of a running Redis or Valkey, or of an RDB file; exit code 1 when some are left out
+    /// Copy the keys of a running Redis or Valkey or of an RDB file, or the users of an ACL file; exit code 1 when some are left out
     Import(migration::Import),
     /// Write all keys to an RDB file that Redis and Valkey read
     Export(migration::Export),

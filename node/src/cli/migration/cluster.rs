@@ -26,7 +26,7 @@ pub(super) struct ClusterOptions {
     resp: Vec<HostPort>,
     /// The user to whom the token belongs
     #[arg(long, value_name = "NAME", default_value = "default")]
-    user: String,
+    pub(super) user: String,
     #[command(flatten)]
     pub(super) target: Target,
 }
@@ -86,6 +86,10 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
+    pub(super) fn has_password(&self) -> bool {
+        self.access.password.is_some()
+    }
+
     /// Another connection, which begins at the next node.
     pub(super) fn fork(&self, number: usize) -> Self {
         let mut addresses = self.addresses.clone();

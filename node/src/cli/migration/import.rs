@@ -8,6 +8,7 @@ use super::{
     replica::{Job, Replica, rights},
     report::Progress,
     source::{Source, SourceTls},
+    users,
 };
 use crate::cli::{remote::Remote, run::Signals};
 use anyhow::{Context as _, Result, anyhow, ensure};
@@ -34,7 +35,7 @@ const LATER_WRITES: &str = "later writes of the append-only log (import the dump
 #[derive(Debug, Args)]
 pub(crate) struct Import {
     #[arg(
-        help = "An RDB file, - for standard input, or redis[s]://[USER:PASSWORD@]HOST[:PORT][/DATABASE]; REDISCLI_AUTH may hold the password"
+        help = "An RDB file or - for standard input, an ACL file, or redis[s]://[USER:PASSWORD@]HOST[:PORT][/DATABASE]; REDISCLI_AUTH may hold the password"
     )]
     source: PathBuf,
     /// End after the server's snapshot, instead of following its changes until Ctrl-C
@@ -60,6 +61,9 @@ pub(crate) struct Restore {
 
 impl Import {
     pub(crate) async fn run(self) -> Result<ExitCode> {
+        if let Some(text) = users::read(&self.source)? {
+            return Box::pin(users::import(&text, &self.cluster)).await;
+        }
         let url = self.source.to_string_lossy();
         let source = url.contains("://").then(|| Source::new(&url, &self.tls)).transpose()?;
         let (run, mut cluster) = Run::begin(&self.cluster).await?;

@@ -5,6 +5,7 @@
 //!              └──> file ──> load ┴──> cluster ──> export ──> file
 //! ```
 
+mod acl_file;
 mod cluster;
 mod connection;
 mod export;
@@ -20,6 +21,7 @@ mod report;
 mod schedule;
 mod shelf;
 mod source;
+mod users;
 mod write;
 
 pub(super) use export::{Backup, Export};

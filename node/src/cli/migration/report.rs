@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, convert::Infallible, process::ExitCode, time::D
 use tokio::time::{Instant, sleep};
 
 /// Exit code of a run that has left something out.
-const INCOMPLETE: u8 = 1;
+pub(super) const INCOMPLETE: u8 = 1;
 /// How often a terminal shows progress, and how often a log gets a line.
 const REDRAW: Duration = Duration::from_millis(200);
 const LOG: Duration = Duration::from_secs(5);

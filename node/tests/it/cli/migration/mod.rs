@@ -5,6 +5,7 @@ mod functions;
 mod long_keys;
 mod source;
 mod tls;
+mod users;
 
 use crate::{
     cli::rdb::REDIS_8,
