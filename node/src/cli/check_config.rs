@@ -1,12 +1,16 @@
 use super::{
-    output,
+    output, redis_conf,
     serve::UNREACHED_GRPC,
-    settings::{self, Flags, Layers, SETTINGS, Setup},
+    settings::{self, Flags, Layers, SETTINGS, SettingsError, Setup, text_file},
 };
+use anyhow::bail;
 use clap::Args;
 use serde::Serialize;
 use shoal_node::auth::Credential;
-use std::{path::PathBuf, process::ExitCode};
+use std::{
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
 
 /// `shoal check-config`.
 #[derive(Debug, Args)]
@@ -53,7 +57,11 @@ struct Known {
 impl CheckConfig {
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
         let environment = settings::environment();
-        let layers = Layers::read(&self.flags, &environment)?.within_cgroup();
+        let layers = Layers::read(&self.flags, &environment);
+        if let (Err(SettingsError::Syntax { .. }), Some(path)) = (&layers, &self.flags.config) {
+            self.refuse_redis_conf(path)?;
+        }
+        let layers = layers?.within_cgroup();
         let setup = Setup::new(&layers, &environment)?;
         let unknown = settings::unknown_variables(&environment).into_iter().map(str::to_owned).collect();
         let checked = Checked::new(&layers, setup, unknown);
@@ -63,6 +71,23 @@ impl CheckConfig {
             checked.print()?
         }
         Ok(ExitCode::SUCCESS)
+    }
+
+    /// If the file is a `redis.conf`, shows what becomes of each line, and fails: no node would start with it.
+    fn refuse_redis_conf(&self, path: &Path) -> anyhow::Result<()> {
+        // A pipe has been read to its end.
+        let text = if path.is_file() { text_file::read(path)? } else { String::new() };
+        let Some(lines) = redis_conf::translate(&text) else { return Ok(()) };
+        if self.json {
+            output::json(&serde_json::json!({ "redis_conf": lines }))?;
+        } else {
+            let rows = lines.into_iter().map(|it| vec![it.line.to_string(), it.directive, it.shoal]);
+            output::table(&["line", "Redis", "Shoal"], &Vec::from_iter(rows))?;
+        }
+        bail!(
+            "{} is a redis.conf, which Shoal does not read: write the settings above into a shoal.toml",
+            path.display()
+        )
     }
 }
 

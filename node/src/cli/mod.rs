@@ -30,6 +30,7 @@ pub(crate) mod output;
 mod plan;
 mod quota;
 mod recover;
+mod redis_conf;
 mod regions;
 mod reload;
 mod remote;

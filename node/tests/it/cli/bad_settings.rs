@@ -1,7 +1,7 @@
 //! `shoal serve` with settings that make no node.
 
 use crate::support::{
-    child::{Process, shoal},
+    child::{Process, run, shoal},
     ports::free_addresses,
 };
 use std::{fs, net::TcpListener};
@@ -178,4 +178,13 @@ async fn a_log_in_json_has_one_object_a_line_up_to_the_last_error() {
     assert!(humantime::parse_rfc3339(start["timestamp"].as_str().unwrap()).is_ok(), "{log}");
     let last = lines.last().unwrap();
     assert!(last["level"] == "ERROR" && last.to_string().contains(&resp.to_string()), "{log}");
+}
+
+#[tokio::test]
+async fn a_redis_conf_is_translated_and_fails_the_check() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, "\u{feff}# ours\r\nmaxmemory 2gb\r\n").unwrap();
+    let said = run(&["check-config", "--config", file.path().to_str().unwrap()], b"").await;
+    assert!(said.text().ends_with("2     maxmemory  max_memory = \"2GiB\"\n"), "{}", said.text());
+    assert!(said.code == Some(2) && said.stderr.contains("is a redis.conf"), "{}", said.stderr);
 }
