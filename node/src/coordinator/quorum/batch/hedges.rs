@@ -18,6 +18,9 @@ use crate::{
 use shoal_membership::hooks::sometimes;
 use std::time::Duration;
 
+/// A timer that fires later than this shows that this core is overloaded, and that the answer may well lie unread in a socket.
+const TIMER_SLACK: Duration = Duration::from_millis(5);
+
 /// The owner that a read asks next.
 pub(super) struct Choice {
     /// Its place among the owners of the key.
@@ -85,6 +88,7 @@ impl Driver<'_, '_> {
         let (late, now) = (self.late_owners(self.follows_edit()), self.batch.began + elapsed);
         let late = places_of(self.view().owners(self.request.vnode), |owner| late.is_late(owner, now));
         if let among @ 1.. = read.stand_ins(late)
+            && elapsed.saturating_sub(self.request.wake) <= TIMER_SLACK
             && self.batch.coordinator.may_add()
         {
             sometimes("read asked another in place of a late owner");

@@ -66,10 +66,11 @@ fn stored<'k>(keyspace: Keyspace, name: &'k [u8], prefixed: &'k mut Vec<u8>) -> 
 }
 
 impl<'a> Connection<'a> {
-    /// Prefetches the keys of the requests that have just been read.
+    /// Prefetches the keys of the next requests.
     pub(super) fn prefetch(&mut self) {
         let Self { frontend, session, input: Input { bytes: input, parser, prefetched, .. }, .. } = self;
         prefetched.keys.clear();
+        prefetched.ends_at = 0;
         if self.waiting.is_some() || parser.is_within() {
             return;
         }
@@ -90,6 +91,7 @@ impl<'a> Connection<'a> {
                 reads.locate(stored(session.keyspace, &input[key], &mut prefixed))?,
             ))
         }));
+        prefetched.ends_at = prefetched.keys.get(limits::RESP_BATCH - 1).map_or(0, |(at, _)| *at);
         reads.prefetch(prefetched.keys.iter().map(|(_, located)| *located));
     }
 
@@ -109,6 +111,9 @@ impl<'a> Connection<'a> {
             && !self.is_full()
             && self.may_encode_directly()
         {
+            if self.input.bytes.len() < self.input.prefetched.ends_at {
+                self.prefetch();
+            }
             let short = Short::find(&self.input.bytes);
             let served = match &short {
                 Some(short) if let Some(lookup) = short.lookup() => {

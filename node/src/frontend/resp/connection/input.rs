@@ -54,6 +54,8 @@ pub(super) struct Prefetched {
     pub(super) keyspace: Keyspace,
     /// Each has the bytes from its start to the end of the input, which only a read changes.
     pub(super) keys: VecDeque<(usize, Located)>,
+    /// The input has further keys once it is shorter than this. That happens under overload, when requests pile up.
+    pub(super) ends_at: usize,
 }
 
 impl Prefetched {
