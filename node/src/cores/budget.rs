@@ -4,14 +4,16 @@ use std::time::Duration;
 
 /// How long steps may follow each other before the core serves its requests.
 const SLICE: Duration = Duration::from_micros(200);
-/// A slice is longer on a busy core, so that background work still gets one part in five. It stays below this.
+/// For each part of a sole core that background work takes, it leaves so many to requests.
+const PARTS_OF_REQUESTS: u32 = 7;
+/// A slice is longer on a busy core, so that background work still gets its part. It stays below this.
 const LONGEST_SLICE: Duration = Duration::from_millis(1);
 /// Each step counts as at least so long. In the simulation it takes no time at all.
 const SHORTEST_STEP: Duration = Duration::from_micros(5);
 /// Timers are no more exact than this.
 const SHORTEST_REST: Duration = Duration::from_millis(1);
 /// A step that seems to deserve more was interrupted by a pause of the process.
-const LONGEST_REST: Duration = Duration::from_millis(10);
+const LONGEST_REST: Duration = Duration::from_millis(20);
 
 /// The slices of one core. Times count from any fixed instant.
 #[derive(Debug)]
@@ -50,11 +52,11 @@ impl Budget {
     pub(super) fn spend(&mut self, began: Duration, ended: Duration) {
         let took = ended.saturating_sub(began).max(SHORTEST_STEP);
         self.left = self.left.saturating_sub(took);
-        self.owed = (self.owed_at(began) + 4 * took / self.cores).min(LONGEST_REST);
+        self.owed = (self.owed_at(began) + PARTS_OF_REQUESTS * took / self.cores).min(LONGEST_REST);
         self.counted_at = ended;
     }
 
-    /// How long to rest before the next slice. That leaves background work a fifth of the only core, a third of one of two, and two thirds of
+    /// How long to rest before the next slice. That leaves background work an eighth of the only core, and about half of
     /// one of eight.
     pub(super) fn rest(&self, now: Duration) -> Option<Duration> {
         Some(self.owed_at(now)).filter(|owed| *owed >= SHORTEST_REST)
@@ -64,7 +66,7 @@ impl Budget {
     pub(super) fn begin_after(&mut self, ended: u64, busy: Duration) {
         if self.slice == ended {
             self.slice += 1;
-            self.left = (busy / 4).clamp(SLICE, LONGEST_SLICE);
+            self.left = (busy / PARTS_OF_REQUESTS).clamp(SLICE, LONGEST_SLICE);
         }
     }
 
@@ -95,10 +97,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn background_work_gets_a_fifth_and_no_more_than_its_share(cores in 1..9u32, step in 5..2_000u64, busy in 0..4_000u64) {
+        fn background_work_gets_an_eighth_and_no_more_than_its_share(cores in 1..9u32, step in 5..2_000u64, busy in 0..4_000u64) {
             let share = share(cores, Duration::from_micros(step), Duration::from_micros(busy));
-            let most = f64::from(cores) / f64::from(cores + 4);
-            prop_assert!((0.199..most + 0.02).contains(&share), "{share}");
+            let most = f64::from(cores) / f64::from(cores + 7);
+            prop_assert!((0.124..most + 0.02).contains(&share), "{share}");
         }
     }
 

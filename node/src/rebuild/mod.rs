@@ -57,7 +57,7 @@ use tokio_util::sync::CancellationToken;
 /// How often a rebuild that cannot go on looks again.
 const RETRY: Duration = Duration::from_millis(100);
 /// A step begins no further vnode after this time, so that the next one can declare those ready that are copied...
-const SLICE: Duration = Duration::from_millis(200);
+const SLICE: Duration = Duration::from_millis(500);
 /// ...or after so many times as long as it took to ask the co-owners, of whom some may be silent.
 const SLICE_PER_QUESTION: u32 = 10;
 /// How long co-owners have to answer one question.
