@@ -153,7 +153,8 @@ async fn much_work_takes_a_round_and_takes_effect_once() {
     ] {
         let before = cluster.edits(0).1;
         assert_eq!(pipeline(client, &lines).await.join(", "), answers);
-        assert!(cluster.edits(0).1 >= before + rounds, "{lines}");
+        // A leader counts its rounds after it has answered them.
+        eventually(&lines, async || cluster.edits(0).1 >= before + rounds).await;
     }
     pipeline(client, "PUBLISH c end").await;
     for message in ["2", "5", "end"] {
