@@ -34,7 +34,7 @@ pub(super) struct Slices {
     cores: u32,
     budgets: ThreadLocal<Mutex<Budget>>,
     count_requests: CountRequests,
-    /// The batches of requests that other coordinators have sent.
+    /// The batches with writes that other coordinators have sent.
     peer_batches: AtomicU64,
     clients: Mutex<Clients>,
 }

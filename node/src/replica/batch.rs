@@ -34,11 +34,17 @@ pub(crate) struct OnFlash {
 
 impl LocalReplica {
     /// Answers the operations of a peer's batch in order. A node that does not know the time answers none: all go apart.
-    /// It refuses the phases of rounds that it does not take.
-    pub(super) fn answer_batch(&self, ops: &Ops, answers: &mut AnswersMut, takes: impl Fn(Phase) -> bool) {
+    /// It refuses the phases of rounds that it does not take. Returns whether there was a write or a round.
+    pub(super) fn answer_batch(
+        &self,
+        ops: &Ops,
+        answers: &mut AnswersMut,
+        takes: impl Fn(Phase) -> bool,
+    ) -> bool {
         if !self.time.is_trusted() {
-            return;
+            return false;
         }
+        let mut has_changes = false;
         let (view, now) = (self.cluster.view(), self.now());
         self.share_seed(&view);
         let mut admitted =
@@ -47,8 +53,9 @@ impl LocalReplica {
             let next: SmallVec<[_; limits::PREFETCHED]> =
                 admitted.by_ref().take(limits::PREFETCHED).collect();
             if next.is_empty() {
-                return;
+                return has_changes;
             }
+            has_changes = has_changes || next.iter().flatten().any(|op| is_round(op) || op.action.is_write());
             self.store.prefetch(next.iter().flatten().map(|op| (op.vnode, op.key)));
             self.acceptor()
                 .prefetch_vnodes(next.iter().flatten().filter(|op| is_round(op)).map(|op| op.vnode));

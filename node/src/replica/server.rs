@@ -318,12 +318,15 @@ impl Handler for Parts {
 
     fn answer_batch(&self, ops: &Ops, answers: &mut AnswersMut) {
         let me = self.me.as_str();
-        self.peers.cores.count_peer_batch();
-        self.local.answer_batch(ops, answers, |phase| match phase {
+        let has_changes = self.local.answer_batch(ops, answers, |phase| match phase {
             Phase::Prepare => !buggify("prepare lost", me),
             Phase::Accept => !buggify("accept lost", me),
             Phase::Guess => !buggify("prepare lost", me) && !buggify("accept lost", me),
         });
+        // Reads alone may be those of a backup, which would then slow down its own scans.
+        if has_changes {
+            self.peers.cores.count_peer_batch();
+        }
     }
 }
 
