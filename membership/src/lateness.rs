@@ -33,11 +33,13 @@ pub struct Lateness {
     due: AtomicU64,
     /// When the lateness of past answers has faded.
     faded: AtomicU64,
+    /// When a late answer has last raised the timeout.
+    raised: AtomicU64,
 }
 
 impl Default for Lateness {
     fn default() -> Self {
-        Self { usual: 0.into(), deviation: 0.into(), due: NEVER.into(), faded: 0.into() }
+        Self { usual: 0.into(), deviation: 0.into(), due: NEVER.into(), faded: 0.into(), raised: 0.into() }
     }
 }
 
@@ -51,7 +53,7 @@ impl Lateness {
 
     /// Notes an answer that took `round_trip`. If the node `owes_more`, its time for the next answer begins now.
     pub fn answered(&self, now: Duration, round_trip: Duration, owes_more: bool) {
-        self.learn(micros(round_trip).max(1));
+        self.learn(micros(now), micros(round_trip).max(1));
         self.probed(now, owes_more);
     }
 
@@ -74,12 +76,12 @@ impl Lateness {
     #[inline]
     #[must_use]
     pub fn at(&self, now: Duration) -> Duration {
-        let now = micros(now);
-        let fading = self.faded.load(Relaxed).saturating_sub(now) / FADING;
-        Duration::from_micros(now.saturating_sub(self.due.load(Relaxed)).max(fading))
+        let fading = self.faded.load(Relaxed).saturating_sub(micros(now)) / FADING;
+        self.overdue(now).max(Duration::from_micros(fading))
     }
 
     /// For how long the answer that the node owes at `now` has been late. Past stalls do not count.
+    #[inline]
     #[must_use]
     pub fn overdue(&self, now: Duration) -> Duration {
         Duration::from_micros(micros(now).saturating_sub(self.due.load(Relaxed)))
@@ -100,9 +102,18 @@ impl Lateness {
         }
     }
 
-    fn learn(&self, round_trip: u64) {
-        // One stall must not hide the next. A link that stays slow still raises its timeout with every answer.
-        let sample = round_trip.min(2 * self.timeout_micros());
+    /// One stall must not hide the next. So a late answer counts as just in time, and the messages that have waited with it do not
+    /// count. A link that stays slow still raises its timeout with every round trip.
+    fn learn(&self, now: u64, round_trip: u64) {
+        if now.saturating_sub(round_trip) < self.raised.load(Relaxed) {
+            return;
+        }
+        // A very steady link has no deviation, so its timeout would never grow.
+        let longest = self.timeout_micros().max(2 * self.usual.load(Relaxed));
+        if round_trip > longest {
+            self.raised.store(now, Relaxed);
+        }
+        let sample = round_trip.min(longest);
         let (usual, deviation) = match self.usual.load(Relaxed) {
             0 => (sample, sample / 2),
             usual => {
@@ -185,6 +196,16 @@ mod tests {
     }
 
     #[test]
+    fn the_backlog_of_a_stall_does_not_hide_the_next() {
+        let mut link = Link::default();
+        link.exchange(100, 5 * MS);
+        for waited in (10..40).rev() {
+            link.0.answered(link.1 + 40 * MS, waited * MS, true);
+        }
+        assert!(link.0.timeout() < 12 * MS, "{:?}", link.0.timeout());
+    }
+
+    #[test]
     fn a_node_that_keeps_answering_a_backlog_is_prompt() {
         let mut link = warm();
         link.0.asked(link.1);
@@ -200,7 +221,7 @@ mod tests {
         fn a_steady_round_trip_is_soon_on_time(before in 1..40_000u64, after in 1..40_000u64) {
             let mut link = Link::default();
             prop_assert_eq!(link.exchange(100, Duration::from_micros(before)), 0);
-            prop_assert!(link.exchange(100, Duration::from_micros(after)) <= 10);
+            prop_assert!(link.exchange(100, Duration::from_micros(after)) <= 15);
             prop_assert!(link.0.timeout() <= Duration::from_micros(after + LEAST_TIMEOUT));
         }
     }
