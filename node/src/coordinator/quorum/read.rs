@@ -284,7 +284,7 @@ impl Read {
 
     /// The owners that it has asked are slow. Returns those of which one more is worth asking.
     pub(super) fn slow(&mut self) -> Places {
-        self.is_slow |= self.answered() >= self.needed() && !self.lacks_payload();
+        self.is_slow |= self.has_enough();
         if self.answered() < self.needed() || self.wants_another() { self.candidates() } else { 0 }
     }
 
@@ -323,8 +323,7 @@ impl Read {
 
     /// The owners that it still waits for, if it could do without them all.
     pub(super) fn dispensable(&self) -> Places {
-        let has_enough = self.answered() >= self.needed() && !self.lacks_payload();
-        if self.terms.also != 0 && has_enough { self.unheard } else { 0 }
+        if self.terms.also != 0 && self.has_enough() { self.unheard } else { 0 }
     }
 
     /// Whether it waits only for owners that it could do without, and has found no value.
@@ -355,6 +354,11 @@ impl Read {
     /// How many rebuilt owners have answered.
     pub(super) fn voters(&self) -> u8 {
         self.trusted.count_ones() as u8
+    }
+
+    /// Whether it has the answers that its level needs, and the payload.
+    fn has_enough(&self) -> bool {
+        self.answered() >= self.needed() && !self.lacks_payload()
     }
 
     #[inline]

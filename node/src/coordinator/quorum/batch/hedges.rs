@@ -31,10 +31,19 @@ pub(super) struct Choice {
     pub(super) timeout: Option<Duration>,
 }
 
+/// The last choice of a batch among other nodes. Until the batch waits, the same candidates give the same choice.
+#[derive(Clone, Copy)]
+pub(super) struct LastChoice {
+    /// A bit for each candidate, by its number among the members.
+    candidates: u64,
+    owner: u16,
+    timeout: Option<Duration>,
+}
+
 impl Driver<'_, '_> {
     /// Chooses the best owner `among` these.
     #[inline]
-    pub(super) fn choose(&self, among: Places) -> Option<Choice> {
+    pub(super) fn choose(&mut self, among: Places) -> Option<Choice> {
         let (links, vnode) = (self.links(), self.request.vnode);
         let (view, owners) = (links.view(), links.view().owners(vnode));
         let is_own = |place: usize| Some(owners[place]) == view.my_index();
@@ -44,21 +53,33 @@ impl Driver<'_, '_> {
         }
         let follows_edit = self.follows_edit();
         let may_spread = !follows_edit && !matches!(self.request.job, Job::Query(_));
+        let is_usual = may_spread && own.is_none() && self.request.links.is_none();
+        let candidates =
+            each_place(among).fold(0, |bits, place| bits | 1_u64.rotate_left(owners[place].into()));
+        if let Some(LastChoice { owner, timeout, .. }) =
+            self.batch.last_choice.filter(|last| is_usual && last.candidates == candidates)
+            && let Some(place) = each_place(among).find(|place| owners[*place] == owner)
+        {
+            return Some(Choice { place, owner, is_own: false, timeout });
+        }
         let (late, now) = (self.late_owners(follows_edit), self.batch.began + self.batch.elapsed);
         let place = each_place(among).min_by_key(|place| {
             let owner = owners[*place];
             let is_leaving = may_spread && links.to(owner).is_some_and(|it| it.of(vnode).is_leaving());
             (is_own(*place), rank(view, owner, late.lateness(owner, now), links.is_near(owner)), !is_leaving)
         })?;
-        let owner = owners[place];
-        Some(Choice { place, owner, is_own: is_own(place), timeout: late.timeout(owner) })
+        let (owner, is_own, timeout) = (owners[place], is_own(place), late.timeout(owners[place]));
+        if is_usual {
+            self.batch.last_choice = Some(LastChoice { candidates, owner, timeout });
+        }
+        Some(Choice { place, owner, is_own, timeout })
     }
 
-    /// Sets the timer after a question to an owner with this `timeout`. A read that `asks_more` owners than it needs waits less.
+    /// Sets the timer after a question to an owner with this `timeout`. A read that asks more owners than it needs waits less.
     #[inline]
-    pub(super) fn hedge_after(&mut self, timeout: Option<Duration>, asks_more: bool) {
+    pub(super) fn hedge_after(&mut self, timeout: Option<Duration>) {
         let mut patience = self.batch.coordinator.config.read_patience;
-        if asks_more {
+        if matches!(&self.request.stage, Stage::Reading(read) if read.terms.also != 0) {
             patience = patience.min(order_timeout(self.left()));
         }
         self.request.patient_until = self.batch.elapsed.saturating_add(patience);

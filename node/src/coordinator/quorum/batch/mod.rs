@@ -68,6 +68,7 @@ struct Shared<'a> {
     held: usize,
     /// The answers that come in the batches of links.
     awaited: Awaited<Asked>,
+    last_choice: Option<hedges::LastChoice>,
     loading: Option<Box<flash::Loading>>,
     /// Whatever else requests wait for, each with the number of its request.
     tasks: Option<FuturesUnordered<BoxFuture<'a, (usize, Then<'a>)>>>,
@@ -173,6 +174,7 @@ impl Coordinator {
             bytes: Vec::with_capacity(expected * limits::USUAL_ENTRY_BYTES),
             held: 0,
             awaited: Awaited::default(),
+            last_choice: None,
             loading: None,
             tasks: None,
             waiting: 0,
@@ -312,7 +314,7 @@ impl<'a> Batch<'a> {
         });
         let _ = timeout(pause, news).await;
         (shared.now, shared.elapsed) = (coordinator.replicas.local.now_micros(), shared.began.elapsed());
-        self.looked_at = 0;
+        (self.looked_at, shared.last_choice) = (0, None);
         self.prefetch_for_writes();
         self.count_loaded();
         for (number, then) in ended {

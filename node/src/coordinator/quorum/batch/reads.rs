@@ -121,12 +121,16 @@ impl Driver<'_, '_> {
         let Some(Choice { place, owner, is_own, timeout }) = self.choose(among) else { return };
         let Stage::Reading(read) = &mut self.request.stage else { return };
         let with_payload = read.ask(place, is_hedge);
-        let (mode, asks_more) = (read.mode, read.terms.also != 0);
+        let mode = read.mode;
         let with_hash = read.compares() || self.request.job.needs_hash();
         let asked = self.asked(place, with_payload);
-        self.hedge_after(timeout, asks_more);
+        let is_here = mode == Mode::Brief && is_own;
+        // This node mostly answers at once, and needs no timer then.
+        if !is_here || is_hedge {
+            self.hedge_after(timeout);
+        }
         match mode {
-            Mode::Brief if is_own => self.ask_here(asked, with_hash),
+            _ if is_here => self.ask_here(asked, with_hash),
             Mode::Brief if self.ask_in_batch(owner, asked, with_hash) => {}
             _ => self.ask_alone(asked, true),
         }
@@ -162,12 +166,16 @@ impl Driver<'_, '_> {
                 }
             });
             if let Some(on_flash) = on_flash {
+                self.hedge_after(None);
                 return self.batch.loading.get_or_insert_default().reads.push((asked, on_flash));
             }
         }
         match Vote::brief(&answer) {
             Some(vote) => self.count(asked, vote, payload),
-            None => self.ask_alone(asked, true),
+            None => {
+                self.hedge_after(None);
+                self.ask_alone(asked, true);
+            }
         }
     }
 
